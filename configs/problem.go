@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
+
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Problem is one mistake in a configuration. Load and Validate return all of
@@ -87,7 +88,7 @@ func (p *places) texts() map[string]string {
 
 // err returns the problems in the order of their lines, nil if there are none.
 func (p *places) err() error {
-	slices.SortStableFunc(p.problems, func(a, b *Problem) int {
+	sorting.Stable(p.problems, func(a, b *Problem) int {
 		return cmp.Or(strings.Compare(a.Source, b.Source), a.Line-b.Line)
 	})
 	var all []error

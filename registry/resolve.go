@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Errors that Find and Resolve wrap. Each has a struct with details, such as NotFoundError.
@@ -179,7 +180,7 @@ func (r *Registry) nodesNamed(node string) []identity.NodeID {
 			nodes = append(nodes, id)
 		}
 	}
-	slices.SortFunc(nodes, identity.NodeID.Compare)
+	sorting.Sort(nodes, identity.NodeID.Compare)
 	return slices.Compact(nodes)
 }
 
@@ -215,7 +216,7 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 			guesses = append(guesses, guess{name, d})
 		}
 	}
-	slices.SortFunc(guesses, func(a, b guess) int {
+	sorting.Sort(guesses, func(a, b guess) int {
 		return cmp.Or(cmp.Compare(a.distance, b.distance), cmp.Compare(a.name, b.name))
 	})
 	guesses = slices.Compact(guesses)

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Config configures an Attacher.
@@ -257,7 +258,7 @@ func (a *Attacher) Statuses() []use.Status {
 	for _, t := range all {
 		statuses = append(statuses, t.status())
 	}
-	slices.SortFunc(statuses, func(x, y use.Status) int { return strings.Compare(x.ID, y.ID) })
+	sorting.Sort(statuses, func(x, y use.Status) int { return strings.Compare(x.ID, y.ID) })
 	return statuses
 }
 

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net"
 	"reflect"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -190,6 +190,6 @@ func (s *Server) Statuses() []Status {
 	for _, d := range s.devices {
 		all = append(all, d.status())
 	}
-	slices.SortFunc(all, func(a, b Status) int { return strings.Compare(a.Offer.Device, b.Offer.Device) })
+	sorting.Sort(all, func(a, b Status) int { return strings.Compare(a.Offer.Device, b.Offer.Device) })
 	return all
 }

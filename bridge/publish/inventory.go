@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -94,7 +95,7 @@ func (v *inventory) names() []Named {
 			all = append(all, n)
 		}
 	}
-	slices.SortFunc(all, func(a, b Named) int { return strings.Compare(a.Name, b.Name) })
+	sorting.Sort(all, func(a, b Named) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
 
@@ -119,7 +120,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 		v.notInDev = append(v.notInDev, c)
 		return true
 	})
-	slices.SortFunc(candidates, func(a, b profile.Candidate) int {
+	sorting.Sort(candidates, func(a, b profile.Candidate) int {
 		return strings.Compare(a.Hardware.Port+"\x00"+a.Path, b.Hardware.Port+"\x00"+b.Path)
 	})
 	v.paths = v.paths[:0]
@@ -224,7 +225,7 @@ func (v *inventory) dropOldest() {
 		return
 	}
 	away := slices.DeleteFunc(slices.Sorted(maps.Keys(v.sticks)), func(k string) bool { return v.sticks[k].isHere() })
-	slices.SortStableFunc(away, func(a, b string) int {
+	sorting.Stable(away, func(a, b string) int {
 		one, two := v.sticks[a], v.sticks[b]
 		if one.Opened != two.Opened {
 			if two.Opened {

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -82,7 +83,7 @@ func inspectPort(one *client.SerialPort, at func(path string) error) {
 }
 
 func sortPorts(all []client.SerialPort) {
-	slices.SortFunc(all, func(a, b client.SerialPort) int {
+	sorting.Sort(all, func(a, b client.SerialPort) int {
 		onUSB := func(p client.SerialPort) int { return min(len(p.Hardware.VID), 1) }
 		return cmp.Or(onUSB(b)-onUSB(a), len(a.Path)-len(b.Path), strings.Compare(a.Path, b.Path))
 	})

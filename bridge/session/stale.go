@@ -3,8 +3,9 @@ package session
 import (
 	"cmp"
 	"math"
-	"slices"
 	"time"
+
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // A burst is a guess at one frame of the device's protocol: an application writes it at
@@ -74,7 +75,7 @@ func (s *sender) expire(now time.Duration, offset uint64) (dropped int) {
 	}
 	s.bursts = kept
 	// A later burst with less patience may have been dropped before.
-	slices.SortFunc(s.skips, func(a, b offsetRange) int { return cmp.Compare(a.From, b.From) })
+	sorting.Sort(s.skips, func(a, b offsetRange) int { return cmp.Compare(a.From, b.From) })
 	return dropped
 }
 

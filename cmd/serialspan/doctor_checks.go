@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // finding is one result of doctor.
@@ -76,7 +76,7 @@ func diagnose(p facts) []finding {
 	} {
 		all = append(all, check(p)...)
 	}
-	slices.SortStableFunc(all, func(a, b finding) int {
+	sorting.Stable(all, func(a, b finding) int {
 		switch {
 		case a.Hint == b.Hint:
 			return 0

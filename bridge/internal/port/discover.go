@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Skip says why a candidate should not be published.
@@ -56,7 +58,7 @@ func Discover(sysfsRoot string) ([]Candidate, error) {
 		}
 		found = append(found, c)
 	}
-	slices.SortFunc(found, func(a, b Candidate) int { return compareNatural(a.Name, b.Name) })
+	sorting.Sort(found, func(a, b Candidate) int { return compareNatural(a.Name, b.Name) })
 	return found, nil
 }
 

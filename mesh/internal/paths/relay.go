@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/quota"
 	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // RelayMode says whether this node passes messages on for members that cannot reach each
@@ -133,7 +134,7 @@ func (p *Paths) chooseRelays() {
 			relays = append(relays, reachable{id: id, roundTrip: s.RoundTrip})
 		}
 	}
-	slices.SortFunc(relays, faster)
+	sorting.Sort(relays, faster)
 	p.apply(p.peering.SetRelays(p.now(), idsOf(relays)))
 	p.chooseHomeRelays(relays)
 	if p.cfg.Relay == RelayAuto && direct >= 2 && !p.own.Relay {
@@ -181,7 +182,7 @@ func (p *Paths) chooseHomeRelays(relays []reachable) {
 		}
 		all = append(all, r)
 	}
-	slices.SortFunc(all, faster)
+	sorting.Sort(all, faster)
 	p.own.homeRelays = idsOf(all[:min(len(all), roster.MaxHomeRelays)])
 	p.peering.SetKeepalive(p.own.homeRelays)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
+	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 const (
@@ -130,7 +131,7 @@ func (t *Trust) rotationLocked() Rotation {
 			r.Missing[id] = why
 		}
 	}
-	slices.SortFunc(r.Has, identity.NodeID.Compare)
+	sorting.Sort(r.Has, identity.NodeID.Compare)
 	return r
 }
 
@@ -181,7 +182,7 @@ func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, pati
 		missing := t.reachOnce(ctx, key, has)
 		// After a start nobody may be reached yet: then try again, too.
 		complete := len(missing) == 0
-		r.Has = slices.SortedFunc(maps.Keys(has), identity.NodeID.Compare)
+		r.Has = sorting.Sorted(maps.Keys(has), identity.NodeID.Compare)
 		r.Missing = missing
 		for _, id := range t.cfg.Members() {
 			if missing[id] == "" && !has[id] && id != t.self {

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -81,7 +82,7 @@ func (a *Agent) nodesToAsk() []mesh.Member {
 	all := slices.DeleteFunc(a.mesh.Members(), func(m mesh.Member) bool {
 		return m.Self || m.State != mesh.Alive || !owners[m.ID] && m.Path == "" || m.Heard >= 0 && m.Heard < heardLately
 	})
-	slices.SortFunc(all, func(x, y mesh.Member) int {
+	sorting.Sort(all, func(x, y mesh.Member) int {
 		switch {
 		case owners[x.ID] == owners[y.ID]:
 			return cmp.Compare(y.Heard, x.Heard)
