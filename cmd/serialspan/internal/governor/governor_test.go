@@ -66,15 +66,6 @@ func TestBecameIdle(t *testing.T) {
 	}
 }
 
-// The limit is above what is in use, by a part of it.
-func TestMemoryLimit(t *testing.T) {
-	for inUse, want := range map[uint64]int64{0: 40 << 20, 26 << 20: 40 << 20, 200 << 20: 300 << 20} {
-		if got := governor.MemoryLimit(inUse); got != want {
-			t.Errorf("with %d MB in use the limit is %d MB, want %d", inUse>>20, got>>20, want>>20)
-		}
-	}
-}
-
 // The real runtime: a busy program gets its processors, a calm one gives them
 // back, and at the end all is as it was.
 func TestRun(t *testing.T) {

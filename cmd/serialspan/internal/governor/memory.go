@@ -2,6 +2,7 @@ package governor
 
 import (
 	"os"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 )
@@ -10,20 +11,38 @@ import (
 const little = 40 << 20
 
 // MemoryLimit returns how much memory the runtime may take before it collects garbage. Without a limit
-// it waits until there is as much garbage as memory in use. inUse is the memory in use, in bytes. The
-// limit is always above it: else the runtime would do nothing but collect.
-func MemoryLimit(inUse uint64) int64 { return int64(max(little, inUse+inUse/2)) }
+// it waits until there is as much garbage as memory in use. heap is the size of the objects in use.
+// other is the rest that the runtime needs, such as stacks. Both are in bytes. The limit is always above
+// their sum: else the runtime would do nothing but collect.
+func MemoryLimit(heap, other uint64) int64 { return int64(max(little, other+heap+heap/2)) }
 
-// setMemoryLimit sets the limit for this much in use. What the user has set by GOMEMLIMIT stays.
-func setMemoryLimit(inUse uint64) {
+// setMemoryLimit sets the limit, unless the user has set GOMEMLIMIT.
+func setMemoryLimit(limit int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(MemoryLimit(inUse))
+		debug.SetMemoryLimit(limit)
 	}
 }
 
-// followMemory sets the limit for what is in use now. It needs memory itself, so a calm agent does without.
-func followMemory() {
-	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(live)
-	setMemoryLimit(live[0].Value.Uint64())
+// memoryInUse returns the arguments of MemoryLimit.
+func memoryInUse() (heap, other uint64) {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+	}
+	metrics.Read(samples)
+	heap, other = samples[0].Value.Uint64(), samples[1].Value.Uint64()
+	for _, s := range samples[2:] {
+		other -= s.Value.Uint64()
+	}
+	return heap, other
+}
+
+// returnMemory gives all free memory back to the system. It collects twice, because a sync.Pool keeps
+// its content over one collection. After a transfer, the pool of wireguard-go has buffers of 64 KiB each.
+func returnMemory() {
+	runtime.GC()
+	debug.FreeOSMemory()
 }
