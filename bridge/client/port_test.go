@@ -167,7 +167,7 @@ func TestPortPurgeStuck(t *testing.T) {
 			default:
 			}
 		}
-		if err := p.ResetOutputBuffer(); err != nil || time.Since(began) > time.Second {
+		if err := p.ResetOutputBuffer(); err != nil || time.Since(began) > 0 { // no purge waits for a timer
 			t.Errorf("purged: %v after %v", err, time.Since(began))
 		}
 		if _, err := p.Write([]byte("after")); err != nil {

@@ -48,7 +48,8 @@ type outlet struct {
 	to Sink
 	// delivered is called with the number of places that were delivered. mu is not held.
 	delivered func(n int)
-	// applied is called instead after a control was applied, with the places it counts for.
+	// applied is called instead if the peer waits for the ACK: after a control was applied, and after
+	// a purge has interrupted a write.
 	applied func(n int)
 
 	mu           sync.Mutex
@@ -256,8 +257,10 @@ func (o *outlet) run(ctx context.Context) {
 		n, err := o.to.Write(chunk[:n])
 		o.mu.Lock()
 		o.writing = false
+		count := o.delivered
 		if o.purged {
 			o.purged = false
+			count = o.applied // the ACK of the purge needs these bytes too, and the peer waits for it
 			if !o.stopped && !o.suspended {
 				_ = o.to.SetWriteDeadline(time.Time{})
 			}
@@ -270,7 +273,7 @@ func (o *outlet) run(ctx context.Context) {
 		}
 		o.mu.Unlock()
 		if n > 0 {
-			o.delivered(n)
+			count(n)
 		}
 	}
 }
