@@ -35,8 +35,8 @@ func (p *PTY) SyscallConn() (syscall.RawConn, error) { return p.master, nil }
 // Interrupt makes Read return os.ErrDeadlineExceeded from now on. Before that Read still
 // returns everything that it has taken from the kernel.
 func (p *PTY) Interrupt() {
-	_ = p.master.SetReadDeadline(time.Unix(1, 0)) // in the past; fails only if closed, and then Read ends too
-	p.watch.end(os.ErrDeadlineExceeded)
+	p.watch.end(os.ErrDeadlineExceeded) // first: setReadDeadline looks at it
+	p.setReadDeadline(time.Now())
 }
 
 // Suspend closes our descriptors, and leaves terminal and link as they are, for Adopt. Call
@@ -223,7 +223,7 @@ func newPTY(c *Config) (*PTY, error) {
 		return nil, err
 	}
 	p := &PTY{link: c.Link, framing: c.Line}
-	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = rawio.Write(fd, p.tryBytes) }
+	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = p.writeMaster(fd, p.tryBytes) }
 	p.writePark = p.writeAttempt
 	p.readPark = p.readAttempt
 	return p, nil

@@ -20,11 +20,20 @@
 // wrong. If one app closes, and another opens before Read has run, the package does not
 // notice either.
 //
+// # Repair
+//
 // With EXTPROC the kernel does not act on XON, XOFF and other bytes, and reports every
-// tcsetattr. Some programs clear that bit (c_lflag = 0). The kernel still reports this
-// change. The package then reads the settings and sets the bit again in one step, so that
-// it misses no change. (To lock the bit by TIOCSLCKTRMIOS would be safer, but needs
-// CAP_SYS_ADMIN and makes "stty sane" fail.)
+// tcsetattr. Some apps clear that bit (c_lflag = 0). The kernel reports this change, but
+// no later one. So the package sets the bit again: it repairs the modes.
+//
+// A repair must read all modes and write all of them back. That undoes a change which an
+// app makes in between. node-serialport clears the bit, and sets the baud rate some
+// microseconds later. So the repair waits until the modes have stayed the same for
+// repairDelay. Until then Read looks at the settings itself. The repair comes earlier only
+// if the kernel would alter bytes that are written to the app.
+//
+// A change in the very microsecond of the repair is still lost. To lock the bit by
+// TIOCSLCKTRMIOS would prevent that, but needs CAP_SYS_ADMIN and makes "stty sane" fail.
 //
 // # Order
 //

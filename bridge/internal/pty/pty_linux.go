@@ -44,7 +44,8 @@ type PTY struct {
 	closeOnce sync.Once
 	closeErr  error
 
-	opened atomic.Bool // an app has it open; changed with mu held
+	opened     atomic.Bool // an app has it open; changed with mu held
+	unrepaired atomic.Bool // the modes needed a repair when Read last looked
 
 	// mu is held during each write system call, so that none begins after opened became
 	// false. The fields below are arguments and results of tryOnce. All closures here are
@@ -67,11 +68,13 @@ type PTY struct {
 	readN      int
 	readErr    error
 	readPark   func(fd uintptr) bool
-	last       Event       // the settings of the last event
-	held       []byte      // bytes that Read returns before the last of heldEvents
-	heldEvents []heldEvent // changes of settings that Read will return
-	attached   bool        // Read has returned Opened, and not Closed since
-	noBytesYet bool        // Read has returned no bytes since Opened
+	last       Event        // the settings of the last event
+	modes      unix.Termios // as Read last found them
+	modesSince time.Time    // when they last changed, or an app opened
+	held       []byte       // bytes that Read returns before the last of heldEvents
+	heldEvents []heldEvent  // changes of settings that Read will return
+	attached   bool         // Read has returned Opened, and not Closed since
+	noBytesYet bool         // Read has returned no bytes since Opened
 }
 
 // Open makes a pseudoterminal: raw, without echo, in packet mode with EXTPROC. The link comes
@@ -268,7 +271,7 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 		p.writeErr = ErrNotOpen
 		return true
 	}
-	p.writeN, p.writeErr = rawio.Write(fd, p.writeRest)
+	p.writeN, p.writeErr = p.writeMaster(fd, p.writeRest)
 	return p.writeErr != unix.EAGAIN
 }
 

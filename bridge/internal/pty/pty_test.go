@@ -243,18 +243,6 @@ func TestLineChange(t *testing.T) {
 	r.wantBytes([]byte("x"))
 }
 
-// TestEXTPROCIsArmedAgain: some programs set c_lflag = 0, which clears EXTPROC.
-func TestEXTPROCIsArmedAgain(t *testing.T) {
-	r := open(t, pty.Config{})
-	f := r.openApp()
-	for _, rate := range []uint32{300, 250000, 1234567, 57600} {
-		change(t, f, func(t *unix.Termios) { baud(unix.BOTHER, rate)(t); t.Lflag = 0 })
-		if e := r.want(pty.LineChanged); e.Line.Baud != rate {
-			t.Fatalf("event with %v, want %d", e.Line, rate)
-		}
-	}
-}
-
 // TestBytesPassACookedTerminal: bytes pass unchanged although an app has set modes that
 // normally change or swallow bytes: line editing, echo, signals, XON and XOFF.
 func TestBytesPassACookedTerminal(t *testing.T) {
@@ -264,7 +252,7 @@ func TestBytesPassACookedTerminal(t *testing.T) {
 		size  int
 	}{
 		{"line editing", unix.ICANON | unix.ECHO | unix.ISIG | unix.IEXTEN, 2 << 10}, // the kernel keeps 4 KiB and drops the rest, as on any tty
-		{"no line editing", unix.ECHO | unix.ISIG | unix.IEXTEN, 64 << 10},           // more than the line discipline keeps: see enableReports
+		{"no line editing", unix.ECHO | unix.ISIG | unix.IEXTEN, 64 << 10},           // more than the line discipline keeps: see needsRepair
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			r := open(t, pty.Config{})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -28,6 +29,8 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 			event, err = p.awaitOpen()
 		case len(p.heldEvents) > 0:
 			n, event = p.readHeld(b)
+		case p.noBytesYet || p.unrepaired.Load():
+			n, event, err = p.readChecked(b)
 		default:
 			n, err = p.readMaster(b)
 			n, event, err = p.interpret(b, n, err)
@@ -66,15 +69,18 @@ func (p *PTY) awaitOpen() (Event, error) {
 		return Event{}, err // after Interrupt, an open is left to the process that adopts the terminal
 	}
 	var events int16
+	now := p.last
 	err := p.control(func(fd int) error {
 		var err error
-		events, err = poll(fd)
+		if events, err = poll(fd); err == nil && p.unrepaired.Load() {
+			err = p.snapshot(fd, &now) // an app may have opened, set and closed it without a report
+		}
 		return err
 	})
 	if err != nil {
 		return Event{}, err
 	}
-	if events&unix.POLLHUP == 0 || events&(unix.POLLIN|unix.POLLPRI) != 0 {
+	if events&unix.POLLHUP == 0 || events&(unix.POLLIN|unix.POLLPRI) != 0 || now != p.last {
 		return p.attach()
 	}
 	// The watch began in Open, so it also reports an open right after the poll. It reports
@@ -90,6 +96,7 @@ func (p *PTY) attach() (Event, error) {
 	}
 	p.last = event
 	p.attached, p.noBytesYet = true, true
+	p.modesSince = time.Now() // the app is about to set its modes
 	p.setOpened(true)
 	event.What = Opened
 	return event, nil

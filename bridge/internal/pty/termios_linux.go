@@ -47,39 +47,17 @@ func setInitial(fd int, s line.Settings) error {
 	case line.FlowNone:
 	}
 	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
-	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see arm
+	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see needsRepair
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
 
-// enableReports changes t so that bytes pass unchanged and the kernel reports changes. It returns false if
-// that was so already.
-//
-// VSTOP must equal VSTART. With IXON the kernel searches input that waits for a slow reader for
-// the stop character, even with EXTPROC, and then stops the app's output
-// (n_tty_lookahead_flow_ctrl, since Linux 6.0). It compares with the start character first, so
-// with the same character for both it never stops.
-func enableReports(t *unix.Termios) bool {
-	if t.Lflag&unix.EXTPROC != 0 && t.Cc[unix.VSTOP] == t.Cc[unix.VSTART] {
-		return false
-	}
-	t.Lflag |= unix.EXTPROC
-	t.Cc[unix.VSTOP] = t.Cc[unix.VSTART]
-	return true
-}
-
-// snapshot reads the slave's settings into the event. If an app has undone what arm does, it does
-// it again. A change by an app between these two system calls would be lost, so nothing else
-// happens between them.
+// snapshot reads the slave's settings into the event.
 func (p *PTY) snapshot(fd int, event *Event) error {
 	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
 	if err != nil {
 		return err
 	}
-	if enableReports(t) {
-		if err := unix.IoctlSetTermios(fd, unix.TCSETS2, t); err != nil {
-			return err
-		}
-	}
+	p.noteModes(t)
 	s := line.Settings{Baud: t.Ospeed, DataBits: p.framing.DataBits, Parity: p.framing.Parity}
 	event.LinesOff = t.Cflag&unix.CBAUD == unix.B0
 	if event.LinesOff || s.Baud == 0 {

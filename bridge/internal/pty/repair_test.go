@@ -1,0 +1,154 @@
+package pty_test
+
+import (
+	"errors"
+	"io"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/pty"
+)
+
+func clearLocalModes(t *unix.Termios) { t.Lflag = 0 }
+
+// TestSecondChangeIsKept: node-serialport clears EXTPROC by one call, and sets the baud rate by
+// the next. The pause between them varies, so that the second call meets every step of Read.
+func TestSecondChangeIsKept(t *testing.T) {
+	const rounds = 3000
+	r := open(t, pty.Config{})
+	lost := 0
+	for i := range rounds {
+		rate := uint32(1000 + i)
+		f := r.openApp()
+		change(t, f, func(t *unix.Termios) { t.Lflag = unix.EXTPROC }) // as on a new terminal
+		change(t, f, clearLocalModes)
+		for start := time.Now(); time.Since(start) < time.Duration(i%100)*time.Microsecond; {
+		}
+		change(t, f, baud(unix.BOTHER, rate))
+		write(t, f, []byte("x"))
+		var last pty.Event
+		for g := r.next(); len(g.bytes) == 0; g = r.next() {
+			last = g.event
+		}
+		if last.Line.Baud != rate {
+			lost++
+		}
+		_ = f.Close()
+		for r.next().event.What != pty.Closed {
+		}
+	}
+	if lost > 0 {
+		t.Errorf("the first byte had the old baud rate in %d of %d rounds", lost, rounds)
+	}
+}
+
+// TestChangesAroundARepair: Read notices changes before the repair and after it.
+func TestChangesAroundARepair(t *testing.T) {
+	r := open(t, pty.Config{})
+	f := r.openApp()
+	set := func(rate uint32) {
+		t.Helper()
+		change(t, f, func(t *unix.Termios) { baud(unix.BOTHER, rate)(t); clearLocalModes(t) })
+		if e := r.want(pty.LineChanged); e.Line.Baud != rate {
+			t.Fatalf("event with %v, want %d", e.Line, rate)
+		}
+	}
+	set(300)
+	set(250000)
+	awaitRepair(t, f)
+	write(t, f, []byte("x"))
+	r.wantBytes([]byte("x"))
+	set(1234567)
+	set(57600)
+	awaitRepair(t, f)
+}
+
+// awaitRepair waits until the app's terminal has EXTPROC again. The kernel has no event for that.
+func awaitRepair(t *testing.T, f *os.File) {
+	t.Helper()
+	tick, timeout := time.Tick(time.Millisecond), time.After(patience)
+	for {
+		modes, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS2)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if modes.Lflag&unix.EXTPROC != 0 {
+			return
+		}
+		select {
+		case <-tick:
+		case <-timeout:
+			t.Fatal("EXTPROC stays off")
+		}
+	}
+}
+
+// TestBytesPassBeforeTheRepair tries each mode alone that alters bytes without EXTPROC.
+func TestBytesPassBeforeTheRepair(t *testing.T) {
+	for name, modes := range map[string]unix.Termios{
+		"raw": {}, "icanon": {Lflag: unix.ICANON}, "echo": {Lflag: unix.ECHO}, "isig": {Lflag: unix.ISIG},
+		"ixon": {Iflag: unix.IXON}, "icrnl": {Iflag: unix.ICRNL}, "inlcr": {Iflag: unix.INLCR},
+		"igncr": {Iflag: unix.IGNCR}, "parmrk": {Iflag: unix.PARMRK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := open(t, pty.Config{})
+			f := r.openApp()
+			change(t, f, func(t *unix.Termios) {
+				baud(unix.B300, 300)(t)
+				t.Iflag, t.Lflag = modes.Iflag, modes.Lflag
+				t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0x11, 0x13
+			})
+			r.want(pty.LineChanged)
+			const data = "a\x03\x7f\x13\x11\xff\r\n"
+			write(t, r.pty, []byte(data+"more, so that the read ends if bytes are dropped\n"))
+			have := make([]byte, len(data))
+			if _, err := io.ReadFull(f, have); err != nil || string(have) != data {
+				t.Errorf("the app reads %q, %v, want %q", have, err, data)
+			}
+			write(t, f, []byte("no echo"))
+			r.wantBytes([]byte("no echo"))
+		})
+	}
+}
+
+// TestShortAppsBeforeTheRepair: each app has closed before Read runs. The kernel does not report
+// the change of the second one.
+func TestShortAppsBeforeTheRepair(t *testing.T) {
+	p, err := pty.Open(pty.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = p.Close() }()
+	defer time.AfterFunc(patience, p.Interrupt).Stop()
+	for _, rate := range []uint32{300, 1200} {
+		f := app(t, p.Path())
+		change(t, f, func(t *unix.Termios) { baud(unix.BOTHER, rate)(t); clearLocalModes(t) })
+		_ = f.Close()
+		for _, want := range []pty.What{pty.Opened, pty.Closed} {
+			if _, e, err := p.Read(make([]byte, pty.MinRead)); e.What != want || e.Line.Baud != rate || err != nil {
+				t.Fatalf("Read = %+v, %v, want event %d with %d baud", e, err, want, rate)
+			}
+		}
+	}
+}
+
+// TestInterruptBeforeTheRepair: until the repair Read sets deadlines of its own.
+func TestInterruptBeforeTheRepair(t *testing.T) {
+	for range 50 {
+		r := open(t, pty.Config{})
+		change(t, r.openApp(), func(t *unix.Termios) { baud(unix.B300, 300)(t); clearLocalModes(t) })
+		r.want(pty.LineChanged)
+		r.pty.Interrupt()
+		select {
+		case g := <-r.c:
+			if !errors.Is(g.err, os.ErrDeadlineExceeded) {
+				t.Fatalf("Read after Interrupt = %+v", g)
+			}
+		case <-time.After(patience):
+			t.Fatal("Read goes on after Interrupt")
+		}
+	}
+}
