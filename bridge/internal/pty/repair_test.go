@@ -62,8 +62,12 @@ func TestChangesAroundARepair(t *testing.T) {
 	write(t, f, []byte("x"))
 	r.wantBytes([]byte("x"))
 	set(1234567)
+	start := time.Now()
 	set(57600)
 	awaitRepair(t, f)
+	if took := time.Since(start); took < 20*time.Millisecond {
+		t.Errorf("the repair came %v after a change; the app may not have finished its changes", took)
+	}
 }
 
 // awaitRepair waits until the app's terminal has EXTPROC again. The kernel has no event for that.
