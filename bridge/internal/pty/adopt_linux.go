@@ -35,8 +35,8 @@ func (p *PTY) SyscallConn() (syscall.RawConn, error) { return p.master, nil }
 // Interrupt makes Read return os.ErrDeadlineExceeded from now on. Before that Read still
 // returns everything that it has taken from the kernel.
 func (p *PTY) Interrupt() {
-	p.watch.end(os.ErrDeadlineExceeded) // first: setReadDeadline looks at it
-	p.setReadDeadline(time.Now())
+	p.watch.end(os.ErrDeadlineExceeded)           // first: setReadDeadline looks at it
+	_ = p.master.SetReadDeadline(time.Unix(1, 0)) // in the past; fails only if closed, and then Read ends too
 }
 
 // Suspend closes our descriptors, and leaves terminal and link as they are, for Adopt. Call

@@ -275,6 +275,17 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 	return p.writeErr != unix.EAGAIN
 }
 
+// writeMaster is one write that does not block. If the kernel would alter the bytes, the repair
+// cannot wait.
+func (p *PTY) writeMaster(fd uintptr, b []byte) (int, error) {
+	if p.unrepaired.Load() {
+		if err := repairIf(int(fd), altersInput); err != nil {
+			return 0, err
+		}
+	}
+	return rawio.Write(fd, b)
+}
+
 // notOpen returns ErrClosed after Close, otherwise ErrNotOpen.
 func (p *PTY) notOpen() error {
 	if p.master.Control(func(uintptr) {}) != nil {

@@ -12,7 +12,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 )
 
-func clearLocalModes(t *unix.Termios) { t.Lflag = 0 }
+func baudWithoutEXTPROC(rate uint32) func(*unix.Termios) {
+	return func(t *unix.Termios) { baud(unix.BOTHER, rate)(t); t.Lflag = 0 }
+}
 
 // TestSecondChangeIsKept: node-serialport clears EXTPROC by one call, and sets the baud rate by
 // the next. The pause between them varies, so that the second call meets every step of Read.
@@ -24,7 +26,7 @@ func TestSecondChangeIsKept(t *testing.T) {
 		rate := uint32(1000 + i)
 		f := r.openApp()
 		change(t, f, func(t *unix.Termios) { t.Lflag = unix.EXTPROC }) // as on a new terminal
-		change(t, f, clearLocalModes)
+		change(t, f, func(t *unix.Termios) { t.Lflag = 0 })
 		for start := time.Now(); time.Since(start) < time.Duration(i%100)*time.Microsecond; {
 		}
 		change(t, f, baud(unix.BOTHER, rate))
@@ -51,7 +53,7 @@ func TestChangesAroundARepair(t *testing.T) {
 	f := r.openApp()
 	set := func(rate uint32) {
 		t.Helper()
-		change(t, f, func(t *unix.Termios) { baud(unix.BOTHER, rate)(t); clearLocalModes(t) })
+		change(t, f, baudWithoutEXTPROC(rate))
 		if e := r.want(pty.LineChanged); e.Line.Baud != rate {
 			t.Fatalf("event with %v, want %d", e.Line, rate)
 		}
@@ -129,7 +131,7 @@ func TestShortAppsBeforeTheRepair(t *testing.T) {
 	defer time.AfterFunc(patience, p.Interrupt).Stop()
 	for _, rate := range []uint32{300, 1200} {
 		f := app(t, p.Path())
-		change(t, f, func(t *unix.Termios) { baud(unix.BOTHER, rate)(t); clearLocalModes(t) })
+		change(t, f, baudWithoutEXTPROC(rate))
 		_ = f.Close()
 		for _, want := range []pty.What{pty.Opened, pty.Closed} {
 			if _, e, err := p.Read(make([]byte, pty.MinRead)); e.What != want || e.Line.Baud != rate || err != nil {
@@ -143,7 +145,7 @@ func TestShortAppsBeforeTheRepair(t *testing.T) {
 func TestInterruptBeforeTheRepair(t *testing.T) {
 	for range 50 {
 		r := open(t, pty.Config{})
-		change(t, r.openApp(), func(t *unix.Termios) { baud(unix.B300, 300)(t); clearLocalModes(t) })
+		change(t, r.openApp(), baudWithoutEXTPROC(300))
 		r.want(pty.LineChanged)
 		r.pty.Interrupt()
 		select {
