@@ -48,8 +48,8 @@ type outlet struct {
 	to Sink
 	// delivered is called with the number of places that were delivered. mu is not held.
 	delivered func(n int)
-	// applied is called instead if the peer waits for the ACK: after a control was applied, and after
-	// a purge has interrupted a write.
+	// applied replaces delivered when the peer waits for the ACK. That is so after a control, and
+	// after a purge has interrupted a write.
 	applied func(n int)
 
 	mu           sync.Mutex
@@ -260,7 +260,7 @@ func (o *outlet) run(ctx context.Context) {
 		count := o.delivered
 		if o.purged {
 			o.purged = false
-			count = o.applied // the ACK of the purge needs these bytes too, and the peer waits for it
+			count = o.applied // the peer waits for the purge's ACK, which also covers these bytes
 			if !o.stopped && !o.suspended {
 				_ = o.to.SetWriteDeadline(time.Time{})
 			}

@@ -35,7 +35,7 @@ func (p *PTY) SyscallConn() (syscall.RawConn, error) { return p.master, nil }
 // Interrupt makes Read return os.ErrDeadlineExceeded from now on. Before that Read still
 // returns everything that it has taken from the kernel.
 func (p *PTY) Interrupt() {
-	p.watch.end(os.ErrDeadlineExceeded)           // first: setReadDeadline looks at it
+	p.watch.end(os.ErrDeadlineExceeded)           // must come first, or setReadDeadline could undo the next line
 	_ = p.master.SetReadDeadline(time.Unix(1, 0)) // in the past; fails only if closed, and then Read ends too
 }
 

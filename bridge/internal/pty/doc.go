@@ -32,8 +32,9 @@
 // repairDelay. Until then Read looks at the settings itself. The repair comes earlier only
 // if the kernel would alter bytes that are written to the app.
 //
-// A change in the very microsecond of the repair is still lost. To lock the bit by
-// TIOCSLCKTRMIOS would prevent that, but needs CAP_SYS_ADMIN and makes "stty sane" fail.
+// A repair takes about a microsecond. If an app changes the modes in that time, the change
+// is still lost. TIOCSLCKTRMIOS could lock the bit, but it needs CAP_SYS_ADMIN and makes
+// "stty sane" fail.
 //
 // # Order
 //

@@ -69,8 +69,8 @@ type PTY struct {
 	readErr    error
 	readPark   func(fd uintptr) bool
 	last       Event        // the settings of the last event
-	modes      unix.Termios // as Read last found them
-	modesSince time.Time    // when they last changed, or an app opened
+	modes      unix.Termios // the modes that Read found last
+	modesSince time.Time    // when the modes last changed, or an app opened the terminal
 	held       []byte       // bytes that Read returns before the last of heldEvents
 	heldEvents []heldEvent  // changes of settings that Read will return
 	attached   bool         // Read has returned Opened, and not Closed since
@@ -275,8 +275,8 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 	return p.writeErr != unix.EAGAIN
 }
 
-// writeMaster is one write that does not block. If the kernel would alter the bytes, the repair
-// cannot wait.
+// writeMaster is one write that does not block. If the kernel would alter the bytes,
+// writeMaster first repairs the modes, without repairDelay.
 func (p *PTY) writeMaster(fd uintptr, b []byte) (int, error) {
 	if p.unrepaired.Load() {
 		if err := repairIf(int(fd), altersInput); err != nil {

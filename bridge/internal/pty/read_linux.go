@@ -62,15 +62,15 @@ func (p *PTY) readAttempt(fd uintptr) bool {
 	return p.readErr != unix.EAGAIN
 }
 
-// readChecked is one step of Read that does not rely on the kernel's reports. It waits for the
-// master, then looks at the settings, and only then reads. So it finds each change that an app
-// made before it wrote the bytes. It may return nothing.
+// readChecked waits for the master, then checks the settings, and only then reads. So it finds
+// each change that an app made before it wrote, even if the kernel did not report that change.
+// It also repairs the modes after repairDelay. It may return no bytes and no event.
 func (p *PTY) readChecked(b []byte) (int, Event, error) {
 	ready, err := p.awaitReadable()
 	if err != nil {
 		return 0, Event{}, err
 	}
-	if ready&unix.POLLPRI == 0 { // otherwise the read below gives a report, which comes first
+	if ready&unix.POLLPRI == 0 { // POLLPRI: the kernel has a report, and we must read that first
 		if event, err := p.report(unix.TIOCPKT_IOCTL); err != nil || len(p.heldEvents) > 0 {
 			return 0, event, err
 		}
@@ -98,14 +98,14 @@ func (p *PTY) awaitReadable() (ready int16, err error) {
 		p.setReadDeadline(time.Now().Add(modesPoll))
 		defer p.setReadDeadline(time.Time{})
 	}
-	ended := p.master.Read(func(fd uintptr) bool {
+	waitErr := p.master.Read(func(fd uintptr) bool {
 		ready, err = poll(int(fd))
 		return ready != 0 || err != nil
 	})
 	switch {
-	case errors.Is(ended, os.ErrDeadlineExceeded):
+	case errors.Is(waitErr, os.ErrDeadlineExceeded):
 		return 0, p.watch.reason() // nil, unless Interrupt or Close was called
-	case ended != nil:
+	case waitErr != nil:
 		return 0, ErrClosed
 	}
 	return ready, err
@@ -126,18 +126,20 @@ func (p *PTY) awaitOpen() (Event, error) {
 		return Event{}, err // after Interrupt, an open is left to the process that adopts the terminal
 	}
 	var events int16
-	now := p.last
+	current := p.last
 	err := p.control(func(fd int) error {
 		var err error
 		if events, err = poll(fd); err == nil && p.unrepaired.Load() {
-			err = p.snapshot(fd, &now) // an app may have opened, set and closed it without a report
+			// An app may have changed the settings and closed already. Without EXTPROC the
+			// kernel does not report that.
+			err = p.snapshot(fd, &current)
 		}
 		return err
 	})
 	if err != nil {
 		return Event{}, err
 	}
-	if events&unix.POLLHUP == 0 || events&(unix.POLLIN|unix.POLLPRI) != 0 || now != p.last {
+	if events&unix.POLLHUP == 0 || events&(unix.POLLIN|unix.POLLPRI) != 0 || current != p.last {
 		return p.attach()
 	}
 	// The watch began in Open, so it also reports an open right after the poll. It reports
@@ -153,7 +155,7 @@ func (p *PTY) attach() (Event, error) {
 	}
 	p.last = event
 	p.attached, p.noBytesYet = true, true
-	p.modesSince = time.Now() // the app is about to set its modes
+	p.modesSince = time.Now() // delays the repair: apps set their modes right after they open
 	p.setOpened(true)
 	event.What = Opened
 	return event, nil

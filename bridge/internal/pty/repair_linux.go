@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// repairDelay is how long the modes must stay the same before a repair. It is no round
-	// number, because apps wait for round times between two changes.
+	// repairDelay is how long the modes must stay the same before a repair. Apps often wait 20
+	// or 50 ms between two changes. The repair must not come at the same moment.
 	repairDelay = 37 * time.Millisecond
-	// modesPoll is how often Read looks at the modes until then.
+	// modesPoll is how often Read reads the modes while they need a repair.
 	modesPoll = time.Millisecond
 )
 
@@ -24,18 +24,19 @@ func needsRepair(t *unix.Termios) bool {
 	return t.Lflag&unix.EXTPROC == 0 || t.Cc[unix.VSTOP] != t.Cc[unix.VSTART]
 }
 
-// altersInput reports whether the kernel would change, drop or echo bytes for the app until the
-// repair.
+// altersInput reports whether the kernel changes, drops or echoes the app's input with these
+// modes, if they are not repaired.
 func altersInput(t *unix.Termios) bool {
 	return t.Lflag&(unix.ICANON|unix.ECHO|unix.ISIG) != 0 ||
 		t.Iflag&(unix.IXON|unix.ICRNL|unix.INLCR|unix.IGNCR|unix.PARMRK) != 0
 }
 
-// repairIf repairs the modes if they need it and due returns true. The kernel reports a repair like
-// any other change. A change by an app between the two system calls is lost, so due must be quick.
-func repairIf(fd int, due func(*unix.Termios) bool) error {
+// repairIf repairs the modes if they need it and condition returns true. The kernel reports a
+// repair like any other change. condition must be quick: if an app changes the modes while it
+// runs, the repair overwrites that change.
+func repairIf(fd int, condition func(*unix.Termios) bool) error {
 	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
-	if err != nil || !needsRepair(t) || !due(t) {
+	if err != nil || !needsRepair(t) || !condition(t) {
 		return err
 	}
 	t.Lflag |= unix.EXTPROC
@@ -43,7 +44,7 @@ func repairIf(fd int, due func(*unix.Termios) bool) error {
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
 
-// noteModes notes the modes that Read has found. Each change postpones the repair.
+// noteModes starts repairDelay again if the modes have changed. It also sets p.unrepaired.
 func (p *PTY) noteModes(t *unix.Termios) {
 	if *t != p.modes {
 		p.modes, p.modesSince = *t, time.Now()

@@ -17,7 +17,7 @@ func baudWithoutEXTPROC(rate uint32) func(*unix.Termios) {
 }
 
 // TestSecondChangeIsKept: node-serialport clears EXTPROC by one call, and sets the baud rate by
-// the next. The pause between them varies, so that the second call meets every step of Read.
+// the next. The test varies the pause, so that the second call comes at different steps of Read.
 func TestSecondChangeIsKept(t *testing.T) {
 	const rounds = 3000
 	r := open(t, pty.Config{})
@@ -92,7 +92,7 @@ func awaitRepair(t *testing.T, f *os.File) {
 	}
 }
 
-// TestBytesPassBeforeTheRepair tries each mode alone that alters bytes without EXTPROC.
+// TestBytesPassBeforeTheRepair: without EXTPROC, some modes alter bytes. The test sets one at a time.
 func TestBytesPassBeforeTheRepair(t *testing.T) {
 	for name, modes := range map[string]unix.Termios{
 		"raw": {}, "icanon": {Lflag: unix.ICANON}, "echo": {Lflag: unix.ECHO}, "isig": {Lflag: unix.ISIG},
@@ -141,7 +141,8 @@ func TestShortAppsBeforeTheRepair(t *testing.T) {
 	}
 }
 
-// TestInterruptBeforeTheRepair: until the repair Read sets deadlines of its own.
+// TestInterruptBeforeTheRepair: Read sets deadlines while it waits for the repair. These must not
+// undo Interrupt.
 func TestInterruptBeforeTheRepair(t *testing.T) {
 	for range 50 {
 		r := open(t, pty.Config{})

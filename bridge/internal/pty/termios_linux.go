@@ -51,7 +51,7 @@ func setInitial(fd int, s line.Settings) error {
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
 
-// snapshot reads the slave's settings into the event.
+// snapshot reads the slave's settings into the event, and notes whether the modes need a repair.
 func (p *PTY) snapshot(fd int, event *Event) error {
 	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
 	if err != nil {
