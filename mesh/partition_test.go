@@ -91,9 +91,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	}
 	time.Sleep(50 * time.Minute)
 	for half, one := range halves {
-		if p := disagreement(one); p != "" {
-			t.Fatalf("half %d is not healthy after an hour: %s", half, p)
-		}
+		requireHealthy(t, fmt.Sprintf("half %d after an hour", half), one)
 		for _, n := range one {
 			for _, other := range halves[1-half] {
 				if n.State(other) == mesh.Alive {
@@ -114,8 +112,21 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 		}
 		time.Sleep(30 * time.Second)
 	}
-	if p := disagreement(all); p != "" {
-		t.Errorf("three minutes later: %s", p)
-	}
+	requireHealthy(t, "the mesh three minutes later", all)
 	return took
+}
+
+// requireHealthy fails the test unless all nodes take each other for alive now, and have
+// each other's newest records soon. On a network with losses a record can be on its way at
+// any time: a lost ping makes a member suspect, and the member answers with a new record.
+func requireHealthy(t *testing.T, what string, nodes []*meshtest.Node) {
+	t.Helper()
+	for _, viewer := range nodes {
+		for _, n := range nodes {
+			if s := viewer.State(n); s != mesh.Alive {
+				t.Fatalf("%s: %s is %v at %s", what, n.Name, s, viewer.Name)
+			}
+		}
+	}
+	until(t, 5*time.Second, "the newest records in "+what, func() string { return disagreement(nodes) })
 }
