@@ -84,14 +84,16 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 			return false
 		}
 		var added bool
-		added, err = ring.Add(next)
+		if added, err = ring.Add(next); added {
+			// Do this before rotateLoop sees the key. Later it could overwrite the loop's result.
+			t.log.Info("cluster secret rotation begins", "key", number)
+			t.setRotation(Rotation{Number: number, Phase: PhaseHandOut})
+		}
 		return added
 	})
 	if err != nil {
 		return 0, fmt.Errorf("rotate cluster secret: %w", err)
 	}
-	t.log.Info("cluster secret rotation begins", "key", number)
-	t.setRotation(Rotation{Number: number, Phase: PhaseHandOut})
 	return number, nil
 }
 
