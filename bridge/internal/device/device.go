@@ -282,8 +282,8 @@ func (d *Device) install(ctx context.Context, wanted PortSpec, port slot.Port, r
 	d.setFaultLocked(nil)
 	d.release = release
 	d.opens++
-	d.answerRequestsLocked()
 	d.slot.Put(port, func() { release(errWritesFail) })
+	d.answerRequestsLocked() // after Put: the callers look into the slot at once
 	d.log.Info("port opened", "path", wanted.Path)
 	d.config.Changed()
 	return true
