@@ -65,7 +65,7 @@ type PortEvent struct {
 	Text      string
 }
 
-// modemTimeout is how long GetModemStatusBits waits for the first state of the modem lines.
+// modemTimeout is how long Modem waits for the first state of the modem lines.
 const modemTimeout = 2 * time.Second
 
 // Port is a device opened as a serial port. It satisfies serial.Port of go.bug.st/serial. All methods

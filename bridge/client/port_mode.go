@@ -49,10 +49,18 @@ func (p *Port) SetLine(s line.Settings) error {
 func (p *Port) Line() line.Settings { return p.state().line }
 
 // Modem returns the modem lines whose state is known, outputs included, and those that are on. The
-// device's node reports each change. Both are empty if the device has no modem lines.
+// device's node reports each change. Both are empty if the device has no modem lines. Right after
+// the open, Modem waits for the first report, two seconds at most.
 func (p *Port) Modem() (known, on line.ModemLines) {
-	s := p.state()
-	return s.known, s.on
+	has := p.state().signals
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	late := false
+	defer p.after(modemTimeout, &late).Stop()
+	for p.known == 0 && has && !late && !p.closed && !p.over {
+		p.changed.Wait()
+	}
+	return p.known, p.on & p.known
 }
 
 // Note describes an unusual state of the device for people; empty: all is normal.
@@ -177,21 +185,16 @@ func (p *Port) drive(mask, on line.ModemLines) error {
 // each change at once: so the result is half a round trip old. Without modem lines the error is a
 // PortError of serial.FunctionNotImplemented.
 func (p *Port) GetModemStatusBits() (*serial.ModemStatusBits, error) {
-	has := p.state().signals
+	known, on := p.Modem()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late := false
-	defer p.after(modemTimeout, &late).Stop()
-	for p.known == 0 && has && !late && !p.closed && !p.over {
-		p.changed.Wait()
-	}
 	if err := p.endedLocked("read modem lines of"); err != nil {
 		return nil, err
 	}
-	if p.known == 0 {
+	if known == 0 {
 		return nil, portError(Errorf(Unsupported, "", "read modem lines of device %q: it has none", p.device))
 	}
-	return &serial.ModemStatusBits{CTS: p.on.Has(line.CTS), DSR: p.on.Has(line.DSR), RI: p.on.Has(line.RI), DCD: p.on.Has(line.DCD)}, nil
+	return &serial.ModemStatusBits{CTS: on.Has(line.CTS), DSR: on.Has(line.DSR), RI: on.Has(line.RI), DCD: on.Has(line.DCD)}, nil
 }
 
 // Break sends a break and returns after it. The device's node measures the length: 1 ms to 10 s.
