@@ -94,10 +94,10 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 		return j.exchange(ctx, i)
 	case strings.Contains(strings.ToLower(to), "ssi1"):
 		return secret, "", wrongUsage("%v; copy the whole invitation again", err)
-	case errors.Is(err, identity.ErrLater):
-		return secret, "", wrongUsage("%v", err)
 	case strings.Contains(strings.ToLower(to), "ssp1"):
 		return secret, "", wrongUsage("join: this is the cluster secret, not an invitation. Run \"serialspan join HOST\" and paste the secret when asked: other users can read a command line")
+	case errors.Is(err, identity.ErrLater): // last: the random part of a secret can contain "ssi2"
+		return secret, "", wrongUsage("%v", err)
 	}
 	if strings.ContainsAny(to, " \t") {
 		return secret, "", wrongUsage("join %q: this is neither an invitation nor HOST[:PORT] of a machine of the cluster", to)
