@@ -357,8 +357,12 @@ func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 		b := net.Start("b", chat)
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
 		for _, pair := range [][2]*meshtest.Node{{a, b}, {b, a}, {a, b}, {b, a}} {
+			synctest.Wait() // until both have closed the last stream: an open one keeps its peer
 			a.RemoveIdlePeers()
 			b.RemoveIdlePeers()
+			if left := a.Status().Peers + b.Status().Peers; left > 0 {
+				t.Fatalf("%d peers were not removed", left)
+			}
 			if first := say(t, pair[0], pair[1]); first > 250*time.Millisecond {
 				t.Errorf("first byte from %s after the peers were removed took %v", pair[0].Name, first)
 			}

@@ -182,15 +182,21 @@ func TestSessionRefused(t *testing.T) {
 func TestStreamsOfUser(t *testing.T) {
 	agent := newAgent()
 	socket := serve(t, agent)
-	for range 8 { // without OPEN
-		dial(t, socket, "device=x")
+	var silent []*program
+	for range 9 {
+		silent = append(silent, dial(t, socket, "device=x"))
 	}
-	until(t, "a ninth stream is refused", func() bool { // each counts a moment after it began
-		p := dial(t, socket, "device=x")
-		p.open(session.Open{ID: session.ID{1}})
-		_, err := p.r.Peek(1)
-		return err != nil
-	})
+	// The agent counts the streams in any order. It closes the ninth without a frame. The
+	// others get a CLOSE when their time for an OPEN is over.
+	refused := 0
+	for _, p := range silent {
+		if _, err := p.r.Peek(1); err != nil {
+			refused++
+		}
+	}
+	if refused != 1 {
+		t.Errorf("%d of 9 streams without an OPEN were refused, want 1", refused)
+	}
 }
 
 // TestAgentRestarts: a session outlives the server, and not a byte is lost.
