@@ -276,9 +276,12 @@ func (w *World) Freeze() {
 
 // RestartOwner kills the Publisher and starts another, as a new process does.
 func (w *World) RestartOwner(config publish.Config) {
+	var wasDown bool
+	w.Set(func() { wasDown, w.Down = w.Down, true }) // no new streams while there is no owner
 	w.ownerStop()
 	w.owner.Wait()
 	w.startOwner(config)
+	w.Set(func() { w.Down = wasDown })
 	synctest.Wait()
 }
 
