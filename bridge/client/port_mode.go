@@ -186,9 +186,7 @@ func (p *Port) drive(mask, on line.ModemLines) error {
 // PortError of serial.FunctionNotImplemented.
 func (p *Port) GetModemStatusBits() (*serial.ModemStatusBits, error) {
 	known, on := p.Modem()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := p.endedLocked("read modem lines of"); err != nil {
+	if err := p.ended("read modem lines of"); err != nil {
 		return nil, err
 	}
 	if known == 0 {
