@@ -357,7 +357,7 @@ func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 		b := net.Start("b", chat)
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
 		for _, pair := range [][2]*meshtest.Node{{a, b}, {b, a}, {a, b}, {b, a}} {
-			synctest.Wait() // until both have closed the last stream: an open one keeps its peer
+			synctest.Wait() // both must close the last stream: a peer with an open stream is not idle
 			a.RemoveIdlePeers()
 			b.RemoveIdlePeers()
 			if left := a.Status().Peers + b.Status().Peers; left > 0 {

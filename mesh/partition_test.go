@@ -116,9 +116,9 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	return took
 }
 
-// requireHealthy fails the test unless all nodes take each other for alive now, and have
-// each other's newest records soon. On a network with losses a record can be on its way at
-// any time: a lost ping makes a member suspect, and the member answers with a new record.
+// requireHealthy checks that each node sees all nodes as alive now. Then it waits until all
+// have the newest records. A record can be on its way at any time: after a lost ping the
+// others suspect a member, and that member answers with a new record.
 func requireHealthy(t *testing.T, what string, nodes []*meshtest.Node) {
 	t.Helper()
 	for _, viewer := range nodes {

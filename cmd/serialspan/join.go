@@ -96,7 +96,7 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 		return secret, "", wrongUsage("%v; copy the whole invitation again", err)
 	case strings.Contains(strings.ToLower(to), "ssp1"):
 		return secret, "", wrongUsage("join: this is the cluster secret, not an invitation. Run \"serialspan join HOST\" and paste the secret when asked: other users can read a command line")
-	case errors.Is(err, identity.ErrLater): // last: the random part of a secret can contain "ssi2"
+	case errors.Is(err, identity.ErrLater): // check this last: a secret can contain "ssi2" by chance
 		return secret, "", wrongUsage("%v", err)
 	}
 	if strings.ContainsAny(to, " \t") {

@@ -283,7 +283,7 @@ func (d *Device) install(ctx context.Context, wanted PortSpec, port slot.Port, r
 	d.release = release
 	d.opens++
 	d.slot.Put(port, func() { release(errWritesFail) })
-	d.answerRequestsLocked() // after Put: the callers look into the slot at once
+	d.answerRequestsLocked() // after Put: callers of requestPort use the slot at once
 	d.log.Info("port opened", "path", wanted.Path)
 	d.config.Changed()
 	return true

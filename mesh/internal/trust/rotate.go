@@ -85,7 +85,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		}
 		var added bool
 		if added, err = ring.Add(next); added {
-			// Do this before rotateLoop sees the key. Later it could overwrite the loop's result.
+			// Set the first phase before rotateLoop sees the key. The loop sets the later phases.
 			t.log.Info("cluster secret rotation begins", "key", number)
 			t.setRotation(Rotation{Number: number, Phase: PhaseHandOut})
 		}

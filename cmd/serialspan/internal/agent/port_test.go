@@ -574,7 +574,7 @@ func TestPortKilled(t *testing.T) {
 	if _, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{}); !errors.Is(err, client.Busy) {
 		t.Fatalf("it does not hold the port: %v", err)
 	}
-	// The registry follows a moment later. Until then "available" is the state before the open.
+	// The registry still says "available" for a moment after the open.
 	edge.until("the stick is in use", func() bool { return !edge.available("stick")() })
 	program.Process.Kill()
 	program.Wait()
