@@ -140,6 +140,7 @@ const (
 
 // Device is a published serial device, as its owner describes it, with what this machine knows.
 // While Conflict is set, other devices have the same Name; Name@Node is always unique.
+// Until this machine knows the owner's name, Node is the short NodeID and the device is away.
 type Device struct {
 	registry.Device
 	Node     string          `json:"node"` // the owner

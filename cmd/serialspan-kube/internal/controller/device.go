@@ -32,6 +32,9 @@ func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.De
 		pairs[d.Name] = pair{SerialDevice: d}
 	}
 	for _, d := range devices {
+		if lacksNodeName(d) {
+			continue // Spec.Hardware would keep the wrong name for ever
+		}
 		if wrong := validation.IsDNS1123Label(d.Name); len(wrong) > 0 {
 			if !c.refused[d.Name] {
 				c.Log.Warn("Kubernetes does not allow the name of this device; publish it with another name of small letters, digits and '-'", "device", d.Name)

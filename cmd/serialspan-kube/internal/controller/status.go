@@ -41,6 +41,12 @@ func hardwareOf(d client.Device) string {
 	return text
 }
 
+// lacksNodeName reports whether hardwareOf needs the name of the device's node, and the agent does not know
+// that name yet. The devices of a new node often arrive a moment before its name.
+func lacksNodeName(d client.Device) bool {
+	return !d.Hardware.HasOwnSerial() && d.State == client.DeviceAway && d.Node == d.NodeID.Short()
+}
+
 // quote returns a text as JSON that is safe between single quotes in a shell. A stick may have any serial
 // number.
 func quote(s string) string {
