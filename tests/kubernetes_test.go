@@ -117,7 +117,7 @@ func (w *kubeWorld) firstHour() {
 	say := func(what string) { w.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), what) }
 	w.install()
 	say("helm install")
-	w.WaitFor("the device", patience, "wait", "--for=condition=Ready", "serialdevice/attic-meter", "--timeout=1s")
+	w.waitReady("attic-meter")
 	say("kubectl get serialdevices\n" + w.MustKubectl("get", "serialdevices"))
 	app := w.open("meter", "default", "attic-meter", "kubernetes.io/hostname: n2")
 	defer app.Close()
@@ -134,10 +134,23 @@ func (w *kubeWorld) install() {
 	}
 }
 
+// waitReady waits until pods can get a device. If they never can, it says the controller's reason.
+func (w *kubeWorld) waitReady(device string) {
+	w.t.Helper()
+	lab.WaitFor(w.t, device+" to be ready", patience, func() error {
+		_, err := w.Kubectl("wait", "--for=condition=Ready", "serialdevice/"+device, "--timeout=1s")
+		if err != nil {
+			row, _ := w.Kubectl("get", "serialdevice", device, "--output=wide", "--no-headers") // empty if there is no such object
+			return fmt.Errorf("%s: %w", strings.TrimSpace(row), err)
+		}
+		return nil
+	})
+}
+
 // joinGarage lets a machine outside of the cluster in.
 func (w *kubeWorld) joinGarage() {
 	w.garage = w.joinAs("garage", lab.Device("garage-zwave", w.sticks["garage-zwave"].Path))
-	w.WaitFor("the device outside", patience, "wait", "--for=condition=Ready", "serialdevice/garage-zwave", "--timeout=1s")
+	w.waitReady("garage-zwave")
 }
 
 // joinAs starts an agent on a machine outside of the cluster.
@@ -433,5 +446,5 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 		return nil
 	})
 	w.install()
-	w.WaitFor("the device outside", patience, "wait", "--for=condition=Ready", "serialdevice/garage-zwave", "--timeout=1s")
+	w.waitReady("garage-zwave")
 }

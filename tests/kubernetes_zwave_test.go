@@ -52,7 +52,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 		machines = append(machines, v)
 	}
 	unplug := machines[0].PlugUSB(stick)
-	w.WaitFor("the stick in the shed", patience, "wait", "--for=condition=Ready", "serialdevice/house-zwave", "--timeout=1s")
+	w.waitReady("house-zwave")
 	w.Apply(kubeDriver)
 	w.WaitFor("the driver", patience, "rollout", "status", "deployment/driver", "--timeout=5s")
 	driver := w.follow(t, "deployment/driver")
