@@ -134,7 +134,7 @@ func (w *kubeWorld) install() {
 	}
 }
 
-// waitReady waits until pods can get a device. If they never can, it says the controller's reason.
+// waitReady waits until pods can get a device. After a timeout, the error has the device's status.
 func (w *kubeWorld) waitReady(device string) {
 	w.t.Helper()
 	lab.WaitFor(w.t, device+" to be ready", patience, func() error {

@@ -33,7 +33,7 @@ func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.De
 	}
 	for _, d := range devices {
 		if lacksNodeName(d) {
-			continue // Spec.Hardware would keep the wrong name for ever
+			continue // wait for the node's name: the controller writes Spec.Hardware only once
 		}
 		if wrong := validation.IsDNS1123Label(d.Name); len(wrong) > 0 {
 			if !c.refused[d.Name] {

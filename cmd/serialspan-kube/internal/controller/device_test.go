@@ -10,7 +10,7 @@ import (
 )
 
 // TestDeviceBeforeItsNode: the agent may hear of a device before it knows the name of the device's node.
-// The device is ready when the name has arrived, and is never taken for another stick.
+// The device must be ready after the name arrives. The controller must never report another stick.
 func TestDeviceBeforeItsNode(t *testing.T) {
 	id := identity.NodeID{1, 2, 3}
 	byPath := stick("garage", "", client.DeviceAvailable)
@@ -26,7 +26,7 @@ func TestDeviceBeforeItsNode(t *testing.T) {
 			early := device
 			early.Node, early.State = id.Short(), client.DeviceAway
 			var known []serialdevice.SerialDevice
-			for step, heard := range []client.Device{early, device, early, device} { // the second time from a new agent
+			for step, heard := range []client.Device{early, device, early, device} { // a new agent starts after two steps
 				for _, p := range new(Controller).pair(known, []client.Device{heard}) {
 					p.Spec.Hardware, p.Status = statusOf(p.Name, p.Spec.Hardware, p.named)
 					if ready := p.Status.Conditions[0]; ready.Reason == reasonOther {

@@ -41,8 +41,8 @@ func hardwareOf(d client.Device) string {
 	return text
 }
 
-// lacksNodeName reports whether hardwareOf needs the name of the device's node, and the agent does not know
-// that name yet. The devices of a new node often arrive a moment before its name.
+// lacksNodeName reports whether it is too early for hardwareOf. For a stick without a serial number,
+// hardwareOf needs the node's name. The agent may learn that name a moment later than the node's devices.
 func lacksNodeName(d client.Device) bool {
 	return !d.Hardware.HasOwnSerial() && d.State == client.DeviceAway && d.Node == d.NodeID.Short()
 }
