@@ -25,7 +25,7 @@ const module = "github.com/serialspan/serialspan"
 // where it belongs, and DESIGN's picture of the house with it. An entry that
 // ends in "/..." covers all below it.
 var floors = [][]string{
-	{"mesh/sorting"},
+	{"mesh/sorting", "tests/seeds"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/canonical", "mesh/internal/quota"},                                                                                                               // values
 	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "registry", "bridge/capture"}, // pure machines
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile"},

@@ -1,0 +1,88 @@
+// Package seeds gives the randomized tests of this repository their seeds. It is
+// outside of an internal folder only because the tests of every tree import it.
+//
+//	go test                     the same seeds each time: 1, 2, 3 …
+//	go test -short              the first quarter of them
+//	SERIALSPAN_SOAK=10          fresh seeds, ten times as many; make soak sets it
+//	SERIALSPAN_SEED=4711        this seed alone
+//
+// A test that fails prints its seed. The seed doesn't decide how goroutines are
+// scheduled, so a failure may need several runs to show again.
+package seeds
+
+import (
+	"iter"
+	"math/rand/v2"
+	"os"
+	"strconv"
+	"testing"
+)
+
+const (
+	soakVariable = "SERIALSPAN_SOAK"
+	seedVariable = "SERIALSPAN_SEED"
+)
+
+// Few returns the seeds for a loop that can afford n rounds in the gate. The loop
+// ends at the first seed with which the test has failed.
+func Few(tb testing.TB, n int) iter.Seq[uint64] {
+	tb.Helper()
+	first, count := choose(tb, uint64(n))
+	return func(yield func(uint64) bool) {
+		seed, running := first, true
+		tb.Cleanup(func() {
+			if running && tb.Failed() {
+				tb.Logf("repeat with %s=%d", seedVariable, seed)
+			}
+		})
+		for ; seed-first < count; seed++ {
+			if !yield(seed) || tb.Failed() {
+				return
+			}
+		}
+		running = false
+	}
+}
+
+// One returns the seed for a test that runs once.
+func One(tb testing.TB) uint64 {
+	tb.Helper()
+	for seed := range Few(tb, 1) {
+		return seed
+	}
+	panic("seeds: Few has no seed")
+}
+
+// IsSoak reports whether this is a long run, which can afford larger cases too.
+func IsSoak(tb testing.TB) bool {
+	tb.Helper()
+	times, _ := number(tb, soakVariable)
+	return times > 1
+}
+
+func choose(tb testing.TB, n uint64) (first, count uint64) {
+	tb.Helper()
+	if seed, set := number(tb, seedVariable); set {
+		return seed, 1
+	}
+	if times, _ := number(tb, soakVariable); times > 0 {
+		return rand.Uint64N(1 << 48), n * times
+	}
+	if testing.Short() {
+		return 1, (n + 3) / 4
+	}
+	return 1, n
+}
+
+func number(tb testing.TB, variable string) (n uint64, set bool) {
+	tb.Helper()
+	text := os.Getenv(variable)
+	if text == "" {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		tb.Fatalf("%s=%q is not a number", variable, text)
+	}
+	return n, true
+}
