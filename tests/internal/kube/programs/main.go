@@ -1,9 +1,13 @@
 // Command programs is a Kubernetes in one program: etcd, the control plane, the kubelet,
-// kube-proxy, CoreDNS, kubectl and Helm, by the name that it is called by. That is a third
+// kube-proxy, CoreDNS and kubectl, by the name that it is called by. That is a third
 // of the size of them all.
 //
 // It is a module of its own, so that these libraries are none of SerialSpan's. Its tools
-// are what a node needs beside it.
+// are what a node needs beside it. Debian and conda-forge have none of these programs in a
+// version that this Kubernetes works with.
+//
+// Libraries that cmd/serialspan-kube uses too have the same versions in both modules. Then
+// client-go is compiled once, which saves minutes on a fresh machine.
 package main
 
 import (
@@ -18,7 +22,6 @@ import (
 	_ "github.com/coredns/coredns/plugin/ready"
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/server/v3/etcdmain"
-	helm "helm.sh/helm/v4/pkg/cmd"
 	"k8s.io/component-base/cli"
 	kubectl "k8s.io/kubectl/pkg/cmd"
 	apiserver "k8s.io/kubernetes/cmd/kube-apiserver/app"
@@ -48,7 +51,6 @@ func main() {
 		"kube-network-policies": func() (*cobra.Command, error) {
 			return &cobra.Command{RunE: func(c *cobra.Command, _ []string) error { return enforcePolicies(c.Context()) }}, nil
 		},
-		"helm": func() (*cobra.Command, error) { return helm.NewRootCmd(os.Stdout, os.Args[1:], helm.SetupLogging) },
 	}
 	create := commands[name]
 	if create == nil {
