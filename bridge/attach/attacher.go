@@ -33,6 +33,11 @@ type Config struct {
 	// Agent is for a program that is not the agent: the agent finds the devices and dials
 	// their nodes. Then the four fields above, Hold and Window have no effect. Default: nil.
 	Agent *client.Client
+	// Query is for a program with Agent that decides itself which stick a name means. It
+	// returns what to ask the agent for, such as NAME@NODE. It is called before each attempt
+	// to reach the device of an attachment. After an error the application waits, as for a
+	// device that is away. Default: the attachment's device as it is.
+	Query func(ctx context.Context, device string) (string, error)
 	// Devpts returns the absolute path of the devpts in which to make the terminal for a
 	// link, "" for /dev/pts. Default: always /dev/pts.
 	Devpts func(link string) string
@@ -65,6 +70,9 @@ func (c Config) withDefaults() Config {
 		c.Dial = func(context.Context, identity.NodeID) (net.Conn, error) {
 			return nil, errors.New("no mesh")
 		}
+	}
+	if c.Query == nil {
+		c.Query = func(_ context.Context, device string) (string, error) { return device, nil }
 	}
 	if c.Devpts == nil {
 		c.Devpts = func(string) string { return "" }
@@ -124,7 +132,16 @@ func New(config Config) *Attacher {
 // useConfig returns the configuration for one use of a device. Call leave after the use.
 func (a *Attacher) useConfig(device string) (config use.Config, leave func()) {
 	if a.config.Agent != nil {
-		return a.config.Agent.Attached(device)
+		config, leave = a.config.Agent.Attached(device)
+		resolve := config.Resolve
+		config.Resolve = func(ctx context.Context, device string) (use.Target, error) {
+			query, err := a.config.Query(ctx, device)
+			if err != nil {
+				return use.Target{}, err
+			}
+			return resolve(ctx, query)
+		}
+		return config, leave
 	}
 	c := a.config
 	return use.Config{Resolve: c.Resolve, Opened: c.Opened, Watch: c.Watch, Dial: c.Dial, Hold: c.Hold, Window: c.Window}, func() {}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -82,11 +83,11 @@ type request struct {
 	reader *bufio.Reader
 }
 
-func (w *agentDialer) resolve(ctx context.Context, _ string) (use.Target, error) {
+func (w *agentDialer) resolve(ctx context.Context, query string) (use.Target, error) {
 	if w.found != nil {
 		w.found.conn.Close()
 	}
-	r, d, err := w.ask(ctx, url.Values{"device": {w.query}})
+	r, d, err := w.ask(ctx, url.Values{"device": {cmp.Or(query, w.query)}})
 	w.found = r
 	settings, _ := line.Parse(d.Line) // zero if it is empty
 	return use.Target{Owner: d.NodeID, Node: d.Node, Device: d.Name, Stick: d.Hardware, Line: settings}, err
