@@ -42,7 +42,7 @@ func checkKubeSpan(p facts) []finding {
 	case k != nil && !k.Present:
 		return []finding{{
 			What: "KubeSpan", Evidence: k.Detail + "; members are reached without KubeSpan",
-			Do: "look at \"talosctl get kubespanstatus\" and \"talosctl get links kubespan\"; if the link does not belong to Talos, set mesh.kubespan: off",
+			Do: "look at \"talosctl get kubespanpeerstatuses\" and \"talosctl get links kubespan\"; if the link does not belong to Talos, set mesh.kubespan: off",
 		}}
 	case k != nil:
 		return slices.Concat(checkKubeSpanRights(k), checkKubeSpanRoutes(k), checkKubeSpanPeers(k), checkKubeSpanMembers(p, k))
@@ -77,7 +77,7 @@ func checkKubeSpanRights(k *client.KubeSpan) []finding {
 
 // checkKubeSpanRoutes checks the rule and the route that Talos makes for the link.
 func checkKubeSpanRoutes(k *client.KubeSpan) []finding {
-	const do = "nothing for SerialSpan, which uses KubeSpan's own addresses. Traffic of other programs to node addresses doesn't go through KubeSpan: \"talosctl get routingrules,routes\" shows why"
+	const do = "nothing for SerialSpan, which uses KubeSpan's own addresses. Traffic of other programs to node addresses doesn't go through KubeSpan: \"talosctl get routingrules\" and \"talosctl get routes\" show why"
 	switch {
 	case !k.Rule:
 		return []finding{{What: "KubeSpan routing", Evidence: "no rule sends packets marked 0x40/0x60 to table 180", Do: do, Hint: true}}

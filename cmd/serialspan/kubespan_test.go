@@ -27,12 +27,12 @@ func TestDiagnoseKubeSpan(t *testing.T) {
 	}{
 		"well": {func(p *facts, _ *client.KubeSpan) { p.nodes[0].Path, p.nodes[0].KubeSpan = "kubespan", ula }, nil},
 		"not present": {func(_ *facts, k *client.KubeSpan) { k.Present, k.Detail = false, "link kubespan is hardware" }, []string{
-			"KubeSpan | link kubespan is hardware; members are reached without KubeSpan | talosctl"}},
+			"KubeSpan | link kubespan is hardware; members are reached without KubeSpan | talosctl get kubespanpeerstatuses"}},
 		"no rights": {func(_ *facts, k *client.KubeSpan) {
 			k.Rights, k.Bypass, k.Peers, k.Detail = "address only", "relay", nil, "peers of kubespan not read"
 		}, []string{"?rights for KubeSpan | peers of kubespan not read | NET_ADMIN", "?rights past KubeSpan | may not mark | relay"}},
-		"no rule":  {func(_ *facts, k *client.KubeSpan) { k.Rule, k.Forced = false, false }, []string{"?KubeSpan routing | no rule | talosctl"}},
-		"no route": {func(_ *facts, k *client.KubeSpan) { k.Forced = false }, []string{"?KubeSpan routing | table 180 lacks | talosctl"}},
+		"no rule":  {func(_ *facts, k *client.KubeSpan) { k.Rule, k.Forced = false, false }, []string{`?KubeSpan routing | no rule | "talosctl get routingrules"`}},
+		"no route": {func(_ *facts, k *client.KubeSpan) { k.Forced = false }, []string{`?KubeSpan routing | table 180 lacks | "talosctl get routes"`}},
 		"silent peers": {func(_ *facts, k *client.KubeSpan) {
 			k.Peers[0].State, k.Peers[1].State, k.Peers[1].Endpoint = "silent", "silent", ""
 		}, []string{
