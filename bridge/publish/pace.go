@@ -15,13 +15,12 @@ type pace struct {
 	full time.Time // when a whole burst is allowed again; may be in the past
 }
 
-// count counts a report.
+// count counts a report. Changes of the hardware are reported without waiting. However many
+// they are, they use up one burst at most.
 func (p *pace) count() {
-	if now := time.Now(); p.full.Before(now) {
-		p.full = now
-	}
-	p.full = p.full.Add(paceGap)
+	now := time.Now()
+	p.full = now.Add(min(max(p.full.Sub(now), 0)+paceGap, paceBurst*paceGap))
 }
 
-// wait returns how long the next report has to wait; 0 or less: not at all.
+// wait returns how long the next report has to wait, paceGap at most; 0 or less: not at all.
 func (p *pace) wait() time.Duration { return time.Until(p.full) - (paceBurst-1)*paceGap }

@@ -1,0 +1,25 @@
+package publish
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// A stick with a loose contact is reported at each plug and unplug, without waiting. The report
+// that it works again must not pay for all of those.
+func TestPaceKeepsNoDebt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pace
+		for n := 1; n <= 10*paceBurst; n++ {
+			p.count()
+			if wait := p.wait(); wait > paceGap || (wait > 0) != (n >= paceBurst) {
+				t.Fatalf("after %d reports the next waits %v", n, wait)
+			}
+		}
+		time.Sleep(paceGap)
+		if wait := p.wait(); wait > 0 {
+			t.Errorf("after a pause of %v the next report waits %v more", paceGap, wait)
+		}
+	})
+}
