@@ -69,6 +69,9 @@ type Device struct {
 	// Product is the product name that the stick reports, for people; cut to 48 bytes.
 	// USB IDs say less: they often belong to a common chip.
 	Product string `json:"product,omitempty" cbor:"14,keyasint,omitempty"`
+	// HasTwin: the owner knows another stick with the same USB IDs and serial number. It has seen
+	// both at its own ports, or the other one at a node that still answers. See HasUniqueSerial.
+	HasTwin bool `json:"has_twin,omitempty" cbor:"15,keyasint,omitempty"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.

@@ -23,7 +23,7 @@
 //	all     1 owner's identity key (32 bytes)   2 epoch   3 sequence
 //	entry   4 name  5 hardware {1 vid 2 pid 3 serial 4 interface 5 port 6 path}
 //	        6 kind  7 profile  8 capabilities  9 line settings  10 labels
-//	        11 state  12 user (NodeID)  13 detail  14 product
+//	        11 state  12 user (NodeID)  13 detail  14 product  15 has a twin
 //	list    4 [[name, epoch, sequence], ...] sorted by name
 //
 // # Merge
@@ -58,5 +58,6 @@
 //
 // Two entries are the same stick if they have the same USB IDs, interface and serial number,
 // and at most one is plugged in. Many sticks have no serial number of their own: only their
-// node can recognise them, by their port.
+// node can recognise them, by their port. The same holds for a stick whose node knows a twin
+// with the same number (Device.HasTwin).
 package registry

@@ -42,6 +42,9 @@ func (r *Registry) Find(query string, opened *Opened) ([]Status, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	fit, err := r.matching(strings.TrimSpace(query))
+	if known, is := r.formerlySerial(query, opened); is {
+		return r.openAgain(query, append(fit, known), *opened)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -110,7 +113,7 @@ func (r *Registry) openAgain(query string, fit []Status, opened Opened) ([]Statu
 		switch {
 		case s.Owner == opened.Owner:
 			there = append(there, s)
-		case s.Device.State != StateAway && s.Device.Hardware.IsSameStick(opened.Hardware):
+		case s.Device.State != StateAway && r.isMoved(s.Device, opened):
 			moved = append(moved, s)
 		}
 	}
@@ -138,7 +141,7 @@ func (r *Registry) openAgain(query string, fit []Status, opened Opened) ([]Statu
 func knownDevice(there []Status, opened Opened) []Status {
 	for _, is := range []func(d Device) bool{
 		func(d Device) bool { return d.Hardware == opened.Hardware },
-		func(d Device) bool { return d.Hardware.IsSameStick(opened.Hardware) },
+		func(d Device) bool { return !d.HasTwin && d.Hardware.IsSameStick(opened.Hardware) },
 		func(d Device) bool { return d.Name == opened.Name },
 	} {
 		if i := slices.IndexFunc(there, func(s Status) bool { return is(s.Device) }); i >= 0 {
@@ -244,11 +247,7 @@ func isLabels(query string) bool { return strings.Contains(query, "=") }
 
 // withLabels returns the devices with all labels of a query.
 func (r *Registry) withLabels(query string) (fit []Status) {
-	wanted := map[string]string{}
-	for term := range strings.SplitSeq(query, ",") {
-		key, value, _ := strings.Cut(term, "=")
-		wanted[strings.TrimSpace(key)] = strings.TrimSpace(value)
-	}
+	wanted := labelsOf(query)
 	for _, owners := range r.names {
 		for _, h := range owners {
 			if h.device.hasLabels(wanted) {
@@ -257,6 +256,16 @@ func (r *Registry) withLabels(query string) (fit []Status) {
 		}
 	}
 	return fit
+}
+
+// labelsOf returns the labels of a query.
+func labelsOf(query string) map[string]string {
+	wanted := map[string]string{}
+	for term := range strings.SplitSeq(query, ",") {
+		key, value, _ := strings.Cut(term, "=")
+		wanted[strings.TrimSpace(key)] = strings.TrimSpace(value)
+	}
+	return wanted
 }
 
 // hasLabels reports whether the device has all wanted labels.

@@ -20,8 +20,26 @@ const shortestSerial = 6
 
 // HasOwnSerial reports whether this stick has a serial number that is probably unique. Some
 // manufacturers give all sticks the same number, such as "0001", "00000001", "123456789" or
-// "0123456789ABCDEF". Such a stick is recognised only by its port.
-func (h Hardware) HasOwnSerial() bool {
+// "0123456789ABCDEF", or one that HasListedSerial. Such a stick is recognised only by its port.
+//
+// It looks only at the number. Device.HasUniqueSerial also knows the twins that an owner has seen.
+func (h Hardware) HasOwnSerial() bool { return h.looksUnique() && !h.HasListedSerial() }
+
+// HasListedSerial reports whether the serial number looks unique, but is known to be the same on
+// many sticks. Release 0.1.0 takes such a number for unique.
+func (h Hardware) HasListedSerial() bool {
+	switch strings.ToUpper(h.Serial) {
+	case "533D004242", // Zooz 800 Z-Wave Stick (ZST39)
+		"A5069RR4", "FTB6SPL3", // copies of FTDI's FT232R
+		"00000000050C", // STMicroelectronics' example of a virtual COM port, and HDSC's
+		"0X8000000":    // Betaflight and INAV flight controllers
+		return h.VID != ""
+	}
+	return false
+}
+
+// looksUnique reports whether the serial number is long enough, and has no simple pattern.
+func (h Hardware) looksUnique() bool {
 	if h.VID == "" || len(h.Serial) < shortestSerial || len(strings.TrimLeft(h.Serial, "0")) < 3 {
 		return false
 	}
@@ -31,8 +49,18 @@ func (h Hardware) HasOwnSerial() bool {
 
 // IsSameStick reports whether h and other are the same stick, maybe at different ports or
 // nodes. They are if they have the same USB IDs and interface, and the same serial number,
-// which HasOwnSerial.
+// which HasOwnSerial. If you have the Devices, ask Device.IsSameStick.
 func (h Hardware) IsSameStick(other Hardware) bool {
 	return h.HasOwnSerial() && h.Serial == other.Serial && h.Interface == other.Interface &&
 		strings.EqualFold(h.VID, other.VID) && strings.EqualFold(h.PID, other.PID)
+}
+
+// HasUniqueSerial reports whether the serial number identifies the stick, at any port and node. If
+// not, only its owner can recognise the stick, by its port. The result changes when the owner finds
+// a twin, and when the twin's node stops answering.
+func (d Device) HasUniqueSerial() bool { return d.Hardware.HasOwnSerial() && !d.HasTwin }
+
+// IsSameStick is Hardware.IsSameStick for two devices that both have a unique serial number.
+func (d Device) IsSameStick(other Device) bool {
+	return !d.HasTwin && !other.HasTwin && d.Hardware.IsSameStick(other.Hardware)
 }

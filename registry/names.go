@@ -69,7 +69,7 @@ func (r *Registry) status(h *held) Status {
 func areOneStick(all []Status) bool {
 	here := 0
 	for _, s := range all {
-		if len(all) > 1 && !s.Device.Hardware.IsSameStick(all[0].Device.Hardware) {
+		if len(all) > 1 && !s.Device.IsSameStick(all[0].Device) {
 			return false
 		}
 		if s.Device.State != StateAway {

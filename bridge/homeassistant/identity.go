@@ -17,7 +17,7 @@ type Identity struct{ MAC [6]byte }
 // name and on cluster, the ID of the cluster.
 func IdentityOf(cluster string, stick registry.Device) (id Identity) {
 	h := sha256.New()
-	if hw := stick.Hardware; hw.HasOwnSerial() {
+	if hw := stick.Hardware; hw.HasOwnSerial() || hw.HasListedSerial() {
 		fmt.Fprintf(h, "stick\x00%s\x00%s\x00%s\x00%s", hw.VID, hw.PID, hw.Serial, hw.Interface)
 	} else {
 		fmt.Fprintf(h, "name\x00%s\x00%s", cluster, stick.Name)

@@ -16,9 +16,14 @@
 // another, it counts as the same stick only within the hold time, and only if no other
 // stick of that model has come or gone.
 //
+// A machine remembers the twins that it has seen at its own ports. A twin at another node
+// counts while that node is alive. The registry shows both kinds as registry.Device.HasTwin,
+// and no name follows such a stick to another node.
+//
 // # Which stick has a name
 //
-// A stick keeps its name, also over restarts, until its rule gives another name. The name
+// A stick keeps its name, also over restarts, until its rule gives another name. A new
+// profile does not change the name, although it changes the kind. The name
 // goes to another stick only if a person wants it, and only while the old stick is
 // unplugged. A person says so by Publisher.Publish, or by a rule with the literal name:
 // "door", not "{{.Node}}-{{.Kind}}". A rule gives the name only to a stick that has none

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -30,11 +32,11 @@ type inventory struct {
 	began  time.Time
 	sticks map[string]*stick // by key
 	last   int               // the newest stick.id
-	twins  map[string]bool   // keys that two sticks had at the same time: they have the same serial number
+	twins  map[string]bool   // keys that several sticks have: two were here at the same time, or the serial number is listed
 	paths  []string          // paths of rules that existed at the last check
 	// notInDev are ports that the kernel has and that are missing in /dev.
 	notInDev []profile.Candidate
-	others   []registry.Status // devices of other nodes that have a serial number of their own
+	others   []registry.Status // devices of other nodes whose serial number looks unique
 }
 
 // stick is a serial port that is or was plugged in here. A USB stick with two ports is two of them.
@@ -46,6 +48,8 @@ type stick struct {
 	hasLiteralName bool      // its rule gives a literal name
 	isPublished    bool      // the policy publishes it
 	elsewhere      bool      // another node has it, so it is not published until it is back
+	// rivals are the nodes that have a stick with the same serial number; see twins.go.
+	rivals map[identity.NodeID]rival
 }
 
 func (s *stick) isHere() bool { return s.left.IsZero() }
@@ -85,17 +89,20 @@ func (v *inventory) newStick() *stick {
 	return &stick{id: v.last}
 }
 
-// names returns the sticks that have a name, sorted by name.
+// names returns the sticks that have a name, sorted by name. It also returns twins without a name,
+// so that the next process knows that their serial number is not unique.
 func (v *inventory) names() []Named {
 	all := make([]Named, 0, len(v.sticks))
 	for _, s := range v.sticks {
-		if s.Name != "" {
+		if s.Name != "" || v.hasLocalTwin(s) {
 			n := s.Named
 			n.ByPort = v.twins[key(s.Candidate)]
 			all = append(all, n)
 		}
 	}
-	sorting.Sort(all, func(a, b Named) int { return strings.Compare(a.Name, b.Name) })
+	sorting.Sort(all, func(a, b Named) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(v.keyOf(a.Candidate), v.keyOf(b.Candidate)))
+	})
 	return all
 }
 
@@ -108,8 +115,8 @@ func (v *inventory) noteOpened(name string) {
 }
 
 // wanted applies the policy to all sticks, also to those that are unplugged. It returns the devices
-// to run. If a stick must wait for its name, again says when to call wanted again; otherwise it is
-// 0.
+// to run. If a stick must wait for its name, or may have a twin, again says when to call wanted
+// again; otherwise it is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
 	v.dropConfigured()
 	v.notInDev = nil
@@ -135,6 +142,8 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 		}
 	}
 	v.update(candidates)
+	v.pinChoices()
+	_, again = v.noteRivals()
 	waits := false
 	v.dropOldest()
 	chosen := map[string]device.Want{} // by key
@@ -173,7 +182,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 		wanted[s.Name] = w
 	}
 	if waits {
-		again = max(settleTime-time.Since(v.began), time.Millisecond)
+		again = sooner(again, max(settleTime-time.Since(v.began), time.Millisecond))
 	}
 	return wanted, again
 }
@@ -183,7 +192,7 @@ func (v *inventory) update(candidates []profile.Candidate) {
 	keys := map[string]int{}
 	for _, c := range candidates {
 		k := key(c)
-		if keys[k]++; keys[k] == 2 && !v.twins[k] {
+		if keys[k]++; (keys[k] == 2 || c.Hardware.HasListedSerial()) && !v.twins[k] {
 			v.twins[k] = true
 			if s := v.sticks[k]; s != nil { // the first keeps its name, and is recognised by its port now
 				delete(v.sticks, k)
@@ -295,11 +304,11 @@ func modelOf(c profile.Candidate) string {
 }
 
 // key identifies hardware over replugs: by serial number if it has one, else by the USB
-// port, else by path.
+// port, else by path. Sticks with a listed serial number have the same key, as all twins do.
 func key(c profile.Candidate) string {
 	h := c.Hardware
 	switch {
-	case h.HasOwnSerial():
+	case h.HasOwnSerial(), h.HasListedSerial():
 		return strings.Join([]string{"usb", h.VID, h.PID, h.Serial, h.Interface}, ":")
 	case h.VID != "":
 		return strings.Join([]string{"usb", h.VID, h.PID, "port", h.Port, h.Interface}, ":")

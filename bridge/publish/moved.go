@@ -9,7 +9,7 @@ import (
 
 // UpdateOthers gives the Publisher the devices of all other nodes. Call it after each change.
 // By it the Publisher notices sticks that were moved from one node to another. It can
-// recognise only sticks with a serial number of their own.
+// recognise only sticks with a unique serial number.
 //
 // A stick that was here may now be plugged in at another node, under the same name. Then
 // its sessions here get what the stick had sent (for 2 s at most) and end with
@@ -17,6 +17,8 @@ import (
 // the case that it comes back: other nodes may be wrong, or lie.
 //
 // A stick that came here from another node brings its name along.
+//
+// A stick that is plugged in here and at another node is two sticks; see twins.go.
 func (p *Publisher) UpdateOthers(devices []registry.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -42,19 +44,22 @@ func (p *Publisher) markElsewhere(stick int) {
 }
 
 // updateOthers takes over the devices of other nodes. It returns the sticks that were here and
-// are at another node now, with their new owners. renames reports whether the next wanted
-// will give a stick another name.
+// are at another node now, with their new owners. renames reports whether wanted has to run:
+// it will give a stick another name, or a twin has come or gone.
 func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]identity.NodeID, renames bool) {
 	moved = map[int]identity.NodeID{}
-	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool { return !s.Device.Hardware.HasOwnSerial() })
+	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool {
+		return !s.Device.Hardware.HasOwnSerial() && !s.Device.Hardware.HasListedSerial()
+	})
+	renames, _ = v.noteRivals()
 	for _, s := range v.sticks {
 		switch {
 		case s.elsewhere:
 		case !s.isHere():
 			at := slices.IndexFunc(v.others, func(o registry.Status) bool {
-				return isThere(o) && o.Device.Name == s.Name && o.Device.Hardware.IsSameStick(s.Hardware)
+				return isThere(o) && o.Device.Name == s.Name && (v.isSameStick(s, o.Device) || v.leftBeforeListing(s, o.Device))
 			})
-			if at >= 0 && !v.twins[key(s.Candidate)] {
+			if at >= 0 {
 				moved[s.id] = v.others[at].Owner
 			}
 		case s.Name != "" && !s.Opened && !s.hasLiteralName:
@@ -85,7 +90,7 @@ func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 		if !o.Device.Hardware.IsSameStick(s.Hardware) {
 			continue
 		}
-		if isThere(o) || name != "" && name != o.Device.Name {
+		if isThere(o) || !v.isSameStick(s, o.Device) || name != "" && name != o.Device.Name {
 			return "" // there are two sticks with this serial number, or two names for it
 		}
 		name = o.Device.Name

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
@@ -24,7 +26,7 @@ func (v *inventory) inOrder(chosen map[string]device.Want) []string {
 	})
 	for _, k := range keys {
 		s := v.sticks[k]
-		if base, err := v.baseOf(chosen[k]); err == nil && s.Base != base {
+		if base, err := v.baseOf(chosen[k]); err == nil && s.Base != base && !v.isOfOtherProfile(s.Base, chosen[k]) {
 			s.Base, s.Name = "", ""
 		}
 	}
@@ -35,6 +37,21 @@ func (v *inventory) inOrder(chosen map[string]device.Want) []string {
 func (v *inventory) baseOf(w device.Want) (string, error) {
 	base, err := w.Rule.Expand(v.config.NodeName, w.Kind)
 	return tidyName(base), err
+}
+
+// isOfOtherProfile reports whether the rule gave the name base while the stick had another profile,
+// or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does
+// not become "shed-zwave". It does if a person says the kind or the profile.
+func (v *inventory) isOfOtherProfile(base string, w device.Want) bool {
+	if w.Rule.Kind != "" || w.Rule.Profile != "" {
+		return false
+	}
+	gave := func(kind string) bool {
+		w.Kind = kind
+		before, err := v.baseOf(w)
+		return err == nil && before == base
+	}
+	return gave(profile.KindSerial) || slices.ContainsFunc(v.policy.Profiles, func(p profile.Profile) bool { return gave(p.Kind) })
 }
 
 // giveName gives the stick with key k its name, if it has none. It returns false if the

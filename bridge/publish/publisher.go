@@ -294,8 +294,10 @@ func (p *Publisher) view() []registry.Device {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	devices := make([]registry.Device, 0, len(p.devices))
+	twins := p.inventory.namesOfTwins()
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		seen := p.devices[name].View()
+		seen.HasTwin = twins[name]
 		if !seen.User.IsZero() {
 			p.inventory.noteOpened(name)
 		}

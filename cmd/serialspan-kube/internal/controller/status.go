@@ -41,6 +41,21 @@ func hardwareOf(d client.Device) string {
 	return text
 }
 
+// withPort adds port and node to a hardware text that has only a serial number, if that number is
+// listed as not unique now. It does so only if one stick fits.
+func withPort(hardware string, named []client.Device) string {
+	var fit []string
+	for _, d := range named {
+		if text := hardwareOf(d); d.Hardware.HasListedSerial() && strings.HasPrefix(text, hardware+" port ") {
+			fit = append(fit, text)
+		}
+	}
+	if len(fit) != 1 {
+		return hardware
+	}
+	return fit[0]
+}
+
 // lacksNodeName reports whether it is too early for hardwareOf. For a stick without a serial number,
 // hardwareOf needs the node's name. The agent may learn that name a moment later than the node's devices.
 func lacksNodeName(d client.Device) bool {
@@ -68,6 +83,7 @@ func statusOf(name, hardware string, named []client.Device) (string, serialdevic
 	if hardware == "" && len(named) == 1 {
 		hardware = hardwareOf(named[0])
 	}
+	hardware = withPort(hardware, named)
 	at := slices.IndexFunc(named, func(d client.Device) bool { return hardwareOf(d) == hardware })
 	if at < 0 {
 		var others []string

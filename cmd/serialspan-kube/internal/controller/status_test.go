@@ -34,6 +34,8 @@ func TestStatusOf(t *testing.T) {
 		{"replaced", a1, []client.Device{other}, a1, reasonOther, `-p '{"spec": {"hardware": "0658:0200 B2C3D4\u0027E5"}}'`},
 		{"a namesake", a1, []client.Device{other, here}, a1, reasonPlugged, "plugged in at garage"},
 		{"new namesakes", "", []client.Device{other, here}, "", reasonSeveral, `"0658:0200 A1B2C3D4"`},
+		{"a serial number that is listed now", "0658:0200 533D004242", []client.Device{stick("garage", "533D004242", client.DeviceAvailable)}, "0658:0200 533D004242 port 1-1 at garage", reasonPlugged, ""},
+		{"its twin", "0658:0200 533D004242 port 1-1 at garage", []client.Device{stick("attic", "533D004242", client.DeviceAvailable)}, "0658:0200 533D004242 port 1-1 at garage", reasonOther, ""},
 		{"nobody speaks of it", a1, nil, a1, reasonNotHeard, "no member"},
 		{"without a serial number", "", []client.Device{plain}, "0658:0200 port 1-1 at garage", reasonPlugged, ""},
 		{"without a serial number, at another node", "0658:0200 port 1-1 at garage", []client.Device{moved}, "0658:0200 port 1-1 at garage", reasonOther, ""},

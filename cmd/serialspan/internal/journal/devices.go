@@ -67,7 +67,7 @@ func (s *seen) isSettled(d registry.Status, at time.Time) bool {
 func stick(d registry.Status) (h registry.Hardware, ok bool) {
 	h = d.Device.Hardware
 	h.Port, h.Path = "", ""
-	return h, h.HasOwnSerial()
+	return h, d.Device.HasUniqueSerial()
 }
 
 // followSticks returns the devices whose stick was at another node before, with the name of that
