@@ -300,6 +300,9 @@ func TestPeersOfTheDeadAreRemoved(t *testing.T) {
 		a := net.Start("a", meshtest.Options{})
 		b := net.Start("b", meshtest.Options{Join: []*meshtest.Node{a}})
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
+		if peers := a.Status().Peers; peers != 1 {
+			t.Fatalf("a has %d peers while b is alive, want 1", peers)
+		}
 		b.Crash()
 		net.WaitFor(15*time.Minute, "a to remove its peer", func() bool { return a.Status().Peers == 0 })
 	})
