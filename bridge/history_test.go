@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -12,6 +11,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -26,11 +26,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
-
-// histories is how many random histories of a device and its users TestHistories runs.
-// SERIALSPAN_SEED repeats the one with that seed.
-var histories = flag.Int("histories", 10000, "how many histories TestHistories runs")
 
 // TestHistories compares the whole stack, owner and consumers, with a simple model:
 // which words were written, which arrived, and how many bytes the gaps count. Streams
@@ -44,15 +41,8 @@ var histories = flag.Int("histories", 10000, "how many histories TestHistories r
 // In a lossless history, where streams are only cut for less than hold, no byte is
 // missing.
 func TestHistories(t *testing.T) {
-	n := *histories
-	if testing.Short() {
-		n = min(n, 500)
-	}
-	first := uint64(time.Now().UnixNano())
-	if text := os.Getenv("SERIALSPAN_SEED"); text != "" {
-		first, _ = strconv.ParseUint(text, 10, 64)
-		n = 1
-	}
+	all := slices.Collect(seeds.Few(t, 1000))
+	first, n := all[0], len(all)
 	// One share per core, at most four.
 	shares := min(runtime.GOMAXPROCS(0), 4, n)
 	for share := range shares {
@@ -72,7 +62,7 @@ func runHistories(t *testing.T, first uint64, from, to int) {
 			for i := begin; i < min(to, begin+50); i++ {
 				h := newHistory(first + uint64(i))
 				if err := h.live(); err != nil {
-					t.Fatalf("SERIALSPAN_SEED=%d: %v\n%s", first+uint64(i), err, h.story())
+					t.Fatalf("repeat with SERIALSPAN_SEED=%d: %v\n%s", first+uint64(i), err, h.story())
 				}
 				if h.lossless {
 					lossless++

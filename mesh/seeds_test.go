@@ -2,9 +2,7 @@ package mesh_test
 
 import (
 	"fmt"
-	"os"
 	"slices"
-	"strconv"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -12,15 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
-)
-
-const (
-	// manyVariable is how many seeds a test over seeds goes through, in place of
-	// the few that it can afford each day under the race detector. With it, the
-	// large meshes are tested too.
-	manyVariable = "SERIALSPAN_TEST_SEEDS"
-	// oneVariable is a seed to run alone, as a failed test names it.
-	oneVariable = "SERIALSPAN_TEST_SEED"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // overSeeds runs f in a bubble for each of a number of seeds, and logs the
@@ -29,16 +19,9 @@ const (
 // hand, so a failing seed may need a few runs to fail again.
 func overSeeds(t *testing.T, few int, what string, f func(t *testing.T, seed uint64) time.Duration) {
 	t.Helper()
-	first, last := uint64(1), uint64(few)
-	if n := number(t, manyVariable); n > 0 {
-		last = n
-	}
-	if n := number(t, oneVariable); n > 0 {
-		first, last = n, n
-	}
 	var took []time.Duration
 	start := time.Now()
-	for seed := first; seed <= last; seed++ {
+	for seed := range seeds.Few(t, few) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			synctest.Test(t, func(t *testing.T) {
@@ -46,9 +29,6 @@ func overSeeds(t *testing.T, few int, what string, f func(t *testing.T, seed uin
 				t.Logf("%s: %v", what, one.Round(time.Millisecond))
 				took = append(took, one)
 			})
-			if t.Failed() {
-				t.Logf("again: %s=%d go test -run '%s' ./mesh", oneVariable, seed, t.Name())
-			}
 		})
 	}
 	if len(took) > 0 {
@@ -58,26 +38,13 @@ func overSeeds(t *testing.T, few int, what string, f func(t *testing.T, seed uin
 	}
 }
 
-// sizes adds the large ones where the variable asks for many seeds.
+// sizes adds the large ones in a soak.
 func sizes(t *testing.T, daily []int, large ...int) []int {
 	t.Helper()
-	if number(t, manyVariable) > 0 {
+	if seeds.IsSoak(t) {
 		return append(daily, large...)
 	}
 	return daily
-}
-
-func number(t *testing.T, variable string) uint64 {
-	t.Helper()
-	text := os.Getenv(variable)
-	if text == "" {
-		return 0
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		t.Fatalf("%s=%q is no number", variable, text)
-	}
-	return n
 }
 
 // until waits for problem to return "", looking every 50 ms of virtual time:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 const (
@@ -34,8 +35,7 @@ const (
 // one when each cut begins, so that both directions have something to send in
 // every cut.
 func TestCuts(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	device := lab.NewTTY(t)
 	c := newThreeHosts(t, "garage-stick", device.Path)

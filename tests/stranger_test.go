@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 const (
@@ -98,9 +99,8 @@ func TestJunk(t *testing.T) {
 	}
 	sentBefore, memoryBefore := datagramsSent(t, edgeHost), residentMemory(t, edge)
 
-	seed := rand.Uint64()
+	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
-	t.Logf("seed %d", seed)
 	const batch = 100 // what the socket's buffer certainly holds
 	for sent := 0; sent < junkPackets; sent += batch {
 		before := uncarriedBy(t, edge)

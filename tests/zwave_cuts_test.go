@@ -15,6 +15,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // TestZWaveCuts cuts the stick's host off while the driver of TestZWave writes
@@ -51,8 +52,7 @@ func TestZWaveCuts(t *testing.T) {
 	if driver.patience != 4800*time.Millisecond {
 		t.Errorf("the driver waits %v for an answer; what is expected below rests on 4.8 s", driver.patience)
 	}
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for _, row := range []struct {
 		length time.Duration

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // both sends data in both directions at once, between a stream and a device, and checks every
@@ -49,7 +50,7 @@ func both(t *testing.T, w *bridgetest.World, stream interface {
 }
 
 func TestResumeAfterRandomCuts(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range seeds.Few(t, 20) {
 		synctest.Test(t, func(t *testing.T) {
 			w := bridgetest.NewWorld(t, publish.Config{Window: 16384}, bridgetest.Zwave)
 			defer w.Close()

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/serialspan/serialspan/bridge/zwave"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -242,12 +243,8 @@ func TestHost(t *testing.T) {
 // each command at most once, in order, and leaves out only those that the program has given
 // up.
 func TestOutages(t *testing.T) {
-	histories := 3000
-	if testing.Short() {
-		histories = 300
-	}
-	for seed := range histories {
-		if err := play(rand.New(rand.NewPCG(uint64(seed), 1))); err != nil {
+	for seed := range seeds.Few(t, 3000) {
+		if err := play(rand.New(rand.NewPCG(seed, 1))); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}

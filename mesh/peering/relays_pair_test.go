@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // relayed runs two machines against each other that have nothing but relays
@@ -102,7 +103,7 @@ func TestGoodRelaysAreKept(t *testing.T) {
 		loss   float64
 		delays []time.Duration
 	}{{0.05, []time.Duration{40 * ms, 42 * ms, 45 * ms}}, {0.02, []time.Duration{200 * ms, 210 * ms, 190 * ms}}} {
-		for seed := range uint64(6) {
+		for seed := range seeds.Few(t, 6) {
 			p := newRelayed(c.delays...)
 			p.random = rand.New(rand.NewPCG(seed, 2))
 			p.run(time.Minute)

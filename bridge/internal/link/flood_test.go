@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // frame returns the frames that a new End sends after do has used it.
@@ -83,7 +84,7 @@ func TestControlFlood(t *testing.T) {
 // TestControlsWithinLimit: a correct peer that sends as many controls as it may is never
 // refused, whatever is purged and discarded meanwhile.
 func TestControlsWithinLimit(t *testing.T) {
-	for seed := range uint64(25) {
+	for seed := range seeds.Few(t, 25) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			stuck := seed%2 == 0 // the local side accepts nothing, and the peer does not purge

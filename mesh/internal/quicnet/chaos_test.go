@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // TestAfterAnyTrouble cuts, renews, forgets and restarts at random while both sides
@@ -19,7 +20,7 @@ import (
 // must flow within a few round trips, and later both sides must use the same
 // connection.
 func TestAfterAnyTrouble(t *testing.T) {
-	for seed := range uint64(25) {
+	for seed := range seeds.Few(t, 25) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { trouble(t, rand.New(rand.NewPCG(seed, 1))) })
 		})

@@ -6,21 +6,20 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // What TestCuts does: cuts of 10 ms to 5 s, in houses of its own that run one
 // after the other.
 const (
-	cutHouses   = 10
+	cutHouses   = 1
 	cutsInHouse = 100
 	shortestCut = 10 * time.Millisecond
 	longestCut  = 5 * time.Second
@@ -146,23 +145,15 @@ func (c *traffic) finish() {
 // how long after the path is back the first byte was, and the last of those
 // that had been written until then.
 func TestCuts(t *testing.T) {
-	houses := cutHouses
-	if testing.Short() {
-		houses = 1
-	}
 	var first, caught []time.Duration
 	bytes := 0
-	for i := range houses {
-		seed := uint64(time.Now().UnixNano()) + uint64(i)
-		if text := os.Getenv("SERIALSPAN_SEED"); text != "" {
-			seed, _ = strconv.ParseUint(text, 10, 64)
-		}
+	for seed := range seeds.Few(t, cutHouses) {
 		synctest.Test(t, func(t *testing.T) {
 			f, c, n := cutHouse(t, seed)
 			first, caught, bytes = append(first, f...), append(caught, c...), bytes+n
 		})
 		if t.Failed() {
-			t.Fatalf("SERIALSPAN_SEED=%d", seed)
+			t.FailNow()
 		}
 	}
 	slices.Sort(first)
