@@ -70,9 +70,9 @@ func TestArchMap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, file := range golden {
-		if !strings.Contains(string(text), "`"+name+"/"+file+"`") {
-			t.Errorf("ARCHITECTURE.md does not name %s/%s", name, file)
+	for _, g := range golden {
+		if file := g.pkg + "/testdata/" + g.file; !strings.Contains(string(text), "`"+file+"`") {
+			t.Errorf("ARCHITECTURE.md does not name %s", file)
 		}
 	}
 }

@@ -33,24 +33,6 @@ var unfuzzed = []exception{
 	{"cmd/serialspan/internal/control", []string{"fuzz"}, "encoding/json reads requests of callers whom the socket's mode lets in"},
 }
 
-// golden are the packages with a wire format, and where its bytes are kept: a
-// change of them breaks what runs elsewhere.
-var golden = map[string]string{
-	"mesh/roster":                     "testdata/record.hex",
-	"mesh/internal/join":              "testdata/datagrams.hex",
-	"mesh/internal/probe":             "testdata/probes.hex",
-	"mesh/internal/beacon":            "testdata/beacon.hex",
-	"mesh/internal/plane":             "testdata/datagrams.hex",
-	"mesh/internal/quicnet":           "testdata/header_session.hex",
-	"mesh/internal/gossip":            "testdata/digest.hex",
-	"registry":                        "testdata/entry.hex",
-	"bridge/session":                  "testdata/open.hex",
-	"bridge/capture":                  "testdata/all.hex",
-	"bridge/attach":                   "testdata/rest.hex",
-	"bridge/rfc2217":                  "testdata/commands.txt",
-	"cmd/serialspan/internal/control": "testdata/status.json",
-}
-
 // testText returns the text of a package's test files, in it and beside it.
 func (p *typed) testText(t *testing.T) string {
 	t.Helper()
@@ -146,14 +128,6 @@ func unfuzzedDecoder(p *typed, tests string) []finding {
 		return found == nil
 	})
 	return found
-}
-
-func TestArchGolden(t *testing.T) {
-	for name, file := range golden {
-		if _, err := os.Stat(filepath.Join("..", name, file)); err != nil {
-			t.Errorf("%s has a wire format and no golden bytes: %v", name, err)
-		}
-	}
 }
 
 func TestArchTestsBite(t *testing.T) {

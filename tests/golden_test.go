@@ -1,0 +1,76 @@
+package tests
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// golden are the packages with a wire format, a file with its bytes, and the test that compares
+// them. A change of these bytes breaks what runs elsewhere.
+var golden = []struct{ pkg, file, test string }{
+	{"mesh/roster", "record.hex", "TestRecordGolden"},
+	{"mesh/internal/join", "datagrams.hex", "TestGolden"},
+	{"mesh/internal/probe", "probes.hex", "TestRoundTripAndGolden"},
+	{"mesh/internal/beacon", "beacon.hex", "TestGolden"},
+	{"mesh/internal/plane", "datagrams.hex", "TestGolden"},
+	{"mesh/internal/tunnel", "bare.hex", "TestBareGolden"},
+	{"mesh/internal/quicnet", "header_session.hex", "TestHeaderGolden"},
+	{"mesh/internal/gossip", "digest.hex", "TestFramesGolden"},
+	{"mesh/internal/trust/admission", "gift.hex", "TestGoldenBytes"},
+	{"mesh/internal/trust/keyring", "statement.hex", "TestStatement"},
+	{"mesh/internal/trust/removal", "statement.hex", "TestStatement"},
+	{"registry", "entry.hex", "TestGoldenBytes"},
+	{"bridge/session", "open.hex", "TestGolden"},
+	{"bridge/capture", "all.hex", "TestGolden"},
+	{"bridge/attach", "rest.hex", "TestRecordGolden"},
+	{"bridge/rfc2217", "commands.txt", "TestTranscripts"},
+	{"bridge/esphome", "device.txt", "TestGolden"},
+	{"cmd/serialspan/internal/control", "status.json", "TestGolden"},
+}
+
+// lastDigit finds the last digit of a file that is not in a comment.
+var lastDigit = regexp.MustCompile(`(?s)^(?:.*\n)?[^#\n]*([0-9])`)
+
+// TestGoldenBytesAreChecked changes one digit in a copy of each golden file. The package's test
+// must pass before that, and fail after it.
+func TestGoldenBytesAreChecked(t *testing.T) {
+	t.Parallel()
+	for _, g := range golden {
+		t.Run(g.pkg, func(t *testing.T) {
+			dir := t.TempDir()
+			program := filepath.Join(dir, "golden.test")
+			if out, err := lab.Go(t, "test", "-vet=off", "-ldflags=-s -w", "-c", "-o", program, "./"+g.pkg).CombinedOutput(); err != nil {
+				t.Fatalf("build: %v\n%s", err, out)
+			}
+			if err := os.CopyFS(filepath.Join(dir, "testdata"), os.DirFS(filepath.Join("..", g.pkg, "testdata"))); err != nil {
+				t.Fatal(err)
+			}
+			says := func(want string) {
+				t.Helper()
+				cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.run=^"+g.test+"$")
+				cmd.Dir = dir
+				if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), "--- "+want+": "+g.test+" ") {
+					t.Fatalf("want %s of %s with this %s:\n%s", want, g.test, g.file, out)
+				}
+			}
+			says("PASS")
+			path := filepath.Join(dir, "testdata", g.file)
+			text, err := os.ReadFile(path)
+			at := lastDigit.FindSubmatchIndex(text)
+			if err != nil || at == nil {
+				t.Fatalf("%s has no bytes: %v", g.file, err)
+			}
+			text[at[2]] ^= 1 // still a digit
+			if err := os.WriteFile(path, text, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			says("FAIL")
+		})
+	}
+}
