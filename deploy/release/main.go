@@ -43,7 +43,11 @@ func main() {
 	version := flag.String("version", "", "`version` of the release (default: the newest in CHANGELOG.md)")
 	only := flag.String("only", "", "build only for this `architecture`, with Debian's name")
 	flag.Parse()
-	if err := run(*root, *out, *version, *only); err != nil {
+	err := run(*root, *out, *version, *only)
+	if err == nil && *only == "" {
+		err = check(*root, *out, *version)
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -24,21 +25,18 @@ func (p program) all() []string {
 	return []string{p.path, p.kube}
 }
 
-// tags are the build tags, as in the Makefile.
-const tags = "nethttpomithttp2"
-
 // build makes the program, static and stripped.
 func (r *release) build(t target) (program, error) {
 	p := program{target: t, path: filepath.Join(r.work, t.debian, "serialspan")}
-	environment := []string{"CGO_ENABLED=0", "GOOS=linux", "GOARCH=" + t.arch, "GOARM=" + t.arm}
+	environment := []string{"GOOS=linux", "GOARCH=" + t.arch, "GOARM=" + t.arm}
 	const strip = "-s -w -buildid="
 	flags := strip + " -X main.release=" + r.version + " -X main.built=" + r.date.Format(time.RFC3339)
-	err := r.command(environment, "build", "-tags", tags, "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", p.path, "./cmd/serialspan")
+	err := r.command(environment, "build", "-ldflags", flags, "-o", p.path, "./cmd/serialspan")
 	if err != nil || t.arm != "" {
 		return p, err
 	}
 	p.kube = p.path + "-kube"
-	return p, r.command(environment, "-C", "cmd/serialspan-kube", "build", "-trimpath", "-buildvcs=false", "-ldflags", strip, "-o", p.kube, ".")
+	return p, r.command(environment, "-C", "cmd/serialspan-kube", "build", "-ldflags", strip, "-o", p.kube, ".")
 }
 
 // texts makes the man pages and the files for shell completion, from the commands of the program.
@@ -48,7 +46,7 @@ func (r *release) texts() error {
 		return err
 	}
 	date := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.date.Unix())}
-	if err := r.command(date, "test", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages); err != nil {
+	if err := r.command(date, "test", "-vet=off", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages); err != nil {
 		return err
 	}
 	here := filepath.Join(r.work, "here")
@@ -67,10 +65,10 @@ func (r *release) texts() error {
 	return nil
 }
 
-// command runs go in the repository.
+// command runs go in the repository, with the build flags of the Makefile.
 func (r *release) command(environment []string, args ...string) error {
 	cmd := exec.Command("go", args...)
-	cmd.Dir, cmd.Env = r.root, append(os.Environ(), environment...)
+	cmd.Dir, cmd.Env = r.root, slices.Concat(os.Environ(), []string{"CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false"}, environment)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)
 	}

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// check tests the full release in out. Each kind of file must be there for each architecture,
+// and making the release again must give the same bytes. The gate tests one architecture only.
+func check(root, out, version string) error {
+	sums, err := os.ReadFile(filepath.Join(out, "SHA256SUMS"))
+	if err != nil {
+		return err
+	}
+	wanted := []string{"_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"}
+	for _, arch := range []string{"amd64", "arm64", "armhf"} {
+		wanted = append(wanted, "_"+arch+".deb", "_linux_"+arch+".tar.gz")
+	}
+	for _, name := range wanted {
+		if !strings.Contains(string(sums), name+"\n") {
+			return fmt.Errorf("check %s: no file ends in %s; don't publish this release", out, name)
+		}
+	}
+	dir, err := os.MkdirTemp("", "serialspan-release-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	fmt.Println("once more, to compare:")
+	second := filepath.Join(dir, "dist")
+	if err := run(root, second, version, ""); err != nil {
+		return err
+	}
+	again, err := os.ReadFile(filepath.Join(second, "SHA256SUMS"))
+	if err != nil {
+		return err
+	}
+	if string(again) != string(sums) {
+		return fmt.Errorf("check %s: the same source made\n%s\nand then\n%s\ndon't publish this release", out, sums, again)
+	}
+	fmt.Println("the release is complete, and both runs made the same bytes")
+	return nil
+}
