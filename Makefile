@@ -4,9 +4,12 @@ GO      ?= go
 PROGRAM := bin/serialspan
 VERSION := $(shell git describe --tags --always --dirty --abbrev=7 2>/dev/null | sed 's,^v,,')
 BUILT   := $(shell git log -1 --format=%cI 2>/dev/null)
-# Nothing here speaks HTTP/2: without it the program is 0.5 MB smaller.
-TAGS    := nethttpomithttp2
 FUZZ    ?= 30s
+SOAK    ?= 30m
+
+# One set of flags for the program, the tests and the linters: Go compiles each package once.
+export CGO_ENABLED := 0
+export GOFLAGS     += -trimpath -buildvcs=false
 
 # A Go before 1.21 cannot fetch a newer one, and says nothing that helps.
 OLD := $(shell $(GO) version 2>/dev/null | grep -oE 'go1\.(1?[0-9]|20)(\.[0-9]+)? ')
@@ -14,13 +17,13 @@ ifneq ($(OLD),)
 $(error $(OLD)is too old, SerialSpan wants 1.26; install it from https://go.dev/doc/install or Debian's backports)
 endif
 
-.PHONY: help build demo release test lint fuzz cover bench bench-compare clean
+.PHONY: help build demo release test test-all soak lint fuzz cover bench bench-compare clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
 build: ## make bin/serialspan: static, stripped, the same bytes for the same commit
-	@CGO_ENABLED=0 $(GO) build -tags $(TAGS) -trimpath -buildvcs=false -ldflags '-s -w -buildid= -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
+	@$(GO) build -ldflags '-s -w -buildid= -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 
 demo: build ## three agents with a simulated stick on this machine, until Ctrl-C
 	@$(PROGRAM) demo
@@ -29,8 +32,14 @@ release: ## make packages, images and tarballs of CHANGELOG.md's newest release 
 	@rm -rf dist
 	@$(GO) -C deploy/release run .
 
-test: build ## all tests; as root on Debian also those across several hosts
-	@./tests/with-tools ./tests/all
+test: ## the quick tests, which need Go alone
+	@$(GO) run ./tests/internal/gate quick
+
+test-all: ## all other tests, as root on Debian: race detector, hosts, virtual machines, Kubernetes
+	@./tests/with-tools $(GO) run ./tests/internal/gate rest
+
+soak: ## the tests with fresh seeds, again and again for SOAK=30m
+	@./tests/with-tools $(GO) run ./tests/internal/gate soak $(SOAK)
 
 lint: ## gofmt, vet, staticcheck, govulncheck, the rules of the house
 	@./tests/lint

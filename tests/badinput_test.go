@@ -213,6 +213,7 @@ func hasAll(text string, words []string) bool {
 // TestFullDisk fills the file system of the state directory under a running
 // agent, and starts one on a full one.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	disk := newDisk(t, 64)
 	device := lab.NewTTY(t)
 	a := newSolo(t, disk.prefix, lab.Settings{
@@ -258,6 +259,7 @@ func TestFullDisk(t *testing.T) {
 // TestReadOnlyDisk starts an agent on a disk that has gone read-only, with its
 // identity on it and without.
 func TestReadOnlyDisk(t *testing.T) {
+	t.Parallel()
 	disk := newDisk(t, 256)
 	a := newSolo(t, disk.prefix, lab.Settings{"node": lab.Settings{"name": "solo", "state_dir": filepath.Join(disk.dir, "state")}})
 	a.start(t)
@@ -309,6 +311,7 @@ func (a *soloAgent) wantEnd(t *testing.T, words ...string) {
 // TestCannotStart has what keeps an agent from starting: each is one line that
 // says what to do.
 func TestCannotStart(t *testing.T) {
+	t.Parallel()
 	running := newSolo(t, nil, nil)
 	running.start(t)
 	status, err := running.Status(t.Context())
@@ -339,6 +342,7 @@ func TestCannotStart(t *testing.T) {
 
 // TestDeviceIsPlainFile: status names it; the file stays as it is.
 func TestDeviceIsPlainFile(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "ttyFile")
 	if err := os.WriteFile(file, []byte("letters"), 0o600); err != nil {
 		t.Fatal(err)
@@ -355,6 +359,7 @@ func TestDeviceIsPlainFile(t *testing.T) {
 // what needs one fails and says why, what runs goes on, and all is well when
 // there are some again.
 func TestNoDescriptors(t *testing.T) {
+	t.Parallel()
 	const limit = 40
 	lab.NeedTools(t, "prlimit")
 	device, more := lab.NewTTY(t), lab.NewTTY(t)
@@ -456,6 +461,7 @@ func (a *soloAgent) waitAttachment(t *testing.T, where string, state client.Atta
 // secret and sends it again and again; then datagrams larger than any of ours,
 // whole and in fragments. Then all is as before.
 func TestReplayAndOversize(t *testing.T) {
+	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "joiner", "stranger")
 	edgeHost := network.Host("edge")
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)

@@ -25,7 +25,7 @@ func node(ctx context.Context, host *lab.Host, modules, script string, args ...s
 
 // nodeModules returns the node_modules folder with what tests/clients's lock
 // file names. It installs it in the user's cache once per lock file.
-func nodeModules(t *testing.T) string {
+func nodeModules(t testing.TB) string {
 	t.Helper()
 	lock, err := os.ReadFile("clients/package-lock.json")
 	if err != nil {

@@ -134,6 +134,7 @@ func (a *clockedAgent) kill(t *testing.T) {
 // TestClocks has a mesh whose members are in 2016, in 2100 and now, and steps
 // their clocks while a session runs.
 func TestClocks(t *testing.T) {
+	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	var host *lab.Host // whose loopback they are on: a namespace where that is possible
 	var seen *wireguard

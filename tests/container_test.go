@@ -50,6 +50,7 @@ services:
 // has its terminal open while the agent's container is restarted, and while it is
 // replaced, and loses nothing.
 func TestContainers(t *testing.T) {
+	t.Parallel()
 	stick := lab.NewTTY(t)
 	// As a distribution gives a stick to its group.
 	if err := os.Chown(stick.Path, 0, 20); err != nil {

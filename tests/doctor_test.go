@@ -62,6 +62,7 @@ var (
 // pass, so that it is up and good for nothing: doctor says so at both ends, and
 // what it advises helps. A router that says what is wrong needs no advice.
 func TestDoctorPacketSize(t *testing.T) {
+	t.Parallel()
 	const narrow = 1280
 	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
 	host := network.Host("cloud")

@@ -17,6 +17,7 @@ import (
 // TestESPHomeMesh prints what Home Assistant is told of five sticks at three machines, and has
 // another client than Home Assistant's use one of them.
 func TestESPHomeMesh(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	network, secret := lab.NewLink(t, "garage", "attic", "server"), lab.NewSecret(t)

@@ -17,6 +17,7 @@ import (
 //
 //	zwave_driver.cjs ─ esphome://consumer ═══ agent edge ─ PTY ─ pump ─ TCP ─ zwave_stick.cjs
 func TestESPHome(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	modules := nodeModules(t)

@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -13,19 +12,18 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/tests/internal/cache"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
 // TestGrafana has Prometheus's own promtool check the metrics of an agent, the alert rules with
 // their tests, and the queries of the dashboard. Whatever these ask for has to be there.
 func TestGrafana(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "wget")
-	promtool := buildPromtool(t)
+	lab.NeedTools(t, "wget", "promtool")
 	run := func(input string, args ...string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), promtool, args...)
+		cmd := exec.CommandContext(t.Context(), "promtool", args...)
 		cmd.Dir, cmd.Stdin = "../deploy/grafana", strings.NewReader(input)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -60,28 +58,6 @@ func TestGrafana(t *testing.T) {
 			t.Errorf("no agent has the metric %s", name)
 		}
 	}
-}
-
-// buildPromtool builds promtool, once in the user's cache. Its module is not that of the
-// product, and the tag leaves out the software of all clouds.
-func buildPromtool(t *testing.T) string {
-	t.Helper()
-	sums, err := os.ReadFile("promtool/go.sum")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir, err := cache.Dir(fmt.Sprintf("promtool-%x", sha256.Sum256(sums))[:21], func(dir string) error {
-		cmd := exec.CommandContext(t.Context(), "go", "-C", "promtool", "build", "-tags", "remove_all_sd", "-ldflags", "-s -w", "-o", filepath.Join(dir, "promtool"), "github.com/prometheus/prometheus/cmd/promtool")
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("build promtool: %w\n%s", err, out)
-		}
-		return nil
-	})
-	if err != nil {
-		lab.Skip(t, fmt.Sprintf("needs modules of the Go module proxy: %v", err))
-	}
-	return filepath.Join(dir, "promtool")
 }
 
 // metricsOfAgent returns what an agent tells that has a device and an attachment.

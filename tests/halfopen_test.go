@@ -53,6 +53,7 @@ func (s *stickOnPort) says(who net.Conn, text string) {
 // as the loss is noticed, after half a minute, whether the device talks meanwhile or
 // not. Clients that are well stay, also one that does not read for so long.
 func TestClientLost(t *testing.T) {
+	t.Parallel()
 	network := lab.NewNetwork(t, "server", "lost", "well")
 	server, lost, well := network.Host("server"), network.Host("lost"), network.Host("well")
 	sticks := map[string]*stickOnPort{}

@@ -16,6 +16,7 @@ import (
 // TestHangup: an agent without a terminal goes on after SIGHUP, which asks a
 // service to read its configuration again.
 func TestHangup(t *testing.T) {
+	t.Parallel()
 	a := lab.StartAgent(t, nil, "garage", lab.NewSecret(t), lab.Settings{"mesh": lab.Settings{"listen": freeUDP(t)}})
 	if err := unix.Kill(a.PID, unix.SIGHUP); err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ import (
 // the time has each line once, and so has whoever asks for it in the end, with all that the
 // consumer's application wrote.
 func TestHistory(t *testing.T) {
+	t.Parallel()
 	furnace := lab.NewTTY(t)
 	c := &threeHosts{network: lab.NewNetwork(t, "edge", "consumer", "third"), secret: lab.NewSecret(t), rule: lab.Settings{"history": "1MB"}}
 	c.start(t, "furnace", furnace.Path)

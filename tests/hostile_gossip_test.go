@@ -24,6 +24,7 @@ const attackedMemory = 60 << 20
 // TestHostileIsMember has the hostile member join and do no harm: where it is no
 // member like others, no other test of it proves anything.
 func TestHostileIsMember(t *testing.T) {
+	t.Parallel()
 	secret := lab.NewSecret(t)
 	target := lab.StartAgent(t, nil, "target", secret, lab.Settings{"mesh": loopback})
 	lab.AttackOver(t, lab.Attack(t, nil, secret, target, "none"), 15*time.Second)
@@ -39,6 +40,7 @@ func TestHostileIsMember(t *testing.T) {
 // TestHostileSizes has a member announce gossip of megabytes on hundreds of
 // streams, which never comes or is compressed: the agent makes no room for it.
 func TestHostileSizes(t *testing.T) {
+	t.Parallel()
 	for _, attack := range []struct{ name, streams string }{{"pushpull", "600"}, {"usermsg", "600"}, {"lzw", "20"}} {
 		t.Run(attack.name, func(t *testing.T) {
 			secret := lab.NewSecret(t)
@@ -57,6 +59,7 @@ func TestHostileSizes(t *testing.T) {
 // TestHostileFarewell has a member say that another has left, by the record that
 // the other has and by the highest one that there can be: nobody believes it.
 func TestHostileFarewell(t *testing.T) {
+	t.Parallel()
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	garage := lab.StartAgent(t, nil, "garage", secret, lab.Settings{"mesh": loopback, "devices": lab.Device("garage-lock", device.Path)})
 	status, err := garage.Client().Status(t.Context())
@@ -91,6 +94,7 @@ const sentToUninvolved = 64 << 10
 // at the addresses of somebody who has nothing to do with it. He is left in peace,
 // and a node that joins meanwhile has what it came for.
 func TestHostileInvented(t *testing.T) {
+	t.Parallel()
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	hub := lab.StartAgent(t, nil, "hub", secret, lab.Settings{"mesh": loopback})
 	status, err := hub.Client().Status(t.Context())

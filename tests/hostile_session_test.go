@@ -59,6 +59,7 @@ func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 // TestHostileStrand: a member that gives its streams up holds a device no longer
 // than the hold time.
 func TestHostileStrand(t *testing.T) {
+	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, lab.Settings{"busy": "refuse", "hold": "2s"})
 	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "strand", "-device", "garage-lock", "-n", "20"), 15*time.Second)
@@ -107,6 +108,7 @@ func TestHostileReaders(t *testing.T) {
 // TestHostileControls: controls that the device is not ready for take no more of the
 // owner's memory than bytes would.
 func TestHostileControls(t *testing.T) {
+	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, nil)
 	before, err := owner.ResidentMemory()
@@ -131,6 +133,7 @@ func TestHostileControls(t *testing.T) {
 // TestHostileFrames: random frames on any protocol leave the agent and its device in
 // order.
 func TestHostileFrames(t *testing.T) {
+	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, lab.Settings{"hold": "1s"})
 	pid := owner.PID

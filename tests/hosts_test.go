@@ -70,6 +70,7 @@ func (c *threeHosts) attachTCP(t *testing.T, device string) string {
 
 // TestBytesAreExact sends every byte value in random order both ways at once.
 func TestBytesAreExact(t *testing.T) {
+	t.Parallel()
 	device := lab.NewTTY(t)
 	c := newThreeHosts(t, "garage-stick", device.Path)
 
@@ -118,6 +119,7 @@ func (c *threeHosts) wantCounted(t *testing.T, where string, size uint64) {
 // TestLossyNetwork: where one packet in ten is lost, the three find each other,
 // and bytes are exact.
 func TestLossyNetwork(t *testing.T) {
+	t.Parallel()
 	device := lab.NewTTY(t)
 	c := &threeHosts{network: lab.NewNetwork(t, "edge", "consumer", "third"), secret: lab.NewSecret(t)}
 	lost, _ := c.network.Lose(t, 10)

@@ -19,6 +19,7 @@ import (
 // TestImport: after "serialspan import" the clients of ser2net have their device at the
 // port that they know, and the rest of the cluster has it by its name.
 func TestImport(t *testing.T) {
+	t.Parallel()
 	lab.NeedTools(t, "ser2net")
 	stick, dir := lab.NewTTY(t), t.TempDir()
 	free, err := net.Listen("tcp", "127.0.0.1:0")

@@ -64,6 +64,7 @@ func (b *belongingHosts) secret(name string) string {
 // TestRotateAndRemove rotates the secret of a cluster by command while bytes
 // flow, has a member that was away come back, and then removes one.
 func TestRotateAndRemove(t *testing.T) {
+	t.Parallel()
 	b := &belongingHosts{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer", "shed", "thief"), dir: t.TempDir()}
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	third := b.start("third", secret, nil)

@@ -3,15 +3,12 @@ package tests
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -70,10 +67,14 @@ func (w *kubeWorld) older(t *testing.T) {
 // manyDevices is what a machine with more devices than a ResourceSlice may have brings.
 const manyDevices = 200
 
-// many brings 200 devices at once, and measures what sessions cost.
+// many brings 200 devices at once, and uses some of them at the same time.
 func (w *kubeWorld) many(t *testing.T) {
+	w.useMany(t, w.bringMany(t), func() {})
+}
+
+// bringMany starts a machine with manyDevices, and returns when pods can get all of them.
+func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
 	var rules []lab.Settings
-	var sticks []*lab.TTY
 	for i := range manyDevices {
 		sticks = append(sticks, lab.NewTTY(t))
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": sticks[i].Path}, "name": fmt.Sprintf("row-%03d", i)})
@@ -94,11 +95,15 @@ func (w *kubeWorld) many(t *testing.T) {
 		return nil
 	})
 	t.Logf("%d devices ready %.1f s after their agent was started", manyDevices, time.Since(began).Seconds())
+	return sticks
+}
 
-	t.Logf("idle:\n%s", w.cost(t))
+// useMany starts four applications. Each sends 16 bytes each way every 20 ms, for at least a
+// second and until meanwhile returns.
+func (w *kubeWorld) useMany(t testing.TB, sticks []*lab.TTY, meanwhile func()) {
 	const sessions = 4
 	var apps []net.Conn
-	began = time.Now()
+	began := time.Now()
 	for i := range sessions { // the last devices are in the last slice
 		apps = append(apps, w.open(fmt.Sprint("row-", i), "default", fmt.Sprintf("row-%03d", manyDevices-1-i), "kubernetes.io/hostname: n2"))
 		w.talk(apps[i], sticks[manyDevices-1-i])
@@ -118,36 +123,11 @@ func (w *kubeWorld) many(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d sessions, 16 bytes each way every 20 ms:\n%s", sessions, w.cost(t))
+	meanwhile()
 	close(measured)
 	all.Wait()
 	for i, app := range apps {
 		_ = app.Close()
 		w.MustKubectl("delete", "deployment", fmt.Sprint("row-", i))
 	}
-}
-
-// cost returns what the containers of the installation use now, for 10 s at least.
-func (w *kubeWorld) cost(t *testing.T) string {
-	t.Helper()
-	look := func(after time.Time) (all map[string]kube.Usage) {
-		lab.WaitFor(t, "the kubelets to look", patience, func() error {
-			all = w.Usage("serialspan")
-			for name, usage := range all {
-				if !usage.At.After(after) {
-					return errors.New(name + " was not looked at")
-				}
-			}
-			return nil
-		})
-		return all
-	}
-	before := look(time.Now())
-	after := look(time.Now().Add(10 * time.Second))
-	var table strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(after)) {
-		is, was := after[name], before[name]
-		fmt.Fprintf(&table, "%-16s %5.1f MiB  %4.1f %% of a processor\n", name, float64(is.Memory)/(1<<20), 100*(is.CPU-was.CPU).Seconds()/is.At.Sub(was.At).Seconds())
-	}
-	return table.String()
 }

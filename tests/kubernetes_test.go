@@ -44,7 +44,7 @@ spec:
 // kubeWorld is a Kubernetes with the chart, and a machine outside of it.
 type kubeWorld struct {
 	*kube.Cluster
-	t       *testing.T
+	t       testing.TB
 	network *lab.Network
 	chart   string
 	modules string     // of tests/clients
@@ -52,8 +52,8 @@ type kubeWorld struct {
 	sticks  map[string]*lab.TTY
 }
 
-// TestKubernetes installs the chart as people do, and goes through what happens to it.
-func TestKubernetes(t *testing.T) {
+// newKubeWorld starts a Kubernetes whose nodes have the image. The chart is not installed yet.
+func newKubeWorld(t testing.TB) *kubeWorld {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	w := &kubeWorld{
@@ -67,6 +67,13 @@ func TestKubernetes(t *testing.T) {
 	w.AddNode("n1", map[string]string{"/dev/ttyS9": w.sticks["attic-meter"].Path})
 	w.AddNode("n2", map[string]string{"/opt/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/opt/node_modules": w.modules})
 	w.loadRelease()
+	return w
+}
+
+// TestKubernetes installs the chart as people do, and goes through what happens to it.
+func TestKubernetes(t *testing.T) {
+	t.Parallel()
+	w := newKubeWorld(t)
 	defer w.explain() // while the API server runs
 
 	w.firstHour()
@@ -76,7 +83,9 @@ func TestKubernetes(t *testing.T) {
 		do   func(*testing.T)
 	}{
 		{"updates", w.updates}, {"who may", w.whoMay}, {"by TCP", w.byTCP}, {"Z-Wave JS", w.zwave},
-		{"many devices", w.many}, {"failover", w.failover}, {"older versions", w.older}, {"uninstall", w.uninstall},
+		{"many devices", w.many}, {"failover", w.failover}, {"uninstall", w.uninstall},
+		// These two come last: after an outage of the API server, Kubernetes is slow for minutes.
+		{"older versions", w.older}, {"API server away", w.outage},
 	} {
 		began := time.Now()
 		step.do(t)
@@ -245,7 +254,7 @@ func sayBothWays(app net.Conn, stick *lab.TTY) error {
 // updates replaces one part after the other while an application uses a device of a machine
 // outside of the cluster. Then it does so where the device is.
 func (w *kubeWorld) updates(t *testing.T) {
-	there, back := w.during(t, "zwave", "garage-zwave", []kubeChange{
+	w.unharmed(t, "zwave", "garage-zwave", []kubeChange{
 		{"update of the plugin", w.restart("daemonset/plugin")},
 		{"update of the agents", w.restart("daemonset/agent")},
 		{"controller killed", func() {
@@ -253,23 +262,33 @@ func (w *kubeWorld) updates(t *testing.T) {
 			w.MustKubectl("rollout", "status", "--namespace=serialspan", "deployment/controller", "--timeout="+patience.String())
 		}},
 		{"new cluster secret", w.renewSecret},
-		{"API server away for 20 s", func() {
-			w.StopAPI()
-			lab.Pass(t, 20*time.Second)
-			w.StartAPI()
-		}},
 	})
+	// Nobody can say what of the last second has reached the device: that is a gap.
+	there, back := w.during(t, "meter", "attic-meter", []kubeChange{{"update of the agent at the device", w.restart("daemonset/agent")}})
+	if there.doubled+back.doubled+there.reordered+back.reordered != 0 {
+		t.Error("want none doubled or reordered")
+	}
+	w.MustKubectl("delete", "deployment", "meter")
+}
+
+// outage takes the API server away while an application uses a device.
+func (w *kubeWorld) outage(t *testing.T) {
+	w.unharmed(t, "zwave", "garage-zwave", []kubeChange{{"API server away for 20 s", func() {
+		w.StopAPI()
+		lab.Pass(t, 20*time.Second)
+		w.StartAPI()
+	}}})
+}
+
+// unharmed is during for changes that may not cost a byte.
+func (w *kubeWorld) unharmed(t *testing.T, name, device string, changes []kubeChange) {
+	t.Helper()
+	there, back := w.during(t, name, device, changes)
 	for _, f := range []*numbers{there, back} {
 		if f.missing() != 0 || f.doubled != 0 || f.reordered != 0 || f.torn != 0 {
 			t.Errorf("%s: %s, want none", f.way, f)
 		}
 	}
-	// Nobody can say what of the last second has reached the device: that is a gap.
-	there, back = w.during(t, "meter", "attic-meter", []kubeChange{{"update of the agent at the device", w.restart("daemonset/agent")}})
-	if there.doubled+back.doubled+there.reordered+back.reordered != 0 {
-		t.Error("want none doubled or reordered")
-	}
-	w.MustKubectl("delete", "deployment", "meter")
 }
 
 // kubeChange is something that happens while an application runs.

@@ -11,6 +11,7 @@ import (
 // Agents with one secret on one link find each other with no address to join;
 // one with another secret stays alone.
 func TestLAN(t *testing.T) {
+	t.Parallel()
 	network := lab.NewLink(t, "edge", "server", "neighbour")
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	lan := lab.Settings{"lan": true}

@@ -24,6 +24,7 @@ metadata:
 
 // TestManifest compares the manifest for people without Helm with the chart.
 func TestManifest(t *testing.T) {
+	t.Parallel()
 	deploy := filepath.Join(lab.Root(t), "deploy")
 	path := filepath.Join(deploy, "kubernetes", "serialspan.yaml")
 	want := manifestHead + kube.Render(t, filepath.Join(deploy, "helm", "serialspan"), "serialspan")

@@ -32,6 +32,7 @@ func answering(t *testing.T, name string) *lab.TTY {
 // with its node. The application, opened again and again, hears nothing of the other
 // until a person accepts that.
 func TestSameNameElsewhere(t *testing.T) {
+	t.Parallel()
 	network := lab.NewNetwork(t, "garage", "shed", "server", "laptop")
 	secret := lab.NewSecret(t)
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, nil)

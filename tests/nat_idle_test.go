@@ -16,8 +16,10 @@ import (
 // member sends next: gossip asks somebody every 5 s. Who hears nothing back on a
 // path doubts it after 10 s.
 func TestNATForgets(t *testing.T) {
+	t.Parallel()
 	for name, nat := range map[string]lab.NAT{"cone": lab.Cone, "symmetric": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			s := newSites(t, nat)
 			near := lab.NewTTY(t)
 			go echo(near)
@@ -98,6 +100,7 @@ func one(t *testing.T, stream io.ReadWriter) {
 // as KubeSpan makes them, and an uplink of 1420. The kernel cuts what does not
 // fit, on the host and behind it.
 func TestNarrowLinks(t *testing.T) {
+	t.Parallel()
 	for name, nat := range map[string]lab.NAT{"direct": lab.Cone, "relayed": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
 			s := newSites(t, nat)

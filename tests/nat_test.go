@@ -119,6 +119,7 @@ func exchange(t *testing.T, stream io.ReadWriter, during time.Duration, at time.
 
 // Both sites are behind routers that keep ports: they reach each other.
 func TestNATDirect(t *testing.T) {
+	t.Parallel()
 	s := newSites(t, lab.Cone)
 	stream := s.open(t)
 	exchange(t, stream, 200*time.Millisecond, 0, nil)

@@ -18,6 +18,7 @@ import (
 // traffic, when a machine is reached through another, and when a stick was unplugged. Pictures
 // stay with `go test -artifacts`.
 func TestPage(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "chromium")
 	modules := nodeModules(t)

@@ -63,6 +63,7 @@ func firstSteps(t *testing.T) (steps []step) {
 // question, and compares what is printed with what the README shows. Then an application
 // on the second machine speaks with the stick on the first.
 func TestReadme(t *testing.T) {
+	t.Parallel()
 	steps := firstSteps(t)
 	network, stick := lab.NewNetwork(t, "shed", "server"), lab.NewTTY(t)
 	machines := map[string]*debian.Machine{

@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"os/exec"
@@ -12,41 +13,80 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// made are the folders of releaseHere.
-var made = map[string]bool{}
-
 // releaseHere returns a folder with the release for this machine alone, of another version
 // than the newest if one is named. Tests share it.
-func releaseHere(t *testing.T, version string) string {
-	t.Helper()
-	out := filepath.Join(lab.Root(t), "bin", "release"+version)
-	if !made[out] {
-		if err := errors.Join(os.RemoveAll(out), os.MkdirAll(filepath.Dir(out), 0o755)); err != nil {
+func releaseHere(tb testing.TB, version string) string {
+	tb.Helper()
+	return lab.Built(tb, "release"+version, func(out string) *exec.Cmd {
+		if err := os.RemoveAll(out); err != nil {
+			tb.Fatal(err)
+		}
+		return releaseCommand(tb, lab.Root(tb), out, version)
+	})
+}
+
+// releaseCommand runs the release tool on the repository at root, for this machine's architecture.
+func releaseCommand(tb testing.TB, root, out, version string) *exec.Cmd {
+	return lab.Go(tb, "-C", "deploy/release", "run", ".", "-root", root, "-out", out, "-version", version, "-only", debianArch())
+}
+
+// TestRelease makes the release again from a copy of the source, and gets the same bytes.
+// make release checks the same for all architectures.
+func TestRelease(t *testing.T) {
+	t.Parallel()
+	first, second := releaseHere(t, ""), filepath.Join(t.TempDir(), "dist")
+	if out, err := releaseCommand(t, copySource(t), second, "").CombinedOutput(); err != nil {
+		t.Fatalf("make a release: %v\n%s", err, out)
+	}
+	read := func(dir, name string) string {
+		text, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
 			t.Fatal(err)
 		}
-		makeRelease(t, lab.Root(t), out, "-version", version, "-only", debianArch())
-		made[out] = true
+		return string(text)
 	}
-	return out
+	sums := read(first, "SHA256SUMS")
+	if again := read(second, "SHA256SUMS"); sums != again {
+		t.Errorf("the same source made\n%s\nand then\n%s", sums, again)
+	}
+	if notes := read(first, "RELEASE_NOTES.md"); strings.Contains(notes, "](deploy/") {
+		t.Errorf("the notes have links that lead nowhere outside of the repository:\n%s", notes)
+	}
+	for _, name := range []string{"_" + debianArch() + ".deb", "_linux_" + debianArch() + ".tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {
+		if !strings.Contains(sums, name+"\n") {
+			t.Errorf("no %s in\n%s", name, sums)
+		}
+	}
 }
 
-// makeRelease runs the release tool on the repository at root.
-func makeRelease(t *testing.T, root, out string, args ...string) {
+// TestBuildIsReproducible builds in two folders and compares. The second build has an empty
+// build cache, so it compiles everything again.
+func TestBuildIsReproducible(t *testing.T) {
+	t.Parallel()
+	var programs [][]byte
+	for _, env := range [][]string{nil, {"GOCACHE=" + t.TempDir(), "GOGC=400"}} {
+		tree := copySource(t)
+		cmd := exec.CommandContext(t.Context(), "make", "-C", tree, "build", "VERSION=1.2.3", "BUILT=2026-01-01T00:00:00Z")
+		cmd.Env = append(os.Environ(), env...)
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("make build: %v\n%s", err, out)
+		}
+		program, err := os.ReadFile(filepath.Join(tree, "bin", "serialspan"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		programs = append(programs, program)
+	}
+	if !bytes.Equal(programs[0], programs[1]) {
+		t.Error("two builds of the same source differ")
+	}
+}
+
+// copySource copies the repository's files into a new folder, whose name has a space.
+func copySource(t *testing.T) string {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"run", ".", "-root", root, "-out", out}, args...)...)
-	cmd.Dir = filepath.Join(lab.Root(t), "deploy", "release")
-	if text, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("make a release: %v\n%s", err, text)
-	}
-}
-
-// TestRelease makes the same release twice, from a folder that is renamed, and gets the
-// same bytes.
-func TestRelease(t *testing.T) {
-	root, copied := lab.Root(t), filepath.Join(t.TempDir(), "one")
-	list := exec.Command("git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
-	list.Dir = root
-	names, err := list.Output()
+	root, copied := lab.Root(t), filepath.Join(t.TempDir(), "a copy")
+	names, err := exec.Command("git", "-C", root, "ls-files", "-z", "--cached", "--others", "--exclude-standard").Output()
 	if err != nil {
 		t.Fatalf("list the repository's files: %v", err)
 	}
@@ -56,39 +96,11 @@ func TestRelease(t *testing.T) {
 			continue // deleted, and not yet committed
 		}
 		path := filepath.Join(copied, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, data, 0o600); err != nil {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, data, 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	var sums []string
-	for range 2 {
-		out := filepath.Join(t.TempDir(), "dist")
-		makeRelease(t, copied, out)
-		text, err := os.ReadFile(filepath.Join(out, "SHA256SUMS"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		sums = append(sums, string(text))
-		notes, err := os.ReadFile(filepath.Join(out, "RELEASE_NOTES.md"))
-		if err != nil || strings.Contains(string(notes), "](deploy/") {
-			t.Errorf("the notes have links that lead nowhere outside of the repository (%v):\n%s", err, notes)
-		}
-		if err := os.Rename(copied, copied+" more"); err != nil {
-			t.Fatal(err)
-		}
-		copied += " more"
-	}
-	if sums[0] != sums[1] {
-		t.Errorf("the same source made\n%s\nand then\n%s", sums[0], sums[1])
-	}
-	for _, name := range []string{"_amd64.deb", "_arm64.deb", "_armhf.deb", "_linux_armhf.tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {
-		if !strings.Contains(sums[0], name+"\n") {
-			t.Errorf("no %s in\n%s", name, sums[0])
-		}
-	}
+	return copied
 }
 
 // debianArch is what Debian calls this machine's architecture.

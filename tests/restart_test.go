@@ -24,6 +24,7 @@ import (
 // that keeps files. The application has the PTY open all the time and must not
 // notice.
 func TestRestart(t *testing.T) {
+	t.Parallel()
 	s := newRestarted(t, lab.NewManager(t))
 	there, back := s.traffic()
 	var silent []time.Duration
@@ -51,6 +52,7 @@ func TestRestart(t *testing.T) {
 // TestRestartAfterKill is TestRestart with an agent that crashes: what was on
 // its way is lost and counted, nothing comes twice, and the PTY stays.
 func TestRestartAfterKill(t *testing.T) {
+	t.Parallel()
 	s := newRestarted(t, lab.NewManager(t))
 	there, back := s.traffic()
 	for range 5 {
@@ -90,6 +92,7 @@ func (p pipes) SetReadDeadline(late time.Time) error { return p.out.SetReadDeadl
 // TestConsoleOutlivesItsAgent holds a console open over restarts of its own agent, and
 // over crashes: its session is with the owner of the device, so not a byte is lost.
 func TestConsoleOutlivesItsAgent(t *testing.T) {
+	t.Parallel()
 	s := newConsumer(t, lab.NewManager(t))
 	console := exec.Command(lab.Program(t), "console", "stick", "--socket", s.consumer.Socket())
 	in, err := console.StdinPipe()
@@ -133,6 +136,7 @@ func TestConsoleOutlivesItsAgent(t *testing.T) {
 
 // TestRestartWithoutAttachment has the next agent find another configuration.
 func TestRestartWithoutAttachment(t *testing.T) {
+	t.Parallel()
 	manager := lab.NewManager(t)
 	s := newRestarted(t, manager)
 	if kept := manager.Kept(); len(kept) != 2 {

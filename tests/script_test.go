@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -98,32 +97,5 @@ func mode(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	if info.Mode().Perm() != os.FileMode(want) {
 		ts.Fatalf("%s has mode %o, want %o", args[1], info.Mode().Perm(), want)
-	}
-}
-
-// TestBuildIsReproducible builds twice and compares.
-func TestBuildIsReproducible(t *testing.T) {
-	first, err := os.ReadFile(lab.Program(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	// From another folder: paths must not show.
-	tree := filepath.Join(t.TempDir(), "elsewhere")
-	if err := os.CopyFS(tree, os.DirFS(lab.Root(t))); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Remove(filepath.Join(tree, "bin", "serialspan")); err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.CommandContext(t.Context(), "make", "-C", tree, "build")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("make build: %v\n%s", err, out)
-	}
-	second, err := os.ReadFile(filepath.Join(tree, "bin", "serialspan"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(first, second) {
-		t.Error("two builds of the same source differ")
 	}
 }

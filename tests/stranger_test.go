@@ -33,6 +33,7 @@ var uncarried = regexp.MustCompile(`junk|stray|limited|dropped|refused`)
 // it gets no answer, leaves no trace but a count, and tells its user what to
 // look at. The node sends nothing at all.
 func TestWrongSecret(t *testing.T) {
+	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "stranger", "decoy")
 	edgeHost, decoyHost := network.Host("edge"), network.Host("decoy")
 	device := lab.NewTTY(t)
@@ -84,6 +85,7 @@ func TestWrongSecret(t *testing.T) {
 
 // TestJunk sends what no member sends, of every type byte and size.
 func TestJunk(t *testing.T) {
+	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "stranger", "consumer")
 	edgeHost := network.Host("edge")
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)

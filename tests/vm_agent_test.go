@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 
@@ -48,12 +47,9 @@ func guestFiles(t *testing.T, secretFile string) map[string]string {
 // drivers, and returns it as a file for vm.Config.
 func portTest(t *testing.T) map[string]string {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), "port.test")
-	build := exec.Command("go", "test", "-c", "-o", program, "../bridge/internal/port")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // the guest has no libraries
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the test of package port: %v\n%s", err, out)
-	}
+	program := lab.Built(t, "port.test", func(path string) *exec.Cmd {
+		return lab.Go(t, "test", "-vet=off", "-c", "-o", path, "./bridge/internal/port")
+	})
 	return map[string]string{"/bin/port.test": program}
 }
 
@@ -181,7 +177,7 @@ const tripTime = 10 * time.Second
 // talk has the application and the device exchange 16 bytes each way, one after
 // the other, every 20 ms for the time given; once at least. It returns how many
 // round trips there were and the longest. Other bytes than those fail the test.
-func talk(t *testing.T, app, device lab.End, during time.Duration) (trips int, worst time.Duration) {
+func talk(t testing.TB, app, device lab.End, during time.Duration) (trips int, worst time.Duration) {
 	t.Helper()
 	pace := time.NewTicker(20 * time.Millisecond)
 	defer pace.Stop()

@@ -41,6 +41,7 @@ type heldPort struct {
 // TestWhichPort: two sticks without serial numbers, a stick that resets itself
 // and comes back under another name, and ports that are to be left alone.
 func TestWhichPort(t *testing.T) {
+	t.Parallel()
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	files := guestFiles(t, secret)

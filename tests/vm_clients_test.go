@@ -35,6 +35,7 @@ type clientStick struct {
 //
 //	program ─ PTY or rfc2217:// ─ agent consumer ═══ agent in the guest ─ driver ─ device
 func TestClients(t *testing.T) {
+	t.Parallel()
 	lab.NeedTools(t, "node", "npm", "picocom", "socat", "stty")
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)

@@ -1,24 +1,19 @@
 package tests
 
 import (
-	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
 )
 
 // TestKubeSpanDevice reads a kernel WireGuard device as Talos makes it, in a
 // guest: this machine's kernel need not have WireGuard.
 func TestKubeSpanDevice(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "kubespan.test")
-	build := exec.Command("go", "test", "-c", "-o", program, "../mesh/kubespan")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // the guest has no libraries
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the test of package kubespan: %v\n%s", err, out)
-	}
+	t.Parallel()
+	program := lab.Built(t, "kubespan.test", func(path string) *exec.Cmd { return lab.Go(t, "test", "-vet=off", "-c", "-o", path, "./mesh/kubespan") })
 	v := vm.Start(t, vm.Config{
 		Files:    map[string]string{"/bin/kubespan.test": program},
 		Modules:  []string{"wireguard", "veth", "tun"},

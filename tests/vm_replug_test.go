@@ -15,6 +15,7 @@ import (
 // TestReplug restarts sticks of another machine by command, under open applications. One is
 // at a hub that switches the power of single ports, the other is not.
 func TestReplug(t *testing.T) {
+	t.Parallel()
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	v := vm.Start(t, vm.Config{

@@ -15,6 +15,7 @@ import (
 // never starts it again. The next program has the port all the same, and what the
 // driver still had of the one before does not reach the radio.
 func TestStoppedUART(t *testing.T) {
+	t.Parallel()
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	v := vm.Start(t, vm.Config{

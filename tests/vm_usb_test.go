@@ -32,6 +32,7 @@ type usbStick struct {
 // What the agent sets is seen at the devices. The edge needs no root here: it is
 // behind the NAT of QEMU.
 func TestUSBSticks(t *testing.T) {
+	t.Parallel()
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	v := vm.Start(t, vm.Config{

@@ -15,6 +15,7 @@ import (
 // ESPHome device. That stays what it was, with its address and key, and the driver goes on by
 // itself.
 func TestZWaveStickMoves(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	modules := nodeModules(t)

@@ -13,6 +13,7 @@ import (
 // 60 s later the way is back. The command must not come then: a door would open long after
 // somebody was told that it does not.
 func TestZWaveLate(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	modules := nodeModules(t)

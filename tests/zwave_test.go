@@ -28,6 +28,7 @@ import (
 // The same driver first uses the stick without us, so that a failure of that
 // is not taken for one of ours.
 func TestZWave(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	modules := nodeModules(t)

@@ -15,6 +15,7 @@ import (
 // assist. Its boot loader takes that by XMODEM, which is no part of the Serial API: assist ends
 // there, and begins again when the next program opens the stick.
 func TestZWaveUpdate(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	modules := nodeModules(t)

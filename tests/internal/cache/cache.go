@@ -7,10 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 )
 
 // Dir returns the folder of that name. If it is not there yet, make fills it. A
-// folder that is there is whole: another one is filled and then renamed.
+// folder that is there is whole: another one is filled and then renamed. Of several
+// processes that want the same folder, one fills it and the others wait.
 func Dir(name string, make func(dir string) error) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
@@ -24,6 +26,14 @@ func Dir(name string, make func(dir string) error) (string, error) {
 	if err := os.MkdirAll(cache, 0o755); err != nil {
 		return "", err
 	}
+	lock, err := Lock(dir + ".lock")
+	if err != nil {
+		return "", err
+	}
+	defer lock.Close()
+	if _, err := os.Stat(dir); err == nil {
+		return dir, nil
+	}
 	fresh, err := os.MkdirTemp(cache, "installing-")
 	if err != nil {
 		return "", err
@@ -36,4 +46,17 @@ func Dir(name string, make func(dir string) error) (string, error) {
 		return "", err
 	}
 	return dir, nil
+}
+
+// Lock opens or creates a file and blocks until it has the file's exclusive lock.
+// Closing the file releases the lock.
+func Lock(path string) (*os.File, error) {
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX); err != nil {
+		return nil, errors.Join(&fs.PathError{Op: "lock", Path: path, Err: err}, file.Close())
+	}
+	return file, nil
 }

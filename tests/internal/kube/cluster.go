@@ -44,6 +44,7 @@ type Cluster struct {
 func Start(tb testing.TB, network *lab.Network, control string) *Cluster {
 	tb.Helper()
 	lab.NeedRoot(tb)
+	lab.NeedTools(tb, "helm")
 	c := &Cluster{tb: tb, programs: programs(tb), dir: tb.TempDir(), network: network, control: network.Host(control), nodes: map[string]*node{}}
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -119,11 +120,13 @@ func (c *Cluster) kubeconfig(user, authority string) string {
 }
 
 // Command returns a kubectl that an administrator runs.
-func (c *Cluster) Command(args ...string) *exec.Cmd { return c.tool("kubectl", args) }
+func (c *Cluster) Command(args ...string) *exec.Cmd {
+	return c.tool(filepath.Join(c.programs, "kubectl"), args)
+}
 
 // tool returns a command for an administrator.
 func (c *Cluster) tool(program string, args []string) *exec.Cmd {
-	cmd := c.control.Command(context.Background(), filepath.Join(c.programs, program), append([]string{"--kubeconfig", c.path("admin.conf")}, args...)...)
+	cmd := c.control.Command(context.Background(), program, append([]string{"--kubeconfig", c.path("admin.conf")}, args...)...)
 	cmd.Env = append(os.Environ(), "HOME="+c.dir)
 	return cmd
 }
@@ -137,8 +140,9 @@ func (c *Cluster) Helm(args ...string) (string, error) { return output(c.tool("h
 // Render returns the objects that a chart makes, without a cluster.
 func Render(tb testing.TB, chart, name string) string {
 	tb.Helper()
+	lab.NeedTools(tb, "helm")
 	args := []string{"template", name, chart, "--namespace=" + name, "--no-hooks", "--api-versions=resource.k8s.io/v1"}
-	out, err := output(exec.Command(filepath.Join(programs(tb), "helm"), args...), args)
+	out, err := output(exec.Command("helm", args...), args)
 	if err != nil {
 		tb.Fatal(err)
 	}

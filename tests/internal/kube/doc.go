@@ -1,5 +1,5 @@
 // Package kube runs a Kubernetes on hosts of package lab: its control plane on one, and a
-// Debian with containerd and a kubelet on each of the others. All its programs are built
+// Debian with containerd and a kubelet on each of the others. All its programs but Helm are built
 // from their Go modules (programs/go.mod), once, into the user's cache; no image comes from
 // anywhere.
 //

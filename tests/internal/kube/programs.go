@@ -29,13 +29,14 @@ func programs(tb testing.TB) string {
 		_, _ = hash.Write(text)
 	}
 	dir, err := cache.Dir(fmt.Sprintf("kubernetes-%x", hash.Sum(nil)[:6]), func(dir string) error {
-		cmd := exec.Command("go", "build", "-ldflags", "-s -w -X k8s.io/component-base/version.gitVersion="+version, "-o", dir+"/", ".", "./pause", "tool")
-		cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0")
+		// The lowest priority leaves the processors to tests that run meanwhile.
+		cmd := exec.Command("nice", "-n", "19", "go", "build", "-trimpath", "-ldflags", "-s -w -X k8s.io/component-base/version.gitVersion="+version, "-o", dir+"/", ".", "./pause", "tool")
+		cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOGC=400") // the compiler is a fifth quicker with more memory
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("build Kubernetes: %w: %s", err, out[max(0, len(out)-4096):])
 		}
 		for _, name := range []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "coredns",
-			"kubelet", "kube-proxy", "kube-network-policies", "kubectl", "helm"} {
+			"kubelet", "kube-proxy", "kube-network-policies", "kubectl"} {
 			if err := os.Symlink("programs", filepath.Join(dir, name)); err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package lab
 import (
 	"errors"
 	"net/netip"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -15,10 +16,7 @@ import (
 // member stays in the cluster until the test ends.
 func Attack(tb testing.TB, host *Host, secretFile string, target *Agent, attack string, args ...string) *Process {
 	tb.Helper()
-	program, err := buildHostile()
-	if err != nil {
-		tb.Fatal(err)
-	}
+	program := Built(tb, "hostile", func(path string) *exec.Cmd { return Go(tb, "build", "-o", path, "./tests/internal/hostile") })
 	status, err := target.Client().Status(tb.Context())
 	if err != nil {
 		tb.Fatalf("attack %s: %v", target.Name, err)

@@ -43,6 +43,6 @@ func NeedTools(tb testing.TB, programs ...string) {
 		}
 	}
 	if len(missing) > 0 {
-		Skip(tb, "needs "+strings.Join(missing, ", ")+": as root on Debian, \"make test\" brings it along")
+		Skip(tb, "needs "+strings.Join(missing, ", ")+": as root on Debian, \"make test-all\" brings it along")
 	}
 }

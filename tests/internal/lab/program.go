@@ -1,12 +1,16 @@
 package lab
 
 import (
-	"fmt"
+	"cmp"
+	"crypto/rand"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"sync"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/cache"
 )
 
 // Root returns the folder of the repository.
@@ -19,64 +23,63 @@ func Root(tb testing.TB) string {
 	return root
 }
 
-func findRoot() (string, error) {
+var findRoot = sync.OnceValues(func() (string, error) {
 	out, err := exec.Command("go", "env", "GOMOD").Output()
 	return filepath.Dir(string(out)), err
-}
-
-var build = sync.OnceValues(func() ([]byte, error) {
-	root, err := findRoot()
-	if err != nil {
-		return nil, err
-	}
-	return exec.Command("make", "--no-print-directory", "-C", root, "build").CombinedOutput()
 })
 
-var buildForTUN = sync.OnceValues(func() (string, error) {
-	return buildAs("serialspan-tun", "-ldflags", "-X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=tun", "./cmd/serialspan")
-})
+// thisRun identifies a run of the tests. The gate starts each test in a process of its
+// own, and gives all of them the same value.
+var thisRun = cmp.Or(os.Getenv("SERIALSPAN_TEST_RUN"), rand.Text())
 
-// tunProgram returns the path of a program that takes a TUN named kubespan for
-// a WireGuard link.
-func tunProgram(tb testing.TB) string {
+// Built returns the path of bin/name, which build makes once in each run: a test never uses
+// yesterday's program. Tests that run at the same time wait for the one that builds.
+func Built(tb testing.TB, name string, build func(path string) *exec.Cmd) string {
 	tb.Helper()
-	path, err := buildForTUN()
+	bin := filepath.Join(Root(tb), "bin")
+	if err := os.MkdirAll(bin, 0o755); err != nil {
+		tb.Fatal(err)
+	}
+	stamp, err := cache.Lock(filepath.Join(bin, "."+name+".run"))
 	if err != nil {
+		tb.Fatal(err)
+	}
+	defer stamp.Close()
+	path := filepath.Join(bin, name)
+	if run, _ := io.ReadAll(stamp); string(run) == thisRun {
+		return path
+	}
+	if out, err := build(path).CombinedOutput(); err != nil {
+		tb.Fatalf("build %s: %v\n%s", name, err, out)
+	}
+	if err := os.WriteFile(stamp.Name(), []byte(thisRun), 0o644); err != nil {
 		tb.Fatal(err)
 	}
 	return path
 }
 
-var buildHostile = sync.OnceValues(func() (string, error) {
-	return buildAs("hostile", "./tests/internal/hostile")
-})
-
-// buildAs runs go build with the arguments and returns the path of the program,
-// bin/name.
-func buildAs(name string, args ...string) (path string, err error) {
-	root, err := findRoot()
-	if err != nil {
-		return "", err
-	}
-	path = filepath.Join(root, "bin", name)
-	cmd := exec.Command("go", append([]string{"build", "-o", path}, args...)...)
-	cmd.Dir, cmd.Env = root, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build %s: %w: %s", path, err, out)
-	}
-	return path, nil
+// Go returns a go command in the repository's root. It has the Makefile's build flags, also where
+// go test was started by hand. With other flags Go would compile all packages once more.
+func Go(tb testing.TB, args ...string) *exec.Cmd {
+	tb.Helper()
+	cmd := exec.Command("go", args...)
+	cmd.Dir, cmd.Env = Root(tb), append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false")
+	return cmd
 }
 
-// Program returns the path of bin/serialspan, built by `make build` once in
-// each test process, so that a test never runs yesterday's program.
+// Program returns the path of bin/serialspan, as make build makes it.
 func Program(tb testing.TB) string {
 	tb.Helper()
-	if out, err := build(); err != nil {
-		tb.Fatalf("make build: %v\n%s", err, out)
-	}
-	path := filepath.Join(Root(tb), "bin", "serialspan")
-	if _, err := os.Stat(path); err != nil {
-		tb.Fatalf("make build left no program: %v", err)
-	}
-	return path
+	return Built(tb, "serialspan", func(string) *exec.Cmd {
+		return exec.Command("make", "--no-print-directory", "-C", Root(tb), "build")
+	})
+}
+
+// tunProgram returns the path of a program that takes a TUN named kubespan for
+// a WireGuard link.
+func tunProgram(tb testing.TB) string {
+	tb.Helper()
+	return Built(tb, "serialspan-tun", func(path string) *exec.Cmd {
+		return Go(tb, "build", "-o", path, "-ldflags", "-X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=tun", "./cmd/serialspan")
+	})
 }

@@ -1,0 +1,122 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestReport(t *testing.T) {
+	const (
+		pass = `{"Action":"run","Package":"p","Test":"A"}
+{"Action":"output","Package":"p","Test":"A","Output":"quiet\n"}
+{"Action":"pass","Package":"p","Test":"A"}
+{"Action":"output","Package":"p","Output":"PASS\n"}
+{"Action":"output","Package":"p","Output":"ok  \tp\t0.1s\n"}
+{"Action":"pass","Package":"p","Elapsed":0.1}
+`
+		skip = `{"Action":"output","Package":"q","Test":"B","Output":"=== RUN   B\n"}
+{"Action":"output","Package":"q","Test":"B","Output":"    b_test.go:7: needs root: run it with sudo\n"}
+{"Action":"output","Package":"q","Test":"B","Output":"--- SKIP: B (0.00s)\n"}
+{"Action":"skip","Package":"q","Test":"B"}
+`
+		fail = `{"Action":"output","Package":"q","Test":"C","Output":"    c_test.go:9: wrong\n"}
+{"Action":"fail","Package":"q","Test":"C"}
+{"Action":"output","Package":"q","Output":"FAIL\tq\t0.1s\n"}
+{"Action":"fail","Package":"q"}
+`
+		broken = `{"ImportPath":"r","Action":"build-output","Output":"r.go:1: undefined: x\n"}
+{"ImportPath":"r","Action":"build-fail"}
+`
+		skippedLine = "  q B: needs root: run it with sudo\n"
+	)
+	for _, test := range []struct {
+		name    string
+		in      string
+		require bool
+		well    bool
+		has     string
+		hasNot  string
+	}{
+		{name: "pass", in: pass, well: true, has: "ok  \tp\t0.1s\n", hasNot: "quiet"},
+		{name: "pass, required", in: pass, require: true, well: true, has: "ok"},
+		{name: "skip", in: pass + skip, well: true, has: skippedLine, hasNot: "RUN"},
+		{name: "skip, required", in: pass + skip, require: true, has: skippedLine},
+		{name: "only skips", in: skip, has: skippedLine},
+		{name: "fail", in: pass + fail, has: "c_test.go:9: wrong\n"},
+		{name: "fail, repeated at the end", in: pass + fail, has: "\nFailed tests, and what they said:\nq C\n    c_test.go:9: wrong\n"},
+		{name: "exits within a test", in: strings.Replace(pass+fail, `{"Action":"fail","Package":"q","Test":"C"}`, "", 1), has: "c_test.go:9: wrong\n"},
+		{name: "does not build", in: pass + broken, has: "undefined: x"},
+		{name: "go complains", in: "go: no packages\n" + pass, has: "go: no packages"},
+		{name: "nothing", in: ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			var out strings.Builder
+			r := newReport(&out)
+			r.read(strings.NewReader(test.in), "")
+			r.printSkipped(test.require)
+			if well := r.conclude(test.require); well != test.well {
+				t.Errorf("well = %v, want %v", well, test.well)
+			}
+			if !strings.Contains(out.String(), test.has) {
+				t.Errorf("printed %q, want %q in it", out.String(), test.has)
+			}
+			if test.hasNot != "" && strings.Contains(out.String(), test.hasNot) {
+				t.Errorf("printed %q, want no %q in it", out.String(), test.hasNot)
+			}
+		})
+	}
+}
+
+func TestTimes(t *testing.T) {
+	var in, out strings.Builder
+	for i := range 25 {
+		fmt.Fprintf(&in, `{"Action":"pass","Package":"p","Test":"T%d","Elapsed":%[1]d}`+"\n", i)
+	}
+	in.WriteString(`{"Action":"pass","Package":"p","Test":"T24/part","Elapsed":24}`)
+	r := newReport(&out)
+	r.read(strings.NewReader(in.String()), "race")
+	r.phases = []timed{{"alone", 2 * time.Minute}}
+	r.printTimes("make lint=30s,")
+	const begins = "\nPhases, minutes:\n   0.5  make lint\n   2.0  alone\n   2.5  in all\n\nSlowest tests, seconds:\n    24  p T24 (race)\n    23  p T23 (race)\n"
+	if got := out.String(); !strings.HasPrefix(got, begins) || !strings.HasSuffix(got, "     5  p T5 (race)\n") {
+		t.Errorf("printed\n%s", got)
+	}
+}
+
+// A job that fails without a failed test must not pass: a compiler's error, or a killed process.
+func TestJobFails(t *testing.T) {
+	for _, events := range []bool{false, true} {
+		var out strings.Builder
+		g := &gate{report: newReport(&out)}
+		g.run(t.Context(), job{events: events, args: []string{"sh", "-c", "echo no room >&2; exit 3"}})
+		if g.report.failed != 1 || !strings.Contains(out.String(), "exit status 3\nno room") {
+			t.Errorf("%d failed, and it printed %q", g.report.failed, out.String())
+		}
+	}
+}
+
+// The gate finds the tests of ./tests in their source. It must miss none that go test would run.
+func TestFindWholeTests(t *testing.T) {
+	dir := t.TempDir()
+	const source = `package tests
+func TestMain(m *testing.M) {}
+func TestArchImports(t *testing.T) {}
+func TestTimed(t *testing.T) { seed := seeds.One(t); t.Run("part", func(t *testing.T) { t.Parallel() }) }
+func TestKubernetes(t *testing.T) { t.Parallel() }
+func FuzzInput(f *testing.F) {}
+func (w *world) TestNothing() {}
+`
+	if err := os.WriteFile(filepath.Join(dir, "a_test.go"), []byte(source), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	got, err := findWholeTests(dir)
+	want := []wholeTest{{name: "TestKubernetes", parallel: true}, {name: "TestTimed", seeded: true}, {name: "FuzzInput"}}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("found %v, %v; want %v", got, err, want)
+	}
+}

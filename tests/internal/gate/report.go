@@ -1,0 +1,249 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+const module = "github.com/serialspan/serialspan"
+
+// slowest is how many tests printTimes names.
+const slowest = 20
+
+// event is one line of `go test -json`; see `go doc test2json` and, for the
+// build-… actions, `go help buildjson`.
+type event struct {
+	Action  string
+	Package string
+	Test    string
+	Output  string
+	Elapsed float64 // seconds
+}
+
+// timed is a phase or a test with the time that it took.
+type timed struct {
+	name string
+	took time.Duration
+}
+
+// report prints a line for each package and for each test of ./tests, and the output of failed
+// tests. Jobs may call read, broken and print concurrently.
+type report struct {
+	phases []timed
+
+	mu      sync.Mutex
+	out     io.Writer
+	tests   []timed
+	skipped []string
+	said    []string // by tests that failed: the first line of each message
+	passed  int
+	failed  int // tests, packages and jobs
+}
+
+func newReport(out io.Writer) *report { return &report{out: out} }
+
+// stream is the state of one job's events.
+type stream struct {
+	*report
+	variant string
+	pending map[string]string // output of tests and packages that have not ended, by package and test
+	last    string            // the top-level test that ended last
+}
+
+// read takes the events of one job, and returns whether they reported a failure.
+func (r *report) read(in io.Reader, variant string) (failed bool) {
+	s := stream{report: r, variant: variant, pending: map[string]string{}}
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, 16<<20)
+	for lines.Scan() {
+		var e event
+		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
+			r.broken("go", lines.Text()) // go's own complaints are not JSON
+			failed = true
+			continue
+		}
+		failed = failed || strings.HasSuffix(e.Action, "fail")
+		s.handle(e)
+	}
+	if err := lines.Err(); err != nil {
+		r.broken("read test output", err.Error())
+		return true
+	}
+	return failed
+}
+
+func (r *report) print(text string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fmt.Fprint(r.out, text)
+}
+
+// broken notes a failure that is not one of a test.
+func (r *report) broken(what, text string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failed++
+	r.said = append(r.said, what)
+	fmt.Fprintf(r.out, "FAIL\t%s: %s\n", what, strings.TrimSpace(text))
+}
+
+func (s *stream) handle(e event) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := e.Package + "\x00" + e.Test
+	switch e.Action {
+	case "output":
+		s.pending[key] += e.Output
+	case "build-output":
+		fmt.Fprint(s.out, e.Output)
+	case "build-fail":
+		s.failed++
+	case "pass", "fail", "skip":
+		if e.Test == "" {
+			s.packageEnded(e)
+		} else {
+			s.testEnded(e, s.pending[key])
+		}
+		delete(s.pending, key)
+	}
+}
+
+// name is what the report calls a package or a test: "mesh TestRelay (race)".
+func (s *stream) name(pkg, test string) string {
+	name := strings.TrimSpace(strings.TrimPrefix(pkg, module+"/") + " " + test)
+	if s.variant != "" {
+		name += " (" + s.variant + ")"
+	}
+	return name
+}
+
+func (s *stream) testEnded(e event, text string) {
+	name := s.name(e.Package, e.Test)
+	if !strings.Contains(e.Test, "/") {
+		s.tests = append(s.tests, timed{name, time.Duration(e.Elapsed * float64(time.Second))})
+		s.last = e.Test
+	}
+	switch e.Action {
+	case "pass":
+		s.passed++
+	case "fail":
+		s.failed++
+		fmt.Fprint(s.out, text)
+		s.said = append(s.said, name)
+		for line := range strings.Lines(text) {
+			if message.MatchString(line) {
+				s.said = append(s.said, line[:min(len(line), maxSaid)])
+			}
+		}
+	case "skip":
+		s.skipped = append(s.skipped, name+": "+reason(text))
+	}
+}
+
+func (s *stream) packageEnded(e event) {
+	name := s.name(e.Package, "")
+	if e.Package == module+"/tests" && !regexp.MustCompile(quickTests).MatchString(s.last) {
+		name = s.name(e.Package, s.last) // each of these is a job
+	}
+	switch e.Action {
+	case "pass":
+		took := fmt.Sprintf("%.1fs", e.Elapsed)
+		if strings.Contains(s.pending[e.Package+"\x00"], "(cached)") {
+			took = "(cached)"
+		}
+		fmt.Fprintf(s.out, "ok  \t%s\t%s\n", name, took)
+	case "fail":
+		// The package's own output has the seed of -shuffle. Tests that never ended were killed, or called os.Exit.
+		for _, key := range slices.Sorted(maps.Keys(s.pending)) {
+			if strings.HasPrefix(key, e.Package+"\x00") {
+				fmt.Fprint(s.out, s.pending[key])
+				delete(s.pending, key)
+			}
+		}
+		s.failed++
+		s.said = append(s.said, "FAIL "+name)
+		fmt.Fprintf(s.out, "FAIL\t%s\t%.1fs\n", name, e.Elapsed)
+	}
+}
+
+// message matches the first line of what a test says by t.Log, t.Error and so on.
+var message = regexp.MustCompile(`^\s+\w+\.go:\d+: `)
+
+// maxSaid bounds each line that conclude repeats, bytes.
+const maxSaid = 300
+
+// conclude repeats what failed tests said, since logs of other programs come after that. It
+// prints the counts and returns whether all is well.
+func (r *report) conclude(require bool) bool {
+	if len(r.said) > 0 {
+		fmt.Fprintln(r.out, "\nFailed tests, and what they said:")
+	}
+	for _, line := range r.said {
+		fmt.Fprintln(r.out, strings.TrimRight(line, "\n"))
+	}
+	fmt.Fprintf(r.out, "\n%d passed, %d failed, %d skipped\n", r.passed, r.failed, len(r.skipped))
+	return r.failed == 0 && r.passed > 0 && (!require || len(r.skipped) == 0)
+}
+
+// printTimes prints the time of each phase, and the slowest tests. earlier are the phases
+// before this run, such as "make lint=42s,make test=3m".
+func (r *report) printTimes(earlier string) {
+	var phases []timed
+	for phase := range strings.SplitSeq(earlier, ",") {
+		name, text, _ := strings.Cut(phase, "=")
+		if took, err := time.ParseDuration(text); err == nil {
+			phases = append(phases, timed{name, took})
+		}
+	}
+	fmt.Fprintln(r.out, "\nPhases, minutes:")
+	var sum time.Duration
+	for _, p := range append(phases, r.phases...) {
+		sum += p.took
+		fmt.Fprintf(r.out, "%6.1f  %s\n", p.took.Minutes(), p.name)
+	}
+	fmt.Fprintf(r.out, "%6.1f  in all\n\nSlowest tests, seconds:\n", sum.Minutes())
+	slices.SortStableFunc(r.tests, func(a, b timed) int { return cmp.Compare(b.took, a.took) })
+	for _, t := range r.tests[:min(slowest, len(r.tests))] {
+		fmt.Fprintf(r.out, "%6.0f  %s\n", t.took.Seconds(), t.name)
+	}
+}
+
+// reason takes what a test said when it skipped out of its output, without the
+// file and line before it.
+func reason(text string) string {
+	var said []string
+	for line := range strings.Lines(text) {
+		if strings.HasPrefix(line, "=== ") || strings.HasPrefix(strings.TrimSpace(line), "--- ") {
+			continue
+		}
+		if _, after, found := strings.Cut(strings.TrimSpace(line), ".go:"); found {
+			if _, message, found := strings.Cut(after, ": "); found {
+				line = message
+			}
+		}
+		said = append(said, strings.TrimSpace(line))
+	}
+	return strings.Join(said, " ")
+}
+
+func (r *report) printSkipped(require bool) {
+	if len(r.skipped) == 0 {
+		return
+	}
+	fmt.Fprintf(r.out, "\nSkipped here (%d):\n", len(r.skipped))
+	for _, s := range r.skipped {
+		fmt.Fprintln(r.out, "  "+s)
+	}
+	if require {
+		fmt.Fprintln(r.out, "FAIL: SERIALSPAN_TEST_REQUIRE=1 allows no skip")
+	}
+}

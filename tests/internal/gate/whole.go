@@ -1,0 +1,65 @@
+package main
+
+import (
+	"cmp"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// wholeTest is a test of ./tests.
+type wholeTest struct {
+	name     string
+	parallel bool // its first statement is t.Parallel(); the others run alone
+	seeded   bool // it draws from package seeds
+}
+
+// findWholeTests reads the tests in a folder from their source, without the quick ones.
+// The longest come first.
+func findWholeTests(dir string) ([]wholeTest, error) {
+	names, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	if err != nil {
+		return nil, err
+	}
+	quick := regexp.MustCompile(quickTests)
+	var tests []wholeTest
+	for _, name := range names {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return nil, err
+		}
+		for _, d := range file.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if ok && f.Recv == nil && isTest(f.Name.Name) && !quick.MatchString(f.Name.Name) {
+				tests = append(tests, describe(f))
+			}
+		}
+	}
+	rank := func(t wholeTest) uint { return uint(slices.Index(longest, t.name)) } // -1 is the largest
+	slices.SortStableFunc(tests, func(a, b wholeTest) int { return cmp.Compare(rank(a), rank(b)) })
+	return tests, nil
+}
+
+// isTest reports whether go test runs a function of that name.
+func isTest(name string) bool {
+	return name != "TestMain" && (strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Fuzz") || strings.HasPrefix(name, "Example"))
+}
+
+func describe(f *ast.FuncDecl) wholeTest {
+	t := wholeTest{name: f.Name.Name}
+	if len(f.Body.List) > 0 {
+		first, ok := f.Body.List[0].(*ast.ExprStmt)
+		t.parallel = ok && types.ExprString(first.X) == "t.Parallel()"
+	}
+	for n := range ast.Preorder(f.Body) {
+		if s, ok := n.(*ast.SelectorExpr); ok && types.ExprString(s.X) == "seeds" {
+			t.seeded = true
+		}
+	}
+	return t
+}

@@ -1,0 +1,26 @@
+package kube
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// TestPrograms builds Kubernetes if the cache lacks it. The programs must say the version of
+// their source: the API server turns features on by it.
+func TestPrograms(t *testing.T) {
+	lab.NeedRoot(t) // nobody else can use them
+	modules, err := os.ReadFile("programs/go.mod")
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.Command(filepath.Join(programs(t), "kube-apiserver"), "--version").Output()
+	said := strings.TrimPrefix(strings.TrimSpace(string(out)), "Kubernetes ")
+	if err != nil || !strings.Contains(string(modules), "k8s.io/kubernetes "+said+"\n") {
+		t.Errorf("the API server says %q, %v; programs/go.mod has another version", out, err)
+	}
+}

@@ -1,0 +1,51 @@
+package tests
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/tests/internal/kube"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// BenchmarkKubernetes prints the memory and processor time of the chart's containers, with 200
+// devices. make bench PARTS=Kubernetes runs it.
+func BenchmarkKubernetes(b *testing.B) {
+	w := newKubeWorld(b)
+	defer w.explain()
+	w.install()
+	w.waitReady("attic-meter")
+	sticks := w.bringMany(b)
+	fmt.Printf("idle:\n%s", w.cost(b))
+	w.useMany(b, sticks, func() { fmt.Printf("4 sessions, 16 bytes each way every 20 ms:\n%s", w.cost(b)) })
+}
+
+// cost returns what the containers of the installation use now, for 10 s at least.
+func (w *kubeWorld) cost(t testing.TB) string {
+	t.Helper()
+	look := func(after time.Time) (all map[string]kube.Usage) {
+		lab.WaitFor(t, "the kubelets to look", patience, func() error {
+			all = w.Usage("serialspan")
+			for name, usage := range all {
+				if !usage.At.After(after) {
+					return errors.New(name + " was not looked at")
+				}
+			}
+			return nil
+		})
+		return all
+	}
+	before := look(time.Now())
+	after := look(time.Now().Add(10 * time.Second))
+	var table strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(after)) {
+		is, was := after[name], before[name]
+		fmt.Fprintf(&table, "%-16s %5.1f MiB  %4.1f %% of a processor\n", name, float64(is.Memory)/(1<<20), 100*(is.CPU-was.CPU).Seconds()/is.At.Sub(was.At).Seconds())
+	}
+	return table.String()
+}
