@@ -7,8 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-
-	"golang.org/x/sys/unix"
 )
 
 // SocketVariable is the environment variable with the path of the control socket.
@@ -82,14 +80,10 @@ func FindSocket() string {
 
 // ShortSocketPath returns a short path to the UNIX socket at path. unix(7) allows 107 bytes, but a
 // path in $TMPDIR or a home directory may be longer. The short path works in this process only,
-// until done is called.
+// until done is called. Systems other than Linux get path itself.
 func ShortSocketPath(path string) (short string, done func(), err error) {
 	if len(path) <= maxSocketPath {
 		return path, func() {}, nil
 	}
-	dir, err := unix.Open(filepath.Dir(path), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return "", nil, &os.PathError{Op: "open", Path: filepath.Dir(path), Err: err}
-	}
-	return fmt.Sprintf("/proc/self/fd/%d/%s", dir, filepath.Base(path)), func() { _ = unix.Close(dir) }, nil
+	return shortSocketPath(path)
 }
