@@ -24,6 +24,10 @@ type DevicesAnswer struct {
 	API     string       `json:"api"`
 	Devices []Device     `json:"devices"`
 	Ports   []SerialPort `json:"ports,omitempty"` // of this machine
+	// LeftAlone are the unpublished Ports that have a Skip. Client fills it in.
+	//
+	// Deprecated: Use Ports.
+	LeftAlone []LeftAlone `json:"-"`
 }
 
 // PortsAnswer is the answer to GET /v1/ports, those on USB first.

@@ -41,6 +41,10 @@ type Status struct {
 	// Problems are the present ones, the worst first. Each is one line with the object, the
 	// cause and what to do.
 	Problems []string `json:"problems"`
+	// Devices is the number of devices that this node publishes. Client fills it in.
+	//
+	// Deprecated: Count the devices of StatusAnswer whose NodeID is ID.
+	Devices int `json:"-"`
 }
 
 // Seconds is a duration. In JSON it is a number of seconds.
