@@ -204,7 +204,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("GET /v1/events", s.events)
 	mux.HandleFunc("GET /v1/resolve", byName("resolve", agent.Resolve))
 	mux.HandleFunc("POST /v1/accept", governed("which devices names mean on this machine", byName("accept", agent.Accept)))
-	mux.HandleFunc("POST /v1/ports", governed("what this machine publishes", s.publish))
+	mux.HandleFunc("POST /v1/ports", unlessOldPort(governed("what this machine publishes", s.publish)))
 	mux.HandleFunc("DELETE /v1/ports", governed("what this machine publishes", s.unpublish))
 	mux.HandleFunc("POST /v1/ping", s.ping)
 	mux.HandleFunc("POST /v1/sizes", s.sizes)
@@ -215,6 +215,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/attachments", s.attach)
 	mux.HandleFunc("DELETE /v1/attachments/{id}", s.detach)
 	mux.HandleFunc("POST /v1/sessions", func(w http.ResponseWriter, r *http.Request) { s.session(ctx, w, r) })
+	refuseOldRoutes(mux)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		refuse(w, client.Errorf(client.Invalid, ifOlder, "handle %s %s: this agent has no such request", r.Method, r.URL.Path))
 	})
