@@ -1,0 +1,318 @@
+package tests
+
+import (
+	"bytes"
+	"encoding/json"
+	"go/importer"
+	"go/token"
+	"go/types"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/exp/apidiff"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// The promise: a program that was written against a release keeps working.
+
+// promisedReleases are the releases whose Go API and surface this tree must have. The surface of
+// each is listed in testdata/promise/VERSION.txt. After a release, add its row and run
+//
+//	go test ./tests -run TestPromisePrograms -update
+var promisedReleases = []struct{ version, revision string }{
+	{"0.1.0", "77054bb4fd4d35cf8d7e35ffd07fa80505b8f8e6"},
+}
+
+// beforeFirstRelease is a revision from before 0.1.0 that people have built programs against.
+const beforeFirstRelease = "f90d25b03a1ecec1a846b87537cc83b048d6c75d"
+
+func promiseFile(version string) string { return filepath.Join("testdata", "promise", version+".txt") }
+
+// promised returns the lines of a release's list.
+func promised(t *testing.T, version string) []string {
+	t.Helper()
+	text, err := os.ReadFile(promiseFile(version))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Split(strings.TrimSpace(string(text)), "\n")
+}
+
+// missingFrom returns the lines of want that have lacks.
+func missingFrom(have, want []string) []string {
+	return slices.DeleteFunc(slices.Clone(want), func(line string) bool {
+		return slices.Contains(have, line) || slices.Contains(have, strings.TrimSuffix(line, optional))
+	})
+}
+
+// TestPromisePrograms compares this tree with each release. It makes the release's list anew from
+// the release itself, so a line that somebody takes out of the list is a failure too.
+func TestPromisePrograms(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("needs the history and a second build")
+	}
+	today := loadTree(t, lab.Root(t))
+	surface := today.surface(t)
+	for _, release := range promisedReleases {
+		released := loadTree(t, promiseExport(t, release.revision))
+		for _, change := range incompatibleChanges(t, released, today) {
+			t.Errorf("breaks Go programs of %s: %s", release.version, change)
+		}
+		want := released.surface(t)
+		if *update {
+			if err := os.WriteFile(promiseFile(release.version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		list := promised(t, release.version)
+		for _, line := range missingFrom(list, want) {
+			t.Errorf("%s lacks what %s has: %s", promiseFile(release.version), release.version, line)
+		}
+		for _, line := range missingFrom(surface, list) {
+			t.Errorf("%s has, and this tree has not: %s", release.version, line)
+		}
+	}
+}
+
+// TestPromiseProgramsSource checks the part of the lists that needs neither the history nor a build.
+func TestPromiseProgramsSource(t *testing.T) {
+	t.Parallel()
+	if text, err := json.Marshal(client.Seconds(1500 * time.Millisecond)); err != nil || string(text) != "1.500" {
+		t.Errorf("1.5 s are %s in JSON (%v), want a number of seconds", text, err)
+	}
+	surface := newTree(lab.Root(t), house(t)).declared(t)
+	for _, release := range promisedReleases {
+		for _, line := range missingFrom(surface, promised(t, release.version)) {
+			if !fromProgram.MatchString(line) {
+				t.Errorf("%s has, and this tree has not: %s", release.version, line)
+			}
+		}
+	}
+}
+
+// newPublicPackages are the packages that other modules may import since the newest release.
+// Each is a promise for good.
+var newPublicPackages []string
+
+func TestArchPublicPackages(t *testing.T) {
+	t.Parallel()
+	list := promised(t, promisedReleases[len(promisedReleases)-1].version)
+	for _, name := range newTree(lab.Root(t), house(t)).public() {
+		if !slices.Contains(list, "package "+name) && !slices.Contains(newPublicPackages, name) {
+			t.Errorf("%s is a new public package: move it below an internal/ folder, or add it to newPublicPackages", name)
+		}
+	}
+}
+
+// TestPromiseProgramsDarwin: programs that use package client are also built on a Mac.
+func TestPromiseProgramsDarwin(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("needs a second build")
+	}
+	goIn(t, lab.Root(t), []string{"GOOS=darwin", "GOARCH=arm64"}, "build", "./bridge/client")
+}
+
+// TestPromiseProgramsBeforeFirstRelease builds one program against that revision and against this
+// tree, and runs both against today's agent.
+func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("needs the history and a second build")
+	}
+	const source = "tests/testdata/promise/before-0.1.0"
+	root, export := lab.Root(t), promiseExport(t, beforeFirstRelease)
+	if err := os.CopyFS(filepath.Join(export, source), os.DirFS(filepath.Join(root, source))); err != nil {
+		t.Fatal(err)
+	}
+	agent, device := promiseAgent(t, lab.Program(t))
+	go io.Copy(device, device) // it ends with the test, which closes the device
+	run := func(tree string, steps ...string) string {
+		program := filepath.Join(t.TempDir(), "program")
+		goIn(t, tree, nil, "build", "-ldflags=-s -w", "-o", program, "./"+source)
+		out, err := exec.Command(program, append([]string{agent.Socket()}, steps...)...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("built in %s: %v\n%s", tree, err, out)
+		}
+		return string(out)
+	}
+	list := "list: stick@promise available 115200n81 " + device.Path + " true\n"
+
+	const tooOld = ": .*this program is too old for the agent of this machine; update it.*\n"
+	if got := run(export, "list", "raw", "port", "monitor"); !regexp.MustCompile("^" + list + "raw" + tooOld + "port" + tooOld + "monitor" + tooOld + "$").MatchString(got) {
+		t.Errorf("the old build does not list the device and hear that it is too old:\n%s", got)
+	}
+	want := "status: promise publishes 1\n" + list + "missing: true true\nraw: hello\nport: hello\nmonitor: open\nattach: tcp\n"
+	if got := run(root, "status", "list", "missing", "raw", "port", "monitor", "attach"); got != want {
+		t.Errorf("the new build prints\n%swant\n%s", got, want)
+	}
+}
+
+// promiseExport returns a folder with the source of a revision.
+func promiseExport(t *testing.T, revision string) string {
+	t.Helper()
+	dir, archive := t.TempDir(), filepath.Join(t.TempDir(), "source.tar")
+	if exec.Command("git", "-C", lab.Root(t), "archive", "-o", archive, revision).Run() != nil {
+		// The checkout has no history. ProgramOf fetches the revision, and builds bin/serialspan in an export.
+		return filepath.Dir(filepath.Dir(lab.ProgramOf(t, revision)))
+	}
+	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
+		t.Fatalf("export %s: %v: %s", revision, err, out)
+	}
+	return dir
+}
+
+// goIn runs a command of go in a folder, with the flags of make build, and returns its output.
+func goIn(t *testing.T, dir string, env []string, command string, args ...string) []byte {
+	t.Helper()
+	cmd := exec.Command("go", append([]string{command, "-trimpath", "-buildvcs=false"}, args...)...)
+	var stderr bytes.Buffer
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, slices.Concat(os.Environ(), []string{"CGO_ENABLED=0"}, env), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s %v in %s: %v\n%s", strings.Join(env, " "), cmd, dir, err, &stderr)
+	}
+	return out
+}
+
+// sourceTree is the source of one revision, with the types of its packages.
+type sourceTree struct {
+	dir      string
+	packages map[string]listed // by import path, with all that they import
+	importer types.Importer
+}
+
+func newTree(dir string, packages map[string]listed) *sourceTree {
+	exports := func(path string) (io.ReadCloser, error) { return os.Open(packages[path].Export) }
+	return &sourceTree{dir, packages, importer.ForCompiler(token.NewFileSet(), "gc", exports)}
+}
+
+func loadTree(t *testing.T, dir string) *sourceTree {
+	t.Helper()
+	names := strings.Fields(string(goIn(t, dir, nil, "list", "./...")))
+	names = slices.DeleteFunc(names, func(path string) bool { return below(module+"/tests", path) })
+	out := goIn(t, dir, nil, "list", append([]string{"-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module"}, names...)...)
+	packages := map[string]listed{}
+	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
+		var p listed
+		if err := d.Decode(&p); err != nil {
+			t.Fatal(err)
+		}
+		packages[p.ImportPath] = p
+	}
+	return newTree(dir, packages)
+}
+
+func isInternal(path string) bool { return strings.Contains("/"+path+"/", "/internal/") }
+
+// public returns the names of the packages that other modules can import, apart from those of tests.
+func (s *sourceTree) public() (names []string) {
+	for _, p := range s.packages {
+		if p.ours() && len(p.GoFiles) > 0 && !isInternal(p.name()) && !below("tests", p.name()) && p.name() != "cmd/serialspan" {
+			names = append(names, p.name())
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// api returns what a package exports, nil if the tree has no such package.
+func (s *sourceTree) api(t *testing.T, name string) *types.Package {
+	t.Helper()
+	if _, ok := s.packages[module+"/"+name]; !ok {
+		return nil
+	}
+	p, err := s.importer.Import(module + "/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// incompatibleChanges returns what apidiff finds in the public packages. apidiff does not look into
+// types of other packages, but programs use internal types that a public package hands out, such
+// as mesh.Keys. So the changes of those types count too.
+func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string) {
+	t.Helper()
+	compare := func(name string, counts func(message string) bool) {
+		now := today.api(t, name)
+		if now == nil {
+			changes = append(changes, name+": package removed")
+			return
+		}
+		for _, c := range apidiff.Changes(old.api(t, name), now).Changes {
+			if !c.Compatible && counts(c.Message) {
+				changes = append(changes, name+": "+c.Message)
+			}
+		}
+	}
+	reached := map[*types.TypeName]bool{}
+	for _, name := range old.public() {
+		compare(name, func(string) bool { return true })
+		scope := old.api(t, name).Scope()
+		for _, name := range scope.Names() {
+			if token.IsExported(name) {
+				reach(scope.Lookup(name).Type(), reached)
+			}
+		}
+	}
+	internal := map[string][]string{}
+	for named := range reached {
+		if name := strings.TrimPrefix(named.Pkg().Path(), module+"/"); isInternal(name) {
+			internal[name] = append(internal[name], named.Name())
+		}
+	}
+	for name, names := range internal {
+		compare(name, regexp.MustCompile(`^(\(\*)?(`+strings.Join(names, "|")+`)\b`).MatchString)
+	}
+	slices.Sort(changes)
+	return changes
+}
+
+// reach notes our named types that a program gets at through a value of type t.
+func reach(t types.Type, reached map[*types.TypeName]bool) {
+	switch t := types.Unalias(t).(type) {
+	case *types.Named:
+		for argument := range t.TypeArgs().Types() {
+			reach(argument, reached)
+		}
+		if name := t.Obj(); name.Pkg() != nil && below(module, name.Pkg().Path()) && !reached[name] {
+			reached[name] = true
+			reach(t.Underlying(), reached)
+			for method := range t.Methods() {
+				if method.Exported() {
+					reach(method.Type(), reached)
+				}
+			}
+		}
+	case *types.Struct:
+		for field := range t.Fields() {
+			if field.Exported() {
+				reach(field.Type(), reached)
+			}
+		}
+	case *types.Interface:
+		for method := range t.Methods() {
+			reach(method.Type(), reached)
+		}
+	case *types.Signature:
+		for _, v := range slices.Concat(slices.Collect(t.Params().Variables()), slices.Collect(t.Results().Variables())) {
+			reach(v.Type(), reached)
+		}
+	case *types.Map:
+		reach(t.Key(), reached)
+		reach(t.Elem(), reached)
+	case interface{ Elem() types.Type }:
+		reach(t.Elem(), reached)
+	}
+}

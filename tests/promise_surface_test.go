@@ -1,0 +1,397 @@
+package tests
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"go/ast"
+	"go/constant"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// The surface of a revision is what scripts and configurations rely on, one fact a line:
+//
+//	command serialspan nodes remove
+//	flag serialspan ping --count int
+//	config .devices.rules[].busy = kick
+//	json status .nodes[].rtt_ms number optional
+//	route POST /v1/ping answer .rtt_ms number
+//	metric serialspan_device_up gauge {device}
+
+// optional ends the line of a JSON field that may be left out. Such a field may become one that is
+// always there, but not the other way round.
+const optional = " optional"
+
+// fromProgram matches the lines that come from the running program. The others come from the source.
+var fromProgram = regexp.MustCompile(`^(metric |(command|flag) serialspan( |$))`)
+
+// surface builds the program of the tree and returns all lines, sorted.
+func (s *sourceTree) surface(t *testing.T) []string {
+	t.Helper()
+	dir := t.TempDir()
+	program, overlay := filepath.Join(dir, "serialspan"), filepath.Join(dir, "overlay.json")
+	replace := fmt.Sprintf(`{"Replace": {%q: %q}}`, filepath.Join(s.dir, "cmd/serialspan/promise_commands.go"),
+		filepath.Join(lab.Root(t), "tests/testdata/promise/commands/promise_commands.go"))
+	if err := os.WriteFile(overlay, []byte(replace), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	goIn(t, s.dir, nil, "build", "-overlay", overlay, "-ldflags=-s -w", "-o", program, "./cmd/serialspan")
+	out, err := exec.Command(program, "promise-commands").Output()
+	if err != nil {
+		t.Fatalf("list the commands of %s: %v", s.dir, err)
+	}
+	lines := slices.Concat(strings.Split(strings.TrimSpace(string(out)), "\n"), servedMetrics(t, program), s.declared(t))
+	for _, line := range lines {
+		if words := strings.Fields(line); strings.HasSuffix(line, " --json bool") && !slices.Contains(lines, "json "+words[len(words)-3]+" .api string") {
+			t.Errorf("%s: %s: jsonOfCommands does not find what it prints", s.dir, line)
+		}
+	}
+	slices.Sort(lines)
+	return slices.Compact(lines)
+}
+
+// promiseAgent starts an agent that publishes the device "stick" and speaks on loopback only.
+func promiseAgent(t *testing.T, program string) (*lab.Agent, *lab.TTY) {
+	t.Helper()
+	device := lab.NewTTY(t)
+	agent := lab.StartAgentBy(t, program, nil, "promise", lab.NewSecretBy(t, program), lab.Settings{
+		"mesh":    lab.Settings{"listen": "127.0.0.1:0", "kubespan": "off"},
+		"http":    lab.Settings{"listen": "127.0.0.1:0"},
+		"devices": lab.Device("stick", device.Path),
+	})
+	agent.WaitDevice("stick", time.Minute)
+	return agent, device
+}
+
+// servedMetrics asks an agent that has a device and an attachment. The metrics process_… are left out:
+// they depend on the machine.
+func servedMetrics(t *testing.T, program string) (lines []string) {
+	t.Helper()
+	agent, _ := promiseAgent(t, program)
+	defer agent.Stop()
+	agent.MustRun("attach", "stick", "--tcp", "127.0.0.1:0")
+	var address []string
+	lab.WaitFor(t, "the address of the metrics", time.Minute, func() error {
+		if address = regexp.MustCompile(`served by HTTP.* address=(127\.0\.0\.1:\d+)`).FindStringSubmatch(agent.Log()); address == nil {
+			return errors.New("the log does not have it")
+		}
+		return nil
+	})
+	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
+	response, err := web.Get("http://" + address[1] + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		t.Fatalf("get the metrics: %s, %v", response.Status, err)
+	}
+	for _, m := range regexp.MustCompile(`(?m)^# TYPE (serialspan_\w+ \w+)\n(.*)`).FindAllStringSubmatch(string(text), -1) {
+		lines = append(lines, "metric "+m[1])
+		for _, label := range regexp.MustCompile(`[{,](\w+)="`).FindAllStringSubmatch(m[2], -1) {
+			lines = append(lines, "metric "+m[1]+" {"+label[1]+"}")
+		}
+	}
+	return lines
+}
+
+// declared returns the lines that come from the source.
+func (s *sourceTree) declared(t *testing.T) (lines []string) {
+	t.Helper()
+	for _, name := range s.public() {
+		lines = append(lines, "package "+name)
+	}
+	return slices.Concat(lines,
+		fields("config ", "mapstructure", s.api(t, "configs").Scope().Lookup("Config").Type()),
+		fields("profile ", "yaml", s.typed(t, "configs/profiles").types.Scope().Lookup("file").Type()),
+		jsonOfCommands(s.typed(t, "cmd/serialspan")),
+		controlRoutes(s.typed(t, "cmd/serialspan/internal/control")),
+		s.kubeCommands(t), s.chartValues(t))
+}
+
+// typed reads a package from its source.
+func (s *sourceTree) typed(t *testing.T, name string) *typed {
+	t.Helper()
+	l, sources := s.packages[module+"/"+name], map[string]string{}
+	for _, file := range l.GoFiles {
+		text, err := os.ReadFile(filepath.Join(l.Dir, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		sources[file] = string(text)
+	}
+	p, err := typeCheck(l, sources, s.packages)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// fields returns a line for a value of type t and for each value in it, with its type in JSON or
+// YAML. Each line begins with path. tag is the struct tag that has the keys.
+func fields(path, tag string, t types.Type) []string {
+	has := func(method string) bool { return types.NewMethodSet(types.NewPointer(t)).Lookup(nil, method) != nil }
+	switch {
+	case types.Unalias(t).String() == module+"/bridge/client.Seconds": // TestPromiseProgramsSource checks that
+		return []string{path + " number"}
+	case has("MarshalJSON") && !has("MarshalText"): // the Go type stands for its form
+		return []string{path + " " + types.TypeString(types.Unalias(t), (*types.Package).Name)}
+	case has("MarshalText"), has("UnmarshalYAML"), tag != "json" && t.String() == "time.Duration":
+		return []string{path + " string"}
+	}
+	switch t := t.Underlying().(type) {
+	case *types.Pointer:
+		return fields(path, tag, t.Elem())
+	case *types.Slice:
+		return fields(path+"[]", tag, t.Elem())
+	case *types.Map:
+		return fields(path+".*", tag, t.Elem())
+	case *types.Basic:
+		switch {
+		case t.Info()&types.IsInteger != 0:
+			return []string{path + " integer"}
+		case t.Info()&types.IsFloat != 0:
+			return []string{path + " number"}
+		}
+		return []string{path + " " + t.Name()}
+	case *types.Struct:
+		var lines []string
+		for i := range t.NumFields() {
+			field, tags := t.Field(i), reflect.StructTag(t.Tag(i))
+			key, options, _ := strings.Cut(tags.Get(tag), ",")
+			switch {
+			case field.Embedded() && key == "":
+				lines = append(lines, fields(path, tag, field.Type())...)
+				continue
+			case key == "-" || !field.Exported():
+				continue
+			case key == "":
+				key = field.Name()
+			}
+			inside := fields(path+"."+key, tag, field.Type())
+			if strings.Contains(options, "string") {
+				inside = []string{path + "." + key + " string"}
+			}
+			for _, line := range inside {
+				if strings.Contains(options, "omit") && !strings.HasSuffix(line, optional) {
+					line += optional
+				}
+				lines = append(lines, line)
+			}
+			for word := range strings.FieldsSeq(tags.Get("oneof")) {
+				lines = append(lines, path+"."+key+" = "+word)
+			}
+		}
+		return lines
+	}
+	return []string{path + " " + t.Underlying().String()}
+}
+
+// follow visits the nodes of root, and those of each function of the package that they name.
+func (p *typed) follow(root ast.Node, visit func(ast.Node)) {
+	functions := map[types.Object]*ast.FuncDecl{}
+	for _, file := range p.files {
+		for _, d := range file.Decls {
+			if d, ok := d.(*ast.FuncDecl); ok && commandIn(p, d) == "" {
+				functions[p.info.Defs[d.Name]] = d
+			}
+		}
+	}
+	var inspect func(ast.Node) bool
+	inspect = func(n ast.Node) bool {
+		if name, ok := n.(*ast.Ident); ok {
+			if d := functions[p.info.Uses[name]]; d != nil {
+				delete(functions, p.info.Uses[name])
+				ast.Inspect(d, inspect)
+			}
+		}
+		visit(n)
+		return true
+	}
+	ast.Inspect(root, inspect)
+}
+
+// text returns the value of a string constant, "" for any other expression.
+func (p *typed) text(e ast.Expr) string {
+	if value := p.info.Types[e].Value; value != nil && value.Kind() == constant.String {
+		return constant.StringVal(value)
+	}
+	return ""
+}
+
+// callOf returns the name of the function that n calls and the arguments, "" if n is no call with any.
+func callOf(n ast.Node) (name string, args []ast.Expr) {
+	if call, ok := n.(*ast.CallExpr); ok && len(call.Args) > 0 {
+		return types.ExprString(call.Fun), call.Args
+	}
+	return "", nil
+}
+
+// commandIn returns the name of the command that a function makes, "" if it makes none.
+func commandIn(p *typed, d *ast.FuncDecl) (name string) {
+	for n := range ast.Preorder(d) {
+		var key, value ast.Expr
+		switch n := n.(type) {
+		case *ast.KeyValueExpr:
+			key, value = n.Key, n.Value
+		case *ast.AssignStmt:
+			key, value = n.Lhs[0], n.Rhs[0]
+		}
+		if key == nil || !slices.Contains([]string{"use", "Use", "c.Use"}, types.ExprString(key)) {
+			continue
+		}
+		for part := range ast.Preorder(value) {
+			if e, ok := part.(ast.Expr); ok && name == "" {
+				name, _, _ = strings.Cut(p.text(e), " ")
+			}
+		}
+	}
+	return name
+}
+
+// jsonOfCommands returns the fields of the answers that each command encodes, or has a listing encode.
+func jsonOfCommands(p *typed) (lines []string) {
+	p.each(func(n ast.Node) bool {
+		d, ok := n.(*ast.FuncDecl)
+		if !ok || commandIn(p, d) == "" {
+			return !ok
+		}
+		add := func(t types.Type) {
+			if strings.HasSuffix(t.String(), "Answer") {
+				lines = append(lines, fields("json "+commandIn(p, d)+" ", "json", t)...)
+			}
+		}
+		p.follow(d, func(n ast.Node) {
+			if name, args := callOf(n); strings.HasSuffix(name, ".printJSON") || strings.HasPrefix(name, "json.Marshal") {
+				add(p.info.TypeOf(args[0]))
+			} else if index, ok := n.(*ast.IndexExpr); ok && types.ExprString(index.X) == "listing" {
+				add(p.info.TypeOf(index.Index))
+			}
+		})
+		return false
+	})
+	return lines
+}
+
+// controlRoutes returns the routes, with their parameters and the fields of their requests and answers.
+func controlRoutes(p *typed) (lines []string) {
+	answer := func(route string, e ast.Expr) {
+		if t := p.info.TypeOf(e); strings.HasSuffix(t.String(), "Answer") {
+			lines = append(lines, fields("route "+route+" answer ", "json", t)...)
+		}
+	}
+	add := func(route string, handler ast.Node) {
+		lines = append(lines, "route "+route)
+		p.follow(handler, func(n ast.Node) {
+			switch name, args := callOf(n); {
+			case strings.HasSuffix(name, ".Query().Get"):
+				lines = append(lines, "route "+route+" ?"+p.text(args[0]))
+			case name == "read":
+				lines = append(lines, fields("route "+route+" request ", "json", p.info.TypeOf(args[1]))...)
+			case name == "answer":
+				answer(route, args[1])
+			case name == "json.MarshalIndent" && route == "/": // an error, which any route may answer
+				answer(route, args[0])
+			}
+		})
+	}
+	var lists []ast.Expr // of the map that the present loop goes through
+	p.each(func(n ast.Node) bool {
+		if loop, ok := n.(*ast.RangeStmt); ok {
+			if table, ok := loop.X.(*ast.CompositeLit); ok {
+				lists = table.Elts
+			}
+		}
+		name, args := callOf(n)
+		if !strings.HasSuffix(name, ".HandleFunc") && !strings.HasSuffix(name, ".Handle") || len(args) != 2 {
+			return true
+		}
+		if route := p.text(args[0]); route != "" {
+			add(route, args[1])
+		} else if sum, ok := args[0].(*ast.BinaryExpr); ok {
+			for _, list := range lists {
+				if pair, ok := list.(*ast.KeyValueExpr); ok {
+					route := p.text(sum.X) + p.text(pair.Key)
+					add(route, args[1])
+					for n := range ast.Preorder(pair.Value) {
+						if result, ok := n.(*ast.ReturnStmt); ok && len(result.Results) == 1 {
+							answer(route, result.Results[0])
+						}
+					}
+				}
+			}
+		}
+		return true
+	})
+	return lines
+}
+
+// kubeCommands returns the parts and flags of serialspan-kube. To build it takes minutes, so they
+// come from the switch in its main.go.
+func (s *sourceTree) kubeCommands(t *testing.T) (lines []string) {
+	t.Helper()
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(s.dir, "cmd/serialspan-kube/main.go"), nil, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for n := range ast.Preorder(file) {
+		clause, ok := n.(*ast.CaseClause)
+		if !ok {
+			continue
+		}
+		for _, e := range clause.List {
+			part, err := strconv.Unquote(types.ExprString(e))
+			if err != nil {
+				continue
+			}
+			lines = append(lines, "command serialspan-kube "+part)
+			for n := range ast.Preorder(clause) {
+				if name, args := callOf(n); strings.HasPrefix(name, "flags.") && strings.HasSuffix(name, "Var") {
+					kind := strings.ToLower(strings.TrimSuffix(strings.TrimPrefix(name, "flags."), "Var"))
+					lines = append(lines, fmt.Sprintf("flag serialspan-kube %s --%s %s", part, strings.Trim(types.ExprString(args[1]), `"`), kind))
+				}
+			}
+		}
+	}
+	return lines
+}
+
+// chartValues returns the keys of the Helm chart's values.
+func (s *sourceTree) chartValues(t *testing.T) (lines []string) {
+	t.Helper()
+	type schema struct{ Properties map[string]schema }
+	var root schema
+	text, err := os.ReadFile(filepath.Join(s.dir, "deploy/helm/serialspan/values.schema.json"))
+	if err == nil {
+		err = json.Unmarshal(text, &root)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var add func(path string, s schema)
+	add = func(path string, s schema) {
+		for key, value := range s.Properties {
+			lines = append(lines, path+"."+key)
+			add(path+"."+key, value)
+		}
+	}
+	add("chart ", root)
+	return lines
+}
