@@ -128,3 +128,10 @@ func (s *sender) forget() {
 		s.skips = append(s.skips[:0], s.skips[n:]...)
 	}
 }
+
+// GiveUp ends the patience of all bytes that WriteWithin has accepted so far.
+func (e *End) GiveUp() {
+	for i, b := range e.out.bursts {
+		e.out.bursts[i].Patience = min(b.Patience, time.Nanosecond)
+	}
+}

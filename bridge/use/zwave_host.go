@@ -18,7 +18,7 @@ type AssistState uint8
 const (
 	AssistNone    AssistState = iota // not requested
 	AssistOn                         // on, or will be at the next open
-	AssistOff                        // off: a byte was no part of the protocol, or the agent was killed
+	AssistOff                        // off: program or stick speaks another protocol, or the agent was killed
 	AssistRefused                    // off: the device's node is older, or the device is shared
 )
 
@@ -96,6 +96,12 @@ func (h *zwaveHost) fromProgram(to link.Sink, p []byte, reach zwave.Reach) (forw
 	return forward, patience
 }
 
+func (h *zwaveHost) gaveUp() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.host.GaveUp()
+}
+
 // write writes p, received from the stick's node, to the application. All of p counts as
 // written: after an error, the rest waits in pending.
 func (h *zwaveHost) write(to link.Sink, p []byte) (int, error) {
@@ -169,12 +175,16 @@ func (u *Use) reach() zwave.Reach {
 
 // sendAssisted is Send for a use with assist.
 func (u *Use) sendAssisted(p []byte) error {
-	if _, err := u.linkAfter(nil); err != nil {
+	l, err := u.linkAfter(nil)
+	if err != nil {
 		return err
 	}
 	before := u.zwave.state()
 	forward, patience := u.zwave.fromProgram(u.to, p, u.reach())
 	u.noteAssist(before)
+	if u.zwave.gaveUp() {
+		l.GiveUp()
+	}
 	for i, part := range forward {
 		if err := u.send(part, patience[i]); err != nil {
 			return err

@@ -196,3 +196,51 @@ func TestAssistRefused(t *testing.T) {
 		}
 	})
 }
+
+// TestAssistResetACK: a stick with SDK 7.19 damages the ACK of the soft reset with which Z-Wave JS
+// starts. The assist stays on, and the stick is not reset again.
+func TestAssistResetACK(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		z := newZwaveTalk(t, publish.Config{})
+		defer z.w.Close()
+		const reset = "\x01\x03\x00\x08\xf4"
+		z.writes(reset)
+		z.wants("a reset", zwaveACK)
+		z.says("\x86\x00" + zwaveHome)
+		z.wants("after the reset", zwaveHome)
+		time.Sleep(10 * time.Second)
+		z.gets("after the reset", reset+zwaveACK)
+		z.reach(false)
+		z.writes(zwaveOpen)
+		z.wants("in an outage", zwaveACK)
+		if s := z.port.Status(); s.Assist.String() != "on" {
+			t.Errorf("assist is %v", s.Assist)
+		}
+	})
+}
+
+// TestAssistGivenUp: the CommonJS build of Z-Wave JS fails a command when it aborts it, after 10 s.
+// Its next frame shows that, and the command does not reach the stick any more.
+func TestAssistGivenUp(t *testing.T) {
+	const abort = "\x01\x03\x00\x16\xea"
+	for what, row := range map[string]struct{ next, want string }{
+		"the program still waits": {"", zwaveOpen},
+		"the program has gone on": {zwaveAsk, zwaveAsk},
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				z := newZwaveTalk(t, publish.Config{})
+				defer z.w.Close()
+				z.reach(false)
+				z.writes(zwaveOpen)
+				time.Sleep(10 * time.Second)
+				z.writes(abort)
+				z.writes(row.next)
+				time.Sleep(5 * time.Second)
+				z.reach(true)
+				time.Sleep(time.Second)
+				z.gets("after 15 s", row.want)
+			})
+		})
+	}
+}

@@ -23,9 +23,12 @@
 //
 // # Other protocols
 //
-// A boot loader, XMODEM and a Zniffer speak other protocols over the same port. The first byte
-// that can't be part of a frame switches a machine off, until the device is opened again. From
-// then on all bytes pass unchanged. The other machine gets the same byte, and switches off too.
+// A boot loader, XMODEM and a Zniffer speak other protocols over the same port. They switch
+// both machines off, until the device is opened again. From then on all bytes pass unchanged.
+//
+// The program's first byte that can't be part of a frame does that. But a stick also sends stray
+// bytes, for example when it restarts. Stick drops them, and switches off only for text or for
+// more bytes than a frame has. It then forwards these bytes, so that Host switches off too.
 //
 // # Networks
 //
@@ -36,5 +39,6 @@
 //
 // A command that the program has given up must not reach the stick: otherwise a door could open
 // minutes after the wish. Patience returns how long the program waits for the effect of a frame.
-// The session drops older frames.
+// The session drops older frames. It also drops a command that the program has aborted, when the
+// program goes on with another frame (Host.GaveUp).
 package zwave

@@ -9,6 +9,8 @@ type Host struct {
 	program, node splitter
 	last          []byte // the last frame from the stick, for the program to ask for again
 	repeats       int    // how many times the program got it again
+	aborted       bool   // the program's last frame aborts a command
+	gaveUp        bool   // see GaveUp
 }
 
 // maxRepeats is how many times a frame is repeated (INS12350, 6.3).
@@ -19,6 +21,15 @@ func (h *Host) IsOff() bool { return h.off }
 
 // SwitchOff makes all bytes pass unchanged from now on. Call it if the stick's node has no Stick.
 func (h *Host) SwitchOff() { h.off = true }
+
+// GaveUp reports whether the program has aborted a command and then sent another frame, since the
+// last call. It waits for none of its earlier frames then, so drop those that are still on their
+// way. An abort alone does not say that: the program may still wait for the command's result.
+func (h *Host) GaveUp() bool {
+	gaveUp := h.gaveUp
+	h.gaveUp = false
+	return gaveUp
+}
 
 // Missed drops an unfinished frame of the stick. Call it when bytes of the stick were lost.
 func (h *Host) Missed() { h.node.buf = nil }
@@ -68,6 +79,8 @@ func (h *Host) FromProgram(now time.Duration, data []byte, reach Reach) (answer 
 	for _, p := range h.program.split(now, data) {
 		switch p.kind {
 		case sof:
+			isAbort := command(p.data) == sendDataAbort
+			h.gaveUp, h.aborted = h.gaveUp || h.aborted && !isAbort, isAbort
 			if reach == Near || reach == Cut && command(p.data) != softReset {
 				answer, forward = append(answer, ack), append(forward, p.data)
 			}

@@ -30,7 +30,9 @@ type Stick struct {
 
 	off         bool
 	stick, node splitter
-	acksToDrop  int // how many ACKs of the program are to be dropped
+	strays      strays
+	acksToDrop  int  // how many ACKs of the program are to be dropped
+	resetting   bool // the last frame to the stick is a soft reset, and has no answer yet
 
 	queue    [][]byte      // frames that the stick has not acknowledged
 	tries    int           // how many times queue[0] was sent
@@ -65,29 +67,49 @@ func (s *Stick) Waiting() (n int) {
 // FromStick handles bytes of the stick. Send answer back to the stick at once, and forward to the
 // program's node.
 func (s *Stick) FromStick(now time.Duration, data []byte) (answer, forward []byte) {
-	if s.off {
-		return nil, s.stick.flush(data)
-	}
-	for _, p := range s.stick.split(now, data) {
-		switch p.kind {
-		case sof:
-			s.acksToDrop++
-			s.noteAnswer(p.data)
-			answer, forward = append(answer, ack), append(forward, p.data...)
-		case damaged:
-			answer = append(answer, nak)
-		case foreign:
-			answer = append(answer, s.switchOff()...)
-			forward = append(forward, p.data...)
-		default:
-			if !s.Repeats {
-				forward = append(forward, p.kind)
-				continue
+	for len(data) > 0 && !s.off {
+		pieces := s.stick.split(now, data)
+		data = nil
+		for _, p := range pieces {
+			if p.kind == foreign { // it is the last piece; only its first byte is certainly no frame
+				p.data, data = p.data[:1], p.data[1:]
 			}
-			answer = append(answer, s.handleAnswer(now, p.kind)...)
+			back, on := s.handlePiece(now, p)
+			answer, forward = append(answer, back...), append(forward, on...)
 		}
 	}
+	if s.off {
+		forward = append(append(forward, s.strays.take()...), s.stick.flush(data)...)
+	}
 	return answer, forward
+}
+
+// handlePiece is FromStick for one piece. A foreign piece has one byte.
+func (s *Stick) handlePiece(now time.Duration, p piece) (answer, forward []byte) {
+	if p.kind == foreign && s.resetting && isResetACK(p.data[0]) {
+		p.kind = ack
+	}
+	if p.kind == foreign {
+		if s.strays.add(p.data[0]) {
+			return s.switchOff(), nil
+		}
+		return nil, nil
+	}
+	s.strays.take()
+	switch p.kind {
+	case sof:
+		s.strays.count = 0
+		s.acksToDrop++
+		s.noteAnswer(p.data)
+		return []byte{ack}, p.data
+	case damaged:
+		return []byte{nak}, nil
+	}
+	s.resetting = false
+	if !s.Repeats {
+		return nil, []byte{p.kind}
+	}
+	return s.handleAnswer(now, p.kind), nil
 }
 
 // FromNode handles bytes from the program's node, and returns the bytes that the stick gets now.
@@ -102,6 +124,9 @@ func (s *Stick) FromNode(now time.Duration, data []byte) (forward []byte) {
 		case p.kind == ack && s.acksToDrop > 0:
 			s.acksToDrop--
 		case p.kind != sof || !s.Repeats:
+			if p.kind == sof {
+				s.resetting = command(p.data) == softReset
+			}
 			if p.kind == sof && isSend(p.data) {
 				s.noteSent(now, p.data)
 			}
@@ -144,6 +169,7 @@ func (s *Stick) hasSend() bool {
 
 func (s *Stick) send(now time.Duration) []byte {
 	s.tries++
+	s.resetting = command(s.queue[0]) == softReset
 	s.waiting, s.deadline = false, now+ackTime
 	return s.queue[0]
 }
