@@ -1,7 +1,7 @@
 # USB serial chips. Their IDs don't say which device is behind the chip. So they are
 # generic, of kind serial, and "publish: known" doesn't publish them. Some sticks have
 # the strings of the chip's maker too, and need a rule: Z-Wave 700 and 800 sticks of
-# Aeotec, Silicon Labs and Zooz (CP2102N), and the ConBee I (FT230X).
+# Aeotec, Silicon Labs and Zooz with a CP2102N, and the ConBee I (FT230X).
 profiles:
   - name: ftdi
     title: FTDI chip (FT232R, FT230X, FT2232H and others)

@@ -96,6 +96,13 @@ func TestFind(t *testing.T) {
 		{"10c4", "ea60", "SMLIGHT SLZB-07p7", "SMLIGHT", "00", "cp210x", "smlight-cc2652"},
 		{"10c4", "ea60", "SONOFF Dongle Max MG24", "SONOFF", "00", "cp210x", "sonoff-dongle-m"},
 		{"10c4", "ea60", "CP2102N USB to UART Bridge Controller", "Silicon Labs", "00", "cp210x", "cp210x"},
+		{"10c4", "ea60", "SONOFF Dongle Plus MG24", "SONOFF", "00", "cp210x", "sonoff-dongle-mg"},
+		{"10c4", "ea60", "SONOFF Dongle Lite MG21", "SONOFF", "00", "cp210x", "sonoff-dongle-mg"},
+		{"10c4", "ea60", "SONOFF Dongle Plus CC2674P10", "SONOFF", "00", "cp210x", "sonoff-cc2674"},
+		{"303a", "4001", "SONOFF Dongle Max CC2674P10", "SONOFF", "00", "cdc_acm", "sonoff-cc2674"},
+		{"10c4", "ea60", "SONOFF ZWave Dongle-PZG23", "SONOFF", "00", "cp210x", "sonoff-pzg23"},
+		{"10c4", "ea60", "SMLIGHT SLZB-06M", "SMLIGHT", "00", "cp210x", "slzb-06m"},
+		{"1a86", "55d4", "800 Z-Wave Stick", "Zooz", "00", "cdc_acm", "zooz-800"},
 		{"10c4", "ffff", "something", "", "00", "cp210x", "cp210x"},
 		{"1a86", "55d4", "SONOFF Zigbee 3.0 USB Dongle Plus V2", "ITEAD", "00", "cdc_acm", "sonoff-dongle-e"},
 		{"1a86", "55d4", "USB Single Serial", "", "00", "cdc_acm", "ch34x"},
@@ -122,6 +129,26 @@ func TestFind(t *testing.T) {
 		if p, ok := profile.Find(all, d); p.Name != tt.want || ok != (tt.want != "") {
 			t.Errorf("%+v: profile %q, want %q", d, p.Name, tt.want)
 		}
+	}
+}
+
+// TestLines: a TCP client can't set the line, so the profile of each radio has the whole of it.
+func TestLines(t *testing.T) {
+	want := map[string]string{
+		"zbt-2": "460800n81/rtscts", "skyconnect": "115200n81/rtscts", "slzb-07": "115200n81/rtscts",
+		"bitron-bv2010": "57600n81/xonxoff", "slzb-06m": "115200n81",
+	}
+	for _, p := range embedded(t) {
+		if text, ok := want[p.Name]; ok && p.Line.String() != text {
+			t.Errorf("%s: %v, want %s", p.Name, p.Line, text)
+		}
+		delete(want, p.Name)
+		if slices.Contains([]string{"zwave", "zigbee", "thread"}, p.Kind) && p.Line.IsZero() {
+			t.Errorf("%s has no line", p.Name)
+		}
+	}
+	if len(want) > 0 {
+		t.Errorf("no profiles for %v", want)
 	}
 }
 

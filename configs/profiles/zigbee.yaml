@@ -40,14 +40,14 @@ profiles:
       - {vid: "10c4", pid: "ea60", product: "home assistant connect zbt-1"}
     kind: zigbee
     radio: ezsp
-    line: 115200n81
+    line: 115200n81/rtscts
     max_stale: 2400ms
     busy: kick
     sources:
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
       - https://zigbee2mqtt.io/guide/adapters/emberznet.html
-    notes: The usual Zigbee firmware has RTS/CTS flow control, which the application sets; with Thread firmware it runs at 460800. No wires to reset it.
+    notes: The usual Zigbee firmware has RTS/CTS flow control, for which a TCP client can't ask. With Thread firmware it runs at 460800. No wires to reset it.
   - name: zbt-2
     title: Home Assistant Connect ZBT-2
     match:
@@ -55,12 +55,13 @@ profiles:
       - {vid: "303a", pid: "831a", product: "zbt-2"}
     kind: zigbee
     radio: ezsp
-    line: 460800n81
+    line: 460800n81/rtscts
     max_stale: 2400ms
     busy: kick
     recipes: {bootloader: efr32-bootloader}
     sources:
       - https://github.com/NabuCasa/universal-silabs-flasher/blob/dev/universal_silabs_flasher/flasher.py
+      - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
     notes: DTR and RTS reset only one batch. The others go to the bootloader after the baud rates 150, 300, 1200 and then the bytes "BZ".
   - name: sonoff-dongle-p
@@ -101,9 +102,11 @@ profiles:
     busy: kick
     sources:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
-  - name: slzb-07
-    title: SMLIGHT SLZB-07, SLZB-07mg24
-    match: [{vid: "10c4", pid: "ea60", product: "slzb-07"}]
+  - name: sonoff-dongle-mg
+    title: Sonoff Dongle Plus MG24, Dongle Lite MG21
+    match:
+      - {vid: "10c4", pid: "ea60", product: "sonoff dongle plus mg24"}
+      - {vid: "10c4", pid: "ea60", product: "sonoff dongle lite mg21"}
     kind: zigbee
     radio: ezsp
     line: 115200n81
@@ -111,9 +114,41 @@ profiles:
     busy: kick
     sources:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
+  - name: sonoff-cc2674
+    title: Sonoff Dongle Plus CC2674P10, Dongle Max CC2674P10
+    match:
+      - {vid: "10c4", pid: "ea60", product: "sonoff dongle plus cc2674p10"}
+      - {vid: "303a", pid: "4001", product: "sonoff dongle max cc2674p10"}
+    kind: zigbee
+    radio: znp
+    line: 115200n81
+    max_stale: 6s
+    busy: kick
+    sources:
+      - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
+  - name: slzb-06m
+    title: SMLIGHT SLZB-06M and its variants, on USB
+    match: [{vid: "10c4", pid: "ea60", product: "slzb-06m"}]
+    kind: zigbee
+    radio: ezsp
+    line: 115200n81
+    max_stale: 2400ms
+    busy: kick
+    sources:
+      - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
+  - name: slzb-07
+    title: SMLIGHT SLZB-07, SLZB-07mg24
+    match: [{vid: "10c4", pid: "ea60", product: "slzb-07"}]
+    kind: zigbee
+    radio: ezsp
+    line: 115200n81/rtscts
+    max_stale: 2400ms
+    busy: kick
+    sources:
+      - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
       - https://zigbee2mqtt.io/guide/adapters/emberznet.html
       - https://github.com/NabuCasa/universal-silabs-flasher/blob/dev/universal_silabs_flasher/const.py
-    notes: Has RTS/CTS flow control, which the application sets. GPIO pins of the CP2102N reset it, not DTR and RTS.
+    notes: GPIO pins of the CP2102N reset it, not DTR and RTS.
   - name: smlight-cc2652
     title: SMLIGHT SLZB-07p7, SLZB-06p7, SLZB-06p10
     match:
@@ -226,9 +261,11 @@ profiles:
     match: [{vid: "10c4", pid: "8b34", product: "bv 2010/10"}]
     kind: zigbee
     radio: ezsp
+    line: 57600n81/xonxoff
     max_stale: 2400ms
     busy: kick
     sources:
+      - https://github.com/openhab/org.openhab.binding.zigbee
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
   - name: zigate
     title: ZiGate, ZiGate+

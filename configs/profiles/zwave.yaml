@@ -32,6 +32,25 @@ profiles:
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
       - https://github.com/NabuCasa/zwave-esp-bridge/pull/20
       - https://github.com/zwave-js/zwave-js/pull/9118
+  - name: zooz-800
+    title: Zooz 800 Z-Wave Stick (ZST39)
+    match: [{vid: "1a86", pid: "55d4", product: "800 z-wave stick"}]
+    kind: zwave
+    line: 115200n81
+    max_stale: 1500ms
+    busy: kick
+    sources:
+      - https://github.com/zwave-js/zwave-js/blob/master/packages/zwave-js/src/lib/driver/Driver.ts
+    notes: All of them have the serial number 533D004242, so only the USB port tells two of them apart.
+  - name: sonoff-pzg23
+    title: Sonoff Z-Wave Dongle-PZG23
+    match: [{vid: "10c4", pid: "ea60", product: "dongle-pzg23"}]
+    kind: zwave
+    line: 115200n81
+    max_stale: 1500ms
+    busy: kick
+    sources:
+      - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
   - name: husbzb1-zwave
     title: Nortek HUSBZB-1, Z-Wave half
     match: [{vid: "10c4", pid: "8a2a", interface: "00"}]

@@ -47,6 +47,9 @@ services:
     environment:
       ZIGBEE2MQTT_CONFIG_SERIAL_PORT: /dev/serialspan/zigbee
       ZIGBEE2MQTT_CONFIG_SERIAL_ADAPTER: ember # zstack, deconz or another: that of your stick
+      # Zigbee2MQTT can't see the stick's USB IDs here. It sets 115200 baud without flow control, unless you say otherwise:
+      # ZIGBEE2MQTT_CONFIG_SERIAL_RTSCTS: "true" # SkyConnect, Connect ZBT-1 and ZBT-2, SLZB-07
+      # ZIGBEE2MQTT_CONFIG_SERIAL_BAUDRATE: "460800" # Connect ZBT-2
     volumes:
       - zigbee2mqtt:/app/data
       - links:/dev/serialspan:ro
