@@ -84,14 +84,18 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 
 // unpublish replaces the choices for a port by one that says "unpublished"; others are the
 // choices for all other ports. If a rule publishes the port, unpublish only removes the
-// choices, and fails if there are none.
+// choices, and fails if there are none. But it forgets an unplugged stick, which the rule
+// publishes again if it comes back.
 func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others []profile.Choice) error {
 	said := v.policy.Choices
 	v.policy.Choices = others
+	s := v.sticks[v.keyOf(c)]
 	switch _, by := v.choose(c); {
 	case by == "" && c == profile.Candidate{Path: c.Path}: // a path without hardware: without its choice the port is forgotten
 	case by == "", by == client.ByProfile, by == client.ByPublish:
 		v.policy.Choices = append(others, profile.Choice{Match: match, Unpublished: true})
+	case s != nil && !s.isHere():
+		delete(v.sticks, v.keyOf(c))
 	case len(said) == len(others):
 		err := client.Errorf(client.Refused, "remove it there", "unpublish %s: %s publishes it", c.Path, by)
 		err.Key = by

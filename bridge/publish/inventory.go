@@ -2,6 +2,7 @@ package publish
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -36,6 +37,7 @@ type inventory struct {
 	paths  []string          // paths of rules that existed at the last check
 	// notInDev are ports that the kernel has and that are missing in /dev.
 	notInDev []profile.Candidate
+	unnamed  []string          // problems of sticks for which their rule gives no name
 	others   []registry.Status // devices of other nodes whose serial number looks unique
 }
 
@@ -119,7 +121,7 @@ func (v *inventory) noteOpened(name string) {
 // again; otherwise it is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
 	v.dropConfigured()
-	v.notInDev = nil
+	v.notInDev, v.unnamed = nil, nil
 	candidates = slices.DeleteFunc(slices.Clone(candidates), func(c profile.Candidate) bool {
 		if c.Skip != SkipNotInDev {
 			return false
@@ -169,6 +171,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 		named, err := v.giveName(k, s, w)
 		if err != nil {
 			v.config.Logger.Warn("device without a name is not published", "path", s.Path, "err", err)
+			v.unnamed = append(v.unnamed, fmt.Sprintf("port %s: not published: %v; correct the name in its rule", s.Path, err))
 			continue
 		}
 		if !named {

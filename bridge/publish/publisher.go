@@ -99,6 +99,9 @@ type Publisher struct {
 	waiting   []chan struct{}           // closed when the next reconcile is done
 	nextName  time.Time                 // when a stick that waits for its name can have it; zero: none waits
 	devices   map[string]*device.Device // by name
+
+	discoverErr error              // of the last reconcile
+	absent      map[string]absence // devices that are away, by name
 }
 
 // New returns a Publisher, which does nothing until Run.
@@ -237,11 +240,11 @@ func (p *Publisher) interval(watched bool) time.Duration {
 // changes nothing and returns the reason.
 func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, eventful bool) (waiting []chan struct{}, failure string) {
 	candidates, err := p.config.Ports.Discover()
-	if err != nil {
-		return nil, err.Error()
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.discoverErr = err; err != nil {
+		return nil, err.Error()
+	}
 	waiting, p.waiting = p.waiting, nil
 	wanted, again := p.inventory.wanted(candidates)
 	if p.nextName = (time.Time{}); again > 0 {
@@ -303,6 +306,7 @@ func (p *Publisher) view() []registry.Device {
 		}
 		devices = append(devices, seen)
 	}
+	p.noteAbsent(devices)
 	return devices
 }
 

@@ -1,0 +1,92 @@
+package publish
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// awayLimit is how long a device may be away until that is a problem.
+const awayLimit = 20 * time.Second
+
+// absence says since when a device is away, and why.
+type absence struct {
+	since  time.Time
+	detail string
+}
+
+// noteAbsent notes which devices are away. mu is held.
+func (p *Publisher) noteAbsent(devices []registry.Device) {
+	absent := map[string]absence{}
+	for _, d := range devices {
+		if d.State == registry.StateAway {
+			absent[d.Name] = absence{cmp.Or(p.absent[d.Name].since, time.Now()), d.Detail}
+		}
+	}
+	p.absent = absent
+}
+
+// Problems says why devices that the policy wants are not there. Each line is "object: cause;
+// what to do". Devices in registry.StateFault are left out, since OnDevices reports their cause.
+func (p *Publisher) Problems() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var all []string
+	if p.discoverErr != nil {
+		all = append(all, fmt.Sprintf("serial ports: they cannot be listed, so no new device is published: %v; check that /sys is mounted, and that the agent may read it", p.discoverErr))
+	}
+	all = append(all, p.inventory.unnamed...)
+	all = append(all, p.inventory.notInDevProblems()...)
+	for _, name := range slices.Sorted(maps.Keys(p.absent)) {
+		a := p.absent[name]
+		if lasts := time.Since(a.since); lasts >= awayLimit {
+			if text := p.inventory.whyAway(name, a.detail, lasts.Round(time.Second)); text != "" {
+				all = append(all, "device "+name+": "+text)
+			}
+		}
+	}
+	return all
+}
+
+// notInDevProblems lists the ports that a rule or a command publishes, and that are missing in
+// /dev. A container sees all sticks of its machine in sysfs, so a profile is not enough.
+func (v *inventory) notInDevProblems() (all []string) {
+	for _, c := range v.notInDev {
+		c.Skip = ""
+		if w, by := v.choose(c); isNamedBy(by) && w.Rule.Match.Path == "" {
+			why, next := whyNotInDev(c.Path)
+			all = append(all, fmt.Sprintf("port %s: not published: %s; %s", filepath.Base(c.Path), why, next))
+		}
+	}
+	return all
+}
+
+// isNamedBy reports whether by, as in client.SerialPort.By, is a rule or a command.
+func isNamedBy(by string) bool { return by != "" && by != client.ByProfile && by != client.ByPublish }
+
+// whyAway returns "cause; what to do" for a device that is away. It returns "" if nobody misses
+// the device: a stick that was never used, or one of many on a bench with "publish: all".
+func (v *inventory) whyAway(name, detail string, lasts time.Duration) string {
+	for _, s := range v.sticks {
+		if s.Name != name {
+			continue
+		}
+		if s.isHere() {
+			return fmt.Sprintf("plugged in, but not usable for %v: %s; pull it out and plug it in again, and read the kernel's log", lasts, strings.TrimSuffix(detail, ", its session is held"))
+		}
+		c := s.Candidate
+		c.Path = s.RulePath
+		if _, by := v.choose(c); isNamedBy(by) || by == client.ByProfile && s.Opened {
+			return fmt.Sprintf("unplugged for %v; plug it in, or if it is gone for good: serialspan unpublish %s", lasts, naming.ShellWord(name))
+		}
+	}
+	return ""
+}
