@@ -3,6 +3,7 @@ package registrysync
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -37,10 +38,7 @@ const (
 	exchangeTimeout = 2 * time.Minute
 )
 
-var (
-	errIdle  = errors.New("the other side is silent")
-	errProto = errors.New("the other side breaks the protocol")
-)
+var errIdle = errors.New("the other side is silent")
 
 // frameLimit returns how many payload bytes a frame of a type may have, -1
 // for an unknown type.
@@ -67,6 +65,7 @@ type exchange struct {
 	idle   *time.Timer
 	buf    []byte
 	news   []registry.Message // new messages that were merged; at most maxPassedOn + 1
+	full   error              // why a valid message was not taken
 }
 
 // exchange runs turn on conn and closes conn. It stops after IdleTimeout without a frame, and after
@@ -90,6 +89,7 @@ func (e *Engine) exchange(ctx context.Context, conn net.Conn, peer identity.Node
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
+	e.troubles.note(peer, cmp.Or(err, x.full))
 	return err
 }
 
@@ -111,7 +111,7 @@ func (x *exchange) initiate() error {
 		return nil
 	case frameDigest:
 	default:
-		return fmt.Errorf("%w: frame type %d after the root", errProto, kind)
+		return fmt.Errorf("%w: frame type %d after the root", ErrNotUnderstood, kind)
 	}
 	if err := x.answer(payload); err != nil {
 		return err
@@ -133,7 +133,7 @@ func (x *exchange) respond() error {
 		return err
 	}
 	if kind != frameRoot || len(payload) != rootLen {
-		return fmt.Errorf("%w: frame type %d of %d bytes, want the root", errProto, kind, len(payload))
+		return fmt.Errorf("%w: frame type %d of %d bytes, want the root", ErrNotUnderstood, kind, len(payload))
 	}
 	if x.engine.cfg.Registry.Root() == [rootLen]byte(payload) {
 		if err := x.write(frameSame, nil); err != nil {
@@ -185,13 +185,14 @@ func (x *exchange) mergeUntil(last byte) ([]byte, error) {
 		case kind == last:
 			return payload, nil
 		case kind != frameMessage:
-			return nil, fmt.Errorf("%w: frame type %d among messages", errProto, kind)
+			return nil, fmt.Errorf("%w: frame type %d among messages", ErrNotUnderstood, kind)
 		}
 		merged, err := x.engine.cfg.Registry.Merge(payload)
 		switch {
 		case errors.Is(err, registry.ErrMessage):
 			return nil, err
 		case err != nil:
+			x.full = err
 			x.engine.log.Debug("registry message not taken", "node", x.peer, "err", err)
 		case merged.Outcome == registry.Foreign:
 			x.engine.warnForeign()
@@ -199,7 +200,7 @@ func (x *exchange) mergeUntil(last byte) ([]byte, error) {
 			x.news = append(x.news, registry.Message{Topic: merged.Topic, Wire: bytes.Clone(payload)})
 		}
 	}
-	return nil, fmt.Errorf("%w: more than %d messages", errProto, maxMessages)
+	return nil, fmt.Errorf("%w: more than %d messages", ErrNotUnderstood, maxMessages)
 }
 
 // passOn broadcasts the new messages, unless they are more than maxPassedOn.
@@ -241,7 +242,7 @@ func (x *exchange) read() (kind byte, payload []byte, err error) {
 	kind = header[0]
 	size := binary.BigEndian.Uint32(header[1:])
 	if limit := frameLimit(kind); limit < 0 || size > uint32(limit) {
-		return 0, nil, fmt.Errorf("%w: frame type %d of %d bytes", errProto, kind, size)
+		return 0, nil, fmt.Errorf("%w: frame type %d of %d bytes", ErrNotUnderstood, kind, size)
 	}
 	if cap(x.buf) < int(size) {
 		x.buf = make([]byte, size)

@@ -111,6 +111,9 @@ func (l *loop) run(ctx context.Context) {
 			l.parallel = true
 		case <-l.compare.C:
 			l.want(l.random(1)...)
+			for _, t := range l.Troubles() { // to find out whether it is over
+				l.want(t.Peer)
+			}
 			l.compare.Reset(jitter(l.cfg.Interval))
 		case r := <-l.done:
 			l.finished(r)
@@ -252,6 +255,9 @@ func (l *loop) finished(r result) {
 	l.log.Debug("registry comparison failed", "node", r.peer, "err", r.err)
 	if l.failures == warnAfter {
 		l.log.Warn("device registry may be out of date: comparing it with other members fails; retrying", "node", r.peer, "err", r.err)
+	}
+	if l.failures >= warnAfter {
+		l.troubles.setFailing(Trouble{r.peer, r.err})
 	}
 	retry := min(l.cfg.Interval, firstRetry<<min(l.failures-1, 10))
 	l.compare.Reset(jitter(retry))
