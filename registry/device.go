@@ -72,6 +72,10 @@ type Device struct {
 	// HasTwin: the owner knows another stick with the same USB IDs and serial number. It has seen
 	// both at its own ports, or the other one at a node that still answers. See HasUniqueSerial.
 	HasTwin bool `json:"has_twin,omitempty" cbor:"15,keyasint,omitempty"`
+	// RuleLine are the line settings of the device's rule or profile; at most 32 bytes. Line has
+	// those in force, which a session may have changed. Empty: the owner has version 0.1.0, or
+	// the entry has no room.
+	RuleLine string `json:"rule_line,omitempty" cbor:"16,keyasint,omitempty"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.
@@ -118,7 +122,8 @@ func (d Device) check() error {
 		what, text string
 		limit      int
 	}{
-		{"kind", d.Kind, maxKind}, {"profile", d.Profile, maxProfile}, {"line settings", d.Line, maxLine}, {"detail", d.Detail, maxDetail}, {"product", d.Product, maxProduct},
+		{"kind", d.Kind, maxKind}, {"profile", d.Profile, maxProfile}, {"line settings", d.Line, maxLine}, {"line settings of the rule", d.RuleLine, maxLine},
+		{"detail", d.Detail, maxDetail}, {"product", d.Product, maxProduct},
 		{"hardware vid", d.Hardware.VID, maxHardware}, {"hardware pid", d.Hardware.PID, maxHardware},
 		{"hardware serial", d.Hardware.Serial, maxHardware}, {"hardware interface", d.Hardware.Interface, maxHardware},
 		{"hardware port", d.Hardware.Port, maxHardware}, {"hardware path", d.Hardware.Path, maxHardware},

@@ -62,7 +62,10 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 		case len(wanted) == maxDevices:
 			err = fmt.Errorf("a node can publish %d devices", maxDevices)
 		default:
-			err = r.checkSize(d)
+			if err = r.checkSize(d); err != nil {
+				d.RuleLine = "" // consumers can do without it
+				err = r.checkSize(d)
+			}
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("publish device %q: %w", d.Name, err))
