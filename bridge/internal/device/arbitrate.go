@@ -217,24 +217,7 @@ func (d *Device) begin(open session.Open, peer identity.NodeID) (*lease, error) 
 // those that the consumer wants, or else the device's own. DTR and RTS become as
 // after an open.
 func (d *Device) prepare(open session.Open, log *slog.Logger) {
-	d.mu.Lock()
-	settings := d.want.port().Line
-	if settings.IsZero() {
-		settings = line.Default()
-	}
-	d.mu.Unlock()
-	if wanted, err := line.Parse(open.Line); err == nil && !open.ReadOnly {
-		if open.Frameless {
-			wanted = wanted.WithFrameOf(settings)
-		}
-		settings = wanted
-	}
-	d.clearXOFF(log)
-	if now := d.lineInForce(); now != settings && (!now.IsZero() || open.Line != "") {
-		if err := d.setLine(settings); err != nil {
-			log.Warn("line settings not applied", "line", settings, "err", err)
-		}
-	}
+	d.prepareLine(open, log)
 	if !open.ReadOnly {
 		d.restoreOutputs(log)
 	}
@@ -244,26 +227,6 @@ func (d *Device) prepare(open session.Open, log *slog.Logger) {
 		}
 		d.record(capture.Event{Kind: capture.Purge, Bits: session.PurgeReceive})
 	}
-}
-
-// lineInForce returns the line settings of the port. While it is closed these are the
-// settings with which it will be opened.
-func (d *Device) lineInForce() line.Settings {
-	port := d.slot.Current()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.lineLocked(port)
-}
-
-// setLine changes the line settings now, and for when the port is opened again.
-func (d *Device) setLine(s line.Settings) error {
-	d.mu.Lock()
-	d.override.line = s
-	d.mu.Unlock()
-	if port := d.slot.Current(); port != nil {
-		return port.SetLine(s)
-	}
-	return nil
 }
 
 // end ends the session of l, or all sessions if l is nil. It does nothing if l has

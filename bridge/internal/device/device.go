@@ -111,12 +111,6 @@ type Device struct {
 	closeReason     session.CloseError            // why Run has ended; zero: it has not
 }
 
-// overrides replace settings of the rule. Zero fields change nothing.
-type overrides struct {
-	line     line.Settings
-	dtr, rts line.Drive
-}
-
 // New returns a device that does nothing until Run. cancel must cancel the context
 // that Run gets.
 func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
@@ -143,6 +137,9 @@ func (d *Device) Update(w Want, eventful bool) {
 	defer d.mu.Unlock()
 	old := d.want
 	d.want = w
+	if old.Rule.Line != w.Rule.Line {
+		d.followRuleLocked()
+	}
 	d.capabilities = capabilities(len(d.capabilities) > 0, w.Profile) // only a port with modem lines has any
 	d.hasMoved = d.hasMoved && !w.Present
 	d.history.resize(w.Rule.History)
@@ -236,7 +233,7 @@ func (d *Device) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bo
 	d.noteCapabilities(port)
 	inner, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if !d.install(ctx, wanted, port, cancel) {
+	if !d.install(ctx, wanted, spec.Line, port, cancel) {
 		_ = port.Close()
 		return false, errUnwanted
 	}
@@ -258,27 +255,15 @@ func (d *Device) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bo
 	return true, context.Cause(inner)
 }
 
-func (s overrides) over(spec PortSpec) PortSpec {
-	if !s.line.IsZero() {
-		spec.Line = s.line
-	}
-	if s.dtr != line.DriveUnchanged {
-		spec.DTR = s.dtr
-	}
-	if s.rts != line.DriveUnchanged {
-		spec.RTS = s.rts
-	}
-	return spec
-}
-
 // install gives the newly opened port to the sessions. It returns false if the device
 // was ended, or wants another port, since the open began.
-func (d *Device) install(ctx context.Context, wanted PortSpec, port slot.Port, release context.CancelCauseFunc) bool {
+func (d *Device) install(ctx context.Context, wanted PortSpec, opened line.Settings, port slot.Port, release context.CancelCauseFunc) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if ctx.Err() != nil || d.want.port() != wanted || !d.want.Openable() {
 		return false
 	}
+	d.catchUpLineLocked(port, opened)
 	d.setFaultLocked(nil)
 	d.release = release
 	d.opens++

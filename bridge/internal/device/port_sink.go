@@ -152,6 +152,7 @@ func (s *portSink) applyLine(ctx context.Context, text string) {
 		wanted = wanted.WithFrameOf(d.lineInForce())
 	}
 	if err == nil && wanted == d.lineInForce() {
+		d.keepLine(wanted) // also after a change of the rule
 		return
 	}
 	if err == nil {

@@ -18,7 +18,7 @@ func (d *Device) View() registry.Device {
 	defer d.mu.Unlock()
 	v := registry.Device{
 		Name: d.name, Kind: d.want.Kind, Profile: d.want.Profile.Name, Hardware: hardwareOf(d.want.Candidate),
-		Labels: maps.Clone(d.want.Labels), Line: d.lineLocked(port).String(),
+		Labels: maps.Clone(d.want.Labels), Line: d.lineLocked(port).String(), RuleLine: d.ruleLineLocked().String(),
 		Product: d.want.Candidate.Product, Capabilities: d.canLocked(),
 	}
 	held := ""

@@ -35,3 +35,22 @@ type PortSpec struct {
 	DTR, RTS line.Drive
 	RS485    line.RS485
 }
+
+// overrides replace settings of the rule. Zero fields change nothing.
+type overrides struct {
+	line     line.Settings
+	dtr, rts line.Drive
+}
+
+func (s overrides) over(spec PortSpec) PortSpec {
+	if !s.line.IsZero() {
+		spec.Line = s.line
+	}
+	if s.dtr != line.DriveUnchanged {
+		spec.DTR = s.dtr
+	}
+	if s.rts != line.DriveUnchanged {
+		spec.RTS = s.rts
+	}
+	return spec
+}
