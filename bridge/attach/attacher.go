@@ -50,6 +50,10 @@ type Config struct {
 	// Files keeps terminals and sessions of PTY attachments over a restart of this process.
 	// Default: none; then applications are hung up when Run ends.
 	Files FileStore
+	// Memory is what OnMemory last got in an earlier process. Default: nothing is known.
+	Memory Memory
+	// OnMemory is called when the Memory changes, to store it. Default: nothing is called.
+	OnMemory func(Memory)
 	// Logger. Default: discard.
 	Logger *slog.Logger
 }
@@ -83,6 +87,9 @@ func (c Config) withDefaults() Config {
 	if c.Window <= 0 {
 		c.Window = session.DefaultWindow
 	}
+	if c.OnMemory == nil {
+		c.OnMemory = func(Memory) {}
+	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -110,6 +117,7 @@ var ErrNoAttachment = errors.New("no such attachment")
 // are safe for concurrent use.
 type Attacher struct {
 	config Config
+	memory *remembered
 	// browsers is how many connections of browsers were closed.
 	browsers atomic.Uint64
 	started  chan struct{} // closed by the first Run
@@ -126,7 +134,7 @@ type Attacher struct {
 // New returns an Attacher that does nothing until Run.
 func New(config Config) *Attacher {
 	config = config.withDefaults()
-	return &Attacher{config: config, attachments: map[string]*attachment{}, started: make(chan struct{})}
+	return &Attacher{config: config, memory: recall(config), attachments: map[string]*attachment{}, started: make(chan struct{})}
 }
 
 // useConfig returns the configuration for one use of a device. Call leave after the use.

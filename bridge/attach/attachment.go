@@ -40,10 +40,14 @@ type attachment struct {
 	refusal   error     // why the last client was refused
 	refusedAt time.Time // when that was logged
 
+	// wanted are the line settings that an application has set on the PTY; zero: the PTY is
+	// untouched. They outlive a hang-up.
+	wanted line.Settings
+
 	// For a PTY that survives a restart; see handover.go.
-	stored   *storedPTY
-	previous *record       // from the previous process, until the first use takes it
-	wanted   line.Settings // set by an application; zero: none did
+	stored    *storedPTY
+	previous  *record // from the previous process, until the first use takes it
+	continued bool    // see isContinued
 }
 
 // The first and the longest pause before another attempt to set up the local side.
@@ -100,8 +104,14 @@ func (t *attachment) setupError() error {
 // startUse starts a use for an application. It calls ended with the reason when the use ends.
 func (t *attachment) startUse(ctx context.Context, to link.Sink, line string, workers *sync.WaitGroup, ended func(error)) *use.Use {
 	config, leave := t.attacher.useConfig(t.spec.Device)
+	if opened := config.Opened; t.followsRule() {
+		config.Opened = func(query string, target use.Target) {
+			t.attacher.memory.noteRule(t.spec.Device, target)
+			opened(query, target)
+		}
+	}
 	u := use.New(&config, t.log, to, t.right, use.Options{
-		Device: t.spec.Device, Kind: string(t.spec.Kind()), Line: line,
+		Device: t.spec.Device, Kind: string(t.spec.Kind()), Line: line, SetsLine: t.isPTY() && !t.isContinued(),
 		Frameless: t.isPTY() && t.spec.Line.IsZero(), FailFast: !t.isPTY() && !t.mayWait(),
 		SurvivesRestart: t.isKept(), OnChange: t.saveRecord, Claim: t.requester.Claim, Assist: t.assist(),
 	})

@@ -9,7 +9,7 @@ import (
 // TestConfigDefaults: each field has a default, or is listed here because its zero value is the
 // default.
 func TestConfigDefaults(t *testing.T) {
-	zeroIsDefault := []string{"Files", "Agent"}
+	zeroIsDefault := []string{"Files", "Agent", "Memory"}
 	v := reflect.ValueOf(Config{}.withDefaults())
 	for i := range v.NumField() {
 		name := v.Type().Field(i).Name

@@ -15,6 +15,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -49,26 +50,37 @@ type storedPTY struct {
 	store    FileStore
 	name     string
 	log      *slog.Logger
-	constant record // has the constant fields: Device, Link, Initial
+	constant record // has the constant fields: Device, Link
 
-	mu     sync.Mutex
-	memory *os.File
-	closed bool // memory is closed: nothing is written any more
+	mu      sync.Mutex
+	initial line.Settings // for record.Initial
+	memory  *os.File
+	closed  bool // memory is closed: nothing is written any more
 }
 
 func (k *storedPTY) write(r record) {
 	if k == nil {
 		return
 	}
-	r.Device, r.Link, r.Initial = k.constant.Device, k.constant.Link, k.constant.Initial
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	r.Device, r.Link, r.Initial = k.constant.Device, k.constant.Link, k.initial
 	if k.closed {
 		return
 	}
 	if err := r.writeTo(k.memory); err != nil {
 		k.log.Warn("state could not be saved; a restart of the agent will lose bytes", "err", err)
 	}
+}
+
+// setInitial changes Initial of all later records.
+func (k *storedPTY) setInitial(s line.Settings) {
+	if k == nil {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.initial = s
 }
 
 // drop removes the terminal from the store. Then closing the terminal hangs up the application.
@@ -101,7 +113,7 @@ func (k *storedPTY) closeMemory() bool {
 // the store.
 func (t *attachment) openPTY(c pty.Config) (*pty.PTY, error) {
 	t.mu.Lock()
-	t.stored, t.previous, t.wanted = nil, nil, t.spec.Line
+	t.stored, t.previous = nil, nil
 	t.mu.Unlock()
 	store := t.attacher.config.Files
 	if store == nil {
@@ -120,7 +132,7 @@ func (t *attachment) openPTY(c pty.Config) (*pty.PTY, error) {
 	if err != nil {
 		return nil, err
 	}
-	k.constant.Initial = tty.Last().Line
+	k.initial = tty.Last().Line
 	if k.memory, err = newMemory(); err == nil {
 		t.setStored(k)
 		t.saveRecord()
@@ -143,13 +155,19 @@ func (t *attachment) setStored(k *storedPTY) {
 // saveRecord writes the present state of the attachment to its record.
 func (t *attachment) saveRecord() {
 	t.mu.Lock()
-	k, u, wanted := t.stored, t.use, t.wanted
+	k, u, r := t.stored, t.use, t.recordLocked()
 	t.mu.Unlock()
-	r := record{InUse: u != nil, Kicked: t.right.IsKicked(), Wanted: wanted}
 	if u != nil {
-		r.Session = u.Link().ID
+		r.InUse, r.Session = true, u.Link().ID
 	}
 	k.write(r)
+}
+
+// recordLocked returns a record with the fields that belong to no use. mu is held.
+func (t *attachment) recordLocked() record {
+	return record{
+		Kicked: t.right.IsKicked(), Wanted: cmp.Or(t.wanted, t.spec.Line), Untouched: t.wanted.IsZero() && !t.spec.Line.IsZero(),
+	}
 }
 
 // masterAndMemory finds out which file is the terminal's master and which the record's memory: a
@@ -184,9 +202,11 @@ func (t *attachment) adopt(c pty.Config, k *storedPTY, files []*os.File) (*pty.P
 	}
 	k.memory = memory
 	r, unread := readRecord(memory)
-	if t.spec.Line.IsZero() {
-		c.Line = cmp.Or(r.Initial, c.Line) // the application knows these settings
+	if r.Untouched {
+		r.Wanted = line.Settings{}
 	}
+	known := cmp.Or(r.Wanted, r.Initial) // the settings of the terminal, as far as the previous process knew
+	c.Line = cmp.Or(known, c.Line).WithFrameOf(t.spec.Line)
 	var state *pty.State
 	if r.Left != nil {
 		state = &r.Left.Terminal
@@ -197,13 +217,21 @@ func (t *attachment) adopt(c pty.Config, k *storedPTY, files []*os.File) (*pty.P
 		_ = memory.Close()
 		return nil, err
 	}
-	if k.constant.Initial = r.Initial; r.Initial.IsZero() {
-		k.constant.Initial = tty.Last().Line
+	// A killed process may not have noted the last settings. Without a record, assume that an
+	// application has set them.
+	now := tty.Last().Line
+	missed := r.Left == nil && (known.IsZero() || now != c.Line)
+	if missed || !r.Wanted.IsZero() {
+		r.Wanted, r.Untouched = now, false
 	}
-	running := r
-	running.Left = nil
-	k.write(running) // if this process is killed now, the next must not use Left again
+	k.initial = cmp.Or(r.Initial, now)
 	t.restoreRecord(k, r, unread)
+	t.mu.Lock()
+	t.continued = r.InUse && !missed && isOpen(tty)
+	running := t.recordLocked()
+	t.mu.Unlock()
+	running.InUse, running.Session = r.InUse, r.Session
+	k.write(running) // if this process is killed now, the next must not use Left again
 	return tty, nil
 }
 
@@ -231,7 +259,7 @@ func (t *attachment) restoreRecord(k *storedPTY, r record, unread error) {
 func (t *attachment) continueUse(u *use.Use) {
 	t.mu.Lock()
 	r := t.previous
-	t.previous = nil
+	t.previous, t.continued = nil, false
 	t.mu.Unlock()
 	switch {
 	case r == nil || r.Left != nil && r.Left.Use == nil || !r.InUse:
@@ -248,6 +276,14 @@ func (t *attachment) continueUse(u *use.Use) {
 	}
 }
 
+// isContinued reports whether the next use is for an application that had the terminal open in
+// the previous process.
+func (t *attachment) isContinued() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.continued
+}
+
 // isKept reports whether the attachment's terminal is in a store.
 func (t *attachment) isKept() bool {
 	t.mu.Lock()
@@ -260,20 +296,13 @@ func (r *ptyReader) continueReader(ctx context.Context) {
 	r.attachment.mu.Lock()
 	from := r.attachment.previous
 	r.attachment.mu.Unlock()
-	switch {
-	case from == nil:
-	case from.Left == nil:
-		// A killed process left no saved reader. The record has only the settings that it
-		// noted last, so compare with these.
-		if seen := cmp.Or(r.line, from.Initial); !seen.IsZero() {
-			r.eventLine = seen
-		}
-	case from.Left.Use != nil:
-		r.linesOff = from.Left.LinesOff
-		r.begin(ctx)
-		if from.Left.Closing {
-			r.close()
-		}
+	if from == nil || from.Left == nil || from.Left.Use == nil {
+		return
+	}
+	r.linesOff = from.Left.LinesOff
+	r.begin(ctx)
+	if from.Left.Closing {
+		r.close()
 	}
 }
 
@@ -282,11 +311,13 @@ func (r *ptyReader) continueReader(ctx context.Context) {
 // writers of the terminal have ended before.
 func (t *attachment) leavePTY(ctx context.Context, tty *pty.PTY, r *ptyReader) {
 	t.mu.Lock()
-	k, final := t.stored, record{Kicked: t.right.IsKicked(), Wanted: t.wanted, Left: &finalState{Totals: t.totals}}
+	k, final := t.stored, t.recordLocked()
+	final.Left = &finalState{Totals: t.totals}
 	t.mu.Unlock()
 	if k == nil || !errors.Is(context.Cause(ctx), use.ErrShutdown) {
 		k.drop()
 		_ = tty.Close()
+		r.noteLastLine()
 		return
 	}
 	var err error

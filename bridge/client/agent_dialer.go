@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // Attached returns the use.Config for one use of an attachment, in a program that is not the agent.
@@ -90,7 +91,11 @@ func (w *agentDialer) resolve(ctx context.Context, query string) (use.Target, er
 	r, d, err := w.ask(ctx, url.Values{"device": {cmp.Or(query, w.query)}})
 	w.found = r
 	settings, _ := line.Parse(d.Line) // zero if it is empty
-	return use.Target{Owner: d.NodeID, Node: d.Node, Device: d.Name, Stick: d.Hardware, Line: settings}, err
+	rule, _ := line.Parse(d.RuleLine)
+	return use.Target{
+		Owner: d.NodeID, Node: d.Node, Device: d.Name, Stick: d.Hardware,
+		Line: settings, RuleLine: rule, InUse: d.State == registry.StateInUse,
+	}, err
 }
 
 // dial continues the request of resolve. If resolve failed, package use resumes a session at the node

@@ -141,10 +141,10 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 	return p, nil
 }
 
-// flowOf returns the flow control of a device, because a serial.Mode has none.
+// flowOf returns the flow control of a device's rule, because a serial.Mode has none.
 func (c *Client) flowOf(ctx context.Context, device string) line.Flow {
 	found, _ := c.Resolve(ctx, device) // if it fails, so does the open
-	settings, _ := line.Parse(found.Device.Line)
+	settings, _ := line.Parse(cmp.Or(found.Device.RuleLine, found.Device.Line))
 	return settings.Flow
 }
 

@@ -51,6 +51,7 @@ func (u *Use) linkAfter(closed *link.Link) (*link.Link, error) {
 		return nil, link.ErrClosed
 	}
 	u.reportGapLocked()
+	u.restateLocked()
 	return u.link, nil
 }
 
@@ -108,28 +109,6 @@ func (u *Use) Purge(bits uint64) {
 // Drive sets the modem outputs in mask: those in on are switched on, the others off.
 func (u *Use) Drive(mask, on line.ModemLines) {
 	u.Control(session.Control{Kind: session.KindModem, Mask: uint64(mask), Bits: uint64(on & mask)})
-}
-
-// SetLine sets the line settings for the bytes sent after it, and for later sessions.
-func (u *Use) SetLine(s line.Settings) { u.Control(u.noteLine(s)) }
-
-// AskLine is SetLine, but waits as Ask does.
-func (u *Use) AskLine(ctx context.Context, s line.Settings) error { return u.Ask(ctx, u.noteLine(s)) }
-
-// noteLine notes new line settings and returns the control that asks the owner for them.
-func (u *Use) noteLine(s line.Settings) session.Control {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.line, u.inForce = s.String(), u.framed(s)
-	return session.Control{Kind: session.KindLine, Line: u.line}
-}
-
-// framed returns the settings that the device will have after a request for s. mu is held.
-func (u *Use) framed(s line.Settings) line.Settings {
-	if u.Frameless {
-		return s.WithFrameOf(u.inForce)
-	}
-	return s
 }
 
 // Ask sends c and waits until the owner has carried it out. ErrClosed: the session or the use
@@ -218,7 +197,7 @@ func (u *Use) noteControl(c session.Control) {
 		u.log.Warn("bytes for the device may not have reached it", "lost", c.Lost, "unknown", c.Unknown)
 	case session.KindFailed:
 		if s, err := line.Parse(c.Line); err == nil {
-			u.inForce = s
+			u.noteInForceLocked(s)
 		}
 		u.log.Warn("device did not carry out a request", "line", c.Line, "err", c.Text)
 	case session.KindUsers:

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/link"
-	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -158,9 +157,6 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.log.Info("session resumed", "session", open.ID, "node", target.Owner, "offset", accept.Next, "resumed", l.Resumes())
 	} else {
 		u.reportGapLocked()
-		if u.openLine != open.Line { // the application has set others since OPEN
-			_ = l.Control(session.Control{Kind: session.KindLine, Line: u.openLine})
-		}
 		if u.zwave != nil && u.zwave.sessionBegins(accept.Assist) {
 			u.log.Warn("no Z-Wave assist: the device is shared (busy: share), or its node has an older version; update that node", "node", target.Owner)
 		}
@@ -171,10 +167,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.totals.Add(Totals{Gaps: 1})
 		u.log.Warn("a new session begins; bytes that the device sent since the last session are lost", "unknown", true)
 	}
-	u.inForce, _ = line.Parse(accept.Line) // zero if it is empty
-	if set, err := line.Parse(u.line); err == nil && u.line != open.Line {
-		u.inForce = u.framed(set)
-	}
+	u.acceptLineLocked(open, accept)
 	u.capabilities = accept.Capabilities
 	if hold := time.Duration(accept.HoldMillis) * time.Millisecond; hold > 0 {
 		u.hold = hold
@@ -185,7 +178,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		if to, ok := u.to.(interface{ SessionBegins(between bool) }); ok {
 			to.SessionBegins(missed)
 		}
-		u.config.Opened(u.Device, target)
+		u.config.Opened(u.Device, withRuleLine(target, open, accept))
 	}
 	u.notifyChange()
 	l.SetMaxStale(time.Duration(accept.StaleMillis) * time.Millisecond)

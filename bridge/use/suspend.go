@@ -32,6 +32,10 @@ type Saved struct {
 	Begun    bool // there was a session
 	Attempts uint64
 	Assist   *SavedAssist `cbor:"Assist,omitempty"` // nil: it had none
+	// Displaced: another consumer has set other line settings since Line. LineUntil is the offset
+	// after the control for Line; 0: the session has none.
+	Displaced bool   `cbor:"Displaced,omitempty"`
+	LineUntil uint64 `cbor:"LineUntil,omitempty"`
 }
 
 // closeOrSuspend ends the session, depending on the cause of ctx's end. If it is suspended,
@@ -62,10 +66,11 @@ func (u *Use) Save() *Saved {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.reportGapLocked()
+	u.restateLocked()
 	r := &Saved{
 		Session: u.link.ID, Owner: u.target.Owner, Device: u.target.Device, Hold: u.hold,
 		Opening: u.openLine, Line: u.line, Begun: u.hadSession, Attempts: u.attempts,
-		Assist: u.zwave.save(),
+		Assist: u.zwave.save(), Displaced: u.displaced, LineUntil: u.lineUntil,
 	}
 	r.End, r.Born = u.link.Save()
 	return r
@@ -80,6 +85,7 @@ func (u *Use) Resume(from *Saved) error {
 	u.link, u.target = l, Target{Owner: from.Owner, Device: from.Device}
 	u.open = from.Owner != identity.NodeID{}
 	u.openLine, u.line, u.hadSession, u.attempts = from.Opening, from.Line, from.Begun, from.Attempts
+	u.displaced, u.restate, u.lineUntil = from.Displaced, false, from.LineUntil
 	if from.Hold > 0 {
 		u.hold = from.Hold
 	}

@@ -15,7 +15,10 @@ type Target struct {
 	Node   string // the owner's name, for people; may be empty
 	Device string // the device's name at its owner
 	Stick  registry.Hardware
-	Line   line.Settings // from the registry; may be zero
+	Line   line.Settings // in force, from the registry; may be zero
+	// RuleLine are the line settings of the device's rule. Zero: its owner does not publish them.
+	RuleLine line.Settings
+	InUse    bool // the registry says that somebody uses the device
 }
 
 // ErrNoAnswer is wrapped by the error of an attempt that the owner did not answer.

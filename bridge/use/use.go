@@ -40,7 +40,8 @@ var (
 type Config struct {
 	// Resolve finds a device by name or name@node. It may ask nodes whether they are alive.
 	Resolve func(ctx context.Context, query string) (Target, error)
-	// Opened is called when a session begins, with the name and the device it led to.
+	// Opened is called when a session begins, with the name and the device it led to. Its
+	// RuleLine may come from the owner's answer.
 	Opened func(query string, target Target)
 	// Watch returns a channel that signals when Resolve or Dial may have another result, and
 	// a function that ends it.
@@ -58,6 +59,8 @@ type Options struct {
 	Device string // name or name@node
 	Kind   string // for session.Open.Kind
 	Line   string // line settings at the start; empty: the device keeps its own
+	// SetsLine applies Line also if other consumers share the device, as SetLine does.
+	SetsLine bool
 	// Frameless: ignore data bits and parity of all line settings, because a PTY cannot
 	// express them. The device keeps its own.
 	Frameless bool
@@ -102,6 +105,9 @@ type Use struct {
 	target       Target          // of link, if open
 	openLine     string          // line settings in OPEN, with which link begins; empty: the device's own
 	line         string          // latest line settings from the application
+	displaced    bool            // the device has other settings than line: another consumer has set them
+	restate      bool            // link must begin with a control for openLine, and has none yet
+	lineUntil    uint64          // offset in link after the control for line; 0: link has none
 	inForce      line.Settings   // of the device, once it has received what link holds
 	capabilities []string        // capabilities of the device, from its owner
 	hold         time.Duration   // from the owner's ACCEPT; before that from Config
@@ -125,7 +131,7 @@ type Use struct {
 //	BytesLost(n uint64)           at most n bytes for the device were lost with a session
 //	StatusChanged()               the result of View may have changed
 func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *Use {
-	u := &Use{Options: o, config: config, log: log, to: to, right: r, line: o.Line, hold: config.Hold, done: make(chan struct{})}
+	u := &Use{Options: o, config: config, log: log, to: to, right: r, line: o.Line, displaced: !o.SetsLine, hold: config.Hold, done: make(chan struct{})}
 	u.changed = sync.NewCond(&u.mu)
 	if o.Assist == session.AssistBoth {
 		u.zwave = &zwaveHost{began: time.Now()}
@@ -142,6 +148,7 @@ func newID() (id session.ID) {
 // renewLocked makes the link of the next session. mu is held.
 func (u *Use) renewLocked(id session.ID) {
 	u.link, u.open, u.target, u.openLine = link.New(id, u.config.Window, consumerSink{u.to, u}, u.log), false, Target{}, u.line
+	u.restate, u.lineUntil = u.line != "" && !u.displaced, 0
 	u.changed.Broadcast()
 }
 

@@ -28,6 +28,15 @@ type State struct {
 // first one. It must not be called at the same time as Read.
 func (p *PTY) Last() Event { return p.last }
 
+// LastAtClose is Last after Close. It also has settings that Read has not returned any more.
+func (p *PTY) LastAtClose() Event {
+	event := p.last
+	if p.closedModes != nil {
+		p.describe(p.closedModes, &event)
+	}
+	return event
+}
+
 // SyscallConn gives access to the master's descriptor, so that it can be passed to another
 // process. The caller must not read or write it.
 func (p *PTY) SyscallConn() (syscall.RawConn, error) { return p.master, nil }
@@ -116,12 +125,13 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	if err := unix.IoctlSetPointerInt(fd, unix.TIOCPKT, 1); err != nil { // keeps waiting reports, since it is on already
 		return err
 	}
-	now := Event{}
+	now := Event{Line: p.framing} // its baud rate counts if an app has set B0
 	if err := p.snapshot(fd, &now); err != nil {
 		return fmt.Errorf("read terminal: %w", err)
 	}
 	if p.last = now; s != nil {
 		p.last = s.Last
+		p.last.Line = s.Last.Line.WithFrameOf(p.framing)
 	}
 	if s != nil && s.Opened {
 		p.attached, p.noBytesYet = true, s.Fresh

@@ -12,6 +12,7 @@
 //	first app opens    inotify IN_OPEN on /dev/pts/N, then poll(2) without POLLHUP     Opened
 //	app writes         master gives 0x00 and the bytes                                 n > 0
 //	app sets termios   master gives 0x40; the settings are read by TCGETS2             LineChanged
+//	app sets it again  master gives 0x40; the settings are the same                    LineRepeated
 //	app flushes        master gives 0x01, 0x02                                         PurgeInput, PurgeOutput
 //	last app closes    master gives EIO, after everything else was read                Closed
 //
@@ -19,6 +20,11 @@
 // last byte. Opens are not counted: inotify merges equal events, and the count would be
 // wrong. If one app closes, and another opens before Read has run, the package does not
 // notice either.
+//
+// # Untouched terminals
+//
+// A terminal is untouched until an app calls tcsetattr, with whatever values. Until then its
+// settings only inform apps, and Show may replace them while no app has it open.
 //
 // # Repair
 //
@@ -47,6 +53,9 @@
 //     then write.
 //   - A purge comes before queued bytes. So bytes that an app wrote after its flush are
 //     never dropped.
+//
+// So if an app that has written before changes the settings, and writes again before Read has
+// run, these bytes count as written before the change.
 //
 // # Goroutines
 //

@@ -29,23 +29,27 @@ type Config struct {
 	Mode fs.FileMode   // permission bits of the node; 0: 0600, or 0660 with a GID
 	UID  int           // owner of the node; 0: the user of this process
 	GID  int           // group of the node; 0: as the mount options of devpts say
-	Line line.Settings // initial settings; data bits and parity never change; zero: line.Default
+	Line line.Settings // initial settings; no app can change data bits and parity; zero: line.Default
 }
 
 // PTY is a pseudoterminal. Only one goroutine may Read; the other methods are safe for
 // concurrent use. The caller of Open must Close it.
 type PTY struct {
-	path      string
-	link      Link
-	byPath    bool          // see findNode
-	framing   line.Settings // has the data bits and parity of all events
-	master    *rawio.File
-	watch     *watch
-	closeOnce sync.Once
-	closeErr  error
+	path        string
+	link        Link
+	byPath      bool // see findNode
+	master      *rawio.File
+	watch       *watch
+	closeOnce   sync.Once
+	closeErr    error
+	closedModes *unix.Termios // as Close found them; nil: unknown
 
 	opened     atomic.Bool // an app has it open; changed with mu held
 	unrepaired atomic.Bool // the modes needed a repair when Read last looked
+	// explained: the kernel's next report of settings needs no event of its own. It is about a
+	// repair, or about a change that Read has returned already.
+	explained atomic.Bool
+	toShow    atomic.Pointer[line.Settings] // from Show; nil: it was not called
 
 	// mu is held during each write system call, so that none begins after opened became
 	// false. The fields below are arguments and results of tryOnce. All closures here are
@@ -68,13 +72,15 @@ type PTY struct {
 	readN      int
 	readErr    error
 	readPark   func(fd uintptr) bool
-	last       Event        // the settings of the last event
-	modes      unix.Termios // the modes that Read found last
-	modesSince time.Time    // when the modes last changed, or an app opened the terminal
-	held       []byte       // bytes that Read returns before the last of heldEvents
-	heldEvents []heldEvent  // changes of settings that Read will return
-	attached   bool         // Read has returned Opened, and not Closed since
-	noBytesYet bool         // Read has returned no bytes since Opened
+	framing    line.Settings // has the data bits and parity of the events
+	last       Event         // the settings of the last event
+	touched    bool          // an app has set the modes since Open or Adopt
+	modes      unix.Termios  // the modes that Read found last
+	modesSince time.Time     // when the modes last changed, or an app opened the terminal
+	held       []byte        // bytes that Read returns before the last of heldEvents
+	heldEvents []heldEvent   // changes of settings that Read will return
+	attached   bool          // Read has returned Opened, and not Closed since
+	noBytesYet bool          // Read has returned no bytes since Opened
 }
 
 // Open makes a pseudoterminal: raw, without echo, in packet mode with EXTPROC. The link comes
@@ -279,7 +285,7 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 // writeMaster first repairs the modes, without repairDelay.
 func (p *PTY) writeMaster(fd uintptr, b []byte) (int, error) {
 	if p.unrepaired.Load() {
-		if err := repairIf(int(fd), altersInput); err != nil {
+		if err := p.repairIf(int(fd), altersInput); err != nil {
 			return 0, err
 		}
 	}
@@ -310,6 +316,13 @@ func (p *PTY) Close() error {
 		if p.watch != nil {
 			p.closeErr = errors.Join(p.closeErr, p.watch.Close())
 		}
+		_ = p.control(func(fd int) error {
+			modes, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
+			if err == nil {
+				p.closedModes = modes
+			}
+			return err
+		})
 		p.closeErr = errors.Join(p.closeErr, p.master.Close())
 		p.mu.Lock()
 		p.opened.Store(false)

@@ -56,6 +56,10 @@ func follow(t *testing.T, p *pty.PTY) *reader {
 		buf := make([]byte, 4096)
 		for {
 			n, event, err := p.Read(buf)
+			if event.What == pty.LineRepeated { // two quick changes may give one; see TestEqualSettings
+				continue
+			}
+			event.What &^= pty.LineRepeated
 			r.c <- got{bytes.Clone(buf[:n]), event, err}
 			if err != nil {
 				return
@@ -238,7 +242,7 @@ func TestLineChange(t *testing.T) {
 			t.Errorf("%s: %+v, want %s", tt.name, e, tt.want)
 		}
 	}
-	change(t, f, func(*unix.Termios) {}) // without a change there is no event
+	change(t, f, func(*unix.Termios) {}) // without a change there is no LineChanged
 	write(t, f, []byte("x"))
 	r.wantBytes([]byte("x"))
 }

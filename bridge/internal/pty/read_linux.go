@@ -71,14 +71,14 @@ func (p *PTY) readChecked(b []byte) (int, Event, error) {
 		return 0, Event{}, err
 	}
 	if ready&unix.POLLPRI == 0 { // POLLPRI: the kernel has a report, and we must read that first
-		if event, err := p.report(unix.TIOCPKT_IOCTL); err != nil || len(p.heldEvents) > 0 {
+		if event, err := p.checkSettings(false); err != nil || len(p.heldEvents) > 0 {
 			return 0, event, err
 		}
 	}
 	n := 0
 	err = p.control(func(fd int) (err error) {
 		if time.Since(p.modesSince) >= repairDelay {
-			err = repairIf(fd, func(t *unix.Termios) bool { return *t == p.modes })
+			err = p.repairIf(fd, func(t *unix.Termios) bool { return *t == p.modes })
 		}
 		if err == nil && ready != 0 {
 			n, err = rawio.Read(uintptr(fd), b)
@@ -129,9 +129,9 @@ func (p *PTY) awaitOpen() (Event, error) {
 	current := p.last
 	err := p.control(func(fd int) error {
 		var err error
-		if events, err = poll(fd); err == nil && p.unrepaired.Load() {
+		if events, err = poll(fd); err == nil {
 			// An app may have changed the settings and closed already. Without EXTPROC the
-			// kernel does not report that.
+			// kernel does not report that, and refresh may have taken the report.
 			err = p.snapshot(fd, &current)
 		}
 		return err
@@ -139,8 +139,11 @@ func (p *PTY) awaitOpen() (Event, error) {
 	if err != nil {
 		return Event{}, err
 	}
-	if events&unix.POLLHUP == 0 || events&(unix.POLLIN|unix.POLLPRI) != 0 || current != p.last {
+	if !isIdle(events) || current != p.last {
 		return p.attach()
+	}
+	if s := p.toShow.Load(); s != nil && !p.touched && *s != p.last.Line {
+		return p.refresh(*s)
 	}
 	// The watch began in Open, so it also reports an open right after the poll. It reports
 	// our own opens of the slave too, and those of second apps. So after each report the
@@ -152,6 +155,10 @@ func (p *PTY) attach() (Event, error) {
 	event := p.last
 	if err := p.control(func(fd int) error { return p.snapshot(fd, &event) }); err != nil {
 		return Event{}, err
+	}
+	if event != p.last {
+		p.touched = true
+		p.explained.Store(true)
 	}
 	p.last = event
 	p.attached, p.noBytesYet = true, true
@@ -220,35 +227,44 @@ func (p *PTY) interpret(b []byte, n int, err error) (int, Event, error) {
 	return 0, event, err
 }
 
-// report handles a control byte. It returns purges at once. Changes of settings wait until Read
-// has returned the bytes before them.
-func (p *PTY) report(bits byte) (Event, error) {
-	var purged What
-	err := p.control(func(fd int) error {
-		var err error
-		purged, err = p.readQueued(fd, bits)
-		return err
-	})
-	event := p.last
-	event.What = purged
+// report handles a control byte. It returns purges and repeated settings at once. Changes of
+// settings wait until Read has returned the bytes before them.
+func (p *PTY) report(bits byte) (event Event, err error) {
+	event = p.last
+	if bits&unix.TIOCPKT_IOCTL != 0 {
+		event, err = p.checkSettings(!p.explained.Swap(false))
+	}
+	event.What |= purges(bits)
 	return event, err
 }
 
-// readQueued notes a change of settings, and reads all bytes that were queued when the kernel
-// reported it. To count them (FIONREAD) is not enough: a worker of the kernel may not have moved
-// the last of them to where they count. A read that finds nothing waits for that worker
-// (n_tty_read).
-func (p *PTY) readQueued(fd int, bits byte) (What, error) {
-	purged := purges(bits)
-	if bits&unix.TIOCPKT_IOCTL == 0 {
-		return purged, nil
-	}
-	changed, err := p.noteSettings(fd)
-	if err != nil || !changed || p.noBytesYet {
-		return purged, err
+// checkSettings reads the settings. If they have changed, it queues that after the bytes written
+// before. byApp: the kernel has reported that an app set them.
+func (p *PTY) checkSettings(byApp bool) (Event, error) {
+	var what What
+	err := p.control(func(fd int) error {
+		changed, err := p.noteSettings(fd, byApp)
+		switch {
+		case changed:
+			what, err = p.readQueued(fd)
+		case byApp:
+			what = LineRepeated
+		}
+		return err
+	})
+	event := p.last
+	event.What = what
+	return event, err
+}
+
+// readQueued reads all bytes that were queued when the kernel reported a change of settings. To
+// count them (FIONREAD) is not enough: a worker of the kernel may not have moved the last of them
+// to where they count. A read that finds nothing waits for that worker (n_tty_read).
+func (p *PTY) readQueued(fd int) (purged What, err error) {
+	if p.noBytesYet {
+		return 0, nil
 	}
 	var scratch [4096]byte
-	final := &p.heldEvents[len(p.heldEvents)-1]
 	for range maxReadQueued {
 		n, err := unix.Read(fd, scratch[:])
 		switch {
@@ -257,17 +273,14 @@ func (p *PTY) readQueued(fd int, bits byte) (What, error) {
 			return purged, nil // EAGAIN, or EIO, which the next Read sees too
 		case scratch[0] == unix.TIOCPKT_DATA:
 			p.held = append(p.held, scratch[1:n]...)
-			final.bytes += n - 1
+			p.heldEvents[len(p.heldEvents)-1].bytes += n - 1
 		default:
 			purged |= purges(scratch[0])
 			if scratch[0]&unix.TIOCPKT_IOCTL == 0 {
 				continue
 			}
-			if changed, err = p.noteSettings(fd); err != nil {
+			if _, err := p.noteSettings(fd, !p.explained.Swap(false)); err != nil {
 				return purged, err
-			}
-			if changed {
-				final = &p.heldEvents[len(p.heldEvents)-1]
 			}
 		}
 	}
@@ -289,13 +302,14 @@ func purges(bits byte) What {
 	return w
 }
 
-// noteSettings reads the settings, and queues an event if they have changed.
-func (p *PTY) noteSettings(fd int) (bool, error) {
+// noteSettings reads the settings, and queues an event if they have changed. The first settings
+// of an app count as a change, even if they are equal: the device may have had others.
+func (p *PTY) noteSettings(fd int, byApp bool) (bool, error) {
 	event := p.last
-	if err := p.snapshot(fd, &event); err != nil || event == p.last {
+	if err := p.snapshot(fd, &event); err != nil || event == p.last && (p.touched || !byApp) {
 		return false, err
 	}
-	p.last = event
+	p.last, p.touched = event, true
 	event.What = LineChanged
 	p.heldEvents = append(p.heldEvents, heldEvent{event: event})
 	return true, nil

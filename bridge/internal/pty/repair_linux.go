@@ -34,13 +34,14 @@ func altersInput(t *unix.Termios) bool {
 // repairIf repairs the modes if they need it and condition returns true. The kernel reports a
 // repair like any other change. condition must be quick: if an app changes the modes while it
 // runs, the repair overwrites that change.
-func repairIf(fd int, condition func(*unix.Termios) bool) error {
+func (p *PTY) repairIf(fd int, condition func(*unix.Termios) bool) error {
 	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
 	if err != nil || !needsRepair(t) || !condition(t) {
 		return err
 	}
 	t.Lflag |= unix.EXTPROC
 	t.Cc[unix.VSTOP] = t.Cc[unix.VSTART]
+	p.explained.Store(true)
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
 

@@ -27,6 +27,12 @@ func setInitial(fd int, s line.Settings) error {
 	if err != nil {
 		return err
 	}
+	makeInitial(t, s)
+	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
+}
+
+// makeInitial changes t to the modes of setInitial.
+func makeInitial(t *unix.Termios, s line.Settings) {
 	t.Iflag, t.Oflag, t.Lflag = 0, 0, unix.EXTPROC
 	t.Cflag &^= unix.CBAUD | unix.CSTOPB | unix.CRTSCTS | unix.PARODD | unix.CMSPAR | unix.HUPCL
 	t.Cflag |= unix.CREAD | unix.CLOCAL
@@ -48,7 +54,6 @@ func setInitial(fd int, s line.Settings) error {
 	}
 	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
 	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see needsRepair
-	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
 
 // snapshot reads the slave's settings into the event, and notes whether the modes need a repair.
@@ -58,6 +63,12 @@ func (p *PTY) snapshot(fd int, event *Event) error {
 		return err
 	}
 	p.noteModes(t)
+	p.describe(t, event)
+	return nil
+}
+
+// describe writes the settings of t into the event.
+func (p *PTY) describe(t *unix.Termios, event *Event) {
 	s := line.Settings{Baud: t.Ospeed, DataBits: p.framing.DataBits, Parity: p.framing.Parity}
 	event.LinesOff = t.Cflag&unix.CBAUD == unix.B0
 	if event.LinesOff || s.Baud == 0 {
@@ -77,7 +88,6 @@ func (p *PTY) snapshot(fd int, event *Event) error {
 	}
 	event.Line = s
 	event.HangUpOnClose = t.Cflag&unix.HUPCL != 0
-	return nil
 }
 
 // poll returns the state of the master without waiting.
@@ -90,6 +100,12 @@ func poll(fd int) (int16, error) {
 		}
 		return fds[0].Revents, err
 	}
+}
+
+// isIdle reports whether a result of poll says that no app has the terminal open, and that no
+// app has left bytes or a report.
+func isIdle(events int16) bool {
+	return events&unix.POLLHUP != 0 && events&(unix.POLLIN|unix.POLLPRI) == 0
 }
 
 // openPeer opens the slave of a master, without its path if that is possible; see findNode.

@@ -138,7 +138,11 @@ func targetOf(s registry.Status) use.Target {
 	if err != nil {
 		settings = line.Settings{} // from a newer version; the session then starts with the device's
 	}
-	return use.Target{Owner: s.Owner, Node: s.OwnerName, Device: s.Device.Name, Stick: s.Device.Hardware, Line: settings}
+	rule, _ := line.Parse(s.Device.RuleLine) // zero if it is empty
+	return use.Target{
+		Owner: s.Owner, Node: s.OwnerName, Device: s.Device.Name, Stick: s.Device.Hardware,
+		Line: settings, RuleLine: rule, InUse: s.Device.State == registry.StateInUse,
+	}
 }
 
 // Resolve implements control.Agent.

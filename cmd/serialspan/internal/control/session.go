@@ -137,7 +137,11 @@ func (p *programStream) reach(w http.ResponseWriter, r *http.Request) (err error
 		return err
 	}
 	t := p.target
-	found, err := json.Marshal(client.Device{Device: registry.Device{Name: t.Device, Line: t.Line.String(), Hardware: t.Stick}, Node: t.Node, NodeID: t.Owner})
+	device := registry.Device{Name: t.Device, Line: t.Line.String(), RuleLine: t.RuleLine.String(), Hardware: t.Stick}
+	if t.InUse {
+		device.State = registry.StateInUse
+	}
+	found, err := json.Marshal(client.Device{Device: device, Node: t.Node, NodeID: t.Owner})
 	if err != nil {
 		return err
 	}

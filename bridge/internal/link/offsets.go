@@ -1,0 +1,9 @@
+package link
+
+// Offsets returns the offset of the next byte or control that this side sends, and the offset
+// before which the peer has acknowledged everything.
+func (l *Link) Offsets() (sent, acknowledged uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end.Sent(), l.end.Acknowledged()
+}

@@ -1,0 +1,47 @@
+package pty
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// Show makes an untouched terminal show these settings, as soon as no app has it open. Read does
+// that, and returns LineShown. Show does nothing if an app has set the terminal since Open or
+// Adopt, or if s is not valid. It does not block.
+func (p *PTY) Show(s line.Settings) {
+	if s.Check() == nil {
+		p.toShow.Store(&s)
+		p.watch.signal()
+	}
+}
+
+// refresh gives an untouched, closed terminal the settings s. It returns no event if an app has
+// opened the terminal meanwhile.
+//
+// Linux can't hold back an open. If an app opens and sets the terminal between two system calls
+// of refresh, its settings are lost, as in a repair.
+func (p *PTY) refresh(s line.Settings) (event Event, err error) {
+	modes := p.modes
+	makeInitial(&modes, s)
+	err = p.control(func(fd int) error {
+		if events, err := poll(fd); err != nil || !isIdle(events) {
+			return err
+		}
+		if err := unix.IoctlSetTermios(fd, unix.TCSETS2, &modes); err != nil {
+			return fmt.Errorf("set terminal: %w", err)
+		}
+		// The kernel reports our change like that of an app. One byte takes the report and no
+		// data. The read does not wait, so no signal interrupts it.
+		var report [1]byte
+		_, _ = unix.Read(fd, report[:])
+		p.framing = s
+		p.describe(&modes, &p.last)
+		event = p.last
+		event.What = LineShown
+		return nil
+	})
+	return event, err
+}
