@@ -6,36 +6,45 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/cache"
 )
 
-// ProgramOf builds the program of another revision and returns its path: bin/serialspan in
-// an export of that revision, which is gone when the test ends.
+// ProgramOf returns the path of another revision's program: bin/serialspan in an export of
+// that revision. The first call for a commit builds it, and the tests' cache keeps the export.
+// Tests that run at the same time may call it; they must not remove or change its files.
 //
 // A checkout without history, as CI often has, lacks the revision. Then it is fetched from
-// one of the checkout's remotes, into the export: the checkout stays as it is. For that the
-// revision has to be a tag or a whole hash.
+// one of the checkout's remotes, into a temporary folder: the checkout stays as it is. For
+// that the revision has to be a tag or a whole hash.
 func ProgramOf(tb testing.TB, revision string) string {
 	tb.Helper()
-	dir := tb.TempDir()
-	repository, commit, err := findCommit(Root(tb), revision, filepath.Join(dir, ".fetched"))
+	repository, commit, err := findCommit(Root(tb), revision, filepath.Join(tb.TempDir(), "fetched"))
 	if err != nil {
 		Skip(tb, fmt.Sprintf("get revision %s: %v", revision, err))
 	}
-	export := exec.Command("sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`, repository, commit, dir)
-	if out, err := export.CombinedOutput(); err != nil {
-		tb.Fatalf("export %s: %v: %s", revision, err, out)
-	}
-	build := exec.Command("make", "--no-print-directory", "-C", dir, "build", "VERSION="+commit)
-	if out, err := build.CombinedOutput(); err != nil {
-		tb.Fatalf("build %s: %v\n%s", revision, err, out)
-	}
-	program := filepath.Join(dir, "bin", "serialspan")
-	if _, err := os.Stat(program); err != nil {
+	name := fmt.Sprintf("revision-%s-%s-%s", commit, runtime.Version(), runtime.GOARCH)
+	dir, err := cache.Dir(name, func(dir string) error { return buildRevision(repository, commit, dir) })
+	if err != nil {
 		tb.Fatalf("build %s: %v", revision, err)
 	}
-	return program
+	return filepath.Join(dir, "bin", "serialspan")
+}
+
+// buildRevision exports a commit into dir and builds its program there.
+func buildRevision(repository, commit, dir string) error {
+	export := exec.Command("sh", "-c", `git -C "$0" archive "$1" | tar -x -C "$2"`, repository, commit, dir)
+	if out, err := export.CombinedOutput(); err != nil {
+		return fmt.Errorf("export it: %w: %s", err, out)
+	}
+	if out, err := exec.Command("make", "--no-print-directory", "-C", dir, "build", "VERSION="+commit).CombinedOutput(); err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
+	}
+	_, err := os.Stat(filepath.Join(dir, "bin", "serialspan"))
+	return err
 }
 
 // findCommit returns a repository that has the revision, and the short hash of its commit.
