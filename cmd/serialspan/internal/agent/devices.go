@@ -46,7 +46,7 @@ func (a *Agent) openBridge() {
 	a.openOffers()
 	a.wanted = &wantedSet{
 		attacher: a.attacher, control: config.Control, log: a.log,
-		kept: openState[[]kept](a.store.Dir(), keptFile, "attachments made by command are lost", a.log),
+		kept: openState[keptList](a.store.Dir(), keptFile, "attachments made by command are lost", a.log),
 	}
 	a.wanted.setFile(config)
 	a.wanted.load()

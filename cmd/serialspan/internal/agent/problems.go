@@ -43,6 +43,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	all = append(all, a.deviceProblems()...)
 	all = append(all, a.missingProblems()...)
 	all = append(all, a.wanted.problems()...)
+	all = append(all, a.wanted.droppedProblems()...)
 	all = append(all, a.offerProblems()...)
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
 		all = append(all, fmt.Sprintf("join messages from %s: %d could not be decrypted; a node there may have another secret (compare `serialspan secret id`)", source.Source, source.Junk))

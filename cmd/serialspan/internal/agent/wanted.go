@@ -27,7 +27,7 @@ import (
 // It is safe for concurrent use.
 type wantedSet struct {
 	attacher *attach.Attacher
-	kept     *stateFile[[]kept]
+	kept     *stateFile[keptList]
 	control  configs.Control
 	log      *slog.Logger
 

@@ -1,0 +1,73 @@
+package agent_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+)
+
+// putState writes a file of the state directory; $DIR in text is the agent's folder.
+func (r *real) putState(name, text string) string {
+	r.t.Helper()
+	path := filepath.Join(r.dir, "state", name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(r.expand(text)), 0o600)); err != nil {
+		r.t.Fatal(err)
+	}
+	return path
+}
+
+// TestDroppedAttachments: 0.1.0 has set the file of the release before aside. The agent makes
+// nothing of it, and names what is missing until that is attached or the file is removed.
+func TestDroppedAttachments(t *testing.T) {
+	r := newReal(t, base+"attachments: [{device: other, pty: $DIR/taken}]\n")
+	file := r.putState("attachments.json.broken", `{"version": 1, "attachments": [
+		{"device": "lock", "pty": {"link": "$DIR/taken"}, "user": 0},
+		{"device": "lock", "pty": {"link": "$DIR/a $b"}, "user": 1000},
+		{"device": "meter", "pty": {"link": "$DIR/c", "group": "20"}, "line": "300e71", "user": 0},
+		{"device": "kind=modem", "tcp": "[::]:7", "expose": true, "user": 0}]}`)
+	r.start()
+	if have := r.attachments(); !slices.Equal(have, []string{"other taken file"}) {
+		t.Errorf("attachments: %q", have)
+	}
+	want := func(steps ...string) {
+		t.Helper()
+		var have []string
+		for _, p := range r.Status().Problems {
+			if strings.Contains(p, "dropped") {
+				have = append(have, strings.ReplaceAll(p[strings.LastIndex(p, "; ")+2:], r.dir, "$DIR"))
+			}
+		}
+		if !slices.Equal(have, steps) {
+			t.Errorf("have %q\nwant %q", have, steps)
+		}
+	}
+	steps := []string{
+		"if you still want it, run: serialspan attach meter --pty $DIR/c --group 20 --line 300e71",
+		"if you still want it, run as user 1000: serialspan attach lock --pty '$DIR/a $b' --mode 0600",
+		"if you still want it, run: serialspan attach kind=modem --tcp '[::]:7' --expose",
+		"to dismiss these notices: rm $DIR/state/attachments.json.broken",
+	}
+	want(steps[1], steps[0], steps[2], steps[3])
+	r.attach(client.AttachmentSpec{Device: "meter", PTY: client.File{Link: filepath.Join(r.dir, "c")}})
+	want(steps[1:]...)
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	want()
+}
+
+// TestKeptOfUnknownVersion: an object of another version is not taken for an empty list.
+func TestKeptOfUnknownVersion(t *testing.T) {
+	r := newReal(t, base)
+	const text = `{"version": 2, "attachments": [{"device": "lock", "tcp": "127.0.0.1:0"}]}`
+	file := r.putState("attachments.json", text)
+	r.start()
+	if kept, err := os.ReadFile(file + ".broken"); err != nil || string(kept) != text || len(r.Attachments()) != 0 {
+		t.Errorf("kept %q, %v; attachments %v", kept, err, r.Attachments())
+	}
+}
