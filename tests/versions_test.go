@@ -15,9 +15,14 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// newestRelease is the revision whose program has to work together with this one's. It is
-// the last commit before version 0.1.0; after each release it becomes that release's tag.
-const newestRelease = "cae4267aa0377aa45b452666953cdfc6a049ecfe"
+const (
+	// newestRelease is the revision whose program has to work together with this one's:
+	// version 0.1.0. After each release it becomes that release's tag.
+	newestRelease = "77054bb4fd4d35cf8d7e35ffd07fa80505b8f8e6"
+	// firstRelease is the release before 0.1.0. Its state opens, but its agents share no
+	// devices with later ones.
+	firstRelease = "f90d25b03a1ecec1a846b87537cc83b048d6c75d"
+)
 
 // TestVersions has programs of the newest release and of this tree in one cluster, and
 // updates the ones to the others.
@@ -131,6 +136,33 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 	}
 }
 
+// TestOutdatedMember has an agent of the first release join a cluster. status names its machine
+// until it is updated, and does not name a machine with the newest release.
+func TestOutdatedMember(t *testing.T) {
+	t.Parallel()
+	network := lab.NewNetwork(t, "third", "shed", "attic")
+	b := &belongingHosts{t: t, network: network, dir: t.TempDir(), programs: map[string]string{
+		"shed": lab.ProgramOf(t, firstRelease), "attic": lab.ProgramOf(t, newestRelease),
+	}}
+	secret := lab.NewSecret(t)
+	third := b.start("third", secret, nil)
+	b.start("attic", secret, lab.Settings{"devices": lab.Device("meter", lab.NewTTY(t).Path)})
+	third.WaitDevice("meter", 30*time.Second)
+	shed := b.start("shed", secret, lab.Settings{"devices": lab.Device("lock", lab.NewTTY(t).Path)})
+	waitProblem(t, third, "node shed: its SerialSpan "+firstRelease[:10]+" is older than 0.1.0")
+	if out := third.MustRun("status"); !strings.Contains(out, "update SerialSpan on shed") || strings.Contains(out, "node attic:") {
+		t.Errorf("status says:\n%s", out)
+	}
+
+	shed.Stop()
+	shed.Program = lab.Program(t)
+	shed.Start()
+	third.WaitDevice("lock", 30*time.Second)
+	if out := third.MustRun("status"); strings.Contains(out, "older than") {
+		t.Errorf("after the update status says:\n%s", out)
+	}
+}
+
 // TestLaterVersions has a machine meet versions to come that can't speak with it any more: a
 // member that says so in its record, and one with another join protocol. status says which
 // machine to update.
@@ -169,7 +201,7 @@ func changedProgram(t *testing.T, file, text, replacement string) string {
 		t.Fatal(err)
 	}
 	// With the flags of make build, so that the packages that stay are built already.
-	build := exec.Command("go", "build", "-tags", "nethttpomithttp2", "-trimpath", "-overlay", overlay, "-ldflags", "-s -w -X main.release=9.0.0", "-o", program, "./cmd/serialspan")
+	build := exec.Command("go", "build", "-trimpath", "-overlay", overlay, "-ldflags", "-s -w -X main.release=9.0.0", "-o", program, "./cmd/serialspan")
 	build.Dir, build.Env = lab.Root(t), append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build it with another %s: %v\n%s", file, err, out)

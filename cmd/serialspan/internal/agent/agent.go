@@ -103,6 +103,7 @@ type Agent struct {
 	admission  admission // who may be a member
 	silent     silence   // nodes that do not answer
 	missing    missing   // devices of attachments that cannot be found
+	outdated   outdated  // members that are too old
 	journal    journal.Journal
 	ready      atomic.Bool            // the attachments are there
 	webProblem atomic.Pointer[string] // why HTTP is not served
@@ -119,6 +120,7 @@ func New(options Options) (agent *Agent, err error) {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	a := &Agent{options: options, log: options.Logger, start: time.Now()}
+	a.outdated.wake, a.outdated.epochs = make(chan struct{}, 1), map[identity.NodeID]uint64{}
 	a.peers.Store(new([]identity.NodeID))
 	a.names.Store(new(map[identity.NodeID]string))
 	defer func() {
@@ -273,6 +275,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	users.Go(func() error { a.followEvents(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
 	users.Go(func() error { a.followMembers(usersCtx); return nil })
+	users.Go(func() error { a.findOutdated(usersCtx); return nil })
 	users.Go(func() error { a.tellManager(ctx, usersCtx); return nil })
 	users.Go(func() error { a.maintain(usersCtx); return nil })
 	if path := a.options.Config.Control.Socket; path != "" {

@@ -39,6 +39,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 			all = append(all, text)
 		}
 	}
+	all = append(all, a.outdatedProblems()...)
 	all = append(all, a.silenceProblems()...)
 	all = append(all, a.deviceProblems()...)
 	all = append(all, a.missingProblems()...)
