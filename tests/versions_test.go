@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -27,6 +26,7 @@ const (
 // TestVersions has programs of the newest release and of this tree in one cluster, and
 // updates the ones to the others.
 func TestVersions(t *testing.T) {
+	t.Parallel()
 	lab.NeedRoot(t)
 	before, now := lab.ProgramOf(t, newestRelease), lab.Program(t)
 	t.Run("owner updated first", func(t *testing.T) {
@@ -167,6 +167,7 @@ func TestOutdatedMember(t *testing.T) {
 // member that says so in its record, and one with another join protocol. status says which
 // machine to update.
 func TestLaterVersions(t *testing.T) {
+	t.Parallel()
 	network, secret := lab.NewNetwork(t, "today", "tomorrow", "later"), lab.NewSecret(t)
 	join := func(name string) lab.Settings {
 		return lab.Settings{"cluster": lab.Settings{"join": []string{network.Host(name).Addr.String()}}}
@@ -200,9 +201,7 @@ func changedProgram(t *testing.T, file, text, replacement string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// With the flags of make build, so that the packages that stay are built already.
-	build := exec.Command("go", "build", "-trimpath", "-overlay", overlay, "-ldflags", "-s -w -X main.release=9.0.0", "-o", program, "./cmd/serialspan")
-	build.Dir, build.Env = lab.Root(t), append(os.Environ(), "CGO_ENABLED=0")
+	build := lab.Go(t, "build", "-overlay", overlay, "-ldflags", "-s -w -X main.release=9.0.0", "-o", program, "./cmd/serialspan")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build it with another %s: %v\n%s", file, err, out)
 	}
