@@ -110,7 +110,7 @@ func run(ctx context.Context, log *slog.Logger, args []string) error {
 	ctx = untilReplaced(ctx, filepath.Dir(client.FindSocket()))
 	switch part {
 	case "plugin":
-		p.API = api
+		p.API, p.Dynamic = api, objects
 		err = p.Run(ctx)
 	case "service":
 		err = service.Run(ctx, objects, log)

@@ -14,19 +14,16 @@ metadata: {name: serialspan-plugin, namespace: serialspan}
 spec:
   podSelector: {matchLabels: {serialspan.io/part: plugin}}
   policyTypes: [Ingress]
-
 ---
 # Source: serialspan/templates/controller.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: controller, namespace: serialspan}
-
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: plugin, namespace: serialspan}
-
 ---
 # Source: serialspan/templates/agent.yaml
 apiVersion: v1
@@ -37,7 +34,6 @@ data:
     cluster:
       join:
       - serialspan-agents.serialspan.svc
-
 ---
 # Source: serialspan/templates/crd.yaml
 # With these objects people list the devices, and say who may use them.
@@ -70,7 +66,7 @@ spec:
             properties:
               hardware:
                 type: string
-                description: The stick that has this name. If another stick has the name, no pod gets it.
+                description: The stick that has this name. If another stick has the name, no pod gets it. Change it to accept another stick on all nodes.
               namespaces:
                 type: array
                 items: {type: string}
@@ -85,7 +81,9 @@ spec:
             type: object
             properties:
               kind: {type: string}
-              node: {type: string, description: Machine with the stick.}
+              node: {type: string, description: 'Machine with the stick, or the last one that had it.'}
+              nodeID: {type: string, description: NodeID of that machine. A stick without a unique serial number counts only there.}
+              hardware: {type: string, description: The spec.hardware that node and nodeID are about.}
               user: {type: string, description: 'Pod that has the device. If none has it, the machine that uses it.'}
               port: {type: integer, description: TCP port on which the pods of the plugin serve the device.}
               conditions:
@@ -112,7 +110,6 @@ rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [list, watch]} # which pod has which device
 - {apiGroups: [events.k8s.io], resources: [events], verbs: [create]}
 - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles], resourceNames: [serialspan], verbs: [get]}
-
 ---
 # Source: serialspan/templates/controller.yaml
 # Everybody who may view a namespace may view the devices.
@@ -121,7 +118,6 @@ kind: ClusterRole
 metadata: {name: serialspan-view, labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [get, list, watch]}
-
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -129,7 +125,7 @@ kind: ClusterRole
 metadata: {name: serialspan-plugin}
 rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get]}
-
+- {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]} # which stick a name means
 ---
 # Source: serialspan/templates/controller.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -137,7 +133,6 @@ kind: ClusterRoleBinding
 metadata: {name: serialspan}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan}
 subjects: [{kind: ServiceAccount, name: controller, namespace: serialspan}]
-
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -145,7 +140,6 @@ kind: ClusterRoleBinding
 metadata: {name: serialspan-plugin}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan-plugin}
 subjects: [{kind: ServiceAccount, name: plugin, namespace: serialspan}]
-
 ---
 # Source: serialspan/templates/controller.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -156,7 +150,6 @@ rules:
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, create, patch, delete]}
 - {apiGroups: [""], resources: [secrets], resourceNames: [serialspan], verbs: [get, update]}
 - {apiGroups: [""], resources: [secrets], verbs: [create]}
-
 ---
 # Source: serialspan/templates/controller.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -164,7 +157,6 @@ kind: RoleBinding
 metadata: {name: controller, namespace: serialspan}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
 subjects: [{kind: ServiceAccount, name: controller, namespace: serialspan}]
-
 ---
 # Source: serialspan/templates/agent.yaml
 # Agents find each other by this name.
@@ -176,7 +168,6 @@ spec:
   publishNotReadyAddresses: true
   selector: {serialspan.io/part: agent}
   ports: [{name: mesh, port: 51821, protocol: UDP}]
-
 ---
 # Source: serialspan/templates/agent.yaml
 apiVersion: apps/v1
@@ -235,7 +226,6 @@ spec:
       - {name: secret, hostPath: {path: /var/lib/serialspan/secret, type: DirectoryOrCreate}} # the controller reads it
       - {name: run, hostPath: {path: /run/serialspan, type: DirectoryOrCreate}}
       - {name: dev, hostPath: {path: /dev}}
-
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: apps/v1
@@ -357,7 +347,6 @@ spec:
     messageExpression: >-
       'serial device ' + params.metadata.name + ' is not for pods of namespace ' + object.metadata.namespace +
       '; an administrator can add it to spec.namespaces of the SerialDevice'
-
 ---
 # Source: serialspan/templates/policy.yaml
 apiVersion: admissionregistration.k8s.io/v1

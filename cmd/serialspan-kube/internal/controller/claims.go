@@ -7,9 +7,11 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	core "k8s.io/api/core/v1"
 	resource "k8s.io/api/resource/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
 
@@ -110,14 +112,20 @@ func (c *Controller) publish(ctx context.Context, devices []serialdevice.SerialD
 
 // notPublished handles errors of ResourceSlices. If Kubernetes drops the taints, devices with taints are left
 // out from then on.
-func (c *Controller) notPublished(_ context.Context, err error, what string) {
+func (c *Controller) notPublished(ctx context.Context, err error, what string) {
 	var dropped *resourceslice.DroppedFieldsError
 	if errors.As(err, &dropped) {
 		c.lacks.taints.Store(true)
 		c.wake()
 		return
 	}
-	c.Log.Warn(what, "err", err)
+	isRace := apierrors.IsConflict(err) || apierrors.IsAlreadyExists(err) || apierrors.IsNotFound(err) // the next attempt succeeds
+	if told := c.slicesTold.Load(); isRace || ctx.Err() != nil || told != nil && time.Since(*told) < renewPause {
+		c.Log.Warn(what, "err", err)
+		return
+	}
+	c.slicesTold.Store(new(time.Now()))
+	c.tellFault(ctx, faultSlices, fmt.Errorf("%s: %w", what, err))
 }
 
 // nodeSelector converts a selector of labels to the type that a ResourceSlice needs.

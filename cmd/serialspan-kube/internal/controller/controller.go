@@ -19,10 +19,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/dynamic-resource-allocation/resourceslice"
@@ -55,17 +58,19 @@ type Controller struct {
 	objects objects
 	pods    holders // nil: this Kubernetes has no claims
 	nodes   silence
-	status  map[string]serialdevice.Status // as written last
-	refused map[string]bool                // names that Kubernetes does not allow
-	slices  *resourceslice.Controller      // nil: nothing was published yet
+	status  map[types.UID]serialdevice.Status // as written last
+	faults  faults
+	slices  *resourceslice.Controller // nil: nothing was published yet
 	lacks   lacks
+
+	slicesTold atomic.Pointer[time.Time] // when the last event of faultSlices was written
 }
 
 const (
 	retryPause = time.Second
 	// renewPause is how often all objects are written again, in case somebody has changed one.
 	renewPause = 10 * time.Minute
-	// secretPause is how often the file with the cluster secret is read.
+	// secretPause is how often the file with the cluster secret is read, and refused objects are tried again.
 	secretPause = 10 * time.Second
 )
 
@@ -76,12 +81,12 @@ func (c *Controller) Run(ctx context.Context) error {
 		return fmt.Errorf("find the ClusterRole that owns all objects: %w", err)
 	}
 	c.owner = metav1.OwnerReference{APIVersion: "rbac.authorization.k8s.io/v1", Kind: "ClusterRole", Name: role.Name, UID: role.UID}
-	c.changed, c.refused, c.status = make(chan struct{}, 1), map[string]bool{}, map[string]serialdevice.Status{}
+	c.changed, c.faults, c.status = make(chan struct{}, 1), faults{}, map[types.UID]serialdevice.Status{}
 	if err := c.Secret.provide(ctx, c); err != nil {
 		return err
 	}
 	ctx, end := context.WithCancel(ctx)
-	found, ended := make(chan []client.Device), make(chan struct{})
+	found, ended := make(chan answer), make(chan struct{})
 	go func() {
 		defer close(ended)
 		c.watch(ctx, found)
@@ -96,31 +101,49 @@ func (c *Controller) Run(ctx context.Context) error {
 	if err := c.open(ctx); err != nil {
 		return err
 	}
+	c.loop(ctx, found)
+	return nil
+}
+
+// answer is what the agent knows, or why it cannot be asked.
+type answer struct {
+	devices []client.Device
+	err     error
+}
+
+// loop writes after each change, until ctx is done. While no agent runs, the last devices stay.
+func (c *Controller) loop(ctx context.Context, found <-chan answer) {
 	renew, look := time.NewTicker(renewPause), time.NewTicker(secretPause)
 	defer renew.Stop()
 	defer look.Stop()
-	var devices []client.Device
-	for heard := false; ; {
+	write := c.writeFaults
+	var retry <-chan time.Time
+	for {
 		select {
 		case <-ctx.Done():
-			return nil
-		case devices = <-found:
-			heard = true
+			return
+		case a := <-found:
+			changed := c.noteFault(ctx, faultAgent, a.err)
+			if a.err == nil {
+				write = func(ctx context.Context) error { return c.write(ctx, a.devices) }
+			} else if !changed {
+				continue
+			}
 		case <-c.changed:
+		case <-retry:
 		case <-renew.C:
 			c.objects.forget()
 		case <-look.C:
-			if err := c.Secret.renew(ctx, c); err != nil && ctx.Err() == nil {
-				c.Log.Warn("new nodes do not get the newest cluster secret", "err", err)
+			if !c.noteFault(ctx, faultSecret, c.Secret.renew(ctx, c)) && len(c.objects.refused) == 0 {
+				continue
 			}
-			continue
 		}
-		if !heard {
-			continue
+		err := write(ctx)
+		if c.noteFault(ctx, faultWrite, err) {
+			c.wake()
 		}
-		if err := c.write(ctx, devices); err != nil && ctx.Err() == nil {
-			c.Log.Warn("some objects could not be written, trying again", "err", err)
-			time.AfterFunc(retryPause, c.wake)
+		if err != nil {
+			retry = time.After(retryPause)
 		}
 	}
 }
@@ -157,22 +180,25 @@ func (c *Controller) open(ctx context.Context) (err error) {
 }
 
 // watch sends the devices that the agent knows, at once and after each change. While no agent runs, it sends
-// nothing, and the last devices stay.
-func (c *Controller) watch(ctx context.Context, found chan<- []client.Device) {
+// an error every retryPause.
+func (c *Controller) watch(ctx context.Context, found chan<- answer) {
+	send := func(a answer) {
+		select {
+		case found <- a:
+		case <-ctx.Done():
+		}
+	}
 	for ctx.Err() == nil {
 		err := client.New(client.Config{}).Watch(ctx, client.ListDevices, func(text []byte) error {
-			var answer client.DevicesAnswer
-			if err := json.Unmarshal(text, &answer); err != nil {
+			var list client.DevicesAnswer
+			if err := json.Unmarshal(text, &list); err != nil {
 				return err
 			}
-			select {
-			case found <- answer.Devices:
-			case <-ctx.Done():
-			}
+			send(answer{devices: list.Devices})
 			return nil
 		})
-		if err != nil && ctx.Err() == nil {
-			c.Log.Warn("cannot ask the agent for devices, trying again", "err", err)
+		if err != nil {
+			send(answer{err: err})
 		}
 		select {
 		case <-time.After(retryPause):
@@ -183,7 +209,7 @@ func (c *Controller) watch(ctx context.Context, found chan<- []client.Device) {
 
 // write brings all objects up to date.
 func (c *Controller) write(ctx context.Context, devices []client.Device) error {
-	known, err := c.known.All()
+	known, err := c.current()
 	if err != nil {
 		return err
 	}
@@ -202,11 +228,15 @@ func (c *Controller) write(ctx context.Context, devices []client.Device) error {
 		if !c.lacks.claims {
 			wanted[place{classes, d.Name + "." + serialdevice.Domain}] = c.classOf(d)
 		}
-		if d.Status.Is(serialdevice.Served) {
+		if d.Status.IsListening() {
 			wanted[place{services, d.Name}], wanted[place{policies, d.Name}] = c.serviceOf(d), c.policyOf(d)
 		}
 	}
+	refused := c.objects.refused
 	failed = errors.Join(failed, c.objects.write(ctx, wanted))
+	if !maps.EqualFunc(refused, c.objects.refused, func(error, error) bool { return true }) {
+		c.wake() // for the condition Served
+	}
 	if lacks := !c.objects.hasLimits; lacks != c.lacks.limits {
 		c.lacks.limits = lacks
 		c.wake()

@@ -3,17 +3,18 @@ package controller
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
 	"slices"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
@@ -35,16 +36,10 @@ func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.De
 		if lacksNodeName(d) {
 			continue // wait for the node's name: the controller writes Spec.Hardware only once
 		}
-		if wrong := validation.IsDNS1123Label(d.Name); len(wrong) > 0 {
-			if !c.refused[d.Name] {
-				c.Log.Warn("Kubernetes does not allow the name of this device; publish it with another name of small letters, digits and '-'", "device", d.Name)
-				c.refused[d.Name] = true
-			}
-			continue
-		}
-		p := pairs[d.Name]
-		p.Name, p.named = d.Name, append(p.named, d)
-		pairs[d.Name] = p
+		name := serialdevice.NameOf(d.Name)
+		p := pairs[name]
+		p.Name, p.named = name, append(p.named, d)
+		pairs[name] = p
 	}
 	var all []pair
 	for _, name := range slices.Sorted(maps.Keys(pairs)) {
@@ -56,15 +51,14 @@ func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.De
 // writeDevice writes the changes of a SerialDevice, and an event about them.
 func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bool) (serialdevice.SerialDevice, error) {
 	d := p.SerialDevice
-	if before, ok := c.status[d.Name]; ok && d.UID != "" {
-		d.Status = before // the store may lag behind
-	}
 	before := d.Status
-	hardware, status := statusOf(d.Name, d.Spec.Hardware, p.named)
+	status := statusOf(d, p.named)
+	hardware := status.Hardware
 	if pod, ok := c.pods.of(d.Name); ok {
 		status.User = pod.Namespace + "/" + pod.Name
 	}
 	status.Conditions = append(status.Conditions, c.lacks.condition(d.Name)...)
+	status.Conditions = append(status.Conditions, c.faults.condition()...)
 	status = c.serve(d, status, ports)
 	d.Status = since(before, status)
 
@@ -89,15 +83,45 @@ func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bo
 			return d, err
 		}
 	}
+	return d, c.writeStatus(ctx, d, before)
+}
+
+// writeStatus writes the status of a SerialDevice if it has changed.
+func (c *Controller) writeStatus(ctx context.Context, d serialdevice.SerialDevice, before serialdevice.Status) error {
 	if reflect.DeepEqual(d.Status, before) {
-		return d, nil
+		return nil
 	}
 	if err := c.patch(ctx, d, map[string]any{"status": d.Status}, "status"); err != nil {
-		return d, err
+		return err
 	}
-	c.status[d.Name] = d.Status
+	c.status[d.UID] = d.Status
 	c.tell(ctx, d, before)
-	return d, nil
+	return nil
+}
+
+// writeFaults changes only the condition ControllerHealthy. It is for the time before the agent's first answer.
+func (c *Controller) writeFaults(ctx context.Context) error {
+	known, failed := c.current()
+	for _, d := range known {
+		before := d.Status
+		d.Status.Conditions = slices.Clone(before.Conditions)
+		for _, condition := range c.faults.condition() {
+			meta.SetStatusCondition(&d.Status.Conditions, condition)
+		}
+		failed = errors.Join(failed, c.writeStatus(ctx, d, before))
+	}
+	return failed
+}
+
+// current returns the SerialDevices, each with the status that was written last: the store may lag behind.
+func (c *Controller) current() ([]serialdevice.SerialDevice, error) {
+	known, err := c.known.All()
+	for i, d := range known {
+		if written, ok := c.status[d.UID]; ok {
+			known[i].Status = written
+		}
+	}
+	return known, err
 }
 
 func (c *Controller) patch(ctx context.Context, d serialdevice.SerialDevice, change any, part ...string) error {

@@ -28,7 +28,8 @@ func TestDeviceBeforeItsNode(t *testing.T) {
 			var known []serialdevice.SerialDevice
 			for step, heard := range []client.Device{early, device, early, device} { // a new agent starts after two steps
 				for _, p := range new(Controller).pair(known, []client.Device{heard}) {
-					p.Spec.Hardware, p.Status = statusOf(p.Name, p.Spec.Hardware, p.named)
+					p.Status = statusOf(p.SerialDevice, p.named)
+					p.Spec.Hardware = p.Status.Hardware
 					if ready := p.Status.Conditions[0]; ready.Reason == reasonOther {
 						t.Fatalf("step %d: %s", step, ready.Message)
 					}

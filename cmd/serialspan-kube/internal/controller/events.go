@@ -1,8 +1,10 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	core "k8s.io/api/core/v1"
 	events "k8s.io/api/events/v1"
@@ -35,25 +37,31 @@ func (c *Controller) tell(ctx context.Context, d serialdevice.SerialDevice, befo
 		return
 	}
 	c.Log.Info("device has changed", "device", d.Name, "reason", reason, "note", note)
-	regarding := []core.ObjectReference{{
-		APIVersion: serialdevice.Kind.GroupVersion().String(), Kind: serialdevice.Kind.Kind, Name: d.Name, UID: d.UID,
-	}}
+	c.event(ctx, referenceTo(d), kind, reason, note)
 	if pod, ok := c.pods.of(d.Name); ok {
-		regarding = append(regarding, pod)
-		note = "serial device " + d.Name + ": " + note
-	}
-	for _, object := range regarding {
-		namespace := object.Namespace
-		if namespace == "" {
-			namespace = metav1.NamespaceDefault // kubectl looks there for events without a namespace
-		}
-		_, err := c.API.EventsV1().Events(namespace).Create(ctx, &events.Event{
-			ObjectMeta: metav1.ObjectMeta{GenerateName: d.Name + "-", Namespace: namespace},
-			EventTime:  metav1.NowMicro(), Type: kind, Reason: reason, Action: reason, Note: note[:min(len(note), 1024)],
-			Regarding: object, ReportingController: serialdevice.Domain, ReportingInstance: c.Namespace + "/controller",
-		}, metav1.CreateOptions{})
-		if err != nil {
-			c.Log.Warn("event is not written", "device", d.Name, "err", err)
-		}
+		c.event(ctx, pod, kind, reason, "serial device "+d.Name+": "+note)
 	}
 }
+
+func referenceTo(d serialdevice.SerialDevice) core.ObjectReference {
+	return core.ObjectReference{APIVersion: serialdevice.Kind.GroupVersion().String(), Kind: serialdevice.Kind.Kind, Name: d.Name, UID: d.UID}
+}
+
+// event writes an event about an object.
+func (c *Controller) event(ctx context.Context, object core.ObjectReference, kind, reason, note string) {
+	namespace := cmp.Or(object.Namespace, metav1.NamespaceDefault) // kubectl looks there for events without a namespace
+	_, err := c.API.EventsV1().Events(namespace).Create(ctx, &events.Event{
+		ObjectMeta: metav1.ObjectMeta{GenerateName: object.Name + "-", Namespace: namespace},
+		EventTime:  metav1.NowMicro(), Type: kind, Reason: reason, Action: reason, Note: shorten(note),
+		Regarding: object, ReportingController: serialdevice.Domain, ReportingInstance: c.Namespace + "/controller",
+	}, metav1.CreateOptions{})
+	if err != nil {
+		c.Log.Warn("event is not written", "reason", reason, "err", err)
+	}
+}
+
+// mostInNote is how many bytes the API server allows in the note of an event.
+const mostInNote = 1024
+
+// shorten cuts a text to mostInNote, between two characters.
+func shorten(text string) string { return strings.ToValidUTF8(text[:min(len(text), mostInNote)], "") }

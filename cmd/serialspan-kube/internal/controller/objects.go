@@ -37,6 +37,8 @@ type objects struct {
 	namespace string
 	// written has all objects of this program as JSON, as written last. "" means: write it again.
 	written map[place]string
+	// refused has the Services and policies that the API server refused at the last write.
+	refused map[place]error
 	// hasLimits is false if Kubernetes is too old for devices in resources.limits.
 	hasLimits bool
 }
@@ -76,9 +78,17 @@ func (o *objects) forget() {
 
 // write makes and changes the objects that are wanted, and removes all others.
 func (o *objects) write(ctx context.Context, wanted map[place]any) (failed error) {
+	o.refused = map[place]error{}
 	for at, object := range wanted {
-		if err := o.apply(ctx, at, object); err != nil {
-			failed = errors.Join(failed, fmt.Errorf("write %s %s: %w", at.kind.Resource, at.name, err))
+		err := o.apply(ctx, at, object)
+		if err == nil {
+			continue
+		}
+		err = fmt.Errorf("write %s %s: %w", at.kind.Resource, at.name, err)
+		if at.kind != classes && (apierrors.IsInvalid(err) || apierrors.IsConflict(err) || apierrors.IsForbidden(err)) {
+			o.refused[at] = err
+		} else {
+			failed = errors.Join(failed, err)
 		}
 	}
 	for at := range o.written {

@@ -1,10 +1,12 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 
 	core "k8s.io/api/core/v1"
 	networking "k8s.io/api/networking/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
@@ -47,6 +49,13 @@ func (c *Controller) serve(d serialdevice.SerialDevice, status serialdevice.Stat
 		for status.Port = firstPort; ports[status.Port]; status.Port++ {
 		}
 		ports[status.Port] = true
+	}
+	if err := cmp.Or(c.objects.refused[place{services, d.Name}], c.objects.refused[place{policies, d.Name}]); err != nil && is.Status == metav1.ConditionTrue {
+		next := "remove the cause, or publish the device with another name"
+		if apierrors.IsInvalid(err) && d.Name[0] <= '9' {
+			next = "before Kubernetes 1.36 the name of a Service begins with a letter; publish the device with such a name"
+		}
+		is.Status, is.Reason, is.Message = metav1.ConditionFalse, serialdevice.ServiceRefused, shorten(next+": "+err.Error())
 	}
 	status.Conditions = append(status.Conditions, is)
 	return status

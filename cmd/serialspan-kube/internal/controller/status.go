@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // The reasons of the condition Ready.
@@ -24,89 +25,108 @@ const (
 	reasonNotHeard = "NotHeard" // no member publishes it
 )
 
-// hardwareOf returns a text that is different for each stick. A stick without a serial number has its USB
-// port in it.
-func hardwareOf(d client.Device) string {
-	h := d.Hardware
-	if h.VID == "" {
-		return h.Path + " at " + d.Node
-	}
-	text := strings.TrimSpace(h.VID + ":" + h.PID + " " + h.Serial)
-	if h.Interface != "" && h.Interface != "00" {
-		text += " interface " + h.Interface
-	}
-	if !h.HasOwnSerial() {
-		text += " port " + h.Port + " at " + d.Node
-	}
-	return text
-}
+// mostListed bounds the sticks in a message: a bad member can publish thousands.
+const mostListed = 8
 
-// withPort adds port and node to a hardware text that has only a serial number, if that number is
-// listed as not unique now. It does so only if one stick fits.
-func withPort(hardware string, named []client.Device) string {
-	var fit []string
-	for _, d := range named {
-		if text := hardwareOf(d); d.Hardware.HasListedSerial() && strings.HasPrefix(text, hardware+" port ") {
-			fit = append(fit, text)
-		}
-	}
-	if len(fit) != 1 {
-		return hardware
-	}
-	return fit[0]
-}
-
-// lacksNodeName reports whether it is too early for hardwareOf. For a stick without a serial number,
-// hardwareOf needs the node's name. The agent may learn that name a moment later than the node's devices.
+// lacksNodeName reports whether it is too early for serialdevice.HardwareOf. For a stick without a serial number,
+// that needs the node's name. The agent may learn that name a moment later than the node's devices.
 func lacksNodeName(d client.Device) bool {
-	return !d.Hardware.HasOwnSerial() && d.State == client.DeviceAway && d.Node == d.NodeID.Short()
+	return !d.HasUniqueSerial() && d.State == client.DeviceAway && d.Node == d.NodeID.Short()
 }
 
-// quote returns a text as JSON that is safe between single quotes in a shell. A stick may have any serial
-// number.
+// quote returns a text as JSON without single quotes. A stick may have any serial number.
 func quote(s string) string {
 	text, _ := json.Marshal(s) // never fails for a string
 	return strings.ReplaceAll(string(text), "'", `\u0027`)
 }
 
-// statusOf returns the status of a SerialDevice. named are all devices with its name; the one with the
-// hardware counts. If hardware is "", the SerialDevice is new, and statusOf also returns its hardware.
-func statusOf(name, hardware string, named []client.Device) (string, serialdevice.Status) {
-	var s serialdevice.Status
-	judge := func(status metav1.ConditionStatus, reason, format string, args ...any) serialdevice.Status {
-		s.Conditions = []metav1.Condition{{Type: serialdevice.Ready, Status: status, Reason: reason, Message: fmt.Sprintf(format, args...)}}
+// statusOf returns the new status of a SerialDevice. named are all devices with its name. If Spec.Hardware is
+// "", the SerialDevice is new, and Status.Hardware has the value for it.
+func statusOf(d serialdevice.SerialDevice, named []client.Device) serialdevice.Status {
+	isNew := d.Spec.Hardware == "" && areOneStick(named)
+	if isNew {
+		d.Spec.Hardware, d.Status = serialdevice.HardwareOf(named[0]), serialdevice.Status{}
+	}
+	s := serialdevice.Status{Hardware: d.Spec.Hardware}
+	s.Node, s.NodeID = d.LastNode()
+	judge := func(status metav1.ConditionStatus, reason, message string) serialdevice.Status {
+		s.Conditions = []metav1.Condition{{Type: serialdevice.Ready, Status: status, Reason: reason, Message: message}}
 		return s
 	}
 	if len(named) == 0 {
-		return hardware, judge(metav1.ConditionUnknown, reasonNotHeard, "no member of the cluster publishes it")
+		return judge(metav1.ConditionUnknown, reasonNotHeard, "no member of the cluster publishes it")
 	}
-	if hardware == "" && len(named) == 1 {
-		hardware = hardwareOf(named[0])
+	plugged := serialdevice.Plugged(named)
+	stick, ok := d.Choose(named)
+	switch {
+	case d.Spec.Hardware == "":
+		return judge(metav1.ConditionFalse, reasonSeveral, "several sticks have this name: "+offer(d, named))
+	case !ok || stick.State == client.DeviceAway && len(plugged) > 0:
+		return judge(metav1.ConditionFalse, reasonOther, "another stick has this name: "+offer(d, named))
 	}
-	hardware = withPort(hardware, named)
-	at := slices.IndexFunc(named, func(d client.Device) bool { return hardwareOf(d) == hardware })
-	if at < 0 {
-		var others []string
-		for _, d := range named {
-			others = append(others, quote(hardwareOf(d)))
-		}
-		reason, what := reasonOther, "another stick has"
-		if hardware == "" {
-			reason, what = reasonSeveral, "several sticks have"
-		}
-		return hardware, judge(metav1.ConditionFalse, reason,
-			`%s this name: %s. To take one: kubectl patch serialdevice %s --type=merge -p '{"spec": {"hardware": %s}}'`,
-			what, strings.Join(others, ", "), name, quote(hardwareOf(named[0])))
+	s.Kind, s.Node, s.User = stick.Kind, stick.Node, stick.User
+	// An entry that is away may be that of a dead node, which the agent has heard of before the right one.
+	if isNew || stick.State != client.DeviceAway {
+		s.NodeID = stick.NodeID.String()
 	}
-	d := named[at]
-	s.Kind, s.Node, s.User = d.Kind, d.Node, d.User
-	switch d.State {
+	switch stick.State {
 	case client.DeviceAway:
-		return hardware, judge(metav1.ConditionFalse, reasonAway, "%s", cmp.Or(d.Detail, "unplugged, or its node does not answer"))
+		return judge(metav1.ConditionFalse, reasonAway, cmp.Or(stick.Detail, "unplugged, or its node does not answer"))
 	case client.DeviceFault:
-		return hardware, judge(metav1.ConditionFalse, reasonFault, "%s", d.Detail)
+		return judge(metav1.ConditionFalse, reasonFault, stick.Detail)
 	}
-	return hardware, judge(metav1.ConditionTrue, reasonPlugged, "plugged in at %s", d.Node)
+	message := "plugged in at " + stick.Node
+	if stick.Name != d.Name {
+		message += ", published as " + stick.Name
+	}
+	others := slices.DeleteFunc(plugged, func(e client.Device) bool { return e.NodeID == stick.NodeID && e.Name == stick.Name })
+	if len(others) > 0 {
+		message += "; no pod gets these sticks with the same name until you publish them with another: " + list(others, named)
+	}
+	return judge(metav1.ConditionTrue, reasonPlugged, message)
+}
+
+// areOneStick reports whether there is one device, or one stick that was moved from node to node.
+func areOneStick(named []client.Device) bool {
+	return len(named) == 1 || len(named) > 1 && len(serialdevice.Plugged(named)) <= 1 &&
+		!slices.ContainsFunc(named, func(e client.Device) bool { return !e.IsSameStick(named[0].Device) })
+}
+
+// offer lists the devices with a name, and ends with the command that accepts the first. Those that are plugged
+// in come first.
+func offer(d serialdevice.SerialDevice, named []client.Device) string {
+	away := slices.DeleteFunc(slices.Clone(named), func(e client.Device) bool { return e.State != client.DeviceAway })
+	all := append(serialdevice.Plugged(named), away...)
+	first, when := all[0], "To take the first"
+	if node, id := d.LastNode(); id != "" && first.Node == node && first.NodeID.String() != id {
+		when = fmt.Sprintf("Node %s had the NodeID %s before. Only if you reinstalled it, take the first", node, id)
+	}
+	return fmt.Sprintf("%s. %s: kubectl patch serialdevice %s --type=merge -p %s", list(all, named), when, d.Name,
+		naming.ShellWord(`{"spec": {"hardware": `+quote(toAccept(first, named))+`}}`))
+}
+
+// list describes some of the devices with a name.
+func list(some, named []client.Device) string {
+	var texts []string
+	for _, e := range some[:min(len(some), mostListed)] {
+		state := "plugged in"
+		if e.State == client.DeviceAway {
+			state = "away"
+		}
+		texts = append(texts, quote(toAccept(e, named))+" is "+state)
+	}
+	return strings.Join(texts, ", ")
+}
+
+// toAccept returns the Spec.Hardware that means e, and no other of the devices with its name.
+func toAccept(e client.Device, named []client.Device) string {
+	hasTwin := slices.ContainsFunc(named, func(o client.Device) bool {
+		return o.NodeID != e.NodeID && o.State != client.DeviceAway && o.Hardware.IsSameStick(e.Hardware)
+	})
+	if e.HasUniqueSerial() && !hasTwin {
+		return serialdevice.HardwareOf(e)
+	}
+	return serialdevice.HardwareAtNodeID(e)
 }
 
 // since keeps the times of conditions that have not changed.

@@ -17,7 +17,7 @@ const healthPause = 5 * time.Second
 func (p *Plugin) WatchHealthStatus(ctx context.Context, reports chan<- kubeletplugin.DeviceHealthReport) error {
 	for tick := time.NewTicker(healthPause); ; {
 		select {
-		case reports <- healthOf(p.attacher.Statuses()):
+		case reports <- p.health():
 		case <-ctx.Done():
 			return nil
 		}
@@ -27,6 +27,24 @@ func (p *Plugin) WatchHealthStatus(ctx context.Context, reports chan<- kubeletpl
 			return nil
 		}
 	}
+}
+
+// notListed is the message while the plugin lacks the SerialDevices.
+const notListed = "the plugin cannot list SerialDevices, so it does not check spec.hardware; check the API server and the ClusterRole serialspan-plugin"
+
+// health returns the report on all devices that pods of this node have.
+func (p *Plugin) health() kubeletplugin.DeviceHealthReport {
+	all := p.attacher.Statuses()
+	for _, lost := range p.lost.Range {
+		all = append(all, lost.(use.Status))
+	}
+	report := healthOf(all)
+	for i, d := range report.Devices {
+		if d.Message == "" && !p.known.HasAll() {
+			report.Devices[i].Message = notListed
+		}
+	}
+	return report
 }
 
 // healthOf returns a report on the devices of these attachments.

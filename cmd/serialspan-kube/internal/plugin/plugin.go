@@ -14,16 +14,19 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	resource "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/handover"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 )
 
@@ -37,10 +40,18 @@ type Plugin struct {
 	// Ready is an address that accepts connections while this program serves the kubelet.
 	Ready string
 	API   kubernetes.Interface
-	Log   *slog.Logger
+	// Dynamic reads the SerialDevices, which say which stick a name means.
+	Dynamic dynamic.Interface
+	Log     *slog.Logger
 
 	attacher *attach.Attacher
+	known    serialdevice.Store
+	lost     sync.Map // use.Status of terminals that restore could not make, by link
 }
+
+// listTime is how long a new plugin waits for the SerialDevices. Then it makes the terminals of running pods
+// without them.
+const listTime = 3 * time.Second
 
 // replaceTime is how long a plugin that has passed on its terminals waits until Kubernetes ends it. If
 // that doesn't happen, somebody has undone the update, and this plugin has to start again.
@@ -60,11 +71,15 @@ func (p *Plugin) Run(ctx context.Context) error {
 	if err := os.Chmod(p.pods(), 0o700); err != nil { // every user of a pod may open its terminals, but no user of the node
 		return err
 	}
+	if err := p.watchDevices(ctx); err != nil || ctx.Err() != nil {
+		return err
+	}
 	store, err := handover.Open(ctx, filepath.Join(p.folder(), "terminals.sock"), p.Log)
 	if err != nil {
 		return err
 	}
-	p.attacher = attach.New(attach.Config{Agent: client.New(client.Config{}), Files: store, Devpts: devptsOf, Logger: p.Log})
+	agent := client.New(client.Config{})
+	p.attacher = attach.New(attach.Config{Agent: agent, Query: p.known.Query(agent), Files: store, Devpts: devptsOf, Logger: p.Log})
 	if err := p.restore(); err != nil {
 		return err
 	}
@@ -79,6 +94,19 @@ func (p *Plugin) Run(ctx context.Context) error {
 	}
 }
 
+// watchDevices keeps the SerialDevices up to date until ctx is done. It returns within listTime.
+func (p *Plugin) watchDevices(ctx context.Context) (err error) {
+	if p.known, err = serialdevice.Start(ctx, p.Dynamic, func() {}); err != nil {
+		return err
+	}
+	soon, cancel := context.WithTimeout(ctx, listTime)
+	defer cancel()
+	if err := p.known.Wait(soon); err != nil {
+		p.Log.Warn(notListed, "err", err)
+	}
+	return nil
+}
+
 // restore makes the attachments of the plugin before this one, and removes the folders of others.
 func (p *Plugin) restore() error {
 	terminals, err := p.givenOut()
@@ -90,6 +118,7 @@ func (p *Plugin) restore() error {
 		wanted[t.PTY.Link] = true
 		if err := p.attach(t); err != nil {
 			p.Log.Error("pod has lost its device; delete the pod", "device", t.Device, "path", t.PTY.Link, "err", err)
+			p.lost.Store(t.PTY.Link, use.Status{Device: t.Device, State: use.Failed, Err: fmt.Errorf("the pod has lost its device; delete the pod: %w", err)})
 		}
 	}
 	if err := p.removeOthers(wanted); err != nil {
@@ -103,6 +132,9 @@ func (p *Plugin) attach(t terminal) error {
 		return err
 	}
 	_, err := p.attacher.Attach(t.AttachmentSpec, attach.Requester{Claim: t.Pod})
+	if err == nil {
+		p.lost.Delete(t.PTY.Link)
+	}
 	return err
 }
 
@@ -136,7 +168,8 @@ func (p *Plugin) serve(ctx context.Context) error {
 		return fmt.Errorf("serve the kubelet: %w", err)
 	}
 	defer helper.Stop()
-	for tick := time.NewTicker(50 * time.Millisecond); helper.RegistrationStatus() == nil; {
+	// While the kubelet refuses the plugin, its pod is not ready.
+	for tick := time.NewTicker(50 * time.Millisecond); !helper.RegistrationStatus().GetPluginRegistered(); {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -209,6 +242,7 @@ func (p *Plugin) unprepare(claim string) error {
 		err = nil
 	}
 	for _, t := range terminals {
+		p.lost.Delete(t.PTY.Link)
 		if gone := p.attacher.Detach(t.PTY.Link); !errors.Is(gone, attach.ErrNoAttachment) {
 			err = errors.Join(err, gone)
 		}

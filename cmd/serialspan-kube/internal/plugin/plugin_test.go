@@ -22,6 +22,10 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	resource "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	dynamicfake "k8s.io/client-go/dynamic/fake"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/rest"
 	dra "k8s.io/kubelet/pkg/apis/dra/v1"
@@ -35,7 +39,8 @@ import (
 // patience is for what takes no time, on a machine that has other things to do.
 const patience = time.Minute
 
-// startAgent runs an agent that publishes a stick as garage-zwave, which says what it hears.
+// startAgent runs an agent that publishes a stick as garage.zwave, which says what it hears.
+// Its SerialDevice is garage-zwave.
 func startAgent(t *testing.T) {
 	stick, path, err := publish.OpenSimulatedPTY()
 	if err != nil {
@@ -56,7 +61,7 @@ func startAgent(t *testing.T) {
 		"cluster": map[string]any{"secret_file": filepath.Join(dir, "cluster.secret")},
 		"mesh":    map[string]any{"listen": "127.0.0.1:0", "lan": false},
 		"control": map[string]any{"socket": filepath.Join(dir, "agent.sock")},
-		"devices": map[string]any{"publish": "listed", "rules": []any{map[string]any{"match": map[string]any{"path": path}, "name": "garage-zwave"}}},
+		"devices": map[string]any{"publish": "listed", "rules": []any{map[string]any{"match": map[string]any{"path": path}, "name": "garage.zwave"}}},
 	})
 	if err == nil {
 		err = os.WriteFile(config, text, 0o600)
@@ -83,16 +88,18 @@ func startAgent(t *testing.T) {
 // node is what a plugin finds on a node: a kubelet, whose part the test plays, and an API
 // server that knows one claim.
 type node struct {
-	t     *testing.T
-	dir   string
-	claim *resource.ResourceClaim
-	api   kubernetes.Interface
-	conn  *grpc.ClientConn // to the plugin
-	known time.Time        // when its socket was made
+	t       *testing.T
+	dir     string
+	claim   *resource.ResourceClaim
+	api     kubernetes.Interface
+	objects *dynamicfake.FakeDynamicClient // has the SerialDevices
+	conn    *grpc.ClientConn               // to the plugin
+	known   time.Time                      // when its socket was made
 }
 
 func newNode(t *testing.T, claim *resource.ResourceClaim) *node {
 	n := &node{t: t, claim: claim, dir: t.TempDir()}
+	n.objects = dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList"})
 	if err := os.MkdirAll(filepath.Join(n.dir, "plugins_registry"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -112,11 +119,26 @@ func newNode(t *testing.T, claim *resource.ResourceClaim) *node {
 	return n
 }
 
+// accept makes the SerialDevice for the stick of the agent.
+func (n *node) accept() {
+	n.t.Helper()
+	found, err := client.New(client.Config{}).Resolve(n.t.Context(), "garage.zwave")
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	d := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"hardware": serialdevice.HardwareAtNodeID(found.Device)}}}
+	d.SetGroupVersionKind(serialdevice.Kind)
+	d.SetName("garage-zwave")
+	if err := n.objects.Tracker().Add(d); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
 // start starts a plugin and registers it, as the kubelet does. end waits for its end.
 func (n *node) start() (end func()) {
 	n.t.Helper()
 	p := Plugin{
-		Kubelet: n.dir, CDI: filepath.Join(n.dir, "cdi"), Ready: "127.0.0.1:0", API: n.api,
+		Kubelet: n.dir, CDI: filepath.Join(n.dir, "cdi"), Ready: "127.0.0.1:0", API: n.api, Dynamic: n.objects,
 		Log: slog.New(slog.NewTextHandler(n.t.Output(), nil)),
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -254,6 +276,7 @@ func TestPlugin(t *testing.T) {
 	if _, err := app.Read(have); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the terminal of a plugin that ended says %v", err)
 	}
+	n.accept() // until here the plugin has no SerialDevice
 	end = n.start()
 	defer func() { end() }()
 	again, err := os.OpenFile(filepath.Join(folder, "garage-zwave"), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)

@@ -44,7 +44,8 @@ type SerialDevice struct {
 
 // Spec is written by the controller when it first sees the device, and after that only by people.
 type Spec struct {
-	// Hardware is the stick that has the name. If another stick has the name, no pod gets it.
+	// Hardware is the stick that has the name. If another stick has the name, no pod gets it. HardwareOf has
+	// its forms. A person accepts another stick for the whole cluster by changing it.
 	Hardware string `json:"hardware"`
 	// Namespaces are the namespaces whose pods may have the device. Empty: all.
 	Namespaces []string `json:"namespaces,omitempty"`
@@ -57,8 +58,13 @@ type Spec struct {
 // Status is written by the controller.
 type Status struct {
 	Kind string `json:"kind"`
-	// Node is the node with the stick.
+	// Node is the node with the stick, or the last one that had it.
 	Node string `json:"node"`
+	// NodeID is that of the last node at which the stick was plugged in. A stick without a unique serial
+	// number counts only at this node.
+	NodeID string `json:"nodeID"`
+	// Hardware is the Spec.Hardware that Node and NodeID are about.
+	Hardware string `json:"hardware"`
 	// User is the pod that has the device, NAMESPACE/NAME. If no pod has it, it is the node that uses it.
 	User string `json:"user"`
 	// Port is the TCP port on which the pods of the plugin serve the device; 0: none.
@@ -71,7 +77,19 @@ const (
 	Ready  = "Ready"  // a pod that wants the device gets it
 	Served = "Served" // its Service works; only there with Spec.Service
 	Limits = "Limits" // pods can ask for it by resources.limits; only there if they cannot
+	// ControllerHealthy is only there, and false, while the controller cannot do a part of its work.
+	ControllerHealthy = "ControllerHealthy"
 )
+
+// ServiceRefused is the reason of Served if the API server refuses the Service or its NetworkPolicy.
+const ServiceRefused = "Refused"
+
+// IsListening reports whether the nodes serve the device at Port. They go on after a refusal, since an
+// earlier Service may still work.
+func (s Status) IsListening() bool {
+	c := meta.FindStatusCondition(s.Conditions, Served)
+	return c != nil && (c.Status == metav1.ConditionTrue || c.Reason == ServiceRefused)
+}
 
 // Is reports whether a condition is true.
 func (s Status) Is(condition string) bool { return meta.IsStatusConditionTrue(s.Conditions, condition) }
@@ -79,9 +97,9 @@ func (s Status) Is(condition string) bool { return meta.IsStatusConditionTrue(s.
 // Store has the present state of all SerialDevices.
 type Store struct{ informer cache.SharedIndexInformer }
 
-// Watch returns a Store when it has all SerialDevices, and keeps it up to date until ctx is done. It calls
-// changed after each change.
-func Watch(ctx context.Context, api dynamic.Interface, changed func()) (Store, error) {
+// Start returns a Store at once, and keeps it up to date until ctx is done. It calls changed after each change.
+// The Store is empty until the API server answers.
+func Start(ctx context.Context, api dynamic.Interface, changed func()) (Store, error) {
 	s := Store{dynamicinformer.NewFilteredDynamicInformer(api, Resource, metav1.NamespaceAll, 0, nil, nil).Informer()}
 	if _, err := s.informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(any) { changed() }, UpdateFunc: func(any, any) { changed() }, DeleteFunc: func(any) { changed() },
@@ -89,22 +107,54 @@ func Watch(ctx context.Context, api dynamic.Interface, changed func()) (Store, e
 		return s, err
 	}
 	go s.informer.RunWithContext(ctx)
-	if !cache.WaitForCacheSync(ctx.Done(), s.informer.HasSynced) {
-		return s, fmt.Errorf("list SerialDevices: %w", context.Cause(ctx))
-	}
 	return s, nil
 }
+
+// Watch is Start, but returns only when the Store has all SerialDevices.
+func Watch(ctx context.Context, api dynamic.Interface, changed func()) (Store, error) {
+	s, err := Start(ctx, api, changed)
+	if err != nil {
+		return s, err
+	}
+	return s, s.Wait(ctx)
+}
+
+// Wait blocks until the Store has all SerialDevices, or until ctx is done.
+func (s Store) Wait(ctx context.Context) error {
+	if !cache.WaitForCacheSync(ctx.Done(), s.HasAll) {
+		return fmt.Errorf("list SerialDevices: %w", context.Cause(ctx))
+	}
+	return nil
+}
+
+// HasAll reports whether the API server has listed the SerialDevices.
+func (s Store) HasAll() bool { return s.informer.HasSynced() }
 
 // All returns the devices, sorted by name.
 func (s Store) All() ([]SerialDevice, error) {
 	var all []SerialDevice
 	for _, object := range s.informer.GetStore().List() {
-		var d SerialDevice
-		if err := runtime.DefaultUnstructuredConverter.FromUnstructured(object.(*unstructured.Unstructured).Object, &d); err != nil {
-			return nil, fmt.Errorf("read SerialDevice: %w", err)
+		d, err := read(object)
+		if err != nil {
+			return nil, err
 		}
 		all = append(all, d)
 	}
 	slices.SortFunc(all, func(a, b SerialDevice) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
+}
+
+func (s Store) get(name string) (d SerialDevice, found bool, err error) {
+	object, found, err := s.informer.GetStore().GetByKey(name)
+	if found {
+		d, err = read(object)
+	}
+	return d, found, err
+}
+
+func read(object any) (d SerialDevice, err error) {
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(object.(*unstructured.Unstructured).Object, &d); err != nil {
+		return d, fmt.Errorf("read SerialDevice: %w", err)
+	}
+	return d, nil
 }

@@ -27,7 +27,8 @@ func Run(ctx context.Context, api dynamic.Interface, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	attacher := attach.New(attach.Config{Agent: client.New(client.Config{}), Logger: log})
+	agent := client.New(client.Config{})
+	attacher := attach.New(attach.Config{Agent: agent, Query: known.Query(agent), Logger: log})
 	ended := make(chan error, 1)
 	go func() { ended <- attacher.Run(ctx) }()
 	<-attacher.Started()
@@ -69,7 +70,7 @@ func Run(ctx context.Context, api dynamic.Interface, log *slog.Logger) error {
 func wantedOf(devices []serialdevice.SerialDevice) map[client.AttachmentSpec]bool {
 	wanted := map[client.AttachmentSpec]bool{}
 	for _, d := range devices {
-		if d.Status.Is(serialdevice.Served) {
+		if d.Status.IsListening() {
 			wanted[client.AttachmentSpec{Device: d.Name, TCP: fmt.Sprintf("[::]:%d", d.Status.Port), Expose: true}] = true
 		}
 	}

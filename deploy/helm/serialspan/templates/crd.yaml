@@ -28,7 +28,7 @@ spec:
             properties:
               hardware:
                 type: string
-                description: The stick that has this name. If another stick has the name, no pod gets it.
+                description: The stick that has this name. If another stick has the name, no pod gets it. Change it to accept another stick on all nodes.
               namespaces:
                 type: array
                 items: {type: string}
@@ -43,7 +43,9 @@ spec:
             type: object
             properties:
               kind: {type: string}
-              node: {type: string, description: Machine with the stick.}
+              node: {type: string, description: 'Machine with the stick, or the last one that had it.'}
+              nodeID: {type: string, description: NodeID of that machine. A stick without a unique serial number counts only there.}
+              hardware: {type: string, description: The spec.hardware that node and nodeID are about.}
               user: {type: string, description: 'Pod that has the device. If none has it, the machine that uses it.'}
               port: {type: integer, description: TCP port on which the pods of the plugin serve the device.}
               conditions:

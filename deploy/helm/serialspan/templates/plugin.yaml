@@ -9,9 +9,7 @@ kind: ClusterRole
 metadata: {name: serialspan-plugin}
 rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get]}
-{{- if .Values.service.enabled }}
-- {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]}
-{{- end }}
+- {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]} # which stick a name means
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

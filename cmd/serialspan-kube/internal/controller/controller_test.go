@@ -1,0 +1,215 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/types"
+	dynamicfake "k8s.io/client-go/dynamic/fake"
+	"k8s.io/client-go/kubernetes/fake"
+	kubetesting "k8s.io/client-go/testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+)
+
+// cluster is an API server without claims, for the loop of a controller in virtual time.
+type cluster struct {
+	t       *testing.T
+	api     *fake.Clientset
+	objects *dynamicfake.FakeDynamicClient
+	found   chan answer
+	refusal atomic.Pointer[apierrors.StatusError] // of Services; nil: they are written
+	stop    func()
+}
+
+func newCluster(t *testing.T) *cluster {
+	kinds := map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList", services: "ServiceList", policies: "NetworkPolicyList"}
+	k := &cluster{t: t, api: fake.NewClientset(), objects: dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), kinds), found: make(chan answer)}
+	k.api.PrependReactor("create", "events", func(kubetesting.Action) (bool, runtime.Object, error) { return true, nil, nil })
+	k.objects.PrependReactor("create", "serialdevices", func(a kubetesting.Action) (bool, runtime.Object, error) {
+		made := a.(kubetesting.CreateAction).GetObject().(*unstructured.Unstructured)
+		made.SetUID(types.UID(made.GetName()))
+		delete(made.Object, "status")
+		return true, made, k.objects.Tracker().Add(made)
+	})
+	k.objects.PrependReactor("patch", "*", func(a kubetesting.Action) (bool, runtime.Object, error) {
+		if err := k.refusal.Load(); err != nil && a.GetResource() == services {
+			return true, nil, err
+		}
+		return a.GetResource() != serialdevice.Resource, &unstructured.Unstructured{}, nil
+	})
+	k.start()
+	t.Cleanup(func() { k.stop() })
+	return k
+}
+
+func (k *cluster) start() {
+	c := &Controller{
+		Namespace: "serialspan", Services: true, API: k.api, Dynamic: k.objects, Log: slog.New(slog.DiscardHandler),
+		changed: make(chan struct{}, 1), faults: faults{}, status: map[types.UID]serialdevice.Status{},
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	k.stop = func() {
+		cancel()
+		running.Wait()
+	}
+	if err := c.open(ctx); err != nil {
+		k.t.Fatal(err)
+	}
+	running.Go(func() { c.loop(ctx, k.found) })
+}
+
+// publish lets the agent answer with a stick of this name.
+func (k *cluster) publish(name string) {
+	d := stick("wyse1.home.arpa", "", client.DeviceAvailable)
+	d.Name = name
+	k.found <- answer{devices: []client.Device{d}}
+}
+
+// withoutAgent lets time pass while the agent does not answer.
+func (k *cluster) withoutAgent(d time.Duration) {
+	for began := time.Now(); time.Since(began) < d; time.Sleep(retryPause) {
+		k.found <- answer{err: errors.New("no agent runs")}
+	}
+}
+
+func (k *cluster) serve(name string) {
+	k.t.Helper()
+	synctest.Wait()
+	patch := []byte(`{"spec": {"service": true, "namespaces": ["home"]}}`)
+	if _, err := k.objects.Resource(serialdevice.Resource).Patch(k.t.Context(), name, types.MergePatchType, patch, metav1.PatchOptions{}); err != nil {
+		k.t.Fatal(err)
+	}
+}
+
+// want checks a condition of a SerialDevice, as "STATUS REASON: MESSAGE". "none" means that it is not there.
+func (k *cluster) want(name, condition, begins string) serialdevice.SerialDevice {
+	k.t.Helper()
+	synctest.Wait()
+	var d serialdevice.SerialDevice
+	object, err := k.objects.Resource(serialdevice.Resource).Get(k.t.Context(), name, metav1.GetOptions{})
+	if err == nil {
+		err = runtime.DefaultUnstructuredConverter.FromUnstructured(object.Object, &d)
+	}
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	have := "none"
+	if c := meta.FindStatusCondition(d.Status.Conditions, condition); c != nil {
+		have = string(c.Status) + " " + c.Reason + ": " + c.Message
+	}
+	if !strings.HasPrefix(have, begins) {
+		k.t.Errorf("%s of %s is %q, want %q", condition, name, have, begins)
+	}
+	return d
+}
+
+func (k *cluster) wantEvents(want int) {
+	k.t.Helper()
+	synctest.Wait()
+	have := 0
+	for _, a := range k.api.Actions() {
+		if a.Matches("create", "events") {
+			have++
+		}
+	}
+	if have != want {
+		k.t.Errorf("%d events, want %d", have, want)
+	}
+}
+
+// TestDottedName: a device whose name Kubernetes does not allow has a SerialDevice too.
+func TestDottedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(t)
+		k.publish("wyse1.home.arpa-serial")
+		d := k.want("wyse1-home-arpa-serial", serialdevice.Ready, "True Plugged: plugged in at wyse1.home.arpa, published as wyse1.home.arpa-serial")
+		if d.Spec.Hardware != "0658:0200 port 1-1 at wyse1.home.arpa" || d.Status.NodeID != stick("wyse1", "", 0).NodeID.String() {
+			t.Errorf("%+v, %+v; want the stick and its NodeID", d.Spec, d.Status)
+		}
+	})
+}
+
+// TestRefusedService: Served is false while the API server refuses the Service.
+func TestRefusedService(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(t)
+		k.refusal.Store(apierrors.NewInvalid(schema.GroupKind{Kind: "Service"}, "3d-printer", nil))
+		k.publish("3d-printer")
+		k.serve("3d-printer")
+		k.want("3d-printer", serialdevice.Served, "False Refused: before Kubernetes 1.36 the name of a Service begins with a letter")
+		k.refusal.Store(apierrors.NewConflict(services.GroupResource(), "3d-printer", errors.New("another program manages it")))
+		time.Sleep(time.Minute)
+		if d := k.want("3d-printer", serialdevice.Served, "False Refused: remove the cause"); !d.Status.IsListening() {
+			t.Error("the nodes have stopped to listen, though an earlier Service may work")
+		}
+		k.want("3d-printer", serialdevice.ControllerHealthy, "none")
+		k.refusal.Store(nil)
+		time.Sleep(secretPause)
+		k.want("3d-printer", serialdevice.Served, "True Service: tcp://3d-printer.serialspan:6638")
+	})
+}
+
+// TestLastingFaults: a fault that lasts shows in a condition and an event. A short one does not, and neither
+// takes a device from its pod.
+func TestLastingFaults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(t)
+		k.publish("lock")
+		k.withoutAgent(faultTime - time.Second)
+		k.want("lock", serialdevice.ControllerHealthy, "none")
+		k.wantEvents(0)
+		k.withoutAgent(time.Minute)
+		k.want("lock", serialdevice.ControllerHealthy, "False NoAgent: the controller cannot ask the agent")
+		k.want("lock", serialdevice.Ready, "True")
+		k.wantEvents(1)
+		k.withoutAgent(renewPause)
+		k.wantEvents(2)
+		k.publish("lock")
+		k.want("lock", serialdevice.ControllerHealthy, "none")
+
+		k.stop()
+		k.start() // this controller never hears the agent
+		k.withoutAgent(faultTime + time.Second)
+		k.want("lock", serialdevice.ControllerHealthy, "False NoAgent")
+		k.want("lock", serialdevice.Ready, "True")
+		k.publish("lock")
+
+		k.refusal.Store(apierrors.NewInternalError(errors.New("webhook does not answer")))
+		k.serve("lock")
+		time.Sleep(faultTime + time.Second)
+		k.want("lock", serialdevice.ControllerHealthy, "False WriteFailed")
+		k.refusal.Store(nil)
+		time.Sleep(retryPause)
+		k.want("lock", serialdevice.ControllerHealthy, "none")
+	})
+}
+
+// TestRefusedSlices: the operator gets one event, not one for each attempt.
+func TestRefusedSlices(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newCluster(t)
+		c := Controller{API: k.api, Log: slog.New(slog.DiscardHandler)}
+		c.notPublished(t.Context(), apierrors.NewConflict(schema.GroupResource{}, "slice", errors.New("changed")), "update")
+		k.wantEvents(0)
+		for range 3 {
+			c.notPublished(t.Context(), apierrors.NewForbidden(schema.GroupResource{}, "slice", errors.New("denied")), "update")
+		}
+		k.wantEvents(1)
+	})
+}

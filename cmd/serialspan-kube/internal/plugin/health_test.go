@@ -1,0 +1,51 @@
+package plugin
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	dynamicfake "k8s.io/client-go/dynamic/fake"
+	kubetesting "k8s.io/client-go/testing"
+	"k8s.io/dynamic-resource-allocation/kubeletplugin"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+)
+
+// TestHealthAfterRestart: the plugin starts without the API server. The status of a pod says so, and also that
+// a terminal could not be made again.
+func TestHealthAfterRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList"})
+		api.PrependReactor("list", "*", func(kubetesting.Action) (bool, runtime.Object, error) {
+			<-t.Context().Done()
+			return false, nil, nil
+		})
+		dir := t.TempDir()
+		p := Plugin{Kubelet: dir, CDI: dir, Dynamic: api, Log: slog.New(slog.DiscardHandler), attacher: attach.New(attach.Config{})}
+		began := time.Now()
+		if err := p.watchDevices(t.Context()); err != nil || time.Since(began) != listTime {
+			t.Fatalf("%v after %v", err, time.Since(began))
+		}
+		noFolder := filepath.Join(dir, "pod")
+		lost := terminal{AttachmentSpec: client.AttachmentSpec{Device: "lock", PTY: client.File{Link: filepath.Join(noFolder, "lock")}}}
+		_, err := p.attacher.Attach(client.AttachmentSpec{Device: "furnace", PTY: client.File{Link: filepath.Join(dir, "furnace")}}, attach.Requester{})
+		if err := errors.Join(err, os.WriteFile(noFolder, nil, 0o600), p.writeCDI("c1", []claimed{{terminal: lost}}), p.restore()); err != nil {
+			t.Fatal(err)
+		}
+		all := p.health().Devices
+		if len(all) != 2 || all[0].Message != notListed ||
+			all[1].DeviceName != "lock" || all[1].Health != kubeletplugin.HealthStatusUnhealthy || !strings.Contains(all[1].Message, "delete the pod") {
+			t.Errorf("%+v", all)
+		}
+	})
+}

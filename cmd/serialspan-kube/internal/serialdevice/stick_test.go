@@ -1,0 +1,87 @@
+package serialdevice
+
+import (
+	"context"
+	"encoding/json"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/client-go/tools/cache"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// TestNameOf: Kubernetes allows the name for every device, and a name that it allows stays.
+func TestNameOf(t *testing.T) {
+	for device, want := range map[string]string{
+		"garage-zwave": "garage-zwave", "wyse1.home.arpa-serial": "wyse1-home-arpa-serial", "Shed_Meter.": "shed-meter",
+		"3d--printer": "3d--printer", "a-_.": "a", strings.Repeat("A", naming.MaxLen): strings.Repeat("a", naming.MaxLen),
+	} {
+		if have := NameOf(device); have != want || !naming.Valid(device) || len(validation.IsDNS1123Label(have)) > 0 {
+			t.Errorf("%q becomes %q, want %q", device, have, want)
+		}
+	}
+}
+
+// agentWith returns a client of an agent that knows these devices.
+func agentWith(t *testing.T, devices ...client.Device) *client.Client {
+	socket := filepath.Join(t.TempDir(), "agent.sock")
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(map[string]any{"api": client.Version, "devices": devices})
+	})}
+	go server.Serve(listener)
+	t.Cleanup(func() { _ = server.Shutdown(context.Background()) })
+	return client.New(client.Config{Socket: socket})
+}
+
+// TestQuery: a node asks its agent for the stick that the SerialDevice names, by NodeID. So the agent's memory
+// of the name does not count, and one change of the SerialDevice accepts a stick on all nodes.
+func TestQuery(t *testing.T) {
+	old := client.Device{Node: "shed", NodeID: identity.NodeID{1}, Device: registry.Device{
+		Name: "shed.lock", State: client.DeviceAway, Hardware: registry.Hardware{Path: "/dev/ttyS1"},
+	}}
+	again := old
+	again.NodeID, again.State = identity.NodeID{2}, client.DeviceAvailable
+	store := Store{cache.NewSharedIndexInformer(nil, &unstructured.Unstructured{}, 0, nil)}
+	query := store.Query(agentWith(t, old, again))
+	want := func(name, want, fails string) {
+		t.Helper()
+		have, err := query(t.Context(), name)
+		if have != want || (err != nil) != (fails != "") || err != nil && !strings.Contains(err.Error(), fails) {
+			t.Errorf("%s: %q, %v; want %q, %q", name, have, err, want, fails)
+		}
+	}
+	d := SerialDevice{Status: Status{Hardware: HardwareOf(old), Node: "shed", NodeID: old.NodeID.String()}}
+	d.Name = "shed-lock"
+	set := func(hardware string) {
+		d.Spec.Hardware = hardware
+		object, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&d)
+		if err == nil {
+			err = store.informer.GetStore().Add(&unstructured.Unstructured{Object: object})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	want("shed-lock", "shed.lock", "") // the API server has not answered
+	want("furnace", "", "no member")
+	set(HardwareOf(old))
+	want("shed-lock", "shed.lock@"+old.NodeID.String(), "")
+	set(HardwareAtNodeID(again))
+	want("shed-lock", "shed.lock@"+again.NodeID.String(), "")
+	set("0658:0200 A1B2C3D4")
+	want("shed-lock", "", "kubectl describe serialdevice shed-lock")
+}
