@@ -3,7 +3,9 @@ package tests
 import (
 	"flag"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/kube"
@@ -36,5 +38,19 @@ func TestManifest(t *testing.T) {
 	have, err := os.ReadFile(path)
 	if err != nil || string(have) != want {
 		t.Errorf("%s is not what the chart says (%v); run: go test ./tests -run TestManifest -update", path, err)
+	}
+}
+
+// TestManifestOfOlderKubernetes: without a cluster Helm assumes the API of claims for every
+// version. The chart has the plugin only for versions that can use it.
+func TestManifestOfOlderKubernetes(t *testing.T) {
+	t.Parallel()
+	lab.NeedTools(t, "helm")
+	chart := filepath.Join(lab.Root(t), "deploy", "helm", "serialspan")
+	for version, want := range map[string]bool{"1.31.0": false, "1.33.4+k3s1": false, "1.34.0": true, "v1.36.1-eks-1": true} {
+		out, err := exec.Command("helm", "template", "serialspan", chart, "--kube-version="+version, "--api-versions=resource.k8s.io/v1").CombinedOutput()
+		if has := strings.Contains(string(out), "/serialspan-kube, plugin"); err != nil || has != want {
+			t.Errorf("Kubernetes %s: has the plugin %v, %v; want %v", version, has, err, want)
+		}
 	}
 }

@@ -220,12 +220,14 @@ spec:
         - {name: secret, mountPath: /var/lib/serialspan/secret}
         - {name: run, mountPath: /run/serialspan}
         - {name: dev, mountPath: /dev}
+        - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
       volumes:
       - {name: config, configMap: {name: serialspan}}
       - {name: state, hostPath: {path: /var/lib/serialspan, type: DirectoryOrCreate}}
       - {name: secret, hostPath: {path: /var/lib/serialspan/secret, type: DirectoryOrCreate}} # the controller reads it
-      - {name: run, hostPath: {path: /run/serialspan, type: DirectoryOrCreate}}
+      - {name: run, hostPath: {path: /run/serialspan}}
       - {name: dev, hostPath: {path: /dev}}
+      - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}} # to notice a state folder of another machine
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: apps/v1
@@ -270,7 +272,7 @@ spec:
       - {name: host-run, hostPath: {path: /run}}
       - {name: plugins, hostPath: {path: /var/lib/kubelet/plugins/serialspan.io, type: DirectoryOrCreate}}
       - {name: registry, hostPath: {path: /var/lib/kubelet/plugins_registry, type: Directory}}
-      - {name: cdi, hostPath: {path: /run/cdi}} # no type: on Talos the kubelet sees another /run than the machine
+      - {name: cdi, hostPath: {path: /run/cdi}} # no type: the container runtime makes the folder
 
 ---
 # Source: serialspan/templates/controller.yaml
@@ -317,7 +319,7 @@ spec:
         - {name: run, mountPath: /run/serialspan, readOnly: true}
         - {name: secret, mountPath: /secret, readOnly: true}
       volumes:
-      - {name: run, hostPath: {path: /run/serialspan, type: DirectoryOrCreate}}
+      - {name: run, hostPath: {path: /run/serialspan}}
       - {name: secret, hostPath: {path: /var/lib/serialspan/secret, type: DirectoryOrCreate}}
 
 ---

@@ -71,6 +71,7 @@ spec:
         - {name: secret, mountPath: /var/lib/serialspan/secret}
         - {name: run, mountPath: /run/serialspan}
         - {name: dev, mountPath: /dev}
+        - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
         {{- if .Values.metrics.secretName }}
         - {name: metrics, mountPath: /etc/serialspan-metrics, readOnly: true}
         {{- end }}
@@ -78,8 +79,9 @@ spec:
       - {name: config, configMap: {name: serialspan}}
       - {name: state, hostPath: {path: /var/lib/serialspan, type: DirectoryOrCreate}}
       - {name: secret, hostPath: {path: /var/lib/serialspan/secret, type: DirectoryOrCreate}} # the controller reads it
-      - {name: run, hostPath: {path: /run/serialspan, type: DirectoryOrCreate}}
+      - {{ include "serialspan.run" . }}
       - {name: dev, hostPath: {path: /dev}}
+      - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}} # to notice a state folder of another machine
       {{- with .Values.metrics.secretName }}
       - {name: metrics, secret: {secretName: {{ . }}}}
       {{- end }}

@@ -103,7 +103,7 @@ spec:
         - {name: secret, mountPath: /secret, readOnly: true}
         {{- end }}
       volumes:
-      - {name: run, hostPath: {path: /run/serialspan, type: DirectoryOrCreate}}
+      - {{ include "serialspan.run" . }}
       {{- if .Values.agent.enabled }}
       - {name: secret, hostPath: {path: /var/lib/serialspan/secret, type: DirectoryOrCreate}}
       {{- end }}

@@ -74,12 +74,12 @@ spec:
       {{- end }}
       volumes:
       {{- if .Values.service.enabled }}
-      - {name: run, hostPath: {path: /run/serialspan, type: DirectoryOrCreate}}
+      - {{ include "serialspan.run" . }}
       {{- end }}
       {{- if $claims }}
       - {name: host-run, hostPath: {path: /run}}
       - {name: plugins, hostPath: {path: {{ .Values.plugin.kubelet }}/plugins/serialspan.io, type: DirectoryOrCreate}}
       - {name: registry, hostPath: {path: {{ .Values.plugin.kubelet }}/plugins_registry, type: Directory}}
-      - {name: cdi, hostPath: {path: {{ .Values.plugin.cdi }}}} # no type: on Talos the kubelet sees another /run than the machine
+      - {name: cdi, hostPath: {path: {{ .Values.plugin.cdi }}}} # no type: the container runtime makes the folder
       {{- end }}
 {{- end }}
