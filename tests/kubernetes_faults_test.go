@@ -41,6 +41,33 @@ func (w *kubeWorld) failover(t *testing.T) {
 	w.MustKubectl("delete", "deployment", "--namespace=home", "furnace", "--cascade=foreground")
 }
 
+// reinstall gives a machine a new identity under its old name. One command accepts its stick
+// for a pod on any node. Kubernetes does not allow the name of the device.
+func (w *kubeWorld) reinstall(t *testing.T) {
+	stick := lab.NewTTY(t)
+	old := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
+	w.waitReady("barn-pump")
+	old.Stop()
+	again := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
+	var command string
+	lab.WaitFor(t, "the command that accepts the stick", patience, func() error {
+		message, err := w.Kubectl("get", "serialdevice", "barn-pump", `--output=jsonpath={.status.conditions[?(@.type=="Ready")].message}`)
+		_, command, _ = strings.Cut(message, "Only if you reinstalled it, take the first: kubectl ")
+		if err == nil && command == "" {
+			err = fmt.Errorf("it says %q", message)
+		}
+		return err
+	})
+	words, patch, _ := strings.Cut(command, "'")
+	w.MustKubectl(append(strings.Fields(words), strings.Trim(patch, "'\n"))...)
+	w.waitReady("barn-pump")
+	app := w.open("pump", "default", "barn-pump", "kubernetes.io/hostname: n2")
+	w.talk(app, stick)
+	_ = app.Close()
+	w.MustKubectl("delete", "deployment", "pump", "--cascade=foreground")
+	again.Stop()
+}
+
 // older has the API server do without what version 1.35 did not have. The controller finds out,
 // and says to people what they can do there.
 func (w *kubeWorld) older(t *testing.T) {

@@ -83,7 +83,7 @@ func TestKubernetes(t *testing.T) {
 		do   func(*testing.T)
 	}{
 		{"updates", w.updates}, {"who may", w.whoMay}, {"by TCP", w.byTCP}, {"Z-Wave JS", w.zwave},
-		{"many devices", w.many}, {"failover", w.failover}, {"uninstall", w.uninstall},
+		{"reinstall", w.reinstall}, {"many devices", w.many}, {"failover", w.failover}, {"uninstall", w.uninstall},
 		// These two come last: after an outage of the API server, Kubernetes is slow for minutes.
 		{"older versions", w.older}, {"API server away", w.outage},
 	} {
