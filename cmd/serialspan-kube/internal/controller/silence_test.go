@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"testing"
@@ -8,8 +10,12 @@ import (
 	"time"
 
 	core "k8s.io/api/core/v1"
+	resource "k8s.io/api/resource/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/client-go/kubernetes/fake"
 	"k8s.io/client-go/tools/cache"
+
+	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 )
 
 // TestSilence: a node is dead after it was silent for long enough in one go.
@@ -42,4 +48,27 @@ func TestSilence(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		want([]string{"n1"}, 0)
 	})
+}
+
+// TestFailoverEvent: an event says why the controller deleted a pod.
+func TestFailoverEvent(t *testing.T) {
+	pod := &core.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "home", Name: "furnace", UID: "p1"}, Spec: core.PodSpec{NodeName: "n1"}}
+	c := Controller{
+		API: fake.NewClientset(pod), Log: slog.New(slog.DiscardHandler), Failover: time.Minute,
+		nodes: silence{cache.NewStore(cache.MetaNamespaceKeyFunc), map[string]time.Time{"n1": time.Now().Add(-time.Hour)}},
+		pods:  holders{cache.NewIndexer(cache.MetaNamespaceKeyFunc, nil)},
+	}
+	node := &core.Node{ObjectMeta: metav1.ObjectMeta{Name: "n1"}}
+	node.Status.Conditions = []core.NodeCondition{{Type: core.NodeReady, Status: core.ConditionUnknown}}
+	claim := &resource.ResourceClaim{ObjectMeta: pod.ObjectMeta}
+	claim.Status.ReservedFor = []resource.ResourceClaimConsumerReference{{Resource: "pods", Name: pod.Name, UID: pod.UID}}
+	claim.Status.Allocation = &resource.AllocationResult{}
+	claim.Status.Allocation.Devices.Results = []resource.DeviceRequestAllocationResult{{Driver: serialdevice.Domain, Device: "furnace"}}
+	if err := errors.Join(c.nodes.store.Add(node), c.pods.claims.Add(claim), c.failOver(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	events, err := c.API.EventsV1().Events("home").List(t.Context(), metav1.ListOptions{})
+	if err != nil || len(events.Items) != 1 || events.Items[0].Reason != "Failover" || events.Items[0].Regarding.UID != pod.UID {
+		t.Errorf("%+v, %v; want one event about the pod", events, err)
+	}
 }
