@@ -6,7 +6,8 @@
 //	a removed one   is announced with a lifetime of 0, so that other machines forget it
 //
 // All services that match a question go into one message, because Z-Wave JS reads only the first
-// answer. On each network, the package announces this machine's address there.
+// answer. On each network, the package announces this machine's address there. Programs of this
+// machine would hear all networks, so they are told one address: that of the default route.
 //
 // It does not check whether a name is free: the caller has to choose unique names. It does not look
 // for services of other machines.

@@ -56,10 +56,11 @@ func (q question) is(name string, kinds ...dnsmessage.Type) bool {
 	return strings.EqualFold(q.name, name) && (q.kind == dnsmessage.TypeALL || slices.Contains(kinds, q.kind))
 }
 
-// wants reports whether the question is about the service.
-func (q question) wants(s Service) bool {
-	return q.is(s.typeName(), dnsmessage.TypePTR) || q.is(s.instanceName(), dnsmessage.TypeSRV, dnsmessage.TypeTXT) ||
-		q.is(s.hostName(), dnsmessage.TypeA) || q.is(typesName, dnsmessage.TypePTR)
+// wants reports whether the question is about the service. known are the instances that its sender
+// knows. They answer only the question for the instances of a type (RFC 6762, section 7.1).
+func (q question) wants(s Service, known []string) bool {
+	return q.is(s.typeName(), dnsmessage.TypePTR) && !slices.Contains(known, strings.ToLower(s.instanceName())) ||
+		q.is(s.instanceName(), dnsmessage.TypeSRV, dnsmessage.TypeTXT) || q.is(s.hostName(), dnsmessage.TypeA) || q.is(typesName, dnsmessage.TypePTR)
 }
 
 // query is a received query.
@@ -99,18 +100,19 @@ func parse(message []byte) (q query, ok bool) {
 	}
 }
 
+// wanted returns the services that q asks for.
+func (q query) wanted(all []Service) []Service {
+	return slices.DeleteFunc(slices.Clone(all), func(s Service) bool {
+		return !slices.ContainsFunc(q.questions, func(one dnsmessage.Question) bool {
+			return question{one.Name.String(), one.Type}.wants(s, q.known)
+		})
+	})
+}
+
 // answer returns the messages that answer q on the network where this machine has address. legacy:
 // the sender is a plain DNS client.
 func (q query) answer(all []Service, address netip.Addr, legacy bool) [][]byte {
-	var wanted []Service
-	for _, s := range all {
-		about := slices.ContainsFunc(q.questions, func(one dnsmessage.Question) bool {
-			return question{one.Name.String(), one.Type}.wants(s)
-		})
-		if about && !slices.Contains(q.known, strings.ToLower(s.instanceName())) {
-			wanted = append(wanted, s)
-		}
-	}
+	wanted := q.wanted(all)
 	if !legacy {
 		return messages(wanted, address, lifetimeOther, query{})
 	}

@@ -39,14 +39,16 @@ type Responder struct {
 	wanted  []Service
 	present []Service // announced
 	conn    *ipv4.PacketConn
-	links   map[int]netip.Addr // this machine's address on each network interface, by its index
-	second  time.Time          // since when answers counts
+	links   []link
+	main    link      // one of links, if there are any
+	err     error     // see Err
+	second  time.Time // since when answers counts
 	answers int
 }
 
 // New returns a Responder that does nothing until Run.
 func New(log *slog.Logger) *Responder {
-	return &Responder{log: log, changed: make(chan struct{}, 1), links: map[int]netip.Addr{}}
+	return &Responder{log: log, changed: make(chan struct{}, 1)}
 }
 
 // Set replaces the announced services.
@@ -58,6 +60,16 @@ func (r *Responder) Set(all []Service) {
 	case r.changed <- struct{}{}:
 	default:
 	}
+}
+
+// Err returns why no service is announced; nil: they are, or there is none.
+func (r *Responder) Err() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.wanted) == 0 {
+		return nil
+	}
+	return r.err
 }
 
 // Run announces services until ctx is done, and then revokes all announcements. It opens the socket
@@ -72,6 +84,9 @@ func (r *Responder) Run(ctx context.Context) {
 	told := ""
 	for {
 		err := r.open(ctx, &reading)
+		r.mu.Lock()
+		r.err = err
+		r.mu.Unlock()
 		if err != nil && err.Error() != told {
 			r.log.Warn("nothing is announced by mDNS, retrying", "err", err)
 		}
@@ -121,39 +136,27 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 		r.conn = p
 		reading.Go(func() { r.read(p) })
 	}
-	links, err := net.Interfaces()
+	interfaces, err := net.Interfaces()
 	if err != nil {
 		return fmt.Errorf("look for links: %w", err)
 	}
-	before := r.links
-	r.links = map[int]netip.Addr{}
-	for _, link := range links {
-		address := addressOf(link)
-		if !address.IsValid() {
-			continue
+	var links []link
+	for _, i := range interfaces {
+		if l, ok := linkOf(i); ok {
+			_ = r.conn.JoinGroup(&i, &net.UDPAddr{IP: group.AsSlice()}) // it may be a member already
+			links = append(links, l)
 		}
-		_ = r.conn.JoinGroup(&link, &net.UDPAddr{IP: group.AsSlice()}) // it may be a member already
-		r.links[link.Index] = address
-		if before[link.Index] != address {
-			r.send(r.present, link.Index, lifetimeOther)
+	}
+	before, mainBefore := r.links, r.main.index
+	if r.links = links; len(links) > 0 {
+		r.main = mainLink(links, defaultRoute())
+	}
+	for _, l := range links {
+		if r.main.index != mainBefore || !slices.ContainsFunc(before, func(o link) bool { return reflect.DeepEqual(o, l) }) {
+			r.send(r.present, l, lifetimeOther)
 		}
 	}
 	return nil
-}
-
-// addressOf returns this machine's IPv4 address on a network interface. It returns the zero value if
-// there is none, or if the interface does not support multicast.
-func addressOf(link net.Interface) netip.Addr {
-	if link.Flags&net.FlagUp == 0 || link.Flags&net.FlagMulticast == 0 || link.Flags&net.FlagLoopback != 0 {
-		return netip.Addr{}
-	}
-	addresses, _ := link.Addrs() // none: the link has gone
-	for _, address := range addresses {
-		if prefix, err := netip.ParsePrefix(address.String()); err == nil && prefix.Addr().Is4() {
-			return prefix.Addr()
-		}
-	}
-	return netip.Addr{}
 }
 
 // update announces new services and revokes removed ones. It reports whether there are new ones.
@@ -177,14 +180,17 @@ func (r *Responder) update() bool {
 
 // announce announces services on all network interfaces. mu is held.
 func (r *Responder) announce(all []Service, most uint32) {
-	for index := range r.links {
-		r.send(all, index, most)
+	for _, l := range r.links {
+		r.send(all, l, most)
 	}
 }
 
-func (r *Responder) send(all []Service, link int, most uint32) {
-	for _, message := range messages(all, r.links[link], most, query{}) {
-		r.write(message, link, &net.UDPAddr{IP: group.AsSlice(), Port: port})
+func (r *Responder) send(all []Service, l link, most uint32) {
+	for _, b := range l.batches(all, r.main) {
+		for _, message := range messages(b.services, b.address, most, query{}) {
+			_ = r.conn.SetMulticastLoopback(b.loops) // fails only on a closed socket
+			r.write(message, l.index, &net.UDPAddr{IP: group.AsSlice(), Port: port})
+		}
 	}
 }
 
@@ -209,17 +215,17 @@ func (r *Responder) read(conn *ipv4.PacketConn) {
 	}
 }
 
-func (r *Responder) answer(message []byte, link int, from *net.UDPAddr) {
+// answer answers a message that has arrived on the interface with this index.
+func (r *Responder) answer(message []byte, index int, from *net.UDPAddr) {
 	q, ok := parse(message)
 	if !ok {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	address, ours := r.links[link]
-	legacy := from.Port != port
-	answers := q.answer(r.present, address, legacy)
-	if !ours || len(answers) == 0 {
+	at := slices.IndexFunc(r.links, func(l link) bool { return l.index == index })
+	wanted := q.wanted(r.present)
+	if at < 0 || len(wanted) == 0 {
 		return
 	}
 	if time.Since(r.second) > time.Second {
@@ -228,11 +234,22 @@ func (r *Responder) answer(message []byte, link int, from *net.UDPAddr) {
 	if r.answers++; r.answers > maxAnswers {
 		return // somebody floods the network
 	}
-	to := from
-	if !legacy {
-		to = &net.UDPAddr{IP: group.AsSlice(), Port: port}
+	l := r.links[at]
+	isLocal := l.has(from.AddrPort().Addr().Unmap())
+	if from.Port == port {
+		r.send(wanted, l, lifetimeOther)
+		if isLocal && l.index != r.main.index { // a program of this machine hears most services only there
+			r.send(wanted, r.main, lifetimeOther)
+		}
+		return
 	}
-	for _, one := range answers {
-		r.write(one, link, to)
+	batches := l.batches(wanted, r.main)
+	if isLocal {
+		batches[0].address = r.main.prefixes[0].Addr()
+	}
+	for _, b := range batches {
+		for _, one := range q.answer(b.services, b.address, true) {
+			r.write(one, index, from)
+		}
 	}
 }

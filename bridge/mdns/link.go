@@ -1,0 +1,99 @@
+package mdns
+
+import (
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// link is a network interface with multicast.
+type link struct {
+	name     string
+	index    int
+	prefixes []netip.Prefix // this machine's IPv4 addresses there; at least one
+	isTunnel bool
+}
+
+// linkOf returns an interface as a link. ok is false if it has no multicast or no IPv4 address.
+func linkOf(i net.Interface) (l link, ok bool) {
+	if i.Flags&net.FlagUp == 0 || i.Flags&net.FlagMulticast == 0 || i.Flags&net.FlagLoopback != 0 {
+		return l, false
+	}
+	l = link{name: i.Name, index: i.Index, isTunnel: i.Flags&net.FlagPointToPoint != 0}
+	addresses, _ := i.Addrs() // none: the interface has gone
+	for _, address := range addresses {
+		if prefix, err := netip.ParsePrefix(address.String()); err == nil && prefix.Addr().Is4() {
+			l.prefixes = append(l.prefixes, prefix)
+		}
+	}
+	return l, len(l.prefixes) > 0
+}
+
+func (l link) has(address netip.Addr) bool {
+	return slices.ContainsFunc(l.prefixes, func(p netip.Prefix) bool { return p.Addr() == address })
+}
+
+// isLAN reports whether the link is neither a tunnel nor a network of containers or virtual machines.
+func (l link) isLAN() bool {
+	return !l.isTunnel && !slices.ContainsFunc([]string{"docker", "br-", "hassio", "podman", "cni", "virbr", "lxcbr", "lxdbr"},
+		func(prefix string) bool { return strings.HasPrefix(l.name, prefix) })
+}
+
+// mainLink returns the link whose address programs of this machine are told: the one named
+// defaultRoute, else the first LAN, else the first. links must not be empty.
+func mainLink(links []link, defaultRoute string) link {
+	at := slices.IndexFunc(links, func(l link) bool { return l.name == defaultRoute && !l.isTunnel })
+	if at < 0 {
+		at = slices.IndexFunc(links, link.isLAN)
+	}
+	return links[max(at, 0)]
+}
+
+// defaultRoute returns the interface of the IPv4 default route; empty: there is none.
+func defaultRoute() (name string) {
+	table, _ := os.ReadFile("/proc/net/route") // empty without /proc
+	best := 0
+	for row := range strings.Lines(string(table)) {
+		const iface, metric, mask = 0, 6, 7 // columns
+		if f := strings.Fields(row); len(f) > mask && f[mask] == "00000000" {
+			if n, err := strconv.Atoi(f[metric]); err == nil && (name == "" || n < best) {
+				name, best = f[iface], n
+			}
+		}
+	}
+	return name
+}
+
+// batch is services that go into the messages of one link with the same address.
+type batch struct {
+	services []Service
+	address  netip.Addr
+	// loops: programs of this machine get a copy. They hear the copies of all links, and Home
+	// Assistant reloads a device whenever its address changes. So only one link's copy has a service.
+	loops bool
+}
+
+// batches returns what is announced of all on the link l.
+func (l link) batches(all []Service, main link) []batch {
+	anywhere := batch{address: l.prefixes[0].Addr(), loops: l.index == main.index}
+	if first := main.prefixes[0].Addr(); l.prefixes[0].Contains(first) {
+		anywhere.address = first // cable and Wi-Fi in one network
+	}
+	out := []batch{anywhere}
+	for _, s := range all {
+		switch {
+		case !s.Address.IsValid():
+			out[0].services = append(out[0].services, s)
+		case l.has(s.Address):
+			at := slices.IndexFunc(out, func(b batch) bool { return b.address == s.Address && b.loops })
+			if at < 0 {
+				at, out = len(out), append(out, batch{address: s.Address, loops: true})
+			}
+			out[at].services = append(out[at].services, s)
+		}
+	}
+	return out
+}
