@@ -179,6 +179,15 @@ func (c *Client) send(m message) {
 // to its own programs.
 func (c *Client) IsHomeAssistant() bool { return strings.HasPrefix(c.name, "Home Assistant") }
 
+// tellNoHome tells a client that a Z-Wave stick has no network yet. Home Assistant takes the ID 0 in
+// the device's description for "no stick", and offers to set the stick up only after this message.
+// Z-Wave JS does not need it, and its old versions fail on it.
+func (c *Client) tellNoHome() {
+	if s := c.server; s.hasHome && s.home == 0 && c.wantsInfo && s.showsZWave(c) && c.name != "zwave-js" {
+		c.send(homeChanged(0))
+	}
+}
+
 // handle handles a message. It ignores unknown ones.
 func (c *Client) handle(m message) {
 	s := c.server
@@ -200,6 +209,7 @@ func (c *Client) handle(m message) {
 	case msgDeviceInfo:
 		c.send(s.device.info(s.showsZWave(c), s.home))
 		c.wantsInfo = true
+		c.tellNoHome()
 	case msgCapabilities:
 		c.send(s.device.capabilities(s.showsZWave(c), s.home))
 	case msgListEntities:
@@ -214,6 +224,7 @@ func (c *Client) handle(m message) {
 				c.send(e.state(s.states[e.ID]))
 			}
 		}
+		c.tellNoHome() // Home Assistant begins to listen for it just before this request
 	case msgPress:
 		for n, f := range fields(m.body) {
 			for _, e := range s.device.Entities {

@@ -30,7 +30,7 @@ func meter() esphome.Device {
 		Port: "meter", Outputs: line.ModemOutputs,
 		Entities: []esphome.Entity{
 			{Kind: esphome.EntityBinary, ID: "connected", Name: "Connected", Class: "connectivity"},
-			{Kind: esphome.EntityNumber, ID: "round_trip", Name: "Round trip", Unit: "ms", Class: "duration"},
+			{Kind: esphome.EntityNumber, ID: "round_trip", Name: "Round trip", Unit: "ms", Class: "duration", Decimals: 1},
 			{Kind: esphome.EntityText, ID: "link", Name: "Link"},
 			{Kind: esphome.EntityButton, ID: "reset", Name: "Reset", Class: "restart"},
 		},
@@ -81,7 +81,7 @@ func TestGolden(t *testing.T) {
 	s := esphome.NewServer(meter(), nil)
 	s.SetState("connected", true)
 	s.SetState("round_trip", 1.5)
-	s.SetUSB(esphome.USB{Connected: true, Maker: "FTDI", Product: "FT232R", Serial: "A5", VID: 0x403, PID: 0x6001, Release: 0x600})
+	s.SetUSB(esphome.USB{Connected: true, Maker: "FTDI", Product: "FT232R", Serial: "A5", VID: 0x403, PID: 0x6001, Release: 0x600, Class: 0xff, Port: 1})
 	c := s.Connect("10.0.0.7")
 	var have strings.Builder
 	for _, ask := range []struct {

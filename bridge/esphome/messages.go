@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"math"
+	"strings"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -110,6 +111,8 @@ type USB struct {
 	Maker, Product, Serial string
 	VID, PID, Release      uint16
 	Interface              uint8
+	// Class is that of the interface, and Port the number among the interface's ports.
+	Class, Port uint8
 }
 
 // EntityKind is the kind of an entity in Home Assistant.
@@ -130,6 +133,8 @@ type Entity struct {
 	Name  string // "Round trip"
 	Class string // Home Assistant's device class, such as "connectivity"
 	Unit  string // "ms"
+	// Decimals is how many digits of a number Home Assistant shows after the point.
+	Decimals uint8
 }
 
 // key is the entity's number in the protocol.
@@ -154,6 +159,7 @@ func (e Entity) list() message {
 		return message{msgListBinary, b}
 	case EntityNumber:
 		b.text(6, e.Unit)
+		b.number(7, uint64(e.Decimals))
 		b.text(9, e.Class)
 		b.number(10, measurement)
 		b.number(13, diagnostic)
@@ -222,9 +228,18 @@ func (d *Device) ports(b *builder, n protowire.Number) {
 // Values that Home Assistant reads from every device, and also from its mDNS announcement.
 const (
 	Version    = "2026.11.0"         // of ESPHome; Home Assistant needs a minimum version
-	Project    = "SerialSpan.serial" // Home Assistant fails if there is no dot
+	Project    = "SerialSpan.serial" // of a device without a model; see ProjectOf
 	Encryption = "Noise_NNpsk0_25519_ChaChaPoly_SHA256"
 )
+
+// ProjectOf returns the project name of a device. Home Assistant shows the part before its dot as the
+// maker, and the part after it as the model. It fails if there is no dot, and cuts at a second one.
+func ProjectOf(model string) string {
+	if model == "" {
+		return Project
+	}
+	return truncate("SerialSpan."+strings.ReplaceAll(model, ".", "_"), 127)
+}
 
 // info is the answer to msgDeviceInfo.
 func (d *Device) info(zwave bool, home uint32) message {
@@ -233,7 +248,7 @@ func (d *Device) info(zwave bool, home uint32) message {
 	b.text(3, fmt.Sprintf("%02X:%02X:%02X:%02X:%02X:%02X", d.MAC[0], d.MAC[1], d.MAC[2], d.MAC[3], d.MAC[4], d.MAC[5]))
 	b.text(4, Version)
 	b.text(6, truncate(d.Model, 127))
-	b.text(8, Project)
+	b.text(8, ProjectOf(d.Model))
 	b.text(9, truncate(d.Version, 127))
 	b.text(12, truncate(d.Maker, 20))
 	b.text(13, truncate(d.Title, 120))
@@ -264,6 +279,8 @@ func (u USB) message() message {
 	id.number(2, uint64(u.PID))
 	id.number(3, uint64(u.Release))
 	id.number(4, uint64(u.Interface))
+	id.number(5, uint64(u.Class))
+	id.number(6, uint64(u.Port))
 	if u.VID != 0 {
 		b.number(2, fromUSB)
 	}

@@ -6,10 +6,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// serialAnswer is the answer to a request about the serial port.
-func serialAnswer(ask uint64, status Status, text string) message {
+// serialAnswer is the answer to a request about a serial port. A client takes only the answer
+// that has the instance of its request. Our port is instance 0.
+func serialAnswer(instance, ask uint64, status Status, text string) message {
 	var b builder
-	b.always(1, 0) // the port
+	b.always(1, instance)
 	b.always(2, ask)
 	b.always(3, uint64(status))
 	b.text(4, text)
@@ -49,7 +50,7 @@ func (c *Client) handleSerial(m message) {
 	refuse := func(status Status, text string) {
 		switch {
 		case answered:
-			c.send(serialAnswer(ask, status, text))
+			c.send(serialAnswer(instance, ask, status, text))
 		case m.number == msgGetPins:
 			c.sendPins(instance, status)
 		}
@@ -70,11 +71,13 @@ func (c *Client) handleSerial(m message) {
 		switch {
 		case !ok:
 			refuse(StatusInvalid, "a port cannot have such settings")
-		case set == s.line || s.owner == nil: // do not set equal settings again: some devices react to that
-			s.line = set
+		case s.owner == nil:
+			s.line.value = set
+			refuse(StatusDone, "")
+		case s.line.is(set): // do not set equal settings again: some devices react to that
 			refuse(StatusDone, "")
 		default:
-			s.line = set
+			s.line.ask(set)
 			c.addRequest(Request{Kind: KindLine, Line: set})
 		}
 	case m.number == msgSetPins:
@@ -84,10 +87,10 @@ func (c *Client) handleSerial(m message) {
 		case wanted&^mask != 0:
 			refuse(StatusNotSupported, "the device has no such output")
 		case s.owner == nil:
-			s.outputs, s.setOutputs = wanted, mask
+			s.outputs.value, s.setOutputs = wanted, mask
 			refuse(StatusDone, "")
 		default:
-			s.outputs = wanted
+			s.outputs.ask(wanted)
 			c.addRequest(Request{Kind: KindOutputs, Mask: mask, Outputs: wanted})
 		}
 	case m.number == msgGetPins:
@@ -102,7 +105,7 @@ func (c *Client) handleSerial(m message) {
 func (c *Client) sendPins(instance uint64, status Status) {
 	var b builder
 	b.always(1, instance)
-	b.always(2, pins(c.server.outputs))
+	b.always(2, pins(c.server.outputs.latest()&c.server.device.Outputs))
 	b.always(3, uint64(status))
 	c.send(message{msgPins, b})
 }
@@ -112,22 +115,22 @@ func (c *Client) handleRequest(ask uint64) {
 	switch {
 	case ask == askSubscribe && s.owner == c:
 		if !s.opening {
-			c.send(serialAnswer(ask, StatusDone, ""))
+			c.send(serialAnswer(0, ask, StatusDone, ""))
 		}
 	case ask == askSubscribe:
 		s.owner, s.opening = c, true
-		c.addRequest(Request{Kind: KindOpen, Line: s.line, Mask: s.setOutputs, Outputs: s.outputs})
+		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.setOutputs, Outputs: s.outputs.value & s.setOutputs})
 	case ask == askUnsubscribe:
 		if s.free(c) {
 			c.addRequest(Request{Kind: KindClose})
 		}
-		c.send(serialAnswer(ask, StatusDone, ""))
+		c.send(serialAnswer(0, ask, StatusDone, ""))
 	case ask == askFlush && s.owner == c:
 		c.addRequest(Request{Kind: KindFlush})
 	case ask == askFlush:
-		c.send(serialAnswer(ask, StatusDone, ""))
+		c.send(serialAnswer(0, ask, StatusDone, ""))
 	default:
-		c.send(serialAnswer(ask, StatusNotSupported, ""))
+		c.send(serialAnswer(0, ask, StatusNotSupported, ""))
 	}
 }
 
@@ -152,7 +155,7 @@ func (c *Client) handleZWave(m message) {
 		c.end("the device is in use by " + s.owner.String())
 	case ask == askSubscribe && s.owner == nil:
 		s.owner, s.opening = c, true
-		c.addRequest(Request{Kind: KindOpen, Line: s.line, Mask: s.setOutputs, Outputs: s.outputs})
+		c.addRequest(Request{Kind: KindOpen, Line: s.line.value, Mask: s.setOutputs, Outputs: s.outputs.value & s.setOutputs})
 	case ask == askSubscribe:
 		if !s.opening {
 			c.send(zwaveAnswer(ask, StatusDone))

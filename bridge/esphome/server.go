@@ -18,12 +18,14 @@ type Server struct {
 	owner   *Client // nil: the device is free
 	opening bool    // owner waits for Answer
 
-	line                line.Settings
-	outputs, setOutputs line.ModemLines // setOutputs: those that a client has set
-	home                uint32          // ID of a Z-Wave stick's network; 0: none
-	hidden              bool
-	usb                 USB
-	states              map[string]any // by entity ID
+	line       setting[line.Settings]
+	outputs    setting[line.ModemLines]
+	setOutputs line.ModemLines // those that a client has set before an open
+	home       uint32          // ID of a Z-Wave stick's network; 0: none
+	hasHome    bool            // SetHome was called
+	hidden     bool
+	usb        USB
+	states     map[string]any // by entity ID
 }
 
 // NewServer returns a server without clients. If random is nil, it uses crypto/rand.
@@ -34,7 +36,10 @@ func NewServer(d Device, random io.Reader) *Server {
 	if d.Line.IsZero() {
 		d.Line = line.Default()
 	}
-	return &Server{device: d, random: random, line: d.Line, clients: map[*Client]struct{}{}, states: map[string]any{}}
+	s := &Server{device: d, random: random, clients: map[*Client]struct{}{}, states: map[string]any{}}
+	s.line.value = d.Line
+	s.outputs.value = line.ModemOutputs // Linux raises both at an open
+	return s
 }
 
 // Connect returns a new client. who identifies it for people, for example by its IP address.
@@ -58,6 +63,7 @@ func (s *Server) free(c *Client) bool {
 		return false
 	}
 	s.owner, s.opening = nil, false
+	s.line.asked, s.outputs.asked = nil, nil
 	return true
 }
 
@@ -68,20 +74,37 @@ func (s *Server) Answer(kind Kind, status Status, text string) {
 	if c == nil {
 		return
 	}
-	if kind == KindOpen {
+	switch kind {
+	case KindOpen:
 		s.opening = false
 		if status != StatusDone {
-			s.owner = nil
+			s.free(c)
 		}
+	case KindLine:
+		s.line.answer(status)
+	case KindOutputs:
+		s.outputs.answer(status)
 	}
 	if !s.device.IsZWave {
-		c.send(serialAnswer(askOf[kind], status, text))
+		c.send(serialAnswer(0, askOf[kind], status, text))
 		return
 	}
 	if kind == KindOpen {
 		c.send(zwaveAnswer(askSubscribe, status))
 	}
 }
+
+// DoubtLine says that the port may not have the line settings that were asked for, for example those
+// of a KindOpen. Then a client's next settings reach the device, even if they are the same.
+func (s *Server) DoubtLine() { s.line.doubtful = true }
+
+// AddOutputs adds to Device.Outputs. Some ports show only at their first open that they have modem
+// lines. Clients read the outputs when they connect.
+func (s *Server) AddOutputs(outputs line.ModemLines) { s.device.Outputs |= outputs & line.ModemOutputs }
+
+// SetOutputs sets the modem outputs that are on, as the port reports them. A client sends the state
+// of all outputs to change one, so it must know the others.
+func (s *Server) SetOutputs(on line.ModemLines) { s.outputs.value = on & line.ModemOutputs }
 
 // Data sends data from the device to the client that has it. For a Z-Wave stick, data must be one
 // frame, or one byte between frames.
@@ -102,12 +125,12 @@ func (s *Server) Data(data []byte) {
 	}
 }
 
-// SetHome sets the ID of a Z-Wave stick's network. 0: it has none, or is unplugged.
+// SetHome sets the ID of a Z-Wave stick's network. 0: it has none, because it was never used.
 func (s *Server) SetHome(home uint32) {
-	if s.home == home {
+	if s.hasHome && s.home == home {
 		return
 	}
-	s.home = home
+	s.home, s.hasHome = home, true
 	for c := range s.clients {
 		if c.wantsInfo && s.showsZWave(c) {
 			c.send(homeChanged(home))

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // PortName is the name of each device's serial port. Home Assistant stores it in the settings of its
@@ -40,6 +41,9 @@ const (
 	// hideAfter is how long another program has to use a Z-Wave stick before the stick is hidden.
 	// The registry may still show an earlier use of this node.
 	hideAfter = 10 * time.Second
+	// replugTime is how long a client that has the device is not told that it is unplugged. ZHA would
+	// close the port.
+	replugTime = session.DefaultHold
 )
 
 // device offers one device.
@@ -61,9 +65,12 @@ type device struct {
 	listenError   error // why it does not listen; nil: it does, or was not started
 	state         DeviceState
 	otherUseSince time.Time // since when another program uses the device; zero: none does
+	unplugged     time.Time // since when state.Connected is false; zero: it is true
 	hidden        bool      // from Home Assistant
-	homeID        uint32    // ID of the Z-Wave network; 0: not known
+	homeID        uint32    // ID of the Z-Wave network; 0: not known, or the stick was never used
+	hasHomeID     bool      // the stick has reported it
 	homeIDAsked   time.Time // when the stick was last asked for it
+	isSilent      bool      // it did not answer then
 }
 
 // Status is the present status of an offered device.
@@ -73,7 +80,8 @@ type Status struct {
 	DeviceState
 	Clients []string       // connected ones
 	Hidden  bool           // from Home Assistant: another program uses the stick, or its network's ID is not known
-	HomeID  uint32         // ID of a Z-Wave stick's network; 0: not known
+	HomeID  uint32         // ID of a Z-Wave stick's network; 0: not known, or the stick was never used
+	Silent  bool           // a Z-Wave stick does not answer the question for that ID
 	Records []mdns.Service // mDNS announcements
 	// Entities are those in Home Assistant, and States their present values, by ID.
 	Entities []esphome.Entity
@@ -89,7 +97,7 @@ func newDevice(config *Config, o Offer, news chan<- struct{}) *device {
 	d.hidden = d.isZWave // until its network's ID is known
 	settings, _ := line.Parse(o.Stick.Line)
 	about := esphome.Device{
-		Name: o.Host(), MAC: o.MAC, Title: o.Stick.Name, Model: cmp.Or(o.Stick.Product, o.Stick.Kind), Version: config.Version,
+		Name: o.Host(), MAC: o.MAC, Title: o.Stick.Name, Model: modelOf(o.Stick), Version: config.Version,
 		Key: []byte(o.Key), IsZWave: d.isZWave, Port: PortName, Line: settings, Entities: d.entities(),
 	}
 	if len(o.Key) == 0 {
@@ -103,12 +111,15 @@ func newDevice(config *Config, o Offer, news chan<- struct{}) *device {
 	return d
 }
 
+// modelOf returns the text by which Home Assistant lists the device's port.
+func modelOf(stick registry.Device) string { return cmp.Or(stick.Product, stick.Name) }
+
 func (d *device) entities() []esphome.Entity {
 	all := []esphome.Entity{
 		{Kind: esphome.EntityBinary, ID: entityConnected, Name: "Connected", Class: "connectivity"},
 		{Kind: esphome.EntityText, ID: entityUser, Name: "In use by"},
 		{Kind: esphome.EntityText, ID: entityLink, Name: "Link"},
-		{Kind: esphome.EntityNumber, ID: entityRoundTrip, Name: "Round trip", Class: "duration", Unit: "ms"},
+		{Kind: esphome.EntityNumber, ID: entityRoundTrip, Name: "Round trip", Class: "duration", Unit: "ms", Decimals: 1},
 	}
 	if d.isZWave || slices.Contains(d.offer.Stick.Capabilities, session.CapabilityReset+resetRecipe) {
 		all = append(all, esphome.Entity{Kind: esphome.EntityButton, ID: entityReset, Name: "Reset", Class: "restart"})
@@ -129,23 +140,25 @@ func (d *device) watch(ctx context.Context) {
 	defer stop()
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	hide := time.NewTimer(hideAfter)
-	defer hide.Stop()
+	due := time.NewTimer(hideAfter)
+	defer due.Stop()
 	for {
-		d.update(ctx)
+		if wait := d.update(ctx); wait > 0 {
+			due.Reset(wait)
+		}
 		select {
 		case <-changes:
-			hide.Reset(hideAfter)
 		case <-tick.C:
-		case <-hide.C:
+		case <-due.C:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// update reads the device's state and reports changes to the clients.
-func (d *device) update(ctx context.Context) {
+// update reads the device's state and reports changes to the clients. If wait is positive, call it
+// again after that time: hideAfter or replugTime is over then.
+func (d *device) update(ctx context.Context) (wait time.Duration) {
 	seen := d.config.State(d.offer.Device)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -160,19 +173,33 @@ func (d *device) update(ctx context.Context) {
 			d.otherUseSince = d.otherUseSince.Add(-hideAfter)
 		}
 	}
+	if seen.Connected {
+		d.unplugged = time.Time{}
+	} else if d.unplugged.IsZero() {
+		d.unplugged = time.Now()
+	}
+	// An unplugged device has no user, so at most one of the two times runs.
+	wait = max(time.Until(d.otherUseSince.Add(hideAfter)), time.Until(d.unplugged.Add(replugTime)))
+	if d.homeID == 0 && d.isUsedElsewhereLocked() {
+		d.hasHomeID = false // the other program may make a network
+	}
+	if seen.HasModemLines {
+		d.api.AddOutputs(line.ModemOutputs)
+	}
 	d.hideLocked()
 	for id, value := range d.statesLocked() {
 		d.api.SetState(id, value)
 	}
-	if !d.isZWave && !d.isCoordinator() {
+	if !d.isZWave {
 		d.api.SetUSB(d.usbLocked())
 	}
-	if d.isZWave && d.homeID == 0 && seen.Connected && seen.User == "" && time.Since(d.homeIDAsked) > pollInterval {
+	if d.isZWave && !d.hasHomeID && seen.Connected && seen.User == "" && time.Since(d.homeIDAsked) >= pollInterval {
 		d.homeIDAsked = time.Now()
 		d.workers.Go(func() { d.askHomeID(ctx) })
 	}
 	d.flushLocked()
 	signal(d.announcementsChanged)
+	return wait
 }
 
 // signal wakes the goroutine that waits for ch. It never blocks.
@@ -191,7 +218,7 @@ func (d *device) isUsedElsewhereLocked() bool {
 
 // hideLocked hides a Z-Wave stick from Home Assistant, or shows it. mu is held.
 func (d *device) hideLocked() {
-	hidden := d.isZWave && (d.homeID == 0 || d.isUsedElsewhereLocked())
+	hidden := d.isZWave && (!d.hasHomeID || d.isUsedElsewhereLocked())
 	if hidden == d.hidden {
 		return
 	}
@@ -223,7 +250,8 @@ func (d *device) usbLocked() esphome.USB {
 	}
 	hw := d.offer.Stick.Hardware
 	return esphome.USB{
-		Connected: d.state.Connected, Product: d.offer.Stick.Product, Serial: hw.Serial,
+		Connected: d.state.Connected || d.turn != nil && time.Since(d.unplugged) < replugTime,
+		Product:   d.offer.Stick.Product, Serial: hw.Serial,
 		VID: uint16(number(hw.VID)), PID: uint16(number(hw.PID)), Interface: uint8(number(hw.Interface)),
 	}
 }
@@ -232,6 +260,7 @@ func (d *device) status() Status {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := Status{Offer: d.offer, Err: d.listenError, DeviceState: d.state, Hidden: d.hidden, HomeID: d.homeID, Records: d.recordsLocked(), Entities: d.entities(), States: d.statesLocked()}
+	s.Silent = d.isSilent && !d.hasHomeID && d.state.Connected && d.otherUseSince.IsZero()
 	for v := range d.clients {
 		s.Clients = append(s.Clients, v.client.String())
 	}

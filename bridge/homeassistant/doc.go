@@ -16,7 +16,7 @@
 //
 // When Home Assistant sees a Z-Wave stick, it gives the stick to its own Z-Wave JS. So the package
 // hides a stick from Home Assistant while another program uses it, for example through a PTY, and
-// until the ID of its Z-Wave network is known.
+// until it has reported the ID of its Z-Wave network. A stick that was never used reports 0.
 //
 // # Goroutines
 //

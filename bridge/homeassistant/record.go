@@ -34,13 +34,13 @@ func (d *device) recordsLocked() []mdns.Service {
 	}
 	if d.isCoordinator() {
 		return []mdns.Service{{
-			Type: serviceZigbee, Name: o.Stick.Name, Host: o.Host(), Port: o.Coordinator,
+			Type: serviceZigbee, Name: o.Stick.Name, Host: o.Host(), Port: o.Coordinator, Address: o.CoordinatorAddress,
 			Text: []string{"radio_type=" + o.Radio, "serial_number=" + cmp.Or(o.Stick.Hardware.Serial, mac)},
 		}}
 	}
 	text := []string{
 		"mac=" + mac, "friendly_name=" + o.Stick.Name, "version=" + esphome.Version, "network=ethernet",
-		"project_name=" + esphome.Project, "project_version=" + d.config.Version,
+		"project_name=" + esphome.ProjectOf(modelOf(o.Stick)), "project_version=" + d.config.Version,
 	}
 	if o.Key != "" {
 		text = append(text, "api_encryption="+esphome.Encryption)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/netip"
 	"reflect"
 	"strings"
 	"sync"
@@ -54,6 +55,8 @@ type Offer struct {
 	// stick's protocol, one of profile.Radios. Zero values: there is none.
 	Coordinator uint16
 	Radio       string
+	// CoordinatorAddress is the address on which Coordinator listens; zero value: all.
+	CoordinatorAddress netip.Addr
 	// Stick describes the device. It does not change later, because clients read it only once.
 	Stick registry.Device
 }
@@ -76,6 +79,8 @@ type DeviceState struct {
 	User   string
 	IsHere bool
 	Link   Link
+	// HasModemLines: the port has DTR and RTS. Offer.Stick may not say that yet.
+	HasModemLines bool
 	// RoundTrip is that between this node and the device's node; 0: not measured.
 	RoundTrip time.Duration
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -36,6 +37,7 @@ type turn struct {
 	client *clientConn // nil: the turn is our own
 	line   line.Settings
 	pieces zwave.Pieces // splits the bytes of a Z-Wave stick into frames
+	preset bool         // the first request sets outputs from before the open; the client has its answer
 
 	// Guarded by device.mu.
 	use            *use.Use    // the present one; nil: none yet
@@ -47,11 +49,13 @@ type turn struct {
 	over           bool   // the client has closed the device
 	deadlinePassed bool   // the write deadline has passed
 	failed         string // why the owner did not carry out the last request
+	answer         byte   // the last ACK, NAK or CAN of a Z-Wave stick; 0: none
 }
 
 func (d *device) beginTurnLocked(ctx context.Context, v *clientConn, open esphome.Request) {
 	t := &turn{device: d, client: v, line: open.Line, opening: true}
 	if open.Mask != 0 { // the client set outputs before its open
+		t.preset = true
 		t.queue = []esphome.Request{{Kind: esphome.KindOutputs, Mask: open.Mask, Outputs: open.Outputs}}
 	}
 	d.turn = t
@@ -86,7 +90,11 @@ func (t *turn) run(ctx context.Context) {
 		return
 	}
 	defer func() { <-d.inUse }()
+	_, can := u.Port()
 	d.mu.Lock()
+	if slices.Contains(can, session.CapabilityModem) {
+		d.api.AddOutputs(line.ModemOutputs)
+	}
 	if t.opening = false; d.turn == t {
 		d.api.Answer(esphome.KindOpen, esphome.StatusDone, "")
 		d.flushLocked()
@@ -172,10 +180,13 @@ func (t *turn) StatusChanged() {
 func (t *turn) begin(ctx context.Context) *use.Use {
 	d := t.device
 	o := use.Options{Device: d.offer.Device, Kind: string(client.KindESPHome)}
-	if d.isZWave {
-		o.Assist = d.offer.Assist
-	} else {
+	switch {
+	case !d.isZWave:
 		o.Line = t.line.String()
+	case t.client == nil:
+		o.Assist = session.AssistStick // sendOwn needs the stick's own answers
+	default:
+		o.Assist = d.offer.Assist
 	}
 	u := use.New(&d.config.Use, d.log, t, d.right, o)
 	d.mu.Lock()
@@ -229,7 +240,6 @@ func (t *turn) do(ctx context.Context, u *use.Use, r esphome.Request) {
 		_ = u.Send(r.Data) // if the use is over, next returns the error
 		return
 	case esphome.KindLine:
-		t.line = r.Line
 		err = u.AskLine(ctx, r.Line)
 	case esphome.KindOutputs:
 		err = u.Ask(ctx, session.Control{Kind: session.KindModem, Mask: uint64(r.Mask), Bits: uint64(r.Outputs)})
@@ -250,10 +260,14 @@ func (t *turn) do(ctx context.Context, u *use.Use, r esphome.Request) {
 	case text != "":
 		status = esphome.StatusFailed
 	}
-	if d.turn == t {
+	if r.Kind == esphome.KindLine && status == esphome.StatusDone {
+		t.line = r.Line
+	}
+	if d.turn == t && !t.preset {
 		d.api.Answer(r.Kind, status, text)
 		d.flushLocked()
 	}
+	t.preset = false
 }
 
 // refuse tells a client why it does not get the device. Z-Wave JS ignores the reason and would wait
@@ -294,8 +308,11 @@ func (t *turn) put(p []byte) {
 		return
 	}
 	for _, piece := range t.pieces.Cut(p) {
-		if home, ok := zwave.Home(piece); ok && home != d.homeID {
-			d.homeID = home
+		if len(piece) == 1 {
+			t.answer = piece[0]
+		}
+		if home, ok := zwave.Home(piece); ok && (home != d.homeID || !d.hasHomeID) {
+			d.homeID, d.hasHomeID = home, true
 			d.hideLocked()
 			d.api.SetHome(home)
 			signal(d.announcementsChanged)
@@ -349,13 +366,18 @@ func (t *turn) SetWriteDeadline(at time.Time) error {
 	return nil
 }
 
-// Apply notes a failure, for the answer to the client's request. ESPHome has no messages for other
-// controls.
+// Apply notes a failure, for the answer to the client's request, and the state of the modem outputs.
+// ESPHome has no messages for other controls.
 func (t *turn) Apply(_ context.Context, c session.Control) {
-	if c.Kind == session.KindFailed && c.Text != "" {
-		t.device.mu.Lock()
-		defer t.device.mu.Unlock()
+	d := t.device
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case c.Kind == session.KindFailed && c.Text != "":
 		t.failed = c.Text
+		d.api.DoubtLine()
+	case c.Kind == session.KindModem && d.turn == t && line.ModemLines(c.Mask)&line.ModemOutputs == line.ModemOutputs:
+		d.api.SetOutputs(line.ModemLines(c.Bits))
 	}
 }
 

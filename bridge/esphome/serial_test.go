@@ -1,0 +1,115 @@
+package esphome_test
+
+import (
+	"bytes"
+	"encoding/hex"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/esphome"
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// opened returns a server whose port a client has open.
+func opened(t *testing.T, d esphome.Device) (*esphome.Server, *esphome.Client) {
+	s := esphome.NewServer(d, nil)
+	c := s.Connect("")
+	c.Input(text(t, 144, ""))
+	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
+	c.Output()
+	return s, c
+}
+
+// TestAnswerNamesThePort: a client waits 10 s for an answer with the instance of its request.
+func TestAnswerNamesThePort(t *testing.T) {
+	_, c := opened(t, meter())
+	for number, ask := range map[int]string{144: "00", 138: "03", 141: "04", 152: "05"} {
+		wantKinds(t, c.Input(text(t, number, "08 07")))
+		wantOutput(t, c, text(t, 147, "08 07 10"+ask+"18 06 22 15"+hex.EncodeToString([]byte("there is no such port"))))
+	}
+}
+
+// TestFailedSettings: settings that the device has refused are neither confirmed later, nor used for
+// the next open.
+func TestFailedSettings(t *testing.T) {
+	s, c := opened(t, meter())
+	slow, usual := text(t, 138, "10 80 4b 28 01 30 08"), text(t, 138, "10 80 84 07 28 01 30 08")
+	for range 2 {
+		wantKinds(t, c.Input(append(slow, slow...)), esphome.KindLine, esphome.KindLine)
+		wantOutput(t, c)
+		s.Answer(esphome.KindLine, esphome.StatusFailed, "")
+		s.Answer(esphome.KindLine, esphome.StatusTimeout, "")
+		c.Output()
+	}
+	c.Input(text(t, 144, "10 01"))
+	if r := c.Input(text(t, 144, "")); len(r) != 1 || r[0].Line != line.Default() {
+		t.Errorf("the next open: %+v", r)
+	}
+	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
+	wantKinds(t, c.Input(usual), esphome.KindLine) // the request that timed out may have had its effect
+	s.Answer(esphome.KindLine, esphome.StatusDone, "")
+	wantKinds(t, c.Input(usual))
+	s.DoubtLine()
+	wantKinds(t, c.Input(usual), esphome.KindLine)
+}
+
+// TestPins: a client reads the outputs as they are, since it sends all of them to change one.
+func TestPins(t *testing.T) {
+	s, c := opened(t, meter())
+	wantPins := func(bits string) {
+		t.Helper()
+		c.Output()
+		c.Input(text(t, 142, ""))
+		wantOutput(t, c, text(t, 143, "08 00 10"+bits+"18 00"))
+	}
+	wantPins("03")
+	s.SetOutputs(line.DTR | line.CTS)
+	wantPins("02")
+	wantKinds(t, c.Input(text(t, 141, "10 01")), esphome.KindOutputs)
+	wantPins("01")
+	s.Answer(esphome.KindOutputs, esphome.StatusFailed, "")
+	wantPins("02")
+
+	plain := meter()
+	plain.Outputs = 0
+	s, c = opened(t, plain)
+	wantPins("00")
+	wantKinds(t, c.Input(text(t, 141, "10 01")))
+	s.AddOutputs(line.ModemOutputs)
+	wantKinds(t, c.Input(text(t, 141, "10 01")), esphome.KindOutputs)
+}
+
+// TestNoNetworkYet: Home Assistant is told of a stick that was never used, also after the request
+// with which it begins to listen.
+func TestNoNetworkYet(t *testing.T) {
+	s := esphome.NewServer(stick(), nil)
+	none := text(t, 129, "08 02 12 04 00000000")
+	isTold := func(name string, number int) bool {
+		c := s.Connect("")
+		c.Input(text(t, 1, hex.EncodeToString(append([]byte{10, byte(len(name))}, name...))))
+		c.Input(text(t, 9, ""))
+		if number != 9 {
+			c.Output()
+			c.Input(text(t, number, ""))
+		}
+		return bytes.HasSuffix(c.Output(), none)
+	}
+	if isTold("Home Assistant", 20) {
+		t.Error("told before the stick has answered")
+	}
+	s.SetHome(0)
+	if !isTold("Home Assistant", 9) || !isTold("Home Assistant", 20) || isTold("zwave-js", 9) {
+		t.Error("the wrong clients are told")
+	}
+	s.SetHidden(true)
+	if isTold("Home Assistant", 20) {
+		t.Error("told of a hidden stick")
+	}
+}
+
+func TestProjectOf(t *testing.T) {
+	for model, want := range map[string]string{"": "SerialSpan.serial", "ZBT-2": "SerialSpan.ZBT-2", "SkyConnect v1.0": "SerialSpan.SkyConnect v1_0"} {
+		if have := esphome.ProjectOf(model); have != want {
+			t.Errorf("%q: %q, want %q", model, have, want)
+		}
+	}
+}

@@ -1,0 +1,165 @@
+package homeassistant_test
+
+import (
+	"bytes"
+	"net/netip"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/registry"
+)
+
+const nak, can = "\x15", "\x18"
+
+// expect fails the test unless the stick gets want, and then lets it answer.
+func (h *bench) expect(want, answer string) {
+	h.T.Helper()
+	port := h.Port(bridgetest.Zwave.Path)
+	if have, err := bridgetest.ReadExactly(port.ToDevice, len(want)); err != nil || string(have) != want {
+		h.T.Fatalf("the stick got %x, %v, want %x", have, err, want)
+	}
+	if _, err := port.FromDevice.Write([]byte(answer)); err != nil {
+		h.T.Fatal(err)
+	}
+	synctest.Wait()
+}
+
+// offer changes the offer of the device.
+func (h *bench) offer(change func(*homeassistant.Offer)) {
+	o := h.server.Statuses()[0].Offer
+	change(&o)
+	h.server.Set([]homeassistant.Offer{o})
+	synctest.Wait()
+}
+
+// TestNewStick: a stick fresh from the box has the network ID 0. It is offered, also if it refuses
+// the first questions.
+func TestNewStick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBench(t, publish.Config{}, "zwave")
+		defer h.Close()
+		began := time.Now()
+		h.expect(nak+askHome, nak)
+		h.expect(askHome, can)
+		h.expect(askHome, ack+"\x01\x08\x01\x20\x00\x00\x00\x00\x01\xd7")
+		if status := h.server.Statuses()[0]; status.Hidden || status.Silent || time.Since(began) > 2*time.Second {
+			t.Fatalf("after %v: %+v", time.Since(began), status)
+		}
+		ha := h.connect("Home Assistant 2026.11")
+		ha.send(9, nil)
+		if !bytes.Contains(ha.receive(10), []byte{0xb8, 1, 1}) || string(ha.receive(129)) != "\x08\x02\x12\x04\x00\x00\x00\x00" {
+			t.Error("Home Assistant is not told of the stick")
+		}
+		h.expect(ack, "")
+		time.Sleep(time.Hour)
+		if n := h.Port(bridgetest.Zwave.Path).ToDevice.Len(); n > 0 {
+			t.Errorf("the stick is asked again: %d bytes", n)
+		}
+	})
+}
+
+// TestSilentStick: the status says why a stick is hidden, until it answers.
+func TestSilentStick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBench(t, publish.Config{}, "zwave")
+		defer h.Close()
+		h.expect(nak+askHome+askHome, "")
+		time.Sleep(5 * time.Second)
+		if status := h.server.Statuses()[0]; !status.Hidden || !status.Silent {
+			t.Errorf("%+v", status)
+		}
+		h.expect(nak+askHome, ack+home)
+		if status := h.server.Statuses()[0]; status.Hidden || status.Silent {
+			t.Errorf("%+v", status)
+		}
+	})
+}
+
+// TestCoordinator: a TCP port is announced only at its own address. The stick keeps its USB
+// identity, by which Home Assistant may have stored it.
+func TestCoordinator(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBench(t, publish.Config{}, "zigbee")
+		defer h.Close()
+		at := netip.MustParseAddr("192.0.2.1")
+		h.offer(func(o *homeassistant.Offer) {
+			o.Announce, o.Coordinator, o.CoordinatorAddress, o.Radio = true, 6638, at, "ezsp"
+			o.Stick.Hardware = registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}
+		})
+		if all := h.server.Statuses()[0].Records; len(all) != 1 || all[0].Address != at || all[0].Port != 6638 {
+			t.Errorf("records %+v", all)
+		}
+		ha := h.connect("Home Assistant 2026.11")
+		ha.send(154, nil)
+		if have := ha.receive(155); !bytes.Contains(have, []byte("A53X7K")) {
+			t.Errorf("identity %x", have)
+		}
+	})
+}
+
+// TestReplug: ZHA closes a port that is not connected, so it is not told of a short replug.
+func TestReplug(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBench(t, publish.Config{}, "zigbee")
+		defer h.Close()
+		plugged, unplugged := homeassistant.DeviceState{Connected: true, Link: homeassistant.Direct}, homeassistant.DeviceState{Link: homeassistant.Direct}
+		zha := h.connect("ZHA")
+		isConnected := func() bool { return bytes.Contains(zha.receive(155), []byte{0x18, 1}) }
+		zha.send(154, nil)
+		if !isConnected() {
+			t.Error("not connected at first")
+		}
+		zha.send(144, nil)
+		zha.receive(147)
+		h.setState(unplugged)
+		time.Sleep(14 * time.Second)
+		h.setState(plugged)
+		time.Sleep(time.Minute)
+		zha.send(7, nil)
+		zha.receive(8) // and nothing before it
+		h.setState(unplugged)
+		if began := time.Now(); isConnected() || time.Since(began) != 15*time.Second {
+			t.Errorf("told after %v", time.Since(began))
+		}
+	})
+}
+
+// TestOutputsLearnedLater: only the first open shows that a port without USB IDs has DTR and RTS.
+func TestOutputsLearnedLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBench(t, publish.Config{}, "serial")
+		defer h.Close()
+		h.offer(func(o *homeassistant.Offer) { o.Stick.Capabilities = nil })
+		ha := h.connect("Home Assistant 2026.11")
+		var offered []bool
+		for _, has := range []bool{false, true} {
+			h.setState(homeassistant.DeviceState{Connected: true, Link: homeassistant.Direct, HasModemLines: has})
+			ha.send(149, nil)
+			offered = append(offered, bytes.HasSuffix(ha.receive(150), []byte{0x18, 3}))
+		}
+		if !slices.Equal(offered, []bool{false, true}) {
+			t.Errorf("DTR and RTS are offered: %v", offered)
+		}
+	})
+}
+
+// TestOutputsBeforeOpen: outputs that a client sets before its open get one answer, not two.
+func TestOutputsBeforeOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newBench(t, publish.Config{}, "serial")
+		defer h.Close()
+		zha := h.connect("ZHA")
+		zha.send(141, []byte{0x10, 1})
+		zha.receive(147)
+		zha.send(144, nil)
+		zha.receive(147)
+		time.Sleep(time.Second)
+		zha.send(7, nil)
+		zha.receive(8)
+	})
+}
