@@ -3,6 +3,7 @@ package tests
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"go/importer"
 	"go/token"
 	"go/types"
@@ -84,8 +85,8 @@ func TestPromisePrograms(t *testing.T) {
 	}
 }
 
-// TestPromiseProgramsSource checks the part of the lists that needs neither the history nor a build.
-func TestPromiseProgramsSource(t *testing.T) {
+// TestArchPromisedSource checks the part of the lists that needs neither the history nor a build.
+func TestArchPromisedSource(t *testing.T) {
 	t.Parallel()
 	if text, err := json.Marshal(client.Seconds(1500 * time.Millisecond)); err != nil || string(text) != "1.500" {
 		t.Errorf("1.5 s are %s in JSON (%v), want a number of seconds", text, err)
@@ -130,16 +131,11 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs the history and a second build")
 	}
-	const source = "tests/testdata/promise/before-0.1.0"
 	root, export := lab.Root(t), promiseExport(t, beforeFirstRelease)
-	if err := os.CopyFS(filepath.Join(export, source), os.DirFS(filepath.Join(root, source))); err != nil {
-		t.Fatal(err)
-	}
 	agent, device := promiseAgent(t, lab.Program(t))
 	go io.Copy(device, device) // it ends with the test, which closes the device
 	run := func(tree string, steps ...string) string {
-		program := filepath.Join(t.TempDir(), "program")
-		goIn(t, tree, nil, "build", "-ldflags=-s -w", "-o", program, "./"+source)
+		program := buildWith(t, tree, "cmd/before", "before-0.1.0/main.go")
 		out, err := exec.Command(program, append([]string{agent.Socket()}, steps...)...).CombinedOutput()
 		if err != nil {
 			t.Fatalf("built in %s: %v\n%s", tree, err, out)
@@ -158,29 +154,35 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	}
 }
 
-// promiseExport returns a folder with the source of a revision.
+// promiseExport returns the folder with the source of a revision. Other tests read it too.
 func promiseExport(t *testing.T, revision string) string {
 	t.Helper()
-	dir, archive := t.TempDir(), filepath.Join(t.TempDir(), "source.tar")
-	if exec.Command("git", "-C", lab.Root(t), "archive", "-o", archive, revision).Run() != nil {
-		// The checkout has no history. ProgramOf fetches the revision, and builds bin/serialspan in an export.
-		return filepath.Dir(filepath.Dir(lab.ProgramOf(t, revision)))
-	}
-	if out, err := exec.Command("tar", "-xf", archive, "-C", dir).CombinedOutput(); err != nil {
-		t.Fatalf("export %s: %v: %s", revision, err, out)
-	}
-	return dir
+	return filepath.Dir(filepath.Dir(lab.ProgramOf(t, revision)))
 }
 
-// goIn runs a command of go in a folder, with the flags of make build, and returns its output.
-func goIn(t *testing.T, dir string, env []string, command string, args ...string) []byte {
+// buildWith builds the package in a folder of a tree, with one more file from testdata/promise.
+// It returns the path of the program. The tree stays as it is.
+func buildWith(t *testing.T, tree, folder, file string) string {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{command, "-trimpath", "-buildvcs=false"}, args...)...)
+	dir := t.TempDir()
+	program, overlay := filepath.Join(dir, "program"), filepath.Join(dir, "overlay.json")
+	replace := fmt.Sprintf(`{"Replace": {%q: %q}}`, filepath.Join(tree, folder, filepath.Base(file)), filepath.Join(lab.Root(t), "tests/testdata/promise", file))
+	if err := os.WriteFile(overlay, []byte(replace), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	goIn(t, tree, nil, "build", "-overlay", overlay, "-ldflags=-s -w", "-o", program, "./"+folder)
+	return program
+}
+
+// goIn runs go in a folder, and returns its output.
+func goIn(t *testing.T, dir string, env []string, args ...string) []byte {
+	t.Helper()
+	cmd := lab.Go(t, args...)
 	var stderr bytes.Buffer
-	cmd.Dir, cmd.Env, cmd.Stderr = dir, slices.Concat(os.Environ(), []string{"CGO_ENABLED=0"}, env), &stderr
+	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(cmd.Env, env...), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s %v in %s: %v\n%s", strings.Join(env, " "), cmd, dir, err, &stderr)
+		t.Fatalf("go %s in %s %s: %v\n%s", args[0], dir, strings.Join(env, " "), err, &stderr)
 	}
 	return out
 }
@@ -201,7 +203,7 @@ func loadTree(t *testing.T, dir string) *sourceTree {
 	t.Helper()
 	names := strings.Fields(string(goIn(t, dir, nil, "list", "./...")))
 	names = slices.DeleteFunc(names, func(path string) bool { return below(module+"/tests", path) })
-	out := goIn(t, dir, nil, "list", append([]string{"-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module"}, names...)...)
+	out := goIn(t, dir, nil, append([]string{"list", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module"}, names...)...)
 	packages := map[string]listed{}
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 		var p listed

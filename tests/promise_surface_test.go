@@ -44,14 +44,7 @@ var fromProgram = regexp.MustCompile(`^(metric |(command|flag) serialspan( |$))`
 // surface builds the program of the tree and returns all lines, sorted.
 func (s *sourceTree) surface(t *testing.T) []string {
 	t.Helper()
-	dir := t.TempDir()
-	program, overlay := filepath.Join(dir, "serialspan"), filepath.Join(dir, "overlay.json")
-	replace := fmt.Sprintf(`{"Replace": {%q: %q}}`, filepath.Join(s.dir, "cmd/serialspan/promise_commands.go"),
-		filepath.Join(lab.Root(t), "tests/testdata/promise/commands/promise_commands.go"))
-	if err := os.WriteFile(overlay, []byte(replace), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	goIn(t, s.dir, nil, "build", "-overlay", overlay, "-ldflags=-s -w", "-o", program, "./cmd/serialspan")
+	program := buildWith(t, s.dir, "cmd/serialspan", "commands/promise_commands.go")
 	out, err := exec.Command(program, "promise-commands").Output()
 	if err != nil {
 		t.Fatalf("list the commands of %s: %v", s.dir, err)
@@ -149,7 +142,7 @@ func (s *sourceTree) typed(t *testing.T, name string) *typed {
 func fields(path, tag string, t types.Type) []string {
 	has := func(method string) bool { return types.NewMethodSet(types.NewPointer(t)).Lookup(nil, method) != nil }
 	switch {
-	case types.Unalias(t).String() == module+"/bridge/client.Seconds": // TestPromiseProgramsSource checks that
+	case types.Unalias(t).String() == module+"/bridge/client.Seconds": // TestArchPromisedSource checks that
 		return []string{path + " number"}
 	case has("MarshalJSON") && !has("MarshalText"): // the Go type stands for its form
 		return []string{path + " " + types.TypeString(types.Unalias(t), (*types.Package).Name)}
