@@ -52,6 +52,9 @@ type Config struct {
 	Name   string          // this node's name for people, see roster.ValidName
 	Socket Socket          // open; the caller closes it after Run
 
+	// OtherBoard says that the state directory was made on another board. This process then yields
+	// to one with the same identity that does not say so. Default: it was not, or nobody knows.
+	OtherBoard bool
 	// Version is the software version that others see; default none.
 	Version string
 	// Join are addresses to join through, "HOST[:PORT]"; default none. Names

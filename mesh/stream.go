@@ -71,7 +71,7 @@ func (m *Mesh) acceptLoop(ctx context.Context, protocol string, to chan<- accept
 		if err != nil {
 			return
 		}
-		if m.trust.IsRemoved(from) {
+		if m.trust.IsRemoved(from) || !m.mayServe(ctx) {
 			conn.Close()
 			continue
 		}

@@ -33,6 +33,7 @@ type Options struct {
 	OnRemoved   func(identity.NodeID)      // see mesh.Config
 	Secret      identity.Secret            // default: the network's
 	StateDir    string                     // default: a new one
+	OtherBoard  bool                       // see mesh.Config
 	Addr        netip.AddrPort             // default: a new one
 	NAT         NAT                        // the router in front of it; default: none
 	Wall        func() time.Time           // its wall clock; default: the bubble's
@@ -109,7 +110,7 @@ func (n *Network) Start(name string, o Options) *Node {
 		newDevice = memwg.New
 	}
 	node.Mesh, err = mesh.New(mesh.Config{
-		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join,
+		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard,
 		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer, Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved, ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, Logger: o.Logger,
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{o.Addr.Addr()}, nil },
 	})

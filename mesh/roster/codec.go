@@ -28,10 +28,11 @@ type body struct {
 	HomeRelays []byte   `cbor:"11,keyasint,omitempty"`
 	Leaving    bool     `cbor:"12,keyasint,omitempty"`
 	Requires   uint64   `cbor:"13,keyasint,omitempty"`
+	Claim      []byte   `cbor:"14,keyasint,omitempty"`
 }
 
 // lastKnownKey is the largest key of body.
-const lastKnownKey = 13
+const lastKnownKey = 14
 
 var (
 	encoder = canonical.Encoder()
@@ -43,6 +44,7 @@ func encodeBody(r *Record) ([]byte, error) {
 	b := body{
 		Name: r.Name, Key: r.Key, WireGuard: r.WireGuard[:], Start: r.Start[:],
 		Epoch: r.Epoch, Sequence: r.Sequence, Version: r.Version, Relay: r.Relay, Leaving: r.Leaving, Requires: r.Requires,
+		Claim: r.Claim.encode(),
 	}
 	if r.KubeSpan.IsValid() {
 		b.KubeSpan = r.KubeSpan.AsSlice()
@@ -89,6 +91,10 @@ func decodeBody(data []byte) (Record, error) {
 	}
 	for hint := range slices.Chunk(b.HomeRelays, len(RelayHint{})) {
 		r.HomeRelays = append(r.HomeRelays, RelayHint(hint))
+	}
+	var err error
+	if r.Claim, err = decodeClaim(b.Claim); err != nil {
+		return Record{}, err
 	}
 	return r, r.check()
 }

@@ -31,12 +31,15 @@
 //	     absent: it goes on running
 //	13   requires: unsigned, the lowest protocol level (Level) that a member needs
 //	     to speak with this one; absent: any
+//	14   claim: bytes, flags (1) ‖ age in ms (8, big endian) ‖ the first 4 bytes of the
+//	     starts of 0 to 4 rivals. Flags: 1 other board, 2 met, 4 waiting. See Claim;
+//	     absent: the node is on its own board, and knows of no rival
 //
-// The largest record that this version writes has 450 bytes: 66 (name) + 2·35 (keys) + 18
+// The largest record that this version writes has 478 bytes: 66 (name) + 2·35 (keys) + 18
 // (start) + 2·10 (epoch, sequence) + 18 (KubeSpan) + 154 (endpoints) + 27
-// (version) + 2 (relay) + 8 (home relays) + 2 (leaving) + 1 (map) + 64 (signature).
+// (version) + 2 (relay) + 8 (home relays) + 2 (leaving) + 28 (claim) + 1 (map) + 64 (signature).
 // A record must fit into memberlist's 512 bytes of meta, and two records into the 1200
-// bytes of a join datagram. So 62 bytes are left to later versions.
+// bytes of a join datagram. So 34 bytes are left to later versions.
 //
 // Other keys, which must be unsigned integers, are allowed and ignored. Members verify the
 // body and pass it on byte for byte, so records of newer versions pass through older

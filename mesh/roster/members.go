@@ -13,7 +13,7 @@ import (
 // membersHeader is the first line of a members list. It contains the version of the format.
 const membersHeader = "serialspan members 1\n"
 
-// MaxMembers bounds a members list, in bytes: header + 4096·(2 + 450).
+// MaxMembers bounds a members list, in bytes: header + 4096·(2 + 512).
 const MaxMembers = len(membersHeader) + MaxRecords*(2+MaxWire)
 
 // ErrMembers is wrapped by every error of Unmarshal.

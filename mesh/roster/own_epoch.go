@@ -42,6 +42,8 @@ func (v Verdict) String() string {
 //
 // One OwnEpoch belongs to one process. The zero value is ready to use. It is
 // not safe for concurrent use.
+//
+// Deprecated: It can't tell which of two machines ran first. Package mesh decides by Claim.
 type OwnEpoch struct {
 	jumpedTo uint64 // 0: not jumped yet
 }

@@ -14,7 +14,7 @@ import (
 
 // Limits of a record.
 const (
-	// MaxWire bounds the wire form of a record, in bytes. This version writes at most 450;
+	// MaxWire bounds the wire form of a record, in bytes. This version writes at most 478;
 	// the rest is left to later ones.
 	MaxWire = 512
 	// MaxName bounds a node name, in bytes.
@@ -69,6 +69,7 @@ type Record struct {
 	HomeRelays []RelayHint           // best first, at most MaxHomeRelays; see the package comment
 	Leaving    bool                  // the node is being stopped properly; its next start has a later epoch
 	Requires   uint64                // the lowest Level that a member needs to speak with this one; 0: any
+	Claim      Claim                 // against other processes with this identity
 }
 
 // ValidName reports whether name may be a node name: 1 to MaxName bytes of
@@ -109,6 +110,9 @@ func (r *Record) check() error {
 	if len(r.HomeRelays) > MaxHomeRelays {
 		return fmt.Errorf("%w: %d relays, want at most %d", ErrRecord, len(r.HomeRelays), MaxHomeRelays)
 	}
+	if len(r.Claim.Rivals) > MaxRivals || r.Claim.Age < 0 {
+		return fmt.Errorf("%w: a claim of age %v with %d rivals, want at most %d", ErrRecord, r.Claim.Age, len(r.Claim.Rivals), MaxRivals)
+	}
 	for _, e := range r.Endpoints {
 		if err := checkEndpoint(e); err != nil {
 			return err
@@ -143,5 +147,6 @@ func (r *Record) clone() Record {
 	c.Key = slices.Clone(r.Key)
 	c.Endpoints = slices.Clone(r.Endpoints)
 	c.HomeRelays = slices.Clone(r.HomeRelays)
+	c.Claim.Rivals = slices.Clone(r.Claim.Rivals)
 	return c
 }

@@ -10,9 +10,11 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -46,6 +48,7 @@ func full() roster.Record {
 		Epoch: roster.MaxCount, Sequence: roster.MaxCount,
 		KubeSpan: netip.MustParseAddr("fd00::7"), Version: strings.Repeat("v", roster.MaxVersion),
 		Relay: true, HomeRelays: []roster.RelayHint{{1, 2}, {}, {255, 255}}, Leaving: true,
+		Claim: roster.Claim{OtherBoard: true, Met: true, Waiting: true, Age: 90 * time.Hour, Rivals: []roster.StartHint{{1}, {2}, {}, {255, 0, 0, 4}}},
 	}
 	for i := range roster.MaxEndpoints {
 		r.Endpoints = append(r.Endpoints, netip.AddrPortFrom(netip.MustParseAddr("2001:db8::1"), uint16(50000+i)))
@@ -81,7 +84,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			if got.Name != want.Name || !got.Key.Equal(want.Key) || got.WireGuard != want.WireGuard || got.Start != want.Start ||
 				got.Epoch != want.Epoch || got.Sequence != want.Sequence || got.KubeSpan != want.KubeSpan ||
 				!slices.Equal(got.Endpoints, want.Endpoints) || got.Version != want.Version ||
-				got.Relay != want.Relay || !slices.Equal(got.HomeRelays, want.HomeRelays) {
+				got.Relay != want.Relay || !slices.Equal(got.HomeRelays, want.HomeRelays) || !reflect.DeepEqual(got.Claim, want.Claim) {
 				t.Errorf("parsed %+v, want %+v", got, want)
 			}
 			if parsed.ID() != node(1).ID() || parsed.Hash() != sha256.Sum256(signed.Wire()) {
@@ -92,8 +95,8 @@ func TestRecordRoundTrip(t *testing.T) {
 			}
 		})
 	}
-	if n := len(sign(t, node(1), full()).Wire()); n != 450 {
-		t.Errorf("the largest record has %d bytes, doc.go says 450", n)
+	if n := len(sign(t, node(1), full()).Wire()); n != 478 {
+		t.Errorf("the largest record has %d bytes, doc.go says 478", n)
 	}
 }
 
@@ -270,6 +273,9 @@ func TestParseRefuses(t *testing.T) {
 		"duplicate key":       append(append([]byte{0xa7}, sound[1:]...), 0x06, 0x01),
 		"indefinite length":   append(append([]byte{0xbf}, sound[1:]...), 0xff),
 		"keys out of order":   canonicalButSwapped(sound),
+		"claim cut short":     with(14, make([]byte, 8)),
+		"half a rival":        with(14, make([]byte, 11)),
+		"five rivals":         with(14, make([]byte, 29)),
 		"tag in unknown":      with(20, cbor.Tag{Number: 99, Content: 1}),
 		"too deep in unknown": with(20, []any{[]any{[]any{[]any{[]any{}}}}}),
 	} {

@@ -12,6 +12,8 @@
 // While no other member is alive, it tries often at first, then every 30 s. Else it looks
 // every 30 s for seeds and members that are missing.
 //
+// A process completes no handshake while another one may have its identity (rivals.go).
+//
 // It also makes invitations, for machines that do not have the cluster secret yet, and
 // uses them (invite.go).
 //

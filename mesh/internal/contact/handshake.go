@@ -16,9 +16,9 @@ const maxUnanswered = 1024
 // Try begins a join handshake with an address. If that did not answer before, it tries an
 // older secret too: the member there may have missed a rotation.
 func (c *Contact) Try(to netip.AddrPort) {
-	c.tryWith(to, 0)
+	c.tryWith(to, netip.Addr{}, 0)
 	if older := c.olderKey(to); older > 0 {
-		c.tryWith(to, older)
+		c.tryWith(to, netip.Addr{}, older)
 	}
 }
 
@@ -33,7 +33,8 @@ func (c *Contact) olderKey(to netip.AddrPort) int {
 	return 0
 }
 
-func (c *Contact) tryWith(to netip.AddrPort, key int) {
+// tryWith begins a handshake from our address local, or from any if that is zero.
+func (c *Contact) tryWith(to netip.AddrPort, local netip.Addr, key int) {
 	first, err := c.join.BeginWith(c.now(), to, key)
 	if err != nil {
 		c.log.Warn("join handshake not begun", "endpoint", to, "err", err)
@@ -42,7 +43,7 @@ func (c *Contact) tryWith(to netip.AddrPort, key int) {
 	if first == nil {
 		return // the keys have changed since olderKey
 	}
-	if err := c.cfg.Socket.WriteTo(first, to, netip.Addr{}); err != nil {
+	if err := c.cfg.Socket.WriteTo(first, to, local); err != nil {
 		c.editSeeds([]netip.AddrPort{to}, func(s *seed) { s.Err = fmt.Errorf("join through %s: %w", s.Address, err) })
 	}
 }
@@ -69,6 +70,9 @@ func (c *Contact) expireLoop(ctx context.Context) {
 // Handle handles a join message that came from an address to one of ours.
 func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) {
 	r := c.join.Handle(c.now(), from, message)
+	if !c.mayGoOn(r, from, local) {
+		return
+	}
 	if r.Reply != nil {
 		_ = c.cfg.Socket.WriteTo(r.Reply, from, local) // else it is lost, as any datagram may be
 	}
@@ -92,6 +96,9 @@ func (c *Contact) handleDone(peer *join.Peer, local netip.Addr) {
 	c.cfg.Paths.JoinDone(id, peer.Addr, local)
 	c.cfg.Trust.Joined(peer.Old)
 	c.answered(id, peer.Addr)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	clear(c.turned)
 }
 
 func (c *Contact) handleRefusal(refused *join.RefusedError) {
@@ -105,6 +112,8 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 		return
 	case errors.Is(refused, join.ErrDuplicateIdentity):
 		c.cfg.OnDuplicate(refused.DuplicateRecord)
+		c.editSeeds(tried, func(s *seed) { s.Err = nil })
+		return
 	}
 	if refused.Side == join.There && !c.cfg.Trust.Refused(refused) {
 		return

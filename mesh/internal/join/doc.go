@@ -36,6 +36,9 @@
 //	              in use
 //	 7     1      from a guest only: its name
 //	 8     2      to a guest only: the text of the cluster secret
+//	 9     2      with key 4: 1 if the member passes questions on to the process
+//	              of that record, 2 if it takes that process for dead (HeldState)
+//	10     1      true if the joiner is starting (Config.Starting)
 //
 // Unknown keys are ignored.
 //

@@ -74,7 +74,7 @@ func (m *Machine) first(own roster.Signed, key Key) ([]byte, *outgoing, handshak
 	if err != nil {
 		return nil, nil, id, err
 	}
-	datagram, err := firstMessage(h, id, &payload{Version: protocolVersion, Record: own.Wire()})
+	datagram, err := firstMessage(h, id, &payload{Version: protocolVersion, Record: own.Wire(), Starting: m.config.Starting()})
 	if err != nil {
 		return nil, nil, id, err
 	}
@@ -183,7 +183,7 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	peer := &Peer{Record: record, Addr: from, SeenAs: decodeAddr(p.SeenAs), Initiator: true, Old: out.key.Use != UseCurrent}
 	held, err := roster.Parse(m.config.Secret.Cluster, p.Held)
 	if err == nil && held.ID() == m.config.Record().ID() && held.Hash() != out.sentRecord {
-		peer.TheirRecordOfUs = &held
+		peer.TheirRecordOfUs, peer.TakesUsFor = &held, p.State
 	}
 	return peer, nil
 }

@@ -35,6 +35,12 @@ type Config struct {
 	Record func() roster.Signed
 	// Held returns the newest record that this node holds of another. Default: none.
 	Held func(identity.NodeID) (roster.Signed, bool)
+	// HeldState says what this node thinks of the process that made that record. Default:
+	// HeldUnknown.
+	HeldState func(identity.NodeID) HeldState
+	// Starting reports whether this node has yet to learn which record the members hold of it.
+	// Default: it has not.
+	Starting func() bool
 	// Admit reports whether a node that holds the secret may be a member. It is called for
 	// joiners, and for the members that this node joins through. Default: all may.
 	Admit func(identity.NodeID) bool
@@ -57,17 +63,36 @@ type Peer struct {
 	Addr            netip.AddrPort // where its last message came from
 	SeenAs          netip.AddrPort // from which address it saw our message come; zero: unknown
 	TheirRecordOfUs *roster.Signed // the newest record that it holds of us, if not the one that we sent; else nil
+	TakesUsFor      HeldState      // what it thinks of the process that made that record
 	Initiator       bool           // we began the handshake
 	Old             bool           // the join key was of a secret that is not in use any more
+}
+
+// HeldState says what a member thinks of an earlier process of the joiner, whose record it holds.
+type HeldState uint64
+
+// The values are those on the wire.
+const (
+	HeldUnknown HeldState = iota // the member does not say
+	HeldAsked                    // it may run, and the member passes questions on to it
+	HeldDead                     // it has stopped answering
+)
+
+// Joiner is the sender of a message 1. It holds the secret, but has not proved that Record is its own.
+type Joiner struct {
+	Record   roster.Signed // that it has sent
+	Starting bool          // see Config.Starting
+	Old      bool          // the join key is of a secret that is not in use any more
 }
 
 // Result says what to do after a datagram. It is zero if there is nothing to do, as for a
 // datagram that does not open.
 type Result struct {
-	Reply   []byte // to send to where the datagram came from
-	Done    *Peer  // a handshake is complete with this peer
-	Refused error  // a *RefusedError: the sender holds the secret, but one side refused the other
-	Guest   string // name of a guest that gets the cluster secret by Reply
+	Reply   []byte  // to send to where the datagram came from
+	Joiner  *Joiner // Reply is message 2 for this joiner
+	Done    *Peer   // a handshake is complete with this peer
+	Refused error   // a *RefusedError: the sender holds the secret, but one side refused the other
+	Guest   string  // name of a guest that gets the cluster secret by Reply
 }
 
 // SourceJunk says how many datagrams from one source did not open.
@@ -125,6 +150,12 @@ func New(config Config) *Machine {
 	}
 	if config.Held == nil {
 		config.Held = func(identity.NodeID) (roster.Signed, bool) { return roster.Signed{}, false }
+	}
+	if config.HeldState == nil {
+		config.HeldState = func(identity.NodeID) HeldState { return HeldUnknown }
+	}
+	if config.Starting == nil {
+		config.Starting = func() bool { return false }
 	}
 	if config.Admit == nil {
 		config.Admit = func(identity.NodeID) bool { return true }

@@ -92,18 +92,22 @@ func (m *Machine) answerFirst(now time.Duration, from netip.AddrPort, src *sourc
 			break
 		}
 	}
-	reply, err := second(h, id, ourID, &payload{
+	answer := payload{
 		Version: protocolVersion,
 		Record:  own.Wire(),
 		SeenAs:  encodeAddr(from),
 		Held:    m.otherRecordOf(record.ID(), record),
-	})
+	}
+	if answer.Held != nil {
+		answer.State = m.config.HeldState(record.ID())
+	}
+	reply, err := second(h, id, ourID, &answer)
 	if err != nil {
 		return m.junk(src) // the ephemeral key is of low order
 	}
 	m.incoming[ourID] = &incoming{at: now, record: record, key: key, handshake: h}
 	m.stats.Answered++
-	return Result{Reply: reply}
+	return Result{Reply: reply, Joiner: &Joiner{Record: record, Starting: p.Starting, Old: key.Use != UseCurrent}}
 }
 
 // answerRefusal tells a joiner why it is refused, but nothing about this node.
@@ -120,7 +124,7 @@ func (m *Machine) answerRefusal(h *handshake, id handshakeID, code refusal, refu
 	return m.refuse(reply, refused)
 }
 
-// second makes message 2, at most 1 + 8 + 32 + 48 + 16 + (23 + 2·516) = 1160
+// second makes message 2, at most 1 + 8 + 32 + 48 + 16 + (25 + 2·516) = 1162
 // bytes.
 func second(h *handshake, theirs, ours handshakeID, p *payload) ([]byte, error) {
 	plain, err := p.encode()

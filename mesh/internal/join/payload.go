@@ -14,14 +14,16 @@ const protocolVersion = 1
 
 // payload is the CBOR map of all three messages; doc.go has the table.
 type payload struct {
-	Version uint64  `cbor:"1,keyasint,omitempty"`
-	Record  []byte  `cbor:"2,keyasint,omitempty"`
-	SeenAs  []byte  `cbor:"3,keyasint,omitempty"`
-	Held    []byte  `cbor:"4,keyasint,omitempty"`
-	Refusal refusal `cbor:"5,keyasint,omitempty"`
-	Newest  uint32  `cbor:"6,keyasint,omitempty"`
-	Name    string  `cbor:"7,keyasint,omitempty"`
-	Secret  []byte  `cbor:"8,keyasint,omitempty"`
+	Version  uint64    `cbor:"1,keyasint,omitempty"`
+	Record   []byte    `cbor:"2,keyasint,omitempty"`
+	SeenAs   []byte    `cbor:"3,keyasint,omitempty"`
+	Held     []byte    `cbor:"4,keyasint,omitempty"`
+	Refusal  refusal   `cbor:"5,keyasint,omitempty"`
+	Newest   uint32    `cbor:"6,keyasint,omitempty"`
+	Name     string    `cbor:"7,keyasint,omitempty"`
+	Secret   []byte    `cbor:"8,keyasint,omitempty"`
+	State    HeldState `cbor:"9,keyasint,omitempty"`
+	Starting bool      `cbor:"10,keyasint,omitempty"`
 }
 
 var (

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"net/netip"
 	"slices"
 	"sync"
 	"testing"
@@ -121,6 +122,9 @@ func (w *world) start() (m *members.Members, stop func()) {
 		},
 		Spread:     func() { w.mu.Lock(); defer w.mu.Unlock(); w.spread++ },
 		Forget:     func(identity.NodeID) {},
+		Broadcast:  func(string, []byte) {},
+		Ask:        func([]netip.AddrPort) {},
+		Rekey:      func() {},
 		OnOutdated: func() { w.outdated++ },
 		OnChange:   func() {},
 	})
@@ -175,26 +179,6 @@ func TestKeys(t *testing.T) {
 		synctest.Wait()
 		if want := []identity.NodeID{second.ID(), second.ID()}; !slices.Equal(w.exchanged, want) {
 			t.Errorf("memberships were exchanged with %v, want a second try with the new member", w.exchanged)
-		}
-	})
-}
-
-// A disk that remembers an older epoch than others do is corrected once. If it happens again, two
-// machines have one identity.
-func TestOwnEpoch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		m, stop := w.start()
-		defer stop()
-		m.Take(w.sign(0, 1, 8))
-		synctest.Wait()
-		if own, duplicate := m.Own(); own.Epoch != 9 || w.epoch != 9 || w.outdated != 1 || w.spread != 1 || duplicate {
-			t.Errorf("epoch %d, on disk %d, after somebody had one of epoch 8; outdated %d, spread %d, duplicate %v", own.Epoch, w.epoch, w.outdated, w.spread, duplicate)
-		}
-		m.Take(w.sign(0, 1, 20))
-		synctest.Wait()
-		if own, duplicate := m.Own(); own.Epoch != 9 || !duplicate {
-			t.Errorf("epoch %d, duplicate %v; want that the other machine is noticed", own.Epoch, duplicate)
 		}
 	})
 }

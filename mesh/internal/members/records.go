@@ -19,13 +19,11 @@ const (
 	forgetUnverified = 10 * time.Minute
 )
 
-// TakeJoined takes over the records that a completed join handshake has brought.
+// TakeJoined takes over the record that a completed join handshake has brought.
 func (m *Members) TakeJoined(peer *join.Peer) {
 	m.do(func() {
 		m.merge(peer.Record, true)
-		if peer.TheirRecordOfUs != nil {
-			m.merge(*peer.TheirRecordOfUs, false)
-		}
+		m.own.claim.meet(m.now())
 	})
 	if peer.Initiator {
 		m.exchangeWith(peer.Record.ID())
@@ -53,17 +51,12 @@ func (m *Members) ReadMeta(meta []byte) (gossip.Record, error) {
 // Take takes a record that somebody has passed on. Its signature is valid.
 func (m *Members) Take(s roster.Signed) { m.do(func() { m.merge(s, false) }) }
 
-// TakeDuplicate takes a record of another process that has this node's identity.
-func (m *Members) TakeDuplicate(s roster.Signed) { m.do(func() { m.merge(s, true) }) }
-
 // merge takes a record whose signature is valid: of a member, or of this node as others know it.
 // With verified, the member has shown that it holds the WireGuard key in it. mu is held.
 func (m *Members) merge(s roster.Signed, verified bool) {
 	id := s.ID()
 	if id == m.self {
-		if m.cfg.Roster.Merge(s) == roster.Own {
-			m.mergeOwn(s)
-		}
+		m.see(m.heldSighting(s))
 		return
 	}
 	if !m.cfg.Admits(id) {

@@ -1,0 +1,312 @@
+package mesh_test
+
+import (
+	"context"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// cloning is a cluster in which the disk of shed gets cloned. server talks with shed.
+type cloning struct {
+	t                   *testing.T
+	net                 *meshtest.Network
+	options             meshtest.Options // of shed
+	cloud, server, shed *meshtest.Node
+}
+
+var routers = map[string]meshtest.NATKind{"one network": meshtest.NoNAT, "routers": meshtest.Cone, "symmetric routers": meshtest.Symmetric}
+
+func newCloning(t *testing.T, net *meshtest.Network, router meshtest.NATKind) *cloning {
+	c := &cloning{t: t, net: net, cloud: net.Start("cloud", meshtest.Options{Relay: mesh.RelayOn})}
+	c.options = meshtest.Options{Protocols: []string{"chat/1"}, Join: []*meshtest.Node{c.cloud}, NAT: meshtest.NAT{Kind: router}}
+	c.server = net.Start("server", c.options)
+	c.shed = c.serve(net.Start("shed", c.options))
+	net.WaitFor(30*time.Second, "all to see all", allAlive(c.cloud, c.server, c.shed))
+	return c
+}
+
+// disk returns a copy of shed's state directory.
+func (c *cloning) disk() string {
+	dir := c.t.TempDir()
+	files, err := os.ReadDir(c.shed.Dir)
+	for _, f := range files {
+		var data []byte
+		if data, err = os.ReadFile(filepath.Join(c.shed.Dir, f.Name())); err == nil {
+			err = os.WriteFile(filepath.Join(dir, f.Name()), data, 0o600)
+		}
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return dir
+}
+
+// boot starts another machine from a disk.
+func (c *cloning) boot(disk string, otherBoard bool) *meshtest.Node {
+	o := c.options
+	o.StateDir, o.OtherBoard = disk, otherBoard
+	return c.serve(c.net.Start("shed", o))
+}
+
+// serve makes a machine answer each byte of a stream with the last byte of its address.
+func (c *cloning) serve(n *meshtest.Node) *meshtest.Node {
+	go func() {
+		for {
+			conn, _, err := n.Accept(context.Background(), "chat/1")
+			if err != nil {
+				return
+			}
+			go func() {
+				defer conn.Close()
+				for b := make([]byte, 1); err == nil; {
+					if _, err = conn.Read(b); err == nil {
+						_, err = conn.Write([]byte{markOf(n)})
+					}
+				}
+			}()
+		}
+	}()
+	return n
+}
+
+func markOf(n *meshtest.Node) byte { return n.Addr.Addr().As4()[3] }
+
+// answerer returns the mark of the machine that answers on a stream, 0 if none does.
+func answerer(conn net.Conn) byte {
+	conn.SetDeadline(time.Now().Add(5 * time.Second))
+	b := make([]byte, 1)
+	if _, err := conn.Write(b); err == nil {
+		io.ReadFull(conn, b)
+	}
+	return b[0]
+}
+
+// reaches reports whether a new stream from server to shed's identity leads to a machine.
+func (c *cloning) reaches(n *meshtest.Node) func() bool {
+	return func() bool {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		conn, err := c.server.Dial(ctx, n.Self(), "chat/1")
+		if err != nil {
+			return false
+		}
+		defer conn.Close()
+		return answerer(conn) == markOf(n)
+	}
+}
+
+func yielded(n *meshtest.Node) bool {
+	_, is := n.YieldedTo()
+	return is
+}
+
+// named reports whether all these nodes know of exactly these copies.
+func named(nodes []*meshtest.Node, copies ...*meshtest.Node) func() bool {
+	return func() bool {
+		for _, n := range nodes {
+			known := n.Copies()
+			if len(known) != len(copies) {
+				return false
+			}
+			for _, one := range copies {
+				if !slices.ContainsFunc(known, func(c mesh.Copy) bool { return c.Of == one.Self() && c.Addresses[0] == one.Addr.Addr() }) {
+					return false
+				}
+			}
+		}
+		return true
+	}
+}
+
+// The copies of a machine that runs disturb none of its streams, and all members know of them. One
+// takes over when the machine is gone, but not while its agent restarts.
+func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
+	for name, router := range routers {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCloning(t, meshtest.New(t, lan), router)
+				conn, err := c.server.Dial(t.Context(), c.shed.Self(), "chat/1")
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close()
+				one, two := c.boot(c.disk(), false), c.boot(c.disk(), false)
+				for range 300 {
+					if got := answerer(conn); got != markOf(c.shed) {
+						t.Fatalf("machine %d answers on the open stream, want %d", got, markOf(c.shed))
+					}
+					time.Sleep(200 * time.Millisecond)
+				}
+				if !named([]*meshtest.Node{c.cloud, c.server, c.shed}, one, two)() || !one.Status().Duplicate || !c.shed.Status().Duplicate {
+					t.Errorf("the server knows the copies %v, the original %v", c.server.Copies(), c.shed.Copies())
+				}
+				if at, is := one.YieldedTo(); !is || at[0] != c.shed.Addr.Addr() || c.shed.Status().Epoch != 1 {
+					t.Errorf("the copy has yielded to %v; the original is in epoch %d", at, c.shed.Status().Epoch)
+				}
+
+				c.shed.Stop()
+				time.Sleep(5 * time.Second)
+				c.shed = c.serve(c.shed.Restart())
+				time.Sleep(time.Minute)
+				if !yielded(one) || !yielded(two) || !c.reaches(c.shed)() || !named([]*meshtest.Node{c.server}, one, two)() {
+					t.Errorf("after a restart of the original: copies %v", c.server.Copies())
+				}
+
+				two.Crash()
+				c.net.WaitFor(15*time.Second, "the second copy to be forgotten", named([]*meshtest.Node{c.cloud, c.server, c.shed}, one))
+				c.shed.Crash()
+				took := c.net.WaitFor(25*time.Second, "the copy to take over", c.reaches(one))
+				t.Logf("the copy answers %v after the original's end", took)
+				if len(c.server.Copies()) > 0 || one.Status().Duplicate {
+					t.Errorf("copies at the end: %v", c.server.Copies())
+				}
+			})
+		})
+	}
+}
+
+// The recorded board takes its identity from a copy that started first, and gets it back after an
+// outage. So does the process that ran first.
+func TestCopyGivesTheIdentityBack(t *testing.T) {
+	for name, router := range routers {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCloning(t, meshtest.New(t, lan), router)
+				c.shed.Stop()
+				other := c.boot(c.disk(), true)
+				for range 3 { // so that its epoch is the later one
+					other.Stop()
+					other = c.serve(other.Restart())
+				}
+				c.net.WaitFor(5*time.Second, "the other board to answer", c.reaches(other))
+				time.Sleep(time.Minute)
+				c.shed = c.serve(c.shed.Restart())
+				c.net.WaitFor(2*time.Second, "the recorded board to answer", c.reaches(c.shed))
+				c.net.WaitFor(20*time.Second, "the other board to yield", named([]*meshtest.Node{c.cloud, c.server, c.shed}, other))
+				if !c.server.Copies()[0].OtherBoard {
+					t.Errorf("the server knows %v", c.server.Copies())
+				}
+
+				for range 2 {
+					rest := []*meshtest.Node{c.cloud, c.server, other}
+					c.net.Cut([]*meshtest.Node{c.shed}, rest)
+					c.net.WaitFor(time.Minute, "the copy to take over", c.reaches(other))
+					time.Sleep(time.Minute)
+					c.net.Heal([]*meshtest.Node{c.shed}, rest)
+					c.net.WaitFor(45*time.Second, "the original to be back", c.reaches(c.shed))
+					c.net.WaitFor(20*time.Second, "the copy to yield", func() bool { return yielded(other) })
+					other.AcceptBoard() // in the second round the boards are alike
+				}
+			})
+		})
+	}
+}
+
+// Somebody clones the only machine of a cluster, to make a second one.
+func TestCopyOfTheOnlyMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := meshtest.New(t, lan)
+		c := &cloning{t: t, net: net, shed: net.Start("shed", meshtest.Options{})}
+		time.Sleep(time.Second)
+		c.options.Join = []*meshtest.Node{c.shed}
+		other := c.boot(c.disk(), false)
+		time.Sleep(time.Minute)
+		if !yielded(other) || !named([]*meshtest.Node{c.shed}, other)() {
+			t.Errorf("the copy has yielded: %v; the original knows %v", yielded(other), c.shed.Copies())
+		}
+	})
+}
+
+// However machines with one identity start, and whatever is lost, one of them ends up with it.
+func TestOneOfManyCopiesWins(t *testing.T) {
+	for seed := range seeds.Few(t, 6) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			link := meshtest.Link{Delay: time.Duration(1+random.IntN(100)) * time.Millisecond, Loss: 0.05 * random.Float64()}
+			c := newCloning(t, meshtest.NewSeeded(t, link, seed), meshtest.NATKind(random.IntN(3)))
+			c.shed.Crash()
+			var all, recorded []*meshtest.Node
+			for range 2 + random.IntN(3) {
+				otherBoard := random.IntN(3) == 0
+				all = append(all, c.boot(c.disk(), otherBoard))
+				if !otherBoard {
+					recorded = append(recorded, all[len(all)-1])
+				}
+				time.Sleep(time.Duration(random.IntN(2)*random.IntN(3000)) * time.Millisecond)
+			}
+			time.Sleep(time.Minute)
+			holders := slices.DeleteFunc(slices.Clone(all), yielded)
+			if len(holders) != 1 || len(recorded) > 0 && !slices.Contains(recorded, holders[0]) {
+				t.Fatalf("%d of %d machines hold the identity, or one on another board does", len(holders), len(all))
+			}
+			epoch := holders[0].Status().Epoch
+			time.Sleep(time.Minute)
+			c.net.WaitFor(10*time.Second, "the winner to answer", c.reaches(holders[0]))
+			if now := holders[0].Status().Epoch; now != epoch {
+				t.Errorf("the winner went from epoch %d to %d: the machines still fight", epoch, now)
+			}
+		})
+	}
+}
+
+// A start waits for no earlier process, unless that may still run at another address.
+func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
+	const quick, asked = 500 * time.Millisecond, 2 * time.Second
+	for _, row := range []struct {
+		what                   string
+		crash, restored, moved bool
+		off, limit             time.Duration
+	}{
+		{what: "restart", limit: quick},
+		{what: "restart at another address", moved: true, limit: quick},
+		{what: "crash", crash: true, limit: quick},
+		{what: "restored disk", crash: true, restored: true, limit: quick},
+		{what: "restored disk on another machine", crash: true, restored: true, moved: true, off: 2 * time.Minute, limit: quick},
+		{what: "crash, and at once another address", crash: true, moved: true, limit: asked},
+	} {
+		for name, router := range routers {
+			t.Run(row.what+", "+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := newCloning(t, meshtest.New(t, lan), router)
+					o := c.options
+					o.StateDir, o.Addr = c.disk(), c.shed.Addr
+					for range 2 {
+						c.shed.Stop()
+						c.shed = c.serve(c.shed.Restart())
+						c.net.WaitFor(5*time.Second, "the machine to answer", c.reaches(c.shed))
+					}
+					time.Sleep(5 * time.Second)
+					if row.crash {
+						c.shed.Crash()
+					}
+					c.shed.Stop()
+					if !row.restored {
+						o.StateDir = c.shed.Dir
+					}
+					if row.moved {
+						o.Addr = netip.AddrPort{}
+					}
+					time.Sleep(row.off)
+					again := c.net.Start("shed", o)
+					took := c.net.WaitFor(row.limit, "the machine to be a member", func() bool {
+						m, _ := c.cloud.Member(again)
+						return m.Epoch > 3 && m.State == mesh.Alive && again.State(c.cloud) == mesh.Alive
+					})
+					t.Logf("a member after %v", took)
+				})
+			})
+		}
+	}
+}

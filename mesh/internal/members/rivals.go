@@ -1,0 +1,158 @@
+package members
+
+import (
+	"context"
+	"net/netip"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/join"
+	"github.com/serialspan/serialspan/mesh/roster"
+)
+
+// MayComplete looks at the record of this node that the peer of a handshake holds. It reports
+// whether this process may complete the handshake: the peer would take it for the node then.
+func (m *Members) MayComplete(peer *join.Peer) (may bool) {
+	m.do(func() {
+		m.own.seenAs = peer.SeenAs
+		if held := peer.TheirRecordOfUs; held != nil {
+			s := m.heldSighting(*held)
+			s.ended, s.relayed = s.ended || peer.TakesUsFor == join.HeldDead, peer.TakesUsFor != join.HeldUnknown
+			m.see(s)
+		}
+		may = m.own.claim.standing == holding
+	})
+	return may
+}
+
+// heldSighting describes a record of this node that a member holds; mu is held.
+func (m *Members) heldSighting(held roster.Signed) sighting {
+	record := held.Record()
+	return sighting{record: record, held: true, ended: record.Leaving || samePlace(record, m.own.Record, m.own.seenAs)}
+}
+
+// TakeDuplicate takes the record of another process with this node's identity, which has just
+// answered a handshake.
+func (m *Members) TakeDuplicate(s roster.Signed) {
+	m.do(func() { m.see(sighting{record: s.Record(), proven: true}) })
+}
+
+// see judges a record of this node; mu is held.
+func (m *Members) see(s sighting) {
+	if s.record.Start == m.own.Start {
+		return
+	}
+	was := m.own.claim.standing
+	m.react(was, m.own.claim.see(m.now(), m.own.Record, s))
+}
+
+// react carries out what the claim has decided. was is its standing before. mu is held.
+func (m *Members) react(was standing, r reaction) {
+	c := &m.own.claim
+	switch {
+	case c.standing == waiting && was != waiting:
+		m.log.Error("another machine runs with this node's identity, so this one stays out of the cluster", "node", m.self.Short())
+	case c.standing != waiting && was == waiting:
+		m.log.Info("the other machine with this node's identity is gone, so this one joins the cluster", "node", m.self.Short())
+	case r.epoch > 0 && r.rekey:
+		m.log.Warn("another process has used this node's identity, going on in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
+	case r.epoch > 0:
+		m.log.Warn("state directory is older than the mesh remembers, going on in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
+	}
+	if r.epoch > 0 {
+		m.setEpoch(r.epoch)
+	}
+	if r.rekey {
+		m.later(m.cfg.Rekey)
+	}
+	if r.sign {
+		m.publish()
+	}
+	if r.ask {
+		addresses := c.addresses()
+		m.later(func() { m.cfg.Ask(addresses) })
+	}
+	if r.resume {
+		m.later(m.cfg.OnOutdated)
+	}
+	if c.standing != was {
+		m.Changed()
+		select {
+		case m.standingChanged <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// claimLoop asks rivals when it is due. It sleeps while this process holds its identity.
+func (m *Members) claimLoop(ctx context.Context) {
+	for {
+		var due <-chan time.Time
+		m.do(func() {
+			c := &m.own.claim
+			was := c.standing
+			m.react(was, c.tick(m.now(), m.own.Record))
+			if at, ok := c.next(m.now()); ok {
+				due = time.After(at - m.now())
+			}
+		})
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.standingChanged:
+		case <-due:
+			m.cfg.OnChange() // the probation may have ended
+		}
+	}
+}
+
+// Standing reports whether this process may speak as its node, and whether it has yet to learn
+// from a member if another process does.
+func (m *Members) Standing() (holds, starting bool) {
+	m.do(func() {
+		c := &m.own.claim
+		// An identity in its first epoch has never been on another disk.
+		holds, starting = c.standing == holding, c.standing != holding || !c.met && m.own.Epoch > 1
+	})
+	return holds, starting
+}
+
+// Serves reports whether streams of other members may be answered now. If not, they are refused
+// if yielded, and else wait for a moment.
+func (m *Members) Serves() (serves, yielded bool) {
+	m.do(func() { serves, yielded = m.own.claim.serves(m.now()), m.own.claim.standing == waiting })
+	return serves, yielded
+}
+
+// Winner returns the addresses of the process to which this one has yielded. ok is false if it
+// has not.
+func (m *Members) Winner() (addresses []netip.Addr, ok bool) {
+	m.do(func() {
+		if c := &m.own.claim; c.standing == waiting {
+			addresses, ok = ownAddresses(c.winner.record, m.own.Record), true
+		}
+	})
+	return addresses, ok
+}
+
+// AcceptBoard makes the board that this process runs on the node's own.
+func (m *Members) AcceptBoard() {
+	m.do(func() {
+		if m.own.claim.otherBoard {
+			m.own.claim.otherBoard = false
+			m.publish()
+			m.Changed()
+		}
+	})
+}
+
+// HeldState says what this node thinks of the process whose record it holds of a member.
+func (m *Members) HeldState(id identity.NodeID) join.HeldState {
+	state := join.HeldAsked
+	m.do(func() {
+		if l := m.liveness[id]; l.gossipDead && !l.pathAnswers {
+			state = join.HeldDead
+		}
+	})
+	return state
+}
