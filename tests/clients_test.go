@@ -31,7 +31,7 @@ func nodeModules(t testing.TB) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, err := cache.Dir(fmt.Sprintf("clients-%x", sha256.Sum256(lock))[:20], func(dir string) error {
+	dir, err := cache.Dir(fmt.Sprintf("clients-%x", sha256.Sum256(append(lock, makeIndex...)))[:20], func(dir string) error {
 		return installModules(t.Context(), dir)
 	})
 	if err != nil {
@@ -39,6 +39,10 @@ func nodeModules(t testing.TB) string {
 	}
 	return filepath.Join(dir, "node_modules")
 }
+
+// makeIndex has Z-Wave JS write the index of its device files. Otherwise the first drivers would
+// all make it at once, which takes much of the time that they have to get ready.
+const makeIndex = `import {ConfigManager} from "@zwave-js/config"; await new ConfigManager().loadDeviceIndex()`
 
 // installModules installs in dir what the lock file names.
 func installModules(ctx context.Context, dir string) error {
@@ -66,6 +70,11 @@ func installModules(ctx context.Context, dir string) error {
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("npm ci: %w\n%s", err, out)
+	}
+	cmd = exec.CommandContext(ctx, "node", "--input-type=module", "--eval", makeIndex)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("make the device index of Z-Wave JS: %w\n%s", err, out)
 	}
 	return nil
 }

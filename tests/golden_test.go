@@ -34,11 +34,11 @@ var golden = []struct{ pkg, file, test string }{
 	{"cmd/serialspan/internal/control", "status.json", "TestGolden"},
 }
 
-// lastDigit finds the last digit of a file that is not in a comment.
-var lastDigit = regexp.MustCompile(`(?s)^(?:.*\n)?[^#\n]*([0-9])`)
+// upToLastDigit finds each line up to its last digit that is not in a comment.
+var upToLastDigit = regexp.MustCompile(`(?m)^[^#\n]*[0-9]`)
 
-// TestGoldenBytesAreChecked changes one digit in a copy of each golden file. The package's test
-// must pass before that, and fail after it.
+// TestGoldenBytesAreChecked changes a digit in each line of a copy of each golden file. The
+// package's test must pass before that, and fail after it.
 func TestGoldenBytesAreChecked(t *testing.T) {
 	t.Parallel()
 	for _, g := range golden {
@@ -62,11 +62,12 @@ func TestGoldenBytesAreChecked(t *testing.T) {
 			says("PASS")
 			path := filepath.Join(dir, "testdata", g.file)
 			text, err := os.ReadFile(path)
-			at := lastDigit.FindSubmatchIndex(text)
-			if err != nil || at == nil {
-				t.Fatalf("%s has no bytes: %v", g.file, err)
+			if err != nil {
+				t.Fatal(err)
 			}
-			text[at[2]] ^= 1 // still a digit
+			for _, at := range upToLastDigit.FindAllIndex(text, -1) {
+				text[at[1]-1] ^= 1 // still a digit
+			}
 			if err := os.WriteFile(path, text, 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -47,7 +47,7 @@ func TestGrafana(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(string(file), "check", "rules")
+	run(string(file), "check", "rules", "/dev/stdin")
 
 	alerts, err := os.ReadFile("../deploy/grafana/alerts.yaml")
 	if err != nil {

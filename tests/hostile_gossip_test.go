@@ -94,7 +94,6 @@ const sentToUninvolved = 64 << 10
 // at the addresses of somebody who has nothing to do with it. He is left in peace,
 // and a node that joins meanwhile has what it came for.
 func TestHostileInvented(t *testing.T) {
-	t.Parallel()
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	hub := lab.StartAgent(t, nil, "hub", secret, lab.Settings{"mesh": loopback})
 	status, err := hub.Client().Status(t.Context())
