@@ -1,0 +1,152 @@
+package members
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/roster"
+)
+
+// process is a claim with its record, driven as rivals.go does.
+type process struct {
+	claim
+	own roster.Record
+	now time.Duration
+}
+
+func newProcess(start byte, epoch uint64) *process {
+	return &process{claim: claim{start: roster.Start{start}}, own: roster.Record{Start: roster.Start{start}, Epoch: epoch, Sequence: 1}}
+}
+
+func (p *process) react(r reaction) {
+	if r.epoch > 0 {
+		p.own.Epoch, p.own.Sequence = r.epoch, 0
+	}
+	if r.sign {
+		p.own.Sequence++
+		p.own.Claim = p.wire(p.now)
+	}
+}
+
+func (p *process) sees(s sighting) { p.react(p.see(p.now, p.own, s)) }
+
+func (p *process) passes(d time.Duration) {
+	for end := p.now + d; p.now < end; {
+		p.now += 50 * time.Millisecond
+		p.react(p.tick(p.now, p.own))
+	}
+}
+
+// A bad member can show old records of a node, and say anything about them. That delays the node's
+// start by some seconds at most, and a node that waits no longer than its patience.
+func TestOldRecordsSilenceNobody(t *testing.T) {
+	p := newProcess(1, 200)
+	for i := range 100 {
+		old := newProcess(byte(100+i), uint64(100+i)).own
+		old.Claim = roster.Claim{Met: true, Age: time.Hour, Rivals: []roster.StartHint{{2}}}
+		p.sees(sighting{record: old, held: true, relayed: true})
+		if p.passes(time.Second); p.now > maxUnanswered*2*askFor && !p.serves(p.now) {
+			t.Fatalf("after %v the node does not serve", p.now)
+		}
+	}
+
+	winner := roster.Record{Start: roster.Start{2}, Epoch: 7, Sequence: 9, Claim: roster.Claim{Met: true, Rivals: []roster.StartHint{{1}}}}
+	for i := range 2 * int(goneAfter/time.Second) {
+		p.sees(sighting{record: winner, held: true, relayed: true})
+		if (p.standing == waiting) != (i < int(goneAfter/time.Second)) {
+			t.Fatalf("%d s after the only answer the standing is %d", i, p.standing)
+		}
+		p.passes(time.Second)
+	}
+}
+
+// Members of 0.1.0 pass no question on. A copy that can't reach the original then takes its place,
+// but serves nobody until the original has taken it back. It tries that less and less often.
+func TestMembersThatPassNothingOn(t *testing.T) {
+	original, clone := newProcess(1, 5), newProcess(2, 6)
+	original.meet(0)
+	original.passes(time.Hour)
+	for _, patience := range []time.Duration{goneAfter, 2 * goneAfter, 4 * goneAfter} {
+		clone.sees(sighting{record: original.own, held: true})
+		clone.passes(askFor)
+		clone.meet(clone.now)
+		if clone.passes(2 * time.Second); clone.standing != holding || clone.serves(clone.now) || clone.own.Epoch <= original.own.Epoch {
+			t.Fatalf("standing %d, serves %v, epoch %d", clone.standing, clone.serves(clone.now), clone.own.Epoch)
+		}
+		original.sees(sighting{record: clone.own, held: true})
+		clone.sees(sighting{record: original.own, held: true})
+		clone.passes(patience - time.Second)
+		if clone.standing != waiting || original.standing != holding || original.own.Epoch <= clone.own.Epoch {
+			t.Fatalf("the copy's standing is %d, the original's %d", clone.standing, original.standing)
+		}
+		clone.passes(time.Second)
+	}
+}
+
+// An original of 0.1.0 answers handshakes, but no questions.
+func TestRivalThatAnswersOnlyHandshakes(t *testing.T) {
+	original, clone := newProcess(1, 5), newProcess(2, 6)
+	clone.sees(sighting{record: original.own, held: true})
+	for range 60 {
+		clone.sees(sighting{record: original.own, proven: true})
+		if clone.passes(time.Second); clone.standing == holding {
+			t.Fatalf("the copy holds the identity after %v", clone.now)
+		}
+	}
+	if clone.passes(goneAfter); !clone.serves(clone.now) {
+		t.Error("the copy does not go on when the original is gone")
+	}
+}
+
+// Two that are nearly of one age each take themselves for the older, since records take time.
+func TestEqualAgesAreDecided(t *testing.T) {
+	for lead := -3 * time.Second; lead <= 3*time.Second; lead += 150 * time.Millisecond {
+		for _, delay := range []time.Duration{50 * time.Millisecond, time.Second} {
+			one, two := newProcess(1, 5), newProcess(2, 5)
+			one.meet(0)
+			two.meet(0)
+			one.now, two.now = time.Minute+lead, time.Minute
+			for range 12 { // their records cross each time
+				ofOne, ofTwo := one.own, two.own
+				one.passes(delay)
+				two.passes(delay)
+				one.sees(sighting{record: ofTwo, held: true})
+				two.sees(sighting{record: ofOne, held: true})
+			}
+			if (one.standing == waiting) == (two.standing == waiting) || lead.Abs() > delay && (two.standing == waiting) != (lead > 0) {
+				t.Errorf("lead %v, delay %v: the standings are %d and %d", lead, delay, one.standing, two.standing)
+			}
+		}
+	}
+}
+
+func TestSamePlace(t *testing.T) {
+	at := func(endpoints ...string) (r roster.Record) {
+		for _, e := range endpoints {
+			r.Endpoints = append(r.Endpoints, netip.MustParseAddrPort(e))
+		}
+		return r
+	}
+	const home, other, router = "192.168.1.10:51821", "192.168.1.30:51821", "203.0.113.1:51821"
+	for _, row := range []struct {
+		what         string
+		earlier, own roster.Record
+		seenAs       string
+		same         bool
+	}{
+		{"the same address", at(home), at(), home, true},
+		{"another address", at(home), at(other), other, false},
+		{"the same bridge on both", at(home, "10.42.0.1:51821"), at(other, "10.42.0.1:51821"), other, false},
+		{"the router has chosen another port", at(home, router), at(home), "203.0.113.1:7", true},
+		{"another machine behind that router", at(home, router), at(other), "203.0.113.1:7", false},
+		{"the same private address at another site", at(home, router), at(home), "203.0.113.2:51821", false},
+		{"seen on the link", at(home), at(home), "[fe80::1]:51821", true},
+		{"another temporary address", at(home, "[2001:db8::1]:51821"), at(home), "[2001:db8::2]:51821", true},
+		{"another site, by IPv6", at(home, "[2001:db8::1]:51821"), at(home), "[2001:db8:1::2]:51821", false},
+	} {
+		if got := samePlace(row.earlier, row.own, netip.MustParseAddrPort(row.seenAs)); got != row.same {
+			t.Errorf("%s: %v", row.what, got)
+		}
+	}
+}
