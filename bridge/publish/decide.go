@@ -16,6 +16,9 @@ import (
 // decide adds a choice for a port, and returns the port. what is as for portNamed. Settings
 // that the new choice leaves out come from the earlier choice for this port.
 func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidate, error) {
+	if v.config.OnlyKnown && !choice.Unpublished {
+		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
+	}
 	c, err := v.portNamed(what, !choice.Unpublished)
 	if err != nil {
 		return c, err

@@ -155,7 +155,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 			c.Path = s.RulePath // not its tty, which another stick may have now
 		}
 		w, by := v.choose(c)
-		if s.isPublished = by != ""; s.isPublished {
+		if s.isPublished = by != ""; s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
 		if s.isHere() {

@@ -152,6 +152,8 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 		switch {
 		case one.By == "":
 			one.By, one.Why, one.Next = v.whyNot(s.Candidate)
+		case v.withholds(s):
+			one.Why, one.Next = whyWithheld, nextWithheld
 		case s.Name == "":
 			one.Why = "it waits some seconds for its name: the stick that has this name may still appear"
 		default:

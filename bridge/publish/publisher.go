@@ -30,6 +30,9 @@ type Config struct {
 	// Names are the sticks that have names on this machine, as the last process saved them by
 	// OnNames.
 	Names []Named
+	// OnlyKnown limits the devices to the sticks of Names that have a unique serial number, until
+	// AcceptAll. On another board, a port or a path leads to another stick. Default: no limit.
+	OnlyKnown bool
 	// OnNames is called with all named sticks when one has changed, to save them. Default: a
 	// restart forgets them.
 	OnNames func([]Named)
