@@ -177,6 +177,9 @@ func (r *Registry) stillAt(opened Opened) []Status {
 
 // away returns the error for a device that is unplugged.
 func (r *Registry) away(query string, s Status) error {
+	if !s.OwnerAlive {
+		return r.offline(query, s)
+	}
 	e := &AwayError{Query: query, Device: s}
 	h := s.Device.Hardware
 	for name, other := range r.owners[s.Owner].entries {
@@ -189,7 +192,10 @@ func (r *Registry) away(query string, s Status) error {
 }
 
 func (r *Registry) ambiguous(query string, fit []Status) error {
-	return &AmbiguousError{Query: query, Sticks: len(fit), Candidates: r.places(fit)}
+	e := &AmbiguousError{Query: query, Sticks: len(fit), Candidates: r.places(fit)}
+	online := r.places(slices.DeleteFunc(slices.Clone(fit), func(s Status) bool { return !s.OwnerAlive }))
+	e.Offline = slices.DeleteFunc(slices.Clone(e.Candidates), func(place string) bool { return slices.Contains(online, place) })
+	return e
 }
 
 // maxPlaces bounds the devices that an error lists: a bad member can publish thousands.

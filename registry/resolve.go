@@ -61,12 +61,15 @@ type AwayError struct {
 	// the same node. A person may have replaced the missing stick by it. Empty: there
 	// is none.
 	Substitute string
+	// Online has up to 8 devices that are plugged in at other nodes, if the owner is not alive. The
+	// owner may have been reinstalled as one of these nodes, but only a person knows that.
+	Online []Status
 }
 
 func (e *AwayError) Error() string {
 	node := nodeText(e.Device.OwnerName, e.Device.Owner)
 	if !e.Device.OwnerAlive {
-		return fmt.Sprintf("device %q is away: its node %s cannot be reached; switch that machine on, or look at its agent and network", e.Query, node)
+		return e.offlineText()
 	}
 	if why := e.Device.Device.Detail; why != "" && !strings.HasPrefix(why, "unplugged") {
 		return fmt.Sprintf("device %q is away: its node %s says: %s", e.Query, node, why)
@@ -87,6 +90,8 @@ type AmbiguousError struct {
 	Sticks int // how many fit
 	// Candidates has queries that find exactly one of the devices, for up to 8 of them.
 	Candidates []string
+	// Offline has those of Candidates whose nodes are not alive.
+	Offline []string
 }
 
 func (e *AmbiguousError) Error() string {
@@ -97,6 +102,9 @@ func (e *AmbiguousError) Error() string {
 	text := fmt.Sprintf("device %q is ambiguous: %d sticks have %s; open one of %s", e.Query, e.Sticks, what, strings.Join(e.Candidates, ", "))
 	if e.Sticks > len(e.Candidates) {
 		text += ", or another of `serialspan devices`"
+	}
+	if len(e.Offline) > 0 {
+		text += "; offline: " + strings.Join(e.Offline, ", ")
 	}
 	return text
 }
@@ -150,7 +158,7 @@ func (r *Registry) Resolve(query string, opened *Opened) (Status, error) {
 			return place, nil
 		}
 	}
-	return Status{}, &AwayError{Query: query, Device: places[0]}
+	return Status{}, r.Offline(query, places[0])
 }
 
 // nodesNamed returns the nodes that fit the node of a query, ordered by NodeID. They have

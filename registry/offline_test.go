@@ -1,0 +1,39 @@
+package registry_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/registry"
+)
+
+// The node of a stick is dead, and another node has a stick of that name.
+func TestAdviceForADeadOwner(t *testing.T) {
+	old, other := ident(0).ID(), ident(3).ID()
+	radio := registry.Device{Name: "lock", Hardware: registry.Hardware{Path: "/dev/ttyAMA0"}}
+	opened := &registry.Opened{Owner: old, Name: "lock", Hardware: radio.Hardware}
+	accept := "serialspan accept lock@" + other.String()
+	for _, row := range []struct {
+		what, node, query string
+		opened            *registry.Opened
+		is                error
+		has, lacks        string
+	}{
+		{"reinstalled", "garage", "lock", opened, registry.ErrAway, "is online, but may be another stick; only if you reinstalled it: " + accept, "switch"},
+		{"another node", "shed", "lock", opened, registry.ErrAway, "only if you reinstalled it, or moved the stick: " + accept, "is offline"},
+		{"named by NodeID", "garage", "lock@" + old.String(), nil, registry.ErrAway, "replace the old NodeID by " + other.String(), "accept"},
+		{"a first open", "garage", "lock", nil, registry.ErrAmbiguous, "; offline: lock@" + old.String(), "lock@garage"},
+	} {
+		r := node(t, 5)
+		deliver(t, publish(t, node(t, 0), radio), r)
+		deliver(t, publish(t, node(t, 3), radio), r)
+		all := members(0)
+		all[other] = registry.MemberView{Name: row.node, Alive: true}
+		r.SetMembers(all)
+		_, err := r.Resolve(row.query, row.opened)
+		if !errors.Is(err, row.is) || !strings.Contains(err.Error(), row.has) || strings.Contains(err.Error(), row.lacks) {
+			t.Errorf("%s: %v", row.what, err)
+		}
+	}
+}
