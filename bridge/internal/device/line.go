@@ -96,12 +96,18 @@ func (d *Device) catchUpLineLocked(port slot.Port, opened line.Settings) {
 }
 
 // followRuleLocked updates the kept line settings after the rule's have changed. Those that a
-// present writer has set stay, but a PTY cannot have set data bits and parity. mu is held.
+// present writer has set stay, but a PTY cannot have set data bits and parity. If the result
+// differs from the port's, all consumers are told. mu is held.
 func (d *Device) followRuleLocked() {
 	switch writers, _ := split(d.leases); {
 	case len(writers) == 0:
 		d.override.line = line.Settings{}
 	case !d.override.line.IsZero() && !slices.ContainsFunc(writers, func(l *lease) bool { return !l.frameless }):
 		d.override.line = d.override.line.WithFrameOf(d.ruleLineLocked())
+	}
+	if now, port := d.lineLocked(nil), d.slot.Current(); port == nil || port.Line() != now {
+		for _, l := range d.leases {
+			l.link.OfferControl(session.Control{Kind: session.KindFailed, Line: now.String(), Text: "set by the device's rule"})
+		}
 	}
 }
