@@ -1,6 +1,18 @@
 package attach
 
-import "os"
+import (
+	"os"
+
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// WantedLine returns the line settings that an application has set on a PTY, as far as the Attacher
+// has noticed.
+func (a *Attacher) WantedLine(id string) line.Settings {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.attachments[id].wantedLine()
+}
 
 // IsRunning reports whether Run has begun and not ended.
 func (a *Attacher) IsRunning() bool {

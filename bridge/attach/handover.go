@@ -155,8 +155,8 @@ func (t *attachment) setStored(k *storedPTY) {
 // saveRecord writes the present state of the attachment to its record.
 func (t *attachment) saveRecord() {
 	t.mu.Lock()
+	defer t.mu.Unlock() // during the write, so that an older record cannot replace a newer one
 	k, u, r := t.stored, t.use, t.recordLocked()
-	t.mu.Unlock()
 	if u != nil {
 		r.InUse, r.Session = true, u.Link().ID
 	}

@@ -50,9 +50,7 @@ func (t *attachment) firstLine(ctx context.Context) line.Settings {
 
 // show brings an untouched PTY up to date.
 func (t *attachment) show(tty *pty.PTY) {
-	if t.wantedLine().IsZero() {
-		tty.Show(cmp.Or(t.spec.Line, t.attacher.memory.line(t.spec.Device)))
-	}
+	tty.Show(cmp.Or(t.spec.Line, t.attacher.memory.line(t.spec.Device)))
 }
 
 // followRule keeps the memory and the PTY up to date with the device's rule, until ctx is done.

@@ -28,7 +28,7 @@ func (u *Use) isLineQueued(s line.Settings) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	_, connected := u.link.View()
-	return !connected && u.line == s.String() && (u.restate || u.isLinePendingLocked())
+	return !connected && u.line == s.String() && u.isLinePendingLocked()
 }
 
 // isLinePendingLocked reports whether the owner has not acknowledged the latest line settings

@@ -74,7 +74,7 @@ type PTY struct {
 	readPark   func(fd uintptr) bool
 	framing    line.Settings // has the data bits and parity of the events
 	last       Event         // the settings of the last event
-	touched    bool          // an app has set the modes since Open or Adopt
+	touched    bool          // an app has set the modes
 	modes      unix.Termios  // the modes that Read found last
 	modesSince time.Time     // when the modes last changed, or an app opened the terminal
 	held       []byte        // bytes that Read returns before the last of heldEvents

@@ -9,14 +9,17 @@ import (
 )
 
 // Show makes an untouched terminal show these settings, as soon as no app has it open. Read does
-// that, and returns LineShown. Show does nothing if an app has set the terminal since Open or
-// Adopt, or if s is not valid. It does not block.
+// that, and returns LineShown. Show does nothing if s is not valid. It does not block.
 func (p *PTY) Show(s line.Settings) {
 	if s.Check() == nil {
 		p.toShow.Store(&s)
 		p.watch.signal()
 	}
 }
+
+// MarkTouched says that the terminal's settings come from an app, which set them before Open or
+// Adopt. Call it before the first Read.
+func (p *PTY) MarkTouched() { p.touched = true }
 
 // refresh gives an untouched, closed terminal the settings s. It returns no event if an app has
 // opened the terminal meanwhile.

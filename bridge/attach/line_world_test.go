@@ -1,0 +1,452 @@
+package attach_test
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// lineWorld has an owner with one stick, a registry, and consumers with real PTYs. The stick notes
+// the line settings of each byte. It runs in real time, since synctest cannot wait for a PTY.
+type lineWorld struct {
+	t       *testing.T
+	log     lockedBuffer
+	rule    profile.Rule
+	old     bool // the registry has no RuleLine, as with an owner of 0.1.0
+	rescan  chan struct{}
+	endNode func() // ends the owner
+
+	mu        sync.Mutex
+	publisher *publish.Publisher // nil: the owner is down
+	serve     func(net.Conn, identity.NodeID)
+	cut       bool // consumers reach neither owner nor registry
+	streams   []*bridgetest.Stream
+	entry     registry.Device
+	watchers  map[chan struct{}]bool
+	unplugged bool
+	port      *stickPort // the last one that was opened
+	got       []line.Settings
+}
+
+func newLineWorld(t *testing.T, rule profile.Rule) *lineWorld {
+	rule.Match, rule.Name, rule.Hold = profile.Match{VID: bridgetest.Zwave.Hardware.VID}, "lab", time.Minute
+	w := &lineWorld{t: t, rule: rule, rescan: make(chan struct{}, 1), watchers: map[chan struct{}]bool{}}
+	w.startOwner()
+	t.Cleanup(func() {
+		w.stopOwner()
+		if t.Failed() {
+			t.Log("\n" + w.log.String())
+		}
+	})
+	return w
+}
+
+func (w *lineWorld) logger(node string) *slog.Logger {
+	return slog.New(slog.NewTextHandler(&w.log, nil)).With("at", node)
+}
+
+// change calls f with the world locked, and signals the consumers.
+func (w *lineWorld) change(f func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	f()
+	for watcher := range w.watchers {
+		signal(watcher)
+	}
+}
+
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// look returns the result of f, which runs with the world locked.
+func look[T any](w *lineWorld, f func() T) T {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return f()
+}
+
+// await waits until f returns want.
+func await[T comparable](w *lineWorld, what string, want T, f func() T) {
+	w.t.Helper()
+	late, tick := time.After(30*time.Second), time.Tick(500*time.Microsecond)
+	for have := f(); have != want; have = f() {
+		select {
+		case <-tick:
+		case <-late:
+			w.t.Fatalf("%s: %v, want %v", what, have, want)
+		}
+	}
+}
+
+// stickPort is one open of the stick.
+type stickPort struct {
+	*bridgetest.Port
+	w *lineWorld
+}
+
+func (p *stickPort) Write(b []byte) (int, error) { return p.TryWrite(b) }
+
+func (p *stickPort) TryWrite(b []byte) (int, error) {
+	if _, err := p.Queued(); err != nil {
+		return 0, err
+	}
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	for range b {
+		p.w.got = append(p.w.got, p.Line())
+	}
+	return len(b), nil
+}
+
+func (w *lineWorld) ports() publish.Ports {
+	return publish.Ports{
+		Discover: func() ([]profile.Candidate, error) {
+			if look(w, func() bool { return w.unplugged }) {
+				return nil, nil
+			}
+			return []profile.Candidate{bridgetest.Zwave}, nil
+		},
+		Watch: func(ctx context.Context, changed func()) error {
+			for changed(); ; changed() {
+				select {
+				case <-w.rescan:
+				case <-ctx.Done():
+					return nil
+				}
+			}
+		},
+		Open: func(spec publish.PortSpec) (publish.Port, error) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if w.unplugged {
+				return nil, os.ErrNotExist
+			}
+			w.port = &stickPort{bridgetest.NewPort(), w}
+			w.port.Opened(spec)
+			return w.port, nil
+		},
+	}
+}
+
+func (w *lineWorld) startOwner() {
+	published := make(chan struct{}, 1)
+	p := publish.New(publish.Config{
+		Policy: profile.Policy{Rules: []profile.Rule{w.rule}}, Ports: w.ports(), Logger: w.logger("owner"),
+		OnDevices: func(all []registry.Device) {
+			for _, d := range all {
+				w.change(func() { w.entry = d })
+				signal(published)
+			}
+		},
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = p.Run(ctx) })
+	<-published
+	w.change(func() {
+		w.publisher, w.port = p, nil
+		w.serve = func(conn net.Conn, from identity.NodeID) { running.Go(func() { _ = p.Serve(ctx, conn, from) }) }
+	})
+	w.endNode = func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func (w *lineWorld) stopOwner() {
+	w.change(func() { w.publisher = nil })
+	w.endNode()
+}
+
+func (w *lineWorld) setCut(cut bool) {
+	w.change(func() {
+		w.cut = cut
+		for _, s := range w.streams {
+			s.Cut()
+		}
+		w.streams = nil
+	})
+}
+
+func (w *lineWorld) setUnplugged(unplugged bool) {
+	w.change(func() {
+		if w.unplugged = unplugged; unplugged && w.port != nil {
+			w.port.Unplug(bridgetest.ErrUnplugged)
+		}
+	})
+	signal(w.rescan)
+}
+
+// consumer is a machine with one PTY attachment, and at most one application.
+type consumer struct {
+	w      *lineWorld
+	id     identity.NodeID
+	spec   client.AttachmentSpec
+	files  *memFiles // nil: it has no keeper
+	stored []byte    // its attach.Memory; guarded by w.mu
+	begun  int       // sessions; guarded by w.mu
+
+	attacher *attach.Attacher
+	end      func()
+	app      *os.File // nil: closed
+}
+
+func (w *lineWorld) consumer(n byte, settings line.Settings, keeper bool) *consumer {
+	link := filepath.Join(w.t.TempDir(), "tty")
+	c := &consumer{w: w, id: identity.NodeID{n}, spec: client.AttachmentSpec{Device: "lab", Line: settings, PTY: client.File{Link: link}}, stored: []byte("{}")}
+	if keeper {
+		c.files = &memFiles{t: w.t, kept: map[string][]*os.File{}}
+	}
+	c.start()
+	w.t.Cleanup(func() {
+		c.end()
+		c.forget()
+		if keeper {
+			for name := range c.files.kept {
+				_ = c.files.Drop(name)
+			}
+		}
+	})
+	return c
+}
+
+func (c *consumer) config() attach.Config {
+	w := c.w
+	return attach.Config{
+		Hold: time.Minute, Logger: w.logger(fmt.Sprint("consumer ", c.id[0])),
+		Resolve: func(context.Context, string) (use.Target, error) {
+			owner := look(w, func() *publish.Publisher { return w.publisher })
+			inUse := owner != nil && len(owner.Sessions()) > 0 // the entry lags in such quick histories
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if w.cut || owner == nil {
+				return use.Target{}, registry.ErrNotFound
+			}
+			t := use.Target{Owner: bridgetest.Owner, Device: "lab", InUse: inUse}
+			t.Line, _ = line.Parse(w.entry.Line)
+			if !w.old {
+				t.RuleLine, _ = line.Parse(w.entry.RuleLine)
+			}
+			return t, nil
+		},
+		Watch: func() (<-chan struct{}, func()) {
+			watcher := make(chan struct{}, 1)
+			look(w, func() any { w.watchers[watcher] = true; return nil })
+			return watcher, func() { look(w, func() any { delete(w.watchers, watcher); return nil }) }
+		},
+		Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if w.cut || w.publisher == nil {
+				return nil, bridgetest.ErrCut
+			}
+			x, y := bridgetest.NewStreams(65536)
+			w.streams = append(w.streams, x)
+			w.serve(y, c.id)
+			return x, nil
+		},
+		Opened: func(string, use.Target) { look(w, func() int { c.begun++; return 0 }) },
+		OnMemory: func(m attach.Memory) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			var err error
+			if c.stored, err = json.Marshal(m); err != nil {
+				w.t.Error(err)
+			}
+		},
+	}
+}
+
+func (c *consumer) must(err error) {
+	c.w.t.Helper()
+	if err != nil {
+		c.w.t.Fatal(err)
+	}
+}
+
+// start starts the consumer's agent, and waits for its PTY.
+func (c *consumer) start() {
+	config := c.config()
+	c.must(json.Unmarshal(c.stored, &config.Memory))
+	if c.files != nil {
+		config.Files = c.files
+		c.files.nextProcess()
+	}
+	a := attach.New(config)
+	c.attacher = a
+	c.attach()
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { _ = a.Run(ctx) })
+	c.end = func() {
+		cancel()
+		running.Wait()
+	}
+	c.must(a.WaitSetUp(ctx))
+}
+
+func (c *consumer) attach() {
+	_, err := c.attacher.Attach(c.spec, attach.Requester{})
+	c.must(err)
+}
+
+// kill ends an agent that has a keeper, and leaves the record of a running one.
+func (c *consumer) kill() {
+	memory := c.files.memory()
+	record, err := io.ReadAll(io.NewSectionReader(memory, 0, 1<<20))
+	c.must(err)
+	c.end()
+	_, err = memory.WriteAt(record, 0)
+	c.must(err)
+}
+
+// forget closes the application without waiting for the agent.
+func (c *consumer) forget() {
+	if c.app != nil {
+		_ = c.app.Close()
+		c.app = nil
+	}
+}
+
+func (c *consumer) status() use.Status { return c.attacher.Statuses()[0] }
+
+func (c *consumer) awaitState(want use.State) {
+	c.w.t.Helper()
+	await(c.w, "state of the attachment", want, func() use.State { return c.status().State })
+}
+
+// awaitNoSession waits until neither end has a session of the consumer.
+func (c *consumer) awaitNoSession() {
+	c.w.t.Helper()
+	c.awaitState(use.Ready)
+	await(c.w, "the owner has a session", false, func() bool {
+		for _, s := range c.w.publisher.Sessions() {
+			if s.Peer == c.id {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// shown returns what the PTY shows, without opening it: it asks the master, which this process has.
+func (c *consumer) shown() line.Settings {
+	node, _ := os.Readlink(c.spec.PTY.Link)
+	files, err := os.ReadDir("/proc/self/fd")
+	c.must(err)
+	for _, f := range files {
+		fd, _ := strconv.Atoi(f.Name())
+		if n, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN); err != nil || node != fmt.Sprint("/dev/pts/", n) {
+			continue
+		}
+		if modes, err := unix.IoctlGetTermios(fd, unix.TCGETS2); err == nil {
+			return settingsOf(modes)
+		}
+	}
+	return line.Settings{}
+}
+
+func settingsOf(modes *unix.Termios) line.Settings {
+	s := line.Settings{Baud: modes.Ospeed, DataBits: 8}
+	if modes.Cflag&unix.CSTOPB != 0 {
+		s.StopBits = line.StopTwo
+	}
+	if modes.Cflag&unix.CRTSCTS != 0 {
+		s.Flow = line.FlowRTSCTS
+	} else if modes.Iflag&unix.IXON != 0 {
+		s.Flow = line.FlowXONXOFF
+	}
+	return s
+}
+
+// tcsetattr sets speed, stop bits and flow control of the application's terminal.
+func (c *consumer) tcsetattr(s line.Settings) {
+	editTTY(c.w.t, c.app, func(modes *unix.Termios) {
+		modes.Cflag = modes.Cflag&^(unix.CBAUD|unix.CSTOPB|unix.CRTSCTS) | unix.BOTHER
+		modes.Iflag, modes.Ispeed, modes.Ospeed = 0, s.Baud, s.Baud
+		if s.StopBits == line.StopTwo {
+			modes.Cflag |= unix.CSTOPB
+		}
+		switch s.Flow {
+		case line.FlowRTSCTS:
+			modes.Cflag |= unix.CRTSCTS
+		case line.FlowXONXOFF:
+			modes.Iflag = unix.IXON | unix.IXOFF
+		}
+	})
+}
+
+// plain returns the settings as a PTY can show them.
+func plain(s line.Settings) line.Settings {
+	return cmp.Or(s, line.Default()).WithFrameOf(line.Default())
+}
+
+func (c *consumer) awaitShown(want line.Settings) {
+	c.w.t.Helper()
+	await(c.w, "the PTY shows", plain(want), c.shown)
+}
+
+// awaitNoticed waits until the agent has noticed the application's settings. Bytes that are written
+// earlier may count as written before them.
+func (c *consumer) awaitNoticed(want line.Settings) {
+	c.w.t.Helper()
+	await(c.w, "the agent has noticed", plain(want), func() line.Settings {
+		if s := c.attacher.WantedLine(c.spec.Where()); !s.IsZero() {
+			return plain(s)
+		}
+		return line.Settings{}
+	})
+}
+
+// write writes one byte, and waits until the agent has read it.
+func (c *consumer) write() {
+	c.w.t.Helper()
+	before := c.status().Sent
+	mustWrite(c.w.t, c.app, []byte{'x'})
+	await(c.w, "the agent has read the byte", true, func() bool { return c.status().Sent > before })
+}
+
+// take waits for n bytes at the stick, and returns the line settings of all that it has got.
+func (w *lineWorld) take(n int) []line.Settings {
+	w.t.Helper()
+	await(w, "the bytes have reached the stick", true, func() bool { return look(w, func() bool { return len(w.got) >= n }) })
+	return look(w, func() (got []line.Settings) {
+		got, w.got = w.got, nil
+		return got
+	})
+}
+
+func mustParse(t *testing.T, text string) line.Settings {
+	t.Helper()
+	s, err := line.Parse(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
