@@ -76,6 +76,9 @@ type Device struct {
 	// those in force, which a session may have changed. Empty: the owner has version 0.1.0, or
 	// the entry has no room.
 	RuleLine string `json:"rule_line,omitempty" cbor:"16,keyasint,omitempty"`
+	// USB has more of what a USB device reports. Zero: it is none, its owner has version 0.1.0, or the
+	// entry has no room.
+	USB USB `json:"usb,omitzero" cbor:"17,keyasint,omitzero"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.
@@ -97,6 +100,7 @@ const (
 	maxLabels       = 16
 	maxDetail       = 200
 	maxProduct      = 48
+	maxMaker        = 63 // as in the names of udev
 )
 
 func (d Device) clone() Device {
@@ -109,6 +113,7 @@ func (d Device) clone() Device {
 func (d Device) tidy() Device {
 	d = d.clone()
 	d.Detail, d.Product = tidyText(d.Detail, maxDetail), tidyText(d.Product, maxProduct)
+	d.USB.Maker = tidyText(d.USB.Maker, maxMaker)
 	d.Hardware.VID, d.Hardware.PID = strings.ToLower(d.Hardware.VID), strings.ToLower(d.Hardware.PID)
 	return d
 }
@@ -123,7 +128,7 @@ func (d Device) check() error {
 		limit      int
 	}{
 		{"kind", d.Kind, maxKind}, {"profile", d.Profile, maxProfile}, {"line settings", d.Line, maxLine}, {"line settings of the rule", d.RuleLine, maxLine},
-		{"detail", d.Detail, maxDetail}, {"product", d.Product, maxProduct},
+		{"detail", d.Detail, maxDetail}, {"product", d.Product, maxProduct}, {"maker", d.USB.Maker, maxMaker},
 		{"hardware vid", d.Hardware.VID, maxHardware}, {"hardware pid", d.Hardware.PID, maxHardware},
 		{"hardware serial", d.Hardware.Serial, maxHardware}, {"hardware interface", d.Hardware.Interface, maxHardware},
 		{"hardware port", d.Hardware.Port, maxHardware}, {"hardware path", d.Hardware.Path, maxHardware},

@@ -24,7 +24,7 @@
 //	entry   4 name  5 hardware {1 vid 2 pid 3 serial 4 interface 5 port 6 path}
 //	        6 kind  7 profile  8 capabilities  9 line settings  10 labels
 //	        11 state  12 user (NodeID)  13 detail  14 product  15 has a twin
-//	        16 line settings of the rule
+//	        16 line settings of the rule  17 USB {1 maker 2 release 3 class 4 port}
 //	list    4 [[name, epoch, sequence], ...] sorted by name
 //
 // # Merge

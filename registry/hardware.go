@@ -14,6 +14,15 @@ type Hardware struct {
 	Path      string `json:"path,omitempty" cbor:"6,keyasint,omitempty"`      // for example "/dev/ttyS1"
 }
 
+// USB describes a USB device beyond its Hardware. Home Assistant recognises models by it, and makes
+// the device's name in /dev/serial/by-id from it.
+type USB struct {
+	Maker   string `json:"maker,omitempty" cbor:"1,keyasint,omitempty"`   // cut to 63 bytes
+	Release uint16 `json:"release,omitempty" cbor:"2,keyasint,omitempty"` // bcdDevice
+	Class   uint8  `json:"class,omitempty" cbor:"3,keyasint,omitempty"`   // bInterfaceClass
+	Port    uint8  `json:"port,omitempty" cbor:"4,keyasint,omitempty"`    // number among the ports of the interface
+}
+
 // shortestSerial is the length of the shortest serial number that may be unique. New CP2102
 // chips all have "0001"; other chips have "1" or "12345".
 const shortestSerial = 6
@@ -30,7 +39,7 @@ func (h Hardware) HasOwnSerial() bool { return h.looksUnique() && !h.HasListedSe
 func (h Hardware) HasListedSerial() bool {
 	switch strings.ToUpper(h.Serial) {
 	case "533D004242", // Zooz 800 Z-Wave Stick (ZST39)
-		"A5069RR4", "FTB6SPL3", // copies of FTDI's FT232R
+		"A50285BI", "A5069RR4", "FTB6SPL3", // copies of FTDI's FT232R
 		"00000000050C", // STMicroelectronics' example of a virtual COM port, and HDSC's
 		"0X8000000":    // Betaflight and INAV flight controllers
 		return h.VID != ""

@@ -17,7 +17,7 @@ func TestTwinsAreNotFollowed(t *testing.T) {
 	}{
 		{"unique", "A53X7K", false, false, "shed", "shed"},
 		{"Zooz 800", "533D004242", false, false, "away", "ambiguous"},
-		{"a copy of an FT232R", "A5069RR4", false, false, "away", "ambiguous"},
+		{"a copy of an FT232R", "A50285BI", false, false, "away", "ambiguous"},
 		{"a flight controller", "0x8000000", false, false, "away", "ambiguous"},
 		{"the known node knows a twin", "A53X7K", true, false, "away", "ambiguous"},
 		{"the other node knows a twin", "A53X7K", false, true, "away", "ambiguous"},

@@ -97,7 +97,7 @@ func newDevice(config *Config, o Offer, news chan<- struct{}) *device {
 	d.hidden = d.isZWave // until its network's ID is known
 	settings, _ := line.Parse(o.Stick.Line)
 	about := esphome.Device{
-		Name: o.Host(), MAC: o.MAC, Title: o.Stick.Name, Model: modelOf(o.Stick), Version: config.Version,
+		Name: o.Host(), MAC: o.MAC, Title: o.Stick.Name, Maker: o.Stick.USB.Maker, Model: modelOf(o.Stick), Version: config.Version,
 		Key: []byte(o.Key), IsZWave: d.isZWave, Port: PortName, Line: settings, Entities: d.entities(),
 	}
 	if len(o.Key) == 0 {
@@ -248,11 +248,12 @@ func (d *device) usbLocked() esphome.USB {
 		n, _ := strconv.ParseUint(text, 16, 16) // 0 if text is empty
 		return n
 	}
-	hw := d.offer.Stick.Hardware
+	hw, usb := d.offer.Stick.Hardware, d.offer.Stick.USB
 	return esphome.USB{
 		Connected: d.state.Connected || d.turn != nil && time.Since(d.unplugged) < replugTime,
 		Product:   d.offer.Stick.Product, Serial: hw.Serial,
 		VID: uint16(number(hw.VID)), PID: uint16(number(hw.PID)), Interface: uint8(number(hw.Interface)),
+		Maker: usb.Maker, Release: usb.Release, Class: usb.Class, Port: usb.Port,
 	}
 }
 

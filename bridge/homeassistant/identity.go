@@ -15,6 +15,9 @@ type Identity struct{ MAC [6]byte }
 // IdentityOf returns the identity of a stick. Each agent computes the same one. If the stick has a
 // serial number, the identity does not depend on its port, node or name. Otherwise it depends on the
 // name and on cluster, the ID of the cluster.
+//
+// A listed serial number counts here, so that the result stays that of release 0.1.0. For a stick
+// whose serial number is not unique, pass only the name.
 func IdentityOf(cluster string, stick registry.Device) (id Identity) {
 	h := sha256.New()
 	if hw := stick.Hardware; hw.HasOwnSerial() || hw.HasListedSerial() {

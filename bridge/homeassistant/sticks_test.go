@@ -90,13 +90,14 @@ func TestCoordinator(t *testing.T) {
 		h.offer(func(o *homeassistant.Offer) {
 			o.Announce, o.Coordinator, o.CoordinatorAddress, o.Radio = true, 6638, at, "ezsp"
 			o.Stick.Hardware = registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}
+			o.Stick.USB = registry.USB{Maker: "Nabu Casa", Release: 0x7f, Class: 0xff, Port: 1}
 		})
 		if all := h.server.Statuses()[0].Records; len(all) != 1 || all[0].Address != at || all[0].Port != 6638 {
 			t.Errorf("records %+v", all)
 		}
 		ha := h.connect("Home Assistant 2026.11")
 		ha.send(154, nil)
-		if have := ha.receive(155); !bytes.Contains(have, []byte("A53X7K")) {
+		if have := ha.receive(155); !bytes.Contains(have, []byte("\x22\x09Nabu Casa\x32\x06A53X7K")) || !bytes.HasSuffix(have, []byte{0x18, 0x7f, 0x28, 0xff, 1, 0x30, 1}) {
 			t.Errorf("identity %x", have)
 		}
 	})

@@ -10,6 +10,10 @@ type Candidate struct {
 	// Manufacturer and Driver ("cp210x") are for profiles.
 	Manufacturer string `json:"maker,omitempty"`
 	Driver       string `json:"driver,omitempty"`
+	// Release, Class and PortNumber are those of registry.USB. They are not saved.
+	Release    uint16 `json:"-"`
+	Class      uint8  `json:"-"`
+	PortNumber uint8  `json:"-"`
 	// Skip says why the tty shall not be published, for example "console"; empty: it may be.
 	Skip string `json:"skip,omitempty"`
 }

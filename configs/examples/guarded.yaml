@@ -8,7 +8,7 @@ cluster:
     laptop: fq5jkgcv5q5laud7gcmcap56gi
 devices:
   rules:
-    - match: {vid: "0403", pid: "6001", serial: A50285BI}
+    - match: {vid: "0403", pid: "6001", serial: BG00Q7KD}
       name: "{{.Node}}-generator"
       line: 9600e71
       busy: refuse

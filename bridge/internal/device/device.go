@@ -118,7 +118,7 @@ func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
 		config: config, log: config.Logger.With("device", w.Name), name: w.Name, cancel: cancel,
 		recheck: make(chan struct{}, 1), gate: make(chan struct{}, 1), reading: make(chan struct{}, 1), signalling: make(chan struct{}, 1), outputsChanged: make(chan struct{}, 1),
 		slot: slot.New(), want: w, changed: make(chan struct{}),
-		capabilities: capabilities(w.Candidate.Hardware.VID != "", w.Profile), // a guess until the first open: USB ttys have modem lines
+		capabilities: capabilities(w.Candidate.Hardware.VID != "" || w.Candidate.Driver != "", w.Profile), // a guess until the first open: USB ttys and UARTs have modem lines
 	}
 	d.users.Store(new([]*lease))
 	d.history.resize(w.Rule.History)

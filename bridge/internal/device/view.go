@@ -21,6 +21,8 @@ func (d *Device) View() registry.Device {
 		Labels: maps.Clone(d.want.Labels), Line: d.lineLocked(port).String(), RuleLine: d.ruleLineLocked().String(),
 		Product: d.want.Candidate.Product, Capabilities: d.canLocked(),
 	}
+	c := d.want.Candidate
+	v.USB = registry.USB{Maker: c.Manufacturer, Release: c.Release, Class: c.Class, Port: c.PortNumber}
 	held := ""
 	writers, readers := split(d.leases)
 	if len(writers) > 0 {

@@ -30,6 +30,8 @@ type Candidate struct {
 	Manufacturer string
 	Product      string
 	Interface    string // bInterfaceNumber, two hexadecimal digits
+	Class        string // bInterfaceClass, two hexadecimal digits
+	Release      string // bcdDevice, four hexadecimal digits
 	PortPath     string // where it is plugged in: bus and ports, "1-1.2"
 	PortNumber   string // number among the ports of one USB interface, mostly "0"; empty: the driver is not of usb-serial
 	Driver       string // "ftdi_sio", "cdc_acm", "serial8250"
@@ -92,12 +94,13 @@ func candidate(dir, name string) (Candidate, bool) {
 			c.Driver = driver(up)
 		}
 		if c.Interface == "" {
-			c.Interface = attribute(up, "bInterfaceNumber")
+			c.Interface, c.Class = attribute(up, "bInterfaceNumber"), attribute(up, "bInterfaceClass")
 		}
 		if c.VID = attribute(up, "idVendor"); c.VID == "" {
 			continue
 		}
 		c.PID = attribute(up, "idProduct")
+		c.Release = attribute(up, "bcdDevice")
 		c.Serial = attribute(up, "serial")
 		c.Manufacturer = attribute(up, "manufacturer")
 		c.Product = attribute(up, "product")

@@ -103,6 +103,8 @@ devices/usb2/2-3/2-3:1.0/ttyUSB10/tty/ttyUSB10/device -> devices/usb2/2-3/2-3:1.
 class/tty/ttyUSB2 -> devices/usb2/2-4/2-4:1.0/ttyUSB2/tty/ttyUSB2
 devices/usb2/2-4/idVendor = 9710
 devices/usb2/2-4/idProduct = 7820
+devices/usb2/2-4/bcdDevice = 0102
+devices/usb2/2-4/2-4:1.0/bInterfaceClass = ff
 devices/usb2/2-4/2-4:1.0/bInterfaceNumber = 00
 devices/usb2/2-4/2-4:1.0/ttyUSB2/port_number = 1
 devices/usb2/2-4/2-4:1.0/ttyUSB2/driver -> bus/usb-serial/drivers/mos7840
@@ -144,7 +146,7 @@ func TestDiscover(t *testing.T) {
 		{Name: "ttyS1", Path: "/dev/ttyS1", Driver: "serial", Skip: port.SkipConsole},
 		{Name: "ttyS2", Path: "/dev/ttyS2", Driver: "serial"},
 		{Name: "ttyUSB0", Path: "/dev/ttyUSB0", VID: "0403", PID: "6001", Serial: "A50285BI", Manufacturer: "FTDI", Product: "FT232R USB UART", Interface: "00", PortPath: "1-1.2", PortNumber: "0", Driver: "ftdi_sio"},
-		{Name: "ttyUSB2", Path: "/dev/ttyUSB2", VID: "9710", PID: "7820", Interface: "00", PortPath: "2-4", PortNumber: "1", Driver: "mos7840"},
+		{Name: "ttyUSB2", Path: "/dev/ttyUSB2", VID: "9710", PID: "7820", Interface: "00", Class: "ff", Release: "0102", PortPath: "2-4", PortNumber: "1", Driver: "mos7840"},
 		{Name: "ttyUSB10", Path: "/dev/ttyUSB10", VID: "10c4", PID: "ea60", Product: "CP2102N USB to UART", Interface: "00", PortPath: "2-3", PortNumber: "0", Driver: "cp210x"},
 	}
 	tree := strings.NewReplacer(`\x`, "\x1b\xff", `\t`, "\t").Replace(machine)

@@ -11,7 +11,6 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -46,10 +45,11 @@ type offeredStick struct {
 
 // offers are the devices that this agent offers to Home Assistant.
 type offers struct {
-	state  *stateFile[offeredState]
-	server *homeassistant.Server
-	mdns   *mdns.Responder
-	wanted chan struct{} // wakes followOffers at the first need
+	state      *stateFile[offeredState]
+	identities *stateFile[identitiesState]
+	server     *homeassistant.Server
+	mdns       *mdns.Responder
+	wanted     chan struct{} // wakes followOffers at the first need
 
 	mu     sync.Mutex
 	asked  bool                    // the other agents were asked, or there are none
@@ -67,6 +67,7 @@ type offerProblem struct {
 
 func (a *Agent) openOffers() {
 	a.offers.state = openState[offeredState](a.store.Dir(), offeredFile, "entries in Home Assistant lose their key or port", a.log)
+	a.offers.identities = openState[identitiesState](a.store.Dir(), identitiesFile, "Home Assistant may not recognise its sticks", a.log)
 	a.offers.wanted, a.offers.mdns = make(chan struct{}, 1), mdns.New(a.log)
 	a.offers.server = homeassistant.New(homeassistant.Config{
 		Use:   use.Config{Resolve: a.target, Opened: a.remember, Watch: a.registry.Watch, Dial: a.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
@@ -104,20 +105,26 @@ func (a *Agent) offerDevices() {
 	}
 	var all []homeassistant.Offer
 	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]offeredStick{}
-	taken := map[[6]byte]string{}
+	a.keepOldIdentities(config.Devices)
+	var found []string
 	for _, entry := range config.Devices {
 		stick, err := a.stickOf(entry, first, config.Devices)
 		if err != nil {
 			why[entry] = offerProblem{text: err.Error()}
 			continue
 		}
-		known[entry] = stick
-		id := homeassistant.IdentityOf(a.secret.Cluster.Label(), stick.Stick)
-		if twin := taken[id.MAC]; twin != "" {
-			why[entry] = offerProblem{text: fmt.Sprintf("%q is the same stick; remove one of them from esphome.devices", twin)}
+		if _, twice := known[entry]; !twice {
+			known[entry], found = stick, append(found, entry)
+		}
+	}
+	identities, refused := a.identitiesOf(found)
+	for _, entry := range found {
+		stick, id := known[entry], identities[entry]
+		if text := refused[entry]; text != "" {
+			why[entry] = offerProblem{text: text}
 			continue
 		}
-		taken[id.MAC] = entry
+		stick.Stick.USB = id.USB
 		if other, is := o.others[id.MAC]; is && yields(age(o.since[id.MAC]), other.age, a.mesh.Self(), other.node) {
 			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent takes over if that one stops", a.nameOf(other.node))}
 			continue
@@ -127,8 +134,8 @@ func (a *Agent) offerDevices() {
 		}
 		coordinator, radio := a.coordinator(entry, stick.Stick)
 		all = append(all, homeassistant.Offer{
-			Coordinator: coordinator, Radio: radio,
-			Device: entry, Listen: host, Port: stick.Port, Key: string(key), Assist: assist, Announce: config.MDNS, Identity: id, Stick: stick.Stick,
+			Coordinator: coordinator.Port(), CoordinatorAddress: coordinator.Addr(), Radio: radio,
+			Device: entry, Listen: host, Port: stick.Port, Key: string(key), Assist: assist, Announce: config.MDNS, Identity: homeassistant.Identity{MAC: id.MAC}, Stick: stick.Stick,
 		})
 	}
 	if !maps.Equal(why, o.why) {
@@ -164,19 +171,25 @@ func (a *Agent) offerKey(config configs.ESPHome) string {
 // port is taken, the next free one is used.
 func (a *Agent) stickOf(entry string, first uint16, listed []string) (offeredStick, error) {
 	stick, ok := a.offers.state.get().Devices[entry]
-	if now, is := a.offers.known[entry]; is && ok {
-		return now, nil
-	}
-	status, err := a.registry.Resolve(a.withNodeID(entry), a.known(entry))
-	if away, is := errors.AsType[*registry.AwayError](err); is {
-		status, err = away.Device, nil
-	}
+	status, err := a.deviceOf(entry)
 	if err != nil && !ok {
 		return stick, fmt.Errorf("it waits for the device: %w", err)
 	}
-	fresh := stick
-	if d := status.Device; err == nil && (!ok || d.Hardware.IsSameStick(stick.Stick.Hardware)) {
-		fresh.Stick = registry.Device{Name: d.Name, Kind: d.Kind, Line: d.Line, Hardware: d.Hardware, Product: d.Product, Profile: d.Profile, Capabilities: d.Capabilities}
+	now, isOffered := a.offers.known[entry]
+	fresh, d := stick, status.Device
+	switch before := stick.Stick; {
+	case !ok:
+		a.keepFirstIdentity(entry, d)
+		fresh.Stick = storedOf(d)
+	case err != nil:
+	case d.IsSameStick(before), d.Hardware == before.Hardware && d.Name == before.Name:
+		fresh.Stick = storedOf(d)
+		if isOffered && d.RuleLine == "" {
+			fresh.Stick.Line = before.Line // each session may change d.Line
+		}
+		if slices.Contains(before.Capabilities, session.CapabilityModem) && !slices.Contains(d.Capabilities, session.CapabilityModem) {
+			fresh.Stick.Capabilities = before.Capabilities // its owner may learn them only at the next open
+		}
 	}
 	a.offers.state.set(func(s offeredState) (offeredState, bool) {
 		before := s.Devices[entry]
@@ -191,7 +204,17 @@ func (a *Agent) stickOf(entry string, first uint16, listed []string) (offeredSti
 		s.Devices[entry] = fresh
 		return s, !reflect.DeepEqual(before, fresh)
 	})
+	if isOffered {
+		return now, nil
+	}
 	return fresh, nil
+}
+
+// storedOf returns the part of a device that offeredFile has.
+func storedOf(d registry.Device) registry.Device {
+	return registry.Device{
+		Name: d.Name, Kind: d.Kind, Line: cmp.Or(d.RuleLine, d.Line), Hardware: d.Hardware, Product: d.Product, Profile: d.Profile, Capabilities: d.Capabilities,
+	}
 }
 
 // isPortTaken reports whether another entry of the list has the port.
@@ -204,18 +227,24 @@ func isPortTaken(all map[string]offeredStick, listed []string, entry string, por
 	return false
 }
 
-// coordinator returns the TCP port of an attachment through which other machines reach the
-// Zigbee stick without the ESPHome protocol, 0 if there is none. radio is the stick's protocol.
-func (a *Agent) coordinator(entry string, stick registry.Device) (port uint16, radio string) {
+// coordinator returns the address of an attachment through which other machines reach the Zigbee
+// stick without the ESPHome protocol. Its port is 0 if there is none that mDNS can announce, and its
+// IP address is the zero value if it listens on all. radio is the stick's protocol.
+func (a *Agent) coordinator(entry string, stick registry.Device) (at netip.AddrPort, radio string) {
 	a.settings.mu.Lock()
 	config, policy := a.settings.config, a.settings.policy
 	a.settings.mu.Unlock()
 	for _, spec := range config.Attachments {
-		if address, err := netip.ParseAddrPort(spec.TCP); err == nil && spec.Device == entry && spec.Expose {
-			port = address.Port()
-		} else if text, ok := strings.CutPrefix(spec.TCP, ":"); ok && spec.Device == entry && spec.Expose {
-			number, _ := strconv.ParseUint(text, 10, 16) // checked
-			port = uint16(number)
+		text := spec.TCP
+		if strings.HasPrefix(text, ":") {
+			text = "0.0.0.0" + text
+		}
+		switch address, err := netip.ParseAddrPort(text); {
+		case err != nil || spec.Device != entry || !spec.Expose:
+		case address.Addr().IsUnspecified():
+			at = netip.AddrPortFrom(netip.Addr{}, address.Port())
+		case address.Addr().Is4() && !address.Addr().IsLoopback():
+			at = address
 		}
 	}
 	for _, known := range policy.Profiles {
@@ -223,7 +252,7 @@ func (a *Agent) coordinator(entry string, stick registry.Device) (port uint16, r
 			radio = known.Radio
 		}
 	}
-	return port, radio
+	return at, radio
 }
 
 // lookForHome returns the present state of a device, for Home Assistant.
@@ -236,6 +265,7 @@ func (a *Agent) lookForHome(entry string) homeassistant.DeviceState {
 	} else if err != nil {
 		return seen
 	}
+	seen.HasModemLines = slices.Contains(status.Device.Capabilities, session.CapabilityModem)
 	if d := status.Device; status.OwnerAlive {
 		seen.Connected = d.State == registry.StateAvailable || d.State == registry.StateInUse
 		if d.State == registry.StateInUse {

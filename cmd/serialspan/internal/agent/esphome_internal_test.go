@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -25,4 +26,13 @@ func TestYields(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Offers returns what the agent offers to Home Assistant, by entry.
+func (a *Agent) Offers() map[string]homeassistant.Offer {
+	all := map[string]homeassistant.Offer{}
+	for _, s := range a.offers.server.Statuses() {
+		all[s.Offer.Device] = s.Offer
+	}
+	return all
 }

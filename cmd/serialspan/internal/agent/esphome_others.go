@@ -23,7 +23,7 @@ type offersAnswer struct {
 }
 
 type offerNews struct {
-	MAC [6]byte        `json:"mac"`
+	offerIdentity
 	Age client.Seconds `json:"age_s"` // for how long it has been offered
 }
 
@@ -31,6 +31,8 @@ type offerNews struct {
 type otherOffer struct {
 	node identity.NodeID
 	age  time.Duration // for how long it had offered the device when it was asked
+	// identity has only the MAC if the agent has version 0.1.0.
+	identity offerIdentity
 }
 
 const (
@@ -44,6 +46,8 @@ const (
 	membersPause = time.Second
 	// maxOffers bounds an answer, in bytes.
 	maxOffers = 64 << 10
+	// maxIdentities is how many whole identities, of less than 1000 bytes each, an answer has.
+	maxIdentities = 48
 	// sameAge: smaller differences may come from the time of a message between two agents.
 	sameAge = 3 * time.Second
 )
@@ -111,7 +115,7 @@ func (a *Agent) askOffers(ctx context.Context) map[[6]byte]otherOffer {
 			defer mu.Unlock()
 			for _, one := range answer.Offers {
 				if other, is := all[one.MAC]; !is || yields(other.age, time.Duration(one.Age), other.node, node) {
-					all[one.MAC] = otherOffer{node, time.Duration(one.Age)}
+					all[one.MAC] = otherOffer{node, time.Duration(one.Age), one.offerIdentity}
 				}
 			}
 		})
@@ -152,7 +156,13 @@ func (a *Agent) answerOffers(conn net.Conn) error {
 	var answer offersAnswer
 	a.offers.mu.Lock()
 	for mac, since := range a.offers.since {
-		answer.Offers = append(answer.Offers, offerNews{mac, client.Seconds(time.Since(since))})
+		id := offerIdentity{MAC: mac}
+		for _, kept := range a.offers.identities.get().Entries {
+			if kept.MAC == mac && len(answer.Offers) < maxIdentities {
+				id = kept.offerIdentity
+			}
+		}
+		answer.Offers = append(answer.Offers, offerNews{id, client.Seconds(time.Since(since))})
 	}
 	a.offers.mu.Unlock()
 	if err := conn.SetDeadline(time.Now().Add(askTimeout)); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // ESPHome implements control.Agent.
@@ -140,6 +141,15 @@ func (a *Agent) offerProblems() []string {
 		if d.State != client.ESPHomeOffered && d.Why != "" {
 			all = append(all, fmt.Sprintf("%s: %q is not offered to Home Assistant here: %s", config.Place(fmt.Sprintf("esphome.devices[%d]", i)), d.Device, d.Why))
 		}
+	}
+	for _, s := range a.offers.server.Statuses() {
+		if s.Silent {
+			all = append(all, fmt.Sprintf("device %s: it does not answer as a Z-Wave stick, so Home Assistant does not see it; check its kind and line settings, or try: serialspan replug %s",
+				s.Offer.Device, naming.ShellWord(s.Offer.Device)))
+		}
+	}
+	if err := a.offers.mdns.Err(); err != nil {
+		all = append(all, fmt.Sprintf("%s: Home Assistant cannot find the devices by itself: %v; free UDP port 5353, or add them by address and set esphome.mdns to false", config.Place("esphome.mdns"), err))
 	}
 	return all
 }

@@ -47,7 +47,7 @@ type keeper interface {
 
 // stateFiles returns all state files of the agent.
 func (a *Agent) stateFiles() []keeper {
-	return []keeper{a.own, a.opened, a.choices, a.wanted.kept, a.offers.state}
+	return []keeper{a.own, a.opened, a.choices, a.wanted.kept, a.offers.state, a.offers.identities}
 }
 
 // openState reads the value. If that fails, it starts with the zero value and keeps the file

@@ -1,0 +1,200 @@
+package agent_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// TestTwinsOnTwoMachines: two sticks have a serial number that looks unique. When one is unplugged,
+// its name does not lead to the other.
+func TestTwinsOnTwoMachines(t *testing.T) {
+	for what, rule := range map[string]string{"default names": "", "one literal name": "stick"} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHouse(t, meshtest.Link{})
+				start := func(s *stick, name string, join []string) *node {
+					n := s.node(name, join)
+					n.change = func(c *configs.Config) {
+						c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: stickUSB.VID}, Name: rule}}
+					}
+					s.plug(name)
+					h.start(n)
+					time.Sleep(10 * time.Second)
+					return n
+				}
+				one, name := newStick(), map[string]string{"": "garage-serial", "stick": "stick"}[rule]
+				garage := start(one, "garage", nil)
+				join := []string{garage.addr.String()}
+				server := h.start(&node{name: "server", join: join})
+				time.Sleep(10 * time.Second)
+				if _, err := server.Accept(name); err != nil {
+					t.Fatal(err)
+				}
+				start(newStick(), "shed", join)
+				one.plug("")
+				time.Sleep(time.Minute)
+				if r, err := server.Resolve(name); err == nil {
+					t.Errorf("%s leads to the stick of %s", name, r.Device.Node)
+				}
+				one.plug("garage")
+				time.Sleep(time.Second)
+				if r, err := server.Resolve(name); err != nil || r.Device.Node != "garage" || r.Device.HasUniqueSerial() {
+					t.Errorf("plugged in again: %+v, %v", r.Device, err)
+				}
+			})
+		})
+	}
+}
+
+// usbStick returns a stick with a maker.
+func usbStick(serial, port string) profile.Candidate {
+	return profile.Candidate{
+		Path: "/dev/ttyUSB-" + port, Manufacturer: "Maker", Release: 0x100, Class: 0xff,
+		Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Interface: "00", Port: port},
+	}
+}
+
+// offering returns a node that publishes its sticks as "at-PORT", and offers entries to Home
+// Assistant. Its address is none of this machine, so that no real socket stops the test's clock.
+func offering(name string, entries []string, sticks ...profile.Candidate) *node {
+	return &node{
+		name: name, discover: func() ([]profile.Candidate, error) { return sticks, nil },
+		change: func(c *configs.Config) {
+			for _, s := range sticks {
+				c.Devices.Rules = append(c.Devices.Rules, configs.Rule{Match: profile.Match{Port: s.Hardware.Port}, Name: "at-" + s.Hardware.Port})
+			}
+			c.ESPHome.Devices, c.ESPHome.MDNS, c.ESPHome.Listen = entries, false, "192.0.2.1:6060"
+		},
+	}
+}
+
+// offersOf starts a node, and returns its offers when they have settled.
+func (h *house) offersOf(n *node) map[string]homeassistant.Offer {
+	h.start(n)
+	time.Sleep(15 * time.Second)
+	return n.Offers()
+}
+
+// restarted stops old, and gives its state and address to n.
+func restarted(old, n *node) *node {
+	old.stop()
+	n.dir, n.addr = old.dir, old.addr
+	return n
+}
+
+// TestIdentityOfRelease: the sticks that release 0.1.0 has offered keep their MAC, and get no maker:
+// ZHA has stored a name without it. The twin that the release refused gets an identity of its own.
+func TestIdentityOfRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{})
+		sticks := []profile.Candidate{usbStick("533D004242", "1"), usbStick("533D004242", "2"), usbStick("A53X7K", "3"), usbStick("B77Q2M", "4")}
+		stored, macs := map[string]any{}, map[string][6]byte{}
+		for i, s := range sticks[:3] {
+			d := registry.Device{Name: "at-" + s.Hardware.Port, Kind: "serial", Hardware: s.Hardware}
+			stored[d.Name], macs[d.Name] = map[string]any{"port": 6060 + i, "stick": d}, homeassistant.IdentityOf("", d).MAC
+		}
+		n := h.start(offering("garage", nil))
+		n = restarted(n, offering("garage", []string{"at-2", "at-1", "at-3", "at-4"}, sticks...))
+		data, err := json.Marshal(map[string]any{"devices": stored})
+		if err == nil {
+			err = os.WriteFile(filepath.Join(n.dir, "esphome.json"), data, 0o600)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		first := h.offersOf(n)
+		for entry, isOld := range map[string]bool{"at-1": false, "at-2": true, "at-3": true, "at-4": false} {
+			o, ok := first[entry]
+			if !ok || (o.MAC == macs[entry]) != isOld || (o.Stick.USB == registry.USB{}) != isOld {
+				t.Errorf("%s: offered: %v, MAC %x, %+v", entry, ok, o.MAC, o.Stick.USB)
+			}
+		}
+		if have, want := first["at-4"].Stick.USB, (registry.USB{Maker: "Maker", Release: 0x100, Class: 0xff}); have != want {
+			t.Errorf("a new stick has %+v, want %+v", have, want)
+		}
+		again := h.offersOf(restarted(n, offering("garage", []string{"at-1", "at-2", "at-3@garage", "at-4"}, sticks...)))
+		for entry, before := range map[string]string{"at-1": "at-1", "at-2": "at-2", "at-3@garage": "at-3", "at-4": "at-4"} {
+			if o := again[entry]; o.MAC != first[before].MAC || o.Stick.USB != first[before].Stick.USB {
+				t.Errorf("%s, in another order: MAC %x, %+v", entry, o.MAC, o.Stick.USB)
+			}
+		}
+	})
+}
+
+// TestOfferedTwins: twins are two devices in Home Assistant, also with one name. Two entries for one
+// stick are not.
+func TestOfferedTwins(t *testing.T) {
+	for _, serial := range []string{"533D004242", "A53X7K", ""} {
+		t.Run(fmt.Sprintf("serial number %q", serial), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHouse(t, meshtest.Link{})
+				shed := h.start(offering("shed", nil, usbStick(serial, "1")))
+				garage := offering("garage", []string{"at-1@garage", "at-1@shed", "at-2", "at-2@garage"}, usbStick(serial, "1"), usbStick("B77Q2M", "2"))
+				garage.join = []string{shed.addr.String()}
+				all := h.offersOf(garage)
+				if len(all) != 3 || all["at-1@garage"].MAC == all["at-1@shed"].MAC || all["at-2"].Device == "" {
+					t.Errorf("%+v", all)
+				}
+			})
+		})
+	}
+}
+
+// TestIdentityAtASecondAgent: an agent that takes over has the identity that the first one gave.
+func TestIdentityAtASecondAgent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{})
+		stick := usbStick("A53X7K", "1")
+		before := stick
+		before.Manufacturer = "" // as from an owner of release 0.1.0
+		garage := h.start(offering("garage", nil, before))
+		first, second := offering("first", []string{"at-1"}), offering("second", []string{"at-1"})
+		first.join, second.join = []string{garage.addr.String()}, []string{garage.addr.String()}
+		want := h.offersOf(first)["at-1"]
+		h.offersOf(restarted(garage, offering("garage", nil, stick)))
+		if all := h.offersOf(second); len(all) > 0 {
+			t.Errorf("both offer %+v", all)
+		}
+		first.stop()
+		time.Sleep(time.Minute)
+		if have := second.Offers()["at-1"]; have.Device == "" || have.MAC != want.MAC || have.Stick.USB != want.Stick.USB {
+			t.Errorf("%+v, want %+v", have, want)
+		}
+	})
+}
+
+// TestOfferedUART: a UART has DTR and RTS before anybody has opened it, and its TCP port is
+// announced at the address of the attachment.
+func TestOfferedUART(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{})
+		n := offering("garage", []string{"hat"})
+		n.discover = func() ([]profile.Candidate, error) {
+			return []profile.Candidate{{Path: stickPath, Driver: "uart-pl011"}}, nil
+		}
+		base := n.change
+		n.change = func(c *configs.Config) {
+			base(c)
+			c.Devices.Rules = []configs.Rule{{Match: profile.Match{Path: stickPath}, Name: "hat"}}
+			c.Attachments = []client.AttachmentSpec{{Device: "hat", TCP: "192.0.2.1:6638", Expose: true}}
+		}
+		o := h.offersOf(n)["hat"]
+		if !slices.Contains(o.Stick.Capabilities, session.CapabilityModem) || o.Coordinator != 6638 || o.CoordinatorAddress.String() != "192.0.2.1" {
+			t.Errorf("%+v", o)
+		}
+	})
+}
