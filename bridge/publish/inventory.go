@@ -37,8 +37,9 @@ type inventory struct {
 	paths  []string          // paths of rules that existed at the last check
 	// notInDev are ports that the kernel has and that are missing in /dev.
 	notInDev []profile.Candidate
-	unnamed  []string          // problems of sticks for which their rule gives no name
-	others   []registry.Status // devices of other nodes whose serial number looks unique
+	unnamed  []string                  // problems of sticks for which their rule gives no name
+	others   []registry.Status         // devices of other nodes whose serial number looks unique
+	starts   map[identity.NodeID]start // of the owners of others
 }
 
 // stick is a serial port that is or was plugged in here. A USB stick with two ports is two of them.

@@ -51,7 +51,9 @@ func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]ident
 	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool {
 		return !s.Device.Hardware.HasOwnSerial() && !s.Device.Hardware.HasListedSerial()
 	})
+	isNew := v.noteStarts()
 	renames, _ = v.noteRivals()
+	renames = renames || isNew
 	for _, s := range v.sticks {
 		switch {
 		case s.elsewhere:
@@ -90,7 +92,7 @@ func (v *inventory) nameFromOtherNode(s *stick) (name string) {
 		if !o.Device.Hardware.IsSameStick(s.Hardware) {
 			continue
 		}
-		if isThere(o) || !v.isSameStick(s, o.Device) || name != "" && name != o.Device.Name {
+		if isThere(o) || v.starts[o.Owner].left() > 0 || !v.isSameStick(s, o.Device) || name != "" && name != o.Device.Name {
 			return "" // there are two sticks with this serial number, or two names for it
 		}
 		name = o.Device.Name

@@ -21,13 +21,46 @@ type rival struct {
 	isTwin bool      // both were plugged in for twinTime
 }
 
+// start is a start of another node's agent. Its entries may arrive a moment before gossip calls it
+// alive. Its devices look away then, and no stick here may take their names.
+type start struct {
+	epoch uint64
+	heard time.Time // when its first entry arrived; zero: the node has been alive since
+}
+
+// left returns for how long the node may still turn out to be alive.
+func (s start) left() time.Duration { return max(time.Until(s.heard.Add(twinTime)), 0) }
+
+// noteStarts updates starts from others. It reports whether there is a new one that is not alive.
+func (v *inventory) noteStarts() (isNew bool) {
+	now := map[identity.NodeID]start{}
+	for _, o := range v.others {
+		s, ok := now[o.Owner]
+		if !ok {
+			s = v.starts[o.Owner]
+		}
+		if o.Version.Epoch > s.epoch {
+			s, isNew = start{o.Version.Epoch, time.Now()}, isNew || !o.OwnerAlive
+		}
+		if o.OwnerAlive {
+			s.heard = time.Time{}
+		}
+		now[o.Owner] = s
+	}
+	v.starts = now
+	return isNew
+}
+
 // noteRivals updates the rivals of all sticks. A twin at another node counts while that node is
 // alive and publishes it, also if either stick is unplugged. It is not saved: the other node may
 // have lost its power while its stick came here, or may lie.
 //
 // changed reports whether a rival has come, gone or become a twin. again says when one may become
-// a twin; 0: never.
+// a twin, or when a start is over; 0: never.
 func (v *inventory) noteRivals() (changed bool, again time.Duration) {
+	for _, s := range v.starts {
+		again = sooner(again, s.left())
+	}
 	for _, s := range v.sticks {
 		now := map[identity.NodeID]rival{}
 		for _, o := range v.others {

@@ -159,6 +159,15 @@ func TestTwinAtAnotherNode(t *testing.T) {
 				t.Errorf("twins: %v; saved: %+v", m.found.namesOfTwins(), m.kept)
 			}
 		},
+		"the other node has just started, or is dead": func(t *testing.T) {
+			m := start(t, "attic-serial")
+			unheard := atAttic("attic-serial", stick, false)
+			unheard[0].OwnerAlive, unheard[0].Version.Epoch = false, 2
+			m.found.updateOthers(unheard)
+			m.has("gossip may be late", list(stick), "garage-serial 1-1")
+			time.Sleep(m.again)
+			m.has("it is dead", list(stick), "attic-serial 1-1")
+		},
 		"the other node's news were late": func(t *testing.T) {
 			m := start(t, "attic-serial")
 			time.Sleep(time.Second)

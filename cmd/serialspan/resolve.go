@@ -73,7 +73,7 @@ func hardwareText(h registry.Hardware) string {
 
 // isKnownByPort reports whether only the USB port tells the stick from others of its model.
 func isKnownByPort(d client.Device) bool {
-	return d.Hardware.VID != "" && !registry.Hardware(d.Hardware).HasOwnSerial()
+	return d.Hardware.VID != "" && !d.HasUniqueSerial()
 }
 
 // resets lists the reset recipes of a device.
