@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -31,7 +32,7 @@ func (r *Registry) offline(query string, place Status) error {
 	if namesakes := slices.DeleteFunc(slices.Clone(others), isElsewhere); len(namesakes) > 0 || NamesNodeID(query) {
 		others = namesakes
 	}
-	slices.SortFunc(others, func(a, b Status) int { return strings.Compare(a.byNodeID(), b.byNodeID()) })
+	sorting.Sort(others, func(a, b Status) int { return strings.Compare(a.byNodeID(), b.byNodeID()) })
 	return &AwayError{Query: query, Device: place, Online: others[:min(len(others), maxPlaces)]}
 }
 

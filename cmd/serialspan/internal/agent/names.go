@@ -108,8 +108,7 @@ func (a *Agent) target(ctx context.Context, query string) (use.Target, error) {
 			break
 		}
 	}
-	places[0].OwnerAlive = false
-	return use.Target{}, &registry.AwayError{Query: query, Device: places[0]}
+	return use.Target{}, a.registry.Offline(a.withNodeID(query), places[0])
 }
 
 // Uses implements control.Agent.
@@ -168,5 +167,6 @@ func (a *Agent) Accept(name string) (client.Resolution, error) {
 	if bare, _, at := strings.Cut(name, "@"); at {
 		a.remember(bare, targetOf(status))
 	}
+	a.acceptElsewhere(status)
 	return client.Resolution{Query: name, Device: device(status)}, nil
 }

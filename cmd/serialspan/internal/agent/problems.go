@@ -4,11 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
@@ -51,7 +48,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	}
 	names := make(map[string]identity.NodeID)
 	for _, m := range a.mesh.Members() {
-		if m.State != mesh.Alive {
+		if m.State != mesh.Alive || a.silent.of(m.ID) > 0 {
 			continue
 		}
 		if other, taken := names[m.Name]; taken {
@@ -79,20 +76,12 @@ func (a *Agent) deviceProblems() []string {
 		}
 	}
 	self := a.mesh.Self()
-	places := map[string][]string{} // of sticks that share a name
 	for _, d := range a.Devices() {
-		if d.Conflict {
-			places[d.Name] = append(places[d.Name], d.Name+"@"+d.Node)
-		}
 		if d.NodeID == self && d.State == client.DeviceFault {
 			all = append(all, fmt.Sprintf("device %s: %s", d.Name, d.Detail))
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(places)) {
-		all = append(all, fmt.Sprintf("device name %q: %d sticks have it, so machines that open it for the first time are refused; open one of %s, or give one another name on its node: serialspan publish NAME --name OTHER",
-			name, len(places[name]), strings.Join(places[name], ", ")))
-	}
-	return all
+	return append(all, a.conflictProblems()...)
 }
 
 // exists reports whether the path of a rule is a tty. It agrees with the publisher.
