@@ -62,6 +62,8 @@ type Options struct {
 	// of Hangups. Default: the file is not watched.
 	Reload  func() (configs.Config, error)
 	Hangups <-chan os.Signal
+	// Restart gets a value when a caller asks for a restart; it needs a buffer. Default: the agent refuses.
+	Restart chan<- struct{}
 	// Level is the level of Logger. The agent sets it when log.level changes. Default: that needs
 	// a restart.
 	Level *slog.LevelVar

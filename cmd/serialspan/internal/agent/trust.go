@@ -145,8 +145,10 @@ const maxIgnored = 3
 // trustProblems returns the problems with the cluster secret and with removals.
 func (a *Agent) trustProblems() []string {
 	all := a.mesh.Keys().Problems
-	if text := a.secretFile.problem(); text != "" {
-		all = append(all, text)
+	for _, text := range []string{a.otherClusterProblem(), a.secretFile.problem()} {
+		if text != "" {
+			all = append(all, text)
+		}
 	}
 	config := a.settings.current()
 	ignored := 0

@@ -107,6 +107,9 @@ func FromEnvironment() (*Manager, error) {
 // Listens reports whether there is a service manager or a keeper.
 func (m *Manager) Listens() bool { return m.socket != "" || m.keeper != nil }
 
+// IsSystemd reports whether a service manager started this process. A keeper is none.
+func (m *Manager) IsSystemd() bool { return m.socket != "" }
+
 // Ready tells the manager that the agent is ready.
 func (m *Manager) Ready() error { return m.send("READY=1\n", nil) }
 
