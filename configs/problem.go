@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/sorting"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Problem is one mistake in a configuration. Load and Validate return all of
@@ -32,7 +33,7 @@ func (p *Problem) Error() string {
 		b.WriteString(p.Key + ": ")
 	}
 	b.WriteString(p.Text)
-	return b.String()
+	return naming.Printable(b.String())
 }
 
 // place is where a key was written.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/sorting"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Errors that Find and Resolve wrap. Each has a struct with details, such as NotFoundError.
@@ -76,7 +77,7 @@ func (e *AwayError) Error() string {
 	}
 	text := fmt.Sprintf("device %q is away: it is unplugged from node %s; plug it in there, or into any other node", e.Query, node)
 	if e.Substitute != "" {
-		text += fmt.Sprintf("; if %q there replaces it, say on that node: serialspan publish %s --name %s", e.Substitute, e.Substitute, e.Device.Device.Name)
+		text += fmt.Sprintf("; if %q there replaces it, say on that node: serialspan publish %s --name %s", e.Substitute, naming.ShellWord(e.Substitute), naming.ShellWord(e.Device.Device.Name))
 	}
 	return text
 }
@@ -129,11 +130,11 @@ func (e *ChangedError) Error() string {
 	case isLabels(e.Query) && len(e.Now) > 1:
 		return text + "other sticks have the labels; open the right one of " + places
 	case isLabels(e.Query):
-		return text + fmt.Sprintf("another stick has the labels: %s; if that is the right one, type `serialspan accept %q`", places, e.Query)
+		return text + fmt.Sprintf("another stick has the labels: %s; if that is the right one, type `serialspan accept %s`", places, naming.ShellWord(e.Query))
 	case len(e.Now) > 1:
 		return text + fmt.Sprintf("other sticks have the name: %s; type `serialspan accept` and the right one of them", places)
 	}
-	return text + fmt.Sprintf("another stick has the name: %s; if that is the right one, type `serialspan accept %s`", places, places)
+	return text + fmt.Sprintf("another stick has the name: %s; if that is the right one, type `serialspan accept %s`", places, naming.ShellWord(places))
 }
 
 // Unwrap returns ErrChanged.

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Ports lists the serial ports of this machine, published or not. Those on USB come first. It opens
@@ -196,7 +197,7 @@ func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
 	if why, next = whyNever(c); why != "" {
 		return "", why, next
 	}
-	next = "serialspan publish " + filepath.Base(c.Path)
+	next = "serialspan publish " + naming.ShellWord(filepath.Base(c.Path))
 	if at := v.choiceOf(c); at >= 0 && v.policy.Choices[at].Unpublished {
 		return client.ByCommand, "it was removed by \"serialspan unpublish\"", next
 	}

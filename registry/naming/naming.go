@@ -1,4 +1,5 @@
 // Package naming checks the names of devices and nodes, and expands the name templates of rules.
+// It also quotes texts that are no such names, for messages and commands.
 package naming
 
 import "fmt"

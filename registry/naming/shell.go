@@ -2,10 +2,28 @@ package naming
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 )
+
+// Printable returns text as one line that a terminal or a browser only shows. It writes control
+// characters, line ends, marks that change the direction of text, and invalid UTF-8 as escapes of Go,
+// such as \n, \x1b and \u202e.
+func Printable(text string) string {
+	var b strings.Builder
+	for len(text) > 0 {
+		r, size := utf8.DecodeRuneInString(text)
+		if unicode.IsGraphic(r) && (r != utf8.RuneError || size > 1) {
+			b.WriteRune(r)
+		} else {
+			b.WriteString(strings.Trim(strconv.Quote(text[:size]), `"`))
+		}
+		text = text[size:]
+	}
+	return b.String()
+}
 
 // ShellWord returns text as one word of a shell command that people copy. A valid name and a usual
 // path stay as they are. Other text is in single quotes. Text with a character that a terminal

@@ -45,3 +45,16 @@ func TestShellReadsShellWord(t *testing.T) {
 		t.Errorf("bash read %q (%v), want %q", got, err, texts)
 	}
 }
+
+func TestPrintable(t *testing.T) {
+	for text, want := range map[string]string{
+		`Tür 1, "温度" \ …`:          `Tür 1, "温度" \ …`,
+		"a\nb\r\t\x00\x7f":         `a\nb\r\t\x00\x7f`,
+		"\x1b[2J\u009b2J\x9b2J":    `\x1b[2J\u009b2J\x9b2J`,
+		"\u202e\u2066\u200b\u2028": `\u202e\u2066\u200b\u2028`,
+	} {
+		if got := naming.Printable(text); got != want {
+			t.Errorf("Printable(%q) = %s, want %s", text, got, want)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/serialspan/serialspan/registry/naming"
 	"golang.org/x/sys/unix"
 )
 
@@ -46,7 +47,7 @@ func permissionHint(path string) string {
 	if found, err := user.LookupId(me); err == nil {
 		me = found.Username
 	}
-	return fmt.Sprintf("; the group %s may: run \"usermod -aG %s %s\" as root, log in again and restart the agent", group, group, me)
+	return fmt.Sprintf("; the group %s may: run \"usermod -aG %s %s\" as root, log in again and restart the agent", group, naming.ShellWord(group), naming.ShellWord(me))
 }
 
 // usedByOther returns a *BusyError with the program's name if another process has locked the
