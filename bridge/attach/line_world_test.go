@@ -46,6 +46,7 @@ type lineWorld struct {
 	entry     registry.Device
 	watchers  map[chan struct{}]bool
 	unplugged bool
+	slowOpen  func()     // called during each open of the port; nil: none
 	port      *stickPort // the last one that was opened
 	got       []line.Settings
 }
@@ -142,6 +143,9 @@ func (w *lineWorld) ports() publish.Ports {
 			}
 		},
 		Open: func(spec publish.PortSpec) (publish.Port, error) {
+			if wait := look(w, func() func() { return w.slowOpen }); wait != nil {
+				wait()
+			}
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if w.unplugged {

@@ -2,7 +2,6 @@ package device
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"slices"
 	"time"
@@ -15,6 +14,9 @@ import (
 // openDrainTimeout bounds how long a new session with other line settings waits until the driver
 // has sent the bytes of the session before. Its consumer gives up an OPEN after 2 s at the earliest.
 const openDrainTimeout = 1500 * time.Millisecond
+
+// drainPoll is how often the driver is asked meanwhile.
+const drainPoll = 5 * time.Millisecond
 
 // ruleLineLocked returns the line settings of the rule. mu is held.
 func (d *Device) ruleLineLocked() line.Settings { return cmp.Or(d.want.Rule.Line, line.Default()) }
@@ -32,7 +34,7 @@ func (d *Device) prepareLine(open session.Open, log *slog.Logger) {
 	}
 	settings := cmp.Or(chosen, rule)
 	if d.lineInForce() != settings {
-		d.drainEarlier(log)
+		d.drainEarlier()
 	}
 	d.clearXOFF(log)
 	if now := d.lineInForce(); now != settings && (!now.IsZero() || open.Line != "") {
@@ -44,18 +46,12 @@ func (d *Device) prepareLine(open session.Open, log *slog.Logger) {
 }
 
 // drainEarlier waits until the driver has sent the bytes of earlier sessions, or sends no more.
-func (d *Device) drainEarlier(log *slog.Logger) {
-	port := d.slot.Current()
-	ctx, cancel := context.WithTimeout(context.Background(), openDrainTimeout)
-	defer cancel()
-	for left := queued(port); left > 0; {
-		part, cancel := context.WithTimeout(ctx, d.stuckAfter())
-		err := port.Drain(part)
-		cancel()
-		before := left
-		if left = queued(port); left > 0 && (left == before || ctx.Err() != nil) {
-			log.Debug("bytes not sent before a change of the line", "err", err)
-			return
+func (d *Device) drainEarlier() {
+	port, began, stuck := d.slot.Current(), time.Now(), d.stuckAfter()
+	for left, moved := queued(port), began; left > 0 && time.Since(began) < openDrainTimeout && time.Since(moved) < stuck; {
+		<-time.After(drainPoll)
+		if now := queued(port); now != left {
+			left, moved = now, time.Now()
 		}
 	}
 }

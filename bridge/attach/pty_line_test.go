@@ -1,0 +1,124 @@
+package attach_test
+
+import (
+	"os"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+)
+
+func (c *consumer) wantByteAt(want line.Settings) {
+	c.w.t.Helper()
+	c.write()
+	if got := c.w.take(1); !slices.Equal(got, []line.Settings{want}) {
+		c.w.t.Fatalf("the stick got a byte at %v, want %v", got, want)
+	}
+}
+
+// TestGuessedLine: at the very first start the PTY is there before the device is known.
+func TestGuessedLine(t *testing.T) {
+	rule := mustParse(t, "9600n81")
+	w := newLineWorld(t, profile.Rule{Line: rule, Busy: profile.BusyShare})
+	w.setCut(true)
+	setter, idle := w.consumer(1, line.Settings{}, false), w.consumer(2, line.Settings{}, false)
+	idle.awaitShown(line.Default())
+	setter.app = openTTY(t, setter.spec.PTY.Link)
+	setter.tcsetattr(line.Default())
+	w.setCut(false)
+	setter.wantByteAt(line.Default())
+	idle.awaitShown(rule)
+	if s := idle.status(); s.State != use.Ready || look(w, func() int { return idle.begun }) > 0 {
+		t.Errorf("showing the rule's line has used the device: %+v", s)
+	}
+}
+
+// TestRuleOfOldOwner: an owner of 0.1.0 publishes what the last session has left. The first session
+// without settings tells the rule's line.
+func TestRuleOfOldOwner(t *testing.T) {
+	rule, left := mustParse(t, "9600n81"), mustParse(t, "57600n81")
+	w := newLineWorld(t, profile.Rule{Line: rule})
+	w.old = true
+	first := w.consumer(1, left, false)
+	first.app = openTTY(t, first.spec.PTY.Link)
+	first.wantByteAt(left)
+	first.forget()
+	first.awaitNoSession()
+	await(w, "line in the registry", left.String(), func() string { return look(w, func() string { return w.entry.Line }) })
+
+	c := w.consumer(2, line.Settings{}, false)
+	c.awaitShown(left)
+	c.app = openTTY(t, c.spec.PTY.Link)
+	c.wantByteAt(rule)
+	c.forget()
+	c.awaitShown(rule)
+}
+
+// TestManyEqualSettings: settings that an application repeats during an outage do not fill the session.
+func TestManyEqualSettings(t *testing.T) {
+	w := newLineWorld(t, profile.Rule{})
+	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
+	w.setCut(true)
+	c.app = openTTY(t, c.spec.PTY.Link)
+	const times = 300 // a session has room for 256 controls
+	for range times {
+		c.tcsetattr(set)
+		c.write()
+	}
+	w.setCut(false)
+	if got := slices.Compact(w.take(times)); !slices.Equal(got, []line.Settings{set}) {
+		t.Errorf("the stick got bytes at %v, want %v", got, set)
+	}
+}
+
+// TestSetBeforeHangUp: stty sets the PTY while the agent still delivers the bytes of the application
+// before, and then the agent replaces the PTY.
+func TestSetBeforeHangUp(t *testing.T) {
+	w := newLineWorld(t, profile.Rule{})
+	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
+	c.app = openTTY(t, c.spec.PTY.Link)
+	c.wantByteAt(line.Default())
+	w.setUnplugged(true)
+	c.write()
+	c.forget()
+	c.app = openTTY(t, c.spec.PTY.Link)
+	c.tcsetattr(set)
+	w.publisher.EndPeer(c.id, session.CloseError{Code: session.CodeRemoved})
+	if n, err := c.app.Read(make([]byte, 1)); n != 0 || err == nil {
+		t.Fatalf("the application read %d bytes, %v", n, err)
+	}
+	c.forget()
+	w.setUnplugged(false)
+	c.awaitShown(set)
+	await(w, "the link is there", nil, func() error { _, err := os.Stat(c.spec.PTY.Link); return err })
+	c.app = openTTY(t, c.spec.PTY.Link)
+	c.wantByteAt(set)
+}
+
+// TestSetWhilePortOpens: an application sets the line while the owner opens the replugged stick.
+func TestSetWhilePortOpens(t *testing.T) {
+	w := newLineWorld(t, profile.Rule{})
+	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
+	c.app = openTTY(t, c.spec.PTY.Link)
+	c.wantByteAt(line.Default())
+	opening, goOn := make(chan struct{}, 1), make(chan struct{})
+	open := sync.OnceFunc(func() { close(goOn) })
+	defer open()
+	w.change(func() {
+		w.slowOpen = func() {
+			signal(opening)
+			<-goOn
+		}
+		w.port.Unplug(bridgetest.ErrUnplugged)
+	})
+	<-opening
+	c.tcsetattr(set)
+	await(w, "line at the owner", set, func() line.Settings { return w.publisher.Sessions()[0].Line })
+	open()
+	c.wantByteAt(set)
+}

@@ -1,0 +1,82 @@
+package device_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// TestEarlierSessionKeepsItsLine: the driver still has bytes of a closed session when a session with
+// other line settings begins.
+func TestEarlierSessionKeepsItsLine(t *testing.T) {
+	for name, taken := range map[string]int{"the device takes them slowly": 6, "the device stops": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
+				defer w.Close()
+				first := w.DialOwner(session.Open{Device: "garage-zwave", Line: "57600n81"})
+				first.Write([]byte("UNLOCK"))
+				synctest.Wait()
+				first.Close()
+				port := w.Port(bridgetest.Zwave.Path)
+				w.Running.Go(func() {
+					for i := range taken {
+						time.Sleep(101 * time.Millisecond)
+						if have := port.Line(); have.Baud != 57600 {
+							t.Errorf("byte %d leaves at %v", i, have)
+						}
+						_, _ = port.ToDevice.Read(make([]byte, 1))
+					}
+				})
+				began := time.Now()
+				second := w.DialOwner(session.Open{Device: "garage-zwave", Line: "9600n81"})
+				if have, took := port.Line(), time.Since(began); have.Baud != 9600 || took > time.Second {
+					t.Errorf("after %v the next session has %v", took, have)
+				}
+				second.Close()
+			})
+		})
+	}
+}
+
+// TestLineAfterChangeOfRule: the rule changes from 115200n81 to 9600e71 during a session.
+func TestLineAfterChangeOfRule(t *testing.T) {
+	for _, test := range []struct {
+		name string
+		open session.Open
+		sets string
+		want string
+	}{
+		{"nothing is set", session.Open{}, "", "9600e71"},
+		{"equal settings in OPEN", session.Open{Line: "115200n81"}, "", "115200n81"},
+		{"equal settings later", session.Open{}, "115200n81", "115200n81"},
+		{"a PTY", session.Open{Frameless: true}, "115200n81", "115200e71"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
+				defer w.Close()
+				w.DialOwner(session.Open{Device: "garage-zwave", Line: "300n81"}).Close()
+				test.open.Device = "garage-zwave"
+				peer := w.DialOwner(test.open)
+				defer peer.Close()
+				if test.sets != "" {
+					peer.Control(session.Control{Kind: session.KindLine, Line: test.sets})
+				}
+				synctest.Wait()
+				rule := line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}
+				w.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Line: rule}}})
+				time.Sleep(time.Second)
+				if d := w.Device("garage-zwave"); d.Line != test.want || d.RuleLine != "9600e71" {
+					t.Errorf("the device has %s and the rule %s, want %s", d.Line, d.RuleLine, test.want)
+				}
+			})
+		})
+	}
+}
