@@ -44,7 +44,11 @@ func (t *attachment) firstLine(ctx context.Context) line.Settings {
 	if s := t.sessionLine(); !s.IsZero() {
 		return s
 	}
-	t.lookAtRule(ctx, firstLookTimeout)
+	timeout := firstLookTimeout
+	if t.attacher.config.Agent != nil && t.attacher.memory.line(t.spec.Device).IsZero() {
+		timeout = lookTimeout // the agent asks no other node, but its machine may be busy
+	}
+	t.lookAtRule(ctx, timeout)
 	return t.attacher.memory.line(t.spec.Device)
 }
 

@@ -79,7 +79,10 @@ func (p *Plugin) Run(ctx context.Context) error {
 		return err
 	}
 	agent := client.New(client.Config{})
-	p.attacher = attach.New(attach.Config{Agent: agent, Query: p.known.Query(agent), Files: store, Devpts: devptsOf, Logger: p.Log})
+	p.attacher = attach.New(attach.Config{
+		Agent: agent, Query: p.known.Query(agent), Files: store, Devpts: devptsOf, Logger: p.Log,
+		Memory: p.readMemory(), OnMemory: p.writeMemory,
+	})
 	if err := p.restore(); err != nil {
 		return err
 	}

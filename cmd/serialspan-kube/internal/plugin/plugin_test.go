@@ -61,7 +61,7 @@ func startAgent(t *testing.T) {
 		"cluster": map[string]any{"secret_file": filepath.Join(dir, "cluster.secret")},
 		"mesh":    map[string]any{"listen": "127.0.0.1:0", "lan": false},
 		"control": map[string]any{"socket": filepath.Join(dir, "agent.sock")},
-		"devices": map[string]any{"publish": "listed", "rules": []any{map[string]any{"match": map[string]any{"path": path}, "name": "garage.zwave"}}},
+		"devices": map[string]any{"publish": "listed", "rules": []any{map[string]any{"match": map[string]any{"path": path}, "name": "garage.zwave", "line": "9600n81"}}},
 	})
 	if err == nil {
 		err = os.WriteFile(config, text, 0o600)
