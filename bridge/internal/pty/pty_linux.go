@@ -112,7 +112,13 @@ func (p *PTY) openMaster() error {
 	if p.link.Devpts != "" {
 		ptmx = p.link.Devpts + "/ptmx"
 	}
-	fd, err := unix.Open(ptmx, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
+	var fd int
+	var err error
+	if number := p.link.wantedNumber(); number > 0 {
+		fd, err = spares.take(ptmx, number)
+	} else {
+		fd, err = openPtmx(ptmx)
+	}
 	if err != nil {
 		return fmt.Errorf("open %s: %w", ptmx, err)
 	}

@@ -1,0 +1,62 @@
+package pty_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/internal/pty"
+)
+
+func openFiles(t *testing.T) int {
+	t.Helper()
+	all, err := os.ReadDir("/proc/self/fd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return len(all)
+}
+
+// TestLinkedTerminalsHaveHighNumbers: the kernel gives other programs the lowest free number, so a
+// link that a killed process has left does not lead to their terminals.
+func TestLinkedTerminalsHaveHighNumbers(t *testing.T) {
+	open(t, pty.Config{}) // opens the inotify instance
+	before, dir := openFiles(t), t.TempDir()
+	all := make([]*pty.PTY, 8)
+	var opening sync.WaitGroup
+	for i := range all {
+		opening.Go(func() {
+			var err error
+			if all[i], err = pty.Open(pty.Config{Link: pty.Link{Path: filepath.Join(dir, fmt.Sprint(i))}}); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	opening.Wait()
+	if t.Failed() {
+		return
+	}
+	for _, p := range all {
+		if number, _ := strconv.Atoi(filepath.Base(p.Node())); number < 128 {
+			t.Errorf("%s leads to %s", p.Path(), p.Node())
+		}
+		_ = p.Close()
+	}
+	if left := openFiles(t) - before; left > 0 {
+		t.Errorf("%d descriptors stay open", left)
+	}
+}
+
+func BenchmarkOpenWithLink(b *testing.B) {
+	dir := b.TempDir()
+	for i := 0; b.Loop(); i++ {
+		p, err := pty.Open(pty.Config{Link: pty.Link{Path: filepath.Join(dir, fmt.Sprint(i))}})
+		if err != nil {
+			b.Fatal(err)
+		}
+		_ = p.Close()
+	}
+}
