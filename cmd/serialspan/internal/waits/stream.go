@@ -1,0 +1,305 @@
+package waits
+
+import (
+	"cmp"
+	"encoding/binary"
+	"net"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+const (
+	// offsetSize is the size of the offset with which DATA and ACK begin.
+	offsetSize = 8
+	// ackPiece is how many bytes a device may have to send until its owner acknowledges more:
+	// the buffer of the tty, and one write of the owner.
+	ackPiece = 2 * 4096
+	// bitsPerByte includes start, parity and stop bits.
+	bitsPerByte = 12
+)
+
+// stream is a session stream whose frames are observed. Tracker.mu guards what changes.
+type stream struct {
+	net.Conn
+	tracker *Tracker
+	key     Key
+	owner   identity.NodeID
+
+	in, out  frames
+	record   *record // nil: before OPEN, and after the end
+	ended    bool
+	open     session.Open
+	accepted time.Time // zero: not yet
+	heard    time.Time // when the owner last sent something
+	ponged   time.Time // of the last PONG, which follows the owner's kept bytes; zero: none yet
+	advanced bool      // an ACK has covered new bytes
+	proven   bool      // bytes flow in both directions
+
+	sent, acked uint64    // offsets after the last DATA, and of the last ACK
+	unacked     time.Time // since when acked stands still behind sent
+	baud        int
+	wanted      string    // line settings that the consumer set last
+	wrongLine   error     // nil: the device has them
+	wrongSince  time.Time // of wrongLine
+}
+
+// awayState says that the owner holds a session whose device is away. The owner reports that only
+// once, so it has to outlast the stream.
+type awayState struct {
+	session session.ID
+	cause   error // nil: the device is there
+}
+
+// frames cuts a byte stream into frames.
+type frames struct{ rest []byte }
+
+// each calls take for the frames that p completes. After an error the stream is useless.
+func (f *frames) each(p []byte, take func(session.Frame)) error {
+	if len(f.rest) > 0 {
+		f.rest = append(f.rest, p...)
+		p = f.rest
+	}
+	whole := len(p)
+	for {
+		frame, size, err := session.Decode(p)
+		if size == 0 {
+			if len(f.rest) == 0 || len(p) < whole {
+				f.rest = append(f.rest[:0], p...)
+			}
+			return err
+		}
+		take(frame)
+		p = p[size:]
+	}
+}
+
+// Write observes p before it writes it, since the answer may come before Write returns.
+func (s *stream) Write(p []byte) (int, error) {
+	s.observe(&s.out, p, s.fromConsumer)
+	return s.Conn.Write(p)
+}
+
+func (s *stream) Read(p []byte) (int, error) {
+	n, err := s.Conn.Read(p)
+	s.observe(&s.in, p[:n], s.fromOwner)
+	return n, err
+}
+
+// Close begins a wait, unless one of the two ends has closed the session.
+func (s *stream) Close() error {
+	s.tracker.mu.Lock()
+	switch {
+	case !s.accepted.IsZero():
+		s.end(s.lastFlow(), ErrBroken)
+	case time.Since(s.heard) < answerTime:
+		s.end(s.heard, errAbandoned)
+	default:
+		s.end(s.heard, use.ErrNoAnswer)
+	}
+	s.tracker.mu.Unlock()
+	return s.Conn.Close()
+}
+
+func (s *stream) observe(direction *frames, p []byte, take func(session.Frame)) {
+	s.tracker.mu.Lock()
+	defer s.tracker.mu.Unlock()
+	if s.ended {
+		return
+	}
+	if err := direction.each(p, take); err != nil {
+		s.end(time.Now(), err)
+	}
+}
+
+// end ends the observation. A cause begins a wait.
+func (s *stream) end(since time.Time, cause error) {
+	r := s.record
+	s.record, s.ended = nil, true
+	if r == nil {
+		return
+	}
+	if cause != nil {
+		s.tracker.waitLocked(r, since, cause)
+	} else if s.isAway(r) {
+		r.last = time.Now()
+	}
+	delete(r.streams, s)
+	if r.isOver(time.Now()) {
+		delete(s.tracker.records, s.key)
+	}
+}
+
+// begin adds the stream to its record. A program keeps a silent stream open until the next one is
+// answered, so begin ends earlier streams of the session.
+func (s *stream) begin() {
+	r := s.tracker.recordLocked(s.key)
+	r.kind, r.claim, r.owner = s.open.Kind, s.open.Claim, s.owner
+	s.record, r.streams[s] = r, struct{}{}
+	for other := range r.streams {
+		if other != s && other.open.ID == s.open.ID {
+			other.end(other.lastFlow(), ErrBroken)
+		}
+	}
+}
+
+// isAway reports whether the owner holds the stream's session without its device.
+func (s *stream) isAway(r *record) bool { return r.away.cause != nil && r.away.session == s.open.ID }
+
+func (s *stream) fromConsumer(f session.Frame) {
+	if f.Type == session.TypeOpen && s.record == nil && !s.ended {
+		s.open, _ = session.ParseOpen(f.Payload) // the owner refuses a wrong one
+		s.begin()
+	}
+	if s.record == nil {
+		return
+	}
+	switch f.Type {
+	case session.TypeData:
+		if s.sent <= s.acked {
+			s.unacked = time.Now()
+		}
+		s.sent = binary.BigEndian.Uint64(f.Payload) + uint64(len(f.Payload)-offsetSize)
+	case session.TypeControl:
+		if _, c, err := session.ParseControl(f.Payload); err == nil && c.Kind == session.KindLine {
+			s.wanted, s.wrongLine, s.baud = c.Line, nil, baudOf(c.Line)
+		}
+	case session.TypeClose:
+		switch now := time.Now(); {
+		case s.isStuck(now, session.UnackedDeadAfter):
+			s.end(s.unacked, ErrStuck)
+		case !s.isAway(s.record) && (s.sent > s.acked && !s.haveArrived() || now.Sub(s.heard) > session.DeadAfter/2):
+			s.end(s.lastFlow(), ErrBroken)
+		default:
+			s.end(time.Time{}, nil)
+		}
+	}
+}
+
+func (s *stream) fromOwner(f session.Frame) {
+	if s.record == nil {
+		return
+	}
+	s.heard = time.Now()
+	switch f.Type {
+	case session.TypeAccept:
+		if accept, err := session.ParseAccept(f.Payload); err == nil {
+			s.accept(accept)
+		}
+	case session.TypePong:
+		s.ponged = s.heard
+	case session.TypeAck:
+		if offset := binary.BigEndian.Uint64(f.Payload); offset > s.acked {
+			s.acked, s.advanced, s.unacked = offset, true, s.heard
+		}
+	case session.TypeControl:
+		if _, c, err := session.ParseControl(f.Payload); err == nil {
+			s.control(c)
+		}
+	case session.TypeClose:
+		if closed, err := session.ParseClose(f.Payload); err != nil {
+			s.end(s.heard, err)
+		} else {
+			s.end(s.heard, closed)
+		}
+		return
+	}
+	if !s.proven && s.flows() {
+		s.proven, s.record.since = true, time.Time{}
+	}
+}
+
+// flows reports whether the stream has shown that bytes get through in both directions. On a slow
+// path the PONG may be late behind many bytes; but a silent stream would have ended by then.
+func (s *stream) flows() bool {
+	if s.accepted.IsZero() || s.isAway(s.record) {
+		return false
+	}
+	hasLasted := s.heard.Sub(s.accepted) > session.DeadAfter
+	if r := s.record; !r.since.IsZero() && r.cause == ErrStuck && !hasLasted {
+		return s.advanced // the program may not have written yet
+	}
+	return (!s.ponged.IsZero() || hasLasted) && (s.advanced || s.sent <= s.acked)
+}
+
+func (s *stream) accept(a session.Accept) {
+	s.accepted, s.sent, s.acked, s.baud = s.heard, a.Next, a.Next, baudOf(a.Line)
+	if r := s.record; s.isAway(r) && a.Resumed {
+		s.tracker.waitLocked(r, s.heard, r.away.cause)
+	} else if s.isAway(r) {
+		r.away.cause = nil
+	}
+	if s.wanted = s.open.Line; !s.open.ReadOnly {
+		s.compareLine(a.Line)
+	}
+}
+
+func (s *stream) control(c session.Control) {
+	switch {
+	case c.Kind == session.KindPort && c.Bits == session.PortAway:
+		cause := &use.AwayError{Device: s.open.Device, Text: cmp.Or(c.Text, "unplugged")}
+		s.proven, s.record.away = false, awayState{s.open.ID, cause}
+		s.tracker.waitLocked(s.record, s.heard, cause)
+	case c.Kind == session.KindPort:
+		s.record.away.cause, s.unacked = nil, s.heard
+	case c.Kind == session.KindFailed && c.Line != "":
+		s.baud = baudOf(c.Line)
+		s.compareLine(c.Line)
+	}
+}
+
+// compareLine notes whether the device runs at the speed that the consumer set. A UART tolerates
+// a difference of about 3 %.
+func (s *stream) compareLine(inForce string) {
+	wanted, has := float64(baudOf(s.wanted)), float64(baudOf(inForce))
+	if s.wrongLine = nil; wanted > 0 && has > 0 && max(wanted/has, has/wanted) > 1.03 {
+		s.wrongLine, s.wrongSince = &LineError{Wanted: s.wanted, InForce: inForce}, s.heard
+	}
+}
+
+// isServed reports whether the owner answers and has the device.
+func (s *stream) isServed(now time.Time) bool {
+	return now.Sub(s.heard) <= session.DeadAfter && !s.isAway(s.record)
+}
+
+// isStuck reports whether the device has taken no bytes for some time. A slow line gets longer.
+func (s *stream) isStuck(now time.Time, patience time.Duration) bool {
+	if s.baud > 0 {
+		patience = max(patience, ackPiece*bitsPerByte*time.Second/time.Duration(s.baud))
+	}
+	return s.isServed(now) && s.sent > s.acked && s.haveArrived() && now.Sub(s.unacked) >= patience
+}
+
+// haveArrived reports whether the unacknowledged bytes have reached the owner: it has answered a
+// later PING, or has kept the stream for longer than it keeps a silent one.
+func (s *stream) haveArrived() bool {
+	return s.ponged.Sub(s.unacked) >= session.UnackedPingAfter || s.heard.Sub(s.unacked) > session.DeadAfter+session.PingAfter
+}
+
+// lastFlow returns when bytes last got through in both directions.
+func (s *stream) lastFlow() time.Time {
+	if s.sent > s.acked && s.unacked.Before(s.heard) && !s.haveArrived() {
+		return s.unacked
+	}
+	return s.heard
+}
+
+// fault returns what has been wrong for Limit on a stream whose owner answers, and since when.
+func (s *stream) fault(now time.Time) (since time.Time, cause error) {
+	switch {
+	case s.isStuck(now, Limit):
+		return s.unacked, ErrStuck
+	case s.wrongLine != nil && s.isServed(now) && now.Sub(s.wrongSince) >= Limit:
+		return s.wrongSince, s.wrongLine
+	}
+	return time.Time{}, nil
+}
+
+// baudOf returns the speed of line settings, 0 if they have none.
+func baudOf(settings string) int {
+	parsed, _ := line.Parse(settings)
+	return int(parsed.Baud)
+}

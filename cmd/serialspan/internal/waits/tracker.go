@@ -1,0 +1,261 @@
+package waits
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/sorting"
+)
+
+const (
+	// Limit is how long bytes may not flow until that is a problem.
+	Limit = 20 * time.Second
+	// minSpan is how long a program must have kept trying. A single failed command is no wait.
+	minSpan = Limit / 2
+	// linger is how long a wait outlasts the program's last attempt. Docker and systemd restart a
+	// program that was hung up within that time.
+	linger = time.Minute
+	// idleAfter is longer than the pause between two attempts of package use.
+	idleAfter = 2500 * time.Millisecond
+	// answerTime is how long an attempt must have lasted to show that the owner does not answer.
+	answerTime = time.Second
+	// maxRecords bounds the waits without a stream: a local user can ask for any number of names.
+	maxRecords = 1024
+	// maxDevice is how many bytes of Key.Device count.
+	maxDevice = 1000
+)
+
+// Causes of a wait, besides the errors of packages use, session and registry.
+var (
+	// ErrBroken: the stream broke, or the owner was silent on it.
+	ErrBroken = errors.New("the connection breaks")
+	// ErrStuck: the owner answers, but the device takes no bytes.
+	ErrStuck = errors.New("the device takes no bytes")
+)
+
+// errAbandoned: the program closed before the owner could answer. That says nothing new about the
+// cause.
+var errAbandoned = fmt.Errorf("%w yet", use.ErrNoAnswer)
+
+// LineError says that the device does not run with the line settings of the program.
+type LineError struct{ Wanted, InForce string }
+
+// Error names both settings.
+func (e *LineError) Error() string {
+	return fmt.Sprintf("the program has set %s, but the device runs with %s", e.Wanted, e.InForce)
+}
+
+// Key names a consumer and its device. It stays the same when the program starts again.
+type Key struct {
+	Consumer string // "attachment /run/serialspan/lock", "user 1000"
+	Device   string // as the consumer asks for it
+}
+
+// Wait is a consumer whose bytes do not flow.
+type Wait struct {
+	Key
+	Kind, Claim string          // from its last OPEN; empty: it has sent none
+	Owner       identity.NodeID // the node that it last dialed; zero: none
+	For         time.Duration
+	Cause       error
+	// IsProblem: it has waited for Limit, and it was no single attempt.
+	IsProblem bool
+	// Idle: the consumer makes no attempt now. The caller should look whether the cause is still
+	// there, and call Checked.
+	Idle bool
+
+	tried time.Time
+}
+
+// Tracker observes the consumers of one agent. It is safe for concurrent use.
+type Tracker struct {
+	began chan struct{}
+
+	mu      sync.Mutex // also guards all streams
+	records map[Key]*record
+}
+
+// record is what is known of one Key.
+type record struct {
+	kind, claim string
+	owner       identity.NodeID
+	since, last time.Time // when the wait began, and when its cause was last met; since is zero: no wait
+	tried       time.Time // when the consumer last began an attempt
+	cause       error
+	dismissed   bool // Checked has found the cause gone
+	isHidden    bool // Checked was wrong about a program that has the port open
+	away        awayState
+	streams     map[*stream]struct{}
+}
+
+// New returns a Tracker without waits.
+func New() *Tracker {
+	return &Tracker{began: make(chan struct{}, 1), records: map[Key]*record{}}
+}
+
+// Began returns a channel that gets a signal when a wait begins or goes on.
+func (t *Tracker) Began() <-chan struct{} { return t.began }
+
+// Observe returns config with a Resolve and a Dial whose results count for the key.
+func (t *Tracker) Observe(key Key, config use.Config) use.Config {
+	key.Device = strings.Clone(key.Device[:min(len(key.Device), maxDevice)])
+	resolve, dial := config.Resolve, config.Dial
+	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
+		began := t.attempt(key)
+		target, err := resolve(ctx, query)
+		if err != nil {
+			t.failed(key, identity.NodeID{}, began, &use.TargetError{Err: err})
+		}
+		return target, err
+	}
+	config.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+		began := t.attempt(key)
+		conn, err := dial(ctx, owner)
+		switch {
+		case err == nil:
+			return &stream{Conn: conn, tracker: t, key: key, owner: owner, heard: began}, nil
+		case ctx.Err() != nil && time.Since(began) < answerTime:
+			t.failed(key, owner, began, errAbandoned)
+		default:
+			t.failed(key, owner, began, fmt.Errorf("%w: %w", use.ErrNoAnswer, err))
+		}
+		return nil, err
+	}
+	return config
+}
+
+// attempt notes that the consumer tries now, and returns the time.
+func (t *Tracker) attempt(key Key) time.Time {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	if r := t.records[key]; r != nil {
+		r.tried = now
+	}
+	return now
+}
+
+func (t *Tracker) failed(key Key, owner identity.NodeID, since time.Time, cause error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.recordLocked(key)
+	r.owner = cmp.Or(owner, r.owner)
+	t.waitLocked(r, since, cause)
+}
+
+// waitLocked begins a wait, or gives a running one a new cause. mu is held.
+func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
+	switch {
+	case r.since.IsZero():
+		r.since, r.isHidden = since, false
+	case r.dismissed && errors.Is(r.cause, session.CodeOccupied) && errors.Is(cause, session.CodeOccupied):
+		r.isHidden = true // the other program runs in a container, and only an open shows it
+	case r.dismissed:
+		r.since, r.isHidden = since, false
+	case cause == errAbandoned:
+		cause = r.cause
+	}
+	r.last, r.cause, r.dismissed = time.Now(), cause, false
+	select {
+	case t.began <- struct{}{}:
+	default:
+	}
+}
+
+// canBeChecked reports whether the caller can see the end of the cause without using the device.
+func (r *record) canBeChecked() bool {
+	return r.cause != ErrStuck && !(r.isHidden && errors.Is(r.cause, session.CodeOccupied))
+}
+
+// recordLocked returns the record of a key. It makes one if there is none, and then drops the
+// one with the oldest attempt if there are too many. mu is held.
+func (t *Tracker) recordLocked(key Key) *record {
+	if r := t.records[key]; r != nil && !r.isOver(time.Now()) {
+		return r
+	}
+	if len(t.records) >= maxRecords {
+		var oldest Key
+		for k, r := range t.records {
+			if o := t.records[oldest]; len(r.streams) == 0 && (o == nil || r.last.Before(o.last)) {
+				oldest = k
+			}
+		}
+		delete(t.records, oldest)
+	}
+	r := &record{streams: map[*stream]struct{}{}}
+	t.records[key] = r
+	return r
+}
+
+// isOver reports whether the record says nothing any more.
+func (r *record) isOver(now time.Time) bool {
+	return len(r.streams) == 0 && (r.since.IsZero() || now.Sub(r.last) > linger)
+}
+
+// Waits returns all waits, sorted by key.
+func (t *Tracker) Waits() []Wait {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	now := time.Now()
+	var all []Wait
+	for key, r := range t.records {
+		if r.isOver(now) {
+			delete(t.records, key)
+		} else if w := r.wait(now); w.Cause != nil {
+			w.Key, w.Kind, w.Claim, w.Owner = key, r.kind, r.claim, r.owner
+			all = append(all, w)
+		}
+	}
+	sorting.Sort(all, func(a, b Wait) int {
+		return cmp.Or(strings.Compare(a.Consumer, b.Consumer), strings.Compare(a.Device, b.Device))
+	})
+	return all
+}
+
+// wait returns the record's wait. Its Cause is nil if there is none.
+func (r *record) wait(now time.Time) Wait {
+	for s := range r.streams {
+		if since, cause := s.fault(now); cause != nil {
+			return Wait{For: now.Sub(since), Cause: cause, IsProblem: true}
+		}
+		if !s.proven {
+			r.tried = now
+		}
+		if s.isAway(r) {
+			r.last = now
+		}
+	}
+	if now.Sub(r.last) > linger { // another program of the same user has a stream
+		r.since = time.Time{}
+	}
+	if r.since.IsZero() || r.dismissed {
+		return Wait{}
+	}
+	return Wait{
+		For: now.Sub(r.since), Cause: r.cause, Idle: r.canBeChecked() && min(now.Sub(r.last), now.Sub(r.tried)) > idleAfter, tried: r.tried,
+		IsProblem: now.Sub(r.since) >= Limit && r.last.Sub(r.since) >= minSpan,
+	}
+}
+
+// Checked gives an idle wait its present cause; nil ends the wait. It does nothing if the
+// consumer has made an attempt since Waits returned w.
+func (t *Tracker) Checked(w Wait, cause error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.records[w.Key]
+	if r == nil || !r.tried.Equal(w.tried) {
+		return
+	}
+	if r.dismissed = cause == nil; !r.dismissed {
+		r.cause = cause
+	}
+}
