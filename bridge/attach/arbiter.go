@@ -30,9 +30,10 @@ type arbiter struct {
 	next chan struct{} // held by the client that gets turn next
 	turn chan struct{} // held by a client until its last bytes are delivered
 
-	mu     sync.Mutex
-	holder *clientConn // of turn
-	waited bool        // holder.next is closed
+	mu      sync.Mutex
+	holder  *clientConn // of turn
+	waited  bool        // holder.next is closed
+	contest contest
 }
 
 func newArbiter(busy profile.Busy, log *slog.Logger) *arbiter {
@@ -44,6 +45,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	kicks := a.busy != profile.BusyRefuse && a.busy != profile.BusyWait
 	before := a.holderNow()
 	if before != nil && a.busy == profile.BusyRefuse {
+		a.noteContest(c, false)
 		return errTaken
 	}
 	silent := silentAlone
@@ -92,6 +94,9 @@ func (a *arbiter) notifyHolder() {
 func (a *arbiter) release() {
 	a.mu.Lock()
 	a.holder, a.waited = nil, false
+	if !a.contest.rivals {
+		a.contest = contest{}
+	}
 	a.mu.Unlock()
 	<-a.turn
 }
@@ -119,6 +124,9 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 	look := time.NewTicker(lostPoll)
 	defer look.Stop()
 	for {
+		if a.busy == profile.BusyWait {
+			a.noteContest(c, false)
+		}
 		got := false
 		select {
 		case turn <- struct{}{}:
@@ -140,9 +148,26 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 	}
 }
 
+func (a *arbiter) noteContest(c *clientConn, rivals bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.contest.note(c.RemoteAddr().String(), rivals)
+}
+
+// problem returns the text of a contest that has lasted, "" if there is none. a may be nil.
+func (a *arbiter) problem() string {
+	if a == nil {
+		return ""
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.contest.problem()
+}
+
 // logTakeover logs that client c takes the device from the client before.
 func (a *arbiter) logTakeover(before, c *clientConn) {
 	if before.replaces && time.Since(before.since) < rivalTime {
+		a.noteContest(c, true)
 		a.log.Warn("two clients keep taking the device from each other; give each an attachment of its own, or set busy to refuse or wait", "address", c.RemoteAddr().String())
 		return
 	}

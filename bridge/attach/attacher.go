@@ -38,6 +38,9 @@ type Config struct {
 	// to reach the device of an attachment. After an error the application waits, as for a
 	// device that is away. Default: the attachment's device as it is.
 	Query func(ctx context.Context, device string) (string, error)
+	// Observe may replace the Resolve and Dial with which an application of an attachment uses
+	// its device. where is the attachment's path or address. Default: they stay.
+	Observe func(where, device string, config use.Config) use.Config
 	// Devpts returns the absolute path of the devpts in which to make the terminal for a
 	// link, "" for /dev/pts. Default: always /dev/pts.
 	Devpts func(link string) string
@@ -77,6 +80,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Query == nil {
 		c.Query = func(_ context.Context, device string) (string, error) { return device, nil }
+	}
+	if c.Observe == nil {
+		c.Observe = func(_, _ string, config use.Config) use.Config { return config }
 	}
 	if c.Devpts == nil {
 		c.Devpts = func(string) string { return "" }

@@ -39,6 +39,8 @@ type attachment struct {
 
 	refusal   error     // why the last client was refused
 	refusedAt time.Time // when that was logged
+	arbiter   *arbiter  // of the listener; nil: there is none
+	unkept    error     // why the terminal is not in Config.Files
 
 	// wanted are the line settings that an application has set on the PTY; zero: the PTY is
 	// untouched. They outlive a hang-up.
@@ -110,6 +112,10 @@ func (t *attachment) startUse(ctx context.Context, to link.Sink, line string, wo
 			opened(query, target)
 		}
 	}
+	t.mu.Lock()
+	where := t.where
+	t.mu.Unlock()
+	config = t.attacher.config.Observe(where, t.spec.Device, config)
 	u := use.New(&config, t.log, to, t.right, use.Options{
 		Device: t.spec.Device, Kind: string(t.spec.Kind()), Line: line, SetsLine: t.isPTY() && !t.isContinued(),
 		Frameless: t.isPTY() && t.spec.Line.IsZero(), FailFast: !t.isPTY() && !t.mayWait(),

@@ -115,6 +115,7 @@ func (t *attachment) openPTY(c pty.Config) (*pty.PTY, error) {
 	t.mu.Lock()
 	t.stored, t.previous = nil, nil
 	t.mu.Unlock()
+	t.setUnkept(nil)
 	store := t.attacher.config.Files
 	if store == nil {
 		return pty.Open(c)
@@ -142,6 +143,7 @@ func (t *attachment) openPTY(c pty.Config) (*pty.PTY, error) {
 		t.setStored(nil)
 		_ = k.memory.Close()
 	}
+	t.setUnkept(err)
 	t.log.Warn("terminal will not survive a restart of the agent", "err", err)
 	return tty, nil
 }

@@ -18,10 +18,12 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Config configures a Server. All fields but Listen and Announce are required.
+// Config configures a Server. All fields but Observe, Listen and Announce are required.
 type Config struct {
 	// Use finds devices and dials their nodes.
 	Use use.Config
+	// Observe may replace the Resolve and Dial with which a client uses a device. Default: they stay.
+	Observe func(device string, config use.Config) use.Config
 	// State returns the present state of a device.
 	State func(device string) DeviceState
 	// Watch returns a channel that signals when State may have another result, and a function that

@@ -188,7 +188,11 @@ func (t *turn) begin(ctx context.Context) *use.Use {
 	default:
 		o.Assist = d.offer.Assist
 	}
-	u := use.New(&d.config.Use, d.log, t, d.right, o)
+	config := d.config.Use
+	if t.client != nil && d.config.Observe != nil {
+		config = d.config.Observe(o.Device, config)
+	}
+	u := use.New(&config, d.log, t, d.right, o)
 	d.mu.Lock()
 	t.use, t.cancel, t.ended = u, nil, nil
 	d.mu.Unlock()

@@ -89,6 +89,9 @@ type Config struct {
 	// LinkFor returns the link for an attachment without a place. Default: such an attachment is
 	// refused.
 	LinkFor func(device string) string
+	// Observe may replace the functions of Agent.Uses for one request of a program. Default: they
+	// stay.
+	Observe func(who Caller, device string, config use.Config) use.Config
 	// OnListening is called by Run when the socket is ready; default nothing.
 	OnListening func()
 	// Logger gets each request at debug level; nil discards.

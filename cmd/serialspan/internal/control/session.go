@@ -88,6 +88,9 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 		return
 	}
 	defer s.streams.give(p.caller.User)
+	if s.config.Observe != nil {
+		p.uses = s.config.Observe(p.caller, p.query, p.uses)
+	}
 	changes, unwatch := p.uses.Watch() // before reach, so that no change is missed
 	defer unwatch()
 	err := p.reach(w, r)

@@ -1,0 +1,44 @@
+package attach
+
+import (
+	"log/slog"
+	"net"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// remoteConn is a connection that only has an address.
+type remoteConn struct{ streamConn }
+
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7} }
+
+// Clients that compete for 20 s are a problem, until the device is free or they stop.
+func TestContestIsAProblem(t *testing.T) {
+	for want, rivals := range map[string]bool{"client 192.0.2.1:7 has waited 20s": false, "two clients keep taking": true} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newArbiter(profile.BusyRefuse, slog.New(slog.DiscardHandler))
+			attacher := &Attacher{attachments: map[string]*attachment{"a": {where: "127.0.0.1:2000", arbiter: a}}}
+			for range 4 {
+				if all := attacher.Problems(); len(all) > 0 {
+					t.Fatalf("early: %q", all)
+				}
+				a.noteContest(&clientConn{streamConn: remoteConn{}}, rivals)
+				time.Sleep(5 * time.Second)
+			}
+			if all := attacher.Problems(); len(all) != 1 || !strings.HasPrefix(all[0], "attachment 127.0.0.1:2000: "+want) {
+				t.Errorf("after 20 s: %q", all)
+			}
+			a.turn <- struct{}{}
+			if a.release(); rivals {
+				time.Sleep(contestGap)
+			}
+			if all := attacher.Problems(); len(all) > 0 {
+				t.Errorf("afterwards: %q", all)
+			}
+		})
+	}
+}
