@@ -112,8 +112,8 @@ type Stats struct {
 	Repeated  uint64 // messages 2 and 3 that came again
 	Stray     uint64 // messages 2 and 3 that belong to no handshake under way
 	Limited   uint64 // dropped because of a rate limit or a full table
-	// Sources are the latest 1024 sources at most, those with most junk first. Sources
-	// without junk are left out.
+	// Sources are the latest 1024 sources at most, those with most junk first. A source
+	// is left out if it has completed a handshake since its last junk, or sent none for junkMemory.
 	Sources []SourceJunk
 }
 
@@ -126,6 +126,7 @@ type Machine struct {
 	outgoing     map[handshakeID]*outgoing // we are the joiner
 	incoming     map[handshakeID]*incoming // we are the member
 	sources      *lru[netip.Prefix, source]
+	expired      time.Duration // when Expire was last called
 	answeredKeys *lru[[16]byte, struct{}]
 	opens        quota.Quota
 	answers      quota.Quota
@@ -141,7 +142,12 @@ type handshakeID [4]byte
 type source struct {
 	opens, answers quota.Quota
 	junk           uint64
+	junkAt         time.Duration // of the last junk, by Machine.expired
 }
+
+// junkMemory is how long junk of a source is reported. A node with another secret tries again
+// twice a minute.
+const junkMemory = 3 * time.Minute
 
 // New makes the machine of one node. It panics without Config.Record.
 func New(config Config) *Machine {
@@ -228,6 +234,7 @@ func (m *Machine) Handle(now time.Duration, from netip.AddrPort, datagram []byte
 func (m *Machine) Expire(now time.Duration) []netip.AddrPort {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.expired = now
 	m.expireIncoming(now)
 	var silent []netip.AddrPort
 	for id, out := range m.outgoing {
@@ -262,7 +269,7 @@ func (m *Machine) Stats() Stats {
 	defer m.mu.Unlock()
 	stats := m.stats
 	m.sources.each(func(prefix netip.Prefix, s *source) {
-		if s.junk > 0 {
+		if s.junk > 0 && m.expired-s.junkAt < junkMemory {
 			stats.Sources = append(stats.Sources, SourceJunk{prefix, s.junk})
 		}
 	})
@@ -294,6 +301,7 @@ func (m *Machine) mayAnswer(now time.Duration, src *source) bool {
 func (m *Machine) junk(src *source) Result {
 	m.stats.Junk++
 	src.junk++
+	src.junkAt = m.expired
 	return Result{}
 }
 

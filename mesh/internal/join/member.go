@@ -176,5 +176,6 @@ func (m *Machine) handleThird(now time.Duration, from netip.AddrPort, src *sourc
 	}
 	p.handshake, p.third = nil, sha256.Sum256(datagram)
 	m.stats.Completed++
+	src.junk = 0 // its secret is right now
 	return Result{Done: &Peer{Record: p.record, Addr: from, SeenAs: decodeAddr(payload.SeenAs), Old: p.key.Use != UseCurrent}}
 }
