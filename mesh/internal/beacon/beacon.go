@@ -56,6 +56,10 @@ type Config struct {
 	// Called on Run's goroutine; it must not block.
 	OnPeer func(netip.AddrPort)
 
+	// OnFailure gets the reason why beacons cannot be sent, and nil when they can again.
+	// Called on Run's goroutine; it must not block. Default: nothing is called.
+	OnFailure func(error)
+
 	// Skip leaves out a link by its name; default none. Links that are down,
 	// loopback, point-to-point, without multicast or without any address but a
 	// link-local one are left out anyway.
@@ -221,7 +225,9 @@ func (b *Beacon) fail(err error) {
 	if err != nil && fmt.Sprint(err) != fmt.Sprint(b.failure) {
 		b.cfg.Logger.Warn("members on this link may not be found: no beacons", "err", err)
 	}
-	b.failure = err
+	if b.failure = err; b.cfg.OnFailure != nil {
+		b.cfg.OnFailure(err)
+	}
 }
 
 // send sends a beacon by every link.
