@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"crypto/sha256"
 	"log/slog"
 	"reflect"
 	"slices"
@@ -31,11 +32,12 @@ var liveKeys = []string{"node.labels", "cluster.nodes", "cluster.admins", "clust
 
 // settings are the configuration in use, and the problems of its file.
 type settings struct {
-	mu      sync.Mutex
-	config  configs.Config // in use
-	policy  profile.Policy // from config and devices.profiles_dir
-	wrong   error          // why the present file is not in use; nil: it is
-	restart []string       // changed keys that need a restart
+	mu       sync.Mutex
+	config   configs.Config    // in use
+	policy   profile.Policy    // from config and devices.profiles_dir
+	wrong    error             // why the present file is not in use; nil: it is
+	restart  []string          // changed keys that need a restart
+	profiles [sha256.Size]byte // profilesSum at the last look
 }
 
 // current returns the configuration in use.
@@ -109,6 +111,9 @@ func (a *Agent) maintain(ctx context.Context) {
 			}
 		case <-retry.C:
 			a.retry()
+			if watched {
+				a.followProfiles()
+			}
 		}
 	}
 }

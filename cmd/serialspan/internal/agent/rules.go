@@ -105,7 +105,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 	var own []profile.Profile
 	var wrong []error
 	for _, entry := range entries {
-		if !strings.HasSuffix(entry.Name(), ".yaml") || strings.HasPrefix(entry.Name(), ".") {
+		if !isProfileFile(entry.Name()) {
 			continue
 		}
 		file := filepath.Join(config.Devices.ProfilesDir, entry.Name())
