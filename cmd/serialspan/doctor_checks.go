@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -131,15 +132,21 @@ func checkAgent(p facts) []finding {
 }
 
 // checkProblems turns the problems of the agent's status into findings, without those of
-// devices, which checkDevices reports.
+// devices in fault, which checkDevices reports.
 func checkProblems(p facts) []finding {
 	var all []finding
 	for _, problem := range p.status.Problems {
-		if !strings.HasPrefix(problem, "device ") || strings.HasPrefix(problem, "device name ") {
-			all = append(all, findingOf(problem))
+		f := findingOf(problem)
+		if !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.State == client.DeviceFault && f.What == "device "+d.Name }) {
+			all = append(all, f)
 		}
 	}
 	return all
+}
+
+// hasProblem reports whether the agent's status has a problem of an object.
+func hasProblem(p facts, object string) bool {
+	return slices.ContainsFunc(p.status.Problems, func(problem string) bool { return strings.HasPrefix(problem, object+": ") })
 }
 
 // findingOf splits a line of Status.Problems: "object: cause; what to do". The object may be
@@ -258,7 +265,7 @@ func checkDevices(p facts) []finding {
 		switch {
 		case d.State == client.DeviceFault:
 			all = append(all, finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "in fault") + ", on " + d.Node, Do: "check the cable, the permissions of the tty, and which other program has it open, on " + d.Node})
-		case d.State == client.DeviceAway && d.NodeID == p.status.ID:
+		case d.State == client.DeviceAway && d.NodeID == p.status.ID && !hasProblem(p, "device "+d.Name):
 			all = append(all, finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "away"), Do: "plug it in, or remove its rule", Hint: true})
 		}
 	}

@@ -16,6 +16,7 @@ func checkPaths(p facts) []finding {
 	for _, s := range p.paths {
 		switch {
 		case s.There == 0: // no answer at all; checkNodes and ping report that
+		case hasProblem(p, "path to "+s.Node): // checkProblems reports it
 		case s.There < s.Full:
 			all = append(all, narrow(s, "to", s.There, "get there"))
 		case s.Back > 0 && s.Back < s.Full:

@@ -69,7 +69,7 @@ func TestDiagnose(t *testing.T) {
 				"/etc/s.yaml: mesh.listen: changed; restart the agent to apply it",
 				"device name \"a\": b and c each have one; name one differently in devices.rules",
 				"node name \"b\": both x and y have it; set node.name on one",
-				"device a: fault told once, by the check of devices",
+				"device a: unplugged for 21s; plug it in",
 				"something else",
 			}
 		}, []string{
@@ -79,6 +79,7 @@ func TestDiagnose(t *testing.T) {
 			"/etc/s.yaml | mesh.listen: changed | restart",
 			"device name \"a\" | b and c | name one",
 			"node name \"b\" | both x and y | node.name",
+			"device a | unplugged for 21s | plug it in",
 			"agent | something else | ",
 		}},
 		{"a dead member", func(p *facts) {

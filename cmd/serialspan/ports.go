@@ -144,7 +144,7 @@ func (a *app) unpublishCommand() *cobra.Command {
 		Long: "unpublish keeps a serial port to this machine, until you publish it again. It works for ports that " +
 			"\"serialspan publish\" published, and for sticks that SerialSpan publishes by itself. \"serialspan " +
 			"status\" then no longer mentions the port. If a rule of the configuration publishes the port, change the " +
-			"rule.",
+			"rule. An unplugged stick of a rule is only forgotten: the rule publishes it again if it comes back.",
 		Args: oneArg("a device of this machine, or its port"),
 	}
 	asJSON := jsonFlag(c)

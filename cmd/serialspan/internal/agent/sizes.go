@@ -22,7 +22,7 @@ func (a *Agent) PathSizes(ctx context.Context) []client.PathSize {
 	var trying sync.WaitGroup
 	room := make(chan struct{}, sizesAtOnce)
 	for _, m := range a.mesh.Members() {
-		if m.Self || m.State != mesh.Alive || m.Path == "" {
+		if m.Self || m.State == mesh.Left || m.Path == "" {
 			continue
 		}
 		trying.Go(func() {

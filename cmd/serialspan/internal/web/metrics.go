@@ -18,7 +18,8 @@ import (
 func metrics(agent Agent) http.HandlerFunc {
 	all := prometheus.NewRegistry()
 	all.MustRegister(collector{agent}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return func(w http.ResponseWriter, _ *http.Request) {
+	return func(w http.ResponseWriter, r *http.Request) {
+		agent.AskNodes(r.Context()) // as status does, so that both count the same problems
 		families, err := all.Gather()
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -96,11 +96,12 @@ function troubles() {
 	for (const device of value('devices').filter(d => isThere(machineOf(d)))) {
 		if (device.state !== 'away' && device.state !== 'fault') continue;
 		covered.push(device.name);
-		all.push(device.state === 'away' ? {what: `${device.name} is unplugged from ${device.node}`, todo: 'plug it in again, there or at another machine'} : {what: `${device.name} on ${device.node}: ${device.detail}`});
+		all.push(device.state === 'away' ? {what: `${device.name} is unplugged from ${device.node}`, todo: 'plug it in again, there or at another machine'} : {what: `${device.name} on ${device.node}: ${device.detail}`, todo: 'check the cable, and the permissions of the tty there'});
 	}
 	for (const text of value('about').problems || []) {
 		const [what, ...todo] = text.split('; ');
-		if (!covered.some(name => what.includes(name))) all.push({what, todo: todo.join('; ')});
+		const isCovered = /^(node|device|attachment|program)[ :]/.test(what) && what.split(/[\s:,"]+/).some(word => covered.includes(word));
+		if (!isCovered) all.push({what, todo: todo.join('; ')});
 	}
 	return all;
 }
