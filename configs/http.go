@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"os"
 	"strings"
+
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // shortestToken is the least length of a token, in characters. Shorter ones could be guessed.
@@ -46,7 +48,7 @@ func (h HTTP) Token() (string, error) {
 	data, err := os.ReadFile(h.TokenFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		data = []byte(rand.Text() + "\n")
-		err = os.WriteFile(h.TokenFile, data, 0o600)
+		err = identity.ReplaceFile(h.TokenFile, data) // a full disk must not leave an empty file
 	}
 	token := strings.TrimSpace(string(data))
 	if err == nil && len(token) < shortestToken {
