@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -99,7 +100,9 @@ func (a *app) examine(ctx context.Context) facts {
 				p.listenHolder = p.machine.holder(portOf(config.Mesh.Listen))
 			}
 			p.stateErr = tryState(config.Node.StateDir)
-			_, p.secretErr = identity.ReadSecretFile(config.Cluster.SecretFile)
+			var secret identity.Secret
+			secret, p.secretErr = identity.ReadSecretFile(config.Cluster.SecretFile)
+			p.status.Problems = mesh.CheckStateDir(config.Node.StateDir, secret.Cluster)
 		}
 		return p
 	}

@@ -44,11 +44,11 @@ func Load(dir, machineID string) (*Identity, Origin, error) {
 	case err != nil:
 		return nil, 0, fmt.Errorf("read identity %q: %w", path, err)
 	}
-	id, machine, err := parseIdentityFile(string(data))
+	id, isForeign, err := ParseFile(data, machineID)
 	if err != nil {
 		return nil, 0, fmt.Errorf("read identity %q: %w; restore the file, or remove it to make this machine a new member", path, err)
 	}
-	if machineID == "" || machine == "" || machine == machineHash(machineID) {
+	if !isForeign {
 		return id, Kept, nil
 	}
 	if err := os.Rename(path, path+".from-another-machine"); err != nil {
@@ -73,6 +73,14 @@ func create(path, machineID string, origin Origin) (*Identity, Origin, error) {
 	return id, origin, nil
 }
 
+// ParseFile returns the identity in the content of a key file. isForeign says that the file was made
+// on another machine than that of machineID; see Load.
+func ParseFile(content []byte, machineID string) (id *Identity, isForeign bool, err error) {
+	id, machine, err := parseIdentityFile(string(content))
+	machineID = strings.TrimSpace(machineID)
+	return id, machineID != "" && machine != "" && machine != machineHash(machineID), err
+}
+
 // parseIdentityFile reads lines of "word value"; '#' begins a comment line.
 func parseIdentityFile(text string) (id *Identity, machine string, err error) {
 	for line := range strings.Lines(text) {
@@ -89,6 +97,9 @@ func parseIdentityFile(text string) (id *Identity, machine string, err error) {
 			}
 			id = FromSeed([ed25519.SeedSize]byte(seed))
 		case "machine":
+			if hash, err := hex.DecodeString(value); err != nil || len(hash) != machineHashSize {
+				return nil, "", fmt.Errorf("the machine is not %d hexadecimal digits", 2*machineHashSize)
+			}
 			machine = value
 		default:
 			// The error must not quote the line: it may be the seed.
@@ -101,8 +112,11 @@ func parseIdentityFile(text string) (id *Identity, machine string, err error) {
 	return id, machine, nil
 }
 
+// machineHashSize is the length of a machineHash before it is written in hexadecimal, in bytes.
+const machineHashSize = 16
+
 // machineHash hides the machine id, which machine-id(5) wants kept private.
 func machineHash(machineID string) string {
 	sum := labelled("serialspan machine v1", []byte(machineID))
-	return hex.EncodeToString(sum[:16])
+	return hex.EncodeToString(sum[:machineHashSize])
 }

@@ -20,7 +20,7 @@ func (t *Trust) loadKeys() error {
 	}
 	configured := keyring.Key{Secret: t.cfg.Secret, Statement: statement, InUse: true}
 	t.ring = keyring.New(configured)
-	text, err := t.cfg.Files.Read(keysFile)
+	text, err := t.cfg.Files.Read(KeysFile)
 	if err == nil {
 		var saved *keyring.Ring
 		if saved, err = keyring.Unmarshal(text); err == nil && saved.Cluster() == t.cfg.Secret.Cluster {
@@ -62,13 +62,7 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 	if !edit(ring) {
 		return false
 	}
-	unsaved := ""
-	if err := t.cfg.Files.Write(keysFile, string(ring.Marshal())); err != nil {
-		// Go on: other members have the secrets too.
-		t.log.Warn("cluster keys not kept", "err", err)
-		unsaved = fmt.Sprintf("state directory: cluster keys are not kept: %v; free or repair the disk, or this node may have to be given the secret by hand after a restart", err)
-	}
-	t.report(keysNotSaved, unsaved)
+	t.saveKeys(ring)
 	now := ring.Current().Secret
 	t.mu.Lock()
 	t.ring = ring
@@ -85,6 +79,37 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 	t.cfg.OnChange()
 	wake(t.rotate)
 	return true
+}
+
+// saveKeys writes the secrets. After a failure this node goes on: other members have them too.
+// changing is held.
+func (t *Trust) saveKeys(ring *keyring.Ring) {
+	unsaved := ""
+	if err := t.cfg.Files.Write(KeysFile, string(ring.Marshal())); err != nil {
+		if !t.has(keysNotSaved) {
+			t.log.Warn("cluster keys not kept", "err", err)
+		}
+		unsaved = fmt.Sprintf("state directory: cluster keys are not kept: %v; free or repair the disk, or this node may have to be given the secret by hand after a restart", err)
+	}
+	t.report(keysNotSaved, unsaved)
+}
+
+// SaveAgain writes the secrets and the removals if their last write has failed.
+func (t *Trust) SaveAgain() {
+	t.changing.Lock()
+	defer t.changing.Unlock()
+	if t.has(keysNotSaved) {
+		t.saveKeys(t.keys())
+	}
+	if t.has(removalsNotSaved) {
+		t.saveRemovals()
+	}
+}
+
+func (t *Trust) has(kind problem) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.problems[kind] != ""
 }
 
 // addKeys adds secrets to a ring. Before another one comes into use, it notes who

@@ -84,20 +84,29 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 		}
 		changed = changed || added
 	}
-	text := string(t.removals.Marshal())
 	t.mu.Unlock()
 	if !changed {
 		return false
 	}
-	unsaved := ""
-	if err := t.cfg.Files.Write(removalsFile, text); err != nil {
-		t.log.Warn("list of removed nodes not kept", "err", err)
-		unsaved = fmt.Sprintf("state directory: list of removed nodes is not kept: %v; free or repair the disk, or a removed node may be let in after a restart", err)
-	}
-	t.report(removalsNotSaved, unsaved)
+	t.saveRemovals()
 	t.cfg.OnChange()
 	wake(t.look)
 	return true
+}
+
+// saveRemovals writes the removals. changing is held.
+func (t *Trust) saveRemovals() {
+	t.mu.Lock()
+	text := string(t.removals.Marshal())
+	t.mu.Unlock()
+	unsaved := ""
+	if err := t.cfg.Files.Write(RemovalsFile, text); err != nil {
+		if !t.has(removalsNotSaved) {
+			t.log.Warn("list of removed nodes not kept", "err", err)
+		}
+		unsaved = fmt.Sprintf("state directory: list of removed nodes is not kept: %v; free or repair the disk, or a removed node may be let in after a restart", err)
+	}
+	t.report(removalsNotSaved, unsaved)
 }
 
 // disconnecting says what comes next for a removed member.

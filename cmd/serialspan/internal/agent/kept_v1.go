@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
@@ -99,7 +100,8 @@ const droppedFile = keptFile + ".broken"
 // port to the network that nobody wants any more.
 func (s *wantedSet) droppedProblems() (all []string) {
 	var dropped keptList
-	if err := readState(s.kept.dir, droppedFile, &dropped); err != nil || !dropped.isV1 {
+	path := filepath.Join(s.kept.dir, droppedFile)
+	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &dropped) != nil || !dropped.isV1 {
 		return nil
 	}
 	places := s.places()
@@ -115,7 +117,7 @@ func (s *wantedSet) droppedProblems() (all []string) {
 	}
 	if len(all) > 0 {
 		all = append(all, fmt.Sprintf("state directory: %s has the attachments that the update to 0.1.0 dropped; to dismiss these notices: rm %s",
-			droppedFile, naming.ShellWord(filepath.Join(s.kept.dir, droppedFile))))
+			droppedFile, naming.ShellWord(path)))
 	}
 	return all
 }

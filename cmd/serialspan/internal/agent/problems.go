@@ -25,16 +25,11 @@ func (a *Agent) problems(s mesh.Status) []string {
 			all = append(all, j.Err.Error())
 		}
 	}
-	if err := a.store.EpochError(); err != nil {
-		all = append(all, "state directory: "+err.Error())
-	}
 	if text := a.webProblem.Load(); text != nil {
 		all = append(all, *text)
 	}
 	for _, f := range a.stateFiles() {
-		if text := f.problem(); text != "" {
-			all = append(all, text)
-		}
+		all = append(all, f.problems()...)
 	}
 	all = append(all, a.outdatedProblems()...)
 	all = append(all, a.silenceProblems()...)

@@ -3,16 +3,13 @@ package agent
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"reflect"
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh"
 )
 
 // The first writeBurst changes are written at once, and then one per writeGap. Others can
@@ -25,11 +22,12 @@ const (
 
 // stateFile keeps one value in the state directory. It writes the file only when the value
 // changes. If the disk is full or read-only, the node goes on, and stateFile tries again
-// later.
+// later. mesh.StateFile keeps the second copy, and reports damage.
 type stateFile[T any] struct {
 	dir, name string
 	loss      string // what happens after a restart if the file can't be written
 	log       *slog.Logger
+	file      *mesh.StateFile
 
 	mu       sync.Mutex // guards the fields below
 	value    T
@@ -38,28 +36,39 @@ type stateFile[T any] struct {
 	refilled time.Time // when writeBurst changes may be written at once again
 }
 
-// keeper is a stateFile with any type of value.
+// keeper is a stateFile with any type of value, or meshFiles.
 type keeper interface {
 	retry()
 	close()
-	problem() string
+	problems() []string
 }
+
+// meshFiles are the files of the mesh, as a keeper.
+type meshFiles struct {
+	mesh  *mesh.Mesh
+	store *mesh.Store
+}
+
+func (f meshFiles) retry()             { f.mesh.SaveAgain() }
+func (f meshFiles) close()             { f.mesh.SaveAgain() }
+func (f meshFiles) problems() []string { return f.store.Problems() }
 
 // stateFiles returns all state files of the agent.
 func (a *Agent) stateFiles() []keeper {
-	return []keeper{a.own, a.opened, a.choices, a.wanted.kept, a.offers.state, a.offers.identities}
+	return []keeper{meshFiles{a.mesh, a.store}, a.own, a.opened, a.choices, a.wanted.kept, a.offers.state, a.offers.identities}
 }
 
-// openState reads the value. If that fails, it starts with the zero value and keeps the file
-// as NAME.broken.
+// openState reads the value, from the second copy if the file is damaged. If that fails too, it
+// starts with the zero value and keeps the file as NAME.broken.
 func openState[T any](dir, name, loss string, log *slog.Logger) *stateFile[T] {
 	f := &stateFile[T]{dir: dir, name: name, loss: loss, log: log}
-	if err := readState(dir, name, &f.value); err != nil {
-		if info, e := os.Stat(filepath.Join(dir, name)); e == nil && info.Mode().IsRegular() {
-			err = errors.Join(err, os.Rename(filepath.Join(dir, name), filepath.Join(dir, name+".broken")))
-		}
+	f.file = mesh.NewStateFile(dir, name, loss, func(content []byte) error { return json.Unmarshal(content, new(T)) })
+	content, err := f.file.Read()
+	if err == nil {
+		err = json.Unmarshal(content, &f.value)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("file of the state directory cannot be read, it is kept as "+name+".broken: "+loss, "err", err)
-		f.value = *new(T)
 	}
 	return f
 }
@@ -101,7 +110,10 @@ func (f *stateFile[T]) flush() {
 }
 
 func (f *stateFile[T]) write() {
-	err := writeState(f.dir, f.name, f.value)
+	content, err := json.MarshalIndent(f.value, "", "  ")
+	if err == nil {
+		err = f.file.Write(append(content, '\n'))
+	}
 	if f.dirty = err != nil; err == nil {
 		if now := time.Now(); f.refilled.Before(now) {
 			f.refilled = now
@@ -118,7 +130,11 @@ func (f *stateFile[T]) write() {
 func (f *stateFile[T]) retry() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.flush()
+	if f.dirty {
+		f.flush()
+	} else {
+		f.file.Retry() // the second copy, or a file that is restored from it
+	}
 }
 
 // close writes the value if it is not on disk yet.
@@ -130,7 +146,10 @@ func (f *stateFile[T]) close() {
 	}
 }
 
-// problem describes the problem for the status, "" if there is none.
+// problems returns those for the status.
+func (f *stateFile[T]) problems() []string { return f.file.Problems() }
+
+// problem says why the value is not on disk, "" if it is.
 func (f *stateFile[T]) problem() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -138,32 +157,4 @@ func (f *stateFile[T]) problem() string {
 		return ""
 	}
 	return "state directory: after a restart " + f.loss + ": " + f.err.Error() + "; free or repair the disk"
-}
-
-// readState reads a JSON file of the state directory into out. If there is no file, out stays
-// as it is.
-func readState(dir, name string, out any) error {
-	path := filepath.Join(dir, name)
-	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("read state: %w", err)
-	}
-	if err := json.Unmarshal(data, out); err != nil {
-		return fmt.Errorf("read state %q: %w", path, err)
-	}
-	return nil
-}
-
-// writeState replaces a JSON file of the state directory. After a power failure either the old
-// or the new file is there, as a whole.
-func writeState(dir, name string, value any) error {
-	path := filepath.Join(dir, name)
-	data, err := json.MarshalIndent(value, "", "  ")
-	if err != nil {
-		return fmt.Errorf("write state %q: %w", path, err)
-	}
-	return identity.ReplaceFile(path, append(data, '\n'))
 }

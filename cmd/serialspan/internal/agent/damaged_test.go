@@ -1,0 +1,170 @@
+package agent_test
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// stateNames are the state files that withState makes.
+var stateNames = []string{"identity", "epoch", "members", "keys", "removed", "names.json", "opened.json", "published.json", "attachments.json", "esphome.json"}
+
+// withState returns a stopped agent that has all of stateNames.
+func withState(t *testing.T) *real {
+	r := newReal(t, base+"http: {listen: 'off'}\nesphome: {devices: [absent], listen: '127.0.0.1:6060', mdns: false}\n")
+	r.start()
+	r.changeState(1)
+	r.until("ESPHome has a key", func() bool { _, err := os.Stat(r.statePath("esphome.json")); return err == nil })
+	r.stop()
+	return r
+}
+
+// changeState publishes, accepts, attaches and removes something, and makes key n+1 the one in use.
+func (r *real) changeState(n int) {
+	r.t.Helper()
+	name := "stick" + strings.Repeat("s", n)
+	_, err := r.ctl.Publish(r.t.Context(), client.PublishRequest{Port: tty(r.t), Name: name})
+	r.until("the device is published", func() bool { return err != nil || slices.Contains(r.deviceNames(), name) })
+	_, acceptErr := r.Accept(name)
+	r.attach(client.AttachmentSpec{Device: name, PTY: client.File{Link: filepath.Join(r.dir, name)}})
+	_, removeErr := r.RemoveNode(r.t.Context(), identity.NodeID{byte(n)}.String())
+	_, rotateErr := r.RotateSecret(r.t.Context(), client.RotateRequest{DropOld: true})
+	if err := errors.Join(err, acceptErr, removeErr, rotateErr); err != nil {
+		r.t.Fatal(err)
+	}
+	r.until("the new key is in use", func() bool { k := r.Status().Key; return int(k.Number) == n+1 && k.Rotation.Phase == "done" })
+}
+
+func (r *real) statePath(name string) string { return filepath.Join(r.dir, "state", name) }
+
+func (r *real) state(name string) []byte {
+	r.t.Helper()
+	data, err := os.ReadFile(r.statePath(name))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return data
+}
+
+// checkState returns what doctor finds while no agent runs.
+func (r *real) checkState() string {
+	r.t.Helper()
+	secret, err := identity.ReadSecretFile(filepath.Join(r.dir, "cluster.secret"))
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return strings.Join(mesh.CheckStateDir(r.statePath(""), secret.Cluster), "\n")
+}
+
+// TestDamagedStateHeals: all files are damaged at once, and all come back. status names each until a
+// person dismisses the notice.
+func TestDamagedStateHeals(t *testing.T) {
+	r := withState(t)
+	if found := r.checkState(); found != "" {
+		t.Errorf("in a sound directory doctor finds: %s", found)
+	}
+	for kind, damage := range map[string]func([]byte) []byte{
+		"empty":  func([]byte) []byte { return nil },
+		"halved": func(b []byte) []byte { return b[:(len(b)-1)/2] },
+		"NULs":   func(b []byte) []byte { return make([]byte, len(b)) },
+	} {
+		sound, epoch := map[string][]byte{}, r.Status().Epoch
+		for _, name := range stateNames {
+			sound[name] = r.state(name)
+			r.putState(name, string(damage(sound[name])))
+		}
+		found := r.checkState()
+		r.start()
+		for _, name := range stateNames {
+			if !strings.Contains(found, r.statePath(name)+" is damaged") {
+				t.Errorf("%s %s: doctor finds only:\n%s", kind, name, found)
+			}
+			if have := r.state(name); name != "epoch" && !bytes.Equal(have, sound[name]) {
+				t.Errorf("%s %s: has %q, want %q", kind, name, have, sound[name])
+			}
+			if r.problem("state file "+name+": ", "nothing is lost", r.statePath(name)+".damaged") == "" {
+				t.Errorf("%s %s: problems are %q", kind, name, r.Status().Problems)
+			}
+			if err := os.Remove(r.statePath(name) + ".damaged"); err != nil {
+				t.Error(err)
+			}
+		}
+		if s := r.Status(); r.problem("state ") != "" || s.Epoch != epoch+1 || s.Key.Oldest != 2 || len(r.Attachments()) != 1 {
+			t.Errorf("%s: after epoch %d status is %+v, attachments are %v", kind, epoch, s, r.Attachments())
+		}
+		r.stop()
+	}
+}
+
+// TestDamagedStateIsNamed: without a second copy, as 0.1.0 leaves the directory, the agent runs
+// without each damaged file. status and doctor name it, also after a restart.
+func TestDamagedStateIsNamed(t *testing.T) {
+	r := withState(t)
+	for _, name := range stateNames[1:] {
+		text := "\x00\x00"
+		if name == "removed" { // its sound lines count
+			text = string(r.state(name)) + text
+		}
+		r.putState(name, text)
+		if err := os.Remove(r.statePath(name) + ".copy"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for range 2 {
+		found := r.checkState()
+		r.start()
+		for _, name := range stateNames[1:] {
+			if !strings.Contains(found, r.statePath(name)) {
+				t.Errorf("%s: doctor finds only:\n%s", name, found)
+			}
+			if r.problem("state file "+name+": ", "no usable second copy", r.statePath(name)+".broken") == "" {
+				t.Errorf("%s: problems are %q", name, r.Status().Problems)
+			}
+		}
+		if !slices.ContainsFunc(r.Nodes(), func(n client.Node) bool { return n.State == client.NodeRemoved }) {
+			t.Errorf("the removal is lost: %v", r.Nodes())
+		}
+		r.stop()
+	}
+}
+
+// TestAllStateIsWrittenAgain: no state file can be written for a while. Afterwards each has what
+// it should, without another change.
+func TestAllStateIsWrittenAgain(t *testing.T) {
+	r := newReal(t, base+"http: {listen: 'off'}\nesphome: {devices: [absent], listen: '127.0.0.1:6060', mdns: false}\n")
+	blocked := slices.DeleteFunc(slices.Clone(stateNames), func(name string) bool { return name == "identity" })
+	for _, name := range blocked { // a folder that is not empty stands in for a full disk
+		r.putState(name+"/x", "")
+	}
+	r.start()
+	r.changeState(1)
+	_ = r.Store().Write("members", "serialspan members 1\n") // the mesh writes it every 10 minutes
+	for _, name := range blocked {
+		r.until("status names "+name, r.showsProblem("state directory", r.statePath(name), "free or repair the disk"))
+	}
+	for _, name := range blocked {
+		if err := os.RemoveAll(r.statePath(name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	r.RetryNow()
+	if p := r.problem("state "); p != "" {
+		t.Errorf("still shown: %s", p)
+	}
+	for name, part := range map[string]string{
+		"epoch": "1\n", "members": "members", "keys": "in-use", "removed": "\n", "names.json": "sticks", "opened.json": "sticks",
+		"published.json": "sticks", "attachments.json": "sticks", "esphome.json": "key",
+	} {
+		if have := r.state(name); !bytes.Contains(have, []byte(part)) || !bytes.HasSuffix(r.state(name+".copy"), have) {
+			t.Errorf("%s has %q, its copy %q", name, have, r.state(name+".copy"))
+		}
+	}
+}

@@ -1,0 +1,55 @@
+package tests
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// TestDamagedIdentityOnFullDisk starts an agent whose identity is damaged on a disk that is full.
+// It runs as the same node, and mends the file when there is room. With both copies damaged it
+// does not start, and doctor says why.
+func TestDamagedIdentityOnFullDisk(t *testing.T) {
+	t.Parallel()
+	disk := newDisk(t, 128)
+	file := filepath.Join(disk.dir, "state", "identity")
+	a := newSolo(t, disk.prefix, lab.Settings{"node": lab.Settings{"name": "solo", "state_dir": filepath.Dir(file)}})
+	a.start(t)
+	before, err := a.Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.stop(t)
+
+	disk.run(t, "truncate", "-s", "0", file)
+	disk.fill(t)
+	a.start(t)
+	a.wantProblem(t, "state file identity", "restored from its second copy")
+	a.wantProblem(t, "state directory", file, "no space left on device")
+	if after, err := a.Status(t.Context()); err != nil || after.ID != before.ID {
+		t.Errorf("identity is %v (%v), it was %v", after.ID, err, before.ID)
+	}
+	disk.free(t)
+	lab.WaitFor(t, "all files to be written", 30*time.Second, func() error {
+		problems, err := a.problems(t)
+		if err == nil && strings.Contains(fmt.Sprint(problems), "no space left") {
+			err = fmt.Errorf("problems are %q", problems)
+		}
+		return err
+	})
+	a.stop(t)
+	disk.run(t, "grep", "-q", "^seed ", file)
+
+	disk.run(t, "truncate", "-s", "100", file, file+".copy")
+	a.begin(t)
+	a.wantEnd(t, file, "restore the file")
+	args := append(append([]string{}, disk.prefix...), lab.Program(t), "doctor", "--config", a.config)
+	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err == nil || !strings.Contains(string(out), file+" is damaged") {
+		t.Errorf("doctor: %v\n%s", err, out)
+	}
+}
