@@ -174,6 +174,7 @@ func (a *Attacher) Run(ctx context.Context) error {
 	defer end()
 	a.newContext = func() (context.Context, context.CancelFunc) { return context.WithCancel(ctx) }
 	a.workers = &workers
+	a.removeStaleLinksLocked()
 	a.releaseLeftoversLocked() // first, because a new attachment may have the path of a removed one
 	for _, id := range slices.Sorted(maps.Keys(a.attachments)) {
 		a.startLocked(a.attachments[id])
@@ -269,6 +270,7 @@ func (a *Attacher) Detach(id string) error {
 	if cancel != nil {
 		cancel()
 		<-stopped
+		a.memory.forgetLink(t.spec.Where())
 	}
 	return nil
 }

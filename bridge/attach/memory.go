@@ -2,6 +2,7 @@ package attach
 
 import (
 	"maps"
+	"slices"
 	"sync"
 
 	"github.com/serialspan/serialspan/bridge/line"
@@ -15,6 +16,15 @@ type Memory struct {
 	Version int `json:"version"`
 	// Lines has the line settings of the rules, by the device of PTY attachments.
 	Lines map[string]line.Settings `json:"lines,omitempty"`
+	// Links has the links of PTY attachments, by their path. A killed process cannot remove them.
+	Links map[string]MadeLink `json:"links,omitempty"`
+}
+
+// MadeLink is a link to a PTY.
+type MadeLink struct {
+	Node   string `json:"node"`             // the PTY, such as /dev/pts/130
+	User   int    `json:"user,omitempty"`   // as in Requester
+	Groups []int  `json:"groups,omitempty"` // as in Requester
 }
 
 const (
@@ -58,6 +68,33 @@ func (m *remembered) noteRule(device string, target use.Target) {
 	}
 	if s.Check() == nil && s != known {
 		m.Lines = with(m.Lines, device, s)
+		m.store(m.Memory)
+	}
+}
+
+func (m *remembered) links() map[string]MadeLink {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.Links
+}
+
+// noteLink notes that the link at path was made.
+func (m *remembered) noteLink(path string, made MadeLink) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if known := m.Links[path]; known.Node != made.Node || known.User != made.User || !slices.Equal(known.Groups, made.Groups) {
+		m.Links = with(m.Links, path, made)
+		m.store(m.Memory)
+	}
+}
+
+// forgetLink notes that the link at path is gone for good.
+func (m *remembered) forgetLink(path string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, known := m.Links[path]; known {
+		m.Links = maps.Clone(m.Links)
+		delete(m.Links, path)
 		m.store(m.Memory)
 	}
 }

@@ -57,6 +57,12 @@
 // So if an app that has written before changes the settings, and writes again before Read has
 // run, these bytes count as written before the change.
 //
+// # Stale links
+//
+// A killed process leaves its link, and Linux has no way to tie a link to a process. So a
+// terminal with a link gets a number that other programs rarely reach (see firstHighNumber), and
+// the next process calls Link.RemoveStale.
+//
 // # Goroutines
 //
 // None. One goroutine of the caller calls Read in a loop; any may write. Close

@@ -162,6 +162,25 @@ func (l Link) make(node string) error {
 	return l.wrap("make", err)
 }
 
+// RemoveStale removes a link that an ended process has left, if it still leads to node. An empty
+// node stands for any terminal.
+func (l Link) RemoveStale(node string) error {
+	if node != "" {
+		return l.remove(node)
+	}
+	l.MakeDirs = false
+	err := l.In(func(dir int, name string) error {
+		if target, err := l.existing(dir, name); err != nil || target == "" {
+			return nil // it is no link to a terminal
+		}
+		return unix.Unlinkat(dir, name, 0)
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return l.wrap("remove", err)
+}
+
 // remove removes the link if it still leads to node.
 func (l Link) remove(node string) error {
 	if l.Path == "" {
