@@ -56,16 +56,16 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		manager, err := servicemanager.FromEnvironment()
-		if err != nil {
-			logger.Warn("service manager is not understood", "err", err)
+		manager, managerErr := servicemanager.FromEnvironment()
+		if managerErr != nil {
+			logger.Warn("service manager is not understood", "err", managerErr)
 		}
 		if err := otherAgent(c.Context(), config.Control.Socket); err != nil {
 			return err
 		}
 		file := config.File
 		agent, err := a.newAgent(agentOptions{
-			Config: config, Logger: logger, Level: level, Version: version(), Manager: manager,
+			Config: config, Logger: logger, Level: level, Version: version(), Manager: manager, ManagerErr: managerErr,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: hangups(a.in),
 		})

@@ -45,6 +45,8 @@ type agentOptions struct {
 	Reload  func() (configs.Config, error) // nil: the file is not watched
 	Hangups <-chan os.Signal               // ask for a reload
 	Manager *servicemanager.Manager        // nil: none started this process
+	// ManagerErr says why there is no Manager, although the environment names one.
+	ManagerErr error
 }
 
 // The exit codes besides those of client.Code.

@@ -11,7 +11,7 @@ import (
 func newAgent(options agentOptions) (runner, error) {
 	a, err := agent.New(agent.Options{
 		Config: options.Config, Logger: options.Logger, Level: options.Level, Version: options.Version, Reload: options.Reload,
-		Hangups: options.Hangups, Manager: options.Manager,
+		Hangups: options.Hangups, Manager: options.Manager, ManagerErr: options.ManagerErr,
 	})
 	if err != nil {
 		return nil, err

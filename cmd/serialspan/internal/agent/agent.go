@@ -42,6 +42,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -74,6 +75,8 @@ type Options struct {
 	// Manager is the service manager that started the process. It is told when the agent is
 	// ready and when it stops, and it keeps PTYs over a restart. Default: there is none.
 	Manager *servicemanager.Manager
+	// ManagerErr says why there is no Manager, although the environment names one.
+	ManagerErr error
 	// Socket is the UDP socket; default one at Config.Mesh.Listen. Run closes it.
 	Socket mesh.Socket
 	// Ports are the serial ports to publish; default this machine's.
@@ -107,6 +110,9 @@ type Agent struct {
 	missing    missing   // devices of attachments that cannot be found
 	outdated   outdated  // members that are too old
 	journal    journal.Journal
+	waits      *waits.Tracker // programs whose bytes do not flow
+	narrow     narrowPaths
+	refused    atomic.Pointer[error]  // why the registry lacks devices of this node
 	ready      atomic.Bool            // the attachments are there
 	webProblem atomic.Pointer[string] // why HTTP is not served
 	secretFile *secretFile
@@ -121,7 +127,7 @@ func New(options Options) (agent *Agent, err error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
-	a := &Agent{options: options, log: options.Logger, start: time.Now()}
+	a := &Agent{options: options, log: options.Logger, start: time.Now(), waits: waits.New()}
 	a.outdated.wake, a.outdated.epochs = make(chan struct{}, 1), map[identity.NodeID]uint64{}
 	a.peers.Store(new([]identity.NodeID))
 	a.names.Store(new(map[identity.NodeID]string))
@@ -178,7 +184,7 @@ func (a *Agent) openMesh() (err error) {
 	a.mesh, err = mesh.New(mesh.Config{
 		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket,
 		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise,
-		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offersProtocol, reportProtocol},
+		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offersProtocol, reportProtocol, accessProtocol},
 		Admit:       a.admission.admits,
 		Admins:      a.admission.administrators,
 		OnSecret:    a.secretFile.keep,
@@ -219,7 +225,11 @@ func (a *Agent) openRegistry() error {
 		Self:     id.ID(),
 		Peers:    func() []identity.NodeID { return *a.peers.Load() },
 		Dial: func(ctx context.Context, to identity.NodeID) (net.Conn, error) {
-			return a.mesh.Dial(ctx, to, registrysync.Protocol)
+			conn, err := a.mesh.Dial(ctx, to, registrysync.Protocol)
+			if err != nil {
+				a.narrow.suspect(to, time.Time{})
+			}
+			return conn, err
 		},
 		Accept: func(ctx context.Context) (net.Conn, identity.NodeID, error) {
 			return a.mesh.Accept(ctx, registrysync.Protocol)
@@ -274,6 +284,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	users.Go(func() error { a.followOffers(usersCtx); return nil })
 	users.Go(func() error { a.offers.mdns.Run(usersCtx); return nil })
 	users.Go(func() error { return serveRequests(usersCtx, a, reportProtocol, reportTimeout, a.serveReport) })
+	users.Go(func() error { return serveRequests(usersCtx, a, accessProtocol, reportTimeout, a.serveAccess) })
+	users.Go(func() error { a.followWaits(usersCtx); return nil })
+	users.Go(func() error { a.followPaths(usersCtx); return nil })
 	users.Go(func() error { a.followEvents(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
 	users.Go(func() error { a.followMembers(usersCtx); return nil })
@@ -289,7 +302,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			}
 			return control.Run(usersCtx, control.Config{
 				Agent: a, Socket: path, Mode: a.options.Config.Control.Mode.Perm(), Group: a.options.Config.Control.Group,
-				SessionKey: a.sessionKey(), LinkFor: a.wanted.linkFor, Logger: a.log,
+				SessionKey: a.sessionKey(), LinkFor: a.wanted.linkFor, Observe: a.observeProgram, Logger: a.log,
 			})
 		})
 	}

@@ -40,6 +40,7 @@ func (a *Agent) openBridge() {
 		Opened:  a.remember,
 		Watch:   a.registry.Watch,
 		Dial:    a.dialOwner,
+		Observe: a.observeAttachment,
 		Files:   a.files(),
 		Logger:  a.log,
 	})
@@ -54,7 +55,9 @@ func (a *Agent) openBridge() {
 
 // publishDevices tells the cluster which devices this node has.
 func (a *Agent) publishDevices(devices []registry.Device) {
-	if err := a.sync.Publish(devices); err != nil {
+	err := a.sync.Publish(devices)
+	a.noteRefused(err)
+	if err != nil {
 		a.log.Warn("not all devices could be published", "err", err)
 	}
 }

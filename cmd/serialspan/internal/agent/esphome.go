@@ -70,8 +70,9 @@ func (a *Agent) openOffers() {
 	a.offers.identities = openState[identitiesState](a.store.Dir(), identitiesFile, "Home Assistant may not recognise its sticks", a.log)
 	a.offers.wanted, a.offers.mdns = make(chan struct{}, 1), mdns.New(a.log)
 	a.offers.server = homeassistant.New(homeassistant.Config{
-		Use:   use.Config{Resolve: a.target, Opened: a.remember, Watch: a.registry.Watch, Dial: a.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
-		State: a.lookForHome, Watch: a.changes.watch,
+		Use:     use.Config{Resolve: a.target, Opened: a.remember, Watch: a.registry.Watch, Dial: a.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
+		Observe: a.observeHomeAssistant,
+		State:   a.lookForHome, Watch: a.changes.watch,
 		Reset: func(ctx context.Context, device, recipe string) error {
 			_, err := a.Signal(ctx, device, []string{"reset=" + recipe})
 			return err

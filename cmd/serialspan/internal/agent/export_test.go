@@ -1,9 +1,16 @@
 package agent
 
-import "github.com/serialspan/serialspan/bridge/client"
+import (
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+)
 
 // RetryNow does what the agent does every ten seconds.
 func (a *Agent) RetryNow() { a.retry() }
+
+// FollowProfilesNow does what the agent does every ten seconds.
+func (a *Agent) FollowProfilesNow() { a.followProfiles() }
 
 // Close closes an agent that was made and not run.
 func (a *Agent) Close() { a.close() }
@@ -13,4 +20,19 @@ func (a *Agent) Close() { a.close() }
 func (a *Agent) Client() *client.Client {
 	uses := a.Uses()
 	return client.New(client.Config{Sessions: &uses})
+}
+
+// ProgramUses returns the configuration with which a program of a user reaches a device through
+// the control socket.
+func (a *Agent) ProgramUses(user int, device string) use.Config {
+	return a.observeProgram(control.Caller{User: user}, device, a.Uses())
+}
+
+// WaitsAsProblems returns the problems that the present waits will be if they last.
+func (a *Agent) WaitsAsProblems() []string {
+	all := a.waits.Waits()
+	for i := range all {
+		all[i].IsProblem = true
+	}
+	return a.waitProblems(all)
 }

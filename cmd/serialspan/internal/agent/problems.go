@@ -20,11 +20,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	}
 	all = append(all, a.settings.problems()...)
 	all = append(all, a.trustProblems()...)
-	for _, j := range a.mesh.Joins() {
-		if j.Err != nil {
-			all = append(all, j.Err.Error())
-		}
-	}
+	all = append(all, a.contactProblems(s)...)
 	if text := a.webProblem.Load(); text != nil {
 		all = append(all, *text)
 	}
@@ -32,12 +28,14 @@ func (a *Agent) problems(s mesh.Status) []string {
 		all = append(all, f.problems()...)
 	}
 	all = append(all, a.outdatedProblems()...)
+	all = append(all, a.flowProblems()...)
 	all = append(all, a.silenceProblems()...)
 	all = append(all, a.deviceProblems()...)
 	all = append(all, a.missingProblems()...)
 	all = append(all, a.wanted.problems()...)
 	all = append(all, a.wanted.droppedProblems()...)
 	all = append(all, a.offerProblems()...)
+	all = append(all, a.degradedProblems()...)
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
 		all = append(all, fmt.Sprintf("join messages from %s: %d could not be decrypted; a node there may have another secret (compare `serialspan secret id`)", source.Source, source.Junk))
 	}
@@ -73,7 +71,7 @@ func (a *Agent) deviceProblems() []string {
 	self := a.mesh.Self()
 	for _, d := range a.Devices() {
 		if d.NodeID == self && d.State == client.DeviceFault {
-			all = append(all, fmt.Sprintf("device %s: %s", d.Name, d.Detail))
+			all = append(all, fmt.Sprintf("device %s: %s", d.Name, withNextStep(d.Detail, "check the device and its cable, and read the kernel's log")))
 		}
 	}
 	return append(all, a.conflictProblems()...)

@@ -24,6 +24,8 @@ const (
 	heardLately = time.Second
 	// askAgain is how long the answers are used. After that, nodes are asked again.
 	askAgain = 2 * time.Second
+	// forgetSilent is how long a node counts as silent without being asked again.
+	forgetSilent = 5 * time.Second
 	// mostAsked is how many nodes are asked at once.
 	mostAsked = 32
 )
@@ -36,12 +38,16 @@ type silence struct {
 
 	mu    sync.Mutex
 	nodes map[identity.NodeID]time.Duration // nodes that did not answer, and how long they had been silent
+	found time.Time                         // when nodes was set
 }
 
 // of returns for how long a node has been silent, 0 if it answers or wasn't asked.
 func (s *silence) of(id identity.NodeID) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if time.Since(s.found) > forgetSilent {
+		return 0
+	}
 	return s.nodes[id]
 }
 
@@ -53,8 +59,12 @@ func (a *Agent) AskNodes(ctx context.Context) {
 	if !s.asked.IsZero() && time.Since(s.asked) < askAgain {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, silentAfter)
+	soon, cancel := context.WithTimeout(ctx, silentAfter)
 	defer cancel()
+	var trials sync.WaitGroup
+	defer trials.Wait()
+	trials.Go(func() { a.checkNarrowPaths(ctx) })
+	trials.Go(func() { a.askDead(soon) })
 	var ids []identity.NodeID
 	heard := map[identity.NodeID]time.Duration{}
 	for _, m := range a.nodesToAsk() {
@@ -62,13 +72,13 @@ func (a *Agent) AskNodes(ctx context.Context) {
 		heard[m.ID] = m.Heard
 	}
 	silent := map[identity.NodeID]time.Duration{}
-	for _, id := range a.mesh.Ask(ctx, ids) {
+	for _, id := range a.mesh.Ask(soon, ids) {
 		silent[id] = heard[id] + silentAfter
 	}
 	s.asked = time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.nodes = silent
+	s.nodes, s.found = silent, s.asked
 }
 
 // nodesToAsk returns the nodes that gossip calls alive, but that were not heard lately. Nodes

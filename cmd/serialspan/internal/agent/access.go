@@ -1,0 +1,33 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// accessProtocol asks a node whether the asking node may open one of its devices. The request is
+// an accessRequest, the answer an accessAnswer (ask.go).
+const accessProtocol = "access/1"
+
+type accessRequest struct {
+	Device string `json:"device"` // the name under which the node publishes it
+}
+
+type accessAnswer struct {
+	Allowed bool `json:"allowed"`
+}
+
+// mayOpen reports whether the owner allows this node to open a device. It returns false if the
+// owner does not answer, or is too old to.
+func (a *Agent) mayOpen(ctx context.Context, target use.Target) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	var answer accessAnswer
+	return a.ask(ctx, target.Owner, accessProtocol, accessRequest{target.Device}, &answer) == nil && answer.Allowed
+}
+
+func (a *Agent) serveAccess(_ context.Context, request accessRequest, from identity.NodeID) any {
+	return accessAnswer{Allowed: a.publisher.Allows(request.Device, from)}
+}

@@ -1,0 +1,66 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// contactProblems says why this node does not find other members.
+func (a *Agent) contactProblems(s mesh.Status) []string {
+	var all []string
+	peers := *a.peers.Load()
+	for _, j := range a.mesh.Joins() {
+		switch {
+		case j.Err == nil, slices.Contains(peers, j.Node): // a seed whose member is alive is not tried again
+		case errors.Is(j.Err, mesh.ErrNoAnswer):
+			all = append(all, j.Err.Error()+"; check that the agent there runs, and that the firewalls on the way let UDP through")
+		default:
+			all = append(all, withNextStep(j.Err.Error(), "check cluster.join, and run `serialspan status` on that machine"))
+		}
+	}
+	if s.BeaconErr != nil && len(peers) == 0 && len(a.settings.current().Cluster.Join) == 0 {
+		all = append(all, fmt.Sprintf("local network: other machines are not found on it: %v; write the address of one into cluster.join, or set mesh.lan to false", s.BeaconErr))
+	}
+	return all
+}
+
+// askDead asks the dead members that a problem names: seeds, and owners of attached devices.
+// Otherwise the mesh tries them only twice a minute, and the problem would outlast its cause.
+// askDead returns when those that answer count as alive, or when ctx is done.
+func (a *Agent) askDead(ctx context.Context) {
+	named := map[identity.NodeID]bool{}
+	for _, j := range a.mesh.Joins() {
+		named[j.Node] = j.Err != nil
+	}
+	why, _ := a.lookForMissing()
+	for _, err := range why {
+		if away, ok := errors.AsType[*registry.AwayError](err); ok {
+			named[away.Device.Owner] = true
+		}
+	}
+	var dead []identity.NodeID
+	for _, m := range a.mesh.Members() {
+		if named[m.ID] && m.State == mesh.Dead && len(dead) < mostAsked {
+			dead = append(dead, m.ID)
+		}
+	}
+	if len(dead) == 0 {
+		return
+	}
+	changes, stop := a.registry.Watch()
+	defer stop()
+	a.mesh.Ask(ctx, dead)
+	for slices.ContainsFunc(dead, func(id identity.NodeID) bool { return !slices.Contains(*a.peers.Load(), id) }) {
+		select {
+		case <-changes:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package agent
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/configs"
+)
+
+// flowProblems says why bytes do not flow, or devices are not known.
+func (a *Agent) flowProblems() []string {
+	return slices.Concat(a.pathProblems(), a.waitProblems(a.waits.Waits()), a.unpublishedProblems(), a.registryProblems())
+}
+
+// degradedProblems lists what the agent was told to do and goes on without.
+func (a *Agent) degradedProblems() []string {
+	all := slices.Concat(profilesProblems(a.settings.current()), a.attacher.Problems())
+	for _, x := range a.wanted.list() {
+		if x.State == client.AttachmentConnected && x.Assist == use.AssistRefused.String() {
+			all = append(all, fmt.Sprintf("attachment %s: it has no Z-Wave assist, since %q is shared (busy: share) or its node has an older version; update that node, or remove one of the two settings", x.Where, x.Device))
+		}
+	}
+	if len(a.opened.get()) >= maxOpened {
+		all = append(all, fmt.Sprintf("%s: it has %d names, so further names may come to mean another stick unnoticed; stop the agent, and remove unused names from that file in %s", openedFile, maxOpened, a.store.Dir()))
+	}
+	if err := a.options.ManagerErr; err != nil {
+		all = append(all, fmt.Sprintf("service manager: it is not understood, so a restart of the agent hangs up programs: %v; check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment", err))
+	}
+	return all
+}
+
+// profilesProblems lists the files in devices.profiles_dir that look like profiles and are not read.
+func profilesProblems(config configs.Config) []string {
+	if config.Devices.ProfilesDir == "" {
+		return nil
+	}
+	var all []string
+	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // the next reload reports an error
+	for _, entry := range entries {
+		if name := entry.Name(); strings.HasSuffix(name, ".yml") && !strings.HasPrefix(name, ".") {
+			all = append(all, fmt.Sprintf("%s: %q is not read; rename it, so that it ends in .yaml", config.Place("devices.profiles_dir"), name))
+		}
+	}
+	return all
+}

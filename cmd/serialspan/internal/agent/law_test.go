@@ -1,0 +1,211 @@
+package agent_test
+
+import (
+	"context"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// The law: if bytes can't flow for lawLimit, status names the cause and the next step. The
+// problem is gone lawGone after bytes can flow again.
+const (
+	lawLimit = 20 * time.Second
+	lawGone  = 5 * time.Second
+	// lawSlack is the time between two writes of the program, and a round trip through a relay.
+	lawSlack = 300 * time.Millisecond
+)
+
+// lawFault is a fault that keeps the program from its device.
+type lawFault struct {
+	name   string
+	inject func(w *lawWorld) (heal func())
+	cause  string // what a problem at the program's node has to match
+	atShed string // what a problem at the stick's node has to match; empty: nothing
+	// needsRelay: the fault needs a cloud.
+	needsRelay bool
+	// needsWrites: only bytes for the device show that the fault is over.
+	needsWrites bool
+}
+
+const (
+	unreachable = `node shed (does not answer|\S+ cannot be reached)|node shed: no answer|connection to node shed breaks`
+	narrowPath  = `large datagrams (to|from) node shed get lost`
+)
+
+// badLink changes the directions of the shed's uplink.
+func badLink(out, in meshtest.Link, writeSize int64) func(*lawWorld) func() {
+	return func(w *lawWorld) func() {
+		shed, other := w.uplink()
+		out.Delay, in.Delay = lawLink.Delay, lawLink.Delay
+		w.net.SetDirection(shed, other, out)
+		w.net.SetDirection(other, shed, in)
+		before := w.app.size.Swap(writeSize)
+		return func() { w.net.SetLink(shed, other, lawLink); w.app.size.Store(before) }
+	}
+}
+
+func badStick(plugged bool, openErr error) func(*lawWorld) func() {
+	return func(w *lawWorld) func() {
+		w.stick.set(plugged, openErr)
+		return func() { w.stick.set(true, nil) }
+	}
+}
+
+func badRule(change func(*configs.Rule)) func(*lawWorld) func() {
+	return func(w *lawWorld) func() {
+		w.restartShed(change)
+		return func() { w.restartShed(nil) }
+	}
+}
+
+var lawFaults = []lawFault{
+	{name: "link cut", inject: badLink(meshtest.Link{Loss: 1}, meshtest.Link{Loss: 1}, 8), cause: unreachable},
+	{name: "nothing leaves the shed", inject: badLink(meshtest.Link{Loss: 1}, meshtest.Link{}, 8), cause: unreachable},
+	{name: "nothing reaches the shed", inject: badLink(meshtest.Link{}, meshtest.Link{Loss: 1}, 8), cause: unreachable},
+	{name: "narrow path", inject: badLink(meshtest.Link{MTU: 1252}, meshtest.Link{MTU: 1252}, 3000), cause: narrowPath},
+	{name: "narrow path from the shed", inject: badLink(meshtest.Link{MTU: 1252}, meshtest.Link{}, 3000), cause: narrowPath},
+	{name: "narrow path to the shed", inject: badLink(meshtest.Link{}, meshtest.Link{MTU: 1252}, 3000), cause: narrowPath},
+	{name: "too narrow for a relay", inject: badLink(meshtest.Link{MTU: 1400}, meshtest.Link{MTU: 1400}, 3000), cause: narrowPath, needsRelay: true},
+	{name: "shed crashes", cause: unreachable, inject: func(w *lawWorld) func() {
+		w.shed.crash()
+		return func() { w.start(w.shed) }
+	}},
+	{name: "shed's agent stops", cause: unreachable, inject: func(w *lawWorld) func() {
+		w.shed.stop()
+		return func() { w.start(w.shed) }
+	}},
+	{name: "relay crashes", cause: unreachable, needsRelay: true, inject: func(w *lawWorld) func() {
+		w.cloud.crash()
+		return func() { w.start(w.cloud) }
+	}},
+	{name: "unplugged", inject: badStick(false, nil), cause: `unplugged from node shed`, atShed: `device lock: unplugged`},
+	{name: "loose contact, then unplugged", cause: `unplugged from node shed`, atShed: `device lock: unplugged`, inject: func(w *lawWorld) func() {
+		for range 40 {
+			w.stick.set(false, nil)
+			time.Sleep(50 * time.Millisecond)
+			w.stick.set(true, nil)
+			time.Sleep(50 * time.Millisecond)
+		}
+		return badStick(false, nil)(w)
+	}},
+	{name: "no permission", inject: badStick(true, errNoPermission), cause: `permission denied`, atShed: `device lock: .*permission denied`},
+	{name: "gpsd has the port", inject: badStick(true, occupiedError{}), cause: `in use by gpsd`},
+	{name: "stick takes no bytes", cause: `takes no bytes`, needsWrites: true, inject: func(w *lawWorld) func() {
+		w.stick.stopped.Store(true)
+		return func() { w.stick.stopped.Store(false) }
+	}},
+	{name: "another program takes it", cause: `another program has the device, it is (held|taken) by shed`, inject: func(w *lawWorld) func() {
+		return w.run(w.shed, 1001, lawStyles[3], session.TakeForce).stop
+	}},
+	{name: "not allowed", inject: badRule(func(r *configs.Rule) { r.Allow = []string{identity.NodeID{1}.String()} }), cause: `may not be opened by node`},
+	{name: "renamed", inject: badRule(func(r *configs.Rule) { r.Name = "door" }), cause: `no device named "lock"`},
+	{name: "rule with a typo", inject: badRule(func(r *configs.Rule) { r.Match.VID = "0685" }), cause: `no device named "lock"`, atShed: `no serial port matches`},
+	{name: "registry refuses it", inject: badRule(func(r *configs.Rule) { r.Kind = strings.Repeat("k", 40) }), cause: `no device named "lock"`, atShed: `kind has 40 bytes`},
+}
+
+// TestStatusTellsTheTruth plays histories of faults against the law. The first fault of each
+// history follows from its seed, so that the gate plays all of them.
+func TestStatusTellsTheTruth(t *testing.T) {
+	const faultsInHistory = 2
+	for seed := range seeds.Few(t, len(lawFaults)) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			fault := lawFaults[seed%uint64(len(lawFaults))]
+			w := newLawWorld(t, random, fault.needsRelay || random.IntN(4) == 0)
+			for range faultsInHistory {
+				w.play(fault)
+				for fault = lawFaults[random.IntN(len(lawFaults))]; fault.needsRelay && w.cloud == nil; {
+					fault = lawFaults[random.IntN(len(lawFaults))]
+				}
+			}
+		})
+	}
+}
+
+// play starts a program, and lets it suffer a fault for a random time. In one of three plays the
+// program gives up before the fault ends.
+func (w *lawWorld) play(fault lawFault) {
+	t := w.t
+	w.app = w.run(w.desk, 1000, lawStyles[w.random.IntN(len(lawStyles))], session.TakeNormal)
+	defer w.app.stop()
+	lasts, givesUp := lawLimit+time.Duration(2+w.random.IntN(25))*time.Second, w.random.IntN(3) == 0 && !fault.needsWrites
+	givesUp = givesUp && w.app.options.Claim == "" // the owner would keep the claim of a pod for minutes
+	t.Logf("%s, for %v; %s; relayed %v, gives up %v", fault.name, lasts, w.app.name, w.cloud != nil, givesUp)
+	time.Sleep(time.Second + time.Duration(w.random.IntN(2000))*time.Millisecond)
+	w.until("bytes before the fault", func() bool { return w.app.silence() < lawSlack })
+	w.wantNothing("before the fault")
+
+	heal, began := fault.inject(w), time.Now()
+	for time.Since(began) < lasts {
+		time.Sleep(time.Second)
+		silence, broken := w.app.silence(), time.Since(began)
+		here := problems(w.desk)
+		if silence >= lawLimit+lawSlack {
+			w.wantCause("desk", here, fault.cause, silence)
+		} else if w.app.silence() < lawLimit-lawGone && slices.ContainsFunc(here, func(p string) bool { return strings.Contains(p, "has waited") }) {
+			t.Fatalf("after only %v without bytes: %q", w.app.silence(), here)
+		}
+		if fault.atShed != "" && broken >= lawLimit+lawSlack {
+			w.wantCause("shed", problems(w.shed), fault.atShed, broken)
+		}
+	}
+
+	if givesUp {
+		w.app.stop()
+		heal()
+		w.until("the shed to answer", func() bool {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			_, err := w.desk.Ping(ctx, "shed")
+			return err == nil
+		})
+	} else {
+		heal()
+		time.Sleep(lawSlack)
+		w.until("bytes after the fault", func() bool { return w.app.silence() < lawSlack })
+	}
+	time.Sleep(lawGone)
+	w.wantNothing("after the fault")
+}
+
+func (w *lawWorld) until(what string, is func() bool) {
+	w.t.Helper()
+	for began := time.Now(); !is(); time.Sleep(50 * time.Millisecond) {
+		if time.Since(began) > 3*time.Minute {
+			w.t.Fatalf("waited for %s; the desk says %q", what, problems(w.desk))
+		}
+	}
+}
+
+func (w *lawWorld) wantNothing(when string) {
+	w.t.Helper()
+	for _, n := range []*node{w.desk, w.shed} {
+		if all := problems(n); len(all) > 0 {
+			w.t.Fatalf("%s, the %s says %q", when, n.name, all)
+		}
+	}
+}
+
+// wantCause wants a problem with the cause, and a next step in each problem.
+func (w *lawWorld) wantCause(node string, all []string, cause string, after time.Duration) {
+	w.t.Helper()
+	if !slices.ContainsFunc(all, regexp.MustCompile(cause).MatchString) {
+		w.t.Fatalf("after %v the %s says %q, want %s", after, node, all, cause)
+	}
+	for _, p := range all {
+		if !strings.Contains(p, "; ") {
+			w.t.Fatalf("the %s names no next step: %q", node, p)
+		}
+	}
+}

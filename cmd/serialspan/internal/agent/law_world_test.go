@@ -1,0 +1,267 @@
+package agent_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// lawLink is a healthy link.
+var lawLink = meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}
+
+// lawWorld is a stick called lock at the node shed, and a program that uses it at the node desk.
+// With a cloud, the two reach each other only through that.
+type lawWorld struct {
+	*house
+	random            *rand.Rand
+	shed, desk, cloud *node
+	stick             *flakyStick
+	rule              func(*configs.Rule) // changes the stick's rule at the next start; may be nil
+	app               *lawProgram
+}
+
+func newLawWorld(t *testing.T, random *rand.Rand, relayed bool) *lawWorld {
+	w := &lawWorld{house: newHouse(t, lawLink), random: random, stick: &flakyStick{plugged: true}}
+	w.shed = &node{name: "shed", open: w.stick.open, discover: w.stick.discover, watch: w.stick.watch, look: w.stick.look, change: func(c *configs.Config) {
+		c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock", Line: "115200n81"}}
+		if w.rule != nil {
+			w.rule(&c.Devices.Rules[0])
+		}
+	}}
+	if relayed {
+		w.cloud = w.start(&node{name: "cloud", change: func(c *configs.Config) { c.Mesh.Relay = "on" }})
+		w.shed.join = []string{w.cloud.addr.String()}
+	}
+	w.start(w.shed)
+	w.desk = &node{name: "desk", join: []string{w.hub().addr.String()}, dir: t.TempDir(), addr: w.net.Addr()}
+	if relayed {
+		w.net.CutAddrs(w.shed.addr, w.desk.addr)
+	}
+	w.start(w.desk)
+	w.net.WaitFor(10*time.Second, "the lock at the desk", w.desk.resolves("lock"))
+	return w
+}
+
+// hub is the node to which the desk has a direct path.
+func (w *lawWorld) hub() *node {
+	if w.cloud != nil {
+		return w.cloud
+	}
+	return w.shed
+}
+
+// uplink returns the ends of the only link of the shed.
+func (w *lawWorld) uplink() (shed, other *meshtest.Node) {
+	if w.cloud != nil {
+		return &meshtest.Node{Addr: w.shed.addr}, &meshtest.Node{Addr: w.cloud.addr}
+	}
+	return &meshtest.Node{Addr: w.shed.addr}, &meshtest.Node{Addr: w.desk.addr}
+}
+
+// restartShed starts the shed's agent again, with a changed rule or with the usual one.
+func (w *lawWorld) restartShed(rule func(*configs.Rule)) {
+	w.shed.stop()
+	w.rule = rule
+	w.start(w.shed)
+}
+
+// problems returns what `serialspan status` lists at a node.
+func problems(n *node) []string {
+	n.AskNodes(context.Background())
+	return n.Status().Problems
+}
+
+// flakyStick is a USB stick that echoes, with the faults of hardware.
+type flakyStick struct {
+	mu      sync.Mutex
+	plugged bool
+	openErr error
+	port    *stoppablePort
+	changed func()
+	stopped atomic.Bool // it takes no bytes, as after an XOFF
+}
+
+// set changes the stick. An open port is lost, and the kernel reports an event.
+func (s *flakyStick) set(plugged bool, openErr error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.plugged, s.openErr = plugged, openErr
+	if s.port != nil {
+		s.port.Close()
+	}
+	s.changed()
+}
+
+func (s *flakyStick) discover() ([]profile.Candidate, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.plugged {
+		return nil, nil
+	}
+	return []profile.Candidate{{Path: stickPath, Hardware: registry.Hardware{VID: "0658", PID: "0200", Serial: "A1B2C3D4", Port: "1-1"}}}, nil
+}
+
+func (s *flakyStick) watch(ctx context.Context, changed func()) error {
+	s.mu.Lock()
+	s.changed = changed
+	s.mu.Unlock()
+	changed()
+	<-ctx.Done()
+	return nil
+}
+
+func (s *flakyStick) look(string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.openErr
+}
+
+func (s *flakyStick) open(spec publish.PortSpec) (publish.Port, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.plugged {
+		return nil, fs.ErrNotExist
+	}
+	if s.openErr != nil {
+		return nil, s.openErr
+	}
+	port, err := newEcho(spec)
+	s.port = &stoppablePort{Port: port, stick: s}
+	return s.port, err
+}
+
+type stoppablePort struct {
+	publish.Port
+	stick    *flakyStick
+	deadline atomic.Pointer[time.Time]
+	closed   atomic.Bool
+}
+
+func (p *stoppablePort) TryWrite(b []byte) (int, error) {
+	if p.stick.stopped.Load() {
+		return 0, nil
+	}
+	return p.Port.TryWrite(b)
+}
+
+func (p *stoppablePort) Write(b []byte) (int, error) {
+	for p.stick.stopped.Load() && !p.closed.Load() {
+		if at := p.deadline.Load(); at != nil && !at.IsZero() && time.Now().After(*at) {
+			return 0, os.ErrDeadlineExceeded
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	return p.Port.Write(b)
+}
+
+func (p *stoppablePort) SetWriteDeadline(t time.Time) error { p.deadline.Store(&t); return nil }
+func (p *stoppablePort) Close() error                       { p.closed.Store(true); return p.Port.Close() }
+
+// occupiedError is what the port of a tty that another program has open fails with.
+type occupiedError struct{}
+
+func (occupiedError) Error() string        { return "port " + stickPath + " is in use by gpsd (pid 812)" }
+func (occupiedError) Is(target error) bool { return target.Error() == "another program uses it" }
+
+// lawStyle is how a program behaves when it does not get its device.
+type lawStyle struct {
+	name     string
+	options  use.Options
+	hold     time.Duration // before the first session
+	patience time.Duration // it closes and opens again after so long without an answer; 0: never
+}
+
+var lawStyles = []lawStyle{
+	{name: "program on a PTY", options: use.Options{Kind: "pty"}},
+	{name: "program on a PTY with a timeout", options: use.Options{Kind: "pty"}, patience: 6 * time.Second},
+	{name: "Go program", options: use.Options{Kind: "port", FailFast: true}},
+	{name: "pod", options: use.Options{Kind: "pty", Claim: "home/zwave"}, hold: session.ClaimHold},
+}
+
+// lawProgram writes to the lock five times a second, and starts again whenever it has lost it.
+// It notes by itself when bytes came back, so that the test does not depend on the agent's view.
+type lawProgram struct {
+	lawStyle
+	heard atomic.Int64 // when the last bytes came, in Unix nanoseconds
+	size  atomic.Int64 // of each write
+	stop  func()
+}
+
+func (w *lawWorld) run(at *node, user int, style lawStyle, take session.Take) *lawProgram {
+	p := &lawProgram{lawStyle: style}
+	p.size.Store(8)
+	p.heard.Store(time.Now().UnixNano())
+	config := at.ProgramUses(user, "lock")
+	config.Hold, config.Window = max(style.hold, session.DefaultHold), session.DefaultWindow
+	pause := time.Duration(200+w.random.IntN(7000)) * time.Millisecond
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	p.stop = func() { cancel(); running.Wait() }
+	w.t.Cleanup(p.stop)
+	running.Go(func() {
+		right := use.NewRight(take)
+		for ctx.Err() == nil {
+			p.useOnce(ctx, &config, right)
+			select {
+			case <-time.After(pause):
+			case <-ctx.Done():
+			}
+		}
+	})
+	return p
+}
+
+func (p *lawProgram) useOnce(ctx context.Context, config *use.Config, right *use.Right) {
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	options, ended, began := p.options, make(chan struct{}), time.Now()
+	options.Device = "lock"
+	u := use.New(config, slog.New(slog.DiscardHandler), p, right, options)
+	u.Start(ctx, &workers, func(error) { close(ended) })
+	workers.Go(func() {
+		for u.Send(bytes.Repeat([]byte{'x'}, int(p.size.Load()))) == nil {
+			time.Sleep(200 * time.Millisecond)
+		}
+	})
+	for {
+		select {
+		case <-ended:
+			return
+		case <-time.After(time.Second):
+			if p.patience > 0 && min(p.silence(), time.Since(began)) > p.patience {
+				u.Cancel(use.ErrLocalClosed)
+			}
+		}
+	}
+}
+
+// silence returns for how long no bytes have come back.
+func (p *lawProgram) silence() time.Duration { return time.Since(time.Unix(0, p.heard.Load())) }
+
+func (p *lawProgram) Write(b []byte) (int, error) {
+	p.heard.Store(time.Now().UnixNano())
+	return len(b), nil
+}
+
+func (p *lawProgram) TryWrite(b []byte) (int, error)         { return p.Write(b) }
+func (p *lawProgram) SetWriteDeadline(time.Time) error       { return nil }
+func (p *lawProgram) Apply(context.Context, session.Control) {}
+func (p *lawProgram) Purge(uint64)                           {}
+
+var errNoPermission = errors.New("open port: permission denied")

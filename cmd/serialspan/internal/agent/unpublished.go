@@ -1,0 +1,90 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// unpublishedProblems lists the devices that this node should publish and does not.
+func (a *Agent) unpublishedProblems() []string {
+	all := a.publisher.Problems()
+	if refused := a.refused.Load(); refused != nil {
+		for line := range strings.SplitSeq((*refused).Error(), "\n") {
+			all = append(all, withNextStep(line, "shorten or correct that in the device's rule or in node.labels, or publish fewer devices"))
+		}
+		return all // ruleProblems would name the same devices
+	}
+	return append(all, a.ruleProblems()...)
+}
+
+// noteRefused keeps the error of the last attempt to sign this node's devices.
+func (a *Agent) noteRefused(err error) {
+	if err == nil {
+		a.refused.Store(nil)
+	} else {
+		a.refused.Store(&err)
+	}
+}
+
+// ruleProblems lists the rules with a literal name that no device has. The device may be at any
+// node, since several nodes may share one configuration.
+func (a *Agent) ruleProblems() []string {
+	config := a.settings.current()
+	if len(config.Devices.Rules) == 0 || a.now() < waits.Limit {
+		return nil
+	}
+	names := map[string]bool{}
+	for _, d := range a.registry.Devices() {
+		names[d.Device.Name] = true
+	}
+	var all []string
+	var ports []client.SerialPort
+	for i, rule := range config.Devices.Rules {
+		isPathMissing := rule.Match.Path != "" && !a.exists(rule.Match.Path) // deviceProblems has it
+		if rule.Name == "" || strings.Contains(rule.Name, "{{") || names[rule.Name] || isPathMissing {
+			continue
+		}
+		if ports == nil {
+			ports = a.publisher.Ports()
+		}
+		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
+		at := slices.IndexFunc(ports, func(p client.SerialPort) bool { return rule.Match.Matches(p.Candidate) })
+		switch {
+		case at < 0:
+			all = append(all, fmt.Sprintf("%s: no serial port matches it, so there is no device %q; plug the stick in, or correct the rule: `serialspan ports` lists the IDs", place, rule.Name))
+		case strings.HasPrefix(ports[at].By, "devices.rules[") && ports[at].By != fmt.Sprintf("devices.rules[%d]", i):
+			all = append(all, fmt.Sprintf("%s: %s comes first and takes %s, so there is no device %q; put this rule before that one", place, ports[at].By, ports[at].Path, rule.Name))
+		}
+	}
+	return all
+}
+
+// maxTroubles is how many members with registry troubles the status names.
+const maxTroubles = 3
+
+// registryProblems lists the members whose devices this node may not know.
+func (a *Agent) registryProblems() []string {
+	troubles := a.sync.Troubles()
+	var all []string
+	for _, t := range troubles[:min(len(troubles), maxTroubles)] {
+		node := a.nameOf(t.Peer)
+		switch {
+		case slices.ContainsFunc(a.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && a.outdated.has(m) }): // outdatedProblems has it
+		case errors.Is(t.Err, registrysync.ErrNotUnderstood):
+			all = append(all, fmt.Sprintf("registry: messages of node %s are not understood, so devices may be missing here: %v; update SerialSpan on both machines, or remove that node", node, t.Err))
+		case errors.Is(t.Err, registry.ErrFull):
+			all = append(all, fmt.Sprintf("registry: it has no room for all devices that node %s knows: %v; publish fewer devices, or remove the node that publishes too many", node, t.Err))
+		case a.narrow.cause(t.Peer) == "":
+			all = append(all, fmt.Sprintf("registry: it differs from that of other members, and comparing it with node %s fails: %v; check the network between the two machines: serialspan doctor", node, t.Err))
+		}
+	}
+	return all
+}

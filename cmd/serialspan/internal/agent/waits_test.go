@@ -1,0 +1,221 @@
+package agent_test
+
+import (
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+func hasProblem(all []string, pattern string) bool {
+	return slices.ContainsFunc(all, regexp.MustCompile(pattern).MatchString)
+}
+
+// The agent sees the wait of each kind of consumer, with real terminals and sockets.
+// TestStatusTellsTheTruth has the times.
+func TestEveryConsumerIsObserved(t *testing.T) {
+	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, "")+"attachments: [{device: stick, pty: {link: $DIR/tty}}, {device: stick, unix: {link: $DIR/sock}}]\n")
+	r.exists = func(string) bool { return true }
+	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
+	r.start()
+	want := func(who string) {
+		t.Helper()
+		r.until("a wait of "+who, func() bool {
+			return hasProblem(r.WaitsAsProblems(), "^"+regexp.QuoteMeta(r.expand(who))+` has waited \S+ for "stick": node garage cannot use it: .*permission denied; .`)
+		})
+	}
+	r.until("the attachments", func() bool {
+		_, ttyErr := os.Stat(filepath.Join(r.dir, "tty"))
+		_, socketErr := os.Stat(filepath.Join(r.dir, "sock"))
+		return ttyErr == nil && socketErr == nil && len(r.Devices()) == 1
+	})
+
+	tty, err := os.OpenFile(filepath.Join(r.dir, "tty"), os.O_RDWR|syscall.O_NOCTTY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tty.Close()
+	want("attachment $DIR/tty: its program")
+
+	conn, err := net.Dial("unix", filepath.Join(r.dir, "sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	want("attachment $DIR/sock: its program")
+
+	for kind, who := range map[client.Kind]string{client.KindConsole: "a console", client.KindPort: "a program"} {
+		if _, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{Kind: kind}); err == nil {
+			t.Fatal("the port was opened")
+		}
+		want(fmt.Sprintf("program: %s of user %d", who, os.Geteuid()))
+	}
+
+	if _, err := r.ctl.Detach(t.Context(), filepath.Join(r.dir, "sock")); err != nil {
+		t.Fatal(err)
+	}
+	if all := r.WaitsAsProblems(); hasProblem(all, "/sock") {
+		t.Errorf("after detach: %q", all)
+	}
+}
+
+// With an MTU of 1280 the join handshake works, and nothing after it. No program waits.
+func TestPathTooNarrowToBecomeAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 28})
+		edge := h.start(&node{name: "edge"})
+		desk := h.start(&node{name: "desk", join: []string{edge.addr.String()}})
+		time.Sleep(lawLimit)
+		for n, other := range map[*node]string{edge: "desk", desk: "edge"} {
+			if all := problems(n); !hasProblem(all, "^path to "+other+`: .* IP packets of 1280 bytes arrive, but SerialSpan needs \d+; allow`) {
+				t.Errorf("%s says %q", n.name, all)
+			}
+		}
+		h.net.SetLink(&meshtest.Node{Addr: edge.addr}, &meshtest.Node{Addr: desk.addr}, lawLink)
+		time.Sleep(lawGone)
+		if all := slices.Concat(problems(edge), problems(desk)); len(all) > 0 {
+			t.Errorf("on a wide path: %q", all)
+		}
+	})
+}
+
+// Loss, short cuts and a single failed command are no problems.
+func TestNoFalseAlarm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
+		w.app = w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+		uses := w.desk.ProgramUses(1000, "lokc")
+		if _, err := uses.Resolve(t.Context(), "lokc"); err == nil {
+			t.Fatal("a typo was resolved")
+		}
+		for range 4 {
+			for _, loss := range []float64{0.2, 1, 0} {
+				badLink(meshtest.Link{Loss: loss}, meshtest.Link{Loss: loss}, 3000)(w)
+				for range 8 {
+					time.Sleep(time.Second)
+					if all := w.desk.Status().Problems; hasProblem(all, "has waited|large datagrams") {
+						t.Fatalf("with a loss of %v: %q", loss, all)
+					}
+				}
+			}
+		}
+	})
+}
+
+// What status has found out during an outage must not stay in the metric, or in the next status.
+func TestProblemsEndWithAnOutage(t *testing.T) {
+	for _, outage := range []time.Duration{3 * time.Second, 5 * time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
+			shed, desk := w.uplink()
+			w.net.SetLink(shed, desk, meshtest.Link{Loss: 1})
+			time.Sleep(outage)
+			if len(problems(w.desk)) == 0 {
+				t.Errorf("nothing is wrong after %v", outage)
+			}
+			w.net.SetLink(shed, desk, lawLink)
+			time.Sleep(lawGone + time.Millisecond)
+			if all := w.desk.Status().Problems; hasProblem(all, "no answer for") {
+				t.Errorf("without asking the nodes: %q", all)
+			}
+			if all := problems(w.desk); len(all) > 0 {
+				t.Errorf("after an outage of %v: %q", outage, all)
+			}
+		})
+	}
+}
+
+// The problem about a node with another secret ends when that node has joined, or has given up.
+func TestWrongSecretIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, lawLink)
+		edge := h.start(&node{name: "edge"})
+		other := &house{t: t, net: h.net, secret: filepath.Join(t.TempDir(), "cluster.secret")}
+		secret, err := identity.NewSecret()
+		if err == nil {
+			err = identity.WriteSecretFile(other.secret, secret)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, joins := range []bool{false, true} {
+			stranger := other.start(&node{name: "desk", join: []string{edge.addr.String()}})
+			time.Sleep(5 * time.Minute)
+			if all := problems(edge); !hasProblem(all, "another secret") {
+				t.Errorf("while it tries: %q", all)
+			}
+			stranger.stop()
+			if joins {
+				h.start(&node{name: "desk", join: stranger.join, addr: stranger.addr, dir: t.TempDir()})
+				time.Sleep(lawGone)
+			} else {
+				time.Sleep(4 * time.Minute)
+			}
+			if all := problems(edge); len(all) > 0 {
+				t.Errorf("joined %v: %q", joins, all)
+			}
+		}
+	})
+}
+
+// The configuration's check accepts these rules, and a later layer leaves their device out.
+func TestRulesWithoutADevice(t *testing.T) {
+	for want, change := range map[string]func(*configs.Config){
+		`rules\[1\]: devices.rules\[0\] comes first and takes /dev/ttyTEST0, so there is no device "door"; `: func(c *configs.Config) {
+			c.Devices.Rules = append(c.Devices.Rules, configs.Rule{Match: profile.Match{Serial: "A1B2C3D4"}, Name: "door"})
+		},
+		`"lock": its entry would have \d+ bytes.*; `: func(c *configs.Config) {
+			c.Node.Labels = map[string]string{}
+			for i := range 16 {
+				c.Node.Labels[fmt.Sprint(strings.Repeat("k", 60), i)] = strings.Repeat("v", 63)
+			}
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			stick := &flakyStick{plugged: true}
+			n := newHouse(t, lawLink).start(&node{name: "shed", discover: stick.discover, change: func(c *configs.Config) {
+				c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock"}}
+				change(c)
+			}})
+			time.Sleep(lawLimit)
+			if all := problems(n); len(all) != 1 || !hasProblem(all, want) {
+				t.Errorf("problems %q, want %s", all, want)
+			}
+		})
+	}
+}
+
+// A change in devices.profiles_dir counts without a change of the configuration file.
+func TestProfilesDirIsFollowed(t *testing.T) {
+	dir := t.TempDir()
+	r := newReal(t, base+"devices: {profiles_dir: '"+dir+"'}\n")
+	r.start()
+	for _, name := range []string{"own.yaml", "own.yml"} {
+		file := filepath.Join(dir, name)
+		if err := os.WriteFile(file, []byte("profiles: [nonsense"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		r.until("a problem with "+name, func() bool { r.FollowProfilesNow(); return hasProblem(r.Status().Problems, name) })
+		if err := os.Remove(file); err != nil {
+			t.Fatal(err)
+		}
+		r.until("no problem without "+name, func() bool { r.FollowProfilesNow(); return len(r.Status().Problems) == 0 })
+	}
+}
