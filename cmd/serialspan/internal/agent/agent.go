@@ -15,6 +15,7 @@
 //	                  published.json             ports published and unpublished by command
 //	                  attachments.json           attachments made by command
 //	                  esphome.json               key and ports of devices in Home Assistant
+//	                  esphome-identities.json    how Home Assistant knows each of them
 //	                  cluster.secret             a copy, if the secret's own file cannot be written
 //
 // New opens the state directory and the UDP socket. Run starts everything and owns all
