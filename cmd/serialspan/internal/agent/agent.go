@@ -14,6 +14,7 @@
 //	                  opened.json                names that this machine opened, with stick and node
 //	                  published.json             ports published and unpublished by command
 //	                  attachments.json           attachments made by command
+//	                  terminals.json             links of PTYs, and the line settings that they show
 //	                  esphome.json               key and ports of devices in Home Assistant
 //	                  esphome-identities.json    how Home Assistant knows each of them
 //	                  cluster.secret             a copy, if the secret's own file cannot be written
@@ -101,6 +102,7 @@ type Agent struct {
 	attacher   *attach.Attacher
 	own        *stateFile[[]publish.Named]        // sticks of this machine
 	opened     *stateFile[map[string]openedStick] // by query
+	terminals  *stateFile[attach.Memory]
 	choices    *stateFile[[]profile.Choice]
 	wanted     *wantedSet
 	offers     offers    // to Home Assistant

@@ -36,13 +36,15 @@ func (a *Agent) openBridge() {
 		Logger:    a.log,
 	})
 	a.attacher = attach.New(attach.Config{
-		Resolve: a.target,
-		Opened:  a.remember,
-		Watch:   a.registry.Watch,
-		Dial:    a.dialOwner,
-		Observe: a.observeAttachment,
-		Files:   a.files(),
-		Logger:  a.log,
+		Resolve:  a.target,
+		Opened:   a.remember,
+		Watch:    a.registry.Watch,
+		Dial:     a.dialOwner,
+		Observe:  a.observeAttachment,
+		Files:    a.files(),
+		Memory:   a.openTerminals(),
+		OnMemory: a.keepTerminals,
+		Logger:   a.log,
 	})
 	a.openOffers()
 	a.wanted = &wantedSet{
