@@ -28,6 +28,7 @@
 //	POST   /v1/invite                          Invitation
 //	POST   /v1/secret/rotate                   RotateRequest → {"number": …}; "key" of Status shows the progress
 //	POST   /v1/nodes/remove?node=NAME          Removal
+//	POST   /v1/restart                         {}
 //	POST   /v1/ports                           PublishRequest → SerialPort
 //	DELETE /v1/ports?port=PORT                 SerialPort; path, name of the tty or of its device
 //	POST   /v1/attachments                     AttachmentSpec → Attachment
@@ -40,8 +41,8 @@
 // heard_s), round trips in sessions and status, and small differences of skew_s. For events, each
 // line has only the new ones.
 //
-// Only root and the agent's own user may invite, rotate the secret, remove nodes, and publish or
-// unpublish ports.
+// Only root and the agent's own user may invite, rotate the secret, remove nodes, restart the agent,
+// and publish or unpublish ports.
 //
 // An error is an HTTP status ≥ 400 with {"error": {"code": …, "text": …,
 // "next": …}}; Code lists the codes.

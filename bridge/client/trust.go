@@ -93,3 +93,9 @@ func (c *Client) RemoveNode(ctx context.Context, node string) (Removal, error) {
 	err := c.call(ctx, http.MethodPost, "/v1/nodes/remove?node="+url.QueryEscape(node), nil, &answer)
 	return answer.Removal, err
 }
+
+// Restart makes the agent stop and start again, with its files as they are then. It returns before
+// the agent has stopped. The error is Unsupported if systemd runs the agent: restart its unit.
+func (c *Client) Restart(ctx context.Context) error {
+	return c.call(ctx, http.MethodPost, "/v1/restart", nil, new(SignalAnswer))
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) initCommand() *cobra.Command {
@@ -42,7 +43,7 @@ func (a *app) initCommand() *cobra.Command {
 		fmt.Fprintf(a.out, `made a cluster; this machine is its first member, %q
   configuration  %s
   secret         %s (%s)
-`, s.name, s.configFile(), s.secretFile(), secret.Fingerprint())
+`, s.name, printable(s.configFile()), printable(s.secretFile()), secret.Fingerprint())
 		if !hasPublicAddress(ownAddresses()) {
 			p := newPage(a.out)
 			fmt.Fprintln(&p.out)
@@ -52,7 +53,7 @@ func (a *app) initCommand() *cobra.Command {
 			}
 		}
 		sticksFound := func(s client.StatusAnswer) bool { return len(s.Devices) > 0 || time.Duration(s.Uptime) > time.Second }
-		if err := s.run(c.Context(), startService, sticksFound); err != nil {
+		if err := s.run(c.Context(), sticksFound); err != nil {
 			return err
 		}
 		fmt.Fprintf(a.out, "\nlet another machine in:\n\n  serialspan invite%s\n", s.flags())
@@ -66,5 +67,5 @@ func (s *setup) flags() string {
 	if s.dir == configs.DefaultDir() {
 		return ""
 	}
-	return " --config " + s.configFile()
+	return " --config " + naming.ShellWord(s.configFile())
 }

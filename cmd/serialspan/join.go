@@ -1,14 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/netip"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -33,6 +31,7 @@ type joining struct {
 	*setup
 	secretFrom string // --secret-file
 	leave      bool   // --leave
+	named      bool   // --name was given
 }
 
 func (a *app) joinCommand() *cobra.Command {
@@ -43,7 +42,10 @@ func (a *app) joinCommand() *cobra.Command {
 			"machine of the cluster, or asks for it.\n\n" +
 			"With HOST, the address of any machine of the cluster, join needs the cluster secret instead. It takes " +
 			"that from --secret-file or from $" + secretVariable + ", or asks for it. If this machine is in the " +
-			"cluster already, it gets HOST as one more address to join through.",
+			"cluster already, it gets HOST as one more address to join through.\n\n" +
+			"A machine that is alone in a cluster of its own, as after \"serialspan init\", leaves that one. If its cluster has " +
+			"other members, join asks first. It restarts a running agent. If join ends with an error, the same invitation " +
+			"works again on this machine.",
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	j := joining{setup: a.setupOf(c)}
@@ -53,6 +55,7 @@ func (a *app) joinCommand() *cobra.Command {
 		if err := j.check("join"); err != nil {
 			return err
 		}
+		j.named = c.Flags().Changed("name")
 		to := strings.Join(args, " ")
 		if to == "" {
 			var err error
@@ -73,11 +76,12 @@ func (a *app) joinCommand() *cobra.Command {
 		if err := j.write(secret, []string{address}); err != nil {
 			return err
 		}
+		j.dropExchanged()
 		fmt.Fprintf(a.out, `this machine is a member of the cluster now, as %q
   configuration  %s
   secret         %s (%s)
-`, j.name, j.configFile(), j.secretFile(), secret.Fingerprint())
-		return j.run(c.Context(), startService, othersSeen())
+`, j.name, printable(j.configFile()), printable(j.secretFile()), secret.Fingerprint())
+		return j.run(c.Context(), othersSeen())
 	}
 	return c
 }
@@ -91,7 +95,7 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 	}
 	switch {
 	case err == nil:
-		return j.exchange(ctx, i)
+		return j.exchangeOnce(ctx, i)
 	case strings.Contains(strings.ToLower(to), "ssi1"):
 		return secret, "", wrongUsage("%v; copy the whole invitation again", err)
 	case strings.Contains(strings.ToLower(to), "ssp1"):
@@ -163,47 +167,6 @@ func (j *joining) sayElsewhere(addrs []netip.Addr) {
 		which = "this machine, which has a public address"
 	}
 	j.note("%s is in another private network. If this machine can't reach that, begin the cluster on %s: run \"serialspan init\" there, and join from the others", addrs[0], which)
-}
-
-// change is "join" on a machine that has a configuration: the machine moves to another
-// cluster, or it gets one more address to join through.
-func (j *joining) change(ctx context.Context, secret identity.Secret, address string) error {
-	config, err := configs.Load(j.configFile())
-	if err != nil {
-		return err
-	}
-	have, err := identity.ReadSecretFile(config.Cluster.SecretFile)
-	if err != nil {
-		return err
-	}
-	moves := secret != (identity.Secret{}) && secret.Cluster != have.Cluster
-	if moves && !j.leave {
-		if !terminal.Is(j.in) {
-			return client.Errorf(client.Exists, "give --leave to leave that one", "join: this machine is in another cluster, %s", have.Fingerprint())
-		}
-		if yes, err := j.confirm(ctx, "this machine is in another cluster, "+have.Fingerprint()+". Leave that one? [y/N] ", false); err != nil || !yes {
-			return cmp.Or(err, error(client.Errorf(client.Exists, "", "join: nothing was changed")))
-		}
-	}
-	if !moves && j.isHere(ctx, address) {
-		return client.Errorf(client.Refused, "run \"serialspan invite\" again, and then on the other machine the command that it prints",
-			"join: %s is this machine itself, which is in the cluster already", address)
-	}
-	if !slices.Contains(config.Cluster.Join, address) {
-		if err := configs.Insert(j.configFile(), configs.Items{Key: "cluster.join", Text: "- " + strconv.Quote(address)}); err != nil {
-			return err
-		}
-	}
-	if moves {
-		if err := identity.ReplaceSecretFile(config.Cluster.SecretFile, secret); err != nil {
-			return err
-		}
-		fmt.Fprintln(j.out, "this machine changes its cluster when the agent restarts")
-		seen := othersSeen()
-		return j.run(ctx, restartService, func(s client.StatusAnswer) bool { return s.Cluster == secret.Fingerprint() && seen(s) })
-	}
-	fmt.Fprintf(j.out, "this machine now joins through %s too; a running agent tries it at once\n", address)
-	return nil
 }
 
 // isHere reports whether the agent of this machine listens on address.

@@ -366,7 +366,7 @@ func TestJoinAgain(t *testing.T) {
 		t.Errorf("another cluster: %+v", r)
 	}
 	joins("cloud.lan:51821")
-	if r := command(t, "", "join", "shed.lan", "--dir", dir, "--leave"); r.code != 0 || !strings.Contains(r.out, "when the agent restarts") {
+	if r := command(t, "", "join", "shed.lan", "--dir", dir, "--leave"); r.code != 0 || !strings.Contains(r.out, "it has left its former cluster") || !strings.Contains(r.err, "former cluster there: cloud.lan:51821") {
 		t.Errorf("leaving: %+v", r)
 	}
 	joins("shed.lan:51821", "cloud.lan:51821")

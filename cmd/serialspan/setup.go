@@ -111,20 +111,17 @@ func writeNew(path string, data []byte) error {
 // and has something to show.
 const startTimeout = 10 * time.Second
 
-// The commands that start the service with a new configuration.
-const (
-	startService   = "systemctl enable --now serialspan"
-	restartService = "systemctl restart serialspan"
-)
+// startService is the command that starts the service.
+const startService = "systemctl enable --now serialspan"
 
-// run asks the user, runs a command for the service, and shows the status as soon as seen
+// run asks the user, starts the service, and shows the status as soon as seen
 // returns true. If there is no service, it says how to start the agent.
-func (s *setup) run(ctx context.Context, command string, seen func(client.StatusAnswer) bool) (err error) {
+func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (err error) {
 	if s.dir != configs.DefaultDir() || !isService(client.DefaultSocket()) {
 		fmt.Fprintf(s.out, "\nstart the agent, and let it run in this terminal; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
 		return nil
 	}
-	what := map[string]string{startService: "start the agent now, and whenever this machine starts", restartService: "restart the agent"}[command]
+	const what = "start the agent now, and whenever this machine starts"
 	if !s.start && terminal.Is(s.in) {
 		fmt.Fprintln(s.err)
 		if s.start, err = s.confirm(ctx, what+"? [Y/n] ", true); err != nil {
@@ -132,21 +129,28 @@ func (s *setup) run(ctx context.Context, command string, seen func(client.Status
 		}
 	}
 	if !s.start {
-		fmt.Fprintf(s.out, "\n%s:\n\n  %s\n", what, command)
+		fmt.Fprintf(s.out, "\n%s:\n\n  %s\n", what, startService)
 		return nil
 	}
+	if err := systemctl(ctx, startService); err != nil {
+		return err
+	}
+	return s.show(ctx, client.New(client.Config{Socket: client.DefaultSocket()}), seen)
+}
+
+// systemctl runs a command that starts the service.
+func systemctl(ctx context.Context, command string) error {
 	words := strings.Fields(command)
 	if out, err := exec.CommandContext(ctx, words[0], words[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("start service: %w: %s; \"journalctl -u serialspan\" says more", err, strings.TrimSpace(string(out)))
 	}
-	return s.show(ctx, seen)
+	return nil
 }
 
 // show waits for the agent that was just started, and prints its status.
-func (s *setup) show(ctx context.Context, seen func(client.StatusAnswer) bool) error {
+func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client.StatusAnswer) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	agent := client.New(client.Config{Socket: client.DefaultSocket()})
 	var status client.StatusAnswer
 	err := until(ctx, "the agent answers", func() (enough bool) {
 		now, err := agent.StatusAnswer(ctx)
@@ -156,6 +160,9 @@ func (s *setup) show(ctx context.Context, seen func(client.StatusAnswer) bool) e
 		return err == nil && seen(now)
 	})
 	if err != nil && status.API == "" {
+		if !isService(agent.Socket()) {
+			return fmt.Errorf("%w; its log says why", err)
+		}
 		return fmt.Errorf("%w; \"journalctl -u serialspan\" says why", err)
 	}
 	p := newPage(s.out)
@@ -163,7 +170,7 @@ func (s *setup) show(ctx context.Context, seen func(client.StatusAnswer) bool) e
 	printStatus(p, status)
 	for _, d := range status.Devices {
 		if d.NodeID != status.ID && d.State == client.DeviceAvailable && !d.Conflict {
-			fmt.Fprintf(&p.out, "\nopen a device here:\n\n  serialspan attach %s\n", printable(d.Name))
+			fmt.Fprintf(&p.out, "\nopen a device here:\n\n  serialspan attach %s\n", naming.ShellWord(d.Name))
 			break
 		}
 	}

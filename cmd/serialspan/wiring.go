@@ -9,14 +9,19 @@ import (
 
 // newAgent makes the agent of this machine.
 func newAgent(options agentOptions) (runner, error) {
+	var restart chan struct{}
+	if options.Reload != nil { // the demo has several agents in its process
+		forgetLeftCluster(options.Config)
+		restart = make(chan struct{}, 1)
+	}
 	a, err := agent.New(agent.Options{
 		Config: options.Config, Logger: options.Logger, Level: options.Level, Version: options.Version, Reload: options.Reload,
-		Hangups: options.Hangups, Manager: options.Manager, ManagerErr: options.ManagerErr,
+		Hangups: options.Hangups, Manager: options.Manager, Restart: restart, ManagerErr: options.ManagerErr,
 	})
 	if err != nil {
 		return nil, err
 	}
-	return a, nil
+	return restartable{a, restart}, nil
 }
 
 // openStick makes the PTY for the simulated stick of the demo.

@@ -215,6 +215,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/invite", governed("the members of the cluster", s.invite))
 	mux.HandleFunc("POST /v1/secret/rotate", governed("the members of the cluster", s.rotate))
 	mux.HandleFunc("POST /v1/nodes/remove", governed("the members of the cluster", s.remove))
+	mux.HandleFunc("POST /v1/restart", governed("the state of the agent", s.restart))
 	mux.HandleFunc("POST /v1/attachments", s.attach)
 	mux.HandleFunc("DELETE /v1/attachments/{id}", s.detach)
 	mux.HandleFunc("POST /v1/sessions", func(w http.ResponseWriter, r *http.Request) { s.session(ctx, w, r) })
