@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) attachCommand() *cobra.Command {
@@ -63,7 +64,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
-		fmt.Fprintf(a.out, "attached %s at %s\n", attachment.Device, attachment.Where)
+		fmt.Fprintf(a.out, "attached %s at %s\n", printable(attachment.Device), printable(attachment.Where))
 		_, missing := a.client().Resolve(c.Context(), args[0])
 		if usual && missing == nil {
 			a.note("for an application in a container, mount %s and /dev/pts into the container", filepath.Dir(attachment.Where))
@@ -71,7 +72,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if attachment.Error != "" {
 			a.note("%s", attachment.Error)
 		} else if missing != nil {
-			a.note("%v; the attachment waits for it. To remove the attachment: serialspan detach %s", missing, attachment.Where)
+			a.note("%v; the attachment waits for it. To remove the attachment: serialspan detach %s", missing, naming.ShellWord(attachment.Where))
 		}
 		return nil
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
@@ -232,7 +233,7 @@ func (d *demo) print(took time.Duration) {
 	nodes.write(list)
 	list.write(w, d.app.err)
 	pty, tcp := d.where(client.KindPTY), d.where(client.KindTCP)
-	fmt.Fprintf(w, "\nThe node edge has a simulated stick, %s. On the node consumer it is\n\n  PTY  %s\n  TCP  %s\n\n", demoDevice, pty, tcp)
+	fmt.Fprintf(w, "\nThe node edge has a simulated stick, %s. On the node consumer it is\n\n  PTY  %s\n  TCP  %s\n\n", demoDevice, printable(pty), printable(tcp))
 	program := "serialspan"
 	if _, err := exec.LookPath(program); err != nil { // built here, not installed
 		if own, err := os.Executable(); err == nil {
@@ -240,7 +241,7 @@ func (d *demo) print(took time.Duration) {
 		}
 	}
 	fmt.Fprintf(w, "Open it in another terminal, type HELP and Enter:\n\n  picocom -c %s\n  %s console --echo --socket %s %s\n\n",
-		pty, program, filepath.Join(d.dir, "consumer", "agent.sock"), demoDevice)
+		naming.ShellWord(pty), naming.ShellWord(program), naming.ShellWord(filepath.Join(d.dir, "consumer", "agent.sock")), demoDevice)
 }
 
 // until waits until holds returns true. what describes that in the error.

@@ -25,7 +25,7 @@ func (a *app) detachCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
-		fmt.Fprintf(a.out, "detached %s from %s\n", attachment.Device, attachment.Where)
+		fmt.Fprintf(a.out, "detached %s from %s\n", printable(attachment.Device), printable(attachment.Where))
 		if attachment.Origin == client.OriginFile {
 			a.note("it is also in the configuration file: remove it there, or it comes back when the agent restarts")
 		}

@@ -18,7 +18,7 @@ func (a *app) esphomeCommand() *cobra.Command {
 			"devices these are. With --json it also prints the entities and announcements (mDNS) of each device.",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return wrongUsage("esphome takes no device; to offer %s, write it into the configuration: esphome: {devices: [%[1]s]}", printable(args[0]))
+				return wrongUsage("esphome takes no device; to offer %s, write it into the configuration: esphome: {devices: [%s]}", args[0], yamlWord(args[0]))
 			}
 			return nil
 		},
@@ -75,7 +75,7 @@ func printESPHome(p *page, answer client.ESPHomeAnswer) {
 	fmt.Fprint(&p.out, "\nIn Home Assistant, open Settings, Devices & services. If a device is listed there as found, click Add.\n"+
 		"If it is not, click Add integration, choose ESPHome, and type HOST and PORT from above.\n")
 	if answer.Key != "" {
-		fmt.Fprintf(&p.out, "When it asks for the encryption key, paste:\n\n    %s\n", answer.Key)
+		fmt.Fprintf(&p.out, "When it asks for the encryption key, paste:\n\n    %s\n", printable(answer.Key))
 	}
 	for _, kind := range [][2]string{
 		{"zwave", "Z-Wave JS UI takes this as its serial port:"},
@@ -87,7 +87,7 @@ func printESPHome(p *page, answer client.ESPHomeAnswer) {
 				continue
 			}
 			if first {
-				fmt.Fprintf(&p.out, "\n%s\n\n", kind[1])
+				fmt.Fprintf(&p.out, "\n%s\n\n", printable(kind[1]))
 				first = false
 			}
 			fmt.Fprintf(&p.out, "    %s  %s\n", printable(d.Device), printable(d.URL))

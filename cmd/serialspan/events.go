@@ -38,7 +38,7 @@ func (a *app) eventsCommand() *cobra.Command {
 		}
 		return a.client().FollowEvents(c.Context(), device, func(line []byte) error {
 			if *asJSON {
-				_, err := fmt.Fprintf(a.out, "%s\n", line)
+				_, err := fmt.Fprintf(escaping{a.out}, "%s\n", line)
 				return err
 			}
 			var answer client.EventsAnswer

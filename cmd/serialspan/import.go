@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/ser2net"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // ser2netFiles are the paths of ser2net's configuration, newest release first.
@@ -57,7 +58,7 @@ func (a *app) importCommand() *cobra.Command {
 		}
 		if !*write {
 			fmt.Fprint(a.out, imported.Document())
-			fmt.Fprintf(a.err, "to add this to the configuration of this machine: serialspan import --write %s\n", path)
+			fmt.Fprintf(a.err, "to add this to the configuration of this machine: serialspan import --write %s\n", naming.ShellWord(path))
 			return nil
 		}
 		file, err := configs.Find(a.configPath)
@@ -119,7 +120,7 @@ func (a *app) printImport(imported ser2net.Import, to string) error {
 	}
 	p := newPage(a.out)
 	t.write(p)
-	fmt.Fprintf(&p.out, "\nadded to %s, with a comment for what has no equivalent\n", to)
+	fmt.Fprintf(&p.out, "\nadded to %s, with a comment for what has no equivalent\n", printable(to))
 	if imported.HasAttachments() {
 		fmt.Fprintln(&p.out, "ser2net still uses the devices and the ports; stop it for good:\n  systemctl disable --now ser2net")
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) inviteCommand() *cobra.Command {
@@ -30,7 +31,7 @@ func (a *app) inviteCommand() *cobra.Command {
 		}
 		p := newPage(a.out)
 		p.say("run this on the other machine, as root and within %d minutes:", int(time.Duration(made.Lifetime).Minutes()))
-		fmt.Fprintf(&p.out, "\n  serialspan join %s\n\n", printable(made.Code))
+		fmt.Fprintf(&p.out, "\n  serialspan join %s\n\n", naming.ShellWord(made.Code))
 		if !made.Public {
 			p.say("This machine has no public address, so the other one has to be in the same network. If it is elsewhere, run \"serialspan invite\" on a member with a public address.")
 		}

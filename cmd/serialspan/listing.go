@@ -51,7 +51,7 @@ func (l listing[A]) watch(ctx context.Context, a *app, asJSON bool) error {
 	err := a.client().Watch(ctx, l.list, func(line []byte) error {
 		defer func() { first = false }()
 		if asJSON {
-			_, err := fmt.Fprintf(a.out, "%s\n", line)
+			_, err := fmt.Fprintf(escaping{a.out}, "%s\n", line)
 			return err
 		}
 		var answer A
@@ -80,7 +80,7 @@ func (a *app) printJSON(value any) error {
 	if err != nil {
 		return fmt.Errorf("encode answer: %w", err)
 	}
-	_, err = fmt.Fprintf(a.out, "%s\n", data)
+	_, err = fmt.Fprintf(escaping{a.out}, "%s\n", data)
 	return err
 }
 

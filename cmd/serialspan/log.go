@@ -19,6 +19,7 @@ func newLogger(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Log
 		return nil, fmt.Errorf("read log level: %w", err)
 	}
 	level.Set(start)
+	w = escaping{w}
 	options := slog.HandlerOptions{Level: level}
 	if config.Format == "json" {
 		return slog.New(&pacedHandler{slog.NewJSONHandler(w, &options), new(pace)}), nil

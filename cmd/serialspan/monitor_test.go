@@ -38,7 +38,7 @@ func TestMonitor(t *testing.T) {
 		"    4.000000 - purged bytes from the device and bytes to the device\n" +
 		"    5.000000 - device away: unplugged\n" +
 		"    6.000000 - device there\n" +
-		"123456.000000 - in use by: ?[31mserver\n"
+		"123456.000000 - in use by: \\x1b[31mserver\n"
 	for _, test := range []struct {
 		hex  bool
 		want string

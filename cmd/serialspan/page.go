@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -66,8 +67,14 @@ const textColumns = 80
 
 // wrapped breaks a text at its spaces into lines of at most width. With a width below 20 it
 // doesn't break the text. A quoted command stays in one line if it fits, so that people can
-// copy it.
+// copy it. A command after a colon and a word in a shell's quotes always stay in one line: a
+// shell would run their parts as commands of their own.
 func wrapped(text string, width int) (lines []string) {
+	const glue = "\x00" // printable leaves none in text
+	text = unbreakable.ReplaceAllStringFunc(text, func(whole string) string {
+		begin := strings.IndexFunc(whole, func(r rune) bool { return r != ':' && r != ' ' })
+		return whole[:begin] + strings.ReplaceAll(whole[begin:], " ", glue)
+	})
 	for width >= 20 && utf8.RuneCountInString(text) > width {
 		line := string([]rune(text)[:width+1])
 		i := strings.LastIndexByte(line, ' ')
@@ -79,10 +86,13 @@ func wrapped(text string, width int) (lines []string) {
 				break // one long word, such as a path
 			}
 		}
-		lines, text = append(lines, text[:i]), text[i+1:]
+		lines, text = append(lines, strings.ReplaceAll(text[:i], glue, " ")), text[i+1:]
 	}
-	return append(lines, text)
+	return append(lines, strings.ReplaceAll(text, glue, " "))
 }
+
+// unbreakable matches a command after a colon, up to "; " or ", ", and a word in single quotes.
+var unbreakable = regexp.MustCompile(`: (sudo|serialspan|systemctl|kubectl|chmod|rm|mv|cp)( ('[^']*'|\\'|[^ ',;]|[,;][^ '])+)+|(^| )('[^']*'|\\')+`)
 
 // The colours of a state.
 const (

@@ -67,7 +67,7 @@ func (a *app) printPong(p client.Pong, asJSON bool) error {
 	if asJSON {
 		data, err := json.Marshal(client.PingAnswer{API: client.Version, Pong: p})
 		if err == nil {
-			_, err = fmt.Fprintf(a.out, "%s\n", data)
+			_, err = fmt.Fprintf(escaping{a.out}, "%s\n", data)
 		}
 		return err
 	}
@@ -79,7 +79,7 @@ func (a *app) printPong(p client.Pong, asJSON bool) error {
 	if p.Lost != (client.Loss{}) {
 		loss = fmt.Sprintf("  lost: %d%% to it, %d%% from it", p.Lost.To, p.Lost.From)
 	}
-	_, err := fmt.Fprintf(a.out, "%s  %.2f ms  %s  %s%s\n", printable(p.Node), p.RTT, printable(way), skewText(time.Duration(p.Skew)), loss)
+	_, err := fmt.Fprintf(a.out, "%s  %.2f ms  %s  %s%s\n", printable(p.Node), p.RTT, printable(way), printable(skewText(time.Duration(p.Skew))), printable(loss))
 	return err
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) portsCommand() *cobra.Command {
@@ -161,7 +162,7 @@ func (a *app) unpublishCommand() *cobra.Command {
 			return nil
 		}
 		fmt.Fprintf(a.out, "unpublished %s\n", printable(port.Path))
-		a.note("attachments of this device wait until you run \"serialspan publish %s\"", filepath.Base(port.Path))
+		a.note("attachments of this device wait until you run \"serialspan publish %s\"", naming.ShellWord(filepath.Base(port.Path)))
 		return nil
 	}
 	return a.complete(c, serialPorts)

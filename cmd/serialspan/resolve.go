@@ -45,7 +45,7 @@ func (a *app) printDevice(d client.Device) {
 		{"line", d.Line}, {"hardware", hardware}, {"profile", d.Profile}, {"resets", resets(d)}, {"detail", d.Detail},
 	} {
 		if line[1] != "" {
-			fmt.Fprintf(a.out, "%-13s %s\n", line[0], printable(line[1]))
+			fmt.Fprintf(a.out, "%-13s %s\n", printable(line[0]), printable(line[1]))
 		}
 	}
 }

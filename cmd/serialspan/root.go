@@ -65,14 +65,11 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitDone
 	}
-	text, meant, ok := strings.Cut(err.Error(), "\n\nDid you mean this?\n")
-	if ok {
-		text += "; did you mean " + strings.Join(strings.Fields(meant), " or ") + "?"
+	if text, meant, ok := strings.Cut(err.Error(), "\n\nDid you mean this?\n"); ok && !a.ran {
+		err = errors.New(text + "; did you mean " + strings.Join(strings.Fields(meant), " or ") + "?")
 	}
-	for line := range strings.SplitSeq(text, "\n") {
-		if line = strings.TrimSpace(line); line != "" {
-			fmt.Fprintln(a.err, "serialspan: "+printable(line))
-		}
+	for _, line := range errorLines(err) {
+		fmt.Fprintln(a.err, "serialspan: "+printable(strings.TrimSpace(line)))
 	}
 	if !a.ran {
 		fmt.Fprintf(a.err, "serialspan: %q shows how to use it\n", command.CommandPath()+" --help")

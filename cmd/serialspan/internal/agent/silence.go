@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
@@ -160,7 +161,7 @@ func (a *Agent) missingProblems() []string {
 		}
 		problem := fmt.Sprintf("attachment %s: for %v, %v", w.Where, time.Since(since[w.Device]).Round(time.Second), err)
 		if errors.Is(err, registry.ErrNotFound) {
-			problem += fmt.Sprintf(", or remove the attachment: serialspan detach %s", w.Where)
+			problem += fmt.Sprintf(", or remove the attachment: serialspan detach %s", naming.ShellWord(w.Where))
 		}
 		all = append(all, problem)
 	}

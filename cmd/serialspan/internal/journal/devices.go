@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // arriving: devices that appear so soon after their node are no event of their own.
@@ -138,7 +139,7 @@ func (s *seen) compareNames(now View) (events []client.Event) {
 	for _, name := range slices.Sorted(maps.Keys(places)) {
 		if shared[name] = true; !s.shared[name] {
 			events = append(events, client.Event{Kind: client.EventConflict, Device: name, Wrong: true, Text: fmt.Sprintf(
-				"%d devices have the name %s, on %s; give one another name on its machine: serialspan publish %s --name OTHER", len(places[name]), name, few(places[name]), name)})
+				"%d devices have the name %s, on %s; give one another name on its machine: serialspan publish %s --name OTHER", len(places[name]), name, few(places[name]), naming.ShellWord(name))})
 		}
 	}
 	s.shared = shared

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -157,6 +158,7 @@ func (l *live) set(all map[string]any) {
 		if err != nil {
 			continue // the types of the API can be encoded
 		}
+		text = bytes.Map(shown, text)
 		if device, is := strings.CutPrefix(name, devicePart); is && l.watched[device] == 0 {
 			continue // its page has been closed
 		}
@@ -255,4 +257,13 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 		case <-time.After(keepAlive):
 		}
 	}
+}
+
+// shown replaces a character that a browser would not show, but obey, such as one that turns the
+// direction of text around.
+func shown(r rune) rune {
+	if unicode.IsGraphic(r) {
+		return r
+	}
+	return '?'
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // metrics answers in the text format of Prometheus. There is a series for each device and each
@@ -46,7 +47,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	send := func(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
 		var keys, values []string
 		for i := 0; i < len(labels); i += 2 {
-			keys, values = append(keys, labels[i]), append(values, strings.ToValidUTF8(labels[i+1], "?"))
+			keys, values = append(keys, labels[i]), append(values, naming.Printable(labels[i+1]))
 		}
 		to <- prometheus.MustNewConstMetric(prometheus.NewDesc("serialspan_"+name, help, keys, nil), kind, value, values...)
 	}
@@ -113,7 +114,7 @@ func (c collector) attachments(gauge gauges, count counters) {
 	seen := map[string]bool{}
 	for _, a := range c.agent.Attachments() {
 		labels := []string{"attachment", a.Where, "device", a.Device}
-		if key := a.Where + "\x00" + a.Device; seen[key] {
+		if key := naming.Printable(a.Where) + "\x00" + naming.Printable(a.Device); seen[key] {
 			continue
 		} else {
 			seen[key] = true

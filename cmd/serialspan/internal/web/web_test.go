@@ -144,7 +144,7 @@ func TestMetrics(t *testing.T) {
 	for _, want := range []string{
 		`serialspan_device_up{device="zwave"} 1`, `serialspan_device_received_bytes_total{device="zwave"} 3456`, `serialspan_device_gaps_total{device="zwave"} 1`,
 		`serialspan_nodes{state="alive"} 2`, `serialspan_nodes{state="dead"} 0`, `serialspan_paths{path="direct"} 1`, `serialspan_junk_datagrams_total 7`,
-		`serialspan_info{node="server",version="1.2.3"} 1`, `serialspan_problems 0`, `serialspan_attachment_up{attachment="/run/?\n\"x",device="x"} 1`,
+		`serialspan_info{node="server",version="1.2.3"} 1`, `serialspan_problems 0`, `serialspan_attachment_up{attachment="/run/\\xff\\n\"x",device="x"} 1`,
 	} {
 		if !strings.Contains(body, want+"\n") {
 			t.Errorf("%s is missing in\n%s", want, body)
@@ -241,8 +241,8 @@ func TestLive(t *testing.T) {
 	}
 	want("about", `"node":"server"`)
 	want("events", "garage-zwave was unplugged")
-	agent.AddDevice(client.Device{Device: registry.Device{Name: "zwave", Product: "\n\nevent: about\ndata: </script>\x00"}, NodeID: controltest.ID(1)})
-	want("devices", `"product":"\n\nevent: about\ndata: \u003c/script\u003e\u0000"`)
+	agent.AddDevice(client.Device{Device: registry.Device{Name: "zwave", Product: "\n\nevent: about\ndata: </script>\x00\u202e\u009b"}, NodeID: controltest.ID(1)})
+	want("devices", `"product":"\n\nevent: about\ndata: \u003c/script\u003e\u0000??"`)
 	next = follow(t, address, "?device=zwave")
 	want("device", `"device":"zwave"`)
 	next = follow(t, address, "?device=gone")

@@ -14,6 +14,8 @@ let drawing = false;
 const plural = (n, word) => `${n} ${word}${n === 1 ? '' : 's'}`;
 const list = names => names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 const sentence = text => text && text[0].toUpperCase() + text.slice(1);
+// advice is a sentence, but leaves a command at its begin or end as it is: people copy it.
+const advice = text => /^serialspan /.test(text) ? text : sentence(text) + (/: (sudo|serialspan|systemctl|chmod|rm|mv|cp) [^"]*$|'$/.test(text) ? '' : '.');
 
 // span writes a time in seconds for people.
 function span(s) {
@@ -211,7 +213,7 @@ function overview() {
 		h('div.headline', null,
 			h('h1', {'aria-live': 'polite'}, wrong.length ? plural(wrong.length, 'problem') : devices.length ? 'Everything works' : 'No devices yet'),
 			h('p.soft', null, `${there === machines.length ? '' : `${there} of `}${plural(machines.length, 'machine')} online, ${plural(devices.length, 'device')}, ${used || 'none'} in use`)),
-		wrong.length > 0 && h('ul.troubles', {'aria-label': 'What is wrong'}, wrong.map(t => h('li', null, h('strong', null, t.what), t.todo && h('span', null, sentence(t.todo) + '.')))),
+		wrong.length > 0 && h('ul.troubles', {'aria-label': 'What is wrong'}, wrong.map(t => h('li', null, h('strong', null, t.what), t.todo && h('span', null, advice(t.todo))))),
 		h('div.machines', null, machines.map(m => machine(m, devices))),
 		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'What happened'), eventList(value('events') || [], 'events', 14)));
 }

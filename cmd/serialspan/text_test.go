@@ -1,0 +1,126 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// oddText has what terminals, shells and YAML obey.
+const oddText = "a\x1b[2J\u009b2J\x7f\u202e\u2028\r\nFORGED: '$(id)' \"#\\ \U000e0041z"
+
+// wantOnlyText fails the test if a text has a hidden character, or a line that oddText has begun.
+func wantOnlyText(t *testing.T, what, text string) {
+	t.Helper()
+	for line := range strings.SplitSeq(text, "\n") {
+		if strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) || strings.HasPrefix(strings.TrimPrefix(line, "serialspan: "), "FORGED") {
+			t.Errorf("%s prints %q", what, line)
+		}
+	}
+	if !strings.Contains(text, "FORGED") {
+		t.Errorf("%s does not show the text: %q", what, text)
+	}
+}
+
+// oddAgent has oddText as a problem.
+type oddAgent struct{ *controltest.Agent }
+
+func (a oddAgent) Status() client.Status {
+	status := a.Agent.Status()
+	status.Problems = []string{oddText + ": " + oddText + "; " + oddText}
+	return status
+}
+
+func TestTextStaysText(t *testing.T) {
+	agent := oddAgent{&controltest.Agent{Serial: []client.SerialPort{
+		{Candidate: profile.Candidate{Path: "/dev/" + oddText, Product: oddText}, Why: oddText, Next: oddText, Rule: oddText},
+	}}}
+	agent.AddDevice(client.Device{Node: "garage", NodeID: controltest.ID(2), Device: registry.Device{
+		Name: "stick", Kind: oddText, Product: oddText, Detail: oddText, Labels: map[string]string{"zone": oddText}, Hardware: registry.Hardware{Serial: oddText},
+	}})
+	socket, dir := serve(t, agent), filepath.Join(t.TempDir(), oddText)
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	wrong, ser2net := filepath.Join(dir, "wrong.yaml"), filepath.Join(dir, "ser2net.conf")
+	if err := errors.Join(os.WriteFile(wrong, fmt.Appendf(nil, "%q: 1\n", oddText), 0o600), os.WriteFile(ser2net, []byte("2000:raw:0:/dev/ttyS9:9600\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	for _, args := range [][]string{
+		{"status"}, {"status", "--json"}, {"devices"}, {"devices", "--json"}, {"ports"}, {"resolve", "stick"},
+		{"attach", "stick", "--pty", dir + "/link"}, {"attachments"}, {"attachments", "--json"}, {"detach", dir + "/link"},
+		{"resolve", oddText}, {"ping", oddText}, {"publish", oddText}, {"esphome", oddText}, {oddText}, {"status", "--" + oddText},
+		{"init", "--dir", dir}, {"init", "--dir", dir}, {"agent", "--config", wrong}, {"import", ser2net}, {"import", dir + "/none"},
+		{"import", ser2net, "--write", "--config", dir + "/serialspan.yaml"},
+	} {
+		r := command(t, "", append(args, "--socket", socket)...)
+		wantOnlyText(t, fmt.Sprintf("%q", args), r.out+r.err)
+	}
+	var answer client.DevicesAnswer
+	if err := json.Unmarshal([]byte(command(t, "", "devices", "--json", "--socket", socket).out), &answer); err != nil || answer.Devices[0].Product != oddText {
+		t.Errorf("--json changes the text: %+v, %v", answer, err)
+	}
+}
+
+func TestTextInLog(t *testing.T) {
+	for _, format := range []string{"text", "json"} {
+		var out buffer
+		log, err := newLogger(&out, configs.Log{Level: "info", Format: format}, new(slog.LevelVar))
+		if err != nil {
+			t.Fatal(err)
+		}
+		log.Warn(oddText, "path", oddText, "device", "a\x7f", "err", errors.New(oddText))
+		wantOnlyText(t, format, out.String())
+	}
+}
+
+// TestTextInYAML: the loader reads from a rule that we write what the stick has said.
+func TestTextInYAML(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "serialspan.yaml")
+	for _, serial := range []string{oddText, "\u0085\ufeff\u00a0", "null", "*a", "}, name: b"} {
+		rule := profile.Choice{Match: profile.Match{VID: "0403", Serial: serial}}.Rule()
+		if err := os.WriteFile(file, []byte("devices:\n  rules:\n    "+printable(rule)+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if config, err := configs.Load(file); err != nil || config.Devices.Rules[0].Match.Serial != serial {
+			t.Errorf("%s is read as %+v, %v", rule, config.Devices.Rules, err)
+		}
+	}
+}
+
+func TestErrorLines(t *testing.T) {
+	err := fmt.Errorf("read %s: %w; mend it", "a\nb", errors.Join(errors.New("one\nline"), errors.New("two")))
+	if got, want := errorLines(err), []string{`read a\nb: one\nline`, "two; mend it"}; !slices.Equal(got, want) {
+		t.Errorf("lines are %q, want %q", got, want)
+	}
+}
+
+// TestCommandStaysInOneLine: a shell would run the second half of a broken command as a command.
+func TestCommandStaysInOneLine(t *testing.T) {
+	for _, row := range []struct{ before, command, after string }{
+		{"wait, or remove the attachment: ", `serialspan detach '/srv/a b;  c, d/it'\''s here'`, "; then look at it again"},
+		{"to use it: ", "serialspan accept zone=garage,kind=zwave --socket /run/a/long/path", ", and look at it again"},
+		{"then type `serialspan accept ", "'zone=the garage of the other house'", "` and look at it again"},
+	} {
+		for width := 20; width < 80; width++ {
+			text := row.before + row.command + row.after
+			lines := wrapped(text, width)
+			if !strings.Contains(strings.Join(lines, "\n"), row.command) || strings.Join(lines, " ") != text || len(lines) < 2 {
+				t.Errorf("at width %d: %q", width, lines)
+			}
+		}
+	}
+}
