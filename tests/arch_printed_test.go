@@ -1,0 +1,153 @@
+package tests
+
+import (
+	"go/ast"
+	"go/types"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// rawPrints are the files of the program that print texts as they are, and why they may.
+var rawPrints = []exception{
+	{"cmd/serialspan/page.go", []string{"print"}, "it wraps and colours what printable has returned"},
+	{"cmd/serialspan/table.go", []string{"print"}, "it pads and colours what printable has returned"},
+	{"cmd/serialspan/help.go", []string{"print"}, "our own texts"},
+	{"cmd/serialspan/demo_prove.go", []string{"print"}, "our own texts"},
+	{"cmd/serialspan/import.go", []string{"print"}, "YAML of several lines, whose values package ser2net has quoted"},
+	{"cmd/serialspan/monitor.go", []string{"print"}, "times, and bytes that it has quoted"},
+	{"cmd/serialspan/console.go", []string{"print"}, "a console gives the device the terminal"},
+	{"cmd/serialspan/console_file.go", []string{"print"}, "notes with line ends for a raw terminal, around what printable has returned"},
+	{"cmd/serialspan/console_keys.go", []string{"print"}, "our own texts"},
+	{"cmd/serialspan/console_notes.go", []string{"print"}, "it colours what printable has returned"},
+}
+
+// TestArchPrinted: the text of a user, a stick or another machine stays text. The program prints it
+// through printable, and all packages put it into a command through naming.ShellWord.
+func TestArchPrinted(t *testing.T) {
+	t.Parallel()
+	var findings []finding
+	for _, p := range program(t) {
+		findings = append(findings, unquotedWords(p)...)
+		if p.name() == "cmd/serialspan" {
+			findings = append(findings, unescapedPrints(p)...)
+		}
+	}
+	report(t, unexcused(findings, rawPrints))
+}
+
+var (
+	formatVerb = regexp.MustCompile(`%[-+# \d.*\[\]]*[a-zA-Z%]`)
+	// commandBegun matches a text that ends where the next word of a command belongs.
+	commandBegun = regexp.MustCompile("(^|: |  |[\"`]|run |type )(sudo )?(serialspan [a-z]+|rm|mv|cp|usermod)( (--?[\\w-]+|%[sv]|[A-Z]+))* $")
+)
+
+// isTextFrom reports whether e may be any text: it is a string, bytes or an error, no constant, and
+// not the result of one of the functions.
+func (p *typed) isTextFrom(e ast.Expr, functions ...string) bool {
+	value := p.info.Types[e]
+	if sum, ok := e.(*ast.BinaryExpr); ok && value.Value == nil {
+		return p.isTextFrom(sum.X, functions...) || p.isTextFrom(sum.Y, functions...)
+	}
+	if call, ok := e.(*ast.CallExpr); ok && slices.Contains(functions, types.ExprString(call.Fun)) {
+		return false
+	}
+	return value.Value == nil && slices.Contains([]string{"string", "[]byte", "interface{Error() string}"}, value.Type.Underlying().String())
+}
+
+// eachVerb visits the verbs of a call with a format: the text before each, and its argument.
+func (p *typed) eachVerb(call *ast.CallExpr, visit func(before, verb string, argument ast.Expr)) (hasFormat bool) {
+	signature, ok := p.info.TypeOf(call.Fun).(*types.Signature)
+	if !ok || !signature.Variadic() || signature.Params().Len() < 2 || call.Ellipsis.IsValid() {
+		return false
+	}
+	at := signature.Params().Len() - 2
+	if signature.Params().At(at).Name() != "format" {
+		return false
+	}
+	format, rest := p.text(call.Args[at]), call.Args[at+1:]
+	for _, span := range formatVerb.FindAllStringIndex(format, -1) {
+		verb := format[span[0]:span[1]]
+		if verb == "%%" || strings.Contains(verb, "[") {
+			continue
+		}
+		if rest = rest[min(len(rest), strings.Count(verb, "*")):]; len(rest) > 0 {
+			visit(format[:span[0]], verb, rest[0])
+			rest = rest[1:]
+		}
+	}
+	return true
+}
+
+// unquotedWords finds texts that become a word of a command without naming.ShellWord.
+func unquotedWords(p *typed) (found []finding) {
+	check := func(before string, word ast.Expr) {
+		if commandBegun.MatchString(before) && p.isTextFrom(word, "naming.ShellWord", "versionText") {
+			found = append(found, p.find(word, "word", "%s is a word of a command that people copy: write naming.ShellWord(%[1]s), with %%s", types.ExprString(word)))
+		}
+	}
+	p.each(func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.CallExpr:
+			p.eachVerb(n, func(before, _ string, argument ast.Expr) { check(before, argument) })
+		case *ast.BinaryExpr:
+			before := n.X
+			if sum, ok := before.(*ast.BinaryExpr); ok && p.text(sum) == "" {
+				before = sum.Y
+			}
+			check(p.text(before), n.Y)
+		}
+		return true
+	})
+	return found
+}
+
+// unescapedPrints finds texts that fmt.Fprint and its kin get without printable.
+func unescapedPrints(p *typed) (found []finding) {
+	check := func(e ast.Expr) {
+		if p.isTextFrom(e, "printable", "naming.ShellWord", "size", "since", "versionText", "s.flags", "secret.Fingerprint", "secret.Text") {
+			found = append(found, p.find(e, "print", "%s is printed as it is: write printable(%[1]s), or use a method of page", types.ExprString(e)))
+		}
+	}
+	p.each(func(n ast.Node) bool {
+		name, args := callOf(n)
+		if !strings.HasPrefix(name, "fmt.Fprint") || strings.HasPrefix(types.ExprString(args[0]), "escaping{") {
+			return true
+		}
+		if !p.eachVerb(n.(*ast.CallExpr), func(_, verb string, argument ast.Expr) {
+			if !strings.ContainsAny(verb, "qx") {
+				check(argument)
+			}
+		}) {
+			for _, argument := range args[1:] {
+				check(argument)
+			}
+		}
+		return true
+	})
+	return found
+}
+
+func TestArchPrintedBites(t *testing.T) {
+	t.Parallel()
+	p := fixture(t, `package fixture
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+func f(w io.Writer, path string, err error) string {
+	fmt.Fprintf(w, "%d %q %s", 1, path, naming.ShellWord(path))
+	fmt.Fprintf(w, "%q: %v", path, err)
+	fmt.Fprintln(w, "at "+path)
+	_ = fmt.Sprintf("%s is wrong; run: serialspan detach %q", path, path)
+	_ = fmt.Sprintf("%s is wrong; run: serialspan detach %s", path, naming.ShellWord(path))
+	return path + " is wrong; run: serialspan publish --name " + path
+}
+`)
+	wantFindings(t, append(unescapedPrints(p), unquotedWords(p)...), "print", "print", "word", "word")
+}
