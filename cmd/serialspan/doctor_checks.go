@@ -199,6 +199,11 @@ func checkNodes(p facts) []finding {
 		switch {
 		case n.Self:
 			continue
+		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
+			all = append(all, finding{
+				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another node with its name is online", n.State, heard),
+				Do: "only if you reinstalled it, forget the old node: serialspan nodes remove " + n.ID.String(),
+			})
 		case n.State == client.NodeDead || n.State == client.NodeSilent:
 			all = append(all, finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the machine is on, that its agent runs, and that its network works"})
 		case n.State == client.NodeAlive && n.Path == "":

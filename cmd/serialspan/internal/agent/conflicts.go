@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -80,6 +82,16 @@ func (a *Agent) conflictText(name string, sticks []registry.Status) string {
 		text += "; if a node is gone for good: " + remove
 	}
 	return text
+}
+
+// silentAdvice says what to do about a node that does not answer.
+func (a *Agent) silentAdvice(id identity.NodeID) string {
+	for _, m := range a.mesh.Members() {
+		if m.ID != id && m.Name == a.nameOf(id) && m.State == mesh.Alive && a.silent.of(m.ID) == 0 {
+			return fmt.Sprintf("another node with its name is online (%s); only if you reinstalled it, forget the old node: serialspan nodes remove %s", m.ID.Short(), id)
+		}
+	}
+	return "check that it is on and that its network works"
 }
 
 // acceptElsewhere accepts a stick for the other queries that wait for it: they fit the stick, and

@@ -115,8 +115,8 @@ func (a *Agent) silenceProblems() []string {
 	}
 	var all []string
 	for id, names := range devices {
-		all = append(all, fmt.Sprintf("node %s: no answer for %v, so %s cannot be used; check that it is on and that its network works",
-			a.nameOf(id), a.silent.of(id).Round(time.Second), strings.Join(names, ", ")))
+		all = append(all, fmt.Sprintf("node %s: no answer for %v, so %s cannot be used; %s",
+			a.nameOf(id), a.silent.of(id).Round(time.Second), strings.Join(names, ", "), a.silentAdvice(id)))
 	}
 	slices.Sort(all)
 	return all
