@@ -29,6 +29,8 @@
 //	POST   /v1/secret/rotate                   RotateRequest → {"number": …}; "key" of Status shows the progress
 //	POST   /v1/nodes/remove?node=NAME          Removal
 //	POST   /v1/restart                         {}
+//	POST   /v1/board/accept                    BoardAnswer
+//	POST   /v1/separate                        SeparateRequest → SeparateAnswer
 //	POST   /v1/ports                           PublishRequest → SerialPort
 //	DELETE /v1/ports?port=PORT                 SerialPort; path, name of the tty or of its device
 //	POST   /v1/attachments                     AttachmentSpec → Attachment
@@ -42,7 +44,7 @@
 // line has only the new ones.
 //
 // Only root and the agent's own user may invite, rotate the secret, remove nodes, restart the agent,
-// and publish or unpublish ports.
+// accept sticks and boards, separate a copy, and publish or unpublish ports.
 //
 // An error is an HTTP status ≥ 400 with {"error": {"code": …, "text": …,
 // "next": …}}; Code lists the codes.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -15,11 +16,22 @@ func (a *app) acceptCommand() *cobra.Command {
 		Long: "accept lets this machine use another stick for a name.\n\n" +
 			"A machine remembers which stick it opened by a name, and on which node. If the node gives the name to " +
 			"another stick, or the stick moves to another node, the machine uses the name as before. If both are new, " +
-			"it could be any device. Then the machine waits until you run accept.",
-		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
+			"it could be any device. Then the machine waits until you run accept.\n\n" +
+			"With --board, accept says that this machine's disk was moved into a replacement board. Until then, the " +
+			"machine publishes only the sticks that it knows by a unique serial number.",
+	}
+	board := c.Flags().Bool("board", false, "accept the board that this machine runs on; without a NAME")
+	c.Args = func(c *cobra.Command, args []string) error {
+		if *board {
+			return cobra.NoArgs(c, args)
+		}
+		return oneArg("NAME, NAME@NODE or LABEL=VALUE,...")(c, args)
 	}
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if *board {
+			return a.acceptBoard(c.Context(), *asJSON)
+		}
 		resolution, err := a.client().Accept(c.Context(), args[0])
 		if err != nil {
 			return err
@@ -31,4 +43,19 @@ func (a *app) acceptCommand() *cobra.Command {
 		return nil
 	}
 	return a.complete(c, deviceNames)
+}
+
+func (a *app) acceptBoard(ctx context.Context, asJSON bool) error {
+	answer, err := a.client().AcceptBoard(ctx)
+	switch {
+	case err != nil:
+		return err
+	case asJSON:
+		return a.printJSON(answer)
+	case answer.Changed:
+		fmt.Fprintln(a.out, "accepted this board; all devices are published again")
+	default:
+		fmt.Fprintln(a.out, "nothing to accept: no other board is recorded")
+	}
+	return nil
 }

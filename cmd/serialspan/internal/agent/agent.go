@@ -11,6 +11,7 @@
 //
 //	state directory   identity, epoch, members, keys, removed   files of mesh.Store
 //	                  names.json                 the names of this machine's own sticks
+//	                  board.json                 the board on which the identity was first used
 //	                  opened.json                names that this machine opened, with stick and node
 //	                  published.json             ports published and unpublished by command
 //	                  attachments.json           attachments made by command
@@ -28,6 +29,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"os"
@@ -73,6 +75,8 @@ type Options struct {
 	// MachineID tells this machine from one whose state directory was copied.
 	// Default: what machine-id(5) says.
 	MachineID string
+	// Root has the /sys and /proc that tell this board from another. Default: the machine's.
+	Root fs.FS
 
 	// Manager is the service manager that started the process. It is told when the agent is
 	// ready and when it stops, and it keeps PTYs over a restart. Default: there is none.
@@ -112,6 +116,7 @@ type Agent struct {
 	silent     silence   // nodes that do not answer
 	missing    missing   // devices of attachments that cannot be found
 	outdated   outdated  // members that are too old
+	copies     copies    // of this node's disk
 	journal    journal.Journal
 	waits      *waits.Tracker // programs whose bytes do not flow
 	narrow     narrowPaths
@@ -180,12 +185,13 @@ func (a *Agent) openMesh() (err error) {
 		a.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
 	}
 	a.secretFile = &secretFile{path: config.Cluster.SecretFile, dir: a.store.Dir(), log: a.log}
+	a.openBoard()
 	var span mesh.KubeSpan
 	if config.Mesh.KubeSpan != "off" {
 		span = kubespan.New(kubespan.Config{Logger: a.log})
 	}
 	a.mesh, err = mesh.New(mesh.Config{
-		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket,
+		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.copies.otherBoard.Load(),
 		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise,
 		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offersProtocol, reportProtocol, accessProtocol},
 		Admit:       a.admission.admits,
@@ -313,6 +319,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		"listen", a.socket.LocalAddr().String(), "version", a.options.Version)
 
 	err := users.Wait()
+	a.forgetOriginal()
 	for _, f := range a.stateFiles() {
 		f.close()
 	}

@@ -29,6 +29,7 @@ func (a *Agent) openBridge() {
 		Policy:    policy,
 		Ports:     a.options.Ports,
 		Names:     a.own.get(),
+		OnlyKnown: a.copies.otherBoard.Load(),
 		OnNames:   a.keepOwnNames,
 		OnChoices: a.keepChoices,
 		OnDevices: a.publishDevices,

@@ -14,10 +14,7 @@ import (
 
 // problems returns the problems that a person should know, the worst first.
 func (a *Agent) problems(s mesh.Status) []string {
-	var all []string
-	if s.Duplicate {
-		all = append(all, "identity "+s.ID.Short()+": another machine runs with it; remove the copied state directory there or here")
-	}
+	all := a.copyProblems()
 	all = append(all, a.settings.problems()...)
 	all = append(all, a.trustProblems()...)
 	all = append(all, a.contactProblems(s)...)

@@ -55,7 +55,7 @@ func (f meshFiles) problems() []string { return f.store.Problems() }
 
 // stateFiles returns all state files of the agent.
 func (a *Agent) stateFiles() []keeper {
-	return []keeper{meshFiles{a.mesh, a.store}, a.own, a.opened, a.choices, a.terminals, a.wanted.kept, a.offers.state, a.offers.identities}
+	return []keeper{meshFiles{a.mesh, a.store}, a.copies.board, a.own, a.opened, a.choices, a.terminals, a.wanted.kept, a.offers.state, a.offers.identities}
 }
 
 // openState reads the value, from the second copy if the file is damaged. If that fails too, it

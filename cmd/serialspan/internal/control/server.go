@@ -48,6 +48,10 @@ type Agent interface {
 	// Accept makes this machine use the device that has the name now, whichever device it used
 	// under that name before.
 	Accept(name string) (client.Resolution, error)
+	// AcceptBoard records the board that the agent runs on, if another one was recorded.
+	AcceptBoard() (changed bool, err error)
+	// Separate gives up the node's identity. After its restart the agent is a new node.
+	Separate(request client.SeparateRequest) (client.SeparateAnswer, error)
 	// Ping measures the path to the member with this name or NodeID.
 	Ping(ctx context.Context, node string) (client.Pong, error)
 	// PathSizes finds out how large a datagram may be on the path to each member. It returns when
@@ -207,6 +211,8 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("GET /v1/events", s.events)
 	mux.HandleFunc("GET /v1/resolve", byName("resolve", agent.Resolve))
 	mux.HandleFunc("POST /v1/accept", governed("which devices names mean on this machine", byName("accept", agent.Accept)))
+	mux.HandleFunc("POST /v1/board/accept", governed("what this machine publishes", s.acceptBoard))
+	mux.HandleFunc("POST /v1/separate", governed("the identity of this machine", s.separate))
 	mux.HandleFunc("POST /v1/ports", unlessOldPort(governed("what this machine publishes", s.publish)))
 	mux.HandleFunc("DELETE /v1/ports", governed("what this machine publishes", s.unpublish))
 	mux.HandleFunc("POST /v1/ping", s.ping)

@@ -14,7 +14,7 @@ import (
 func TestGoverned(t *testing.T) {
 	for uid, allowed := range map[int]bool{0: true, os.Geteuid(): true, os.Geteuid() + 4711: false, -1: false} {
 		server := newServer(Config{Agent: struct{ Agent }{}}).handler(t.Context()) // no request gets as far as the agent
-		for _, request := range []string{"POST /v1/secret/rotate", "POST /v1/nodes/remove", "POST /v1/accept", "POST /v1/ports", "DELETE /v1/ports"} {
+		for _, request := range []string{"POST /v1/secret/rotate", "POST /v1/nodes/remove", "POST /v1/accept", "POST /v1/board/accept", "POST /v1/separate", "POST /v1/ports", "DELETE /v1/ports"} {
 			method, path, _ := strings.Cut(request, " ")
 			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), callerKey{}, Caller{User: uid}), method, path, strings.NewReader("nonsense"))
 			w := httptest.NewRecorder()

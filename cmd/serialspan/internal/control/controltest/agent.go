@@ -232,6 +232,14 @@ func (a *Agent) Resolve(name string) (client.Resolution, error) {
 // Accept finds a device as Resolve does.
 func (a *Agent) Accept(name string) (client.Resolution, error) { return a.Resolve(name) }
 
+// AcceptBoard finds the recorded board.
+func (a *Agent) AcceptBoard() (bool, error) { return false, nil }
+
+// Separate refuses, since this agent is no copy.
+func (a *Agent) Separate(client.SeparateRequest) (client.SeparateAnswer, error) {
+	return client.SeparateAnswer{}, client.Errorf(client.Refused, "run it on the copy", "separate: nothing shows that this machine is a copy")
+}
+
 // Ping knows the members that Nodes lists.
 func (a *Agent) Ping(_ context.Context, node string) (client.Pong, error) {
 	for _, n := range a.Nodes() {

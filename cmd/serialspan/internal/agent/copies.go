@@ -1,0 +1,129 @@
+package agent
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// copies is what the agent knows of a cloned disk, besides what the mesh does.
+type copies struct {
+	board      *stateFile[boardRecord]
+	here       boardRecord // of the board that the agent runs on
+	otherBoard atomic.Bool // that is not the recorded one
+
+	separated atomic.Bool // Separate has given up the identity; the next agent makes a new one
+}
+
+// copyProblems names the machines that run with a cloned or moved disk, this one first.
+func (a *Agent) copyProblems() (all []string) {
+	const (
+		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
+		choose   = "if you moved the disk to a replacement board: serialspan accept --board; if it is a copy: serialspan separate"
+	)
+	if a.copies.separated.Load() {
+		return []string{"identity: this machine has given it up; restart the agent, which then is a new node"}
+	}
+	if at, yielded := a.mesh.YieldedTo(); yielded {
+		all = append(all, fmt.Sprintf("identity %s: another machine%s runs with it, so this one counts as the copy and stays out of the cluster until that one is gone; to make this one a node of its own: serialspan separate",
+			a.mesh.Self().Short(), atText(at)))
+	} else if a.copies.otherBoard.Load() {
+		all = append(all, "this machine: "+withheld+"; "+choose)
+	}
+	for _, c := range a.mesh.Copies() {
+		all = append(all, fmt.Sprintf("node %s: a copy%s runs with its identity %s, and stays out of the cluster while the node answers; switch the copy off, or make it a node of its own by running there: serialspan separate",
+			a.nameOf(c.Of), atText(c.Addresses), c.Of.Short()))
+	}
+	for _, m := range a.mesh.Members() {
+		if m.OtherBoard && m.State == mesh.Alive && !m.Self {
+			all = append(all, fmt.Sprintf("node %s: %s; run there, %s", m.Name, withheld, choose))
+		}
+	}
+	return all
+}
+
+// atText returns " at 192.0.2.1" for the first two addresses, "" for none.
+func atText(addresses []netip.Addr) string {
+	var texts []string
+	for _, a := range addresses[:min(len(addresses), 2)] {
+		texts = append(texts, a.String())
+	}
+	if len(texts) == 0 {
+		return ""
+	}
+	return " at " + strings.Join(texts, " and ")
+}
+
+// Separate implements control.Agent.
+func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAnswer, err error) {
+	config := a.settings.current()
+	done.Node = cmp.Or(request.Name, a.freeName(config.Node.Name))
+	if !naming.Valid(done.Node) {
+		return done, client.Errorf(client.Invalid, "write 1 to 63 letters, digits, '.', '_' or '-'", "separate: %q cannot be a node's name", done.Node)
+	}
+	if _, yielded := a.mesh.YieldedTo(); !yielded && !a.copies.otherBoard.Load() && !request.Force {
+		return done, client.Errorf(client.Refused, "run it on the copy; if this machine is the copy, add --force",
+			"separate: this machine is the node %s, and nothing shows that it is a copy", config.Node.Name)
+	}
+	key := filepath.Join(a.store.Dir(), "identity")
+	if err := os.Rename(key, key+".from-another-machine"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return done, fmt.Errorf("separate: give up the identity: %w", err)
+	}
+	a.copies.separated.Store(true)
+	a.forgetOriginal()
+	defer a.changes.tell()
+	if done.Node != config.Node.Name {
+		err := errors.New("the agent has no configuration file")
+		if config.File != "" {
+			err = configs.SetNodeName(config.File, done.Node)
+		}
+		if err != nil {
+			done.Node = config.Node.Name
+			done.Notes = append(done.Notes, fmt.Sprintf("it keeps its name: %v; set node.name yourself, and restart the agent", err))
+		}
+	}
+	if config.Cluster.Admission == "allowlist" {
+		done.Notes = append(done.Notes, "add its new NodeID to cluster.allow on the other members")
+	}
+	a.log.Info("identity given up, the agent is a new node after its restart", "node", done.Node)
+	return done, nil
+}
+
+// freeName returns a name with a number that no member has.
+func (a *Agent) freeName(name string) string {
+	taken := slices.Collect(maps.Values(*a.names.Load()))
+	for n := 2; ; n++ {
+		number := "-" + strconv.Itoa(n)
+		if free := name[:min(len(name), roster.MaxName-len(number))] + number; !slices.Contains(taken, free) {
+			return free
+		}
+	}
+}
+
+// forgetOriginal forgets the original's sticks after Separate. Their names would be in conflict,
+// and programs that opened them as local devices would now reach them on the original. Run calls
+// it again at its end, since the names may have been saved meanwhile.
+func (a *Agent) forgetOriginal() {
+	if !a.copies.separated.Load() {
+		return
+	}
+	opened := maps.Clone(a.opened.get())
+	maps.DeleteFunc(opened, func(_ string, s openedStick) bool { return s.NodeID == a.mesh.Self() })
+	_ = a.opened.put(opened) // put logs a failure
+	_ = a.own.put(nil)
+}

@@ -1,0 +1,256 @@
+package agent_test
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"testing/fstest"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// onBoard returns the files of a machine whose board has this serial number.
+func onBoard(serial string) fs.FS {
+	return fstest.MapFS{"sys/firmware/devicetree/base/serial-number": {Data: []byte(serial + "\x00")}}
+}
+
+const firstBoard, secondBoard = "10000000a3f1c27e", "100000007be04d19"
+
+// cloneOf makes a machine with a copy of another's state directory. It has its own address and stick.
+func (h *house) cloneOf(original *node, s *stick, board string) *node {
+	n := s.node(original.name, original.join)
+	n.dir, n.addr, n.root = filepath.Join(h.t.TempDir(), "state"), h.net.Addr(), onBoard(board)
+	if err := os.CopyFS(n.dir, os.DirFS(original.dir)); err != nil {
+		h.t.Fatal(err)
+	}
+	files, _ := filepath.Glob(filepath.Join(n.dir, "*"))
+	for _, file := range files {
+		if err := os.Chmod(file, 0o600); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	return n
+}
+
+// reports returns whether one problem of a node contains all these texts.
+func (n *node) reports(texts ...string) func() bool {
+	return func() bool {
+		return slices.ContainsFunc(n.Status().Problems, func(problem string) bool {
+			return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(problem, text) })
+		})
+	}
+}
+
+// shedAndServer starts a node with a stick, and one that has opened that stick once.
+func shedAndServer(h *house, s *stick, board string) (shed, server *node) {
+	server = h.start(&node{name: "server"})
+	s.at = "shed"
+	shed = s.node("shed", []string{server.addr.String()})
+	shed.root = onBoard(board)
+	h.start(shed)
+	h.net.WaitFor(5*time.Second, "the stick", server.resolves("stick"))
+	server.opens(h.t, "stick")
+	return shed, server
+}
+
+// radio returns a stick without a serial number, at the node shed.
+func radio() *stick {
+	s := newStick()
+	s.usb.Serial, s.at = "", "shed"
+	return s
+}
+
+// A cloned disk is switched on while a session runs. No byte goes to the copy's radio, all members
+// name the copy, and one command makes it a node of its own.
+func TestClonedDiskTakesNoSession(t *testing.T) {
+	for what, boards := range map[string][2]string{"two boards": {firstBoard, secondBoard}, "boards without numbers": {}} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				ours, other := radio(), radio()
+				shed, server := shedAndServer(h, ours, boards[0])
+				port, err := server.use(t.Context(), "stick")
+				if err != nil {
+					t.Fatal(err)
+				}
+				clone := h.start(h.cloneOf(shed, other, boards[1]))
+				const words = 100
+				for range words {
+					if _, err := port.Write([]byte("word")); err != nil {
+						t.Fatal(err)
+					}
+					time.Sleep(200 * time.Millisecond)
+				}
+				if got, astray := ours.count(), other.count(); got != words || astray > 0 {
+					t.Errorf("of %d words the radio got %d, that of the copy %d", words, got, astray)
+				}
+				for _, n := range []*node{server, shed} {
+					if !n.reports("node shed: a copy at "+clone.addr.Addr().String(), "identity", "serialspan separate")() {
+						t.Errorf("%s reports %q", n.name, n.Status().Problems)
+					}
+				}
+				if problems := clone.Status().Problems; len(problems) != 1 || !clone.reports("another machine at "+shed.addr.Addr().String(), "serialspan separate")() {
+					t.Errorf("the copy reports %q", problems)
+				}
+				if _, err := shed.Separate(client.SeparateRequest{}); !errors.Is(err, client.Refused) {
+					t.Errorf("separate on the original: %v", err)
+				}
+				if changed, err := clone.AcceptBoard(); changed || errors.Is(err, client.Refused) != (boards[1] != "") {
+					t.Errorf("accept on the copy while the original runs: %v, %v", changed, err)
+				}
+
+				if _, err := clone.Separate(client.SeparateRequest{}); err != nil {
+					t.Fatal(err)
+				}
+				clone.stop()
+				h.start(clone)
+				h.net.WaitFor(20*time.Second, "a third node, and no copy", func() bool { return len(server.Devices()) == 2 && !server.reports("a copy")() })
+				if found, err := server.Resolve("stick"); err != nil || found.Device.NodeID != shed.Status().ID || clone.reports("board")() {
+					t.Errorf("the name leads to %+v, %v; the new node reports %q", found.Device, err, clone.Status().Problems)
+				}
+			})
+		})
+	}
+}
+
+func (s *stick) count() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.got)
+}
+
+// On another board a node publishes only the sticks that it knows by a unique serial number, until a
+// person accepts the board. That lasts over a restart.
+func TestDiskInAnotherBoard(t *testing.T) {
+	for _, row := range []struct {
+		what, serial, serialThere, board string
+		published                        bool
+	}{
+		{"no serial number", "", "", secondBoard, false},
+		{"a serial number that many have", "0001", "0001", secondBoard, false},
+		{"another stick", stickUSB.Serial, "B77Q2M", secondBoard, false},
+		{"the known stick", stickUSB.Serial, stickUSB.Serial, secondBoard, true},
+		{"the same board", "", "", firstBoard, true},
+		{"a board without a number", "", "", "0000000000000000", true},
+	} {
+		t.Run(row.what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				before, there := radio(), radio()
+				before.usb.Serial, there.usb.Serial = row.serial, row.serialThere
+				shed, server := shedAndServer(h, before, firstBoard)
+				id := shed.Status().ID
+				shed.stop()
+				moved := h.start(h.cloneOf(shed, there, row.board))
+				time.Sleep(15 * time.Second) // until a rule may give its name to another stick
+				if server.resolves("stick")() != row.published || moved.Status().ID != id {
+					t.Fatalf("the server has %+v", server.Devices())
+				}
+				for _, n := range []*node{server, moved} {
+					if n.reports("another board", "serialspan accept --board")() != (row.board == secondBoard) {
+						t.Errorf("%s reports %q", n.name, n.Status().Problems)
+					}
+				}
+				if port := moved.Ports()[0]; strings.Contains(port.Next, "accept --board") == row.published {
+					t.Errorf("the port is %+v", port)
+				}
+				if changed, err := moved.AcceptBoard(); err != nil || changed != (row.board == secondBoard) {
+					t.Fatalf("accept: %v, %v", changed, err)
+				}
+				for range 2 {
+					h.net.WaitFor(2*time.Second, "the stick, and no problem", func() bool {
+						return server.resolves("stick")() && !server.reports("board")() && !moved.reports("board")()
+					})
+					server.opens(t, "stick")
+					moved.stop()
+					h.start(moved)
+				}
+			})
+		})
+	}
+}
+
+// The copy starts first. The recorded board gets its sessions all the same.
+func TestRecordedBoardStartsLast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		ours, other := radio(), radio()
+		shed, server := shedAndServer(h, ours, firstBoard)
+		shed.stop()
+		clone := h.start(h.cloneOf(shed, other, secondBoard))
+		time.Sleep(time.Minute)
+		h.start(shed)
+		h.net.WaitFor(2*time.Second, "the stick", server.resolves("stick"))
+		port, err := server.use(t.Context(), "stick")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := port.Write([]byte("word")); err != nil {
+			t.Fatal(err)
+		}
+		h.net.WaitFor(time.Second, "the word at the right radio", func() bool { return ours.count() == 1 })
+		h.net.WaitFor(20*time.Second, "the copy to be named", server.reports("a copy at "+clone.addr.Addr().String()))
+	})
+}
+
+// A machine is reinstalled, and its radio has no serial number. From the first moment on, status shows
+// both entries and a command that works. It never says to switch the machine on.
+func TestReinstalledMachine(t *testing.T) {
+	for what, later := range map[string]time.Duration{"at once": 2 * time.Second, "when gossip knows": 2 * time.Minute} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				s := radio()
+				shed, server := shedAndServer(h, s, firstBoard)
+				server.opens(t, "stick@shed")
+				old := shed.Status().ID.String()
+				shed.crash()
+				again := h.start(s.node("shed", shed.join)).Status().ID.String()
+				time.Sleep(later)
+
+				server.AskNodes(t.Context())
+				_, opening := server.Uses().Resolve(context.Background(), "stick")
+				status := strings.Join(server.Status().Problems, "\n")
+				advice := "only if you reinstalled it: serialspan accept stick@" + again
+				for _, want := range []string{"stick@" + old + " (node shed, offline)", "stick@" + again + " (node shed, online)", advice} {
+					if !strings.Contains(status, want) {
+						t.Errorf("status lacks %q:\n%s", want, status)
+					}
+				}
+				if later > time.Minute && (!errors.Is(opening, client.Away) || !strings.Contains(opening.Error(), advice)) {
+					t.Errorf("an open: %v", opening)
+				}
+				if wrong := regexp.MustCompile(`switch that|check that it is on|set node.name|stick@shed`).FindString(status); wrong != "" {
+					t.Errorf("status says %q:\n%s", wrong, status)
+				}
+				for _, bare := range []string{"stick", "stick@shed"} {
+					if _, err := server.Accept(bare); !errors.Is(err, client.Ambiguous) {
+						t.Errorf("accept %s: %v", bare, err)
+					}
+				}
+
+				if _, err := server.Accept("stick@" + again); err != nil {
+					t.Fatal(err)
+				}
+				server.opens(t, "stick")
+				server.opens(t, "stick@shed")
+				if server.reports("accept")() || !server.reports("serialspan nodes remove "+old)() {
+					t.Errorf("after accept: %q", server.Status().Problems)
+				}
+				if _, err := server.RemoveNode(t.Context(), old); err != nil {
+					t.Fatal(err)
+				}
+				h.net.WaitFor(5*time.Second, "no problem with the name", func() bool { return !server.reports("stick")() })
+			})
+		})
+	}
+}
