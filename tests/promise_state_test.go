@@ -51,6 +51,7 @@ func TestPromiseStoredData(t *testing.T) {
 			present = h.shapes()
 			h.wantWhole(newest)
 			h.wantWhole(today)
+			h.wantNothingRevived(newest, today)
 		})
 	})
 	if released == nil || present == nil {
@@ -268,6 +269,21 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, newest, today releas
 	}
 	if out := home.MustRun("status"); strings.Contains(out, "dropped") {
 		h.t.Errorf("all attachments are back, but status says:\n%s", out)
+	}
+}
+
+// wantNothingRevived has 0.1.0 remove the attachment that is open to the network. Then the file is
+// damaged. Its second copy still has that attachment, so this tree's program must not use it.
+func (h *storingHome) wantNothingRevived(newest, today release) {
+	h.t.Helper()
+	home := h.startHome(newest)
+	home.MustRun("detach", "[::]:4000")
+	home.Stop()
+	h.write("home/attachments.json", make([]byte, 100))
+	home = h.startHome(today)
+	waitProblem(h.t, home, "state file attachments.json: it was damaged and had no usable second copy")
+	if out := home.MustRun("attachments"); strings.Contains(out, ":4000") {
+		h.t.Errorf("the removed attachment is back:\n%s", out)
 	}
 }
 
