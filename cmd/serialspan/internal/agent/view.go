@@ -167,6 +167,9 @@ func (a *Agent) Watch() (signals <-chan struct{}, stop func()) { return a.change
 // Attach implements control.Agent.
 func (a *Agent) Attach(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
 	defer a.changes.tell()
+	if err := a.attacher.WaitSetUp(ctx); err != nil { // after a start it may exist, and have no link yet
+		return client.Attachment{}, err
+	}
 	return a.wanted.attach(spec, control.CallerOf(ctx))
 }
 
