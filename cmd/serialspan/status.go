@@ -87,7 +87,8 @@ func printStatus(p *page, s client.StatusAnswer) {
 	if len(s.Devices) == 0 {
 		p.note("no serial device is published; run \"serialspan ports\" on the machine that has one")
 	}
-	if len(nodes) == 1 && time.Duration(s.Uptime) > startTimeout { // before that, others may not have been met yet
+	isCopy := slices.ContainsFunc(s.Problems, func(problem string) bool { return strings.HasPrefix(problem, "identity ") })
+	if len(nodes) == 1 && !isCopy && time.Duration(s.Uptime) > startTimeout { // before that, others may not have been met yet
 		p.note("there is no other machine yet; \"serialspan invite\" adds one")
 	}
 }

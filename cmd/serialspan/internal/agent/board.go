@@ -122,7 +122,7 @@ func (a *Agent) AcceptBoard() (changed bool, err error) {
 		return false, nil
 	}
 	if at, yielded := a.mesh.YieldedTo(); yielded {
-		return false, client.Errorf(client.Refused, "switch that one off first, or make this one a node of its own: serialspan separate",
+		return false, client.Errorf(client.Refused, "switch that one off and wait half a minute, or make this one a node of its own: serialspan separate",
 			"accept board: another machine%s runs with this node's identity", atText(at))
 	}
 	defer a.changes.tell()

@@ -73,7 +73,7 @@ func (a *Agent) conflictText(name string, sticks []registry.Status) string {
 	list, remove := strings.Join(places, ", "), strings.Join(removes, " and ")
 	switch {
 	case len(accepts) > 0:
-		return fmt.Sprintf("%s: %s; only if you reinstalled it: %s; then forget the old node: %s", text, list, strings.Join(accepts, " or "), remove)
+		return fmt.Sprintf("%s: %s; only if you reinstalled it: %s, and then %s", text, list, strings.Join(accepts, " or "), remove)
 	case reinstalled && remove != "":
 		return fmt.Sprintf("%s: %s; only if you reinstalled it, forget the old node: %s", text, list, remove)
 	}

@@ -34,7 +34,7 @@ type copies struct {
 func (a *Agent) copyProblems() (all []string) {
 	const (
 		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
-		choose   = "if you moved the disk to a replacement board: serialspan accept --board; if it is a copy: serialspan separate"
+		choose   = "if you moved the disk to a replacement board: serialspan accept --board, or if it is a copy: serialspan separate"
 	)
 	if a.copies.separated.Load() {
 		return []string{"identity: this machine has given it up; restart the agent, which then is a new node"}
