@@ -135,6 +135,7 @@ type Attacher struct {
 	newContext  func() (context.Context, context.CancelFunc)
 	workers     *sync.WaitGroup
 	attachments map[string]*attachment
+	staleLinks  []staleLink
 }
 
 // New returns an Attacher that does nothing until Run.

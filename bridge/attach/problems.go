@@ -3,8 +3,11 @@ package attach
 import (
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"time"
+
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
@@ -41,13 +44,24 @@ func (c contest) problem() string {
 	return fmt.Sprintf("client %s has waited %v, since another client has the device; stop one of them", c.client, time.Since(c.since).Round(time.Second))
 }
 
-// Problems returns what keeps going wrong at attachments that are set up. Each line is "object:
+// staleLink is a link of a killed process that could not be removed.
+type staleLink struct {
+	path, node string
+	err        error
+}
+
+// Problems returns what keeps going wrong on the local side of attachments. Each line is "object:
 // cause; what to do". What goes wrong between an attachment and its device is in Statuses.
 func (a *Attacher) Problems() []string {
 	a.mu.Lock()
-	attachments := maps.Clone(a.attachments)
+	attachments, stale := maps.Clone(a.attachments), a.staleLinks
 	a.mu.Unlock()
 	var all []string
+	for _, l := range stale {
+		if node, _ := os.Readlink(l.path); node == l.node && attachments[l.path] == nil {
+			all = append(all, fmt.Sprintf("link %s: a killed agent has left it, and it may lead to another program's terminal: %v; remove it: rm %s", l.path, l.err, naming.ShellWord(l.path)))
+		}
+	}
 	for _, id := range slices.Sorted(maps.Keys(attachments)) {
 		t := attachments[id]
 		t.mu.Lock()

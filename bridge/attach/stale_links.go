@@ -37,6 +37,7 @@ func (a *Attacher) removeStaleLinksLocked() {
 		}
 		if err := (pty.Link{Path: path, User: made.User, Groups: made.Groups}).RemoveStale(made.Node); err != nil {
 			a.config.Logger.Warn("could not remove the link of an earlier process; remove it, since it may lead to another program's terminal", "path", path, "err", err)
+			a.staleLinks = append(a.staleLinks, staleLink{path, made.Node, err})
 		}
 		a.memory.forgetLink(path)
 	}
