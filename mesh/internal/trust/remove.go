@@ -82,6 +82,9 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 		if err != nil {
 			t.log.Warn("removal not kept", "node", s.Node().Short(), "err", err)
 		}
+		if err != nil && t.honours(s.Issuer()) {
+			t.problems[removalsFull] = fmt.Sprintf("node %s: it stays a member here: %v; keep it out with cluster.admission: allowlist, or make a new cluster", s.Node().Short(), err)
+		}
 		changed = changed || added
 	}
 	t.mu.Unlock()

@@ -20,6 +20,7 @@ func (a *Agent) followMembers(ctx context.Context) {
 			epoch = now
 			if err := a.sync.SetEpoch(epoch); err != nil {
 				a.log.Error("devices cannot be signed again", "err", err)
+				a.noteRefused(err)
 			}
 		}
 		if now := a.mesh.Membership(); now != seen {
