@@ -1,0 +1,62 @@
+package tests
+
+import (
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// TestClonedDisk: a copy of the owner's disk is switched on while a session runs. The consumer runs
+// the newest release, which knows nothing of copies, and the copy joins through it.
+func TestClonedDisk(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	before := lab.ProgramOf(t, newestRelease)
+	network := lab.NewNetwork(t, "server", "laptop", "shed", "copy")
+	secret, radio := lab.NewSecret(t), lab.NewTTY(t)
+	server := lab.StartAgentBy(t, before, network.Host("server"), "server", secret, nil)
+	join := lab.Settings{"join": []string{network.Host("server").Addr.String()}}
+	laptop := lab.StartAgent(t, network.Host("laptop"), "laptop", secret, lab.Settings{"cluster": join})
+	shed := lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{"cluster": join, "devices": lab.Device("lock", radio.Path)})
+	server.WaitDevice("lock", 15*time.Second)
+	laptop.WaitDevice("lock", 15*time.Second)
+	link := filepath.Join(server.Dir, "lock")
+	server.MustRun("attach", "lock", "--pty", link)
+	app := lab.OpenTTY(t, link)
+	server.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+
+	disk := filepath.Join(t.TempDir(), "state")
+	if out, err := exec.Command("cp", "-a", filepath.Join(shed.Dir, "state"), disk).CombinedOutput(); err != nil {
+		t.Fatalf("copy the disk: %v: %s", err, out)
+	}
+	clone := lab.StartAgent(t, network.Host("copy"), "shed", secret, lab.Settings{"cluster": join, "node": lab.Settings{"state_dir": disk}})
+	says := func(a *lab.Agent, text string) {
+		t.Helper()
+		lab.WaitFor(t, fmt.Sprintf("status on %s to say %q", a.Name, text), 30*time.Second, func() error {
+			lab.Exchange(t, app, radio, 1<<10)
+			status, err := a.Client().Status(t.Context())
+			if problems := strings.Join(status.Problems, "\n"); err == nil && !strings.Contains(problems, text) {
+				return fmt.Errorf("it says %q", problems)
+			}
+			return err
+		})
+	}
+	says(clone, "another machine at "+network.Host("shed").Addr.String())
+	says(shed, "a copy at "+network.Host("copy").Addr.String())
+	says(laptop, "a copy at "+network.Host("copy").Addr.String())
+
+	if out := clone.MustRun("separate"); !strings.Contains(out, "a node of its own now: shed-2") {
+		t.Errorf("separate says %q", out)
+	}
+	waitPath(t, clone, "shed", "direct", 30*time.Second)
+	lab.Exchange(t, app, radio, 1<<10)
+	if s := sessionOf(t, server.Client(), "lock"); s.Gaps > 0 {
+		t.Errorf("the session has %d gaps", s.Gaps)
+	}
+}
