@@ -220,7 +220,7 @@ func kubeTests() job {
 
 // crossBuild compiles the agent for another architecture, as a release does.
 func crossBuild(arch string) job {
-	return job{args: []string{"go", "build", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6"}, nice: lowest}
+	return job{args: []string{"go", "build", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6", "GOGC=400"}, nice: lowest}
 }
 
 // whole runs one test of ./tests, in a process of its own.
