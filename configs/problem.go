@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -89,7 +89,7 @@ func (p *places) texts() map[string]string {
 
 // err returns the problems in the order of their lines, nil if there are none.
 func (p *places) err() error {
-	sorting.Stable(p.problems, func(a, b *Problem) int {
+	slices.SortStableFunc(p.problems, func(a, b *Problem) int {
 		return cmp.Or(strings.Compare(a.Source, b.Source), a.Line-b.Line)
 	})
 	var all []error

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // A digest is a CBOR map {1: rows}. It has one row for each owner, ordered by NodeID:
@@ -50,7 +49,7 @@ func (r *Registry) Digest() []byte {
 
 func (r *Registry) rows() []byte {
 	rows := make([]byte, 0, len(r.owners)*rowLen)
-	for _, id := range sorting.Sorted(maps.Keys(r.owners), identity.NodeID.Compare) {
+	for _, id := range slices.SortedFunc(maps.Keys(r.owners), identity.NodeID.Compare) {
 		if o := r.owners[id]; !o.isEmpty() {
 			sum := o.digest()
 			rows = append(append(rows, id[:]...), sum[:]...)
@@ -101,7 +100,7 @@ func (r *Registry) Answer(digest []byte) (messages [][]byte, err error) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, id := range sorting.Sorted(maps.Keys(r.owners), identity.NodeID.Compare) {
+	for _, id := range slices.SortedFunc(maps.Keys(r.owners), identity.NodeID.Compare) {
 		o := r.owners[id]
 		if sum, ok := theirs[id]; o.isEmpty() || ok && sum == o.digest() {
 			continue

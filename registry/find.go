@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Opened is what a machine remembers of a name that it has opened: the stick, and its node.
@@ -83,7 +82,7 @@ func (r *Registry) matching(query string) (fit []Status, err error) {
 	if len(fit) == 0 {
 		return nil, err
 	}
-	sorting.Sort(fit, func(a, b Status) int {
+	slices.SortFunc(fit, func(a, b Status) int {
 		return cmp.Or(cmp.Compare(a.Device.Name, b.Device.Name), a.Owner.Compare(b.Owner))
 	})
 	return fit, nil
@@ -205,7 +204,7 @@ const maxPlaces = 8
 // more than maxPlaces, it prefers devices whose owners are alive.
 func (r *Registry) places(fit []Status) (queries []string) {
 	fit = slices.Clone(fit)
-	sorting.Stable(fit, func(a, b Status) int {
+	slices.SortStableFunc(fit, func(a, b Status) int {
 		switch {
 		case a.OwnerAlive == b.OwnerAlive:
 			return 0

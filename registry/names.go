@@ -2,9 +2,9 @@ package registry
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Status is a device as this registry sees it now.
@@ -29,7 +29,7 @@ func (r *Registry) Devices() []Status {
 	for name := range r.names {
 		all = append(all, r.named(name)...)
 	}
-	sorting.Sort(all, func(a, b Status) int {
+	slices.SortFunc(all, func(a, b Status) int {
 		return cmp.Or(cmp.Compare(a.Device.Name, b.Device.Name), a.Owner.Compare(b.Owner))
 	})
 	return all

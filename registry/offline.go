@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -32,7 +31,7 @@ func (r *Registry) offline(query string, place Status) error {
 	if namesakes := slices.DeleteFunc(slices.Clone(others), isElsewhere); len(namesakes) > 0 || NamesNodeID(query) {
 		others = namesakes
 	}
-	sorting.Sort(others, func(a, b Status) int { return strings.Compare(a.byNodeID(), b.byNodeID()) })
+	slices.SortFunc(others, func(a, b Status) int { return strings.Compare(a.byNodeID(), b.byNodeID()) })
 	return &AwayError{Query: query, Device: place, Online: others[:min(len(others), maxPlaces)]}
 }
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -189,7 +188,7 @@ func (r *Registry) nodesNamed(node string) []identity.NodeID {
 			nodes = append(nodes, id)
 		}
 	}
-	sorting.Sort(nodes, identity.NodeID.Compare)
+	slices.SortFunc(nodes, identity.NodeID.Compare)
 	return slices.Compact(nodes)
 }
 
@@ -225,7 +224,7 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 			guesses = append(guesses, guess{name, d})
 		}
 	}
-	sorting.Sort(guesses, func(a, b guess) int {
+	slices.SortFunc(guesses, func(a, b guess) int {
 		return cmp.Or(cmp.Compare(a.distance, b.distance), cmp.Compare(a.name, b.name))
 	})
 	guesses = slices.Compact(guesses)

@@ -22,7 +22,7 @@ const module = "github.com/serialspan/serialspan"
 
 // floors are the packages from the ground up. A package imports packages of
 // lower floors only. What is not listed has no place in the house yet: put it
-// where it belongs, and DESIGN's picture of the house with it. An entry that
+// where it belongs, and into docs/development/architecture.md. An entry that
 // ends in "/..." covers all below it.
 var floors = [][]string{
 	{"mesh/sorting", "tests/seeds"},
@@ -54,7 +54,7 @@ var walls = []struct {
 	{from: "mesh", to: "bridge"},
 	{from: "mesh", to: "registry"},
 	{from: "mesh", to: "configs"},
-	{from: "bridge", to: "mesh", except: []string{"mesh/identity", "mesh/rawio", "mesh/canonical", "mesh/sorting"}},
+	{from: "bridge", to: "mesh", except: []string{"mesh/identity", "mesh/rawio", "mesh/canonical"}},
 	{from: "bridge", to: "configs"},
 	// The owner's side and the consumer's meet on the wire only.
 	{from: "bridge/publish", to: "bridge/use"},
@@ -63,9 +63,9 @@ var walls = []struct {
 	{from: "bridge/attach", to: "bridge/internal/slot"},
 	{from: "bridge/use", to: "bridge/internal/slot"},
 	{from: "bridge/client", to: "bridge/internal/slot"},
-	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical", "mesh/sorting"}},
+	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical"}},
 	{from: "registry", to: "bridge"},
-	{from: "configs", to: "mesh", except: []string{"mesh/identity", "mesh/sorting"}},
+	{from: "configs", to: "mesh", except: []string{"mesh/identity"}},
 	{from: "configs", to: "registry", except: []string{"registry/naming"}},
 	{from: "cmd", to: "mesh/meshtest"},
 	{from: "cmd", to: "tests"},
@@ -271,24 +271,6 @@ func TestArchTTY(t *testing.T) {
 				return true
 			})
 		})
-	}
-}
-
-// Package sorting says why the program does not sort with the generic functions of package slices.
-func TestArchSorting(t *testing.T) {
-	packages, err := typedHouse()
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, p := range packages {
-		if below("tests", p.name()) {
-			continue
-		}
-		for name, used := range p.info.Uses {
-			if used.Pkg() != nil && used.Pkg().Path() == "slices" && strings.HasPrefix(name.Name, "Sort") && strings.HasSuffix(name.Name, "Func") {
-				t.Errorf("%s: slices.%s makes the program larger: use mesh/sorting", p.fset.Position(name.Pos()), name.Name)
-			}
-		}
 	}
 }
 

@@ -17,7 +17,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Config configures an Attacher.
@@ -292,7 +291,7 @@ func (a *Attacher) Statuses() []use.Status {
 	for _, t := range all {
 		statuses = append(statuses, t.status())
 	}
-	sorting.Sort(statuses, func(x, y use.Status) int { return strings.Compare(x.ID, y.ID) })
+	slices.SortFunc(statuses, func(x, y use.Status) int { return strings.Compare(x.ID, y.ID) })
 	return statuses
 }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,7 +15,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -197,6 +197,6 @@ func (s *Server) Statuses() []Status {
 	for _, d := range s.devices {
 		all = append(all, d.status())
 	}
-	sorting.Sort(all, func(a, b Status) int { return strings.Compare(a.Offer.Device, b.Offer.Device) })
+	slices.SortFunc(all, func(a, b Status) int { return strings.Compare(a.Offer.Device, b.Offer.Device) })
 	return all
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -103,7 +102,7 @@ func (v *inventory) names() []Named {
 			all = append(all, n)
 		}
 	}
-	sorting.Sort(all, func(a, b Named) int {
+	slices.SortFunc(all, func(a, b Named) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(v.keyOf(a.Candidate), v.keyOf(b.Candidate)))
 	})
 	return all
@@ -130,7 +129,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 		v.notInDev = append(v.notInDev, c)
 		return true
 	})
-	sorting.Sort(candidates, func(a, b profile.Candidate) int {
+	slices.SortFunc(candidates, func(a, b profile.Candidate) int {
 		return strings.Compare(a.Hardware.Port+"\x00"+a.Path, b.Hardware.Port+"\x00"+b.Path)
 	})
 	v.paths = v.paths[:0]
@@ -238,7 +237,7 @@ func (v *inventory) dropOldest() {
 		return
 	}
 	away := slices.DeleteFunc(slices.Sorted(maps.Keys(v.sticks)), func(k string) bool { return v.sticks[k].isHere() })
-	sorting.Stable(away, func(a, b string) int {
+	slices.SortStableFunc(away, func(a, b string) int {
 		one, two := v.sticks[a], v.sticks[b]
 		if one.Opened != two.Opened {
 			if two.Opened {

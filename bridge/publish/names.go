@@ -9,7 +9,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // inOrder returns the keys of chosen in the order in which the sticks get their names. They
@@ -17,7 +16,7 @@ import (
 // names. Before that, each stick whose rule gives another name now loses its old one. So
 // two sticks can swap their names.
 func (v *inventory) inOrder(chosen map[string]device.Want) []string {
-	keys := sorting.Sorted(maps.Keys(chosen), func(a, b string) int {
+	keys := slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
 		one, two := v.sticks[a].Name, v.sticks[b].Name
 		if one == "" || two == "" {
 			return cmp.Or(cmp.Compare(two, one), cmp.Compare(a, b)) // sticks without a name come last

@@ -15,7 +15,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -84,7 +83,7 @@ func inspectPort(one *client.SerialPort, at func(path string) error) {
 }
 
 func sortPorts(all []client.SerialPort) {
-	sorting.Sort(all, func(a, b client.SerialPort) int {
+	slices.SortFunc(all, func(a, b client.SerialPort) int {
 		onUSB := func(p client.SerialPort) int { return min(len(p.Hardware.VID), 1) }
 		return cmp.Or(onUSB(b)-onUSB(a), len(a.Path)-len(b.Path), strings.Compare(a.Path, b.Path))
 	})

@@ -3,9 +3,8 @@ package session
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
-
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // A burst is a guess at one frame of the device's protocol: an application writes it at
@@ -75,7 +74,7 @@ func (s *sender) expire(now time.Duration, offset uint64) (dropped int) {
 	}
 	s.bursts = kept
 	// A later burst with less patience may have been dropped before.
-	sorting.Sort(s.skips, func(a, b offsetRange) int { return cmp.Compare(a.From, b.From) })
+	slices.SortFunc(s.skips, func(a, b offsetRange) int { return cmp.Compare(a.From, b.From) })
 	return dropped
 }
 

@@ -14,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/configs"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // finding is one result of doctor.
@@ -77,7 +76,7 @@ func diagnose(p facts) []finding {
 	} {
 		all = append(all, check(p)...)
 	}
-	sorting.Stable(all, func(a, b finding) int {
+	slices.SortStableFunc(all, func(a, b finding) int {
 		switch {
 		case a.Hint == b.Hint:
 			return 0

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // checkPaths finds paths on which small datagrams arrive and large ones get lost.
@@ -78,7 +77,7 @@ func checkFragments(p facts) []finding {
 			Do: "nothing, as long as they arrive; a firewall that drops fragments would lose large datagrams", Hint: true,
 		})
 	}
-	sorting.Sort(all, func(a, b finding) int { return strings.Compare(a.Evidence, b.Evidence) })
+	slices.SortFunc(all, func(a, b finding) int { return strings.Compare(a.Evidence, b.Evidence) })
 	return all
 }
 
@@ -96,7 +95,7 @@ func checkNAT(p facts) []finding {
 	const most = 3
 	evidence := strings.Join(seen[:min(len(seen), most)], ", ")
 	kinds := slices.Clone(addrs)
-	sorting.Sort(kinds, netip.AddrPort.Compare)
+	slices.SortFunc(kinds, netip.AddrPort.Compare)
 	switch kinds = slices.Compact(kinds); {
 	case len(addrs) == 0:
 		return nil

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -49,7 +48,7 @@ func printStatus(p *page, s client.StatusAnswer) {
 	for _, n := range nodes {
 		width = max(width, len(n.Name))
 	}
-	sorting.Stable(nodes, func(x, y client.Node) int {
+	slices.SortStableFunc(nodes, func(x, y client.Node) int {
 		switch {
 		case x.Self:
 			return -1

@@ -4,10 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // membersHeader is the first line of a members list. It contains the version of the format.
@@ -26,7 +26,7 @@ func (r *Roster) Marshal() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	all := r.others()
-	sorting.Sort(all, byID)
+	slices.SortFunc(all, byID)
 	out := []byte(membersHeader)
 	for _, s := range all {
 		out = binary.BigEndian.AppendUint16(out, uint16(len(s.v.wire)))

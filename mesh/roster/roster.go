@@ -1,10 +1,10 @@
 package roster
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // MaxRecords bounds a Roster and a members list. A holder of the secret could
@@ -138,7 +138,7 @@ func (r *Roster) All() []Signed {
 	if !r.self.IsZero() {
 		all = append(all, r.self)
 	}
-	sorting.Sort(all, byID)
+	slices.SortFunc(all, byID)
 	return all
 }
 

@@ -1,32 +1,26 @@
-// Package sorting sorts slices of any type with one copy of the algorithm. Use it instead of
-// slices.SortFunc and its relatives.
+// Package sorting forwards to package slices. It exists for programs that import it.
 //
-// For those, the compiler copies the whole algorithm for each type of element. In this program the
-// copies took 0.5 MB. The functions here call package sort, which exists only once. They cost up to
-// three small allocations a call.
-//
-// Each function takes compare as slices.SortFunc does: the result is negative if a comes before b.
+// Deprecated: Use package slices.
 package sorting
 
 import (
 	"iter"
 	"slices"
-	"sort"
 )
 
 // Sort sorts all in place. Equal elements may change their order.
-func Sort[E any](all []E, compare func(a, b E) int) {
-	sort.Slice(all, func(i, j int) bool { return compare(all[i], all[j]) < 0 })
-}
+//
+// Deprecated: Use [slices.SortFunc].
+func Sort[E any](all []E, compare func(a, b E) int) { slices.SortFunc(all, compare) }
 
 // Stable sorts all in place. Equal elements keep their order.
-func Stable[E any](all []E, compare func(a, b E) int) {
-	sort.SliceStable(all, func(i, j int) bool { return compare(all[i], all[j]) < 0 })
-}
+//
+// Deprecated: Use [slices.SortStableFunc].
+func Stable[E any](all []E, compare func(a, b E) int) { slices.SortStableFunc(all, compare) }
 
 // Sorted returns the values in a new, sorted slice. It returns nil if there are none.
+//
+// Deprecated: Use [slices.SortedFunc].
 func Sorted[E any](values iter.Seq[E], compare func(a, b E) int) []E {
-	all := slices.Collect(values)
-	Sort(all, compare)
-	return all
+	return slices.SortedFunc(values, compare)
 }

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Skip says why a candidate should not be published.
@@ -60,7 +58,7 @@ func Discover(sysfsRoot string) ([]Candidate, error) {
 		}
 		found = append(found, c)
 	}
-	sorting.Sort(found, func(a, b Candidate) int { return compareNatural(a.Name, b.Name) })
+	slices.SortFunc(found, func(a, b Candidate) int { return compareNatural(a.Name, b.Name) })
 	return found, nil
 }
 

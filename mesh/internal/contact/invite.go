@@ -14,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/join"
 	"github.com/serialspan/serialspan/mesh/internal/paths"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // guestPause lies between two messages of a guest.
@@ -50,7 +49,7 @@ func guestAddrs(endpoints []netip.AddrPort) []netip.AddrPort {
 		}
 		return 3
 	}
-	sorting.Stable(all, func(a, b netip.AddrPort) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(all, func(a, b netip.AddrPort) int { return cmp.Compare(rank(a), rank(b)) })
 	for len(all) > 1 && rank(all[len(all)-1]) == 3 {
 		all = all[:len(all)-1]
 	}

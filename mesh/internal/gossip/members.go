@@ -1,10 +1,10 @@
 package gossip
 
 import (
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Members returns all members ever heard of, this node included, sorted by
@@ -18,7 +18,7 @@ func (g *Gossip) Members() []Member {
 			out = append(out, Member{ID: id, State: m.state, Meta: m.meta})
 		}
 	}
-	sorting.Sort(out, func(a, b Member) int { return a.ID.Compare(b.ID) })
+	slices.SortFunc(out, func(a, b Member) int { return a.ID.Compare(b.ID) })
 	return out
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/quota"
 	"github.com/serialspan/serialspan/mesh/roster"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // The first bytes of messages 1, 2 and 3.
@@ -251,7 +250,7 @@ func (m *Machine) Expire(now time.Duration) []netip.AddrPort {
 			silent = slices.DeleteFunc(silent, func(a netip.AddrPort) bool { return a == out.to })
 		}
 	}
-	sorting.Sort(silent, netip.AddrPort.Compare)
+	slices.SortFunc(silent, netip.AddrPort.Compare)
 	return slices.Compact(silent)
 }
 
@@ -273,7 +272,7 @@ func (m *Machine) Stats() Stats {
 			stats.Sources = append(stats.Sources, SourceJunk{prefix, s.junk})
 		}
 	})
-	sorting.Stable(stats.Sources, func(a, b SourceJunk) int { return cmp.Compare(b.Junk, a.Junk) })
+	slices.SortStableFunc(stats.Sources, func(a, b SourceJunk) int { return cmp.Compare(b.Junk, a.Junk) })
 	return stats
 }
 

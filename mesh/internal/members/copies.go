@@ -11,7 +11,6 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/quota"
 	"github.com/serialspan/serialspan/mesh/roster"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // questionMark begins the broadcast of a question, and the record follows. The registry of 0.1.0
@@ -117,7 +116,7 @@ func (c *copies) makeRoom(id identity.NodeID) {
 // Copies returns the copies that run now, by NodeID. This process is not among them.
 func (m *Members) Copies() (all []Copy) {
 	m.do(func() {
-		for _, key := range sorting.Sorted(maps.Keys(m.copies.last), func(a, b copyKey) int {
+		for _, key := range slices.SortedFunc(maps.Keys(m.copies.last), func(a, b copyKey) int {
 			return cmp.Or(a.id.Compare(b.id), bytes.Compare(a.start[:], b.start[:]))
 		}) {
 			q := m.copies.last[key]

@@ -2,11 +2,11 @@ package members
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // An exchange that failed is tried again after pauses that grow from exchangePause to exchangeLast.
@@ -43,7 +43,7 @@ func (d *due) take() (ids []identity.NodeID, spread bool) {
 		ids = append(ids, id)
 	}
 	clear(d.members)
-	sorting.Sort(ids, identity.NodeID.Compare)
+	slices.SortFunc(ids, identity.NodeID.Compare)
 	spread, d.spread = d.spread, false
 	return ids, spread
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/quota"
 	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // RelayMode says whether this node passes messages on for members that cannot reach each
@@ -134,7 +133,7 @@ func (p *Paths) chooseRelays() {
 			relays = append(relays, reachable{id: id, roundTrip: s.RoundTrip})
 		}
 	}
-	sorting.Sort(relays, faster)
+	slices.SortFunc(relays, faster)
 	p.apply(p.peering.SetRelays(p.now(), idsOf(relays)))
 	p.chooseHomeRelays(relays)
 	if p.cfg.Relay == RelayAuto && direct >= 2 && !p.own.Relay {
@@ -182,7 +181,7 @@ func (p *Paths) chooseHomeRelays(relays []reachable) {
 		}
 		all = append(all, r)
 	}
-	sorting.Sort(all, faster)
+	slices.SortFunc(all, faster)
 	p.own.homeRelays = idsOf(all[:min(len(all), roster.MaxHomeRelays)])
 	p.peering.SetKeepalive(p.own.homeRelays)
 }

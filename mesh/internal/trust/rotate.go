@@ -12,7 +12,6 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 const (
@@ -133,7 +132,7 @@ func (t *Trust) rotationLocked() Rotation {
 			r.Missing[id] = why
 		}
 	}
-	sorting.Sort(r.Has, identity.NodeID.Compare)
+	slices.SortFunc(r.Has, identity.NodeID.Compare)
 	return r
 }
 
@@ -184,7 +183,7 @@ func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, pati
 		missing := t.reachOnce(ctx, key, has)
 		// After a start nobody may be reached yet: then try again, too.
 		complete := len(missing) == 0
-		r.Has = sorting.Sorted(maps.Keys(has), identity.NodeID.Compare)
+		r.Has = slices.SortedFunc(maps.Keys(has), identity.NodeID.Compare)
 		r.Missing = missing
 		for _, id := range t.cfg.Members() {
 			if missing[id] == "" && !has[id] && id != t.self {

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/homeassistant"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -105,7 +104,7 @@ func (a *Agent) identityByName(stick registry.Device, name string) offerIdentity
 func (a *Agent) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]string) {
 	kept := a.offers.identities.get().Entries
 	entries = slices.Clone(entries)
-	sorting.Stable(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
+	slices.SortStableFunc(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
 	all, refused = map[string]offerIdentity{}, map[string]string{}
 	taken := map[[6]byte]string{}
 	for _, entry := range entries {

@@ -13,7 +13,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -93,7 +92,7 @@ func (a *Agent) nodesToAsk() []mesh.Member {
 	all := slices.DeleteFunc(a.mesh.Members(), func(m mesh.Member) bool {
 		return m.Self || m.State != mesh.Alive || !owners[m.ID] && m.Path == "" || m.Heard >= 0 && m.Heard < heardLately
 	})
-	sorting.Sort(all, func(x, y mesh.Member) int {
+	slices.SortFunc(all, func(x, y mesh.Member) int {
 		switch {
 		case owners[x.ID] == owners[y.ID]:
 			return cmp.Compare(y.Heard, x.Heard)

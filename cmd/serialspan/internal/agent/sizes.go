@@ -3,12 +3,12 @@ package agent
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // sizesAtOnce is how many paths are tried at the same time. Each try sends some datagrams of
@@ -45,6 +45,6 @@ func (a *Agent) PathSizes(ctx context.Context) []client.PathSize {
 		})
 	}
 	trying.Wait()
-	sorting.Sort(all, func(x, y client.PathSize) int { return cmp.Or(strings.Compare(x.Node, y.Node), x.ID.Compare(y.ID)) })
+	slices.SortFunc(all, func(x, y client.PathSize) int { return cmp.Or(strings.Compare(x.Node, y.Node), x.ID.Compare(y.ID)) })
 	return all
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // Invite implements control.Agent.
@@ -195,7 +194,7 @@ func (a *Agent) key() *client.Key {
 		for _, id := range r.Has {
 			out.Rotation.Has = append(out.Rotation.Has, a.nameOf(id))
 		}
-		for _, id := range sorting.Sorted(maps.Keys(r.Missing), identity.NodeID.Compare) {
+		for _, id := range slices.SortedFunc(maps.Keys(r.Missing), identity.NodeID.Compare) {
 			out.Rotation.Missing = append(out.Rotation.Missing, client.Missing{Node: a.nameOf(id), ID: id, Why: r.Missing[id]})
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -74,7 +74,7 @@ func (a *Agent) Nodes() []client.Node {
 		all = append(all, n)
 	}
 	all = append(all, a.removedNodes()...)
-	sorting.Sort(all, func(x, y client.Node) int { return cmp.Or(strings.Compare(x.Name, y.Name), x.ID.Compare(y.ID)) })
+	slices.SortFunc(all, func(x, y client.Node) int { return cmp.Or(strings.Compare(x.Name, y.Name), x.ID.Compare(y.ID)) })
 	return all
 }
 
@@ -155,7 +155,7 @@ func (a *Agent) Sessions() []client.Session {
 		}
 		all = append(all, use)
 	}
-	sorting.Sort(all, func(x, y client.Session) int {
+	slices.SortFunc(all, func(x, y client.Session) int {
 		return cmp.Or(strings.Compare(x.Device, y.Device), strings.Compare(x.ID, y.ID))
 	})
 	return all

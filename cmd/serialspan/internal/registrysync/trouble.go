@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -69,7 +68,7 @@ func (e *Engine) Troubles() []Trouble {
 	defer t.mu.Unlock()
 	maps.DeleteFunc(t.byPeer, func(id identity.NodeID, _ error) bool { return !slices.Contains(peers, id) })
 	var all []Trouble
-	for _, id := range sorting.Sorted(maps.Keys(t.byPeer), identity.NodeID.Compare) {
+	for _, id := range slices.SortedFunc(maps.Keys(t.byPeer), identity.NodeID.Compare) {
 		all = append(all, Trouble{id, t.byPeer[id]})
 	}
 	if f := t.failing; f.Err != nil && t.byPeer[f.Peer] == nil && time.Since(t.differed) < differsLately && slices.Contains(peers, f.Peer) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -13,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 const (
@@ -215,7 +215,7 @@ func (t *Tracker) Waits() []Wait {
 			all = append(all, w)
 		}
 	}
-	sorting.Sort(all, func(a, b Wait) int {
+	slices.SortFunc(all, func(a, b Wait) int {
 		return cmp.Or(strings.Compare(a.Consumer, b.Consumer), strings.Compare(a.Device, b.Device))
 	})
 	return all

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 // ErrFile is wrapped by every error of Unmarshal. The errors never quote what
@@ -32,7 +31,7 @@ func (r *Ring) Marshal() []byte {
 	for _, n := range r.tooOld {
 		fmt.Fprintf(&out, "named %d %x\n", n.Number, n.JoinKey)
 	}
-	for _, id := range sorting.Sorted(maps.Keys(r.known), identity.NodeID.Compare) {
+	for _, id := range slices.SortedFunc(maps.Keys(r.known), identity.NodeID.Compare) {
 		fmt.Fprintf(&out, "known %s %d\n", id, r.known[id])
 	}
 	return out.Bytes()
@@ -58,7 +57,7 @@ func Unmarshal(text []byte) (*Ring, error) {
 	if !slices.ContainsFunc(r.keys, func(k Key) bool { return k.InUse }) {
 		return nil, fmt.Errorf("read cluster keys: %w: no key is in use", ErrFile)
 	}
-	sorting.Sort(r.keys, func(a, b Key) int { return b.Secret.Compare(a.Secret) })
+	slices.SortFunc(r.keys, func(a, b Key) int { return b.Secret.Compare(a.Secret) })
 	r.trim()
 	return r, nil
 }

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 const (
@@ -168,7 +167,7 @@ func (r *Ring) trim() {
 		}
 		return !k.InUse && k.Secret.Compare(current) < 0 || perNumber[n] > maxPerNumber
 	})
-	sorting.Stable(r.tooOld, func(a, b TooOldKey) int { return cmp.Compare(b.Number, a.Number) })
+	slices.SortStableFunc(r.tooOld, func(a, b TooOldKey) int { return cmp.Compare(b.Number, a.Number) })
 	r.tooOld = slices.Compact(r.tooOld)
 	clear(perNumber)
 	r.tooOld = slices.DeleteFunc(r.tooOld, func(k TooOldKey) bool {

@@ -7,10 +7,10 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/sorting"
 )
 
 const (
@@ -79,7 +79,7 @@ func (s *Set) All() []Statement {
 	for _, statement := range s.statements {
 		all = append(all, statement)
 	}
-	sorting.Sort(all, func(a, b Statement) int { return cmp.Or(a.node.Compare(b.node), a.issuer.Compare(b.issuer)) })
+	slices.SortFunc(all, func(a, b Statement) int { return cmp.Or(a.node.Compare(b.node), a.issuer.Compare(b.issuer)) })
 	return all
 }
 
