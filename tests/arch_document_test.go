@@ -14,7 +14,7 @@ var namedFile = regexp.MustCompile("`([a-z]\\w*/[\\w./-]+)`")
 // TestArchDocuments: what the documents name is there. A file that moved takes
 // its mention along.
 func TestArchDocuments(t *testing.T) {
-	for _, document := range []string{"ARCHITECTURE.md", "README.md"} {
+	for _, document := range []string{"docs/development/architecture.md", "README.md"} {
 		text, err := os.ReadFile(filepath.Join("..", document))
 		if err != nil {
 			t.Fatal(err)
@@ -66,13 +66,13 @@ func TestArchVersions(t *testing.T) {
 // TestArchMap: each package with a wire format is in the architecture's table
 // with its golden bytes.
 func TestArchMap(t *testing.T) {
-	text, err := os.ReadFile("../ARCHITECTURE.md")
+	text, err := os.ReadFile("../docs/development/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, g := range golden {
 		if file := g.pkg + "/testdata/" + g.file; !strings.Contains(string(text), "`"+file+"`") {
-			t.Errorf("ARCHITECTURE.md does not name %s", file)
+			t.Errorf("docs/development/architecture.md does not name %s", file)
 		}
 	}
 }
