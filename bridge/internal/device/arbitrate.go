@@ -199,6 +199,8 @@ func (d *Device) begin(open session.Open, peer identity.NodeID) (*lease, error) 
 	d.mu.Unlock()
 	if alone {
 		d.prepare(open, log)
+	} else {
+		d.confirmLine(open)
 	}
 	d.hold(l)
 	if closed := d.addLease(l); closed != nil {

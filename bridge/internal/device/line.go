@@ -45,6 +45,24 @@ func (d *Device) prepareLine(open session.Open, log *slog.Logger) {
 	d.keepLine(chosen)
 }
 
+// confirmLine keeps the line settings in force if a session that joins others wants the same. Then
+// they stay when the rule changes.
+func (d *Device) confirmLine(open session.Open) {
+	wanted, err := line.Parse(open.Line)
+	if err != nil || open.ReadOnly {
+		return
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	rule := d.ruleLineLocked()
+	if open.Frameless {
+		wanted = wanted.WithFrameOf(rule)
+	}
+	if d.override.line.IsZero() && wanted == rule {
+		d.override.line = wanted
+	}
+}
+
 // drainEarlier waits until the driver has sent the bytes of earlier sessions, or sends no more.
 func (d *Device) drainEarlier() {
 	port, began, stuck := d.slot.Current(), time.Now(), d.stuckAfter()

@@ -80,3 +80,20 @@ func TestLineAfterChangeOfRule(t *testing.T) {
 		})
 	}
 }
+
+// TestSharedLineAfterChangeOfRule: a session that joins another asks for the settings in force.
+func TestSharedLineAfterChangeOfRule(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare}
+		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer w.Close()
+		w.DialOwner(session.Open{Device: "garage-zwave"})
+		w.DialOwner(session.Open{Device: "garage-zwave", Line: "115200n81"})
+		rule.Line = line.Settings{Baud: 9600, DataBits: 8}
+		w.Update(profile.Policy{Rules: []profile.Rule{rule}})
+		time.Sleep(time.Second)
+		if d := w.Device("garage-zwave"); d.Line != "115200n81" {
+			t.Errorf("the device has %s", d.Line)
+		}
+	})
+}
