@@ -219,14 +219,16 @@ func (t *attachment) adopt(c pty.Config, k *storedPTY, files []*os.File) (*pty.P
 		_ = memory.Close()
 		return nil, err
 	}
-	// A killed process may not have noted the last settings. Without a record, assume that an
-	// application has set them.
+	// A killed process may not have noted the last settings. They are an application's only if one
+	// had the terminal open: otherwise the kernel still has its report.
 	now := tty.Last().Line
-	missed := r.Left == nil && (known.IsZero() || now != c.Line)
+	missed := r.Left == nil && r.InUse && (known.IsZero() || now != c.Line)
 	if missed || !r.Wanted.IsZero() {
 		r.Wanted, r.Untouched = now, false
 	}
-	k.initial = cmp.Or(r.Initial, now)
+	if k.initial = r.Initial; r.Wanted.IsZero() || r.Initial.IsZero() {
+		k.initial = now
+	}
 	t.restoreRecord(k, r, unread)
 	t.mu.Lock()
 	t.continued = r.InUse && !missed && isOpen(tty)

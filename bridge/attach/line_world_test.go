@@ -322,6 +322,11 @@ func (c *consumer) attach() {
 
 // kill ends an agent that has a keeper, and leaves the record of a running one.
 func (c *consumer) kill() {
+	await(c.w, "the keeper has a PTY", true, func() bool { // a new PTY has its link before that
+		c.files.mu.Lock()
+		defer c.files.mu.Unlock()
+		return len(c.files.kept) > 0
+	})
 	memory := c.files.memory()
 	record, err := io.ReadAll(io.NewSectionReader(memory, 0, 1<<20))
 	c.must(err)
