@@ -7,13 +7,20 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
 )
+
+// refusing is an agent for the one request that can't be malformed. No other gets as far.
+type refusing struct{ Agent }
+
+func (refusing) AcceptBoard() (bool, error) { return false, client.Invalid }
 
 // TestGoverned: every user of the socket may use devices. Only root and the agent's user may change
 // members, accept other sticks, and publish.
 func TestGoverned(t *testing.T) {
 	for uid, allowed := range map[int]bool{0: true, os.Geteuid(): true, os.Geteuid() + 4711: false, -1: false} {
-		server := newServer(Config{Agent: struct{ Agent }{}}).handler(t.Context()) // no request gets as far as the agent
+		server := newServer(Config{Agent: refusing{}}).handler(t.Context())
 		for _, request := range []string{"POST /v1/secret/rotate", "POST /v1/nodes/remove", "POST /v1/accept", "POST /v1/board/accept", "POST /v1/separate", "POST /v1/ports", "DELETE /v1/ports"} {
 			method, path, _ := strings.Cut(request, " ")
 			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), callerKey{}, Caller{User: uid}), method, path, strings.NewReader("nonsense"))
