@@ -39,17 +39,17 @@ type AttachmentSpec struct {
 	// socket that nobody listens on, and no other. The path is enough:
 	// "unix: /run/serialspan/zwave.sock".
 	Unix File `json:"unix,omitzero" mapstructure:"unix"`
-	// Must be true if other machines can reach the address.
+	// Must be true if other hosts can reach the address.
 	Expose bool `json:"expose,omitempty" mapstructure:"expose"`
 	// The line settings at the start of a session. A PTY keeps data bits and parity from here,
 	// since no application can set them there. Default: the device's.
 	Line line.Settings `json:"line,omitzero" mapstructure:"line"`
-	// What a second client gets, since tcp, rfc2217 and unix take one at a time. `kick`: the
-	// place of the first, with its first byte or after 2 s. `refuse`: its connection is closed.
-	// `wait`: the place, when the first client leaves. Default: `kick`.
+	// Policy for a second client, since tcp, rfc2217 and unix take one at a time. `kick`: the new
+	// client replaces the old one when it sends, or after 2 s. `refuse`: the agent closes its
+	// connection. `wait`: it waits until the first client leaves. Default: `kick`.
 	Busy profile.Busy `json:"busy,omitempty" mapstructure:"busy"`
 	// `zwave`: for programs that use a Z-Wave stick, such as Z-Wave JS. They then lose no
-	// command in outages of up to 30 s: this machine confirms their commands at once. A
+	// command in outages of up to 30 s: this host confirms their commands at once. A
 	// command never reaches the stick after the program gave it up. Empty: only the stick
 	// confirms commands.
 	Assist Assist `json:"assist,omitempty" mapstructure:"assist"`

@@ -12,15 +12,15 @@ import (
 func (a *app) acceptCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "accept NAME[@NODE]",
-		Short: "Use another stick for a name that this machine knows",
-		Long: "accept lets this machine use another stick for a name.\n\n" +
-			"A machine remembers which stick it opened by a name, and on which node. If the node gives the name to " +
-			"another stick, or the stick moves to another node, the machine uses the name as before. If both are new, " +
-			"it could be any device. Then the machine waits until you run accept.\n\n" +
-			"With --board, accept says that this machine's disk was moved into a replacement board. Until then, the " +
-			"machine publishes only the sticks that it knows by a unique serial number.",
+		Short: "Use another stick for a name that this host knows",
+		Long: "accept lets this host use another stick for a name.\n\n" +
+			"A host remembers which stick it opened by a name, and on which node. If the node gives the name to " +
+			"another stick, or the stick moves to another node, the host uses the name as before. If both are new, " +
+			"it could be any device. Then the host waits until you run accept.\n\n" +
+			"With --board, accept says that this host's disk was moved into a replacement board. Until then, the " +
+			"host publishes only the sticks that it knows by a unique serial number.",
 	}
-	board := c.Flags().Bool("board", false, "accept the board that this machine runs on; without a NAME")
+	board := c.Flags().Bool("board", false, "accept the board that this host runs on; without a NAME")
 	c.Args = func(c *cobra.Command, args []string) error {
 		if *board {
 			return cobra.NoArgs(c, args)

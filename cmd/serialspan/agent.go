@@ -29,7 +29,7 @@ import (
 func (a *app) agentCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "agent",
-		Short: "Run the agent of this machine",
+		Short: "Run the agent of this host",
 		Long: "agent runs until it gets SIGINT or SIGTERM. It watches the configuration file, and applies new rules and " +
 			"attachments without a restart. If another change needs a restart, \"serialspan status\" says so. An agent " +
 			"that runs as a service also reads the file when it gets SIGHUP.",

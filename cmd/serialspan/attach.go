@@ -15,7 +15,7 @@ import (
 func (a *app) attachCommand() *cobra.Command {
 	var spec client.AttachmentSpec
 	c := &cobra.Command{
-		Short: "Give a device to applications on this machine, as a PTY, TCP port or UNIX socket",
+		Short: "Give a device to applications on this host, as a PTY, TCP port or UNIX socket",
 		Args:  oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
 	flags := c.Flags()
@@ -26,16 +26,16 @@ func (a *app) attachCommand() *cobra.Command {
 		places = append(places, "--"+name+" "+strings.Split(kind.Usage, "`")[1])
 	}
 	c.Use = "attach NAME[@NODE] [" + strings.Join(places, " | ") + "]"
-	c.Long = "attach gives a device to the applications of this machine, now and after each restart. Without --pty, --tcp, " +
+	c.Long = "attach gives a device to the applications of this host, now and after each restart. Without --pty, --tcp, " +
 		"--rfc2217 or --unix it makes a PTY, and a link to it in the first folder of control.link_dirs. The group that " +
-		"may use the serial ports of this machine, such as dialout, may use it too. Run attach again to change its options."
+		"may use the serial ports of this host, such as dialout, may use it too. Run attach again to change its options."
 	var file client.File
 	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the group of serial ports, such as dialout)")
 	flags.StringVar(&file.Group, "group", "", "group of PATH, `name` or number")
-	flags.BoolVar(&spec.Expose, "expose", false, "allow an address that other machines can reach")
+	flags.BoolVar(&spec.Expose, "expose", false, "allow an address that other hosts can reach")
 	flags.TextVar(&spec.Line, "line", line.Settings{}, "line `settings` at the start, such as 9600e71; the data bits and parity of a PTY stay as set here")
-	flags.StringVar((*string)(&spec.Busy), "busy", "", "what a second client gets, `kick`: the place of the first client (default); refuse: nothing; wait: its turn")
-	flags.StringVar((*string)(&spec.Assist), "assist", "", "`zwave`: confirm the commands of a Z-Wave program on this machine, so that short outages lose none")
+	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client; kick: it replaces the first client (default); refuse: it is disconnected; wait: it waits until the first one leaves")
+	flags.StringVar((*string)(&spec.Assist), "assist", "", "`zwave`: confirm the commands of a Z-Wave program on this host, so that short outages lose none")
 	take := flags.Bool("take", false, "take the device from whoever uses it now")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 	asJSON := jsonFlag(c)

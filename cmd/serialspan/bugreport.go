@@ -29,8 +29,8 @@ func (a *app) bugreportCommand() *cobra.Command {
 		Use:   "bugreport [FILE]",
 		Short: "Write an archive for a bug report, without secrets",
 		Long: "bugreport writes a .tar.gz with the status of the agent, the findings of doctor, the configuration and " +
-			"the log of the service. It leaves out secrets, invitations, passwords and public addresses, and never has " +
-			"bytes of devices. It does have the names of machines and devices, and the serial numbers of sticks: look " +
+			"the log of the service. It leaves out secrets, invitation tokens, passwords and public addresses, and never has " +
+			"bytes of devices. It does have the names of hosts and devices, and the serial numbers of sticks: look " +
 			"through it before you publish it.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

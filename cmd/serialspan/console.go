@@ -31,7 +31,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	}
 	take := c.Flags().Bool("take", false, "take the device from whoever uses it now")
 	echo := c.Flags().Bool("echo", false, "show what you type, for devices that do not echo")
-	linger := c.Flags().Duration("linger", time.Second, "how long the device must be silent after the end of a pipe")
+	linger := c.Flags().Duration("linger", time.Second, "idle timeout after the end of a pipe: how long the device must be silent")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		agent := a.client()
 		console := console{in: a.in, out: a.out, linger: *linger, opened: time.Now(), restore: func() {}, notes: make(chan client.PortEvent, 64)}

@@ -27,8 +27,8 @@ type doctorAnswer struct {
 func (a *app) doctorCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Find out what is wrong on this machine, and what to do",
-		Long: "doctor checks the configuration, this machine, its agent and the paths to other members. For each finding " +
+		Short: "Find out what is wrong on this host, and what to do",
+		Long: "doctor checks the configuration, this host, its agent and the paths to other members. For each finding " +
 			"it prints the evidence, and what to do. A finding marked as hint is good to know, but nothing is wrong. " +
 			"doctor sends each member some datagrams of full size. If these get lost, it takes some seconds.\n\n" +
 			"Exit codes: 0 nothing is wrong, 1 something is.",

@@ -13,7 +13,7 @@ func (a *app) esphomeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "esphome",
 		Short: "Show what to enter in Home Assistant, Z-Wave JS and ZHA",
-		Long: "esphome lists the devices that this machine offers to Home Assistant, with their addresses and the key. " +
+		Long: "esphome lists the devices that this host offers to Home Assistant, with their addresses and the key. " +
 			"Home Assistant sees each of them as an ESPHome device. esphome.devices in the configuration says which " +
 			"devices these are. With --json it also prints the entities and announcements (mDNS) of each device.",
 		Args: func(_ *cobra.Command, args []string) error {

@@ -13,10 +13,10 @@ import (
 func (a *app) eventsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "events [NAME[@NODE]]",
-		Short: "Show what happened to machines and devices",
-		Long: "events shows what the agent of this machine has seen since it started: machines that came and went, " +
+		Short: "Show what happened to hosts and devices",
+		Long: "events shows what the agent of this host has seen since it started: hosts that came and went, " +
 			"devices that were unplugged, moved or taken, bytes that were lost. With NAME it shows what the agent of " +
-			"the device's machine has seen of that device.",
+			"the device's host has seen of that device.",
 		Args: cobra.MaximumNArgs(1),
 	}
 	asJSON := jsonFlag(c)

@@ -20,8 +20,8 @@ func (a *app) historyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "history NAME[@NODE]",
 		Short: "Show what a device sent and received earlier",
-		Long: "history prints what a device sent (<) and received (>), with the times on the clock of this machine, and " +
-			"marks where bytes are missing. The machine of the device keeps this in memory if the device's rule there " +
+		Long: "history prints what a device sent (<) and received (>), with the times on the clock of this host, and " +
+			"marks where bytes are missing. The host of the device keeps this in memory if the device's rule there " +
 			"has the key history, such as \"history: 1MB\".",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}

@@ -27,11 +27,11 @@ const maxImport = 1 << 20
 func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [FILE]",
-		Short: "Take over the configuration of ser2net on this machine",
+		Short: "Take over the configuration of ser2net on this host",
 		Long: "import translates a configuration of ser2net (default: " + ser2netFiles[1] + ") into rules and " +
 			"attachments of SerialSpan, and prints them. Clients connect to the same ports as before, and every " +
-			"machine of the cluster can attach the devices by name. Comments name options without an equivalent.\n\n" +
-			"With --write, import adds the rules and attachments to the configuration of this machine. A running agent " +
+			"host of the cluster can attach the devices by name. Comments name options without an equivalent.\n\n" +
+			"With --write, import adds the rules and attachments to the configuration of this host. A running agent " +
 			"applies them at once.",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
@@ -40,7 +40,7 @@ func (a *app) importCommand() *cobra.Command {
 			return nil
 		},
 	}
-	write := c.Flags().Bool("write", false, "add it to the configuration of this machine")
+	write := c.Flags().Bool("write", false, "add it to the configuration of this host")
 	c.RunE = func(_ *cobra.Command, args []string) error {
 		path, data, err := readSer2net(args)
 		if err != nil {

@@ -16,10 +16,10 @@ import (
 func (a *app) initCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Make a new cluster, with this machine as its first member",
-		Long: "init writes the configuration of this machine, and the secret that all machines of the cluster share. Run " +
-			"it on a machine that all others can reach. If they are in different networks, that is one with a public " +
-			"address. After that, \"serialspan invite\" lets the other machines in.",
+		Short: "Make a new cluster, with this host as its first member",
+		Long: "init writes the configuration of this host, and the secret that all hosts of the cluster share. Run " +
+			"it on a host that all others can reach. If they are in different networks, that is one with a public " +
+			"address. After that, \"serialspan invite\" lets the other hosts in.",
 		Args: cobra.NoArgs,
 	}
 	s := a.setupOf(c)

@@ -13,10 +13,10 @@ import (
 func (a *app) inviteCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "invite",
-		Short: "Let another machine into the cluster",
-		Long: "invite prints the command that adds another machine to the cluster. Run that command on the other " +
-			"machine. The invitation in it works once, for 15 minutes, and only while this agent runs. It holds " +
-			"addresses of this machine and a one-time key. In exchange for it, the other machine gets the cluster " +
+		Short: "Print an invitation token that adds another host",
+		Long: "invite prints the command that adds another host to the cluster. Run that command on the other " +
+			"host. The invitation token in it works once, for 15 minutes, and only while this agent runs. It holds " +
+			"addresses of this host and a one-time key. In exchange for it, the other host gets the cluster " +
 			"secret.",
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 	}

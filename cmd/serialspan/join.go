@@ -36,21 +36,21 @@ type joining struct {
 
 func (a *app) joinCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "join [INVITATION | HOST[:PORT]]",
-		Short: "Add this machine to an existing cluster",
-		Long: "join adds this machine to a cluster. It takes the invitation that \"serialspan invite\" printed on a " +
-			"machine of the cluster, or asks for it.\n\n" +
-			"With HOST, the address of any machine of the cluster, join needs the cluster secret instead. It takes " +
-			"that from --secret-file or from $" + secretVariable + ", or asks for it. If this machine is in the " +
+		Use:   "join [TOKEN | HOST[:PORT]]",
+		Short: "Add this host to an existing cluster",
+		Long: "join adds this host to a cluster. It takes the invitation token that \"serialspan invite\" printed on a " +
+			"host of the cluster, or asks for it.\n\n" +
+			"With HOST, the address of any member, join needs the cluster secret instead. It takes " +
+			"that from --secret-file or from $" + secretVariable + ", or asks for it. If this host is in the " +
 			"cluster already, it gets HOST as one more address to join through.\n\n" +
-			"A machine that is alone in a cluster of its own, as after \"serialspan init\", leaves that one. If its cluster has " +
-			"other members, join asks first. It restarts a running agent. If join ends with an error, the same invitation " +
-			"works again on this machine.",
+			"A host that is alone in a cluster of its own, as after \"serialspan init\", leaves that one. If its cluster has " +
+			"other members, join asks first. It restarts a running agent. If join ends with an error, the same token " +
+			"works again on this host.",
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	j := joining{setup: a.setupOf(c)}
 	c.Flags().StringVar(&j.secretFrom, "secret-file", "", "`file` that holds the cluster secret, mode 0600")
-	c.Flags().BoolVar(&j.leave, "leave", false, "leave this machine's present cluster without asking")
+	c.Flags().BoolVar(&j.leave, "leave", false, "leave this host's present cluster without asking")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if err := j.check("join"); err != nil {
 			return err

@@ -48,7 +48,7 @@ func anyMachine(c *cobra.Command) {
 		case configs.DefaultDir():
 			f.DefValue = "/etc/serialspan"
 		case configs.Default().Node.Name:
-			f.DefValue = "the machine's"
+			f.DefValue = "the host name"
 		}
 	}
 	c.Flags().VisitAll(general)

@@ -23,7 +23,7 @@ func (a *app) monitorCommand() *cobra.Command {
 		Short: "Show the bytes of a device while others use it",
 		Long: "monitor prints what a device sends (<) and receives (>), and between that changes of line settings and " +
 			"modem lines, gaps, and who uses the device. Each line begins with the seconds since monitor started, on " +
-			"the clock of the device's machine. monitor neither changes nor delays anything: if it is too slow to read " +
+			"the clock of the device's host. monitor neither changes nor delays anything: if it is too slow to read " +
 			"some bytes, they become a gap. Ctrl-C ends it.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}

@@ -18,7 +18,7 @@ import (
 
 func (a *app) portsCommand() *cobra.Command {
 	c := listing[client.PortsAnswer]{
-		use: "ports", short: "List the serial ports of this machine, and why one is not published", list: client.ListPorts,
+		use: "ports", short: "List the serial ports of this host, and why one is not published", list: client.ListPorts,
 		get: func(ctx context.Context, c *client.Client) (client.PortsAnswer, error) {
 			ports, err := c.Ports(ctx)
 			answer := client.PortsAnswer{API: client.Version, Ports: ports}
@@ -30,7 +30,7 @@ func (a *app) portsCommand() *cobra.Command {
 		},
 		print: printPorts,
 	}.command(a)
-	c.Long = "ports lists every serial port of this machine: its name in the cluster, who has it open, and what it is. If a " +
+	c.Long = "ports lists every serial port of this host: its name in the cluster, who has it open, and what it is. If a " +
 		"port is not published or cannot be used, it says why, and what to do. It opens no port. Without a running agent it " +
 		"only shows the ports and who has them open."
 	return c
@@ -100,8 +100,8 @@ func (a *app) publishCommand() *cobra.Command {
 	var request client.PublishRequest
 	c := &cobra.Command{
 		Use:   "publish PORT",
-		Short: "Publish a serial port of this machine, or change its name",
-		Long: "publish gives a serial port of this machine to the cluster, now and after each restart. PORT is a path, " +
+		Short: "Publish a serial port of this host, or change its name",
+		Long: "publish gives a serial port of this host to the cluster, now and after each restart. PORT is a path, " +
 			"the name of a tty such as ttyUSB0, or the name of a device. The name belongs to the hardware: it stays " +
 			"the same at any USB port, and whatever number the tty has. Only a stick without a serial number is " +
 			"recognised by its USB port. Run publish again to change its options. The configuration says who may open " +
@@ -141,8 +141,8 @@ func (a *app) publishCommand() *cobra.Command {
 func (a *app) unpublishCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "unpublish NAME|PORT",
-		Short: "Stop publishing a serial port of this machine",
-		Long: "unpublish keeps a serial port to this machine, until you publish it again. It works for ports that " +
+		Short: "Stop publishing a serial port of this host",
+		Long: "unpublish keeps a serial port to this host, until you publish it again. It works for ports that " +
 			"\"serialspan publish\" published, and for sticks that SerialSpan publishes by itself. \"serialspan " +
 			"status\" then no longer mentions the port. If a rule of the configuration publishes the port, change the " +
 			"rule. An unplugged stick of a rule is only forgotten: the rule publishes it again if it comes back.",

@@ -19,7 +19,7 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster, for good",
 		Long: "remove takes a node out of the cluster at once: its sessions end, and it cannot join again. You cannot " +
-			"undo this. To come back, the machine has to become a new node. A member obeys if its own configuration " +
+			"undo this. To come back, the host has to become a new node. A member obeys if its own configuration " +
 			"lists this node in cluster.admins. Unless you use admission: allowlist, rotate the secret too.",
 		Args: oneArg("the name, alias or NodeID of a node"),
 	}

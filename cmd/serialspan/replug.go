@@ -11,7 +11,7 @@ func (a *app) replugCommand() *cobra.Command {
 		Use:   "replug NAME[@NODE]",
 		Short: "Restart a USB stick, as if you pulled it out and plugged it in again",
 		Long: "replug restarts a stick that no longer answers. If the USB hub can switch the power of a single port, the " +
-			"stick is without power for two seconds. If not, the system of its machine removes the stick and detects " +
+			"stick is without power for two seconds. If not, the system of its host removes the stick and detects " +
 			"it again. Applications keep the device open. Everybody who may open the device may replug it.",
 		Args: oneArg("NAME or NAME@NODE"),
 	}

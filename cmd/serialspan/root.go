@@ -96,8 +96,8 @@ func wrongUsage(format string, args ...any) error {
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "serialspan",
-		Short: "Serial devices by name, on every machine of the cluster",
-		Long: "serialspan opens the serial devices of other machines by name, and publishes those of this machine.\n\n" +
+		Short: "Serial devices by name, on every host of the cluster",
+		Long: "serialspan opens the serial devices of other hosts by name, and publishes those of this host.\n\n" +
 			"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 busy or refused, 5 no agent is running.",
 		Version:          versionText(),
 		SilenceErrors:    true,

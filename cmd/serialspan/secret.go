@@ -44,7 +44,7 @@ func (a *app) secretNewCommand() *cobra.Command {
 func (a *app) secretIDCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "id [FILE]",
-		Short: "Print the fingerprint of the secret, which is equal on all machines of a cluster",
+		Short: "Print the fingerprint of the secret, which is equal on all hosts of a cluster",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			var file string

@@ -12,8 +12,8 @@ import (
 func (a *app) separateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "separate",
-		Short: "Make a machine with a cloned disk a node of its own",
-		Long: "separate is for a machine whose disk is a copy of another's, so that both have one identity. Run it on " +
+		Short: "Make a host with a cloned disk a node of its own",
+		Long: "separate is for a host whose disk is a copy of another's, so that both have one identity. Run it on " +
 			"the copy. The copy gets a new identity and a new name, and stays in the cluster. It forgets the names of " +
 			"the original's sticks, and keeps its rules and attachments. Its agent restarts.",
 		Args: cobra.NoArgs,
@@ -21,7 +21,7 @@ func (a *app) separateCommand() *cobra.Command {
 	asJSON := jsonFlag(c)
 	var request client.SeparateRequest
 	c.Flags().StringVar(&request.Name, "name", "", "`name` of the new node (default: the old one with a number)")
-	c.Flags().BoolVar(&request.Force, "force", false, "also if nothing shows that this machine is a copy")
+	c.Flags().BoolVar(&request.Force, "force", false, "also if nothing shows that this host is a copy")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		agent := a.client()
 		before, err := agent.Status(c.Context())

@@ -33,7 +33,7 @@ type setup struct {
 func (a *app) setupOf(c *cobra.Command) *setup {
 	s := &setup{app: a}
 	c.Flags().StringVar(&s.dir, "dir", configs.DefaultDir(), "`directory` for the configuration")
-	c.Flags().StringVar(&s.name, "name", configs.Default().Node.Name, "name of this machine")
+	c.Flags().StringVar(&s.name, "name", configs.Default().Node.Name, "name of this host")
 	c.Flags().BoolVar(&s.start, "start", false, "start the service without asking")
 	return s
 }

@@ -13,9 +13,9 @@ func (a *app) signalCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "signal NAME[@NODE] (dtr=on|off | rts=on|off | break=TIME)… | reset=RECIPE",
 		Short: "Set the modem lines of a device, send a break, or reset it",
-		Long: "signal sets DTR and RTS and sends breaks, in the order of the words. If dtr and rts stand side by side, " +
+		Long: "signal sets DTR and RTS and sends breaks, in the order of the arguments. If dtr and rts stand side by side, " +
 			"they change at the same moment. reset=RECIPE runs a reset recipe of the device's profile; \"serialspan " +
-			"resolve NAME\" lists the recipes. All of it runs on the device's machine, where the timing is exact. " +
+			"resolve NAME\" lists the recipes. All of it runs on the device's host, where the timing is exact. " +
 			"Applications keep the device open.",
 		Example: "  serialspan signal lab-esp32 dtr=off rts=on\n  serialspan signal garage-meter break=250ms\n  serialspan signal lab-esp32 reset=bootloader",
 		Args: func(c *cobra.Command, args []string) error {

@@ -18,7 +18,7 @@ import (
 func (a *app) statusCommand() *cobra.Command {
 	var verbose *bool
 	c := listing[client.StatusAnswer]{
-		use: "status", short: "Show machines, their devices, who uses them, and what is wrong", list: client.ListStatus,
+		use: "status", short: "Show hosts, their devices, who uses them, and what is wrong", list: client.ListStatus,
 		get: func(ctx context.Context, c *client.Client) (client.StatusAnswer, error) { return c.StatusAnswer(ctx) },
 		print: func(p *page, s client.StatusAnswer) {
 			if *verbose {
