@@ -111,7 +111,7 @@ type Config struct {
 	// Resolve looks a host name up; default net.DefaultResolver.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
 	// Wall is the wall clock: shown to people as skew, and watched for going
-	// back (DESIGN section 6). Default time.Now, which WireGuard uses.
+	// back, which needs a new WireGuard key. Default time.Now, which WireGuard uses.
 	Wall func() time.Time
 	// NewDevice makes the WireGuard device; for package meshtest. Default: wireguard-go's.
 	NewDevice tunnel.NewDevice

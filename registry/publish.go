@@ -20,8 +20,8 @@ type ownState struct {
 
 // SetEpoch sets the epoch for the messages that this node signs from now on. The epoch is
 // the boot counter. Call SetEpoch before the first Publish. Call it again, with a larger
-// epoch, when the cluster has newer records of this node than the node itself (DESIGN
-// section 6). Then all devices are signed again, and SetEpoch returns the messages to
+// epoch, when the cluster has newer records of this node than the node itself.
+// Then all devices are signed again, and SetEpoch returns the messages to
 // broadcast. It ignores an epoch that is not larger.
 func (r *Registry) SetEpoch(epoch uint64) ([]Message, error) {
 	r.mu.Lock()

@@ -10,7 +10,7 @@ import (
 )
 
 // wallReads are the only places where a reading of the wall clock may come out
-// of a time.Time, or go in: law 1 of DESIGN section 4. Everything else measures
+// of a time.Time, or go in (docs/design.md, "Laws"). Everything else measures
 // with time.Now and time.Since, which compare monotonic readings as long as
 // nothing strips them.
 var wallReads = []exception{
@@ -27,7 +27,7 @@ var wallReads = []exception{
 	{"mesh/internal/gossip/transport.go", []string{"struct field Timestamp"}, "memberlist measures a round trip from it; monotonic"},
 	{"mesh/kubespan/peers.go", []string{"struct field LastHandshakeTime", "Time.UnixNano"}, "has the kernel's value changed; no age is computed from it"},
 	{"mesh/internal/tunnel/tunnel.go", []string{"time.Now as a value"}, "the default of Config.Wall"},
-	{"mesh/internal/tunnel/bind.go", []string{"call of Wall", "Time.Round"}, "did our own clock go back since our last handshake (DESIGN section 6)"},
+	{"mesh/internal/tunnel/bind.go", []string{"call of Wall", "Time.Round"}, "did our own clock go back since our last handshake"},
 	{"mesh/internal/quicnet/tls.go", []string{"time.Unix", "time.Date", "Time.UTC", "struct field NotBefore", "struct field NotAfter"}, "fixed dates of a certificate that nobody checks, and TLS's clock, which stands still"},
 }
 

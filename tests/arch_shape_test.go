@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The guides of STYLE section 2, in lines of code that is no test.
+// The limits of size, in lines of code that is no test.
 const (
 	fileLines    = 400
 	funcLines    = 80

@@ -21,7 +21,7 @@ const (
 	cutLongest  = 5 * time.Second
 	// cutBytes go each way while the cuts happen: 100 MB together.
 	cutBytes = 50_000_000
-	// resumeBudget is DESIGN section 8's, for the median.
+	// resumeBudget bounds the median of the resumes (docs/performance.md).
 	resumeBudget = 200 * time.Millisecond
 )
 

@@ -11,7 +11,7 @@ import (
 )
 
 // NodeIDLen is the length of a NodeID in bytes. 128 bits make a second
-// preimage infeasible and keep a relay header within DESIGN's 32 bytes.
+// preimage infeasible and keep the header of a relayed datagram at 17 bytes.
 const NodeIDLen = 16
 
 // ErrNodeID is wrapped by every error of ParseNodeID.

@@ -52,8 +52,8 @@ func (c ClusterID) Label() string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// Secret is a cluster secret: whoever holds it may ask to join (DESIGN section
-// 6). It prints redacted; Text gives the real text form. It is comparable. The
+// Secret is a cluster secret: whoever holds it may ask to join.
+// It prints redacted; Text gives the real text form. It is comparable. The
 // zero value is the secret of no cluster.
 type Secret struct {
 	Cluster   ClusterID

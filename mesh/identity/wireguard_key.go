@@ -17,7 +17,8 @@ func (k WireGuardKey) String() string { return base64.StdEncoding.EncodeToString
 func (k WireGuardKey) IsZero() bool { return k == WireGuardKey{} }
 
 // WireGuardPrivate is an X25519 private key. A node makes a fresh one at every
-// start and never writes it down (DESIGN section 6). It prints redacted.
+// start and never stores it: peers would refuse the handshakes of an old key
+// after the clock went back. It prints redacted.
 type WireGuardPrivate struct {
 	key hidden[*ecdh.PrivateKey]
 }

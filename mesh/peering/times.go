@@ -2,7 +2,7 @@ package peering
 
 import "time"
 
-// The times of the policy, from DESIGN section 6.
+// The times of the policy.
 const (
 	// A session is in use, and nothing was received for quietInUse: the path is in
 	// doubt. The probes that follow are as far apart.

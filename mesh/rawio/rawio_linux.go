@@ -9,10 +9,8 @@
 // one by one, and then each hop pays for this. A call on a descriptor in
 // non-blocking mode returns within microseconds, so the scheduler need not know.
 //
-// With net.UDPConn in its place for the UDP socket alone, a round trip of 16 bytes
-// through two agents took 1.22 times as long (341 instead of 269 µs) and 1.45 times
-// the processor time (262 instead of 180 µs); a stream had 0.77 times the throughput.
-// Medians of 12 rounds, two cores, 2026-12-22: make bench-compare CHAINS=tunnel PARTS=Chains.
+// A net.UDPConn in its place costs delay, processor time and throughput;
+// docs/performance.md has the figures.
 package rawio
 
 import (

@@ -25,7 +25,7 @@ func (v Verdict) String() string {
 	return names[v]
 }
 
-// OwnEpoch decides about records of this node that peers hold (DESIGN section 6).
+// OwnEpoch decides about records of this node that peers hold.
 //
 // A foreign record is a record of this node that another process has made (its start
 // differs from ours) and that is not older than ours by (epoch, sequence).

@@ -15,7 +15,7 @@
 //	                         a group ID for dynamic use (RFC 3307 section 4.3)
 //	IPv4  239.255.83.83      local scope (RFC 2365 section 6.1), TTL 1
 //
-// Beacons go only to the groups, so a stranger gets no answer (DESIGN law 10).
+// Beacons go only to the groups, so a stranger gets no answer.
 // Others on the link see that agents are there and how often they send, but learn
 // neither secret nor cluster, names, ports or NodeIDs. They recognise an agent by its
 // address only.

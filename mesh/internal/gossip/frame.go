@@ -13,7 +13,7 @@ import (
 // Types of frames. Append only.
 const (
 	frameMessage = 1
-	frameDigest  = 3 // 2 was a farewell, for which the last record stands now
+	frameDigest  = 3 // 2 is reserved
 )
 
 // messageHeader is type, run, counter and length of name.

@@ -13,11 +13,11 @@ import (
 // overlay, once to each neighbour that has not sent them itself. memberlist still
 // decides what is a rumour: it sends one only after it has accepted it.
 //
-// Without this, 100 members that start within 5 s know each other after 7.1 s instead
-// of 3.4 s, and each sends 2,275 packets and 1.2 MB instead of 1,227 and 0.8 MB,
-// mostly to members without a WireGuard session (TestScale, 2026-12-22). Where most
-// members are made up, random members are mostly those, and news does not reach the
-// real ones (TestInventedMembers).
+// Random members mostly have no WireGuard session with the sender. With them, a start
+// of 100 members takes about twice the time and packets. A smaller RetransmitMult is no
+// remedy: by calculation a rumour then misses 2 to 20 % of the members, and the repair
+// costs more than it saves. Where most members are made up, random members are mostly
+// those, and news does not reach the real ones (TestInventedMembers).
 //
 // In a sparse cluster memberlist's own packets leave as well, because there a lost
 // packet matters.

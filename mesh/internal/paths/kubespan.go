@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// bypassMark is Talos's mark for packets that stay out of its KubeSpan (DESIGN law 8).
+// bypassMark is Talos's mark for packets that stay out of its KubeSpan.
 // Talos sends all packets to the node addresses of its peers through the KubeSpan, dead
 // or alive. Without the mark our tunnel would be lost in a dead one. Packets to addresses
 // in the KubeSpan itself reach it with the mark, too: their route is in the main table.

@@ -1,5 +1,5 @@
 // Package probe seals and opens the probes by which members try each other's addresses.
-// Only the answer to a probe creates or moves a path (DESIGN section 6). So a probe is
+// Only the answer to a probe creates or moves a path. So a probe is
 // authenticated and accepted once, and its answer returns a token that only the receiver
 // can read.
 //

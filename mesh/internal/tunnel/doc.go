@@ -1,6 +1,6 @@
 // Package tunnel is WireGuard inside the process: wireguard-go between a Bind
 // of ours below and a datagram endpoint of ours above. There is no kernel
-// interface, no route and no TCP/IP stack (DESIGN section 6).
+// interface, no route and no TCP/IP stack.
 //
 //	Send ─▶ endpoint (tun.Device) ─▶ wireguard-go ─▶ bind ─▶ the node's UDP socket
 //	Deliver ◀─ endpoint ◀───────────── wireguard-go ◀─ bind ◀─┘

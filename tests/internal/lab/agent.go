@@ -27,7 +27,7 @@ const (
 	logTail = 16 << 10
 )
 
-// Settings is a configuration file: keys of DESIGN section 10 with values that
+// Settings is a configuration file: keys of configs/REFERENCE.md with values that
 // encoding/json can write (YAML reads JSON).
 type Settings map[string]any
 

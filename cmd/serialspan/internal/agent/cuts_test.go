@@ -23,7 +23,7 @@ const (
 	cutsInHouse = 100
 	shortestCut = 10 * time.Millisecond
 	longestCut  = 5 * time.Second
-	// resumeTarget is DESIGN section 8: resume after a broken path is back.
+	// resumeTarget is the budget for a resume after a broken path is back (docs/performance.md).
 	resumeTarget = 200 * time.Millisecond
 )
 

@@ -21,7 +21,7 @@
 // A statement may say more strictly which key number is the oldest accepted.
 // Of older secrets, up to AnsweredAge, the ring keeps the join key alone, with
 // which a member can be told that its secret is too old. The holder of a still
-// older secret is a stranger and gets no answer (DESIGN law 10).
+// older secret is a stranger and gets no answer.
 //
 // # Statements
 //
