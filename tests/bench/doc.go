@@ -1,12 +1,88 @@
-// Package bench measures SerialSpan next to what people use today, in one run
-// on one machine, in turns: `make bench` and `make bench-compare`. README.md
-// says how to read it. There is no code here but in tests.
+// Package bench measures SerialSpan next to ser2net, socat and wireguard-go. All its code is in
+// tests. docs/performance.md has the commands, the budgets and the current figures.
 //
-// A chain is a way between an application's tty and an echoing device, which is
-// the other end of a PTY. All chains stand at the same time, each on hosts of
-// its own (package lab); a round asks them one after the other, so that the
-// machine's moods hit all of them, and each round begins with another one.
-// What was measured are samples: round, chain, measure, value. Tables, ratios
-// and comparisons are made of samples only, and so can be made again from the
-// file that they are written to.
+// It runs as root on Debian; tests/with-tools provides missing programs. After Ctrl-C it removes its
+// processes and namespaces. After a killed run, the next run or any test with namespaces does so.
+//
+//	make bench                                       Chains, Devices and Events: a quarter of an hour
+//	make bench PARTS=Paced                           also Scale, Agent, Kubernetes, Micro
+//	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
+//	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Micro
+//
+// # Chains
+//
+// A chain connects an application's tty with a device that echoes, through network namespaces of its own:
+//
+//	pty        nothing in between: the cost of the harness
+//	installed  ser2net as Debian installs it (chardelay on), socat, plain TCP
+//	plain      the same with chardelay off
+//	wireguard  plain through two wireguard-go processes with TUN devices, built from our go.mod
+//	tunnel     two agents on a direct path
+//	relay      two agents and a third that relays; an eighth of the bytes, as a relay passes 1 MiB/s for a pair
+//	kubespan   two agents on a wireguard-go device named kubespan
+//	trusted    the same on an Ethernet link of that name: our cost where the kernel encrypts
+//
+// The last two need a program that takes such a link for WireGuard, which a linker flag makes. They
+// are measured only while the agents report the path as kubespan.
+//
+// All chains run at the same time, and each round measures them in another order. So a load on the
+// machine affects all of them, and ratios within a run can be compared. Figures of two runs cannot.
+// Tables show the median of the rounds, and the median of the rounds' ratios.
+//
+// A round has 1,000 round trips of 16 bytes, and 500 each of 1 and 256 bytes, in turns of 50. A chain
+// rests for a quarter of a second before each turn, so p99 is mostly the first round trip of a turn.
+// Then the device echoes 8 MB and sends 32 MB, compared by hash. Processor time and memory are those
+// of the chain's processes, without the harness and without kernel work outside of any process.
+//
+// # Other parts
+//
+// Paced sends a request of 16 bytes every 50 ms, on all chains at once, over links that lose packets
+// (pacedLines). It runs with real-time priority: otherwise a compiler on the same machine raises p99
+// of every chain to 60 ms.
+//
+// Devices has 64 PTYs of one node send at 115,200 bit/s, in pieces of 20 ms, to 4 consumers. It
+// compares every byte. The delay lasts from the write of a piece to the read of its last byte.
+//
+// Events measures, 30 times each, how long an application waits for an answer: from the end of a cut
+// of 1.5 to 3.5 s, while the direct path is cut, while the device's PTY is replaced, and after the
+// start of either agent.
+//
+// Scale is TestScale of cmd/serialspan/internal/registrysync: whole meshes in virtual time. Above 100
+// members only the rows "pass-through" run, with mesh/internal/memwg in wireguard-go's place. Above
+// 300 it measures fewer changes and shorter pauses. Members share the results of signature checks
+// (testdata/remembered.go). Traffic includes IPv4 and UDP headers. Put TMPDIR on a RAM disk, as each
+// member has a state directory. 1,000 members need 16 GB of memory and GOMEMLIMIT=15GiB.
+//
+// Agent measures the real program among 99 members with 396 devices, in real time. It waits seven
+// minutes, until the WireGuard peers of the start are gone.
+//
+// Micro runs the Go benchmarks of sessions, ttys, PTYs, tunnel and registry through benchstat. Tests
+// check that sessions, ttys, PTYs, the Bind and the endpoint's receiving half allocate nothing. For each
+// message the endpoint's sending half allocates once, and quic-go four times.
+//
+// # Results
+//
+// All tables are made from samples. They are written as JSON lines to bin/bench.jsonl,
+// bin/bench-compare.jsonl or bin/bench-scale.jsonl:
+//
+//	{"chain":"tunnel","measure":"rt16_p50","round":0,"value":0.000364,"unit":"s"}
+//
+// A line with "kind":"run" describes machine and revision. One with "kind":"unavailable" says why a
+// chain is missing. The measures are:
+//
+//	rt1_p50 … rt256_p99               quantiles of round trips, by size in bytes
+//	echo, stream                      throughput
+//	cpu_per_…                         processor time
+//	anon_idle, anon_after, …_largest  RssAnon after ten seconds of rest, and right after the last load
+//	paced_p50, paced_lost5_p99 …      quantiles by loss; …_packets, …_cpu, …_switches, …_calls for each request
+//	delay_…, added_delay_…, …_edge    many devices
+//	idle_cpu                          the busiest of three agents while no device is open
+//	resume, replug, direct_to_relay, start_edge, start_consumer
+//
+// # Comparing revisions
+//
+// The harness of this tree measures both programs in turns, as tunnel@base and tunnel@head, with 32
+// devices each. Each round starts the processes anew. A figure is marked if the signed-rank test of the
+// rounds' ratios has p < 0.01. So one figure in a hundred is marked by chance, and with fewer than 8
+// rounds none can be marked.
 package bench

@@ -158,8 +158,10 @@ func sentBy(tb testing.TB, host *lab.Host) (packets int) {
 	return packets
 }
 
-// resident returns VmRSS of processes in bytes: of all, and of the largest.
-func resident(tb testing.TB, pids []int) (all, largest float64) {
+// anonymous returns RssAnon of processes in bytes: of all, and of the largest. VmRSS also counts the
+// pages of the program's file. The kernel can reclaim those, and their number varies by 5 % with
+// the addresses that the linker chooses.
+func anonymous(tb testing.TB, pids []int) (all, largest float64) {
 	tb.Helper()
 	for _, pid := range pids {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -168,14 +170,14 @@ func resident(tb testing.TB, pids []int) (all, largest float64) {
 		}
 		for line := range strings.Lines(string(text)) {
 			var kilobytes float64
-			if n, _ := fmt.Sscanf(line, "VmRSS: %f kB", &kilobytes); n == 1 {
+			if n, _ := fmt.Sscanf(line, "RssAnon: %f kB", &kilobytes); n == 1 {
 				all += kilobytes * 1024
 				largest = max(largest, kilobytes*1024)
 			}
 		}
 	}
 	if all == 0 && len(pids) > 0 {
-		tb.Fatalf("read memory of processes %v: no VmRSS", pids)
+		tb.Fatalf("read memory of processes %v: no RssAnon", pids)
 	}
 	return all, largest
 }
@@ -196,7 +198,36 @@ func TestOwnProcess(t *testing.T) {
 	if is := m.work(t); len(m.events) > 0 && is.calls-was.calls < 100 || is.cpu <= was.cpu {
 		t.Errorf("100 system calls are %+v after %+v", is, was)
 	}
-	if all, largest := resident(t, append(me, me...)); all <= largest || largest < 1e6 {
-		t.Errorf("resident memory is %v, of the same twice %v", largest, all)
+	if all, largest := anonymous(t, append(me, me...)); all <= largest || largest < 1e6 {
+		t.Errorf("anonymous memory is %v, of the same twice %v", largest, all)
+	}
+}
+
+// Pages of the heap count, pages of a mapped file do not.
+func TestAnonymous(t *testing.T) {
+	const size = 64 << 20
+	file, err := os.Create(t.TempDir() + "/file")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	if err := file.Truncate(size); err != nil {
+		t.Fatal(err)
+	}
+	growth := func(fd, flags int) float64 {
+		before, _ := anonymous(t, []int{os.Getpid()})
+		pages, err := unix.Mmap(fd, 0, size, unix.PROT_READ|unix.PROT_WRITE, flags|unix.MAP_POPULATE)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer unix.Munmap(pages)
+		after, _ := anonymous(t, []int{os.Getpid()})
+		return after - before
+	}
+	if grown := growth(int(file.Fd()), unix.MAP_SHARED); grown > size/2 {
+		t.Errorf("a mapped file of %d bytes counts as %.0f", size, grown)
+	}
+	if grown := growth(-1, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS); grown < size/2 {
+		t.Errorf("%d bytes of anonymous memory count as %.0f", size, grown)
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The flags of the benchmarks; README.md has their make variables.
+// The flags of the benchmarks; the script run sets them from make variables.
 var (
 	roundsFlag  = flag.Int("rounds", 5, "rounds; each asks every chain once")
 	chainsFlag  = flag.String("chains", "", "chains to measure, separated by commas; default all")
@@ -138,14 +138,14 @@ func open(tb testing.TB, all []candidate, s *samples, missing map[string]string)
 	return chains
 }
 
-// memory samples the resident memory of the chains' processes.
+// memory samples the anonymous memory of the chains' processes.
 func memory(tb testing.TB, chains []*chain, s *samples, when string, round int) {
 	tb.Helper()
 	for _, c := range chains {
 		if pids := c.pids(); len(pids) > 0 {
-			all, largest := resident(tb, pids)
-			s.add(c.name, "rss_"+when, round, all, "B")
-			s.add(c.name, "rss_"+when+"_largest", round, largest, "B")
+			all, largest := anonymous(tb, pids)
+			s.add(c.name, "anon_"+when, round, all, "B")
+			s.add(c.name, "anon_"+when+"_largest", round, largest, "B")
 		}
 	}
 }
@@ -276,7 +276,7 @@ func BenchmarkChains(b *testing.B) {
 		chainTable(w, s, kinds, missing)
 		targetTable(w, s)
 		if size, err := os.Stat(program); err == nil {
-			fmt.Fprintf(w, "\nthe program has %.1f MB (target: at most 20)\n", float64(size.Size())/1e6)
+			fmt.Fprintf(w, "\nthe program has %.1f MB (budget: at most %d)\n", float64(size.Size())/1e6, programMB)
 		}
 	})
 }
@@ -309,7 +309,7 @@ func TestSmoke(t *testing.T) {
 			}
 		}
 	}
-	for _, m := range []string{"cpu_per_1000_rt_16", "cpu_per_MB_stream", "rss_idle", "rss_after_largest"} {
+	for _, m := range []string{"cpu_per_1000_rt_16", "cpu_per_MB_stream", "anon_idle", "anon_after_largest"} {
 		if v, ok := s.median(chainTunnel, m); !ok || v <= 0 {
 			t.Errorf("%s of the tunnel is %v", m, v)
 		}

@@ -48,8 +48,8 @@ var columns = []column{
 	{"one way", []string{"stream"}},
 	{"CPU/MB one way", []string{"cpu_per_MB_stream"}},
 	{"CPU/1000 of 16 B", []string{"cpu_per_1000_rt_16"}},
-	{"RSS idle all/largest", []string{"rss_idle", "rss_idle_largest"}},
-	{"RSS after all/largest", []string{"rss_after", "rss_after_largest"}},
+	{"RssAnon idle all/largest", []string{"anon_idle", "anon_idle_largest"}},
+	{"RssAnon after all/largest", []string{"anon_after", "anon_after_largest"}},
 }
 
 // chainTable writes a line for each chain: medians over rounds, and how many
@@ -121,28 +121,23 @@ type target struct {
 	atLeast   bool
 }
 
-// targets are those of the chains; DESIGN section 8 has their origin.
+// programMB is the budget for the size of the stripped program.
+const programMB = 26
+
+// targets are the budgets that docs/performance.md lists.
 var targets = []target{
-	{what: "16 B median, own tunnel × plain ser2net", chain: chainTunnel, to: chainPlain, measure: "rt16_p50", bound: 1.5},
-	{what: "16 B median, own tunnel × wireguard-go", chain: chainTunnel, to: chainWireGuard, measure: "rt16_p50", bound: 0.75},
-	{what: "16 B median, own tunnel × as installed", chain: chainTunnel, to: chainInstalled, measure: "rt16_p50", bound: 0.12},
-	{what: "16 B median, trusted link × plain ser2net", chain: chainTrusted, to: chainPlain, measure: "rt16_p50", bound: 1},
-	{what: "16 B p99, own tunnel × plain ser2net", chain: chainTunnel, to: chainPlain, measure: "rt16_p99", bound: 1.6},
-	{what: "16 B p99, own tunnel × wireguard-go", chain: chainTunnel, to: chainWireGuard, measure: "rt16_p99", bound: 0.9},
-	{what: "16 B p99, own tunnel × as installed", chain: chainTunnel, to: chainInstalled, measure: "rt16_p99", bound: 0.15},
-	{what: "16 B p99, trusted link × plain ser2net", chain: chainTrusted, to: chainPlain, measure: "rt16_p99", bound: 1.1},
+	{what: "16 B median, own tunnel × plain ser2net", chain: chainTunnel, to: chainPlain, measure: "rt16_p50", bound: 1.3},
+	{what: "16 B median, own tunnel × wireguard-go", chain: chainTunnel, to: chainWireGuard, measure: "rt16_p50", bound: 0.6},
 	{what: "paced p99, own tunnel, 5 % lost each way", chain: chainTunnel, measure: "paced_lost5_p99", bound: 0.005},
 	{what: "paced p99, own tunnel, 10 % lost each way", chain: chainTunnel, measure: "paced_lost10_p99", bound: 0.01},
 	{what: "echo, own tunnel × plain ser2net", chain: chainTunnel, to: chainPlain, measure: "echo", bound: 2.5, atLeast: true},
-	{what: "CPU per 1,000 of 16 B, own tunnel × wireguard-go", chain: chainTunnel, to: chainWireGuard, measure: "cpu_per_1000_rt_16", bound: 1},
-	{what: "RSS of the larger agent, idle", chain: chainTunnel, measure: "rss_idle_largest", bound: 20e6},
-	{what: "RSS of the larger agent, after the load", chain: chainTunnel, measure: "rss_after_largest", bound: 28e6},
+	{what: "RssAnon of the larger agent, idle", chain: chainTunnel, measure: "anon_idle_largest", bound: 10e6},
+	{what: "RssAnon of the larger agent, after the load", chain: chainTunnel, measure: "anon_after_largest", bound: 20e6},
 	{what: "CPU of the busiest of 3 idle agents", chain: chainEvents, measure: "idle_cpu", bound: 0.003},
 	{what: "start of the consumer to the first echo", chain: chainEvents, measure: "start_consumer", bound: 1},
 	{what: "start of the edge to a device usable elsewhere", chain: chainEvents, measure: "start_edge", bound: 1},
 	{what: "resume after the path is back", chain: chainEvents, measure: "resume", bound: 0.2},
 	{what: "direct path lost to data by relay", chain: chainEvents, measure: "direct_to_relay", bound: 1},
-	{what: "replug to the next echo", chain: chainEvents, measure: "replug", bound: 1},
 }
 
 // targetTable writes which targets are reached, of those that were measured.
@@ -181,20 +176,20 @@ func targetTable(w io.Writer, s *samples) {
 
 func TestTargetTable(t *testing.T) {
 	s := &samples{}
-	for round, v := range []float64{1.4, 1.6, 1.5} { // the median is just reached
-		s.add(chainTunnel, "rt16_p50", round, v*1e-4, "s")
-		s.add(chainPlain, "rt16_p50", round, 1e-4, "s")
+	for round, v := range []float64{1.2, 1.4, 1.3} { // the median is just reached
+		s.add(chainTunnel, "rt16_p50", round, v, "s")
+		s.add(chainPlain, "rt16_p50", round, 1, "s")
 		s.add(chainTunnel, "echo", round, 2, "B/s")
 		s.add(chainPlain, "echo", round, 1, "B/s")
 	}
-	s.add(chainTunnel, "rss_idle_largest", 0, 21e6, "B")
+	s.add(chainTunnel, "anon_idle_largest", 0, 11e6, "B")
 	var text strings.Builder
 	targetTable(&text, s)
 	got := strings.Join(strings.Fields(text.String()), " ")
 	for _, want := range []string{
-		"plain ser2net 1.500 ≤ 1.500 reached 1.400 … 1.600",
+		"plain ser2net 1.300 ≤ 1.300 reached 1.200 … 1.400",
 		"plain ser2net 2.000 ≥ 2.500 NOT reached 2.000 … 2.000",
-		"idle 21.0 MB ≤ 20.0 MB NOT reached",
+		"idle 11.0 MB ≤ 10.0 MB NOT reached",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in:\n%s", want, text.String())

@@ -30,6 +30,7 @@ var (
 
 // BenchmarkAgentAmongMany measures one real agent in a mesh of others that are in
 // this process, on UDP sockets of the loopback, with WireGuard, in real time.
+// It needs a quiet machine: on two cores at a load of 20, members take each other for dead.
 func BenchmarkAgentAmongMany(t *testing.B) {
 	program, others, settled, watched := *agentFlag, *othersFlag, *settledFlag, *watchedFlag
 	out := io.Discard
@@ -59,7 +60,7 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 	took := c.settleAmong(others+1, 10*time.Minute)
 	fmt.Fprintf(os.Stderr, "scale: %d members and the agent know each other after %v\n", others, took.Round(time.Millisecond))
 	began := a.usage(t)
-	fmt.Fprintf(os.Stderr, "scale: agent then: %.1f MB resident, %.1f s of processor time\n", began.resident/1e6, began.cpu.Seconds())
+	fmt.Fprintf(os.Stderr, "scale: agent then: %.1f MB of anonymous memory, %.1f s of processor time\n", began.anonymous/1e6, began.cpu.Seconds())
 	time.Sleep(settled)
 	idle := a.usage(t)
 	from := time.Now()
@@ -69,13 +70,13 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 		t.Errorf("the agent knows %d devices, want %d", n, others*devicesEach)
 	}
 	share := (after.cpu - idle.cpu).Seconds() / time.Since(from).Seconds()
-	fmt.Printf("agent among %d: %.1f MB resident (%.1f MB of it its own), %.2f %% of a core while idle\n", others, after.resident/1e6, after.own/1e6, 100*share)
+	fmt.Printf("agent among %d: %.1f MB of anonymous memory (budget among 100: 32), %.2f %% of a core while idle\n", others, after.anonymous/1e6, 100*share)
 	chain := fmt.Sprintf("agent-among-%d", others)
 	for _, row := range []struct {
 		measure string
 		value   float64
 		unit    string
-	}{{"rss_idle", after.resident, "B"}, {"rss_idle_anonymous", after.own, "B"}, {"idle_cpu", share, "cores"}} {
+	}{{"anon_idle", after.anonymous, "B"}, {"idle_cpu", share, "cores"}} {
 		if err := writeRow(out, chain, row.measure, row.value, row.unit); err != nil {
 			t.Fatal(err)
 		}
@@ -132,11 +133,10 @@ func startAgent(t testing.TB, program string) *agentProcess {
 
 func (a *agentProcess) socket() string { return filepath.Join(a.dir, "agent.sock") }
 
-// usage is what a process uses: bytes resident, and of those what it shares
-// with nothing on disk; processor time since its start.
+// usage is what a process uses: RssAnon in bytes, and processor time since its start.
 type usage struct {
-	resident, own float64
-	cpu           time.Duration
+	anonymous float64
+	cpu       time.Duration
 }
 
 func (a *agentProcess) usage(t testing.TB) (u usage) {
@@ -146,11 +146,8 @@ func (a *agentProcess) usage(t testing.TB) (u usage) {
 	}
 	for line := range strings.Lines(string(text)) {
 		var kilobytes float64
-		if n, _ := fmt.Sscanf(line, "VmRSS: %f kB", &kilobytes); n == 1 {
-			u.resident = kilobytes * 1024
-		}
 		if n, _ := fmt.Sscanf(line, "RssAnon: %f kB", &kilobytes); n == 1 {
-			u.own = kilobytes * 1024
+			u.anonymous = kilobytes * 1024
 		}
 	}
 	// The clock of another process, as clock_getcpuclockid(3) makes it.

@@ -18,8 +18,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// The flags of `make bench PARTS=Scale`; tests/bench/README.md has their make
-// variables.
+// The flags of `make bench PARTS=Scale`; tests/bench/doc.go has the method.
 var (
 	scaleFlag = flag.String("members", "", "sizes of the meshes to measure, separated by commas; default one small mesh")
 	outFlag   = flag.String("out", "", "file of the results, JSON lines; default none")
