@@ -11,30 +11,36 @@ import (
 
 // rawPrints are the files of the program that print texts as they are, and why they may.
 var rawPrints = []exception{
-	{"cmd/serialspan/page.go", []string{"print"}, "it wraps and colours what printable has returned"},
-	{"cmd/serialspan/table.go", []string{"print"}, "it pads and colours what printable has returned"},
+	{"cmd/serialspan/internal/output/page.go", []string{"print"}, "it wraps and colours what naming.Printable has returned"},
+	{"cmd/serialspan/internal/output/table.go", []string{"print"}, "it pads and colours what naming.Printable has returned"},
 	{"cmd/serialspan/help.go", []string{"print"}, "our own texts"},
 	{"cmd/serialspan/demo_prove.go", []string{"print"}, "our own texts"},
 	{"cmd/serialspan/import.go", []string{"print"}, "YAML of several lines, whose values package ser2net has quoted"},
 	{"cmd/serialspan/monitor.go", []string{"print"}, "times, and bytes that it has quoted"},
 	{"cmd/serialspan/console.go", []string{"print"}, "a console gives the device the terminal"},
-	{"cmd/serialspan/console_file.go", []string{"print"}, "notes with line ends for a raw terminal, around what printable has returned"},
+	{"cmd/serialspan/console_file.go", []string{"print"}, "notes with line ends for a raw terminal, around what naming.Printable has returned"},
 	{"cmd/serialspan/console_keys.go", []string{"print"}, "our own texts"},
-	{"cmd/serialspan/console_notes.go", []string{"print"}, "it colours what printable has returned"},
+	{"cmd/serialspan/console_notes.go", []string{"print"}, "it colours what naming.Printable has returned"},
 }
 
 // TestArchPrinted: the text of a user, a stick or another machine stays text. The program prints it
-// through printable, and all packages put it into a command through naming.ShellWord.
+// through naming.Printable, and all packages put it into a command through naming.ShellWord.
 func TestArchPrinted(t *testing.T) {
 	t.Parallel()
 	var findings []finding
 	for _, p := range program(t) {
 		findings = append(findings, unquotedWords(p)...)
-		if p.name() == "cmd/serialspan" {
+		if isForPeople(p) {
 			findings = append(findings, unescapedPrints(p)...)
 		}
 	}
 	report(t, unexcused(findings, rawPrints))
+}
+
+// isForPeople reports whether a package prints for people: it is package output, or imports it.
+func isForPeople(p *typed) bool {
+	const output = "cmd/serialspan/internal/output"
+	return p.name() == output || slices.Contains(p.Imports, module+"/"+output)
 }
 
 var (
@@ -103,16 +109,16 @@ func unquotedWords(p *typed) (found []finding) {
 	return found
 }
 
-// unescapedPrints finds texts that fmt.Fprint and its kin get without printable.
+// unescapedPrints finds texts that fmt.Fprint and its kin get without naming.Printable.
 func unescapedPrints(p *typed) (found []finding) {
 	check := func(e ast.Expr) {
-		if p.isTextFrom(e, "printable", "naming.ShellWord", "size", "since", "versionText", "s.flags", "secret.Fingerprint", "secret.Text") {
-			found = append(found, p.find(e, "print", "%s is printed as it is: write printable(%[1]s), or use a method of page", types.ExprString(e)))
+		if p.isTextFrom(e, "naming.Printable", "naming.ShellWord", "output.Size", "output.Since", "versionText", "s.flags", "secret.Fingerprint", "secret.Text") {
+			found = append(found, p.find(e, "print", "%s is printed as it is: write naming.Printable(%[1]s), or use a method of output.Page", types.ExprString(e)))
 		}
 	}
 	p.each(func(n ast.Node) bool {
 		name, args := callOf(n)
-		if !strings.HasPrefix(name, "fmt.Fprint") || strings.HasPrefix(types.ExprString(args[0]), "escaping{") {
+		if !strings.HasPrefix(name, "fmt.Fprint") || strings.HasPrefix(types.ExprString(args[0]), "output.Escaping(") {
 			return true
 		}
 		if !p.eachVerb(n.(*ast.CallExpr), func(_, verb string, argument ast.Expr) {

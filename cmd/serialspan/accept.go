@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) acceptCommand() *cobra.Command {
@@ -39,7 +40,7 @@ func (a *app) acceptCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.ResolveAnswer{API: client.Version, Resolution: resolution})
 		}
-		fmt.Fprintf(a.out, "accepted %s\n", printable(stickText(resolution.Device)))
+		fmt.Fprintf(a.out, "accepted %s\n", naming.Printable(stickText(resolution.Device)))
 		return nil
 	}
 	return a.complete(c, deviceNames)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/governor"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
 	"github.com/serialspan/serialspan/configs"
@@ -154,7 +155,7 @@ func otherAgent(ctx context.Context, socket string) error {
 		return nil
 	}
 	return client.Errorf(client.Exists, "\"serialspan status\" shows its state; it reads a changed configuration itself",
-		"start agent: an agent runs on this machine already, as node %s since %s", other.Node, since(time.Duration(other.Uptime)))
+		"start agent: an agent runs on this machine already, as node %s since %s", other.Node, output.Since(time.Duration(other.Uptime)))
 }
 
 // govern runs the agent together with the governor, which limits its threads.

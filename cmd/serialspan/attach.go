@@ -64,7 +64,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
-		fmt.Fprintf(a.out, "attached %s at %s\n", printable(attachment.Device), printable(attachment.Where))
+		fmt.Fprintf(a.out, "attached %s at %s\n", naming.Printable(attachment.Device), naming.Printable(attachment.Where))
 		_, missing := a.client().Resolve(c.Context(), args[0])
 		if usual && missing == nil {
 			a.note("for an application in a container, mount %s and /dev/pts into the container", filepath.Dir(attachment.Where))
@@ -84,9 +84,4 @@ func takeOf(force bool) client.Take {
 		return client.TakeForce
 	}
 	return client.TakeNormal
-}
-
-// note writes a note to standard error.
-func (a *app) note(format string, args ...any) {
-	fmt.Fprintln(a.err, "serialspan: "+printable(fmt.Sprintf(format, args...)))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 func (a *app) attachmentsCommand() *cobra.Command {
@@ -23,32 +24,32 @@ func (a *app) attachmentsCommand() *cobra.Command {
 	}.command(a)
 }
 
-func printAttachments(p *page, answer client.AttachmentsAnswer) {
+func printAttachments(p *output.Page, answer client.AttachmentsAnswer) {
 	if len(answer.Attachments) == 0 {
-		p.note("nothing is attached here; \"serialspan attach NAME\" opens a device")
+		p.Note("nothing is attached here; \"serialspan attach NAME\" opens a device")
 	}
-	t := table{header: []string{"DEVICE", "WHERE", stateColumn, "SINCE", "SENT", "RECEIVED"}}
+	t := output.Table{Header: []string{"DEVICE", "WHERE", output.StateColumn, "SINCE", "SENT", "RECEIVED"}}
 	assisted := slices.ContainsFunc(answer.Attachments, func(x client.Attachment) bool { return x.Assist != "" })
 	if assisted {
-		t.header = append(t.header, "ASSIST")
+		t.Header = append(t.Header, "ASSIST")
 	}
 	for _, x := range answer.Attachments {
-		cells := []string{x.Device, x.Where, string(x.State), since(time.Duration(x.Since)), size(x.Sent), size(x.Received)}
+		cells := []string{x.Device, x.Where, string(x.State), output.Since(time.Duration(x.Since)), output.Size(x.Sent), output.Size(x.Received)}
 		if assisted {
 			cells = append(cells, cmp.Or(x.Assist, "-"))
 		}
-		t.add(cells...)
+		t.Add(cells...)
 	}
-	t.write(p)
+	t.Write(p)
 	for _, x := range answer.Attachments {
 		if x.Error != "" {
-			p.note("%s: %s", x.Where, x.Error)
+			p.Note("%s: %s", x.Where, x.Error)
 		}
 		switch x.Assist {
 		case use.AssistOff.String():
-			p.note("%s: assist is off until the application opens the device again: it sent or got bytes that are no Z-Wave frame, such as a firmware update, or the agent was killed", x.Where)
+			p.Note("%s: assist is off until the application opens the device again: it sent or got bytes that are no Z-Wave frame, such as a firmware update, or the agent was killed", x.Where)
 		case use.AssistRefused.String():
-			p.note("%s: the device's node refuses assist: update SerialSpan there, or remove \"busy: share\" from the device's rule", x.Where)
+			p.Note("%s: the device's node refuses assist: update SerialSpan there, or remove \"busy: share\" from the device's rule", x.Where)
 		}
 	}
 }

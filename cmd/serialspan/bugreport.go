@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 )
@@ -50,10 +51,10 @@ func (a *app) bugreportCommand() *cobra.Command {
 			if err = errors.Join(err, f.Close()); err != nil {
 				return fmt.Errorf("write bug report: %w", err)
 			}
-			p := newPage(a.out)
-			p.say("wrote %s", path)
-			p.say("Secrets and public addresses are taken out. Names of machines and devices stay, and serial numbers of sticks: look through it before you publish it.")
-			return p.write(a.out, a.err)
+			p := output.NewPage(a.out)
+			p.Say("wrote %s", path)
+			p.Say("Secrets and public addresses are taken out. Names of machines and devices stay, and serial numbers of sticks: look through it before you publish it.")
+			return p.Write(a.out, a.err)
 		},
 	}
 }

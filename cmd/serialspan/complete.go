@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // completeTimeout is how long the user may have to wait after pressing tab.
@@ -39,7 +40,7 @@ func (a *app) complete(c *cobra.Command, words completer) *cobra.Command {
 
 // suggest returns a suggestion. word and its description come from other machines.
 func suggest(word, what string) cobra.Completion {
-	return cobra.CompletionWithDesc(printable(word), printable(what))
+	return cobra.CompletionWithDesc(naming.Printable(word), naming.Printable(what))
 }
 
 // deviceNames suggests NAME. It suggests NAME@NODE if the user has typed an @, or if several

@@ -16,7 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) consoleCommand() *cobra.Command {
@@ -70,7 +72,7 @@ func (a *app) consoleCommand() *cobra.Command {
 			if len(past) > 0 {
 				fmt.Fprintf(a.out, "%s\r\n", past)
 			}
-			fmt.Fprintf(console.say, "connected to %s, %s; Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H helps\r\n", printable(stickText(port.Stick())), dash(port.Line().String()))
+			fmt.Fprintf(console.say, "connected to %s, %s; Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H helps\r\n", naming.Printable(stickText(port.Stick())), output.Dash(port.Line().String()))
 			defer fmt.Fprint(console.say, "\r\n")
 		}
 		if *echo {
@@ -97,10 +99,10 @@ func (a *app) consoleStatus(ctx context.Context, agent *client.Client, port *cli
 		}
 	}
 	known, on := port.Modem()
-	text += fmt.Sprintf("; %s, %s; open for %s, %s sent, %s received", dash(port.Line().String()), modemText(known, on),
-		since(time.Since(c.opened)), size(c.sent.Load()), size(c.received.Load()))
+	text += fmt.Sprintf("; %s, %s; open for %s, %s sent, %s received", output.Dash(port.Line().String()), modemText(known, on),
+		output.Since(time.Since(c.opened)), output.Size(c.sent.Load()), output.Size(c.received.Load()))
 	if lost := port.Losses(); lost.Gaps > 0 {
-		text += fmt.Sprintf("; %d gaps, %s lost", lost.Gaps, size(lost.FromDevice+lost.ToDevice))
+		text += fmt.Sprintf("; %d gaps, %s lost", lost.Gaps, output.Size(lost.FromDevice+lost.ToDevice))
 		if lost.Unknown {
 			text += " or more"
 		}
@@ -108,7 +110,7 @@ func (a *app) consoleStatus(ctx context.Context, agent *client.Client, port *cli
 	if note := port.Note(); note != "" {
 		text += "; " + note
 	}
-	return printable(text)
+	return naming.Printable(text)
 }
 
 // console copies between a user and a device until either ends.

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
@@ -128,15 +131,15 @@ func (f *consoleFile) send(file io.Reader, name string, total int64) (outcome st
 		took := time.Since(began)
 		switch {
 		case errors.Is(err, io.EOF):
-			return fmt.Sprintf("\r\n*** sent %s: %s in %s\r\n", printable(name), size(done), took.Round(100*time.Millisecond))
+			return fmt.Sprintf("\r\n*** sent %s: %s in %s\r\n", naming.Printable(name), output.Size(done), took.Round(100*time.Millisecond))
 		case errors.Is(err, errAborted):
-			return fmt.Sprintf("\r\n*** stopped: the device has %s of %s\r\n", size(done), size(uint64(total)))
+			return fmt.Sprintf("\r\n*** stopped: the device has %s of %s\r\n", output.Size(done), output.Size(uint64(total)))
 		case err != nil:
-			return fmt.Sprintf("\r\n*** send file %s: %s after %s\r\n", printable(name), printable(err.Error()), size(done))
+			return fmt.Sprintf("\r\n*** send file %s: %s after %s\r\n", naming.Printable(name), naming.Printable(err.Error()), output.Size(done))
 		}
 		if time.Since(shown) >= progressGap {
 			shown = time.Now()
-			fmt.Fprintf(f.say, "\r*** %s: %s of %s, %d %% ", printable(name), size(done), size(uint64(total)), done*100/uint64(max(total, 1)))
+			fmt.Fprintf(f.say, "\r*** %s: %s of %s, %d %% ", naming.Printable(name), output.Size(done), output.Size(uint64(total)), done*100/uint64(max(total, 1)))
 		}
 	}
 }

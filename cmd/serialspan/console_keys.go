@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // consoleHelp says which keys a console has.
@@ -216,7 +217,7 @@ func (k *consoleKeys) command(a action) {
 }
 
 // tell shows a line.
-func (k *consoleKeys) tell(text string) { fmt.Fprintf(k.say, "\r\n*** %s\r\n", printable(text)) }
+func (k *consoleKeys) tell(text string) { fmt.Fprintf(k.say, "\r\n*** %s\r\n", naming.Printable(text)) }
 
 // outcome shows done, or the error.
 func (k *consoleKeys) outcome(done string, err error) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // note queues an event of the port, which is then shown beside the bytes. It does not
@@ -34,7 +35,7 @@ func (c *console) showNotes(over <-chan struct{}) {
 				text = ""
 			}
 			if text != "" {
-				fmt.Fprint(c.say, begin+printable(text)+end)
+				fmt.Fprint(c.say, begin+naming.Printable(text)+end)
 			}
 		case <-over:
 			return

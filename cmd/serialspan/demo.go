@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -224,16 +225,16 @@ func (d *demo) where(kind client.Kind) string {
 func (d *demo) print(took time.Duration) {
 	w := d.app.out
 	fmt.Fprintf(w, "Three agents in this process, joined over UDP on 127.0.0.1 in %d ms:\n\n", took.Milliseconds())
-	nodes := table{header: []string{"  NODE", "ID", stateColumn, "LISTENS AT"}}
+	nodes := output.Table{Header: []string{"  NODE", "ID", output.StateColumn, "LISTENS AT"}}
 	for _, agent := range []runner{d.edge, d.cloud, d.consumer} {
 		status := agent.Status()
-		nodes.add("  "+status.Node, status.ID.Short(), string(client.NodeAlive), status.Listen)
+		nodes.Add("  "+status.Node, status.ID.Short(), string(client.NodeAlive), status.Listen)
 	}
-	list := newPage(w)
-	nodes.write(list)
-	list.write(w, d.app.err)
+	list := output.NewPage(w)
+	nodes.Write(list)
+	list.Write(w, d.app.err)
 	pty, tcp := d.where(client.KindPTY), d.where(client.KindTCP)
-	fmt.Fprintf(w, "\nThe node edge has a simulated stick, %s. On the node consumer it is\n\n  PTY  %s\n  TCP  %s\n\n", demoDevice, printable(pty), printable(tcp))
+	fmt.Fprintf(w, "\nThe node edge has a simulated stick, %s. On the node consumer it is\n\n  PTY  %s\n  TCP  %s\n\n", demoDevice, naming.Printable(pty), naming.Printable(tcp))
 	program := "serialspan"
 	if _, err := exec.LookPath(program); err != nil { // built here, not installed
 		if own, err := os.Executable(); err == nil {

@@ -186,16 +186,3 @@ func TestRoundTrips(t *testing.T) {
 		t.Errorf("a wrong answer: %v", err)
 	}
 }
-
-func TestSinceAndSize(t *testing.T) {
-	for d, want := range map[time.Duration]string{0: "0s", 59 * time.Second: "59s", time.Minute: "1m", 185 * time.Minute: "3h05m", 55 * time.Hour: "2d07h"} {
-		if have := since(d); have != want {
-			t.Errorf("%v: %s, want %s", d, have, want)
-		}
-	}
-	for n, want := range map[uint64]string{0: "0 B", 999: "999 B", 1000: "1.0 kB", 9949: "9.9 kB", 999_499: "999 kB", 999_500: "1.0 MB", 20_000_000: "20 MB", 1 << 63: "9.2 EB"} {
-		if have := size(n); have != want {
-			t.Errorf("%d: %s, want %s", n, have, want)
-		}
-	}
-}

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) detachCommand() *cobra.Command {
@@ -25,7 +26,7 @@ func (a *app) detachCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
-		fmt.Fprintf(a.out, "detached %s from %s\n", printable(attachment.Device), printable(attachment.Where))
+		fmt.Fprintf(a.out, "detached %s from %s\n", naming.Printable(attachment.Device), naming.Printable(attachment.Where))
 		if attachment.Origin == client.OriginFile {
 			a.note("it is also in the configuration file: remove it there, or it comes back when the agent restarts")
 		}

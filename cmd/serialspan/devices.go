@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 func (a *app) devicesCommand() *cobra.Command {
@@ -19,23 +20,23 @@ func (a *app) devicesCommand() *cobra.Command {
 	}.command(a)
 }
 
-func printDevices(p *page, answer client.DevicesAnswer) {
+func printDevices(p *output.Page, answer client.DevicesAnswer) {
 	if len(answer.Devices) == 0 {
-		p.note("no devices are published; \"serialspan nodes\" shows whether the other machines are there")
+		p.Note("no devices are published; \"serialspan nodes\" shows whether the other machines are there")
 	}
-	t := table{header: []string{"NAME", "NODE", "KIND", "PROFILE", stateColumn, "USER", "PRODUCT"}}
+	t := output.Table{Header: []string{"NAME", "NODE", "KIND", "PROFILE", output.StateColumn, "USER", "PRODUCT"}}
 	conflict := false
 	for _, d := range answer.Devices {
 		name := d.Name
 		if d.Conflict {
 			name, conflict = d.Name+"@"+d.Node, true
 		}
-		t.add(name, d.Node, dash(d.Kind), dash(d.Profile), d.State.String(), dash(d.User), dash(d.Product))
+		t.Add(name, d.Node, output.Dash(d.Kind), output.Dash(d.Profile), d.State.String(), output.Dash(d.User), output.Dash(d.Product))
 	}
-	t.write(p)
+	t.Write(p)
 	for _, d := range answer.Devices {
 		if (d.State == client.DeviceFault || d.State == client.DeviceInUse && d.User == "") && d.Detail != "" {
-			p.note("%s@%s: %s", d.Name, d.Node, d.Detail)
+			p.Note("%s@%s: %s", d.Name, d.Node, d.Detail)
 		}
 	}
 	var left, chosen []string
@@ -48,16 +49,16 @@ func printDevices(p *page, answer client.DevicesAnswer) {
 		}
 	}
 	if len(left) > 0 {
-		p.note("not published on this machine: %s; \"serialspan ports\" says why, and what to do", few(left))
+		p.Note("not published on this machine: %s; \"serialspan ports\" says why, and what to do", output.Few(left))
 	}
 	if len(chosen) > 0 {
-		p.note("published by command on this machine: %s; \"serialspan ports\" shows their rules", few(chosen))
+		p.Note("published by command on this machine: %s; \"serialspan ports\" shows their rules", output.Few(chosen))
 	}
 	if conflict {
-		p.note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or give it another name on its node: serialspan publish NAME --name OTHER")
+		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or give it another name on its node: serialspan publish NAME --name OTHER")
 	}
 	for _, names := range twins(answer.Devices) {
-		p.note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))
+		p.Note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))
 	}
 }
 

@@ -10,9 +10,11 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // doctorTimeout is how long the questions to the agent may take.
@@ -60,25 +62,25 @@ func (a *app) doctorCommand() *cobra.Command {
 }
 
 func (a *app) printFindings(findings []finding) error {
-	p := newPage(a.out)
+	p := output.NewPage(a.out)
 	for i, f := range findings {
 		if i > 0 {
-			fmt.Fprintln(&p.out)
+			fmt.Fprintln(&p.Out)
 		}
 		mark := ""
 		if f.Hint {
 			mark = " (hint)"
 		}
-		fmt.Fprintln(&p.out, printable(f.What+mark))
-		p.entry(len("  evidence"), "  evidence", "", f.Evidence)
+		fmt.Fprintln(&p.Out, naming.Printable(f.What+mark))
+		p.Entry(len("  evidence"), "  evidence", "", f.Evidence)
 		if f.Do != "" {
-			p.entry(len("  evidence"), "  to do", "", f.Do)
+			p.Entry(len("  evidence"), "  to do", "", f.Do)
 		}
 	}
 	if len(findings) == 0 {
-		fmt.Fprintln(&p.out, "nothing is wrong")
+		fmt.Fprintln(&p.Out, "nothing is wrong")
 	}
-	return p.write(a.out, a.err)
+	return p.Write(a.out, a.err)
 }
 
 // examine gathers the facts for diagnose, as far as possible.

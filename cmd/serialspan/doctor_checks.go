@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/configs"
 )
 
@@ -192,7 +193,7 @@ func checkNodes(p facts) []finding {
 	for _, n := range p.nodes {
 		heard := "never heard"
 		if n.Heard != nil {
-			heard = "last heard " + since(time.Duration(*n.Heard)) + " ago"
+			heard = "last heard " + output.Since(time.Duration(*n.Heard)) + " ago"
 		}
 		what := "node " + cmp.Or(n.Name, n.ID.Short())
 		switch {
@@ -218,7 +219,7 @@ func checkNodes(p facts) []finding {
 		}
 		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= oddSkew {
 			all = append(all, finding{
-				What: "clock of " + strings.TrimPrefix(what, "node "), Evidence: "off by " + signedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan works with wrong clocks, but TLS and logs of other programs need correct ones",
+				What: "clock of " + strings.TrimPrefix(what, "node "), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan works with wrong clocks, but TLS and logs of other programs need correct ones",
 				Do: "set the clock that is wrong", Hint: true,
 			})
 		}
@@ -306,7 +307,7 @@ func checkSessions(p facts) []finding {
 	var all []finding
 	for _, s := range p.sessions {
 		if s.Gaps > 0 {
-			all = append(all, finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, size(s.Lost), s.Peer), Do: "the logs of both nodes say why", Hint: true})
+			all = append(all, finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer), Do: "the logs of both nodes say why", Hint: true})
 		}
 	}
 	return all
@@ -317,7 +318,7 @@ func checkClock(p facts) []finding {
 		return nil
 	}
 	return []finding{{
-		What: "clock of this machine", Evidence: "it is " + since(p.machine.early) + " before the date of this program, so it is wrong; SerialSpan works anyway, but TLS in other programs fails",
+		What: "clock of this machine", Evidence: "it is " + output.Since(p.machine.early) + " before the date of this program, so it is wrong; SerialSpan works anyway, but TLS in other programs fails",
 		Do: "set it, or use NTP; if it is wrong again after a restart, replace the clock's battery",
 	}}
 }

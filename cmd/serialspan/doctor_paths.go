@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 // checkPaths finds paths on which small datagrams arrive and large ones get lost.
@@ -73,7 +74,7 @@ func checkFragments(p facts) []finding {
 	var all []finding
 	for l, to := range nodes {
 		all = append(all, finding{
-			What: "packet size", Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments, since the MTU on the way is %[3]d; they arrive", few(to), l.packet, l.mtu),
+			What: "packet size", Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments, since the MTU on the way is %[3]d; they arrive", output.Few(to), l.packet, l.mtu),
 			Do: "nothing, as long as they arrive; a firewall that drops fragments would lose large datagrams", Hint: true,
 		})
 	}
@@ -108,13 +109,4 @@ func checkNAT(p facts) []finding {
 		What: "router of this machine", Evidence: "it translates addresses, to a different one for each member (symmetric): " + evidence,
 		Do: fmt.Sprintf("nothing, if all paths are direct. Members behind such a router themselves are only reached through a relay; for direct paths forward UDP port %s in the router and name it in mesh.advertise", portOf(p.status.Listen)), Hint: true,
 	}}
-}
-
-// few lists the first five names and the number of the others.
-func few(names []string) string {
-	const most = 5
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 }

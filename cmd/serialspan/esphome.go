@@ -2,11 +2,14 @@ package main
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) esphomeCommand() *cobra.Command {
@@ -33,19 +36,19 @@ func (a *app) esphomeCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(answer)
 		}
-		out := newPage(a.out)
+		out := output.NewPage(a.out)
 		printESPHome(out, answer)
-		return out.write(a.out, a.err)
+		return out.Write(a.out, a.err)
 	}
 	return c
 }
 
-func printESPHome(p *page, answer client.ESPHomeAnswer) {
+func printESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 	if len(answer.Devices) == 0 {
-		p.note("no device is offered to Home Assistant; list some in the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists them")
+		p.Note("no device is offered to Home Assistant; list some in the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists them")
 		return
 	}
-	t := table{header: []string{"DEVICE", "KIND", stateColumn, "HOST", "PORT", "CLIENTS"}}
+	t := output.Table{Header: []string{"DEVICE", "KIND", output.StateColumn, "HOST", "PORT", "CLIENTS"}}
 	var offered []client.ESPHomeDevice
 	for _, d := range answer.Devices {
 		host, port := "-", "-"
@@ -58,24 +61,24 @@ func printESPHome(p *page, answer client.ESPHomeAnswer) {
 		if d.State == client.ESPHomeOffered {
 			offered = append(offered, d)
 		}
-		t.add(d.Device, dash(d.Kind), string(d.State), host, port, dash(strings.Join(d.Clients, ", ")))
+		t.Add(d.Device, output.Dash(d.Kind), string(d.State), host, port, output.Dash(strings.Join(d.Clients, ", ")))
 		switch {
 		case d.Why != "":
-			p.note("%s: %s", d.Device, d.Why)
+			p.Note("%s: %s", d.Device, d.Why)
 		case d.Hidden && d.Network == "":
-			p.note("%s: Home Assistant does not see this Z-Wave stick before its network ID is known; the agent asks the stick every 30 s while no program uses it", d.Device)
+			p.Note("%s: Home Assistant does not see this Z-Wave stick before its network ID is known; the agent asks the stick every 30 s while no program uses it", d.Device)
 		case d.Hidden:
-			p.note("%s: another program uses it, so it is not announced to Home Assistant", d.Device)
+			p.Note("%s: another program uses it, so it is not announced to Home Assistant", d.Device)
 		}
 	}
-	t.write(p)
+	t.Write(p)
 	if len(offered) == 0 {
 		return
 	}
-	fmt.Fprint(&p.out, "\nIn Home Assistant, open Settings, Devices & services. If a device is listed there as found, click Add.\n"+
+	fmt.Fprint(&p.Out, "\nIn Home Assistant, open Settings, Devices & services. If a device is listed there as found, click Add.\n"+
 		"If it is not, click Add integration, choose ESPHome, and type HOST and PORT from above.\n")
 	if answer.Key != "" {
-		fmt.Fprintf(&p.out, "When it asks for the encryption key, paste:\n\n    %s\n", printable(answer.Key))
+		fmt.Fprintf(&p.Out, "When it asks for the encryption key, paste:\n\n    %s\n", naming.Printable(answer.Key))
 	}
 	for _, kind := range [][2]string{
 		{"zwave", "Z-Wave JS UI takes this as its serial port:"},
@@ -87,10 +90,18 @@ func printESPHome(p *page, answer client.ESPHomeAnswer) {
 				continue
 			}
 			if first {
-				fmt.Fprintf(&p.out, "\n%s\n\n", printable(kind[1]))
+				fmt.Fprintf(&p.Out, "\n%s\n\n", naming.Printable(kind[1]))
 				first = false
 			}
-			fmt.Fprintf(&p.out, "    %s  %s\n", printable(d.Device), printable(d.URL))
+			fmt.Fprintf(&p.Out, "    %s  %s\n", naming.Printable(d.Device), naming.Printable(d.URL))
 		}
 	}
+}
+
+// yamlWord returns a name or NAME@NODE as it is, and any other text in YAML's quotes.
+func yamlWord(text string) string {
+	if naming.Valid(strings.Replace(text, "@", "-", 1)) && !strings.HasPrefix(text, "@") {
+		return text
+	}
+	return strconv.Quote(text)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 func (a *app) eventsCommand() *cobra.Command {
@@ -38,7 +39,7 @@ func (a *app) eventsCommand() *cobra.Command {
 		}
 		return a.client().FollowEvents(c.Context(), device, func(line []byte) error {
 			if *asJSON {
-				_, err := fmt.Fprintf(escaping{a.out}, "%s\n", line)
+				_, err := fmt.Fprintf(output.Escaping(a.out), "%s\n", line)
 				return err
 			}
 			var answer client.EventsAnswer
@@ -53,7 +54,7 @@ func (a *app) eventsCommand() *cobra.Command {
 
 // printEvents prints a line for each event.
 func (a *app) printEvents(events []client.Event) error {
-	p := newPage(a.out)
+	p := output.NewPage(a.out)
 	for _, e := range events {
 		text, state := e.Text, ""
 		if e.Times > 1 {
@@ -62,7 +63,7 @@ func (a *app) printEvents(events []client.Event) error {
 		if e.Wrong {
 			state = string(client.NodeDead)
 		}
-		p.entry(len(time.Stamp), time.Now().Add(-time.Duration(e.Ago)).Format(time.Stamp), state, text)
+		p.Entry(len(time.Stamp), time.Now().Add(-time.Duration(e.Ago)).Format(time.Stamp), state, text)
 	}
-	return p.write(a.out, a.err)
+	return p.Write(a.out, a.err)
 }

@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 // group is a group of commands in the help, in the order in which people need them.
@@ -17,55 +19,55 @@ type group struct {
 
 // printHelp shows what a command does and how to use it, at any width of the terminal.
 func (a *app) printHelp(c *cobra.Command, groups []group) {
-	p := newPage(a.out)
-	p.columns = min(cmp.Or(p.columns, textColumns), textColumns)
+	p := output.NewPage(a.out)
+	p.Columns = min(cmp.Or(p.Columns, output.TextColumns), output.TextColumns)
 	for paragraph := range strings.SplitSeq(strings.TrimSpace(cmp.Or(c.Long, c.Short)), "\n\n") {
-		p.paragraph(paragraph)
-		fmt.Fprintln(&p.out)
+		addParagraph(p, paragraph)
+		fmt.Fprintln(&p.Out)
 	}
-	fmt.Fprintln(&p.out, "Usage")
+	fmt.Fprintln(&p.Out, "Usage")
 	if c.Runnable() {
-		p.entry(0, "", "", c.UseLine())
+		p.Entry(0, "", "", c.UseLine())
 	}
 	if c.HasAvailableSubCommands() {
-		p.entry(0, "", "", c.CommandPath()+" COMMAND")
+		p.Entry(0, "", "", c.CommandPath()+" COMMAND")
 	}
 	if len(c.Aliases) > 0 {
-		p.entry(0, "", "", "or shorter: "+strings.Join(c.Aliases, ", "))
+		p.Entry(0, "", "", "or shorter: "+strings.Join(c.Aliases, ", "))
 	}
 	if c.HasExample() {
-		fmt.Fprintf(&p.out, "\nExamples\n%s\n", c.Example)
+		fmt.Fprintf(&p.Out, "\nExamples\n%s\n", c.Example)
 	}
 	if c.HasParent() {
 		groups = []group{{"Commands", c.Commands()}}
 	}
 	for _, g := range groups {
-		p.commands(g)
+		addCommands(p, g)
 	}
-	p.flags("Options", c.LocalFlags().FlagUsages())
+	addFlags(p, "Options", c.LocalFlags().FlagUsages())
 	if c.HasParent() {
-		fmt.Fprintln(&p.out)
-		p.say("--config and --socket choose the agent, as \"%s --help\" explains.", c.Root().Name())
+		fmt.Fprintln(&p.Out)
+		p.Say("--config and --socket choose the agent, as \"%s --help\" explains.", c.Root().Name())
 	} else {
-		fmt.Fprintln(&p.out)
-		p.say("\"%s COMMAND --help\" explains a command.", c.Name())
+		fmt.Fprintln(&p.Out)
+		p.Say("\"%s COMMAND --help\" explains a command.", c.Name())
 	}
-	_ = p.write(a.out, a.err)
+	_ = p.Write(a.out, a.err)
 }
 
-// paragraph adds a paragraph. It breaks the lines anew if one is too long. Shorter lines,
+// addParagraph adds a paragraph. It breaks the lines anew if one is too long. Shorter lines,
 // as in a table of keys, stay as they are.
-func (p *page) paragraph(text string) {
+func addParagraph(p *output.Page, text string) {
 	for line := range strings.SplitSeq(text, "\n") {
-		if utf8.RuneCountInString(line) > textColumns {
-			p.say("%s", strings.ReplaceAll(text, "\n", " "))
+		if utf8.RuneCountInString(line) > output.TextColumns {
+			p.Say("%s", strings.ReplaceAll(text, "\n", " "))
 			return
 		}
 	}
-	fmt.Fprintln(&p.out, text)
+	fmt.Fprintln(&p.Out, text)
 }
 
-func (p *page) commands(g group) {
+func addCommands(p *output.Page, g group) {
 	width := 0
 	for _, c := range g.commands {
 		if c.IsAvailableCommand() {
@@ -75,16 +77,16 @@ func (p *page) commands(g group) {
 	if width == 0 {
 		return
 	}
-	fmt.Fprintln(&p.out, "\n"+g.title)
+	fmt.Fprintln(&p.Out, "\n"+g.title)
 	for _, c := range g.commands {
 		if c.IsAvailableCommand() {
-			p.entry(width, "  "+c.Name(), "", c.Short)
+			p.Entry(width, "  "+c.Name(), "", c.Short)
 		}
 	}
 }
 
-// flags adds the flags. usages is the text of pflag, with lines "-s, --name value   usage".
-func (p *page) flags(title, usages string) {
+// addFlags adds the flags. usages is the text of pflag, with lines "-s, --name value   usage".
+func addFlags(p *output.Page, title, usages string) {
 	if usages == "" {
 		return
 	}
@@ -97,8 +99,8 @@ func (p *page) flags(title, usages string) {
 		names, texts = append(names, name), append(texts, strings.TrimSpace(text))
 		width = max(width, len(name))
 	}
-	fmt.Fprintln(&p.out, "\n"+title)
+	fmt.Fprintln(&p.Out, "\n"+title)
 	for i, name := range names {
-		p.entry(width, name, "", texts[i])
+		p.Entry(width, name, "", texts[i])
 	}
 }

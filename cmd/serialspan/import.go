@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/ser2net"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -114,15 +115,15 @@ func readSer2net(args []string) (path string, data []byte, err error) {
 
 // printImport shows the old and the new names side by side.
 func (a *app) printImport(imported ser2net.Import, to string) error {
-	t := table{header: []string{"SER2NET", "ITS PORT", "DEVICE", "NOW AT"}}
+	t := output.Table{Header: []string{"SER2NET", "ITS PORT", "DEVICE", "NOW AT"}}
 	for _, m := range imported.Moves {
-		t.add(m.Was, m.Port, dash(m.Device), dash(m.Now))
+		t.Add(m.Was, m.Port, output.Dash(m.Device), output.Dash(m.Now))
 	}
-	p := newPage(a.out)
-	t.write(p)
-	fmt.Fprintf(&p.out, "\nadded to %s, with a comment for what has no equivalent\n", printable(to))
+	p := output.NewPage(a.out)
+	t.Write(p)
+	fmt.Fprintf(&p.Out, "\nadded to %s, with a comment for what has no equivalent\n", naming.Printable(to))
 	if imported.HasAttachments() {
-		fmt.Fprintln(&p.out, "ser2net still uses the devices and the ports; stop it for good:\n  systemctl disable --now ser2net")
+		fmt.Fprintln(&p.Out, "ser2net still uses the devices and the ports; stop it for good:\n  systemctl disable --now ser2net")
 	}
-	return p.write(a.out, a.err)
+	return p.Write(a.out, a.err)
 }

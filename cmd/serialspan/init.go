@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -43,12 +44,12 @@ func (a *app) initCommand() *cobra.Command {
 		fmt.Fprintf(a.out, `made a cluster; this machine is its first member, %q
   configuration  %s
   secret         %s (%s)
-`, s.name, printable(s.configFile()), printable(s.secretFile()), secret.Fingerprint())
+`, s.name, naming.Printable(s.configFile()), naming.Printable(s.secretFile()), secret.Fingerprint())
 		if !hasPublicAddress(ownAddresses()) {
-			p := newPage(a.out)
-			fmt.Fprintln(&p.out)
-			p.say("This machine has no public address, so only machines in the same network can reach it. If all your machines are in this network, that is fine. If not, run \"serialspan init\" on a machine with a public address instead, such as a cloud server, and join from here. Or let your router forward UDP port %d to this machine.", configs.DefaultPort)
-			if err := p.write(a.out, a.err); err != nil {
+			p := output.NewPage(a.out)
+			fmt.Fprintln(&p.Out)
+			p.Say("This machine has no public address, so only machines in the same network can reach it. If all your machines are in this network, that is fine. If not, run \"serialspan init\" on a machine with a public address instead, such as a cloud server, and join from here. Or let your router forward UDP port %d to this machine.", configs.DefaultPort)
+			if err := p.Write(a.out, a.err); err != nil {
 				return err
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -29,16 +30,16 @@ func (a *app) inviteCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.InvitationAnswer{API: client.Version, Invitation: made})
 		}
-		p := newPage(a.out)
-		p.say("run this on the other machine, as root and within %d minutes:", int(time.Duration(made.Lifetime).Minutes()))
-		fmt.Fprintf(&p.out, "\n  serialspan join %s\n\n", naming.ShellWord(made.Code))
+		p := output.NewPage(a.out)
+		p.Say("run this on the other machine, as root and within %d minutes:", int(time.Duration(made.Lifetime).Minutes()))
+		fmt.Fprintf(&p.Out, "\n  serialspan join %s\n\n", naming.ShellWord(made.Code))
 		if !made.Public {
-			p.say("This machine has no public address, so the other one has to be in the same network. If it is elsewhere, run \"serialspan invite\" on a member with a public address.")
+			p.Say("This machine has no public address, so the other one has to be in the same network. If it is elsewhere, run \"serialspan invite\" on a member with a public address.")
 		}
 		for _, note := range made.Notes {
-			p.say("%s", note)
+			p.Say("%s", note)
 		}
-		return p.write(a.out, a.err)
+		return p.Write(a.out, a.err)
 	}
 	return c
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
@@ -80,7 +81,7 @@ func (a *app) joinCommand() *cobra.Command {
 		fmt.Fprintf(a.out, `this machine is a member of the cluster now, as %q
   configuration  %s
   secret         %s (%s)
-`, j.name, printable(j.configFile()), printable(j.secretFile()), secret.Fingerprint())
+`, j.name, naming.Printable(j.configFile()), naming.Printable(j.secretFile()), secret.Fingerprint())
 		return j.run(c.Context(), othersSeen())
 	}
 	return c

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // The files of the state directory that hold statements about the members of one cluster.
@@ -73,7 +74,7 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 		j.note("this machine keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
 	}
 	if !moves && !behind {
-		fmt.Fprintf(j.out, "this machine now joins through %s too; a running agent tries it at once\n", printable(address))
+		fmt.Fprintf(j.out, "this machine now joins through %s too; a running agent tries it at once\n", naming.Printable(address))
 		return nil
 	}
 	fmt.Fprintf(j.out, "this machine is a member of the cluster now, as %q; it has left its former cluster\n", config.Node.Name)
@@ -95,7 +96,7 @@ func (j *joining) askToLeave(ctx context.Context, have identity.Secret) error {
 	if !terminal.Is(j.in) {
 		return client.Errorf(client.Exists, "give --leave to leave that one; the same invitation or secret still works here", "join: this machine is in another cluster, %s", have.Fingerprint())
 	}
-	if yes, err := j.confirm(ctx, "this machine is in another cluster, "+have.Fingerprint()+". Leave that one? [y/N] ", false); err != nil || !yes {
+	if yes, err := j.streams().Confirm(ctx, "this machine is in another cluster, "+have.Fingerprint()+". Leave that one? [y/N] ", false); err != nil || !yes {
 		return cmp.Or(err, error(client.Errorf(client.Exists, "the same invitation or secret still works here", "join: nothing was changed")))
 	}
 	return nil

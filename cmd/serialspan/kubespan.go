@@ -7,15 +7,16 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 // printKubeSpan prints the state of this machine's KubeSpan, for status.
-func printKubeSpan(p *page, k *client.KubeSpan) {
+func printKubeSpan(p *output.Page, k *client.KubeSpan) {
 	if !k.Present {
-		p.line("kubespan", "not used: %s", k.Detail)
+		p.Line("kubespan", "not used: %s", k.Detail)
 		return
 	}
-	p.line("kubespan", "%s, link %d, MTU %d", k.Address, k.Link, k.MTU)
+	p.Line("kubespan", "%s, link %d, MTU %d", k.Address, k.Link, k.MTU)
 	if k.Rights != addressOnly {
 		alive := 0
 		for _, peer := range k.Peers {
@@ -23,11 +24,11 @@ func printKubeSpan(p *page, k *client.KubeSpan) {
 				alive++
 			}
 		}
-		p.line("span rights", "%s: %d of %d peers are heard", k.Rights, alive, len(k.Peers))
+		p.Line("span rights", "%s: %d of %d peers are heard", k.Rights, alive, len(k.Peers))
 	} else {
-		p.line("span rights", "%s: %s", k.Rights, cmp.Or(k.Detail, "its peers are not known"))
+		p.Line("span rights", "%s: %s", k.Rights, cmp.Or(k.Detail, "its peers are not known"))
 	}
-	p.line("span bypass", "%s", map[string]string{
+	p.Line("span bypass", "%s", map[string]string{
 		"mark":  "mark 0x20: if KubeSpan fails, the tunnel goes around it",
 		"relay": "no right to set marks: if KubeSpan fails, a relay outside of it is used",
 	}[k.Bypass])
@@ -94,7 +95,7 @@ func checkKubeSpanPeers(k *client.KubeSpan) []finding {
 		what := "KubeSpan peer " + cmp.Or(peer.Node, peer.Address.String())
 		where := "no endpoint is known"
 		if peer.Endpoint != "" {
-			where = fmt.Sprintf("endpoint %s (%s), %s received, %s sent", peer.Endpoint, peer.Class, size(peer.Received), size(peer.Sent))
+			where = fmt.Sprintf("endpoint %s (%s), %s received, %s sent", peer.Endpoint, peer.Class, output.Size(peer.Received), output.Size(peer.Sent))
 		}
 		if peer.State == "silent" {
 			all = append(all, finding{

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 // wellSpan is a KubeSpan with a member and another node in it.
@@ -64,11 +65,11 @@ func TestPrintKubeSpan(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			k := wellSpan()
 			test.edit(k)
-			var p page
+			var p output.Page
 			printAgent(&p, client.Status{KubeSpan: k})
 			for _, want := range test.want {
-				if !strings.Contains(p.out.String(), want) {
-					t.Errorf("no %q in\n%s", want, p.out.String())
+				if !strings.Contains(p.Out.String(), want) {
+					t.Errorf("no %q in\n%s", want, p.Out.String())
 				}
 			}
 		})

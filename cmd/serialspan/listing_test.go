@@ -104,7 +104,7 @@ func TestWatchTerminal(t *testing.T) {
 		t.Errorf("drew over it %q", second)
 	}
 	for line := range strings.Lines(second) {
-		for _, escape := range []string{"\x1b[H", "\x1b[K", "\x1b[J", green, yellow, red, plain} {
+		for _, escape := range []string{"\x1b[H", "\x1b[K", "\x1b[J", "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[0m"} {
 			line = strings.ReplaceAll(line, escape, "")
 		}
 		if utf8.RuneCountInString(strings.TrimRight(line, "\r\n")) > 64 && strings.HasPrefix(line, "NAME") {
@@ -114,39 +114,6 @@ func TestWatchTerminal(t *testing.T) {
 	cancel()
 	if code := <-ended; code != 0 {
 		t.Errorf("exit %d", code)
-	}
-}
-
-func TestNoColour(t *testing.T) {
-	_, program := terminaltest.Open(t)
-	t.Setenv("TERM", "xterm")
-	for _, test := range []struct {
-		noColor, term string
-		w             io.Writer
-		want          bool
-	}{
-		{"", "xterm", program, true}, {"1", "xterm", program, false}, {"", "dumb", program, false}, {"", "xterm", &buffer{}, false},
-	} {
-		t.Setenv("NO_COLOR", test.noColor)
-		t.Setenv("TERM", test.term)
-		if p := newPage(test.w); p.colour != test.want {
-			t.Errorf("%+v: %v", test, p.colour)
-		}
-	}
-}
-
-// TestRedrawFitsRows: a list that is longer than the terminal does not scroll.
-func TestRedrawFitsRows(t *testing.T) {
-	p := &page{rows: 5}
-	for range 20 {
-		p.line("a", "b")
-	}
-	var out buffer
-	if err := p.redraw(&out, true); err != nil {
-		t.Fatal(err)
-	}
-	if lines := strings.Count(out.String(), "\n"); lines != 4 || !strings.Contains(out.String(), "… 17 more lines") {
-		t.Errorf("%d lines: %q", lines, out.String())
 	}
 }
 

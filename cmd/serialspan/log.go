@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/configs"
 )
 
@@ -19,7 +20,7 @@ func newLogger(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Log
 		return nil, fmt.Errorf("read log level: %w", err)
 	}
 	level.Set(start)
-	w = escaping{w}
+	w = output.Escaping(w)
 	options := slog.HandlerOptions{Level: level}
 	if config.Format == "json" {
 		return slog.New(&pacedHandler{slog.NewJSONHandler(w, &options), new(pace)}), nil

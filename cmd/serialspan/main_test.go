@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -21,7 +20,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal/terminaltest"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -431,30 +429,6 @@ func TestSecretNew(t *testing.T) {
 	}
 	if r := command(t, "", "secret", "new", file); r.code == 0 {
 		t.Error("overwrote a secret")
-	}
-}
-
-func TestTableFitsTerminal(t *testing.T) {
-	person, program := terminaltest.Open(t)
-	terminaltest.Resize(t, program, 40)
-	table := table{header: []string{"NAME", "NODE"}}
-	table.add(strings.Repeat("x", 60), "bad\x1b[31m\nnode")
-	shown := newPage(program)
-	table.write(shown)
-	shown.write(program, io.Discard)
-	seen := make([]byte, 1000)
-	var all string
-	for strings.Count(all, "\n") < 2 {
-		n, err := person.Read(seen)
-		if err != nil {
-			t.Fatal(err)
-		}
-		all += string(seen[:n])
-	}
-	for line := range strings.Lines(all) {
-		if utf8.RuneCountInString(strings.TrimRight(line, "\r\n")) > 40 || strings.Contains(line, "\x1b") {
-			t.Errorf("line %q", line)
-		}
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) monitorCommand() *cobra.Command {
@@ -96,7 +98,7 @@ func printRecords(to io.Writer, hex bool, timeOf func(capture.Event) string) fun
 		switch {
 		case sign == "":
 			if text := eventText(e); text != "" {
-				fmt.Fprintf(out, "%s - %s\n", at, printable(text))
+				fmt.Fprintf(out, "%s - %s\n", at, naming.Printable(text))
 			}
 		case !hex:
 			text := strconv.QuoteToASCII(string(e.Data))
@@ -130,16 +132,16 @@ func eventText(e capture.Event) string {
 	case capture.Line:
 		return "line " + e.Text
 	case capture.Modem:
-		return fmt.Sprintf("modem on: %s; off: %s", dash(e.On.String()), dash((e.Mask &^ e.On).String()))
+		return fmt.Sprintf("modem on: %s; off: %s", output.Dash(e.On.String()), output.Dash((e.Mask &^ e.On).String()))
 	case capture.Gap:
 		from := map[capture.Kind]string{capture.FromDevice: "from the device", capture.ToDevice: "to the device"}[e.Direction]
 		switch {
 		case e.Unknown && e.Lost == 0:
 			return "gap " + from + " of unknown size"
 		case e.Unknown:
-			return fmt.Sprintf("gap %s of %s or more", from, size(e.Lost))
+			return fmt.Sprintf("gap %s of %s or more", from, output.Size(e.Lost))
 		}
-		return fmt.Sprintf("gap %s of %s", from, size(e.Lost))
+		return fmt.Sprintf("gap %s of %s", from, output.Size(e.Lost))
 	case capture.Purge:
 		var what []string
 		if e.Bits&1 != 0 {

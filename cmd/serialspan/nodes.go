@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 func (a *app) nodesCommand() *cobra.Command {
@@ -24,32 +25,32 @@ func (a *app) nodesCommand() *cobra.Command {
 	return c
 }
 
-func printNodes(p *page, answer client.NodesAnswer) {
-	t := table{header: []string{"NAME", "ID", stateColumn, "PATH", "ENDPOINT", "RTT", "SKEW", "VERSION", "HEARD"}}
+func printNodes(p *output.Page, answer client.NodesAnswer) {
+	t := output.Table{Header: []string{"NAME", "ID", output.StateColumn, "PATH", "ENDPOINT", "RTT", "SKEW", "VERSION", "HEARD"}}
 	// Only with losses: the other columns need the width of 80.
 	lossy := slices.ContainsFunc(answer.Nodes, func(n client.Node) bool { return n.Lost != client.Loss{} })
 	if lossy {
-		t.header = append(t.header, "LOST")
+		t.Header = append(t.Header, "LOST")
 	}
 	for _, n := range answer.Nodes {
 		skew, heard := "-", "-"
 		if n.Skew != nil {
-			skew = signedSkew(time.Duration(*n.Skew))
+			skew = output.SignedSkew(time.Duration(*n.Skew))
 		}
 		if n.Heard != nil {
-			heard = since(time.Duration(*n.Heard))
+			heard = output.Since(time.Duration(*n.Heard))
 		}
-		path := dash(n.Path)
+		path := output.Dash(n.Path)
 		if n.Self {
 			path = "self"
 		}
-		row := []string{n.Name, n.ID.Short(), string(n.State), path, dash(n.Endpoint), rtt(n.RTT), skew, dash(n.Version), heard}
+		row := []string{n.Name, n.ID.Short(), string(n.State), path, output.Dash(n.Endpoint), rtt(n.RTT), skew, output.Dash(n.Version), heard}
 		if lossy {
 			row = append(row, lost(n.Lost))
 		}
-		t.add(row...)
+		t.Add(row...)
 	}
-	t.write(p)
+	t.Write(p)
 }
 
 // lost writes the worse of both directions.
@@ -58,29 +59,4 @@ func lost(l client.Loss) string {
 		return fmt.Sprintf("%d%%", percent)
 	}
 	return "-"
-}
-
-// signedSkew writes how far a wall clock is ahead (+) or behind (-): "+0.2s", "-3h", "-10y".
-func signedSkew(skew time.Duration) string {
-	sign := "+"
-	if skew < 0 {
-		sign = "-"
-	}
-	const day, year = 24 * time.Hour, 8766 * time.Hour
-	switch d := skew.Abs(); {
-	case d < 50*time.Millisecond:
-		return "0.0s"
-	case d < 10*time.Second:
-		return fmt.Sprintf("%s%.1fs", sign, d.Seconds())
-	case d < 2*time.Minute:
-		return fmt.Sprintf("%s%.0fs", sign, d.Seconds())
-	case d < 2*time.Hour:
-		return fmt.Sprintf("%s%.0fm", sign, d.Minutes())
-	case d < 2*day:
-		return fmt.Sprintf("%s%.0fh", sign, d.Hours())
-	case d < year:
-		return fmt.Sprintf("%s%dd", sign, d/day)
-	default:
-		return fmt.Sprintf("%s%dy", sign, (d+year/2)/year)
-	}
 }

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
@@ -67,7 +69,7 @@ func (a *app) printPong(p client.Pong, asJSON bool) error {
 	if asJSON {
 		data, err := json.Marshal(client.PingAnswer{API: client.Version, Pong: p})
 		if err == nil {
-			_, err = fmt.Fprintf(escaping{a.out}, "%s\n", data)
+			_, err = fmt.Fprintf(output.Escaping(a.out), "%s\n", data)
 		}
 		return err
 	}
@@ -79,7 +81,7 @@ func (a *app) printPong(p client.Pong, asJSON bool) error {
 	if p.Lost != (client.Loss{}) {
 		loss = fmt.Sprintf("  lost: %d%% to it, %d%% from it", p.Lost.To, p.Lost.From)
 	}
-	_, err := fmt.Fprintf(a.out, "%s  %.2f ms  %s  %s%s\n", printable(p.Node), p.RTT, printable(way), printable(skewText(time.Duration(p.Skew))), printable(loss))
+	_, err := fmt.Fprintf(a.out, "%s  %.2f ms  %s  %s%s\n", naming.Printable(p.Node), p.RTT, naming.Printable(way), naming.Printable(skewText(time.Duration(p.Skew))), naming.Printable(loss))
 	return err
 }
 
@@ -89,7 +91,7 @@ func skewText(skew time.Duration) string {
 	case skew.Abs() < time.Second:
 		return "clocks agree"
 	case skew < 0:
-		return "its clock is " + since(-skew) + " behind"
+		return "its clock is " + output.Since(-skew) + " behind"
 	}
-	return "its clock is " + since(skew) + " ahead"
+	return "its clock is " + output.Since(skew) + " ahead"
 }

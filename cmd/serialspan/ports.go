@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -36,40 +37,40 @@ func (a *app) portsCommand() *cobra.Command {
 	return c
 }
 
-func printPorts(p *page, answer client.PortsAnswer) {
-	t := table{header: []string{"PORT", "DEVICE", "USED BY", "PRODUCT"}}
+func printPorts(p *output.Page, answer client.PortsAnswer) {
+	t := output.Table{Header: []string{"PORT", "DEVICE", "USED BY", "PRODUCT"}}
 	var rules, empty []string
 	for _, one := range answer.Ports {
 		if one.Skip != "" && one.Next+one.Device == "" {
 			empty = append(empty, one.Path) // a machine may have 32 placeholders
 			continue
 		}
-		t.add(one.Path, dash(one.Device), dash(one.User), dash(productOf(one)))
+		t.Add(one.Path, output.Dash(one.Device), output.Dash(one.User), output.Dash(productOf(one)))
 		if one.Rule != "" {
 			rules = append(rules, one.Rule)
 		}
 	}
-	t.write(p)
+	t.Write(p)
 	if len(rules) > 0 {
-		fmt.Fprintf(&p.out, "\npublished by command; to write this into the configuration instead, add below devices.rules:\n")
+		fmt.Fprintf(&p.Out, "\npublished by command; to write this into the configuration instead, add below devices.rules:\n")
 		for _, rule := range rules {
-			fmt.Fprintf(&p.out, "    %s\n", printable(rule))
+			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(rule))
 		}
 	}
 	for _, one := range answer.Ports {
 		switch {
 		case one.Why == "" || one.Skip != "" && one.Next+one.Device == "":
 		case one.Device == "" && answer.Unasked == "":
-			p.note("%s is not published: %s", filepath.Base(one.Path), whyAndNext(one))
+			p.Note("%s is not published: %s", filepath.Base(one.Path), whyAndNext(one))
 		default:
-			p.note("%s: %s", filepath.Base(one.Path), whyAndNext(one))
+			p.Note("%s: %s", filepath.Base(one.Path), whyAndNext(one))
 		}
 	}
 	if len(empty) > 0 {
-		p.note("%s: no hardware is connected to them", few(empty))
+		p.Note("%s: no hardware is connected to them", output.Few(empty))
 	}
 	if answer.Unasked != "" {
-		p.note("whether they are published is not known: %s", answer.Unasked)
+		p.Note("whether they are published is not known: %s", answer.Unasked)
 	}
 }
 
@@ -129,7 +130,7 @@ func (a *app) publishCommand() *cobra.Command {
 		if port.Device == "" {
 			return client.Errorf(client.Failed, port.Next, "publish %s: %s", port.Path, port.Why)
 		}
-		fmt.Fprintf(a.out, "published %s as %s\n", printable(port.Path), printable(port.Device))
+		fmt.Fprintf(a.out, "published %s as %s\n", naming.Printable(port.Path), naming.Printable(port.Device))
 		if port.Why != "" {
 			a.note("%s", whyAndNext(port))
 		}
@@ -158,10 +159,10 @@ func (a *app) unpublishCommand() *cobra.Command {
 			return a.printJSON(client.PortAnswer{API: client.Version, SerialPort: port})
 		}
 		if port.Device != "" {
-			fmt.Fprintf(a.out, "%s is published as %s again, by %s\n", printable(port.Path), printable(port.Device), printable(port.By))
+			fmt.Fprintf(a.out, "%s is published as %s again, by %s\n", naming.Printable(port.Path), naming.Printable(port.Device), naming.Printable(port.By))
 			return nil
 		}
-		fmt.Fprintf(a.out, "unpublished %s\n", printable(port.Path))
+		fmt.Fprintf(a.out, "unpublished %s\n", naming.Printable(port.Path))
 		a.note("attachments of this device wait until you run \"serialspan publish %s\"", naming.ShellWord(filepath.Base(port.Path)))
 		return nil
 	}

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) nodesRemoveCommand() *cobra.Command {
@@ -34,7 +35,7 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			sure, err := a.confirm(c.Context(), "remove "+who+" from the cluster, for good? [y/N] ", false)
+			sure, err := a.streams().Confirm(c.Context(), "remove "+who+" from the cluster, for good? [y/N] ", false)
 			if !sure || err != nil {
 				return err
 			}
@@ -46,7 +47,7 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.RemovalAnswer{API: client.Version, Removal: removal})
 		}
-		fmt.Fprintf(a.out, "removed %s (%s)\n", printable(cmp.Or(removal.Node, removal.ID.Short())), removal.ID)
+		fmt.Fprintf(a.out, "removed %s (%s)\n", naming.Printable(cmp.Or(removal.Node, removal.ID.Short())), removal.ID)
 		if removal.Everywhere {
 			fmt.Fprintln(a.out, "all members that list this node in cluster.admins remove it too")
 		}
@@ -76,22 +77,7 @@ func (a *app) nodeText(ctx context.Context, name string) (string, error) {
 	}
 	text := fmt.Sprintf("%s (%s)", seen.Nodes[i].Name, seen.Nodes[i].ID.Short())
 	if len(devices) > 0 {
-		text += " with its " + few(devices)
+		text += " with its " + output.Few(devices)
 	}
 	return text, nil
-}
-
-// confirm asks the user. otherwise is the answer if the user only presses Enter.
-func (a *app) confirm(ctx context.Context, question string, otherwise bool) (bool, error) {
-	answer, err := terminal.Ask(ctx, a.in, a.err, printable(question))
-	if err != nil {
-		return false, err
-	}
-	switch strings.ToLower(strings.TrimSpace(answer)) {
-	case "":
-		return otherwise, nil
-	case "y", "yes":
-		return true, nil
-	}
-	return false, nil
 }

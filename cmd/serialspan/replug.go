@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) replugCommand() *cobra.Command {
@@ -20,7 +22,7 @@ func (a *app) replugCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		fmt.Fprintf(a.out, "replugged %s\n", printable(args[0]))
+		fmt.Fprintf(a.out, "replugged %s\n", naming.Printable(args[0]))
 		if note != "" {
 			a.note("%s", note)
 		}

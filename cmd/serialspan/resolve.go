@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) resolveCommand() *cobra.Command {
@@ -45,7 +46,7 @@ func (a *app) printDevice(d client.Device) {
 		{"line", d.Line}, {"hardware", hardware}, {"profile", d.Profile}, {"resets", resets(d)}, {"detail", d.Detail},
 	} {
 		if line[1] != "" {
-			fmt.Fprintf(a.out, "%-13s %s\n", printable(line[0]), printable(line[1]))
+			fmt.Fprintf(a.out, "%-13s %s\n", naming.Printable(line[0]), naming.Printable(line[1]))
 		}
 	}
 }

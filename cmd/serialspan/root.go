@@ -13,8 +13,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // app is one run of the program. Tests exchange its streams and functions.
@@ -68,8 +70,8 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if text, meant, ok := strings.Cut(err.Error(), "\n\nDid you mean this?\n"); ok && !a.ran {
 		err = errors.New(text + "; did you mean " + strings.Join(strings.Fields(meant), " or ") + "?")
 	}
-	for _, line := range errorLines(err) {
-		fmt.Fprintln(a.err, "serialspan: "+printable(strings.TrimSpace(line)))
+	for _, line := range output.ErrorLines(err) {
+		fmt.Fprintln(a.err, "serialspan: "+naming.Printable(strings.TrimSpace(line)))
 	}
 	if !a.ran {
 		fmt.Fprintf(a.err, "serialspan: %q shows how to use it\n", command.CommandPath()+" --help")
@@ -145,3 +147,9 @@ func oneArg(what string) cobra.PositionalArgs {
 		return wrongUsage("%s: one at a time; write %s", c.Name(), what)
 	}
 }
+
+// streams returns the standard streams of this run.
+func (a *app) streams() output.Streams { return output.Streams{In: a.in, Out: a.out, Err: a.err} }
+
+// note writes a note to standard error.
+func (a *app) note(format string, args ...any) { a.streams().Note(format, args...) }

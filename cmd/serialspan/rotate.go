@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // rotatePoll is how often the agent is asked for the progress.
@@ -67,7 +68,7 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 		r := status.Key.Rotation
 		for _, node := range r.Has {
 			if !said[node] && !quiet {
-				fmt.Fprintf(a.out, "%s has it\n", printable(node))
+				fmt.Fprintf(a.out, "%s has it\n", naming.Printable(node))
 			}
 			said[node] = true
 		}
@@ -85,7 +86,7 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 func (a *app) printRotated(key client.Key) {
 	r := key.Rotation
 	for _, m := range r.Missing {
-		fmt.Fprintf(a.out, "%s does not have it: %s\n", printable(m.Node), printable(m.Why))
+		fmt.Fprintf(a.out, "%s does not have it: %s\n", naming.Printable(m.Node), naming.Printable(m.Why))
 	}
 	if r.Phase == "overtaken" {
 		fmt.Fprintf(a.out, "another member rotated at the same time, and its key is valid: key %d is in use\n", key.Number)

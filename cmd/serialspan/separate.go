@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) separateCommand() *cobra.Command {
@@ -47,7 +48,7 @@ func (a *app) separateCommand() *cobra.Command {
 		if done.Node = now.Node; *asJSON {
 			return a.printJSON(done)
 		}
-		fmt.Fprintf(a.out, "this machine is a node of its own now: %s (%s)\n", printable(now.Node), now.ID)
+		fmt.Fprintf(a.out, "this machine is a node of its own now: %s (%s)\n", naming.Printable(now.Node), now.ID)
 		for _, note := range done.Notes {
 			a.note("%s", note)
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 func (a *app) sessionsCommand() *cobra.Command {
@@ -21,15 +22,15 @@ func (a *app) sessionsCommand() *cobra.Command {
 	}.command(a)
 }
 
-func printSessions(p *page, answer client.SessionsAnswer) {
+func printSessions(p *output.Page, answer client.SessionsAnswer) {
 	if len(answer.Sessions) == 0 {
-		p.note("nobody uses a device of this machine, and this machine uses none")
+		p.Note("nobody uses a device of this machine, and this machine uses none")
 	}
-	t := table{header: []string{"ID", "DEVICE", "ROLE", "PEER", stateColumn, "SINCE", "SENT", "RECEIVED", "RTT", "RESUMED", "GAPS"}}
+	t := output.Table{Header: []string{"ID", "DEVICE", "ROLE", "PEER", output.StateColumn, "SINCE", "SENT", "RECEIVED", "RTT", "RESUMED", "GAPS"}}
 	for _, s := range answer.Sessions {
-		t.add(cut(s.ID, 8), s.Device, s.Role, s.Peer, s.State, since(time.Duration(s.Since)), size(s.Sent), size(s.Received), rtt(s.RTT), fmt.Sprint(s.Resumed), gaps(s.Gaps, s.Lost))
+		t.Add(output.Cut(s.ID, 8), s.Device, s.Role, s.Peer, s.State, output.Since(time.Duration(s.Since)), output.Size(s.Sent), output.Size(s.Received), rtt(s.RTT), fmt.Sprint(s.Resumed), gaps(s.Gaps, s.Lost))
 	}
-	t.write(p)
+	t.Write(p)
 }
 
 // rtt writes a round trip of so many milliseconds.
@@ -45,5 +46,5 @@ func gaps(n int, lost uint64) string {
 	if n == 0 {
 		return "0"
 	}
-	return fmt.Sprintf("%d (%s)", n, size(lost))
+	return fmt.Sprintf("%d (%s)", n, output.Size(lost))
 }

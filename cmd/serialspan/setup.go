@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/netip"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
@@ -124,7 +126,7 @@ func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (e
 	const what = "start the agent now, and whenever this machine starts"
 	if !s.start && terminal.Is(s.in) {
 		fmt.Fprintln(s.err)
-		if s.start, err = s.confirm(ctx, what+"? [Y/n] ", true); err != nil {
+		if s.start, err = s.streams().Confirm(ctx, what+"? [Y/n] ", true); err != nil {
 			return err
 		}
 	}
@@ -165,16 +167,16 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 		}
 		return fmt.Errorf("%w; \"journalctl -u serialspan\" says why", err)
 	}
-	p := newPage(s.out)
-	fmt.Fprintln(&p.out)
+	p := output.NewPage(s.out)
+	fmt.Fprintln(&p.Out)
 	printStatus(p, status)
 	for _, d := range status.Devices {
 		if d.NodeID != status.ID && d.State == client.DeviceAvailable && !d.Conflict {
-			fmt.Fprintf(&p.out, "\nopen a device here:\n\n  serialspan attach %s\n", naming.ShellWord(d.Name))
+			fmt.Fprintf(&p.Out, "\nopen a device here:\n\n  serialspan attach %s\n", naming.ShellWord(d.Name))
 			break
 		}
 	}
-	return writeAll(s.out, p.out.Bytes())
+	return p.Write(s.out, io.Discard)
 }
 
 // ownAddresses returns the addresses of this machine, each with its network.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) signalCommand() *cobra.Command {
@@ -29,7 +30,7 @@ func (a *app) signalCommand() *cobra.Command {
 		if err := a.client().Signal(c.Context(), client.SignalRequest{Device: args[0], Words: args[1:]}); err != nil {
 			return err
 		}
-		fmt.Fprintf(a.out, "signalled %s: %s\n", printable(args[0]), printable(strings.Join(args[1:], " ")))
+		fmt.Fprintf(a.out, "signalled %s: %s\n", naming.Printable(args[0]), naming.Printable(strings.Join(args[1:], " ")))
 		return nil
 	}
 	return a.complete(c, deviceNames)

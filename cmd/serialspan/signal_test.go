@@ -3,7 +3,6 @@ package main
 import (
 	"reflect"
 	"testing"
-	"time"
 )
 
 func TestSignal(t *testing.T) {
@@ -42,16 +41,5 @@ func TestReplug(t *testing.T) {
 	}
 	if r = command(t, "", "replug", "nothing", "--socket", socket); r.code != 3 {
 		t.Errorf("no such device: %+v", r)
-	}
-}
-
-func TestSignedSkew(t *testing.T) {
-	for want, skew := range map[string]time.Duration{
-		"0.0s": -49 * time.Millisecond, "+0.2s": 200 * time.Millisecond, "-9.9s": -9900 * time.Millisecond, "+100s": 100 * time.Second, "-60m": -time.Hour,
-		"+3h": 3 * time.Hour, "-40d": -40 * 24 * time.Hour, "-10y": -10 * 365 * 24 * time.Hour, "+1y": 366 * 24 * time.Hour,
-	} {
-		if have := signedSkew(skew); have != want {
-			t.Errorf("%v: have %s, want %s", skew, have, want)
-		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -20,10 +21,10 @@ func (a *app) statusCommand() *cobra.Command {
 	c := listing[client.StatusAnswer]{
 		use: "status", short: "Show hosts, their devices, who uses them, and what is wrong", list: client.ListStatus,
 		get: func(ctx context.Context, c *client.Client) (client.StatusAnswer, error) { return c.StatusAnswer(ctx) },
-		print: func(p *page, s client.StatusAnswer) {
+		print: func(p *output.Page, s client.StatusAnswer) {
 			if *verbose {
 				printAgent(p, s.Status)
-				fmt.Fprintln(&p.out)
+				fmt.Fprintln(&p.Out)
 			}
 			printStatus(p, s)
 		},
@@ -33,7 +34,7 @@ func (a *app) statusCommand() *cobra.Command {
 }
 
 // printStatus shows each machine with its devices, this one first, and the problems.
-func printStatus(p *page, s client.StatusAnswer) {
+func printStatus(p *output.Page, s client.StatusAnswer) {
 	devices := map[string][]client.Device{}
 	width := 0
 	for _, d := range s.Devices {
@@ -58,37 +59,37 @@ func printStatus(p *page, s client.StatusAnswer) {
 		return 0
 	})
 	for _, n := range nodes {
-		p.entry(width, n.Name, string(n.State), nodeText(n, time.Duration(s.Uptime)))
+		p.Entry(width, n.Name, string(n.State), nodeText(n, time.Duration(s.Uptime)))
 		for _, d := range devices[n.ID.String()] {
-			p.entry(width, "  "+d.Name, d.State.String(), deviceText(d, n, s.Node))
+			p.Entry(width, "  "+d.Name, d.State.String(), deviceText(d, n, s.Node))
 		}
 		for _, one := range missed {
 			if n.Self {
-				p.entry(width, "  "+filepath.Base(one.Path), "", "not published; \"serialspan ports\" says why, and what to do")
+				p.Entry(width, "  "+filepath.Base(one.Path), "", "not published; \"serialspan ports\" says why, and what to do")
 			}
 		}
 	}
 	if k := s.Key; k != nil && (k.Next > 0 || len(k.Behind) > 0 || k.Rotation != nil && len(k.Rotation.Missing) > 0) {
-		fmt.Fprintln(&p.out)
-		p.entry(width, "cluster secret", "", "key "+keyText(*k))
+		fmt.Fprintln(&p.Out)
+		p.Entry(width, "cluster secret", "", "key "+keyText(*k))
 	}
-	fmt.Fprintln(&p.out)
+	fmt.Fprintln(&p.Out)
 	if len(s.Problems) == 0 {
-		fmt.Fprintln(&p.out, "nothing is wrong")
+		fmt.Fprintln(&p.Out, "nothing is wrong")
 	}
 	for _, problem := range s.Problems {
 		f := findingOf(problem)
-		p.entry(len("problem"), "problem", string(client.NodeDead), f.What+": "+f.Evidence)
+		p.Entry(len("problem"), "problem", string(client.NodeDead), f.What+": "+f.Evidence)
 		if f.Do != "" {
-			p.entry(len("problem"), "  to do", "", f.Do)
+			p.Entry(len("problem"), "  to do", "", f.Do)
 		}
 	}
 	if len(s.Devices) == 0 {
-		p.note("no serial device is published; run \"serialspan ports\" on the machine that has one")
+		p.Note("no serial device is published; run \"serialspan ports\" on the machine that has one")
 	}
 	isCopy := slices.ContainsFunc(s.Problems, func(problem string) bool { return strings.HasPrefix(problem, "identity ") })
 	if len(nodes) == 1 && !isCopy && time.Duration(s.Uptime) > startTimeout { // before that, others may not have been met yet
-		p.note("there is no other machine yet; \"serialspan invite\" adds one")
+		p.Note("there is no other machine yet; \"serialspan invite\" adds one")
 	}
 }
 
@@ -100,17 +101,17 @@ func nodeText(n client.Node, up time.Duration) string {
 	case n.State == client.NodeAlive && n.Path == "" && n.Heard == nil:
 		return "online, but this machine does not reach it"
 	case n.State == client.NodeAlive && n.Path == "":
-		return "not reached for " + since(time.Duration(*n.Heard))
+		return "not reached for " + output.Since(time.Duration(*n.Heard))
 	case n.State == client.NodeAlive && strings.HasPrefix(n.Path, "via "):
 		return "online, reached " + n.Path
 	case n.State == client.NodeAlive:
 		return "online"
 	case n.Heard == nil:
-		return "offline for more than " + since(up)
+		return "offline for more than " + output.Since(up)
 	case n.State == client.NodeSilent:
-		return "has not answered for " + since(time.Duration(*n.Heard))
+		return "has not answered for " + output.Since(time.Duration(*n.Heard))
 	}
-	return "offline for " + since(time.Duration(*n.Heard))
+	return "offline for " + output.Since(time.Duration(*n.Heard))
 }
 
 // deviceText says who uses a device, or why nobody can use it.
@@ -130,24 +131,24 @@ func deviceText(d client.Device, on client.Node, here string) string {
 }
 
 // printAgent shows the state of the agent itself.
-func printAgent(p *page, s client.Status) {
-	p.line("node", "%s", s.Node)
-	p.line("id", "%s", s.ID)
-	p.line("mesh address", "%s", s.MeshAddress)
-	p.line("cluster", "%s", dash(s.Cluster))
+func printAgent(p *output.Page, s client.Status) {
+	p.Line("node", "%s", s.Node)
+	p.Line("id", "%s", s.ID)
+	p.Line("mesh address", "%s", s.MeshAddress)
+	p.Line("cluster", "%s", output.Dash(s.Cluster))
 	if s.Key != nil {
-		p.line("key", "%s", keyText(*s.Key))
+		p.Line("key", "%s", keyText(*s.Key))
 	}
-	p.line("listen", "%s", dash(s.Listen))
+	p.Line("listen", "%s", output.Dash(s.Listen))
 	if k := s.KubeSpan; k != nil {
 		printKubeSpan(p, k)
 	}
-	p.line("members", "%d alive", s.Members)
-	p.line("up", "%s, start %d", since(time.Duration(s.Uptime)), s.Epoch)
-	p.line("version", "%s", s.Version)
+	p.Line("members", "%d alive", s.Members)
+	p.Line("up", "%s, start %d", output.Since(time.Duration(s.Uptime)), s.Epoch)
+	p.Line("version", "%s", s.Version)
 	for _, name := range slices.Sorted(maps.Keys(s.Counters)) {
 		if s.Counters[name] > 0 {
-			p.line("counter", "%s %d", name, s.Counters[name])
+			p.Line("counter", "%s %d", name, s.Counters[name])
 		}
 	}
 }

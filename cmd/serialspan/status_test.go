@@ -1,13 +1,13 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -41,7 +41,7 @@ func TestStatusScreen(t *testing.T) {
 			device(1, "server-ups", registry.StateAway, "", "unplugged"),
 		},
 	}
-	p := &page{columns: 80}
+	p := &output.Page{Columns: 80}
 	printStatus(p, answer)
 	want := `server            this machine
   server-modem    open port "/dev/ttyUSB0": permission denied; the group dialout
@@ -67,25 +67,8 @@ problem  /etc/serialspan/serialspan.yaml:14: devices.rules[0].match.path:
   to do  plug the device in, or write the path of another tty, such as
          /dev/serial/by-id/usb-Silicon_Labs_CP2102N
 `
-	if have := p.out.String(); have != want {
+	if have := p.Out.String(); have != want {
 		t.Errorf("have\n%s\nwant\n%s", have, want)
-	}
-}
-
-func TestWrapped(t *testing.T) {
-	for name, test := range map[string]struct {
-		text string
-		want []string
-	}{
-		"short":            {"one two", []string{"one two"}},
-		"at a space":       {"one two three four five six", []string{"one two three four", "five six"}},
-		"a command":        {`then run "serialspan ports" there`, []string{"then run", `"serialspan ports"`, "there"}},
-		"a long quotation": {`say "one two three four five six seven"`, []string{`say "one two three`, `four five six seven"`}},
-		"a long path":      {"see /dev/serial/by-id/usb-Silicon_Labs here", []string{"see", "/dev/serial/by-id/usb-Silicon_Labs", "here"}},
-	} {
-		if have := wrapped(test.text, 20); !slices.Equal(have, test.want) {
-			t.Errorf("%s: %q", name, have)
-		}
 	}
 }
 
@@ -93,13 +76,13 @@ func TestWrapped(t *testing.T) {
 // machine; it may only not have met one.
 func TestStatusAlone(t *testing.T) {
 	for uptime, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
-		p := &page{columns: 80}
+		p := &output.Page{Columns: 80}
 		printStatus(p, client.StatusAnswer{
 			Status: client.Status{Node: "shed", Uptime: client.Seconds(uptime)},
 			Nodes:  []client.Node{{Name: "shed", ID: controltest.ID(1), Self: true}},
 		})
-		if have := strings.Contains(p.notes.String(), "no other machine"); have != want {
-			t.Errorf("up for %v: %s", uptime, p.notes.String())
+		if have := strings.Contains(p.Notes.String(), "no other machine"); have != want {
+			t.Errorf("up for %v: %s", uptime, p.Notes.String())
 		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"unicode"
@@ -17,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // oddText has what terminals, shells and YAML obey.
@@ -92,35 +92,11 @@ func TestTextInYAML(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "serialspan.yaml")
 	for _, serial := range []string{oddText, "\u0085\ufeff\u00a0", "null", "*a", "}, name: b"} {
 		rule := profile.Choice{Match: profile.Match{VID: "0403", Serial: serial}}.Rule()
-		if err := os.WriteFile(file, []byte("devices:\n  rules:\n    "+printable(rule)+"\n"), 0o600); err != nil {
+		if err := os.WriteFile(file, []byte("devices:\n  rules:\n    "+naming.Printable(rule)+"\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if config, err := configs.Load(file); err != nil || config.Devices.Rules[0].Match.Serial != serial {
 			t.Errorf("%s is read as %+v, %v", rule, config.Devices.Rules, err)
-		}
-	}
-}
-
-func TestErrorLines(t *testing.T) {
-	err := fmt.Errorf("read %s: %w; mend it", "a\nb", errors.Join(errors.New("one\nline"), errors.New("two")))
-	if got, want := errorLines(err), []string{`read a\nb: one\nline`, "two; mend it"}; !slices.Equal(got, want) {
-		t.Errorf("lines are %q, want %q", got, want)
-	}
-}
-
-// TestCommandStaysInOneLine: a shell would run the second half of a broken command as a command.
-func TestCommandStaysInOneLine(t *testing.T) {
-	for _, row := range []struct{ before, command, after string }{
-		{"wait, or remove the attachment: ", `serialspan detach '/srv/a b;  c, d/it'\''s here'`, "; then look at it again"},
-		{"to use it: ", "serialspan accept zone=garage,kind=zwave --socket /run/a/long/path", ", and look at it again"},
-		{"then type `serialspan accept ", "'zone=the garage of the other house'", "` and look at it again"},
-	} {
-		for width := 20; width < 80; width++ {
-			text := row.before + row.command + row.after
-			lines := wrapped(text, width)
-			if !strings.Contains(strings.Join(lines, "\n"), row.command) || strings.Join(lines, " ") != text || len(lines) < 2 {
-				t.Errorf("at width %d: %q", width, lines)
-			}
 		}
 	}
 }
