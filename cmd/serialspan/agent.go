@@ -20,6 +20,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/governor"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
@@ -53,7 +54,7 @@ func (a *app) agentCommand() *cobra.Command {
 			return err
 		}
 		level := new(slog.LevelVar)
-		logger, err := newLogger(a.err, config.Log, level)
+		logger, err := logging.New(a.err, config.Log, level)
 		if err != nil {
 			return err
 		}

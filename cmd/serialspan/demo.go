@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
 	"github.com/serialspan/serialspan/configs"
@@ -48,7 +49,7 @@ func (a *app) demoCommand() *cobra.Command {
 		if *verbose {
 			level = "debug"
 		}
-		logger, err := newLogger(a.err, configs.Log{Level: level}, new(slog.LevelVar))
+		logger, err := logging.New(a.err, configs.Log{Level: level}, new(slog.LevelVar))
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -78,7 +79,7 @@ func TestTextStaysText(t *testing.T) {
 func TestTextInLog(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
 		var out buffer
-		log, err := newLogger(&out, configs.Log{Level: "info", Format: format}, new(slog.LevelVar))
+		log, err := logging.New(&out, configs.Log{Level: "info", Format: format}, new(slog.LevelVar))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,6 @@
-package main
+// Package logging makes the logger of the program: text or JSON, with control characters
+// escaped, and with a rate limit for each event.
+package logging
 
 import (
 	"context"
@@ -12,9 +14,9 @@ import (
 	"github.com/serialspan/serialspan/configs"
 )
 
-// newLogger returns the logger that the configuration asks for, at a level that
+// New returns the logger that the configuration asks for, at a level that
 // can be changed.
-func newLogger(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Logger, error) {
+func New(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Logger, error) {
 	var start slog.Level
 	if err := start.UnmarshalText([]byte(config.Level)); err != nil {
 		return nil, fmt.Errorf("read log level: %w", err)

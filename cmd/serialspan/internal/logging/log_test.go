@@ -1,4 +1,4 @@
-package main
+package logging
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ func TestLogIsPaced(t *testing.T) {
 		t.Run(test.level, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var text bytes.Buffer
-				log, err := newLogger(&text, configs.Log{Level: test.level}, new(slog.LevelVar))
+				log, err := New(&text, configs.Log{Level: test.level}, new(slog.LevelVar))
 				if err != nil {
 					t.Fatal(err)
 				}
