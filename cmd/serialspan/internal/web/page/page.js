@@ -90,7 +90,9 @@ function troubles() {
 	const all = [], covered = [];
 	for (const machine of value('nodes')) {
 		const names = value('devices').filter(d => d.node_id === machine.id).map(d => d.name);
-		if (['dead', 'silent'].includes(machine.state) && names.length) {
+		// If another node with its name is online, it may have been reinstalled. The agent's text says more.
+		const hasNamesake = value('nodes').some(other => other.name === machine.name && isThere(other));
+		if (['dead', 'silent'].includes(machine.state) && names.length && !hasNamesake) {
 			covered.push(machine.name, ...names);
 			all.push({what: `${machine.name} does not answer, so ${list(names)} cannot be used`, todo: 'check that it is on and that its network works'});
 		}
