@@ -16,7 +16,7 @@ import (
 var wallReads = []exception{
 	{"bridge/internal/link/suspend.go", []string{"unix.ClockGettime"}, "CLOCK_MONOTONIC, whose readings two processes can compare: the age of bytes goes on over a restart"},
 	{"cmd/serialspan/bugreport.go", []string{"Time.Format"}, "the name of an archive, for people"},
-	{"cmd/serialspan/events.go", []string{"Time.Format"}, "when an event was, for people"},
+	{"cmd/serialspan/internal/view/events.go", []string{"Time.Format"}, "when an event was, for people"},
 	{"cmd/serialspan/history.go", []string{"Time.Format"}, "when a device said something, for people"},
 	{"cmd/serialspan/doctor_machine.go", []string{"time.Parse"}, "doctor tells a person that the clock stands before the program was made"},
 	{"cmd/serialspan/doctor_hardware.go", []string{"Time.UTC", "time.Unix", "Time.Format"}, "doctor tells a person the same of the hardware clock"},

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -40,7 +41,7 @@ func (a *app) acceptCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.ResolveAnswer{API: client.Version, Resolution: resolution})
 		}
-		fmt.Fprintf(a.out, "accepted %s\n", naming.Printable(stickText(resolution.Device)))
+		fmt.Fprintf(a.out, "accepted %s\n", naming.Printable(view.StickText(resolution.Device)))
 		return nil
 	}
 	return a.complete(c, deviceNames)

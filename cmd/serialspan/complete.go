@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -70,10 +71,10 @@ func serialPorts(ctx context.Context, c *client.Client, _ string) []cobra.Comple
 	var all []cobra.Completion
 	for _, p := range ports {
 		if p.Device != "" {
-			all = append(all, suggest(p.Device, productOf(p)))
+			all = append(all, suggest(p.Device, view.ProductOf(p)))
 		}
 		if p.Skip == "" {
-			all = append(all, suggest(filepath.Base(p.Path), productOf(p)), suggest(p.Path, productOf(p)))
+			all = append(all, suggest(filepath.Base(p.Path), view.ProductOf(p)), suggest(p.Path, view.ProductOf(p)))
 		}
 	}
 	return all

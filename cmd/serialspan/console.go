@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -72,7 +73,7 @@ func (a *app) consoleCommand() *cobra.Command {
 			if len(past) > 0 {
 				fmt.Fprintf(a.out, "%s\r\n", past)
 			}
-			fmt.Fprintf(console.say, "connected to %s, %s; Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H helps\r\n", naming.Printable(stickText(port.Stick())), output.Dash(port.Line().String()))
+			fmt.Fprintf(console.say, "connected to %s, %s; Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H helps\r\n", naming.Printable(view.StickText(port.Stick())), output.Dash(port.Line().String()))
 			defer fmt.Fprint(console.say, "\r\n")
 		}
 		if *echo {

@@ -7,13 +7,13 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 	"github.com/serialspan/serialspan/configs"
 )
 
@@ -136,7 +136,8 @@ func checkAgent(p facts) []finding {
 func checkProblems(p facts) []finding {
 	var all []finding
 	for _, problem := range p.status.Problems {
-		f := findingOf(problem)
+		parts := view.SplitProblem(problem)
+		f := finding{What: parts.What, Evidence: parts.Evidence, Do: parts.Do}
 		if !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.State == client.DeviceFault && f.What == "device "+d.Name }) {
 			all = append(all, f)
 		}
@@ -147,26 +148,6 @@ func checkProblems(p facts) []finding {
 // hasProblem reports whether the agent's status has a problem of an object.
 func hasProblem(p facts, object string) bool {
 	return slices.ContainsFunc(p.status.Problems, func(problem string) bool { return strings.HasPrefix(problem, object+": ") })
-}
-
-// findingOf splits a line of Status.Problems: "object: cause; what to do". The object may be
-// "FILE:LINE: KEY".
-func findingOf(problem string) finding {
-	what, rest, ok := strings.Cut(problem, ": ")
-	if !ok {
-		return finding{What: "agent", Evidence: problem}
-	}
-	if i := strings.LastIndexByte(what, ':'); i >= 0 {
-		_, notLine := strconv.Atoi(what[i+1:])
-		if key, text, found := strings.Cut(rest, ": "); notLine == nil && found {
-			what, rest = what+": "+key, text
-		}
-	}
-	f := finding{What: what, Evidence: rest}
-	if i := strings.LastIndex(rest, "; "); i >= 0 {
-		f.Evidence, f.Do = rest[:i], rest[i+2:]
-	}
-	return f
 }
 
 // checkKey finds members without the newest cluster secret.

@@ -255,3 +255,10 @@ func TestDoctor(t *testing.T) {
 		t.Errorf("without an agent: %+v", r)
 	}
 }
+
+func TestCheckKey(t *testing.T) {
+	p := facts{status: client.Status{Key: &client.Key{Number: 5, Behind: []string{"garage"}, Rotation: &client.Rotation{Number: 5, Missing: []client.Missing{{Node: "shed", Why: "away"}}}}}}
+	if all := checkKey(p); len(all) != 2 || !all[0].Hint || !strings.Contains(all[1].Evidence, "key 5 was not given to it: away") {
+		t.Errorf("doctor: %+v", all)
+	}
+}

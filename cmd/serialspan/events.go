@@ -3,12 +3,12 @@ package main
 import (
 	"encoding/json"
 	"fmt"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 )
 
 func (a *app) eventsCommand() *cobra.Command {
@@ -52,18 +52,8 @@ func (a *app) eventsCommand() *cobra.Command {
 	return a.complete(c, deviceNames)
 }
 
-// printEvents prints a line for each event.
 func (a *app) printEvents(events []client.Event) error {
 	p := output.NewPage(a.out)
-	for _, e := range events {
-		text, state := e.Text, ""
-		if e.Times > 1 {
-			text += fmt.Sprintf(" (%d times)", e.Times)
-		}
-		if e.Wrong {
-			state = string(client.NodeDead)
-		}
-		p.Entry(len(time.Stamp), time.Now().Add(-time.Duration(e.Ago)).Format(time.Stamp), state, text)
-	}
+	view.Events(p, events)
 	return p.Write(a.out, a.err)
 }

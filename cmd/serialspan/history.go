@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 )
 
 func (a *app) historyCommand() *cobra.Command {
@@ -33,8 +34,8 @@ func (a *app) historyCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		show := printRecords(a.out, *hex, func(e capture.Event) string { return history.Began().Add(e.At).Format(time.StampMilli) })
-		return readAlong(c.Context(), history, func(e capture.Event) error {
+		show := view.Records(a.out, *hex, func(e capture.Event) string { return history.Began().Add(e.At).Format(time.StampMilli) })
+		return view.ReadAlong(c.Context(), history, func(e capture.Event) error {
 			if e.Kind == capture.Live && !*follow {
 				return io.EOF
 			}
@@ -68,7 +69,7 @@ func (a *app) past(ctx context.Context, agent *client.Client, device string) []b
 		return nil
 	}
 	var last []byte
-	err = readAlong(ctx, history, func(e capture.Event) error {
+	err = view.ReadAlong(ctx, history, func(e capture.Event) error {
 		if e.Kind == capture.Live {
 			return io.EOF
 		}

@@ -8,33 +8,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 )
-
-// printKubeSpan prints the state of this machine's KubeSpan, for status.
-func printKubeSpan(p *output.Page, k *client.KubeSpan) {
-	if !k.Present {
-		p.Line("kubespan", "not used: %s", k.Detail)
-		return
-	}
-	p.Line("kubespan", "%s, link %d, MTU %d", k.Address, k.Link, k.MTU)
-	if k.Rights != addressOnly {
-		alive := 0
-		for _, peer := range k.Peers {
-			if peer.State == "alive" {
-				alive++
-			}
-		}
-		p.Line("span rights", "%s: %d of %d peers are heard", k.Rights, alive, len(k.Peers))
-	} else {
-		p.Line("span rights", "%s: %s", k.Rights, cmp.Or(k.Detail, "its peers are not known"))
-	}
-	p.Line("span bypass", "%s", map[string]string{
-		"mark":  "mark 0x20: if KubeSpan fails, the tunnel goes around it",
-		"relay": "no right to set marks: if KubeSpan fails, a relay outside of it is used",
-	}[k.Bypass])
-}
-
-const addressOnly = "address only"
 
 // checkKubeSpan looks at the KubeSpan of this machine.
 func checkKubeSpan(p facts) []finding {
@@ -61,7 +36,7 @@ func checkKubeSpan(p facts) []finding {
 // checkKubeSpanRights reports which rights the agent lacks.
 func checkKubeSpanRights(k *client.KubeSpan) []finding {
 	var all []finding
-	if k.Rights == addressOnly {
+	if k.Rights == view.AddressOnly {
 		all = append(all, finding{
 			What: "rights for KubeSpan", Evidence: cmp.Or(k.Detail, "its peers are not known") + "; so the agent cannot find members through them, and doctor cannot check them",
 			Do: "give the agent NET_ADMIN (hostNetwork, no user namespace), or name one member in cluster.join", Hint: true,

@@ -2,11 +2,9 @@ package main
 
 import (
 	"net/netip"
-	"strings"
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
 // wellSpan is a KubeSpan with a member and another node in it.
@@ -49,29 +47,6 @@ func TestDiagnoseKubeSpan(t *testing.T) {
 			p.status.KubeSpan, p.machine.kubeSpan = k, true
 			test.sick(&p, k)
 			wantFindings(t, diagnose(p), test.want)
-		})
-	}
-}
-
-func TestPrintKubeSpan(t *testing.T) {
-	for name, test := range map[string]struct {
-		edit func(*client.KubeSpan)
-		want []string
-	}{
-		"well":        {func(*client.KubeSpan) {}, []string{"fd7f:175a:b97c:5602::1, link 7, MTU 1420", "NET_ADMIN: 2 of 2 peers are heard", "mark 0x20"}},
-		"no rights":   {func(k *client.KubeSpan) { k.Rights, k.Bypass, k.Detail = "address only", "relay", "not read" }, []string{"address only: not read", "a relay outside"}},
-		"not present": {func(k *client.KubeSpan) { k.Present, k.Detail = false, "link kubespan is not up" }, []string{"not used: link kubespan is not up"}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			k := wellSpan()
-			test.edit(k)
-			var p output.Page
-			printAgent(&p, client.Status{KubeSpan: k})
-			for _, want := range test.want {
-				if !strings.Contains(p.Out.String(), want) {
-					t.Errorf("no %q in\n%s", want, p.Out.String())
-				}
-			}
 		})
 	}
 }

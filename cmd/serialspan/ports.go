@@ -1,19 +1,17 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -29,72 +27,12 @@ func (a *app) portsCommand() *cobra.Command {
 			}
 			return answer, err
 		},
-		print: printPorts,
+		print: view.Ports,
 	}.command(a)
 	c.Long = "ports lists every serial port of this host: its name in the cluster, who has it open, and what it is. If a " +
 		"port is not published or cannot be used, it says why, and what to do. It opens no port. Without a running agent it " +
 		"only shows the ports and who has them open."
 	return c
-}
-
-func printPorts(p *output.Page, answer client.PortsAnswer) {
-	t := output.Table{Header: []string{"PORT", "DEVICE", "USED BY", "PRODUCT"}}
-	var rules, empty []string
-	for _, one := range answer.Ports {
-		if one.Skip != "" && one.Next+one.Device == "" {
-			empty = append(empty, one.Path) // a machine may have 32 placeholders
-			continue
-		}
-		t.Add(one.Path, output.Dash(one.Device), output.Dash(one.User), output.Dash(productOf(one)))
-		if one.Rule != "" {
-			rules = append(rules, one.Rule)
-		}
-	}
-	t.Write(p)
-	if len(rules) > 0 {
-		fmt.Fprintf(&p.Out, "\npublished by command; to write this into the configuration instead, add below devices.rules:\n")
-		for _, rule := range rules {
-			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(rule))
-		}
-	}
-	for _, one := range answer.Ports {
-		switch {
-		case one.Why == "" || one.Skip != "" && one.Next+one.Device == "":
-		case one.Device == "" && answer.Unasked == "":
-			p.Note("%s is not published: %s", filepath.Base(one.Path), whyAndNext(one))
-		default:
-			p.Note("%s: %s", filepath.Base(one.Path), whyAndNext(one))
-		}
-	}
-	if len(empty) > 0 {
-		p.Note("%s: no hardware is connected to them", output.Few(empty))
-	}
-	if answer.Unasked != "" {
-		p.Note("whether they are published is not known: %s", answer.Unasked)
-	}
-}
-
-func whyAndNext(p client.SerialPort) string {
-	if p.Next == "" {
-		return p.Why
-	}
-	return p.Why + "; " + p.Next
-}
-
-// productOf describes a port, with the names that the device itself has.
-func productOf(p client.SerialPort) string {
-	text := p.Product
-	if !strings.HasPrefix(strings.ToLower(text), strings.ToLower(p.Manufacturer)) {
-		text = strings.TrimSpace(p.Manufacturer + " " + text)
-	}
-	switch ids := p.Hardware.VID + ":" + p.Hardware.PID; {
-	case ids == ":":
-		return cmp.Or(text, p.Driver)
-	case text == "":
-		return ids
-	default:
-		return text + " (" + ids + ")"
-	}
 }
 
 func (a *app) publishCommand() *cobra.Command {
@@ -132,7 +70,7 @@ func (a *app) publishCommand() *cobra.Command {
 		}
 		fmt.Fprintf(a.out, "published %s as %s\n", naming.Printable(port.Path), naming.Printable(port.Device))
 		if port.Why != "" {
-			a.note("%s", whyAndNext(port))
+			a.note("%s", view.WhyAndNext(port))
 		}
 		return nil
 	}

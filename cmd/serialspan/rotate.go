@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -93,26 +92,4 @@ func (a *app) printRotated(key client.Key) {
 		return
 	}
 	fmt.Fprintf(a.out, "key %d is in use on %d members; a member that was away can join with key %d or a newer one\n", key.Number, len(r.Has)+1, key.Oldest)
-}
-
-// keyText describes the state of the cluster secret in one line.
-func keyText(k client.Key) string {
-	text := fmt.Sprintf("%d in use", k.Number)
-	if k.Oldest < k.Number && k.Oldest > 0 {
-		text += fmt.Sprintf(", accepted from %d on", k.Oldest)
-	}
-	if k.Next > 0 {
-		text += fmt.Sprintf(", %d is handed out", k.Next)
-	}
-	if len(k.Behind) > 0 {
-		text += ", behind: " + strings.Join(k.Behind, ", ")
-	}
-	if r := k.Rotation; r != nil && len(r.Missing) > 0 {
-		var names []string
-		for _, m := range r.Missing {
-			names = append(names, m.Node)
-		}
-		text += ", not yet given to: " + strings.Join(names, ", ")
-	}
-	return text
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -169,7 +170,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 	}
 	p := output.NewPage(s.out)
 	fmt.Fprintln(&p.Out)
-	printStatus(p, status)
+	view.Status(p, status)
 	for _, d := range status.Devices {
 		if d.NodeID != status.ID && d.State == client.DeviceAvailable && !d.Conflict {
 			fmt.Fprintf(&p.Out, "\nopen a device here:\n\n  serialspan attach %s\n", naming.ShellWord(d.Name))

@@ -1,19 +1,14 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"path/filepath"
-	"slices"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -23,132 +18,12 @@ func (a *app) statusCommand() *cobra.Command {
 		get: func(ctx context.Context, c *client.Client) (client.StatusAnswer, error) { return c.StatusAnswer(ctx) },
 		print: func(p *output.Page, s client.StatusAnswer) {
 			if *verbose {
-				printAgent(p, s.Status)
+				view.Agent(p, s.Status)
 				fmt.Fprintln(&p.Out)
 			}
-			printStatus(p, s)
+			view.Status(p, s)
 		},
 	}.command(a)
 	verbose = c.Flags().BoolP("verbose", "v", false, "also show IDs, addresses, the state of the cluster secret and counters")
 	return c
-}
-
-// printStatus shows each machine with its devices, this one first, and the problems.
-func printStatus(p *output.Page, s client.StatusAnswer) {
-	devices := map[string][]client.Device{}
-	width := 0
-	for _, d := range s.Devices {
-		devices[d.NodeID.String()] = append(devices[d.NodeID.String()], d)
-		width = max(width, len(d.Name)+len("  "))
-	}
-	missed := slices.DeleteFunc(slices.Clone(s.Ports), func(p client.SerialPort) bool { return !p.IsUndecided() })
-	for _, one := range missed {
-		width = max(width, len(filepath.Base(one.Path))+len("  "))
-	}
-	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.State == client.NodeRemoved })
-	for _, n := range nodes {
-		width = max(width, len(n.Name))
-	}
-	slices.SortStableFunc(nodes, func(x, y client.Node) int {
-		switch {
-		case x.Self:
-			return -1
-		case y.Self:
-			return 1
-		}
-		return 0
-	})
-	for _, n := range nodes {
-		p.Entry(width, n.Name, string(n.State), nodeText(n, time.Duration(s.Uptime)))
-		for _, d := range devices[n.ID.String()] {
-			p.Entry(width, "  "+d.Name, d.State.String(), deviceText(d, n, s.Node))
-		}
-		for _, one := range missed {
-			if n.Self {
-				p.Entry(width, "  "+filepath.Base(one.Path), "", "not published; \"serialspan ports\" says why, and what to do")
-			}
-		}
-	}
-	if k := s.Key; k != nil && (k.Next > 0 || len(k.Behind) > 0 || k.Rotation != nil && len(k.Rotation.Missing) > 0) {
-		fmt.Fprintln(&p.Out)
-		p.Entry(width, "cluster secret", "", "key "+keyText(*k))
-	}
-	fmt.Fprintln(&p.Out)
-	if len(s.Problems) == 0 {
-		fmt.Fprintln(&p.Out, "nothing is wrong")
-	}
-	for _, problem := range s.Problems {
-		f := findingOf(problem)
-		p.Entry(len("problem"), "problem", string(client.NodeDead), f.What+": "+f.Evidence)
-		if f.Do != "" {
-			p.Entry(len("problem"), "  to do", "", f.Do)
-		}
-	}
-	if len(s.Devices) == 0 {
-		p.Note("no serial device is published; run \"serialspan ports\" on the machine that has one")
-	}
-	isCopy := slices.ContainsFunc(s.Problems, func(problem string) bool { return strings.HasPrefix(problem, "identity ") })
-	if len(nodes) == 1 && !isCopy && time.Duration(s.Uptime) > startTimeout { // before that, others may not have been met yet
-		p.Note("there is no other machine yet; \"serialspan invite\" adds one")
-	}
-}
-
-// nodeText says whether a machine is online, and if not, for how long.
-func nodeText(n client.Node, up time.Duration) string {
-	switch {
-	case n.Self:
-		return "this machine"
-	case n.State == client.NodeAlive && n.Path == "" && n.Heard == nil:
-		return "online, but this machine does not reach it"
-	case n.State == client.NodeAlive && n.Path == "":
-		return "not reached for " + output.Since(time.Duration(*n.Heard))
-	case n.State == client.NodeAlive && strings.HasPrefix(n.Path, "via "):
-		return "online, reached " + n.Path
-	case n.State == client.NodeAlive:
-		return "online"
-	case n.Heard == nil:
-		return "offline for more than " + output.Since(up)
-	case n.State == client.NodeSilent:
-		return "has not answered for " + output.Since(time.Duration(*n.Heard))
-	}
-	return "offline for " + output.Since(time.Duration(*n.Heard))
-}
-
-// deviceText says who uses a device, or why nobody can use it.
-func deviceText(d client.Device, on client.Node, here string) string {
-	switch {
-	case d.State == client.DeviceInUse && d.User == here:
-		return "used by this machine"
-	case d.State == client.DeviceInUse && d.User != "":
-		return "used by " + d.User
-	case d.State == client.DeviceInUse:
-		_, program, _ := strings.Cut(d.Detail, " is in use by ")
-		return "used by " + cmp.Or(program, "another program") + " there"
-	case d.State == client.DeviceAway && on.State != client.NodeAlive:
-		return "its machine is offline"
-	}
-	return cmp.Or(d.Detail, d.State.String())
-}
-
-// printAgent shows the state of the agent itself.
-func printAgent(p *output.Page, s client.Status) {
-	p.Line("node", "%s", s.Node)
-	p.Line("id", "%s", s.ID)
-	p.Line("mesh address", "%s", s.MeshAddress)
-	p.Line("cluster", "%s", output.Dash(s.Cluster))
-	if s.Key != nil {
-		p.Line("key", "%s", keyText(*s.Key))
-	}
-	p.Line("listen", "%s", output.Dash(s.Listen))
-	if k := s.KubeSpan; k != nil {
-		printKubeSpan(p, k)
-	}
-	p.Line("members", "%d alive", s.Members)
-	p.Line("up", "%s, start %d", output.Since(time.Duration(s.Uptime)), s.Epoch)
-	p.Line("version", "%s", s.Version)
-	for _, name := range slices.Sorted(maps.Keys(s.Counters)) {
-		if s.Counters[name] > 0 {
-			p.Line("counter", "%s %d", name, s.Counters[name])
-		}
-	}
 }

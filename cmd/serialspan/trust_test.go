@@ -84,22 +84,3 @@ func TestNodesRemoveTells(t *testing.T) {
 		t.Errorf("a script that does not say --yes: %+v", r)
 	}
 }
-
-func TestKeyText(t *testing.T) {
-	for want, key := range map[string]client.Key{
-		"1 in use":                     {Number: 1},
-		"5 in use, accepted from 3 on": {Number: 5, Oldest: 3},
-		"5 in use, 6 is handed out, behind: garage, not yet given to: shed": {
-			Number: 5, Oldest: 5, Next: 6, Behind: []string{"garage"},
-			Rotation: &client.Rotation{Missing: []client.Missing{{Node: "shed"}}},
-		},
-	} {
-		if have := keyText(key); have != want {
-			t.Errorf("have %q, want %q", have, want)
-		}
-	}
-	p := facts{status: client.Status{Key: &client.Key{Number: 5, Behind: []string{"garage"}, Rotation: &client.Rotation{Number: 5, Missing: []client.Missing{{Node: "shed", Why: "away"}}}}}}
-	if all := checkKey(p); len(all) != 2 || !all[0].Hint || !strings.Contains(all[1].Evidence, "key 5 was not given to it: away") {
-		t.Errorf("doctor: %+v", all)
-	}
-}

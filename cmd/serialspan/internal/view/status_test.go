@@ -1,6 +1,7 @@
-package main
+package view
 
 import (
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -42,7 +43,7 @@ func TestStatusScreen(t *testing.T) {
 		},
 	}
 	p := &output.Page{Columns: 80}
-	printStatus(p, answer)
+	Status(p, answer)
 	want := `server            this machine
   server-modem    open port "/dev/ttyUSB0": permission denied; the group dialout
                   may: run "usermod -aG dialout serialspan" as root, log in
@@ -77,12 +78,53 @@ problem  /etc/serialspan/serialspan.yaml:14: devices.rules[0].match.path:
 func TestStatusAlone(t *testing.T) {
 	for uptime, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
 		p := &output.Page{Columns: 80}
-		printStatus(p, client.StatusAnswer{
+		Status(p, client.StatusAnswer{
 			Status: client.Status{Node: "shed", Uptime: client.Seconds(uptime)},
 			Nodes:  []client.Node{{Name: "shed", ID: controltest.ID(1), Self: true}},
 		})
 		if have := strings.Contains(p.Notes.String(), "no other machine"); have != want {
 			t.Errorf("up for %v: %s", uptime, p.Notes.String())
+		}
+	}
+}
+
+func TestPrintKubeSpan(t *testing.T) {
+	for name, test := range map[string]struct {
+		edit func(*client.KubeSpan)
+		want []string
+	}{
+		"well":        {func(*client.KubeSpan) {}, []string{"fd7f:175a:b97c:5602::1, link 7, MTU 1420", "NET_ADMIN: 2 of 2 peers are heard", "mark 0x20"}},
+		"no rights":   {func(k *client.KubeSpan) { k.Rights, k.Bypass, k.Detail = "address only", "relay", "not read" }, []string{"address only: not read", "a relay outside"}},
+		"not present": {func(k *client.KubeSpan) { k.Present, k.Detail = false, "link kubespan is not up" }, []string{"not used: link kubespan is not up"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := &client.KubeSpan{
+				Present: true, Address: netip.MustParseAddr("fd7f:175a:b97c:5602::1"), Link: 7, MTU: 1420, Rights: "NET_ADMIN", Bypass: "mark",
+				Peers: []client.KubeSpanPeer{{State: "alive"}, {State: "alive"}},
+			}
+			test.edit(k)
+			var p output.Page
+			Agent(&p, client.Status{KubeSpan: k})
+			for _, want := range test.want {
+				if !strings.Contains(p.Out.String(), want) {
+					t.Errorf("no %q in\n%s", want, p.Out.String())
+				}
+			}
+		})
+	}
+}
+
+func TestKeyText(t *testing.T) {
+	for want, key := range map[string]client.Key{
+		"1 in use":                     {Number: 1},
+		"5 in use, accepted from 3 on": {Number: 5, Oldest: 3},
+		"5 in use, 6 is handed out, behind: garage, not yet given to: shed": {
+			Number: 5, Oldest: 5, Next: 6, Behind: []string{"garage"},
+			Rotation: &client.Rotation{Missing: []client.Missing{{Node: "shed"}}},
+		},
+	} {
+		if have := keyText(key); have != want {
+			t.Errorf("have %q, want %q", have, want)
 		}
 	}
 }

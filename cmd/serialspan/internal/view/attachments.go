@@ -1,0 +1,42 @@
+package view
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+)
+
+// Attachments adds the table of the attachments, and a note for each error.
+func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
+	if len(answer.Attachments) == 0 {
+		p.Note("nothing is attached here; \"serialspan attach NAME\" opens a device")
+	}
+	t := output.Table{Header: []string{"DEVICE", "WHERE", output.StateColumn, "SINCE", "SENT", "RECEIVED"}}
+	assisted := slices.ContainsFunc(answer.Attachments, func(x client.Attachment) bool { return x.Assist != "" })
+	if assisted {
+		t.Header = append(t.Header, "ASSIST")
+	}
+	for _, x := range answer.Attachments {
+		cells := []string{x.Device, x.Where, string(x.State), output.Since(time.Duration(x.Since)), output.Size(x.Sent), output.Size(x.Received)}
+		if assisted {
+			cells = append(cells, cmp.Or(x.Assist, "-"))
+		}
+		t.Add(cells...)
+	}
+	t.Write(p)
+	for _, x := range answer.Attachments {
+		if x.Error != "" {
+			p.Note("%s: %s", x.Where, x.Error)
+		}
+		switch x.Assist {
+		case use.AssistOff.String():
+			p.Note("%s: assist is off until the application opens the device again: it sent or got bytes that are no Z-Wave frame, such as a firmware update, or the agent was killed", x.Where)
+		case use.AssistRefused.String():
+			p.Note("%s: the device's node refuses assist: update SerialSpan there, or remove \"busy: share\" from the device's rule", x.Where)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package view
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Devices adds the table of the devices, and notes on those that need attention.
+func Devices(p *output.Page, answer client.DevicesAnswer) {
+	if len(answer.Devices) == 0 {
+		p.Note("no devices are published; \"serialspan nodes\" shows whether the other machines are there")
+	}
+	t := output.Table{Header: []string{"NAME", "NODE", "KIND", "PROFILE", output.StateColumn, "USER", "PRODUCT"}}
+	conflict := false
+	for _, d := range answer.Devices {
+		name := d.Name
+		if d.Conflict {
+			name, conflict = d.Name+"@"+d.Node, true
+		}
+		t.Add(name, d.Node, output.Dash(d.Kind), output.Dash(d.Profile), d.State.String(), output.Dash(d.User), output.Dash(d.Product))
+	}
+	t.Write(p)
+	for _, d := range answer.Devices {
+		if (d.State == client.DeviceFault || d.State == client.DeviceInUse && d.User == "") && d.Detail != "" {
+			p.Note("%s@%s: %s", d.Name, d.Node, d.Detail)
+		}
+	}
+	var left, chosen []string
+	for _, one := range answer.Ports {
+		switch {
+		case one.By == client.ByCommand && one.Device != "":
+			chosen = append(chosen, one.Device)
+		case one.IsUndecided():
+			left = append(left, one.Path)
+		}
+	}
+	if len(left) > 0 {
+		p.Note("not published on this machine: %s; \"serialspan ports\" says why, and what to do", output.Few(left))
+	}
+	if len(chosen) > 0 {
+		p.Note("published by command on this machine: %s; \"serialspan ports\" shows their rules", output.Few(chosen))
+	}
+	if conflict {
+		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or give it another name on its node: serialspan publish NAME --name OTHER")
+	}
+	for _, names := range twins(answer.Devices) {
+		p.Note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))
+	}
+}
+
+// twins returns groups of sticks of one model without serial numbers, by name. Only their USB
+// ports tell them apart.
+func twins(devices []client.Device) (groups [][]string) {
+	names := map[string][]string{}
+	var makes []string
+	for _, d := range devices {
+		if !isKnownByPort(d) {
+			continue
+		}
+		model := d.NodeID.String() + d.Hardware.VID + d.Hardware.PID
+		if names[model] == nil {
+			makes = append(makes, model)
+		}
+		names[model] = append(names[model], d.Name)
+	}
+	for _, model := range makes {
+		if len(names[model]) > 1 {
+			groups = append(groups, names[model])
+		}
+	}
+	return groups
+}
+
+// Device prints the properties of one device, one a line.
+func Device(w io.Writer, d client.Device) {
+	hardware := hardwareText(d.Hardware)
+	if isKnownByPort(d) {
+		hardware += " (known by its port)"
+	}
+	state := d.State.String()
+	if d.User != "" {
+		state += " by " + d.User
+	}
+	for _, line := range [][2]string{
+		{"device", d.Name}, {"node", d.Node + " (" + d.NodeID.Short() + ")"}, {"kind", d.Kind}, {"state", state},
+		{"line", d.Line}, {"hardware", hardware}, {"profile", d.Profile}, {"resets", resets(d)}, {"detail", d.Detail},
+	} {
+		if line[1] != "" {
+			fmt.Fprintf(w, "%-13s %s\n", naming.Printable(line[0]), naming.Printable(line[1]))
+		}
+	}
+}
+
+// StickText describes the stick of a device, and where it is.
+func StickText(d client.Device) string {
+	if d.Node == "" {
+		return d.Name
+	}
+	return fmt.Sprintf("%s: the stick %s at %s (%s)", d.Name, hardwareText(d.Hardware), d.Node, d.NodeID.Short())
+}
+
+func hardwareText(h registry.Hardware) string {
+	if h.VID == "" {
+		return h.Path
+	}
+	text := h.VID + ":" + h.PID
+	for _, part := range []string{h.Serial, h.Interface, h.Port} {
+		if part != "" {
+			text += " " + part
+		}
+	}
+	return text
+}
+
+// isKnownByPort reports whether only the USB port tells the stick from others of its model.
+func isKnownByPort(d client.Device) bool {
+	return d.Hardware.VID != "" && !d.HasUniqueSerial()
+}
+
+// resets lists the reset recipes of a device.
+func resets(d client.Device) string {
+	var names []string
+	for _, capability := range d.Capabilities {
+		if name, ok := strings.CutPrefix(capability, "reset:"); ok {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,74 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Ports adds the table of the serial ports, and says why one is not published.
+func Ports(p *output.Page, answer client.PortsAnswer) {
+	t := output.Table{Header: []string{"PORT", "DEVICE", "USED BY", "PRODUCT"}}
+	var rules, empty []string
+	for _, one := range answer.Ports {
+		if one.Skip != "" && one.Next+one.Device == "" {
+			empty = append(empty, one.Path) // a machine may have 32 placeholders
+			continue
+		}
+		t.Add(one.Path, output.Dash(one.Device), output.Dash(one.User), output.Dash(ProductOf(one)))
+		if one.Rule != "" {
+			rules = append(rules, one.Rule)
+		}
+	}
+	t.Write(p)
+	if len(rules) > 0 {
+		fmt.Fprintf(&p.Out, "\npublished by command; to write this into the configuration instead, add below devices.rules:\n")
+		for _, rule := range rules {
+			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(rule))
+		}
+	}
+	for _, one := range answer.Ports {
+		switch {
+		case one.Why == "" || one.Skip != "" && one.Next+one.Device == "":
+		case one.Device == "" && answer.Unasked == "":
+			p.Note("%s is not published: %s", filepath.Base(one.Path), WhyAndNext(one))
+		default:
+			p.Note("%s: %s", filepath.Base(one.Path), WhyAndNext(one))
+		}
+	}
+	if len(empty) > 0 {
+		p.Note("%s: no hardware is connected to them", output.Few(empty))
+	}
+	if answer.Unasked != "" {
+		p.Note("whether they are published is not known: %s", answer.Unasked)
+	}
+}
+
+// WhyAndNext returns what is wrong with a port, and the next step if there is one.
+func WhyAndNext(p client.SerialPort) string {
+	if p.Next == "" {
+		return p.Why
+	}
+	return p.Why + "; " + p.Next
+}
+
+// ProductOf describes a port, with the names that the device itself has.
+func ProductOf(p client.SerialPort) string {
+	text := p.Product
+	if !strings.HasPrefix(strings.ToLower(text), strings.ToLower(p.Manufacturer)) {
+		text = strings.TrimSpace(p.Manufacturer + " " + text)
+	}
+	switch ids := p.Hardware.VID + ":" + p.Hardware.PID; {
+	case ids == ":":
+		return cmp.Or(text, p.Driver)
+	case text == "":
+		return ids
+	default:
+		return text + " (" + ids + ")"
+	}
+}
