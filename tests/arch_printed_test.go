@@ -17,10 +17,10 @@ var rawPrints = []exception{
 	{"cmd/serialspan/demo_prove.go", []string{"print"}, "our own texts"},
 	{"cmd/serialspan/import.go", []string{"print"}, "YAML of several lines, whose values package ser2net has quoted"},
 	{"cmd/serialspan/internal/view/monitor.go", []string{"print"}, "times, and bytes that it has quoted"},
-	{"cmd/serialspan/console.go", []string{"print"}, "a console gives the device the terminal"},
-	{"cmd/serialspan/console_file.go", []string{"print"}, "notes with line ends for a raw terminal, around what naming.Printable has returned"},
-	{"cmd/serialspan/console_keys.go", []string{"print"}, "our own texts"},
-	{"cmd/serialspan/console_notes.go", []string{"print"}, "it colours what naming.Printable has returned"},
+	{"cmd/serialspan/internal/console/console.go", []string{"print"}, "a console gives the device the terminal"},
+	{"cmd/serialspan/internal/console/file.go", []string{"print"}, "notes with line ends for a raw terminal, around what naming.Printable has returned"},
+	{"cmd/serialspan/internal/console/keys.go", []string{"print"}, "our own texts"},
+	{"cmd/serialspan/internal/console/notes.go", []string{"print"}, "it colours what naming.Printable has returned"},
 }
 
 // TestArchPrinted: the text of a user, a stick or another machine stays text. The program prints it

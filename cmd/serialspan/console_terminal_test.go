@@ -283,25 +283,4 @@ func TestConsoleLeaves(t *testing.T) {
 		d.types("\x01\x18")
 		d.leaves(0)
 	})
-	t.Run("panic", func(t *testing.T) {
-		person, program := terminaltest.Open(t)
-		_ = person
-		restored := false
-		c := &console{restore: func() { restored = true }}
-		func() {
-			defer func() {
-				if recover() == nil {
-					t.Error("the panic was swallowed")
-				}
-			}()
-			func() {
-				defer c.restoreOnPanic()
-				panic(errors.New("a bug"))
-			}()
-		}()
-		if !restored {
-			t.Error("the terminal was not restored before the panic went on")
-		}
-		program.Close()
-	})
 }

@@ -1,4 +1,4 @@
-package main
+package console
 
 import (
 	"fmt"
@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// consoleHelp says which keys a console has.
-const consoleHelp = `  Ctrl-A Ctrl-X   quit
+// Keys says which keys a console has.
+const Keys = `  Ctrl-A Ctrl-X   quit
   Ctrl-A Ctrl-V   show device, line settings, modem lines and byte counts
   Ctrl-A Ctrl-B   set the baud rate, or all line settings: 9600, 9600e71/rtscts
   Ctrl-A Ctrl-U   next higher baud rate
@@ -184,7 +184,7 @@ func (k *consoleKeys) do(a action) {
 	case ctrlV:
 		k.tell(k.status())
 	case ctrlH, '?':
-		fmt.Fprintf(k.say, "\r\n*** %s\r\n", strings.ReplaceAll(strings.TrimRight(consoleHelp, "\n"), "\n", "\r\n*** "))
+		fmt.Fprintf(k.say, "\r\n*** %s\r\n", strings.ReplaceAll(strings.TrimRight(Keys, "\n"), "\n", "\r\n*** "))
 	default:
 		if k.file.busy() {
 			k.tell("a file is being sent; Ctrl-C stops it")
