@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/doctor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/governor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
@@ -72,7 +73,7 @@ func (a *app) agentCommand() *cobra.Command {
 			Hangups: hangups(a.in),
 		})
 		if errors.Is(err, syscall.EADDRINUSE) {
-			if holder := look().holder(portOf(config.Mesh.Listen)); holder != "" {
+			if holder := doctor.PortHolder(config.Mesh.Listen); holder != "" {
 				err = fmt.Errorf("%w; now it is %s", err, holder)
 			}
 		}

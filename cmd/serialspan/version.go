@@ -41,3 +41,6 @@ func (a *app) versionCommand() *cobra.Command {
 		},
 	}
 }
+
+// built is the date of the commit in RFC 3339, set by the linker: -X main.built=…
+var built string

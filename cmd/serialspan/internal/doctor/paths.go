@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"fmt"
@@ -11,8 +11,8 @@ import (
 )
 
 // checkPaths finds paths on which small datagrams arrive and large ones get lost.
-func checkPaths(p facts) []finding {
-	var all []finding
+func checkPaths(p facts) []Finding {
+	var all []Finding
 	for _, s := range p.paths {
 		switch {
 		case s.There == 0: // no answer at all; checkNodes and ping report that
@@ -28,8 +28,8 @@ func checkPaths(p facts) []finding {
 
 // narrow returns the finding for a path that loses datagrams of more than most bytes in one
 // direction.
-func narrow(s client.PathSize, way string, most int, arrive string) finding {
-	f := finding{What: "path " + way + " " + s.Node, Hint: most >= s.Data}
+func narrow(s client.PathSize, way string, most int, arrive string) Finding {
+	f := Finding{What: "path " + way + " " + s.Node, Hint: most >= s.Data}
 	lost, whose := s.Data, "the largest that SerialSpan sends"
 	if f.Hint {
 		lost, whose = s.Full, "the largest that a relay sends"
@@ -62,7 +62,7 @@ func wayOf(s client.PathSize) string {
 
 // checkFragments finds paths on which our datagrams are sent in fragments. They arrive, but
 // a firewall that drops fragments would change that.
-func checkFragments(p facts) []finding {
+func checkFragments(p facts) []Finding {
 	type link struct{ mtu, packet int }
 	nodes := make(map[link][]string)
 	for _, s := range p.paths {
@@ -71,20 +71,20 @@ func checkFragments(p facts) []finding {
 			nodes[l] = append(nodes[l], s.Node)
 		}
 	}
-	var all []finding
+	var all []Finding
 	for l, to := range nodes {
-		all = append(all, finding{
+		all = append(all, Finding{
 			What: "packet size", Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments, since the MTU on the way is %[3]d; they arrive", output.Few(to), l.packet, l.mtu),
 			Do: "nothing, as long as they arrive; a firewall that drops fragments would lose large datagrams", Hint: true,
 		})
 	}
-	slices.SortFunc(all, func(a, b finding) int { return strings.Compare(a.Evidence, b.Evidence) })
+	slices.SortFunc(all, func(a, b Finding) int { return strings.Compare(a.Evidence, b.Evidence) })
 	return all
 }
 
 // checkNAT says what kind of router this machine is behind. It compares the addresses at
 // which members behind other routers see this machine (RFC 4787, section 4.1).
-func checkNAT(p facts) []finding {
+func checkNAT(p facts) []Finding {
 	var seen []string
 	var addrs []netip.AddrPort
 	for _, s := range p.paths {
@@ -101,11 +101,11 @@ func checkNAT(p facts) []finding {
 	case len(addrs) == 0:
 		return nil
 	case len(addrs) == 1:
-		return []finding{{What: "router of this machine", Evidence: "it translates addresses: " + evidence + "; a second member behind another router would show of which kind it is", Do: "nothing", Hint: true}}
+		return []Finding{{What: "router of this machine", Evidence: "it translates addresses: " + evidence + "; a second member behind another router would show of which kind it is", Do: "nothing", Hint: true}}
 	case len(kinds) == 1:
-		return []finding{{What: "router of this machine", Evidence: "it translates addresses, to the same one for all members (endpoint-independent): " + evidence, Do: "nothing; members find each other through such routers", Hint: true}}
+		return []Finding{{What: "router of this machine", Evidence: "it translates addresses, to the same one for all members (endpoint-independent): " + evidence, Do: "nothing; members find each other through such routers", Hint: true}}
 	}
-	return []finding{{
+	return []Finding{{
 		What: "router of this machine", Evidence: "it translates addresses, to a different one for each member (symmetric): " + evidence,
 		Do: fmt.Sprintf("nothing, if all paths are direct. Members behind such a router themselves are only reached through a relay; for direct paths forward UDP port %s in the router and name it in mesh.advertise", portOf(p.status.Listen)), Hint: true,
 	}}

@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"bufio"
@@ -14,16 +14,13 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 )
 
-// built is the date of the commit in RFC 3339, set by the linker: -X main.built=…
-var built string
-
 // written is when this line was written. It is used if the build has no date.
 const written = "2026-11-01T00:00:00Z"
 
 // look finds out what it can about this machine without the agent. It leaves out what it
 // can't read.
-func look() machine {
-	m := machine{early: tooEarly(time.Now())}
+func look(built string) machine {
+	m := machine{early: tooEarly(time.Now(), built)}
 	if _, err := net.InterfaceByName("kubespan"); err == nil {
 		m.kubeSpan = true
 	}
@@ -38,7 +35,7 @@ func look() machine {
 			m.sockets[i].holder = holderOf("/proc", "/sys", s.inode)
 		}
 	}
-	m.clock = lookAtHardwareClock("/sys", "/proc")
+	m.clock = lookAtHardwareClock("/sys", "/proc", built)
 	if text, err := os.ReadFile("/proc/self/uid_map"); err == nil {
 		m.userNamespace = inUserNamespace(string(text))
 	}
@@ -47,7 +44,7 @@ func look() machine {
 
 // tooEarly returns how far now is before the date of this program, 0 if it is later. An
 // earlier clock must be wrong.
-func tooEarly(now time.Time) time.Duration {
+func tooEarly(now time.Time, built string) time.Duration {
 	date := built
 	if info, ok := debug.ReadBuildInfo(); ok && date == "" {
 		for _, setting := range info.Settings {

@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"cmp"
@@ -22,7 +22,7 @@ type hardwareClock struct {
 }
 
 // lookAtHardwareClock reads the clocks in /sys/class/rtc.
-func lookAtHardwareClock(sys, proc string) (c hardwareClock) {
+func lookAtHardwareClock(sys, proc, built string) (c hardwareClock) {
 	if _, err := os.Stat(filepath.Join(sys, "class")); err != nil {
 		return c
 	}
@@ -38,17 +38,17 @@ func lookAtHardwareClock(sys, proc string) (c hardwareClock) {
 		}
 		if seconds, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
 			c.shows = time.Unix(seconds, 0).UTC()
-			c.early = tooEarly(c.shows)
+			c.early = tooEarly(c.shows, built)
 			break
 		}
 	}
 	return c
 }
 
-func checkHardwareClock(p facts) []finding {
+func checkHardwareClock(p facts) []Finding {
 	const after = "after a power failure the clock is wrong until NTP answers; SerialSpan works anyway, but TLS in other programs fails"
 	c := p.machine.clock
-	f := finding{What: "hardware clock", Hint: true}
+	f := Finding{What: "hardware clock", Hint: true}
 	switch {
 	case !c.known:
 		return nil
@@ -63,14 +63,14 @@ func checkHardwareClock(p facts) []finding {
 	default:
 		return nil
 	}
-	return []finding{f}
+	return []Finding{f}
 }
 
 // checkContainer reports what doesn't work for an agent in a container.
-func checkContainer(p facts) []finding {
-	var all []finding
+func checkContainer(p facts) []Finding {
+	var all []Finding
 	if p.machine.userNamespace {
-		all = append(all, finding{
+		all = append(all, Finding{
 			What: "user namespace", Evidence: "root in this container is another user outside it: the kernel's hot-plug events do not arrive, and NET_ADMIN has no effect on the machine's network",
 			Do: "run the agent without a user namespace (in Kubernetes hostUsers: true); until then it finds new sticks a little later, by a regular scan", Hint: true,
 		})
@@ -84,6 +84,9 @@ func inUserNamespace(text string) bool {
 	fields := strings.Fields(text)
 	return len(fields) != 3 || fields[0] != "0" || fields[1] != "0" || fields[2] != "4294967295"
 }
+
+// PortHolder returns who uses the UDP port of an address, "" if that is not known.
+func PortHolder(address string) string { return look("").holder(portOf(address)) }
 
 // holder returns who uses a UDP port, "" if that is not known.
 func (m machine) holder(port string) string {

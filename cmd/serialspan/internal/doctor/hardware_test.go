@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"net"
@@ -43,7 +43,7 @@ func TestHardwareClock(t *testing.T) {
 		{"the second", proc, map[string]string{"class/rtc/rtc0/name": "", "class/rtc/rtc1/since_epoch": year2016}, hardwareClock{known: true, present: true, shows: shows}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			have := lookAtHardwareClock(tree(t, test.sys), test.proc)
+			have := lookAtHardwareClock(tree(t, test.sys), test.proc, "")
 			if early := have.early > 0; early != !have.shows.IsZero() {
 				t.Errorf("early by %v", have.early)
 			}
@@ -72,10 +72,10 @@ func TestHolderOf(t *testing.T) {
 	}
 	defer conn.Close()
 	_, port, _ := net.SplitHostPort(conn.LocalAddr().String())
-	if have := look().holder(port); !strings.HasPrefix(have, "taken by process ") {
+	if have := PortHolder(port); !strings.HasPrefix(have, "taken by process ") {
 		t.Errorf("port %s is %q; want this process", port, have)
 	}
-	if have := look().holder("0"); have != "" {
+	if have := PortHolder("0"); have != "" {
 		t.Errorf("a port that nobody has is %q", have)
 	}
 	// A socket that no process has is the kernel's.

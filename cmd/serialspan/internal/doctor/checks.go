@@ -1,4 +1,4 @@
-package main
+package doctor
 
 import (
 	"cmp"
@@ -17,8 +17,8 @@ import (
 	"github.com/serialspan/serialspan/configs"
 )
 
-// finding is one result of doctor.
-type finding struct {
+// Finding is one result of doctor.
+type Finding struct {
 	What     string `json:"what"`
 	Evidence string `json:"evidence"`
 	Do       string `json:"do,omitempty"`
@@ -70,14 +70,14 @@ const (
 )
 
 // diagnose returns the findings, hints last. It is a pure function.
-func diagnose(p facts) []finding {
-	all := []finding{}
-	for _, check := range []func(facts) []finding{
+func diagnose(p facts) []Finding {
+	all := []Finding{}
+	for _, check := range []func(facts) []Finding{
 		checkConfig, checkAgent, checkProblems, checkKey, checkNodes, checkPaths, checkPort, checkNAT, checkDevices, checkDrops, checkSessions, checkClock, checkHardwareClock, checkContainer, checkKubeSpan,
 	} {
 		all = append(all, check(p)...)
 	}
-	slices.SortStableFunc(all, func(a, b finding) int {
+	slices.SortStableFunc(all, func(a, b Finding) int {
 		switch {
 		case a.Hint == b.Hint:
 			return 0
@@ -89,13 +89,13 @@ func diagnose(p facts) []finding {
 	return all
 }
 
-func checkConfig(p facts) []finding {
+func checkConfig(p facts) []Finding {
 	if p.configErr == nil {
 		return nil
 	}
-	var all []finding
+	var all []Finding
 	for line := range strings.Lines(p.configErr.Error()) {
-		f := finding{What: "configuration", Evidence: strings.TrimSpace(line), Do: "correct it; configs/REFERENCE.md lists all keys"}
+		f := Finding{What: "configuration", Evidence: strings.TrimSpace(line), Do: "correct it; configs/REFERENCE.md lists all keys"}
 		if errors.Is(p.configErr, configs.ErrNoConfig) {
 			f.Evidence, f.Do, _ = strings.Cut(f.Evidence, "; ")
 		}
@@ -104,10 +104,10 @@ func checkConfig(p facts) []finding {
 	return all
 }
 
-func checkAgent(p facts) []finding {
-	var all []finding
+func checkAgent(p facts) []Finding {
+	var all []Finding
 	if p.agentErr != nil {
-		f := finding{What: "agent", Evidence: p.agentErr.Error(), Do: "look at its log"}
+		f := Finding{What: "agent", Evidence: p.agentErr.Error(), Do: "look at its log"}
 		if errors.Is(p.agentErr, client.ErrNoAgent) {
 			f.Evidence, f.Do, _ = strings.Cut(p.agentErr.Error(), ": ")
 		} else if known := client.AsError(p.agentErr); known.Next != "" {
@@ -120,24 +120,24 @@ func checkAgent(p facts) []finding {
 		if p.listenHolder != "" {
 			evidence += "; now it is " + p.listenHolder
 		}
-		all = append(all, finding{What: "UDP port", Evidence: evidence, Do: "stop the program that uses it (\"ss -ulpn\" shows which), or set mesh.listen to a free port"})
+		all = append(all, Finding{What: "UDP port", Evidence: evidence, Do: "stop the program that uses it (\"ss -ulpn\" shows which), or set mesh.listen to a free port"})
 	}
 	if p.secretErr != nil {
-		all = append(all, finding{What: "cluster secret", Evidence: p.secretErr.Error(), Do: "make a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file"})
+		all = append(all, Finding{What: "cluster secret", Evidence: p.secretErr.Error(), Do: "make a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file"})
 	}
 	if p.stateErr != nil {
-		all = append(all, finding{What: "state directory", Evidence: p.stateErr.Error(), Do: "make it writable for the agent's user, free the disk, or set node.state_dir"})
+		all = append(all, Finding{What: "state directory", Evidence: p.stateErr.Error(), Do: "make it writable for the agent's user, free the disk, or set node.state_dir"})
 	}
 	return all
 }
 
 // checkProblems turns the problems of the agent's status into findings, without those of
 // devices in fault, which checkDevices reports.
-func checkProblems(p facts) []finding {
-	var all []finding
+func checkProblems(p facts) []Finding {
+	var all []Finding
 	for _, problem := range p.status.Problems {
 		parts := view.SplitProblem(problem)
-		f := finding{What: parts.What, Evidence: parts.Evidence, Do: parts.Do}
+		f := Finding{What: parts.What, Evidence: parts.Evidence, Do: parts.Do}
 		if !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.State == client.DeviceFault && f.What == "device "+d.Name }) {
 			all = append(all, f)
 		}
@@ -151,26 +151,26 @@ func hasProblem(p facts, object string) bool {
 }
 
 // checkKey finds members without the newest cluster secret.
-func checkKey(p facts) []finding {
+func checkKey(p facts) []Finding {
 	key := p.status.Key
 	if key == nil {
 		return nil
 	}
-	var all []finding
+	var all []Finding
 	for _, node := range key.Behind {
-		all = append(all, finding{What: "cluster secret of " + node, Evidence: fmt.Sprintf("it uses an older key than %d, which is in use here", key.Number), Do: "nothing now: it gets the newer key by itself. If this doesn't change, run \"serialspan status\" there", Hint: true})
+		all = append(all, Finding{What: "cluster secret of " + node, Evidence: fmt.Sprintf("it uses an older key than %d, which is in use here", key.Number), Do: "nothing now: it gets the newer key by itself. If this doesn't change, run \"serialspan status\" there", Hint: true})
 	}
 	if key.Rotation == nil {
 		return all
 	}
 	for _, m := range key.Rotation.Missing {
-		all = append(all, finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("key %d was not given to it: %s", key.Rotation.Number, m.Why), Do: "bring it back before you rotate the secret two more times; if it comes later, copy the secret file to it", Hint: true})
+		all = append(all, Finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("key %d was not given to it: %s", key.Rotation.Number, m.Why), Do: "bring it back before you rotate the secret two more times; if it comes later, copy the secret file to it", Hint: true})
 	}
 	return all
 }
 
-func checkNodes(p facts) []finding {
-	var all []finding
+func checkNodes(p facts) []Finding {
+	var all []Finding
 	for _, n := range p.nodes {
 		heard := "never heard"
 		if n.Heard != nil {
@@ -181,25 +181,25 @@ func checkNodes(p facts) []finding {
 		case n.Self:
 			continue
 		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
-			all = append(all, finding{
+			all = append(all, Finding{
 				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another node with its name is online", n.State, heard),
 				Do: "only if you reinstalled it, forget the old node: serialspan nodes remove " + n.ID.String(),
 			})
 		case n.State == client.NodeDead || n.State == client.NodeSilent:
-			all = append(all, finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the machine is on, that its agent runs, and that its network works"})
+			all = append(all, Finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the machine is on, that its agent runs, and that its network works"})
 		case n.State == client.NodeAlive && n.Path == "":
-			all = append(all, finding{
+			all = append(all, Finding{
 				What: what, Evidence: "online, but not reachable from here, " + heard,
 				Do: "allow UDP between the two machines, or forward a port in a router and name it in mesh.advertise, or run an agent that both can reach and that relays (mesh.relay)",
 			})
 		case strings.HasPrefix(n.Path, "via "):
-			all = append(all, finding{
+			all = append(all, Finding{
 				What: what, Evidence: "reached " + n.Path + ": another node passes on the messages between the two, and cannot read them",
 				Do: "nothing; for a direct path allow UDP between the two machines, or forward a port and name it in mesh.advertise", Hint: true,
 			})
 		}
 		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= oddSkew {
-			all = append(all, finding{
+			all = append(all, Finding{
 				What: "clock of " + strings.TrimPrefix(what, "node "), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan works with wrong clocks, but TLS and logs of other programs need correct ones",
 				Do: "set the clock that is wrong", Hint: true,
 			})
@@ -209,7 +209,7 @@ func checkNodes(p facts) []finding {
 }
 
 // checkPort reports if no member reaches this node directly.
-func checkPort(p facts) []finding {
+func checkPort(p facts) []Finding {
 	others, straight := 0, 0
 	for _, n := range p.nodes {
 		if n.Self || n.State != client.NodeAlive {
@@ -223,7 +223,7 @@ func checkPort(p facts) []finding {
 	if others == 0 || straight > 0 {
 		return nil
 	}
-	return []finding{{
+	return []Finding{{
 		What: "UDP port " + portOf(p.status.Listen), Evidence: fmt.Sprintf("none of %d other members reaches this node directly", others),
 		Do: "open this UDP port in the firewall here" + talosFirewall(p) + ", or forward one in the router and name it in mesh.advertise",
 	}}
@@ -245,60 +245,60 @@ func portOf(address string) string {
 	return port
 }
 
-func checkDevices(p facts) []finding {
-	var all []finding
+func checkDevices(p facts) []Finding {
+	var all []Finding
 	for _, d := range p.devices {
 		switch {
 		case d.State == client.DeviceFault:
-			all = append(all, finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "in fault") + ", on " + d.Node, Do: "check the cable, the permissions of the tty, and which other program has it open, on " + d.Node})
+			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "in fault") + ", on " + d.Node, Do: "check the cable, the permissions of the tty, and which other program has it open, on " + d.Node})
 		case d.State == client.DeviceAway && d.NodeID == p.status.ID && !hasProblem(p, "device "+d.Name):
-			all = append(all, finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "away"), Do: "plug it in, or remove its rule", Hint: true})
+			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "away"), Do: "plug it in, or remove its rule", Hint: true})
 		}
 	}
 	for _, one := range p.ports {
 		if one.Why != "" && (one.IsUndecided() || one.Skip == publish.SkipNotInDev) {
-			all = append(all, finding{What: "port " + filepath.Base(one.Path), Evidence: "not published: " + one.Why, Do: one.Next, Hint: true})
+			all = append(all, Finding{What: "port " + filepath.Base(one.Path), Evidence: "not published: " + one.Why, Do: one.Next, Hint: true})
 		}
 	}
 	return all
 }
 
 // checkDrops finds datagrams that got lost inside this machine.
-func checkDrops(p facts) []finding {
-	var all []finding
+func checkDrops(p facts) []Finding {
+	var all []Finding
 	for _, s := range p.machine.sockets {
 		if s.drops > 0 && fmt.Sprint(s.port) == portOf(p.status.Listen) {
-			all = append(all, finding{What: fmt.Sprintf("UDP port %d", s.port), Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops), Do: "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the processor is always busy, reduce its load"})
+			all = append(all, Finding{What: fmt.Sprintf("UDP port %d", s.port), Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops), Do: "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the processor is always busy, reduce its load"})
 		}
 	}
 	for _, counter := range []struct{ name, what string }{
 		{"datagrams_dropped", "streams were read too slowly"}, {"control_dropped", "probes and join messages came too fast"},
 	} {
 		if n := p.status.Counters[counter.name]; n > 0 {
-			all = append(all, finding{What: "counter " + counter.name, Evidence: fmt.Sprintf("%d datagrams dropped by the agent: %s", n, counter.what), Do: "nothing: sessions send lost datagrams again. If the number grows, check the load of this machine", Hint: true})
+			all = append(all, Finding{What: "counter " + counter.name, Evidence: fmt.Sprintf("%d datagrams dropped by the agent: %s", n, counter.what), Do: "nothing: sessions send lost datagrams again. If the number grows, check the load of this machine", Hint: true})
 		}
 	}
 	if n := p.status.Counters["send_errors"]; n > 0 {
-		all = append(all, finding{What: "counter send_errors", Evidence: fmt.Sprintf("the kernel refused %d datagrams", n), Do: "if the number grows, check the routes and the output rules of the firewall", Hint: true})
+		all = append(all, Finding{What: "counter send_errors", Evidence: fmt.Sprintf("the kernel refused %d datagrams", n), Do: "if the number grows, check the routes and the output rules of the firewall", Hint: true})
 	}
 	return all
 }
 
-func checkSessions(p facts) []finding {
-	var all []finding
+func checkSessions(p facts) []Finding {
+	var all []Finding
 	for _, s := range p.sessions {
 		if s.Gaps > 0 {
-			all = append(all, finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer), Do: "the logs of both nodes say why", Hint: true})
+			all = append(all, Finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer), Do: "the logs of both nodes say why", Hint: true})
 		}
 	}
 	return all
 }
 
-func checkClock(p facts) []finding {
+func checkClock(p facts) []Finding {
 	if p.machine.early <= 0 {
 		return nil
 	}
-	return []finding{{
+	return []Finding{{
 		What: "clock of this machine", Evidence: "it is " + output.Since(p.machine.early) + " before the date of this program, so it is wrong; SerialSpan works anyway, but TLS in other programs fails",
 		Do: "set it, or use NTP; if it is wrong again after a restart, replace the clock's battery",
 	}}

@@ -1,0 +1,128 @@
+package doctor
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"regexp"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+)
+
+// logLines is how many lines of the log are in a report.
+const logLines = "5000"
+
+// BugReport returns a .tar.gz with the state of the agent, the findings, the configuration and the
+// log, without secrets and public addresses.
+func BugReport(ctx context.Context, c Config) ([]byte, error) { return archive(report(ctx, c)) }
+
+// part is a file of the report.
+type part struct {
+	name string
+	data []byte
+}
+
+// report gathers the parts. If one can't be had, the error is in its place.
+func report(ctx context.Context, c Config) []part {
+	ctx, cancel := context.WithTimeout(ctx, 3*doctorTimeout)
+	defer cancel()
+	agent := c.Agent
+	answer := func(get func(context.Context) (any, error)) []byte {
+		value, err := get(ctx)
+		if err != nil {
+			return []byte(err.Error() + "\n")
+		}
+		data, err := json.MarshalIndent(value, "", "  ")
+		if err != nil {
+			return []byte(err.Error() + "\n")
+		}
+		return append(data, '\n')
+	}
+	file := func(path string, err error) []byte {
+		var data []byte
+		if err == nil {
+			data, err = os.ReadFile(path)
+		}
+		if err != nil {
+			return []byte(err.Error() + "\n")
+		}
+		return data
+	}
+	system := append([]byte("serialspan "+c.Version+"\n"), file("/proc/version", nil)...)
+	all := []part{
+		{"system.txt", append(system, file("/etc/os-release", nil)...)},
+		{"configuration.yaml", file(configs.Find(c.File))},
+		{"status.json", answer(func(ctx context.Context) (any, error) { return agent.StatusAnswer(ctx) })},
+		{"ports.json", answer(func(ctx context.Context) (any, error) { return agent.Ports(ctx) })},
+		{"attachments.json", answer(func(ctx context.Context) (any, error) { return agent.Attachments(ctx) })},
+		{"sessions.json", answer(func(ctx context.Context) (any, error) { return agent.Sessions(ctx) })},
+		{"events.json", answer(func(ctx context.Context) (any, error) { return agent.Events(ctx, "") })},
+		{"doctor.json", answer(func(ctx context.Context) (any, error) {
+			return Answer{API: client.Version, Findings: diagnose(examine(ctx, c))}, nil
+		})},
+	}
+	log, err := exec.CommandContext(ctx, "journalctl", "--unit=serialspan", "--lines="+logLines, "--no-pager", "--output=short-iso-precise").CombinedOutput()
+	if err != nil {
+		log = append(log, err.Error()+"\n"...)
+	}
+	return append(all, part{"log.txt", log})
+}
+
+// archive packs the parts, without secrets and public addresses.
+func archive(parts []part) ([]byte, error) {
+	var out bytes.Buffer
+	packed := gzip.NewWriter(&out)
+	files := tar.NewWriter(packed)
+	hide := redactor{addresses: map[netip.Addr]string{}}
+	for _, p := range parts {
+		data := hide.redact(p.data)
+		if err := files.WriteHeader(&tar.Header{Name: "serialspan-bugreport/" + p.name, Mode: 0o600, Size: int64(len(data))}); err != nil {
+			return nil, err
+		}
+		if _, err := files.Write(data); err != nil {
+			return nil, err
+		}
+	}
+	if err := errors.Join(files.Close(), packed.Close()); err != nil {
+		return nil, err
+	}
+	return out.Bytes(), nil
+}
+
+var (
+	// codes matches secrets and invitations, also parts of them.
+	codes = regexp.MustCompile(`(?i)ss[pi]1[a-z0-9][a-z0-9-]*`)
+	// passwords matches values of keys with names like password, in YAML, JSON and logs. It
+	// doesn't match secret_file, which is a path.
+	passwords = regexp.MustCompile(`(?i)((?:password|passwd|passphrase|token|psk|secret|private_?key)"?\s*[:=]\s*)("[^"\n]*"|'[^'\n]*'|[^\s,}]+)`)
+	// addresses matches everything that could be an IP address.
+	addresses = regexp.MustCompile(`[0-9]{1,3}(?:\.[0-9]{1,3}){3}|[0-9a-fA-F]*:[0-9a-fA-F:]*:[0-9a-fA-F:.]*`)
+)
+
+// redactor removes what strangers must not read. It replaces a public address by the same
+// text everywhere.
+type redactor struct{ addresses map[netip.Addr]string }
+
+func (r redactor) redact(data []byte) []byte {
+	data = codes.ReplaceAll(data, []byte("(secret)"))
+	data = passwords.ReplaceAll(data, []byte("${1}(secret)"))
+	return addresses.ReplaceAllFunc(data, func(text []byte) []byte {
+		address, err := netip.ParseAddr(string(text))
+		if err != nil || !mesh.IsPublic(address) {
+			return text
+		}
+		if r.addresses[address] == "" {
+			r.addresses[address] = fmt.Sprintf("(public address %d)", len(r.addresses)+1)
+		}
+		return []byte(r.addresses[address])
+	})
+}
