@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/poll"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -27,8 +28,6 @@ import (
 const (
 	// demoTimeout is how long the nodes may take to find each other.
 	demoTimeout = 8 * time.Second
-	// demoPoll is how often the demo checks whether they have.
-	demoPoll = 10 * time.Millisecond
 	// demoDevice is the name of the simulated stick.
 	demoDevice = "demo-stick"
 )
@@ -130,7 +129,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errors.New("it takes too long; \"serialspan demo --verbose\" shows why"))
 	defer cancel()
 	var through string
-	err = until(wait, "the cloud node listens", func() bool {
+	err = poll.Until(wait, "the cloud node listens", func() bool {
 		through = d.cloud.Status().Listen
 		return through != ""
 	})
@@ -157,18 +156,18 @@ func (d *demo) start(ctx, plugged context.Context) error {
 
 // settle waits until the nodes have met and the consumer has its attachments.
 func (d *demo) settle(ctx context.Context) error {
-	err := until(ctx, "three nodes join", func() bool { return d.consumer.Status().Members == 3 && d.edge.Status().Members == 3 })
+	err := poll.Until(ctx, "three nodes join", func() bool { return d.consumer.Status().Members == 3 && d.edge.Status().Members == 3 })
 	if err != nil {
 		return err
 	}
-	err = until(ctx, "the consumer sees the device", func() bool {
+	err = poll.Until(ctx, "the consumer sees the device", func() bool {
 		resolution, err := d.consumer.Resolve(demoDevice)
 		return err == nil && resolution.Device.State == client.DeviceAvailable
 	})
 	if err != nil {
 		return err
 	}
-	return until(ctx, "the consumer has the PTY and the TCP port", func() bool {
+	return poll.Until(ctx, "the consumer has the PTY and the TCP port", func() bool {
 		_, err := os.Stat(d.where(client.KindPTY))
 		return err == nil && d.where(client.KindTCP) != ""
 	})
@@ -244,20 +243,6 @@ func (d *demo) print(took time.Duration) {
 	}
 	fmt.Fprintf(w, "Open it in another terminal, type HELP and Enter:\n\n  picocom -c %s\n  %s console --echo --socket %s %s\n\n",
 		naming.ShellWord(pty), naming.ShellWord(program), naming.ShellWord(filepath.Join(d.dir, "consumer", "agent.sock")), demoDevice)
-}
-
-// until waits until holds returns true. what describes that in the error.
-func until(ctx context.Context, what string, holds func() bool) error {
-	tick := time.NewTicker(demoPoll)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("wait until %s: %w", what, context.Cause(ctx))
-		case <-tick.C:
-		}
-	}
-	return nil
 }
 
 // lineConn is an open PTY or TCP connection with deadlines.

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/poll"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -39,7 +40,7 @@ func (a *app) separateCommand() *cobra.Command {
 		ctx, cancel := context.WithTimeout(c.Context(), startTimeout)
 		defer cancel()
 		var now client.Status
-		if err := until(ctx, "the agent has started again", func() bool {
+		if err := poll.Until(ctx, "the agent has started again", func() bool {
 			now, err = agent.Status(ctx)
 			return err == nil && now.ID != before.ID
 		}); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/poll"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
 	"github.com/serialspan/serialspan/configs"
@@ -155,7 +156,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	var status client.StatusAnswer
-	err := until(ctx, "the agent answers", func() (enough bool) {
+	err := poll.Until(ctx, "the agent answers", func() (enough bool) {
 		now, err := agent.StatusAnswer(ctx)
 		if err == nil {
 			status = now

@@ -1,0 +1,25 @@
+// Package poll lets a command wait for a state of an agent by asking again and again.
+package poll
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// gap is the time between two checks.
+const gap = 10 * time.Millisecond
+
+// Until waits until holds returns true. what describes that in the error.
+func Until(ctx context.Context, what string, holds func() bool) error {
+	tick := time.NewTicker(gap)
+	defer tick.Stop()
+	for !holds() {
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("wait until %s: %w", what, context.Cause(ctx))
+		case <-tick.C:
+		}
+	}
+	return nil
+}
