@@ -14,7 +14,7 @@ var rawPrints = []exception{
 	{"cmd/serialspan/internal/output/page.go", []string{"print"}, "it wraps and colours what naming.Printable has returned"},
 	{"cmd/serialspan/internal/output/table.go", []string{"print"}, "it pads and colours what naming.Printable has returned"},
 	{"cmd/serialspan/help.go", []string{"print"}, "our own texts"},
-	{"cmd/serialspan/demo_prove.go", []string{"print"}, "our own texts"},
+	{"cmd/serialspan/internal/demo/prove.go", []string{"print"}, "our own texts"},
 	{"cmd/serialspan/import.go", []string{"print"}, "YAML of several lines, whose values package ser2net has quoted"},
 	{"cmd/serialspan/internal/view/monitor.go", []string{"print"}, "times, and bytes that it has quoted"},
 	{"cmd/serialspan/internal/console/console.go", []string{"print"}, "a console gives the device the terminal"},

@@ -1,35 +1,13 @@
 package main
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"io"
 	"log/slog"
-	"os"
-	"os/exec"
-	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
-	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/demo"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/poll"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
 	"github.com/serialspan/serialspan/configs"
-	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/registry/naming"
-)
-
-const (
-	// demoTimeout is how long the nodes may take to find each other.
-	demoTimeout = 8 * time.Second
-	// demoDevice is the name of the simulated stick.
-	demoDevice = "demo-stick"
 )
 
 func (a *app) demoCommand() *cobra.Command {
@@ -52,201 +30,12 @@ func (a *app) demoCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return a.demo(c.Context(), logger, *once)
+		return demo.Run(c.Context(), demo.Config{
+			Streams: a.streams(), Logger: logger, Once: *once, OpenStick: a.openStick,
+			NewAgent: func(config configs.Config, logger *slog.Logger) (demo.Agent, error) {
+				return a.newAgent(agentOptions{Config: config, Logger: logger, Version: version()})
+			},
+		})
 	}
 	return c
-}
-
-// demo is three agents and a simulated stick. All goroutines are in group and stick.
-type demo struct {
-	app    *app
-	logger *slog.Logger
-	dir    string          // for all files, removed at the end
-	group  *errgroup.Group // the agents
-	// stick ends after the agents. When it ends, the kernel may give the number of its PTY to
-	// another program, and a running agent would open that.
-	stick errgroup.Group
-
-	cloud, edge, consumer runner
-}
-
-func (a *app) demo(ctx context.Context, logger *slog.Logger, once bool) (err error) {
-	dir, err := os.MkdirTemp("", "serialspan-demo-")
-	if err != nil {
-		return fmt.Errorf("run demo: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	running, stop := context.WithCancel(ctx)
-	group, running := errgroup.WithContext(running)
-	d := &demo{app: a, logger: logger, dir: dir, group: group}
-	start := time.Now()
-	plugged, unplug := context.WithCancel(context.WithoutCancel(ctx))
-	defer unplug()
-	err = d.start(running, plugged)
-	if err == nil {
-		d.print(time.Since(start))
-		if once {
-			err = d.prove(running)
-		} else {
-			<-running.Done()
-		}
-	}
-	stop()
-	ended := group.Wait()
-	unplug()
-	ended = errors.Join(ended, d.stick.Wait())
-	if ctx.Err() != nil {
-		return nil // the user pressed Ctrl-C
-	}
-	if ended != nil {
-		return ended // the cause; err only says that something waited for the agent
-	}
-	return err
-}
-
-// start starts everything and waits until the consumer can open the stick. The stick exists
-// until plugged is done.
-func (d *demo) start(ctx, plugged context.Context) error {
-	secret, err := identity.NewSecret()
-	if err != nil {
-		return err
-	}
-	if err := identity.WriteSecretFile(filepath.Join(d.dir, configs.SecretFileName), secret); err != nil {
-		return err
-	}
-	master, slave, err := d.app.openStick()
-	if err != nil {
-		return fmt.Errorf("make simulated stick: %w", err)
-	}
-	d.stick.Go(func() error {
-		defer master.Close()
-		return simstick.Serve(plugged, master)
-	})
-	cloud := d.config("cloud", "")
-	if d.cloud, err = d.run(ctx, cloud); err != nil {
-		return err
-	}
-	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errors.New("it takes too long; \"serialspan demo --verbose\" shows why"))
-	defer cancel()
-	var through string
-	err = poll.Until(wait, "the cloud node listens", func() bool {
-		through = d.cloud.Status().Listen
-		return through != ""
-	})
-	if err != nil {
-		return err
-	}
-	edge := d.config("edge", through)
-	edge.Devices.Rules = []configs.Rule{{
-		Match: profile.Match{Path: slave}, Name: demoDevice, Line: "115200n81", Busy: "kick", Hold: configs.DefaultHold,
-	}}
-	if d.edge, err = d.run(ctx, edge); err != nil {
-		return err
-	}
-	consumer := d.config("consumer", through)
-	consumer.Attachments = []client.AttachmentSpec{
-		{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}},
-		{Device: demoDevice, TCP: "127.0.0.1:0"},
-	}
-	if d.consumer, err = d.run(ctx, consumer); err != nil {
-		return err
-	}
-	return d.settle(wait)
-}
-
-// settle waits until the nodes have met and the consumer has its attachments.
-func (d *demo) settle(ctx context.Context) error {
-	err := poll.Until(ctx, "three nodes join", func() bool { return d.consumer.Status().Members == 3 && d.edge.Status().Members == 3 })
-	if err != nil {
-		return err
-	}
-	err = poll.Until(ctx, "the consumer sees the device", func() bool {
-		resolution, err := d.consumer.Resolve(demoDevice)
-		return err == nil && resolution.Device.State == client.DeviceAvailable
-	})
-	if err != nil {
-		return err
-	}
-	return poll.Until(ctx, "the consumer has the PTY and the TCP port", func() bool {
-		_, err := os.Stat(d.where(client.KindPTY))
-		return err == nil && d.where(client.KindTCP) != ""
-	})
-}
-
-// config returns the configuration of a node.
-func (d *demo) config(name, through string) configs.Config {
-	dir := filepath.Join(d.dir, name)
-	config := configs.Default()
-	config.Node.Name = name
-	config.Node.StateDir = filepath.Join(dir, "state")
-	config.Cluster.SecretFile = filepath.Join(d.dir, configs.SecretFileName)
-	config.Mesh.Listen = "127.0.0.1:0"
-	config.Mesh.LAN, config.Mesh.KubeSpan = false, "off"
-	config.Devices.Publish = "listed"
-	config.Control.Socket = filepath.Join(dir, "agent.sock")
-	config.Control.LinkDirs = nil
-	if through != "" {
-		config.Cluster.Join = []string{through}
-	}
-	return config
-}
-
-// run makes an agent and runs it in the group.
-func (d *demo) run(ctx context.Context, config configs.Config) (runner, error) {
-	if err := config.Validate(); err != nil {
-		return nil, err
-	}
-	if err := os.MkdirAll(config.Node.StateDir, 0o700); err != nil {
-		return nil, fmt.Errorf("run demo: %w", err)
-	}
-	agent, err := d.app.newAgent(agentOptions{Config: config, Logger: d.logger.With("node", config.Node.Name), Version: version()})
-	if err != nil {
-		return nil, err
-	}
-	d.group.Go(func() error {
-		if err := agent.Run(ctx); err != nil {
-			return fmt.Errorf("run node %s: %w", config.Node.Name, err)
-		}
-		return nil
-	})
-	return agent, nil
-}
-
-// where returns the path or address of the consumer's attachment, "" if there is none yet.
-func (d *demo) where(kind client.Kind) string {
-	for _, attachment := range d.consumer.Attachments() {
-		if attachment.Kind == kind {
-			return attachment.Where
-		}
-	}
-	return ""
-}
-
-func (d *demo) print(took time.Duration) {
-	w := d.app.out
-	fmt.Fprintf(w, "Three agents in this process, joined over UDP on 127.0.0.1 in %d ms:\n\n", took.Milliseconds())
-	nodes := output.Table{Header: []string{"  NODE", "ID", output.StateColumn, "LISTENS AT"}}
-	for _, agent := range []runner{d.edge, d.cloud, d.consumer} {
-		status := agent.Status()
-		nodes.Add("  "+status.Node, status.ID.Short(), string(client.NodeAlive), status.Listen)
-	}
-	list := output.NewPage(w)
-	nodes.Write(list)
-	list.Write(w, d.app.err)
-	pty, tcp := d.where(client.KindPTY), d.where(client.KindTCP)
-	fmt.Fprintf(w, "\nThe node edge has a simulated stick, %s. On the node consumer it is\n\n  PTY  %s\n  TCP  %s\n\n", demoDevice, naming.Printable(pty), naming.Printable(tcp))
-	program := "serialspan"
-	if _, err := exec.LookPath(program); err != nil { // built here, not installed
-		if own, err := os.Executable(); err == nil {
-			program = own
-		}
-	}
-	fmt.Fprintf(w, "Open it in another terminal, type HELP and Enter:\n\n  picocom -c %s\n  %s console --echo --socket %s %s\n\n",
-		naming.ShellWord(pty), naming.ShellWord(program), naming.ShellWord(filepath.Join(d.dir, "consumer", "agent.sock")), demoDevice)
-}
-
-// lineConn is an open PTY or TCP connection with deadlines.
-type lineConn interface {
-	io.ReadWriteCloser
-	SetDeadline(time.Time) error
 }

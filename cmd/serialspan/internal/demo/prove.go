@@ -1,9 +1,10 @@
-package main
+package demo
 
 import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"slices"
@@ -44,7 +45,7 @@ func (d *demo) prove(ctx context.Context) error {
 		}
 		first := times[0]
 		slices.Sort(times)
-		fmt.Fprintf(d.app.out, "round trip through the %s: PING answered %d times; first, with opening, %s; median %s\n",
+		fmt.Fprintf(d.Out, "round trip through the %s: PING answered %d times; first, with opening, %s; median %s\n",
 			way.name, len(times), milliseconds(first), milliseconds(times[len(times)/2]))
 	}
 	return nil
@@ -82,4 +83,10 @@ func roundTrips(conn lineConn, start time.Time) ([]time.Duration, error) {
 
 func milliseconds(d time.Duration) string {
 	return fmt.Sprintf("%.2f ms", float64(d.Microseconds())/1000)
+}
+
+// lineConn is an open PTY or TCP connection with deadlines.
+type lineConn interface {
+	io.ReadWriteCloser
+	SetDeadline(time.Time) error
 }
