@@ -27,6 +27,7 @@ var unfuzzed = []exception{
 	{"mesh/internal/memwg", []string{"fuzz"}, "a length with a limit, in messages of simulations; package tunnel has checked theirs"},
 	{"cmd/serialspan/internal/registrysync", []string{"fuzz"}, "a length with a limit, before messages that the registry's targets decode"},
 	{"bridge/client", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
+	{"cmd/serialspan/internal/setup", []string{"fuzz"}, "encoding/json reads the file in which join keeps its own answer"},
 	{"cmd/serialspan", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
 	{"cmd/serialspan/internal/agent", []string{"fuzz"}, "encoding/json reads our own state files; what is damaged is set aside"},
 	{"cmd/serialspan/internal/control", []string{"fuzz"}, "encoding/json reads requests of callers whom the socket's mode lets in"},

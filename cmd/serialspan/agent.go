@@ -24,6 +24,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -47,7 +48,7 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := keepSecret(os.Getenv(secretVariable), os.Getenv(configs.SecretFileVariable)); err != nil {
+		if err := keepSecret(os.Getenv(setup.SecretVariable), os.Getenv(configs.SecretFileVariable)); err != nil {
 			return err
 		}
 		config, err := configs.Load(a.configPath, settings...)
@@ -124,14 +125,14 @@ func keepSecret(text, file string) error {
 	}
 	secret, err := identity.ParseSecret(text)
 	if err != nil {
-		return fmt.Errorf("read $%s: %w", secretVariable, err)
+		return fmt.Errorf("read $%s: %w", setup.SecretVariable, err)
 	}
 	kept, err := identity.ReadSecretFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return identity.WriteSecretFile(file, secret)
 	}
 	if err == nil && kept.Cluster != secret.Cluster {
-		return client.Errorf(client.Exists, "remove that file if this machine is to change its cluster", "%s is of another cluster than $%s", file, secretVariable)
+		return client.Errorf(client.Exists, "remove that file if this machine is to change its cluster", "%s is of another cluster than $%s", file, setup.SecretVariable)
 	}
 	return err
 }

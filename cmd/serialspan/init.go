@@ -1,17 +1,10 @@
 package main
 
 import (
-	"fmt"
-	"os"
-	"time"
-
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
 	"github.com/serialspan/serialspan/configs"
-	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) initCommand() *cobra.Command {
@@ -23,50 +16,18 @@ func (a *app) initCommand() *cobra.Command {
 			"address. After that, \"serialspan invite\" lets the other hosts in.",
 		Args: cobra.NoArgs,
 	}
-	s := a.setupOf(c)
+	config := a.setupFlags(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := s.check("init"); err != nil {
-			return err
-		}
-		for _, path := range []string{s.configFile(), s.secretFile()} {
-			if _, err := os.Lstat(path); err == nil {
-				return client.Errorf(client.Exists, "\"serialspan invite\" lets another machine in, \"serialspan join\" takes this one into another cluster",
-					"init: this machine is in a cluster already: %s exists", path)
-			}
-		}
-		secret, err := identity.NewSecret()
-		if err != nil {
-			return err
-		}
-		if err := s.write(secret, nil); err != nil {
-			return err
-		}
-		fmt.Fprintf(a.out, `made a cluster; this machine is its first member, %q
-  configuration  %s
-  secret         %s (%s)
-`, s.name, naming.Printable(s.configFile()), naming.Printable(s.secretFile()), secret.Fingerprint())
-		if !hasPublicAddress(ownAddresses()) {
-			p := output.NewPage(a.out)
-			fmt.Fprintln(&p.Out)
-			p.Say("This machine has no public address, so only machines in the same network can reach it. If all your machines are in this network, that is fine. If not, run \"serialspan init\" on a machine with a public address instead, such as a cloud server, and join from here. Or let your router forward UDP port %d to this machine.", configs.DefaultPort)
-			if err := p.Write(a.out, a.err); err != nil {
-				return err
-			}
-		}
-		sticksFound := func(s client.StatusAnswer) bool { return len(s.Devices) > 0 || time.Duration(s.Uptime) > time.Second }
-		if err := s.run(c.Context(), sticksFound); err != nil {
-			return err
-		}
-		fmt.Fprintf(a.out, "\nlet another machine in:\n\n  serialspan invite%s\n", s.flags())
-		return nil
+		return setup.Init(c.Context(), *config)
 	}
 	return c
 }
 
-// flags returns the flags with which other commands find this agent.
-func (s *setup) flags() string {
-	if s.dir == configs.DefaultDir() {
-		return ""
-	}
-	return " --config " + naming.ShellWord(s.configFile())
+// setupFlags adds the flags that "init" and "join" share.
+func (a *app) setupFlags(c *cobra.Command) *setup.Config {
+	s := &setup.Config{Streams: a.streams()}
+	c.Flags().StringVar(&s.Dir, "dir", configs.DefaultDir(), "`directory` for the configuration")
+	c.Flags().StringVar(&s.Name, "name", configs.Default().Node.Name, "name of this host")
+	c.Flags().BoolVar(&s.Start, "start", false, "start the service without asking")
+	return s
 }

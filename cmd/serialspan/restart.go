@@ -2,27 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"syscall"
-
-	"github.com/serialspan/serialspan/bridge/client"
 )
-
-// restartAgent restarts the agent that runs. It may return before the agent has stopped.
-func restartAgent(ctx context.Context, agent *client.Client) error {
-	err := agent.Restart(ctx)
-	switch {
-	case err == nil:
-		return nil
-	case !errors.Is(err, client.Unsupported) && !errors.Is(err, client.Invalid): // 0.1.0 answers Invalid
-		return err
-	case isService(agent.Socket()):
-		return systemctl(ctx, "systemctl restart serialspan")
-	}
-	return client.Errorf(client.Unsupported, "stop it and start it again", "restart the agent: it cannot do that itself")
-}
 
 // restartable is an agent whose process starts anew when the agent asks for it.
 type restartable struct {

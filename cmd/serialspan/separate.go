@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/poll"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -34,10 +35,10 @@ func (a *app) separateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := restartAgent(c.Context(), agent); err != nil {
+		if err := setup.RestartAgent(c.Context(), agent); err != nil {
 			return err
 		}
-		ctx, cancel := context.WithTimeout(c.Context(), startTimeout)
+		ctx, cancel := context.WithTimeout(c.Context(), setup.StartTimeout)
 		defer cancel()
 		var now client.Status
 		if err := poll.Until(ctx, "the agent has started again", func() bool {

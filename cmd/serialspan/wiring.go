@@ -5,13 +5,14 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
 )
 
 // newAgent makes the agent of this machine.
 func newAgent(options agentOptions) (runner, error) {
 	var restart chan struct{}
 	if options.Reload != nil { // the demo has several agents in its process
-		forgetLeftCluster(options.Config)
+		setup.ForgetLeftCluster(options.Config)
 		restart = make(chan struct{}, 1)
 	}
 	a, err := agent.New(agent.Options{

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"context"
@@ -22,7 +22,7 @@ type exchanged struct {
 	Address    string `json:"address"`
 }
 
-func (j *joining) exchangedFile() string { return filepath.Join(j.dir, "invitation.json") }
+func (j *joining) exchangedFile() string { return filepath.Join(j.Dir, "invitation.json") }
 
 // exchangeOnce is exchange, but returns the same answer again if this machine has one.
 func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secret identity.Secret, address string, err error) {
@@ -34,10 +34,10 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 		}
 	}
 	// Make the file first: without the right to write here, join must not use up the invitation.
-	_, missing := os.Lstat(j.dir)
+	_, missing := os.Lstat(j.Dir)
 	var file *os.File
-	if err = os.MkdirAll(j.dir, 0o755); err == nil {
-		file, err = os.CreateTemp(j.dir, ".invitation-")
+	if err = os.MkdirAll(j.Dir, 0o755); err == nil {
+		file, err = os.CreateTemp(j.Dir, ".invitation-")
 	}
 	if err != nil {
 		return secret, "", fmt.Errorf("join: %w; run it as the owner of that folder, the invitation is still unused", err)
@@ -46,7 +46,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 		file.Close()
 		os.Remove(file.Name())
 		if missing != nil {
-			os.Remove(j.dir)
+			os.Remove(j.Dir)
 		}
 		return secret, "", err
 	}
@@ -56,7 +56,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	}
 	if err != nil {
 		os.Remove(file.Name())
-		j.note("keep the answer to the invitation: %v; if join fails now, make a new invitation", err)
+		j.Note("keep the answer to the invitation: %v; if join fails now, make a new invitation", err)
 	}
 	return secret, address, nil
 }

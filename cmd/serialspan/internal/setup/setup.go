@@ -1,4 +1,6 @@
-package main
+// Package setup makes this host a member of a cluster, for "init" and "join". It writes the
+// configuration and the secret, and starts or restarts the agent.
+package setup
 
 import (
 	"context"
@@ -9,12 +11,8 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
@@ -27,48 +25,45 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
+// Config is what Init and Join have in common.
+type Config struct {
+	output.Streams
+	Dir   string // for the configuration and the secret
+	Name  string // of this node
+	Start bool   // start the service without asking
+}
+
 // setup is the common part of "init" and "join": it writes the files and starts the agent.
-type setup struct {
-	*app
-	dir, name string
-	start     bool // --start: start the service without asking
+type setup struct{ Config }
+
+// wrongUsage returns an error with exit code 2.
+func wrongUsage(format string, args ...any) error {
+	return client.Errorf(client.Invalid, "", format, args...)
 }
 
-func (a *app) setupOf(c *cobra.Command) *setup {
-	s := &setup{app: a}
-	c.Flags().StringVar(&s.dir, "dir", configs.DefaultDir(), "`directory` for the configuration")
-	c.Flags().StringVar(&s.name, "name", configs.Default().Node.Name, "name of this host")
-	c.Flags().BoolVar(&s.start, "start", false, "start the service without asking")
-	return s
-}
-
-func (s *setup) configFile() string { return filepath.Join(s.dir, configs.FileName) }
-func (s *setup) secretFile() string { return filepath.Join(s.dir, configs.SecretFileName) }
+func (s *setup) configFile() string { return filepath.Join(s.Dir, configs.FileName) }
+func (s *setup) secretFile() string { return filepath.Join(s.Dir, configs.SecretFileName) }
 
 // check makes the directory absolute, and refuses an invalid name. If the agent is a service
 // that runs as root, it also refuses other users: without sudo they would make a second
 // agent.
 func (s *setup) check(command string) (err error) {
-	if !naming.Valid(s.name) {
-		return wrongUsage("name %q: write 1 to 63 letters, digits, '.', '_' or '-'", s.name)
+	if !naming.Valid(s.Name) {
+		return wrongUsage("name %q: write 1 to 63 letters, digits, '.', '_' or '-'", s.Name)
 	}
-	if s.dir, err = filepath.Abs(s.dir); err != nil {
+	if s.Dir, err = filepath.Abs(s.Dir); err != nil {
 		return fmt.Errorf("make configuration: %w", err)
 	}
-	if os.Geteuid() != 0 && s.dir == configs.DefaultDir() && isService(client.FindSocket()) {
+	if os.Geteuid() != 0 && s.Dir == configs.DefaultDir() && isService(client.FindSocket()) {
 		return client.Errorf(client.Refused, "run \"sudo serialspan "+command+"\"", "%s: the agent of this machine is a service of root's", command)
 	}
 	return nil
 }
 
-func isService(socket string) bool {
-	return strings.HasPrefix(client.StartCommand(socket), "systemctl")
-}
-
 // write makes the configuration and the file with the secret. The latter may exist if it has
 // the same secret.
 func (s *setup) write(secret identity.Secret, join []string) error {
-	if err := os.MkdirAll(s.dir, 0o755); err != nil {
+	if err := os.MkdirAll(s.Dir, 0o755); err != nil {
 		return fmt.Errorf("make configuration: %w", err)
 	}
 	err := identity.WriteSecretFile(s.secretFile(), secret)
@@ -86,8 +81,8 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 	if err != nil {
 		return err
 	}
-	starter := configs.Starter{Name: s.name, Join: join}
-	if s.dir != configs.DefaultDir() {
+	starter := configs.Starter{Name: s.Name, Join: join}
+	if s.Dir != configs.DefaultDir() {
 		starter.StateDir = "state" // so that everything is in dir
 	}
 	if err := writeNew(s.configFile(), starter.File()); err != nil {
@@ -111,9 +106,9 @@ func writeNew(path string, data []byte) error {
 	return err
 }
 
-// startTimeout is how long to wait after the start of the service until the agent answers
+// StartTimeout is how long to wait after the start of the service until the agent answers
 // and has something to show.
-const startTimeout = 10 * time.Second
+const StartTimeout = 10 * time.Second
 
 // startService is the command that starts the service.
 const startService = "systemctl enable --now serialspan"
@@ -121,19 +116,19 @@ const startService = "systemctl enable --now serialspan"
 // run asks the user, starts the service, and shows the status as soon as seen
 // returns true. If there is no service, it says how to start the agent.
 func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (err error) {
-	if s.dir != configs.DefaultDir() || !isService(client.DefaultSocket()) {
-		fmt.Fprintf(s.out, "\nstart the agent, and let it run in this terminal; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
+	if s.Dir != configs.DefaultDir() || !isService(client.DefaultSocket()) {
+		fmt.Fprintf(s.Out, "\nstart the agent, and let it run in this terminal; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
 		return nil
 	}
 	const what = "start the agent now, and whenever this machine starts"
-	if !s.start && terminal.Is(s.in) {
-		fmt.Fprintln(s.err)
-		if s.start, err = s.streams().Confirm(ctx, what+"? [Y/n] ", true); err != nil {
+	if !s.Start && terminal.Is(s.In) {
+		fmt.Fprintln(s.Err)
+		if s.Start, err = s.Confirm(ctx, what+"? [Y/n] ", true); err != nil {
 			return err
 		}
 	}
-	if !s.start {
-		fmt.Fprintf(s.out, "\n%s:\n\n  %s\n", what, startService)
+	if !s.Start {
+		fmt.Fprintf(s.Out, "\n%s:\n\n  %s\n", what, startService)
 		return nil
 	}
 	if err := systemctl(ctx, startService); err != nil {
@@ -142,18 +137,9 @@ func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (e
 	return s.show(ctx, client.New(client.Config{Socket: client.DefaultSocket()}), seen)
 }
 
-// systemctl runs a command that starts the service.
-func systemctl(ctx context.Context, command string) error {
-	words := strings.Fields(command)
-	if out, err := exec.CommandContext(ctx, words[0], words[1:]...).CombinedOutput(); err != nil {
-		return fmt.Errorf("start service: %w: %s; \"journalctl -u serialspan\" says more", err, strings.TrimSpace(string(out)))
-	}
-	return nil
-}
-
 // show waits for the agent that was just started, and prints its status.
 func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client.StatusAnswer) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
 	var status client.StatusAnswer
 	err := poll.Until(ctx, "the agent answers", func() (enough bool) {
@@ -169,7 +155,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 		}
 		return fmt.Errorf("%w; \"journalctl -u serialspan\" says why", err)
 	}
-	p := output.NewPage(s.out)
+	p := output.NewPage(s.Out)
 	fmt.Fprintln(&p.Out)
 	view.Status(p, status)
 	for _, d := range status.Devices {
@@ -178,7 +164,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 			break
 		}
 	}
-	return p.Write(s.out, io.Discard)
+	return p.Write(s.Out, io.Discard)
 }
 
 // ownAddresses returns the addresses of this machine, each with its network.

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -70,21 +70,21 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 		have = secret
 	}
 	j.dropExchanged()
-	if j.named && j.name != config.Node.Name {
-		j.note("this machine keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
+	if j.named && j.Name != config.Node.Name {
+		j.Note("this machine keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
 	}
 	if !moves && !behind {
-		fmt.Fprintf(j.out, "this machine now joins through %s too; a running agent tries it at once\n", naming.Printable(address))
+		fmt.Fprintf(j.Out, "this machine now joins through %s too; a running agent tries it at once\n", naming.Printable(address))
 		return nil
 	}
-	fmt.Fprintf(j.out, "this machine is a member of the cluster now, as %q; it has left its former cluster\n", config.Node.Name)
+	fmt.Fprintf(j.Out, "this machine is a member of the cluster now, as %q; it has left its former cluster\n", config.Node.Name)
 	if old := slices.DeleteFunc(config.Cluster.Join, func(a string) bool { return a == address }); len(old) > 0 {
-		j.note("%s: delete the addresses of the former cluster there: %s", config.Place("cluster.join"), strings.Join(old, ", "))
+		j.Note("%s: delete the addresses of the former cluster there: %s", config.Place("cluster.join"), strings.Join(old, ", "))
 	}
 	if !runs {
 		return j.run(ctx, othersSeen())
 	}
-	if err := restartAgent(ctx, agent); err != nil {
+	if err := RestartAgent(ctx, agent); err != nil {
 		return err
 	}
 	seen := othersSeen()
@@ -93,10 +93,10 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 
 // askToLeave returns nil if the user wants this machine to leave its cluster.
 func (j *joining) askToLeave(ctx context.Context, have identity.Secret) error {
-	if !terminal.Is(j.in) {
+	if !terminal.Is(j.In) {
 		return client.Errorf(client.Exists, "give --leave to leave that one; the same invitation or secret still works here", "join: this machine is in another cluster, %s", have.Fingerprint())
 	}
-	if yes, err := j.streams().Confirm(ctx, "this machine is in another cluster, "+have.Fingerprint()+". Leave that one? [y/N] ", false); err != nil || !yes {
+	if yes, err := j.Confirm(ctx, "this machine is in another cluster, "+have.Fingerprint()+". Leave that one? [y/N] ", false); err != nil || !yes {
 		return cmp.Or(err, error(client.Errorf(client.Exists, "the same invitation or secret still works here", "join: nothing was changed")))
 	}
 	return nil
@@ -129,9 +129,9 @@ func knownMembers(config configs.Config, secret identity.Secret) int {
 	return len(records)
 }
 
-// forgetLeftCluster removes the lists of a cluster that this machine has left. The agent would
+// ForgetLeftCluster removes the lists of a cluster that this machine has left. The agent would
 // report them as damaged, since their signatures are for that cluster.
-func forgetLeftCluster(config configs.Config) {
+func ForgetLeftCluster(config configs.Config) {
 	now, err := identity.ReadSecretFile(config.Cluster.SecretFile)
 	if left := previousSecret(config); err == nil && left.Cluster != now.Cluster && knownMembers(config, left) > 0 {
 		os.Remove(filepath.Join(config.Node.StateDir, removedFile))
