@@ -1,6 +1,6 @@
 // Command serialspan is the agent and all commands of the user, with one file per
-// command. internal/agent connects mesh, registry and bridge; no other package imports
-// all three.
+// command. A file has the command's help text and flags; longer work is in a package below
+// internal. internal/agent connects mesh, registry and bridge.
 //
 // Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 busy or refused,
 // 5 no agent.
