@@ -177,7 +177,7 @@ func (a *Agent) measurePath(ctx context.Context, id identity.NodeID) string {
 		return fmt.Sprintf("large datagrams %s node %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; allow IP fragments in the firewalls between %s and both machines, or forward a UDP port for a direct path, which needs less",
 			way, node, size.Path, most, size.Data, strings.TrimPrefix(size.Path, "via "))
 	}
-	return fmt.Sprintf("large datagrams %s node %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; allow IP fragments and ICMP in the firewalls on the way, or use a link with an MTU of at least %[5]d",
+	return fmt.Sprintf("large datagrams %s node %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; allow IP fragments in the firewalls on the way and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
 		way, node, size.Path, most+size.Headers, size.Data+size.Headers)
 }
 
