@@ -132,13 +132,17 @@ func checkAgent(p facts) []Finding {
 }
 
 // checkProblems turns the problems of the agent's status into findings, without those of
-// devices in fault, which checkDevices reports.
+// devices in fault and of narrow paths, which checkDevices and checkPaths report.
 func checkProblems(p facts) []Finding {
 	var all []Finding
 	for _, problem := range p.status.Problems {
 		parts := view.SplitProblem(problem)
 		f := Finding{What: parts.What, Evidence: parts.Evidence, Do: parts.Do}
-		if !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.State == client.DeviceFault && f.What == "device "+d.Name }) {
+		inFault := slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.State == client.DeviceFault && f.What == "device "+d.Name })
+		measured := slices.ContainsFunc(checkPaths(p), func(m Finding) bool {
+			return !m.Hint && strings.Replace(m.What, "path from ", "path to ", 1) == f.What
+		})
+		if !inFault && !measured {
 			all = append(all, f)
 		}
 	}

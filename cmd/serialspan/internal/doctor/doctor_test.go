@@ -79,6 +79,10 @@ func TestDiagnose(t *testing.T) {
 			"device a | unplugged for 21s | plug it in",
 			"agent | something else | ",
 		}},
+		{"dropped fragments, which the agent has found too", func(p *facts) {
+			p.status.Problems = []string{"path to shed: large datagrams to node shed get lost; allow IP fragments"}
+			p.paths = []client.PathSize{{Node: "shed", Path: "direct", Data: 1296, Full: 1296, There: 1252, Headers: 28, MTU: 1280}}
+		}, []string{"path to shed | up to 1252 bytes | allow IP fragments in the firewalls on the way, or use a link with an MTU of at least 1324"}},
 		{"a dead member", func(p *facts) {
 			p.nodes[0].State, p.nodes[0].Path, p.nodes[0].Heard = client.NodeDead, "", new(client.Seconds(5*time.Minute))
 		}, []string{"node garage | dead, last heard 5m ago | machine is on"}},

@@ -16,7 +16,6 @@ func checkPaths(p facts) []Finding {
 	for _, s := range p.paths {
 		switch {
 		case s.There == 0: // no answer at all; checkNodes and ping report that
-		case hasProblem(p, "path to "+s.Node): // checkProblems reports it
 		case s.There < s.Full:
 			all = append(all, narrow(s, "to", s.There, "get there"))
 		case s.Back > 0 && s.Back < s.Full:
@@ -46,6 +45,9 @@ func narrow(s client.PathSize, way string, most int, arrive string) Finding {
 		sender = "on " + s.Node
 	}
 	f.Do = fmt.Sprintf("allow ICMP in the firewalls on the way (\"fragmentation needed\", \"packet too big\"), or make packets smaller: %s set the MTU of the interface or route to the other machine to %d", sender, packet)
+	if way == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel sends fragments already
+		f.Do = fmt.Sprintf("allow IP fragments in the firewalls on the way, or use a link with an MTU of at least %d", lost+s.Headers)
+	}
 	if s.Path == "kubespan" {
 		f.Do = fmt.Sprintf("set kubespan mtu in Talos on both nodes to the MTU of the uplink minus 80, at most %d", packet)
 	}
