@@ -46,7 +46,7 @@ func TestArchVersions(t *testing.T) {
 	}
 	newest := regexp.MustCompile(`(?m)^## \[(\d\S*)\]`).FindStringSubmatch(string(text))[1]
 	named := regexp.MustCompile(`(?:serialspan/serialspan:|version[:=] ?")(\d[\w.]*)`)
-	for _, file := range []string{"container/README.md", "container/compose.yaml", "kubernetes/serialspan.yaml", "home-assistant/serialspan/Dockerfile", "home-assistant/serialspan/config.yaml"} {
+	for _, file := range []string{"../docs/containers.md", "container/compose.yaml", "kubernetes/serialspan.yaml", "home-assistant/serialspan/Dockerfile", "home-assistant/serialspan/config.yaml"} {
 		text, err := os.ReadFile(filepath.Join("..", "deploy", file))
 		if err != nil {
 			t.Fatal(err)

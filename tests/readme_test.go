@@ -32,19 +32,17 @@ var (
 	fingerprint  = regexp.MustCompile(`[0-9a-f]{4}(-[0-9a-f]{4}){3}`)
 )
 
-// step is a command of the README with the output that it shows.
+// step is a command of docs/getting-started.md with the output that it shows.
 type step struct{ machine, command, output string }
 
-// firstSteps returns the commands of the README's first steps.
+// firstSteps returns the commands of that page.
 func firstSteps(t *testing.T) (steps []step) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(lab.Root(t), "README.md"))
+	text, err := os.ReadFile(filepath.Join(lab.Root(t), "docs", "getting-started.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## First steps\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, block := range regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(section, -1) {
+	for _, block := range regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
 		for line := range strings.Lines(block[1]) {
 			if m := readmePrompt.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
 				steps = append(steps, step{machine: m[1], command: m[2]})
@@ -54,13 +52,13 @@ func firstSteps(t *testing.T) (steps []step) {
 		}
 	}
 	if len(steps) < 5 {
-		t.Fatalf("the README has only %d first steps", len(steps))
+		t.Fatalf("docs/getting-started.md has only %d steps", len(steps))
 	}
 	return steps
 }
 
-// TestReadme types the README's first steps on two fresh machines, with Enter at each
-// question, and compares what is printed with what the README shows. Then an application
+// TestReadme types docs/getting-started.md on two fresh machines, with Enter at each
+// question, and compares what is printed with what the page shows. Then an application
 // on the second machine speaks with the stick on the first.
 func TestReadme(t *testing.T) {
 	t.Parallel()
@@ -99,7 +97,7 @@ func TestReadme(t *testing.T) {
 			return strings.TrimSpace(fingerprint.ReplaceAllLiteralString(invitation.ReplaceAllLiteralString(text, "ssi1…"), "…"))
 		}
 		if s.output != "" && plain(have) != plain(s.output) {
-			t.Errorf("the README shows\n%s", s.output)
+			t.Errorf("docs/getting-started.md shows\n%s", s.output)
 		}
 	}
 	server := machines["server"]

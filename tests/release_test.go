@@ -49,7 +49,7 @@ func TestRelease(t *testing.T) {
 	if again := read(second, "SHA256SUMS"); sums != again {
 		t.Errorf("the same source made\n%s\nand then\n%s", sums, again)
 	}
-	if notes := read(first, "RELEASE_NOTES.md"); strings.Contains(notes, "](deploy/") {
+	if notes := read(first, "RELEASE_NOTES.md"); strings.Contains(notes, "](docs/") {
 		t.Errorf("the notes have links that lead nowhere outside of the repository:\n%s", notes)
 	}
 	for _, name := range []string{"_" + debianArch() + ".deb", "_linux_" + debianArch() + ".tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {

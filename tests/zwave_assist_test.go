@@ -18,7 +18,7 @@ import (
 // Z-Wave JS waits 1 s for a node, and takes the report as news when it comes. And after a cut
 // of 30 s it resets the stick if the callback of a command was on its way.
 //
-// SERIALSPAN_ZWAVE_TABLE=1 makes the table of deploy/home-assistant, which takes eight minutes:
+// SERIALSPAN_ZWAVE_TABLE=1 makes the table of docs/performance.md, which takes eight minutes:
 // three cuts each of 1, 5, 20 and 30 s, with and without assist.
 func TestZWaveAssist(t *testing.T) {
 	lab.NeedRoot(t)

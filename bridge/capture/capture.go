@@ -23,7 +23,7 @@
 //
 // # File
 //
-// Files are in FORMAT.md beside this package: pcap, for Wireshark.
+// Files are pcap, for Wireshark; docs/reference/capture-format.md describes them.
 package capture
 
 import (

@@ -1,4 +1,4 @@
-# Zigbee2MQTT with a stick that is plugged in elsewhere. README.md explains each part.
+# Zigbee2MQTT with a stick that is plugged in elsewhere. docs/containers.md explains each part.
 # Beside this file, .env has three lines:
 #   SERIALSPAN_SECRET=ssp1…
 #   SERIALSPAN_CLUSTER_JOIN=garage.lan
