@@ -14,7 +14,10 @@ var namedFile = regexp.MustCompile("`([a-z]\\w*/[\\w./-]+)`")
 // TestArchDocuments: what the documents name is there. A file that moved takes
 // its mention along.
 func TestArchDocuments(t *testing.T) {
-	for _, document := range []string{"docs/development/architecture.md", "README.md"} {
+	for _, document := range []string{
+		"README.md", "docs/design.md", "docs/go-packages.md", "docs/performance.md",
+		"docs/development/architecture.md", "docs/development/protocols.md", "docs/development/releasing.md",
+	} {
 		text, err := os.ReadFile(filepath.Join("..", document))
 		if err != nil {
 			t.Fatal(err)
@@ -28,8 +31,8 @@ func TestArchDocuments(t *testing.T) {
 // gone returns the files that a text names and that are not below root.
 func gone(root, text string) (names []string) {
 	for _, m := range namedFile.FindAllStringSubmatch(text, -1) {
-		if below("bin", m[1]) {
-			continue // made by make build
+		if below("bin", m[1]) || below("dist", m[1]) {
+			continue // made by make
 		}
 		if _, err := os.Stat(filepath.Join(root, m[1])); err != nil {
 			names = append(names, m[1])
@@ -63,16 +66,16 @@ func TestArchVersions(t *testing.T) {
 	}
 }
 
-// TestArchMap: each package with a wire format is in the architecture's table
+// TestArchMap: each package with a wire format is in the table of protocols
 // with its golden bytes.
 func TestArchMap(t *testing.T) {
-	text, err := os.ReadFile("../docs/development/architecture.md")
+	text, err := os.ReadFile("../docs/development/protocols.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, g := range golden {
 		if file := g.pkg + "/testdata/" + g.file; !strings.Contains(string(text), "`"+file+"`") {
-			t.Errorf("docs/development/architecture.md does not name %s", file)
+			t.Errorf("docs/development/protocols.md does not name %s", file)
 		}
 	}
 }
