@@ -1,0 +1,90 @@
+package plugin
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"strings"
+	"testing"
+
+	core "k8s.io/api/core/v1"
+	resource "k8s.io/api/resource/v1"
+	"k8s.io/apimachinery/pkg/runtime/serializer"
+	"k8s.io/apimachinery/pkg/util/yaml"
+	"k8s.io/client-go/kubernetes/scheme"
+
+	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+)
+
+// TestManual decodes the manual's manifests, containers and patches into the types of Kubernetes and
+// of the SerialDevice. An unknown field fails.
+func TestManual(t *testing.T) {
+	root, found := os.DirFS("../../../.."), map[string]int{}
+	kinds := []struct {
+		name, extension, pattern string
+		check                    func(text string) error
+	}{
+		{"example", ".yaml", `(?s)^(.+)$`, checkManifest},
+		{"manifest", ".md", "(?s)```yaml kubernetes\n(.*?)```", checkManifest},
+		{"container", ".md", "(?s)```yaml container\n(.*?)```", func(text string) error {
+			return yaml.UnmarshalStrict([]byte(text), new(core.Container))
+		}},
+		{"patch", ".md", `kubectl patch serialdevice .* -p '(.*)'`, func(text string) error {
+			d := json.NewDecoder(strings.NewReader(text))
+			d.DisallowUnknownFields()
+			return d.Decode(new(struct{ Spec serialdevice.Spec }))
+		}},
+	}
+	for _, dir := range []string{"docs", "deploy/kubernetes/examples"} {
+		err := fs.WalkDir(root, dir, func(name string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() {
+				return err
+			}
+			text, err := fs.ReadFile(root, name)
+			for _, kind := range kinds {
+				if path.Ext(name) != kind.extension {
+					continue
+				}
+				for _, m := range regexp.MustCompile(kind.pattern).FindAllStringSubmatch(string(text), -1) {
+					found[kind.name]++
+					if err := kind.check(m[1]); err != nil {
+						t.Errorf("%s: %s: %v", name, kind.name, err)
+					}
+				}
+			}
+			return err
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(found) != len(kinds) {
+		t.Errorf("found only %v", found)
+	}
+	if checkManifest("{apiVersion: v1, kind: Service, spec: {port: 1}}") == nil {
+		t.Error("an unknown field passes")
+	}
+}
+
+// checkManifest decodes each object, and reads a claim's parameters as the plugin does.
+func checkManifest(text string) error {
+	decoder := serializer.NewCodecFactory(scheme.Scheme, serializer.EnableStrict).UniversalDeserializer()
+	var errs []error
+	for document := range strings.SplitSeq(text, "\n---\n") {
+		data, err := yaml.ToJSON([]byte("---\n" + document))
+		if err != nil {
+			return err
+		}
+		object, _, err := decoder.Decode(data, nil, nil)
+		errs = append(errs, err)
+		if template, ok := object.(*resource.ResourceClaimTemplate); ok {
+			for _, c := range template.Spec.Spec.Devices.Config {
+				errs = append(errs, new(parameters).read(c.Opaque.Parameters.Raw))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
