@@ -29,7 +29,8 @@ var unfuzzed = []exception{
 	{"bridge/client", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
 	{"cmd/serialspan/internal/setup", []string{"fuzz"}, "encoding/json reads the file in which join keeps its own answer"},
 	{"cmd/serialspan", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
-	{"cmd/serialspan/internal/agent", []string{"fuzz"}, "encoding/json reads our own state files; what is damaged is set aside"},
+	{"cmd/serialspan/internal/agent", []string{"fuzz"}, "encoding/json reads requests and answers of members, each with a limit"},
+	{"cmd/serialspan/internal/statefile", []string{"fuzz"}, "encoding/json reads our own state files; what is damaged is set aside"},
 	{"cmd/serialspan/internal/control", []string{"fuzz"}, "encoding/json reads requests of callers whom the socket's mode lets in"},
 }
 

@@ -46,6 +46,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
@@ -104,10 +105,10 @@ type Agent struct {
 	sync       *registrysync.Engine
 	publisher  *publish.Publisher
 	attacher   *attach.Attacher
-	own        *stateFile[[]publish.Named]        // sticks of this machine
-	opened     *stateFile[map[string]openedStick] // by query
-	terminals  *stateFile[attach.Memory]
-	choices    *stateFile[[]profile.Choice]
+	own        *statefile.File[[]publish.Named]        // sticks of this machine
+	opened     *statefile.File[map[string]openedStick] // by query
+	terminals  *statefile.File[attach.Memory]
+	choices    *statefile.File[[]profile.Choice]
 	wanted     *wantedSet
 	offers     offers    // to Home Assistant
 	settings   settings  // the configuration in use
@@ -321,7 +322,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	err := users.Wait()
 	a.forgetOriginal()
 	for _, f := range a.stateFiles() {
-		f.close()
+		f.Close()
 	}
 	stopMesh()
 	if cause := meshRun.Wait(); cause != nil { // the mesh failed first, and its users after it

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -99,8 +100,8 @@ func (a *Agent) openBoard() {
 	id, _ := a.store.Identity()
 	here := boardRecord{Version: boardVersion, NodeID: id.ID(), board: readBoard(root)}
 	a.copies.here = here
-	a.copies.board = openState[boardRecord](a.store.Dir(), boardFile, "this machine can't tell whether its disk comes from another board", a.log)
-	a.copies.board.set(func(recorded boardRecord) (boardRecord, bool) {
+	a.copies.board = statefile.Open[boardRecord](a.store.Dir(), boardFile, "this machine can't tell whether its disk comes from another board", a.log)
+	a.copies.board.Set(func(recorded boardRecord) (boardRecord, bool) {
 		switch {
 		case recorded.Version > boardVersion || here.board == board{}:
 			return recorded, false
@@ -126,7 +127,7 @@ func (a *Agent) AcceptBoard() (changed bool, err error) {
 			"accept board: another machine%s runs with this node's identity", atText(at))
 	}
 	defer a.changes.tell()
-	_ = a.copies.board.put(a.copies.here) // the status reports a failure, and the write is tried again
+	_ = a.copies.board.Put(a.copies.here) // the status reports a failure, and the write is tried again
 	a.copies.otherBoard.Store(false)
 	a.mesh.AcceptBoard()
 	a.publisher.AcceptAll()

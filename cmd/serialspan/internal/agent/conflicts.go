@@ -98,7 +98,7 @@ func (a *Agent) silentAdvice(id identity.NodeID) string {
 // led to one of its name on a node that does not answer.
 func (a *Agent) acceptElsewhere(accepted registry.Status) {
 	as := &registry.Opened{Owner: accepted.Owner, Name: accepted.Device.Name, Hardware: accepted.Device.Hardware}
-	for query, was := range a.opened.get() {
+	for query, was := range a.opened.Get() {
 		if was.Device != as.Name || was.NodeID == as.Owner {
 			continue
 		}

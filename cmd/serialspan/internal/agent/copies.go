@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/roster"
@@ -23,7 +24,7 @@ import (
 
 // copies is what the agent knows of a cloned disk, besides what the mesh does.
 type copies struct {
-	board      *stateFile[boardRecord]
+	board      *statefile.File[boardRecord]
 	here       boardRecord // of the board that the agent runs on
 	otherBoard atomic.Bool // that is not the recorded one
 
@@ -122,8 +123,8 @@ func (a *Agent) forgetOriginal() {
 	if !a.copies.separated.Load() {
 		return
 	}
-	opened := maps.Clone(a.opened.get())
+	opened := maps.Clone(a.opened.Get())
 	maps.DeleteFunc(opened, func(_ string, s openedStick) bool { return s.NodeID == a.mesh.Self() })
-	_ = a.opened.put(opened) // put logs a failure
-	_ = a.own.put(nil)
+	_ = a.opened.Put(opened) // put logs a failure
+	_ = a.own.Put(nil)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -21,14 +22,14 @@ func (a *Agent) readPolicy() (err error) {
 // openBridge makes the publisher and the attacher from the configuration.
 func (a *Agent) openBridge() {
 	config := &a.options.Config
-	a.choices = openState[[]profile.Choice](a.store.Dir(), choicesFile, "devices published by command are no longer published", a.log)
+	a.choices = statefile.Open[[]profile.Choice](a.store.Dir(), choicesFile, "devices published by command are no longer published", a.log)
 	policy := a.settings.policy
-	policy.Choices = a.choices.get()
+	policy.Choices = a.choices.Get()
 	a.publisher = publish.New(publish.Config{
 		NodeName:  config.Node.Name,
 		Policy:    policy,
 		Ports:     a.options.Ports,
-		Names:     a.own.get(),
+		Names:     a.own.Get(),
 		OnlyKnown: a.copies.otherBoard.Load(),
 		OnNames:   a.keepOwnNames,
 		OnChoices: a.keepChoices,
@@ -49,8 +50,8 @@ func (a *Agent) openBridge() {
 	})
 	a.openOffers()
 	a.wanted = &wantedSet{
-		attacher: a.attacher, control: config.Control, log: a.log,
-		kept: openState[keptList](a.store.Dir(), keptFile, "attachments made by command are lost", a.log),
+		attacher: a.attacher, dir: a.store.Dir(), control: config.Control, log: a.log,
+		kept: statefile.Open[keptList](a.store.Dir(), keptFile, "attachments made by command are lost", a.log),
 	}
 	a.wanted.setFile(config)
 	a.wanted.load()

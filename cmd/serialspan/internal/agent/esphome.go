@@ -20,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -45,8 +46,8 @@ type offeredStick struct {
 
 // offers are the devices that this agent offers to Home Assistant.
 type offers struct {
-	state      *stateFile[offeredState]
-	identities *stateFile[identitiesState]
+	state      *statefile.File[offeredState]
+	identities *statefile.File[identitiesState]
 	server     *homeassistant.Server
 	mdns       *mdns.Responder
 	wanted     chan struct{} // wakes followOffers at the first need
@@ -66,8 +67,8 @@ type offerProblem struct {
 }
 
 func (a *Agent) openOffers() {
-	a.offers.state = openState[offeredState](a.store.Dir(), offeredFile, "entries in Home Assistant lose their key or port", a.log)
-	a.offers.identities = openState[identitiesState](a.store.Dir(), identitiesFile, "Home Assistant may not recognise its sticks", a.log)
+	a.offers.state = statefile.Open[offeredState](a.store.Dir(), offeredFile, "entries in Home Assistant lose their key or port", a.log)
+	a.offers.identities = statefile.Open[identitiesState](a.store.Dir(), identitiesFile, "Home Assistant may not recognise its sticks", a.log)
 	a.offers.wanted, a.offers.mdns = make(chan struct{}, 1), mdns.New(a.log)
 	a.offers.server = homeassistant.New(homeassistant.Config{
 		Use:     use.Config{Resolve: a.target, Opened: a.remember, Watch: a.registry.Watch, Dial: a.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
@@ -153,7 +154,7 @@ func (a *Agent) offerKey(config configs.ESPHome) string {
 	if config.Key != "" || len(config.Devices) == 0 {
 		return cmp.Or(config.Key, configs.NoKey)
 	}
-	a.offers.state.set(func(s offeredState) (offeredState, bool) {
+	a.offers.state.Set(func(s offeredState) (offeredState, bool) {
 		if s.Key != "" {
 			return s, false
 		}
@@ -164,14 +165,14 @@ func (a *Agent) offerKey(config configs.ESPHome) string {
 		}
 		return s, true
 	})
-	return a.offers.state.get().Key
+	return a.offers.state.Get().Key
 }
 
 // stickOf returns the kept stick and port of an entry. When the device is seen for the first
 // time, stickOf keeps it. The port then follows from the entry's place in the list; if that
 // port is taken, the next free one is used.
 func (a *Agent) stickOf(entry string, first uint16, listed []string) (offeredStick, error) {
-	stick, ok := a.offers.state.get().Devices[entry]
+	stick, ok := a.offers.state.Get().Devices[entry]
 	status, err := a.deviceOf(entry)
 	if err != nil && !ok {
 		return stick, fmt.Errorf("it waits for the device: %w", err)
@@ -192,7 +193,7 @@ func (a *Agent) stickOf(entry string, first uint16, listed []string) (offeredSti
 			fresh.Stick.Capabilities = before.Capabilities // its owner may learn them only at the next open
 		}
 	}
-	a.offers.state.set(func(s offeredState) (offeredState, bool) {
+	a.offers.state.Set(func(s offeredState) (offeredState, bool) {
 		before := s.Devices[entry]
 		s.Devices = maps.Clone(s.Devices)
 		if s.Devices == nil {

@@ -43,7 +43,7 @@ func (id offerIdentity) isOf(stick registry.Device) bool {
 
 // keepIdentity sets the identity of an entry. It gets the highest rank.
 func (a *Agent) keepIdentity(entry string, id offerIdentity) {
-	a.offers.identities.set(func(s identitiesState) (identitiesState, bool) {
+	a.offers.identities.Set(func(s identitiesState) (identitiesState, bool) {
 		next, rank := identitiesState{Version: 1, Entries: map[string]keptIdentity{}}, 0
 		for other, kept := range s.Entries {
 			next.Entries[other], rank = kept, max(rank, kept.Rank+1)
@@ -56,9 +56,9 @@ func (a *Agent) keepIdentity(entry string, id offerIdentity) {
 // keepOldIdentities gives each entry of offeredFile that has no identity the one of release 0.1.0.
 // Of two entries with one MAC, that release offered the one that is listed first.
 func (a *Agent) keepOldIdentities(listed []string) {
-	stored := a.offers.state.get().Devices
+	stored := a.offers.state.Get().Devices
 	for _, entry := range slices.Concat(listed, slices.Sorted(maps.Keys(stored))) {
-		_, has := a.offers.identities.get().Entries[entry]
+		_, has := a.offers.identities.Get().Entries[entry]
 		if old, ok := stored[entry]; ok && !has {
 			mac := homeassistant.IdentityOf(a.secret.Cluster.Label(), old.Stick).MAC
 			a.keepIdentity(entry, offerIdentity{MAC: mac, Name: old.Stick.Name, Hardware: old.Stick.Hardware})
@@ -69,7 +69,7 @@ func (a *Agent) keepOldIdentities(listed []string) {
 // keepFirstIdentity gives a new entry its identity. If Home Assistant may know the stick already,
 // from another entry or another agent, that identity is used.
 func (a *Agent) keepFirstIdentity(entry string, stick registry.Device) {
-	own := a.offers.identities.get().Entries
+	own := a.offers.identities.Get().Entries
 	var known []offerIdentity
 	for _, other := range slices.Concat([]string{entry}, slices.Sorted(maps.Keys(own))) {
 		if kept, ok := own[other]; ok {
@@ -102,7 +102,7 @@ func (a *Agent) identityByName(stick registry.Device, name string) offerIdentity
 // same MAC and are twins, the later one gets another. If they are one stick, the later one is in
 // refused, with the reason.
 func (a *Agent) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]string) {
-	kept := a.offers.identities.get().Entries
+	kept := a.offers.identities.Get().Entries
 	entries = slices.Clone(entries)
 	slices.SortStableFunc(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
 	all, refused = map[string]offerIdentity{}, map[string]string{}

@@ -157,7 +157,7 @@ func (a *Agent) answerOffers(conn net.Conn) error {
 	a.offers.mu.Lock()
 	for mac, since := range a.offers.since {
 		id := offerIdentity{MAC: mac}
-		for _, kept := range a.offers.identities.get().Entries {
+		for _, kept := range a.offers.identities.Get().Entries {
 			if kept.MAC == mac && len(answer.Offers) < maxIdentities {
 				id = kept.offerIdentity
 			}

@@ -21,12 +21,12 @@ type kept struct {
 func (s *wantedSet) load() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, row := range s.kept.get().rows {
+	for _, row := range s.kept.Get().rows {
 		w := &wanted{spec: row.AttachmentSpec, who: control.Caller{User: row.User, Groups: row.Groups}, origin: client.OriginCommand}
 		s.all = append(s.all, w)
 	}
 	s.makeMissing()
-	if s.kept.get().isV1 {
+	if s.kept.Get().isV1 {
 		_ = s.save() // so that 0.1.0 can read it too; the status reports the error
 	}
 }
@@ -44,7 +44,7 @@ func (s *wantedSet) save() error {
 			all = append(all, row)
 		}
 	}
-	return s.kept.put(keptList{rows: all})
+	return s.kept.Put(keptList{rows: all})
 }
 
 // problems lists the attachments that cannot be made.

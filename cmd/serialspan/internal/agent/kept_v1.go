@@ -100,7 +100,7 @@ const droppedFile = keptFile + ".broken"
 // port to the network that nobody wants any more.
 func (s *wantedSet) droppedProblems() (all []string) {
 	var dropped keptList
-	path := filepath.Join(s.kept.dir, droppedFile)
+	path := filepath.Join(s.dir, droppedFile)
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &dropped) != nil || !dropped.isV1 {
 		return nil
 	}

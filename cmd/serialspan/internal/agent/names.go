@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -32,17 +33,17 @@ type openedStick struct {
 }
 
 func (a *Agent) openNames() {
-	a.own = openState[[]publish.Named](a.store.Dir(), namesFile, "the names of this machine's sticks may change", a.log)
-	a.opened = openState[map[string]openedStick](a.store.Dir(), openedFile, "this machine may open another stick under a name that it knows", a.log)
+	a.own = statefile.Open[[]publish.Named](a.store.Dir(), namesFile, "the names of this machine's sticks may change", a.log)
+	a.opened = statefile.Open[map[string]openedStick](a.store.Dir(), openedFile, "this machine may open another stick under a name that it knows", a.log)
 }
 
 func (a *Agent) keepOwnNames(names []publish.Named) {
-	a.own.set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
+	a.own.Set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
 }
 
 // known returns the stick that this machine last opened by a query, nil if it never did.
 func (a *Agent) known(query string) *registry.Opened {
-	stick, ok := a.opened.get()[strings.TrimSpace(query)]
+	stick, ok := a.opened.Get()[strings.TrimSpace(query)]
 	if !ok {
 		return nil
 	}
@@ -61,7 +62,7 @@ func (a *Agent) remember(query string, target use.Target) {
 		return // the query has the NodeID
 	}
 	now := openedStick{Node: a.nameOf(target.Owner), NodeID: target.Owner, Device: target.Device, Hardware: target.Stick}
-	a.opened.set(func(all map[string]openedStick) (map[string]openedStick, bool) {
+	a.opened.Set(func(all map[string]openedStick) (map[string]openedStick, bool) {
 		if before, ok := all[query]; ok && before.NodeID == now.NodeID && before.Device == now.Device && before.Hardware == now.Hardware {
 			return all, false
 		} else if !ok && (len(all) >= maxOpened || len(query) > maxQuery) {

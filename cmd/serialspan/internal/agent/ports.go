@@ -12,7 +12,7 @@ import (
 // choicesFile has the ports that were published and unpublished by command.
 const choicesFile = "published.json"
 
-func (a *Agent) keepChoices(choices []profile.Choice) { _ = a.choices.put(choices) } // the status reports the error
+func (a *Agent) keepChoices(choices []profile.Choice) { _ = a.choices.Put(choices) } // the status reports the error
 
 // Ports implements control.Agent.
 func (a *Agent) Ports() []client.SerialPort {
@@ -50,7 +50,7 @@ func (a *Agent) decided(port client.SerialPort, err error) (client.SerialPort, e
 	if err != nil {
 		return port, controlError(err)
 	}
-	if text := a.choices.problem(); text != "" {
+	if text := a.choices.Problem(); text != "" {
 		port.Why = text
 	}
 	return a.withPlace(port), nil

@@ -22,7 +22,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 		all = append(all, *text)
 	}
 	for _, f := range a.stateFiles() {
-		all = append(all, f.problems()...)
+		all = append(all, f.Problems()...)
 	}
 	all = append(all, a.outdatedProblems()...)
 	all = append(all, a.flowProblems()...)

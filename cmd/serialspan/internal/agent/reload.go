@@ -121,7 +121,7 @@ func (a *Agent) maintain(ctx context.Context) {
 // retry repeats what failed before.
 func (a *Agent) retry() {
 	for _, f := range a.stateFiles() {
-		f.retry()
+		f.Retry()
 	}
 	a.secretFile.retry()
 	a.wanted.retry()

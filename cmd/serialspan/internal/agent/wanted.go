@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/configs"
 )
 
@@ -27,7 +28,8 @@ import (
 // It is safe for concurrent use.
 type wantedSet struct {
 	attacher *attach.Attacher
-	kept     *stateFile[keptList]
+	kept     *statefile.File[keptList]
+	dir      string // the state directory
 	control  configs.Control
 	log      *slog.Logger
 

@@ -1,4 +1,7 @@
-package agent
+// Package statefile keeps a value of the agent as JSON in a file of the state directory.
+//
+// It starts no goroutine. The agent calls Retry regularly, and Close when it stops.
+package statefile
 
 import (
 	"encoding/json"
@@ -20,10 +23,10 @@ const (
 	writeGap   = time.Minute
 )
 
-// stateFile keeps one value in the state directory. It writes the file only when the value
-// changes. If the disk is full or read-only, the node goes on, and stateFile tries again
-// later. mesh.StateFile keeps the second copy, and reports damage.
-type stateFile[T any] struct {
+// File keeps one value in the state directory. It writes the file only when the value
+// changes. If the disk is full or read-only, the node goes on, and File tries again
+// later. mesh.StateFile keeps the second copy, and reports damage. It is safe for concurrent use.
+type File[T any] struct {
 	dir, name string
 	loss      string // what happens after a restart if the file can't be written
 	log       *slog.Logger
@@ -36,32 +39,18 @@ type stateFile[T any] struct {
 	refilled time.Time // when writeBurst changes may be written at once again
 }
 
-// keeper is a stateFile with any type of value, or meshFiles.
-type keeper interface {
-	retry()
-	close()
-	problems() []string
+// Keeper is a File with any type of value, or files that behave like one.
+type Keeper interface {
+	Retry()
+	Close()
+	Problems() []string
 }
 
-// meshFiles are the files of the mesh, as a keeper.
-type meshFiles struct {
-	mesh  *mesh.Mesh
-	store *mesh.Store
-}
-
-func (f meshFiles) retry()             { f.mesh.SaveAgain() }
-func (f meshFiles) close()             { f.mesh.SaveAgain() }
-func (f meshFiles) problems() []string { return f.store.Problems() }
-
-// stateFiles returns all state files of the agent.
-func (a *Agent) stateFiles() []keeper {
-	return []keeper{meshFiles{a.mesh, a.store}, a.copies.board, a.own, a.opened, a.choices, a.terminals, a.wanted.kept, a.offers.state, a.offers.identities}
-}
-
-// openState reads the value, from the second copy if the file is damaged. If that fails too, it
-// starts with the zero value and keeps the file as NAME.broken.
-func openState[T any](dir, name, loss string, log *slog.Logger) *stateFile[T] {
-	f := &stateFile[T]{dir: dir, name: name, loss: loss, log: log}
+// Open reads the value, from the second copy if the file is damaged. If that fails too, it
+// starts with the zero value and keeps the file as NAME.broken. loss says what happens after a
+// restart if the file is lost.
+func Open[T any](dir, name, loss string, log *slog.Logger) *File[T] {
+	f := &File[T]{dir: dir, name: name, loss: loss, log: log}
 	f.file = mesh.NewStateFile(dir, name, loss, func(content []byte) error { return json.Unmarshal(content, new(T)) })
 	content, err := f.file.Read()
 	if err == nil {
@@ -73,15 +62,15 @@ func openState[T any](dir, name, loss string, log *slog.Logger) *stateFile[T] {
 	return f
 }
 
-// get returns the value, which must not be changed.
-func (f *stateFile[T]) get() T {
+// Get returns the value, which must not be changed.
+func (f *File[T]) Get() T {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.value
 }
 
-// set replaces the value by the one that change returns, if changed is true.
-func (f *stateFile[T]) set(change func(T) (value T, changed bool)) {
+// Set replaces the value by the one that change returns, if changed is true.
+func (f *File[T]) Set(change func(T) (value T, changed bool)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if value, changed := change(f.value); changed {
@@ -90,9 +79,9 @@ func (f *stateFile[T]) set(change func(T) (value T, changed bool)) {
 	}
 }
 
-// put replaces the value and writes it at once, since a person asked for it. The error says
+// Put replaces the value and writes it at once, since a person asked for it. The error says
 // why it isn't on disk.
-func (f *stateFile[T]) put(value T) error {
+func (f *File[T]) Put(value T) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !reflect.DeepEqual(value, f.value) || f.dirty {
@@ -103,13 +92,13 @@ func (f *stateFile[T]) put(value T) error {
 }
 
 // flush writes the value if it is dirty and there were not too many writes lately.
-func (f *stateFile[T]) flush() {
+func (f *File[T]) flush() {
 	if f.dirty && time.Until(f.refilled) <= (writeBurst-1)*writeGap {
 		f.write()
 	}
 }
 
-func (f *stateFile[T]) write() {
+func (f *File[T]) write() {
 	content, err := json.MarshalIndent(f.value, "", "  ")
 	if err == nil {
 		err = f.file.Write(append(content, '\n'))
@@ -126,8 +115,8 @@ func (f *stateFile[T]) write() {
 	f.err = err
 }
 
-// retry writes what could not be written before.
-func (f *stateFile[T]) retry() {
+// Retry writes what could not be written before.
+func (f *File[T]) Retry() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.dirty {
@@ -137,8 +126,8 @@ func (f *stateFile[T]) retry() {
 	}
 }
 
-// close writes the value if it is not on disk yet.
-func (f *stateFile[T]) close() {
+// Close writes the value if it is not on disk yet.
+func (f *File[T]) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.dirty {
@@ -146,11 +135,11 @@ func (f *stateFile[T]) close() {
 	}
 }
 
-// problems returns those for the status.
-func (f *stateFile[T]) problems() []string { return f.file.Problems() }
+// Problems returns those for the status.
+func (f *File[T]) Problems() []string { return f.file.Problems() }
 
-// problem says why the value is not on disk, "" if it is.
-func (f *stateFile[T]) problem() string {
+// Problem says why the value is not on disk, "" if it is.
+func (f *File[T]) Problem() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil {

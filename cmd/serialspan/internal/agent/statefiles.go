@@ -1,0 +1,21 @@
+package agent
+
+import (
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
+	"github.com/serialspan/serialspan/mesh"
+)
+
+// meshFiles are the files of the mesh, as a statefile.Keeper.
+type meshFiles struct {
+	mesh  *mesh.Mesh
+	store *mesh.Store
+}
+
+func (f meshFiles) Retry()             { f.mesh.SaveAgain() }
+func (f meshFiles) Close()             { f.mesh.SaveAgain() }
+func (f meshFiles) Problems() []string { return f.store.Problems() }
+
+// stateFiles returns all state files of the agent.
+func (a *Agent) stateFiles() []statefile.Keeper {
+	return []statefile.Keeper{meshFiles{a.mesh, a.store}, a.copies.board, a.own, a.opened, a.choices, a.terminals, a.wanted.kept, a.offers.state, a.offers.identities}
+}
