@@ -45,6 +45,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
@@ -124,7 +125,7 @@ type Agent struct {
 	refused    atomic.Pointer[error]  // why the registry lacks devices of this node
 	ready      atomic.Bool            // the attachments are there
 	webProblem atomic.Pointer[string] // why HTTP is not served
-	secretFile *secretFile
+	secretFile *secretfile.File
 
 	peers atomic.Pointer[[]identity.NodeID]          // alive, without this node
 	names atomic.Pointer[map[identity.NodeID]string] // of all known members
@@ -185,7 +186,7 @@ func (a *Agent) openMesh() (err error) {
 	if err := a.store.EpochError(); err != nil {
 		a.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
 	}
-	a.secretFile = &secretFile{path: config.Cluster.SecretFile, dir: a.store.Dir(), log: a.log}
+	a.secretFile = secretfile.New(config.Cluster.SecretFile, a.store.Dir(), a.log)
 	a.openBoard()
 	var span mesh.KubeSpan
 	if config.Mesh.KubeSpan != "off" {
@@ -197,7 +198,7 @@ func (a *Agent) openMesh() (err error) {
 		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offersProtocol, reportProtocol, accessProtocol},
 		Admit:       a.admission.admits,
 		Admins:      a.admission.administrators,
-		OnSecret:    a.secretFile.keep,
+		OnSecret:    a.secretFile.Keep,
 		OnRemoved:   a.nodeRemoved,
 		LAN:         config.Mesh.LAN,
 		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
@@ -214,7 +215,7 @@ func (a *Agent) openMesh() (err error) {
 	// The file may have an older secret than the one in use when the agent stopped.
 	if secret := a.mesh.Secret(); secret != a.secret {
 		a.secret = secret
-		a.secretFile.keep(secret)
+		a.secretFile.Keep(secret)
 	}
 	return nil
 }

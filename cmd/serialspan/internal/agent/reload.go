@@ -123,7 +123,7 @@ func (a *Agent) retry() {
 	for _, f := range a.stateFiles() {
 		f.Retry()
 	}
-	a.secretFile.retry()
+	a.secretFile.Retry()
 	a.wanted.retry()
 }
 

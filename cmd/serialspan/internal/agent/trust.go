@@ -143,12 +143,7 @@ const maxIgnored = 3
 
 // trustProblems returns the problems with the cluster secret and with removals.
 func (a *Agent) trustProblems() []string {
-	all := a.mesh.Keys().Problems
-	for _, text := range []string{a.otherClusterProblem(), a.secretFile.problem()} {
-		if text != "" {
-			all = append(all, text)
-		}
-	}
+	all := slices.Concat(a.mesh.Keys().Problems, a.secretFile.Problems(a.secret.Cluster))
 	config := a.settings.current()
 	ignored := 0
 	for _, r := range a.mesh.Removals() {

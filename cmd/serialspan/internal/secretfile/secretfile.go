@@ -1,4 +1,7 @@
-package agent
+// Package secretfile writes a rotated cluster secret to the file that cluster.secret_file names.
+//
+// It starts no goroutine. The agent calls Retry regularly.
+package secretfile
 
 import (
 	"errors"
@@ -13,11 +16,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// secretFile keeps the file with the cluster secret up to date. Some files cannot be written,
-// such as a secret that Kubernetes mounts. Then secretFile writes a copy into the state
+// File keeps the file with the cluster secret up to date. Some files cannot be written,
+// such as a secret that Kubernetes mounts. Then File writes a copy into the state
 // directory, which a person has to copy to where the file comes from. The agent itself doesn't
 // need the copy, since the mesh keeps its keys in a file of its own.
-type secretFile struct {
+//
+// It is safe for concurrent use.
+type File struct {
 	path string // of the configuration
 	dir  string // the state directory
 	log  *slog.Logger
@@ -27,16 +32,19 @@ type secretFile struct {
 	err  error // why the file does not have the secret; nil: it does
 }
 
-// keep writes a secret to the file. It is mesh.Config.OnSecret.
-func (s *secretFile) keep(secret identity.Secret) {
+// New returns the File at path. dir is the state directory. New reads and writes nothing.
+func New(path, dir string, log *slog.Logger) *File { return &File{path: path, dir: dir, log: log} }
+
+// Keep writes a secret to the file. It is mesh.Config.OnSecret.
+func (s *File) Keep(secret identity.Secret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.want = secret
 	s.writeLocked()
 }
 
-// retry writes the secret if that failed before.
-func (s *secretFile) retry() {
+// Retry writes the secret if that failed before.
+func (s *File) Retry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil {
@@ -45,9 +53,9 @@ func (s *secretFile) retry() {
 }
 
 // copyPath is the path of the copy in the state directory.
-func (s *secretFile) copyPath() string { return filepath.Join(s.dir, configs.SecretFileName) }
+func (s *File) copyPath() string { return filepath.Join(s.dir, configs.SecretFileName) }
 
-func (s *secretFile) writeLocked() {
+func (s *File) writeLocked() {
 	have, err := identity.ReadSecretFile(s.path)
 	if err == nil && have == s.want {
 		s.written()
@@ -71,7 +79,7 @@ func (s *secretFile) writeLocked() {
 }
 
 // written notes that the file has the secret, and removes the copy.
-func (s *secretFile) written() {
+func (s *File) written() {
 	s.err = nil
 	if s.copyPath() == s.path {
 		return
@@ -83,8 +91,18 @@ func (s *secretFile) written() {
 	}
 }
 
+// Problems returns those for the status. inUse is the cluster in which the agent is.
+func (s *File) Problems(inUse identity.ClusterID) (all []string) {
+	for _, text := range []string{s.otherClusterProblem(inUse), s.problem()} {
+		if text != "" {
+			all = append(all, text)
+		}
+	}
+	return all
+}
+
 // problem describes the problem for the status, "" if there is none.
-func (s *secretFile) problem() string {
+func (s *File) problem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err == nil {
@@ -92,4 +110,15 @@ func (s *secretFile) problem() string {
 	}
 	return fmt.Sprintf("cluster.secret_file: the new secret (key %d) is in use, but not in this file: %v; copy %s to where the file comes from (a Kubernetes secret, a provisioning system), then restart the agent",
 		s.want.KeyNumber, s.err, s.copyPath())
+}
+
+// otherClusterProblem reports that the file of the secret is of another cluster than the one in
+// use, "" if it is not.
+func (s *File) otherClusterProblem(inUse identity.ClusterID) string {
+	secret, err := identity.ReadSecretFile(s.path)
+	if err != nil || secret.Cluster == inUse {
+		return ""
+	}
+	return fmt.Sprintf("cluster.secret_file: %s has the secret of another cluster now, %s, but the agent is still in the former one; restart the agent",
+		s.path, secret.Fingerprint())
 }
