@@ -5,7 +5,7 @@
 //	  ▲                  │ resolve                                    ▲
 //	  └──digests── registrysync                 attacher ──dial───────┘
 //
-// The agent applies changes of the configuration file (reload.go). One set has all wanted
+// The agent applies changes of the configuration file (maintain.go). One set has all wanted
 // attachments, those of the file and those made by command (wanted.go, kept.go). Status lists
 // what is wrong (problems.go).
 //
@@ -47,6 +47,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
 	"github.com/serialspan/serialspan/configs"
@@ -111,14 +112,13 @@ type Agent struct {
 	terminals  *statefile.File[attach.Memory]
 	choices    *statefile.File[[]profile.Choice]
 	wanted     *wantedSet
-	offers     offers    // to Home Assistant
-	settings   settings  // the configuration in use
-	changes    changes   // wakes those who watch the state of the agent
-	admission  admission // who may be a member
-	silent     silence   // nodes that do not answer
-	missing    missing   // devices of attachments that cannot be found
-	outdated   outdated  // members that are too old
-	copies     copies    // of this node's disk
+	offers     offers             // to Home Assistant
+	settings   *settings.Settings // the configuration in use
+	changes    changes            // wakes those who watch the state of the agent
+	silent     silence            // nodes that do not answer
+	missing    missing            // devices of attachments that cannot be found
+	outdated   outdated           // members that are too old
+	copies     copies             // of this node's disk
 	journal    journal.Journal
 	waits      *waits.Tracker // programs whose bytes do not flow
 	narrow     narrowPaths
@@ -146,7 +146,7 @@ func New(options Options) (agent *Agent, err error) {
 			a.close()
 		}
 	}()
-	if err := a.readPolicy(); err != nil {
+	if err := a.readSettings(); err != nil {
 		return nil, err
 	}
 	if err := a.openMesh(); err != nil {
@@ -166,9 +166,6 @@ func (a *Agent) openMesh() (err error) {
 			err = fmt.Errorf("%w; make a cluster with `serialspan init`, or join one with `serialspan join`", err)
 		}
 		return err
-	}
-	if err := a.admission.set(config.Cluster); err != nil {
-		return fmt.Errorf("%s: %w", config.Place("cluster.allow"), err)
 	}
 	// Open the state directory last, since that writes the boot counter. If the port is taken,
 	// the service manager starts the agent again and again.
@@ -196,8 +193,8 @@ func (a *Agent) openMesh() (err error) {
 		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.copies.otherBoard.Load(),
 		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise,
 		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offersProtocol, reportProtocol, accessProtocol},
-		Admit:       a.admission.admits,
-		Admins:      a.admission.administrators,
+		Admit:       a.settings.Admits,
+		Admins:      a.settings.Admins,
 		OnSecret:    a.secretFile.Keep,
 		OnRemoved:   a.nodeRemoved,
 		LAN:         config.Mesh.LAN,

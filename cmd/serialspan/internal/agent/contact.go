@@ -24,7 +24,7 @@ func (a *Agent) contactProblems(s mesh.Status) []string {
 			all = append(all, withNextStep(j.Err.Error(), "check cluster.join, and run `serialspan status` on that machine"))
 		}
 	}
-	if s.BeaconErr != nil && len(peers) == 0 && len(a.settings.current().Cluster.Join) == 0 {
+	if s.BeaconErr != nil && len(peers) == 0 && len(a.settings.Current().Cluster.Join) == 0 {
 		all = append(all, fmt.Sprintf("local network: other machines are not found on it: %v; write the address of one into cluster.join, or set mesh.lan to false", s.BeaconErr))
 	}
 	return all

@@ -72,7 +72,7 @@ func atText(addresses []netip.Addr) string {
 
 // Separate implements control.Agent.
 func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAnswer, err error) {
-	config := a.settings.current()
+	config := a.settings.Current()
 	done.Node = cmp.Or(request.Name, a.freeName(config.Node.Name))
 	if !naming.Valid(done.Node) {
 		return done, client.Errorf(client.Invalid, "write 1 to 63 letters, digits, '.', '_' or '-'", "separate: %q cannot be a node's name", done.Node)

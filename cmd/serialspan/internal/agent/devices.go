@@ -12,18 +12,11 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// readPolicy reads rules and profiles from the configuration.
-func (a *Agent) readPolicy() (err error) {
-	a.settings.config = a.options.Config
-	a.settings.policy, err = bridgePolicy(a.options.Config)
-	return err
-}
-
 // openBridge makes the publisher and the attacher from the configuration.
 func (a *Agent) openBridge() {
 	config := &a.options.Config
 	a.choices = statefile.Open[[]profile.Choice](a.store.Dir(), choicesFile, "devices published by command are no longer published", a.log)
-	policy := a.settings.policy
+	policy := a.settings.Policy()
 	policy.Choices = a.choices.Get()
 	a.publisher = publish.New(publish.Config{
 		NodeName:  config.Node.Name,

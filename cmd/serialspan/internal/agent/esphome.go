@@ -85,7 +85,7 @@ func (a *Agent) openOffers() {
 // offerDevices decides which devices are offered. This depends on the configuration, the
 // registry, and the offers of other agents.
 func (a *Agent) offerDevices() {
-	config := a.settings.current().ESPHome
+	config := a.settings.Current().ESPHome
 	o := &a.offers
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -233,9 +233,7 @@ func isPortTaken(all map[string]offeredStick, listed []string, entry string, por
 // stick without the ESPHome protocol. Its port is 0 if there is none that mDNS can announce, and its
 // IP address is the zero value if it listens on all. radio is the stick's protocol.
 func (a *Agent) coordinator(entry string, stick registry.Device) (at netip.AddrPort, radio string) {
-	a.settings.mu.Lock()
-	config, policy := a.settings.config, a.settings.policy
-	a.settings.mu.Unlock()
+	config, policy := a.settings.Current(), a.settings.Policy()
 	for _, spec := range config.Attachments {
 		text := spec.TCP
 		if strings.HasPrefix(text, ":") {

@@ -70,7 +70,7 @@ func (a *Agent) followOffers(ctx context.Context) {
 	for {
 		pause := askOffersEvery
 		switch {
-		case len(a.settings.current().ESPHome.Devices) == 0:
+		case len(a.settings.Current().ESPHome.Devices) == 0:
 			pause = time.Hour
 		case len(*a.peers.Load()) == 0 && a.now() < aloneAfter:
 			pause = aloneAfter - a.now()

@@ -19,7 +19,7 @@ import (
 
 // ESPHome implements control.Agent.
 func (a *Agent) ESPHome() client.ESPHomeAnswer {
-	config := a.settings.current().ESPHome
+	config := a.settings.Current().ESPHome
 	answer := client.ESPHomeAnswer{API: client.Version, Key: a.offerKey(config), Devices: []client.ESPHomeDevice{}}
 	if answer.Key == configs.NoKey {
 		answer.Key = ""
@@ -136,7 +136,7 @@ func outgoing() netip.Addr {
 // offerProblems lists the devices that are not offered to Home Assistant.
 func (a *Agent) offerProblems() []string {
 	var all []string
-	config := a.settings.current()
+	config := a.settings.Current()
 	for i, d := range a.ESPHome().Devices {
 		if d.State != client.ESPHomeOffered && d.Why != "" {
 			all = append(all, fmt.Sprintf("%s: %q is not offered to Home Assistant here: %s", config.Place(fmt.Sprintf("esphome.devices[%d]", i)), d.Device, d.Why))

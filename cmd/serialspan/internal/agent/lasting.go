@@ -2,13 +2,10 @@ package agent
 
 import (
 	"fmt"
-	"os"
 	"slices"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
-	"github.com/serialspan/serialspan/configs"
 )
 
 // flowProblems says why bytes do not flow, or devices are not known.
@@ -18,7 +15,7 @@ func (a *Agent) flowProblems() []string {
 
 // degradedProblems lists what the agent was told to do and goes on without.
 func (a *Agent) degradedProblems() []string {
-	all := slices.Concat(profilesProblems(a.settings.current()), a.attacher.Problems())
+	all := slices.Concat(a.settings.ProfilesProblems(), a.attacher.Problems())
 	for _, x := range a.wanted.list() {
 		if x.State == client.AttachmentConnected && x.Assist == use.AssistRefused.String() {
 			all = append(all, fmt.Sprintf("attachment %s: it has no Z-Wave assist, since %q is shared (busy: share) or its node has an older version; update that node, or remove one of the two settings", x.Where, x.Device))
@@ -29,21 +26,6 @@ func (a *Agent) degradedProblems() []string {
 	}
 	if err := a.options.ManagerErr; err != nil {
 		all = append(all, fmt.Sprintf("service manager: it is not understood, so a restart of the agent hangs up programs: %v; check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment", err))
-	}
-	return all
-}
-
-// profilesProblems lists the files in devices.profiles_dir that look like profiles and are not read.
-func profilesProblems(config configs.Config) []string {
-	if config.Devices.ProfilesDir == "" {
-		return nil
-	}
-	var all []string
-	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // the next reload reports an error
-	for _, entry := range entries {
-		if name := entry.Name(); strings.HasSuffix(name, ".yml") && !strings.HasPrefix(name, ".") {
-			all = append(all, fmt.Sprintf("%s: %q is not read; rename it, so that it ends in .yaml", config.Place("devices.profiles_dir"), name))
-		}
 	}
 	return all
 }

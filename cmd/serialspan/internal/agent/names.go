@@ -82,7 +82,7 @@ func (a *Agent) remember(query string, target use.Target) {
 // name is safe, while any member can call itself by any name.
 func (a *Agent) withNodeID(query string) string {
 	name, node, _ := strings.Cut(query, "@")
-	if id, ok := a.admission.nodeID(strings.TrimSpace(node)); ok {
+	if id, ok := a.settings.NodeID(strings.TrimSpace(node)); ok {
 		return name + "@" + id
 	}
 	return query

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -13,6 +14,7 @@ import (
 // TestOpenedIsBounded: a local user opens a device by thousands of queries.
 func TestOpenedIsBounded(t *testing.T) {
 	a := &Agent{log: slog.New(slog.DiscardHandler)}
+	a.settings = new(settings.Settings)
 	a.names.Store(&map[identity.NodeID]string{})
 	a.opened = statefile.Open[map[string]openedStick](t.TempDir(), openedFile, "", a.log)
 	for i := range 2 * maxOpened {

@@ -26,7 +26,7 @@ func (a *Agent) Ports() []client.SerialPort {
 // withPlace adds file and line of the rule that publishes a port.
 func (a *Agent) withPlace(port client.SerialPort) client.SerialPort {
 	if strings.HasPrefix(port.By, "devices.") {
-		port.By = a.settings.current().Place(port.By)
+		port.By = a.settings.Current().Place(port.By)
 	}
 	return port
 }
@@ -45,7 +45,7 @@ func (a *Agent) Unpublish(ctx context.Context, port string) (client.SerialPort, 
 func (a *Agent) decided(port client.SerialPort, err error) (client.SerialPort, error) {
 	a.changes.tell()
 	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Key != "" {
-		wrong.Text = strings.Replace(wrong.Text, wrong.Key, a.settings.current().Place(wrong.Key), 1)
+		wrong.Text = strings.Replace(wrong.Text, wrong.Key, a.settings.Current().Place(wrong.Key), 1)
 	}
 	if err != nil {
 		return port, controlError(err)

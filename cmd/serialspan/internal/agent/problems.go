@@ -15,7 +15,7 @@ import (
 // problems returns the problems that a person should know, the worst first.
 func (a *Agent) problems(s mesh.Status) []string {
 	all := a.copyProblems()
-	all = append(all, a.settings.problems()...)
+	all = append(all, a.settings.Problems()...)
 	all = append(all, a.trustProblems()...)
 	all = append(all, a.contactProblems(s)...)
 	if text := a.webProblem.Load(); text != nil {
@@ -59,7 +59,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 // devices have.
 func (a *Agent) deviceProblems() []string {
 	var all []string
-	config := a.settings.current()
+	config := a.settings.Current()
 	for i, rule := range config.Devices.Rules {
 		if path := rule.Match.Path; path != "" && !a.exists(path) {
 			all = append(all, config.Place(fmt.Sprintf("devices.rules[%d].match.path", i))+": "+pathProblem(path))

@@ -27,7 +27,7 @@ func (a *Agent) Invite() (client.Invitation, error) {
 		out.Addresses = append(out.Addresses, addr.String())
 		out.Public = out.Public || mesh.IsPublic(addr.Addr())
 	}
-	if a.settings.current().Cluster.Admission == "allowlist" {
+	if a.settings.Current().Cluster.Admission == "allowlist" {
 		out.Notes = append(out.Notes, "this cluster has an allow list: add the id of the new machine, which \"serialspan status -v\" shows there, to cluster.allow of the members")
 	}
 	return out, nil
@@ -60,9 +60,9 @@ func (a *Agent) RemoveNode(ctx context.Context, node string) (client.Removal, er
 	}
 	defer a.changes.tell()
 	a.log.Info("node is removed on request", "user", control.CallerOf(ctx).User, "node", id.String())
-	config := a.settings.current()
+	config := a.settings.Current()
 	r := client.Removal{
-		Node: name, ID: id, Everywhere: slices.Contains(a.admission.administrators(), a.mesh.Self()),
+		Node: name, ID: id, Everywhere: slices.Contains(a.settings.Admins(), a.mesh.Self()),
 		RotateSecret: config.Cluster.Admission == "secret",
 	}
 	if !r.Everywhere {
@@ -82,7 +82,7 @@ func (a *Agent) RemoveNode(ctx context.Context, node string) (client.Removal, er
 // removable finds the node to remove, by its alias, its name or its NodeID. A NodeID need not
 // be that of a known member.
 func (a *Agent) removable(node string) (id identity.NodeID, name string, err error) {
-	if alias, ok := a.settings.current().Cluster.Nodes[node]; ok {
+	if alias, ok := a.settings.Current().Cluster.Nodes[node]; ok {
 		node = alias
 	}
 	m, err := a.member(node)
@@ -144,7 +144,7 @@ const maxIgnored = 3
 // trustProblems returns the problems with the cluster secret and with removals.
 func (a *Agent) trustProblems() []string {
 	all := slices.Concat(a.mesh.Keys().Problems, a.secretFile.Problems(a.secret.Cluster))
-	config := a.settings.current()
+	config := a.settings.Current()
 	ignored := 0
 	for _, r := range a.mesh.Removals() {
 		switch {

@@ -37,7 +37,7 @@ func (a *Agent) noteRefused(err error) {
 // ruleProblems lists the rules with a literal name that no device has. The device may be at any
 // node, since several nodes may share one configuration.
 func (a *Agent) ruleProblems() []string {
-	config := a.settings.current()
+	config := a.settings.Current()
 	if len(config.Devices.Rules) == 0 || a.now() < waits.Limit {
 		return nil
 	}

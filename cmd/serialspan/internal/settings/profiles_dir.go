@@ -1,4 +1,4 @@
-package agent
+package settings
 
 import (
 	"crypto/sha256"
@@ -9,18 +9,17 @@ import (
 	"strings"
 )
 
-// followProfiles reads the configuration again if a file in devices.profiles_dir has changed.
-func (a *Agent) followProfiles() {
-	s := &a.settings
-	sum := profilesSum(s.current().Devices.ProfilesDir)
+// FollowProfiles reads the configuration again if a file in devices.profiles_dir has changed.
+func (s *Settings) FollowProfiles() (changed bool) {
+	sum := profilesSum(s.Current().Devices.ProfilesDir)
 	s.mu.Lock()
 	before := s.profiles
 	s.profiles = sum
 	s.mu.Unlock()
 	if sum != before {
-		a.reload()
-		a.changes.tell()
+		s.Reload()
 	}
+	return sum != before
 }
 
 // profilesSum returns a checksum of the profiles in devices.profiles_dir. Files that cannot be
@@ -52,4 +51,20 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 
 func isProfileFile(name string) bool {
 	return strings.HasSuffix(name, ".yaml") && !strings.HasPrefix(name, ".")
+}
+
+// ProfilesProblems lists the files in devices.profiles_dir that look like profiles and are not read.
+func (s *Settings) ProfilesProblems() []string {
+	config := s.Current()
+	if config.Devices.ProfilesDir == "" {
+		return nil
+	}
+	var all []string
+	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // the next reload reports an error
+	for _, entry := range entries {
+		if name := entry.Name(); strings.HasSuffix(name, ".yml") && !strings.HasPrefix(name, ".") {
+			all = append(all, fmt.Sprintf("%s: %q is not read; rename it, so that it ends in .yaml", config.Place("devices.profiles_dir"), name))
+		}
+	}
+	return all
 }

@@ -1,4 +1,4 @@
-package agent
+package settings
 
 import (
 	"slices"
@@ -38,24 +38,24 @@ func (a *admission) set(c configs.Cluster) error {
 	return nil
 }
 
-// nodeID returns the NodeID that cluster.nodes gives an alias.
-func (a *admission) nodeID(alias string) (id string, ok bool) {
-	if aliases := a.aliases.Load(); aliases != nil {
+// NodeID returns the NodeID that cluster.nodes gives an alias.
+func (s *Settings) NodeID(alias string) (id string, ok bool) {
+	if aliases := s.admission.aliases.Load(); aliases != nil {
 		id, ok = (*aliases)[alias]
 	}
 	return id, ok
 }
 
-// administrators is mesh.Config.Admins.
-func (a *admission) administrators() []identity.NodeID {
-	if admins := a.admins.Load(); admins != nil {
+// Admins is mesh.Config.Admins.
+func (s *Settings) Admins() []identity.NodeID {
+	if admins := s.admission.admins.Load(); admins != nil {
 		return *admins
 	}
 	return nil
 }
 
-// admits is mesh.Config.Admit.
-func (a *admission) admits(id identity.NodeID) bool {
-	allowed := a.allowed.Load()
+// Admits is mesh.Config.Admit.
+func (s *Settings) Admits(id identity.NodeID) bool {
+	allowed := s.admission.allowed.Load()
 	return allowed == nil || slices.Contains(*allowed, id)
 }

@@ -1,0 +1,105 @@
+package agent
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
+	"github.com/serialspan/serialspan/configs"
+)
+
+const (
+	// settle is how long a changed file must be left alone before it is read:
+	// editors write in several steps.
+	settle = 100 * time.Millisecond
+	// retryPause is the time between two attempts to write to a full disk, or to make an
+	// attachment whose path or port is taken.
+	retryPause = 10 * time.Second
+)
+
+// readSettings takes over the first configuration, and says which parts get its changes.
+func (a *Agent) readSettings() (err error) {
+	a.settings, err = settings.New(settings.Config{
+		Start: a.options.Config, Reload: a.options.Reload, Level: a.options.Level, Logger: a.log,
+		OnConfig: func(config *configs.Config) {
+			a.mesh.AdminsChanged()
+			a.wanted.setFile(config)
+		},
+		OnPolicy: func(policy profile.Policy) { a.publisher.Update(policy) },
+		OnJoin:   func(seeds []string) { a.mesh.SetJoin(seeds) },
+	})
+	return err
+}
+
+// maintain applies changes of the configuration file, of members and of devices, and repeats
+// what failed, until ctx is done. It owns the goroutine that watches the file.
+func (a *Agent) maintain(ctx context.Context) {
+	changed := make(chan struct{}, 1)
+	watched := a.settings.HasFile()
+	if watched {
+		var waiter sync.WaitGroup
+		defer waiter.Wait()
+		waiter.Go(func() { a.settings.WatchFile(ctx, changed) })
+	}
+	quiet := time.NewTimer(settle) // the file may have changed since it was read
+	defer quiet.Stop()
+	retry := time.NewTicker(retryPause)
+	defer retry.Stop()
+	members, stopMembers := a.mesh.Watch()
+	defer stopMembers()
+	devices, stopDevices := a.registry.Watch()
+	defer stopDevices()
+	look, resume := devices, (<-chan time.Time)(nil)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-members:
+			a.changes.tell()
+		case <-look:
+			began := time.Now()
+			a.seeOthers()
+			a.lookForMissing()
+			a.offerDevices()
+			a.changes.tell()
+			// Pause, so that a member that changes thousands of devices costs a tenth of a core
+			// at most.
+			look, resume = nil, time.After(9*time.Since(began))
+		case <-resume:
+			look, resume = devices, nil
+		case <-changed:
+			quiet.Reset(settle)
+		case <-a.options.Hangups:
+			quiet.Reset(0)
+		case <-quiet.C:
+			if watched {
+				a.settings.Reload()
+				a.offerDevices()
+				a.changes.tell()
+			}
+		case <-retry.C:
+			a.retry()
+			if watched {
+				a.followProfiles()
+			}
+		}
+	}
+}
+
+// retry repeats what failed before.
+func (a *Agent) retry() {
+	for _, f := range a.stateFiles() {
+		f.Retry()
+	}
+	a.secretFile.Retry()
+	a.wanted.retry()
+}
+
+// followProfiles applies changes in devices.profiles_dir.
+func (a *Agent) followProfiles() {
+	if a.settings.FollowProfiles() {
+		a.changes.tell()
+	}
+}

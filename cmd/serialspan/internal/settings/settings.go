@@ -1,0 +1,201 @@
+// Package settings has the configuration that a running agent uses. It reads the file again after a
+// change, applies what needs no restart, and reports the rest. A wrong file changes nothing.
+//
+// rules.go translates the section devices into a profile.Policy, profiles_dir.go notices changed
+// profiles, and admission.go answers who may be a member. Package configs has the schema.
+//
+// It starts no goroutine. The agent runs WatchFile, and calls Reload and FollowProfiles.
+package settings
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/pathwatch"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/configs"
+)
+
+// lookPause is how often the file is read if it cannot be watched.
+const lookPause = 3 * time.Second
+
+// liveKeys take effect without a restart.
+var liveKeys = []string{"node.labels", "cluster.nodes", "cluster.admins", "cluster.join", "devices.publish", "devices.profiles_dir", "devices.rules", "attachments",
+	"esphome.devices", "esphome.listen", "esphome.key", "esphome.assist", "esphome.mdns"}
+
+// Config has the arguments of New. Reload calls the three On functions with the lock of Settings
+// held, so they must not call its methods, other than Admits, Admins and NodeID.
+type Config struct {
+	Start  configs.Config                 // the configuration with which the agent starts
+	Reload func() (configs.Config, error) // reads the file again; nil: it is not watched
+	Level  *slog.LevelVar                 // gets log.level; nil: a change needs a restart
+	Logger *slog.Logger                   // required
+
+	OnConfig func(*configs.Config) // gets each valid configuration, also an unchanged one
+	OnPolicy func(profile.Policy)  // gets the policy when it has changed
+	OnJoin   func([]string)        // gets cluster.join when it has changed
+}
+
+// Settings are the configuration in use, and the problems of its file. They are safe for
+// concurrent use.
+type Settings struct {
+	options   Config
+	log       *slog.Logger
+	admission admission // without mu, since the mesh asks it while Reload calls the mesh
+
+	mu       sync.Mutex
+	config   configs.Config    // in use
+	policy   profile.Policy    // from config and devices.profiles_dir
+	wrong    error             // why the present file is not in use; nil: it is
+	restart  []string          // changed keys that need a restart
+	profiles [sha256.Size]byte // profilesSum at the last look
+}
+
+// New checks the first configuration, and reads the profiles that it names.
+func New(c Config) (*Settings, error) {
+	policy, err := bridgePolicy(c.Start)
+	if err != nil {
+		return nil, err
+	}
+	s := &Settings{options: c, log: c.Logger, config: c.Start, policy: policy}
+	if err := s.admission.set(c.Start.Cluster); err != nil {
+		return nil, fmt.Errorf("%s: %w", c.Start.Place("cluster.allow"), err)
+	}
+	return s, nil
+}
+
+// HasFile reports whether there is a file to read again. WatchFile, Reload and FollowProfiles need one.
+func (s *Settings) HasFile() bool { return s.options.Reload != nil && s.options.Start.File != "" }
+
+// Current returns the configuration in use.
+func (s *Settings) Current() configs.Config {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.config
+}
+
+// Policy returns the rules and profiles in use.
+func (s *Settings) Policy() profile.Policy {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.policy
+}
+
+// Problems returns the problems of the present file.
+func (s *Settings) Problems() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var all []string
+	if s.wrong != nil {
+		for line := range strings.SplitSeq(s.wrong.Error(), "\n") {
+			all = append(all, line+" (the last valid configuration stays in use)")
+		}
+	}
+	for _, key := range s.restart {
+		all = append(all, s.config.Place(key)+": changed; restart the agent to apply it")
+	}
+	return all
+}
+
+// WatchFile signals when the configuration file may have changed, until ctx is done. If the
+// file cannot be watched, it signals every lookPause.
+func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
+	tell := func() {
+		select {
+		case changed <- struct{}{}:
+		default:
+		}
+	}
+	file, logged := s.options.Start.File, ""
+	for {
+		err := pathwatch.Watch(ctx, pathwatch.Contents, tell, file)
+		if err == nil {
+			return
+		}
+		if err.Error() != logged {
+			logged = err.Error()
+			s.log.Warn("configuration file cannot be watched, it is read regularly", "path", file, "err", err)
+		}
+		tell()
+		select {
+		case <-time.After(lookPause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Reload reads the configuration again and applies the changes that need no restart.
+func (s *Settings) Reload() {
+	config, err := s.options.Reload()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err != nil {
+		if s.wrong == nil || s.wrong.Error() != err.Error() {
+			s.log.Error("configuration is wrong, the last valid one stays in use", "err", err)
+		}
+		s.wrong = err
+		return
+	}
+	policy, err := bridgePolicy(config)
+	if err == nil {
+		err = s.admission.set(config.Cluster)
+	}
+	if err != nil {
+		s.wrong = err
+		s.log.Error("configuration is wrong, the last valid one stays in use", "err", err)
+		return
+	}
+	wasWrong := s.wrong != nil
+	s.wrong = nil
+	changes := s.config.Differences(config)
+	s.config = config
+	s.options.OnConfig(&config) // even without changes: the line numbers may be others
+	if !reflect.DeepEqual(s.policy, policy) {
+		if s.policy = policy; len(changes) == 0 {
+			s.log.Info("profiles changed", "path", config.Devices.ProfilesDir)
+		}
+		s.options.OnPolicy(policy)
+	}
+	if len(changes) == 0 {
+		if wasWrong {
+			s.log.Info("configuration is right again", "path", config.File)
+		}
+		return
+	}
+	if s.options.Level != nil && slices.Contains(changes, "log.level") {
+		var level slog.Level
+		if err := level.UnmarshalText([]byte(config.Log.Level)); err == nil {
+			s.options.Level.Set(level)
+		}
+	}
+	if slices.Contains(changes, "cluster.join") {
+		s.options.OnJoin(config.Cluster.Join)
+	}
+	s.restart = nil
+	for _, key := range s.options.Start.Differences(config) {
+		live := slices.Contains(liveKeys, key) || key == "log.level" && s.options.Level != nil ||
+			key == "cluster.admission" && config.Cluster.Admission == "secret" ||
+			key == "cluster.allow" && containsAll(config.Cluster.Allow, s.options.Start.Cluster.Allow)
+		if !live {
+			s.restart = append(s.restart, key)
+		}
+	}
+	s.log.Info("configuration changed", "path", config.File)
+	if len(s.restart) > 0 {
+		s.log.Warn("configuration changed, restart the agent to apply "+strings.Join(s.restart, ", "), "path", config.File)
+	}
+}
+
+// containsAll reports whether list has all words. An allow list that only grew needs no
+// restart.
+func containsAll(list, words []string) bool {
+	return !slices.ContainsFunc(words, func(word string) bool { return !slices.Contains(list, word) })
+}
