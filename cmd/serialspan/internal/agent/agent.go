@@ -48,6 +48,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/silence"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
 	"github.com/serialspan/serialspan/configs"
@@ -115,7 +116,7 @@ type Agent struct {
 	offers     offers             // to Home Assistant
 	settings   *settings.Settings // the configuration in use
 	changes    changes            // wakes those who watch the state of the agent
-	silent     silence            // nodes that do not answer
+	silent     *silence.Tracker   // nodes that do not answer
 	missing    missing            // devices of attachments that cannot be found
 	outdated   outdated           // members that are too old
 	copies     copies             // of this node's disk
@@ -228,6 +229,7 @@ func (a *Agent) openRegistry() error {
 		Identity: id, Cluster: a.secret.Cluster, NodeName: a.options.Config.Node.Name,
 		Refuse: a.mesh.IsRemoved,
 	})
+	a.silent = silence.New(silence.Config{Mesh: a.mesh, Devices: a.registry.Devices, NameOf: a.nameOf})
 	a.sync = registrysync.New(registrysync.Config{
 		Registry: a.registry,
 		Self:     id.ID(),

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/serialspan/serialspan/mesh"
-	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -17,7 +15,7 @@ import (
 const maxListed = 8
 
 // isOnline reports whether the node of a device is alive, and has answered when it was last asked.
-func (a *Agent) isOnline(s registry.Status) bool { return s.OwnerAlive && a.silent.of(s.Owner) == 0 }
+func (a *Agent) isOnline(s registry.Status) bool { return s.OwnerAlive && a.silent.Of(s.Owner) == 0 }
 
 // conflictProblems lists the names that several sticks have.
 func (a *Agent) conflictProblems() (all []string) {
@@ -82,16 +80,6 @@ func (a *Agent) conflictText(name string, sticks []registry.Status) string {
 		text += "; if a node is gone for good: " + remove
 	}
 	return text
-}
-
-// silentAdvice says what to do about a node that does not answer.
-func (a *Agent) silentAdvice(id identity.NodeID) string {
-	for _, m := range a.mesh.Members() {
-		if m.ID != id && m.Name == a.nameOf(id) && m.State == mesh.Alive && a.silent.of(m.ID) == 0 {
-			return fmt.Sprintf("another node with its name is online (%s); only if you reinstalled it, forget the old node: serialspan nodes remove %s", m.ID.Short(), id)
-		}
-	}
-	return "check that it is on and that its network works"
 }
 
 // acceptElsewhere accepts a stick for the other queries that wait for it: they fit the stick, and

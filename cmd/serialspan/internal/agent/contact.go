@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/silence"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -30,10 +31,15 @@ func (a *Agent) contactProblems(s mesh.Status) []string {
 	return all
 }
 
+// AskNodes implements control.Agent.
+func (a *Agent) AskNodes(ctx context.Context) { a.silent.Ask(ctx, a.checkNarrowPaths, a.askDead) }
+
 // askDead asks the dead members that a problem names: seeds, and owners of attached devices.
 // Otherwise the mesh tries them only twice a minute, and the problem would outlast its cause.
-// askDead returns when those that answer count as alive, or when ctx is done.
+// askDead returns when those that answer count as alive, when ctx is done, or after silence.Timeout.
 func (a *Agent) askDead(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, silence.Timeout)
+	defer cancel()
 	named := map[identity.NodeID]bool{}
 	for _, j := range a.mesh.Joins() {
 		named[j.Node] = j.Err != nil
@@ -46,7 +52,7 @@ func (a *Agent) askDead(ctx context.Context) {
 	}
 	var dead []identity.NodeID
 	for _, m := range a.mesh.Members() {
-		if named[m.ID] && m.State == mesh.Dead && len(dead) < mostAsked {
+		if named[m.ID] && m.State == mesh.Dead && len(dead) < silence.MostAsked {
 			dead = append(dead, m.ID)
 		}
 	}

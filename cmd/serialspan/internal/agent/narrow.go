@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/silence"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -186,13 +187,13 @@ func isWide(s mesh.PathSize) bool { return s.There >= s.Data && (s.Back == 0 || 
 
 // isNarrow is a short measurement, which does not search for the largest size.
 func (a *Agent) isNarrow(ctx context.Context, id identity.NodeID) bool {
-	ctx, cancel := context.WithTimeout(ctx, silentAfter)
+	ctx, cancel := context.WithTimeout(ctx, silence.Timeout)
 	defer cancel()
 	size, err := a.mesh.TryPathSize(ctx, id)
 	return err == nil && size.There > 0 && !isWide(size)
 }
 
-// checkNarrowPaths forgets the narrow paths that are wide now, or gone. It takes silentAfter at most.
+// checkNarrowPaths forgets the narrow paths that are wide now, or gone. It takes silence.Timeout at most.
 func (a *Agent) checkNarrowPaths(ctx context.Context) {
 	var trials sync.WaitGroup
 	defer trials.Wait()

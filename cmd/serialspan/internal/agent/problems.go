@@ -26,7 +26,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	}
 	all = append(all, a.outdatedProblems()...)
 	all = append(all, a.flowProblems()...)
-	all = append(all, a.silenceProblems()...)
+	all = append(all, a.silent.Problems()...)
 	all = append(all, a.deviceProblems()...)
 	all = append(all, a.missingProblems()...)
 	all = append(all, a.wanted.problems()...)
@@ -38,7 +38,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	}
 	names := make(map[string]identity.NodeID)
 	for _, m := range a.mesh.Members() {
-		if m.State != mesh.Alive || a.silent.of(m.ID) > 0 {
+		if m.State != mesh.Alive || a.silent.Of(m.ID) > 0 {
 			continue
 		}
 		if other, taken := names[m.Name]; taken {

@@ -67,7 +67,7 @@ func (a *Agent) reportsOf(ctx context.Context, owner identity.NodeID, device str
 func (a *Agent) Reports(ctx context.Context) map[identity.NodeID][]client.DeviceReport {
 	owners := map[identity.NodeID]bool{}
 	for _, d := range a.registry.Devices() {
-		if d.OwnerAlive && a.silent.of(d.Owner) == 0 {
+		if d.OwnerAlive && a.silent.Of(d.Owner) == 0 {
 			owners[d.Owner] = true
 		}
 	}

@@ -62,7 +62,7 @@ func (a *Agent) Nodes() []client.Node {
 			Name: m.Name, ID: m.ID, State: states[m.State], Path: m.Path, Endpoint: m.Endpoint,
 			RTT: milliseconds(m.RoundTrip), Lost: lost(m.Lost), Version: m.Version, Self: m.Self, Class: classOf(m.Endpoint), KubeSpan: m.KubeSpan,
 		}
-		if n.State == client.NodeAlive && a.silent.of(m.ID) > 0 {
+		if n.State == client.NodeAlive && a.silent.Of(m.ID) > 0 {
 			n.State = client.NodeSilent
 		}
 		if m.SkewKnown {
@@ -82,7 +82,7 @@ func (a *Agent) Nodes() []client.Node {
 func (a *Agent) Devices() []client.Device {
 	var all []client.Device
 	for _, s := range a.registry.Devices() {
-		all = append(all, a.withSilence(device(s)))
+		all = append(all, a.silent.Mark(device(s)))
 	}
 	return all
 }

@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// missing has the devices of attachments that can't be found, and since when.
+type missing struct {
+	mu    sync.Mutex
+	since map[string]time.Time
+}
+
+// lookForMissing finds out which devices of attachments can't be found. It returns the
+// reasons, and since when. Nobody changes the maps later.
+func (a *Agent) lookForMissing() (why map[string]error, since map[string]time.Time) {
+	why = map[string]error{}
+	for _, w := range a.wanted.places() {
+		_, err := a.registry.Resolve(a.withNodeID(w.Device), a.known(w.Device))
+		if err != nil {
+			why[w.Device] = err
+		}
+	}
+	a.missing.mu.Lock()
+	defer a.missing.mu.Unlock()
+	since = map[string]time.Time{}
+	for device := range why {
+		if since[device] = a.missing.since[device]; since[device].IsZero() {
+			since[device] = time.Now()
+		}
+	}
+	a.missing.since = since
+	return why, since
+}
+
+// missingProblems lists the attachments whose devices can't be found.
+func (a *Agent) missingProblems() []string {
+	why, since := a.lookForMissing()
+	var all []string
+	for _, w := range a.wanted.places() {
+		err := why[w.Device]
+		if err == nil {
+			continue
+		}
+		problem := fmt.Sprintf("attachment %s: for %v, %v", w.Where, time.Since(since[w.Device]).Round(time.Second), err)
+		if errors.Is(err, registry.ErrNotFound) {
+			problem += fmt.Sprintf(", or remove the attachment: serialspan detach %s", naming.ShellWord(w.Where))
+		}
+		all = append(all, problem)
+	}
+	return all
+}
+
+// places returns the device and place of each attachment that is wanted.
+func (s *wantedSet) places() (all []client.Attachment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.all {
+		if !w.off {
+			all = append(all, client.Attachment{Device: w.spec.Device, Where: w.spec.Where()})
+		}
+	}
+	return all
+}
