@@ -44,6 +44,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/narrow"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
@@ -122,7 +123,7 @@ type Agent struct {
 	copies     copies             // of this node's disk
 	journal    journal.Journal
 	waits      *waits.Tracker // programs whose bytes do not flow
-	narrow     narrowPaths
+	narrow     *narrow.Paths
 	refused    atomic.Pointer[error]  // why the registry lacks devices of this node
 	ready      atomic.Bool            // the attachments are there
 	webProblem atomic.Pointer[string] // why HTTP is not served
@@ -230,6 +231,7 @@ func (a *Agent) openRegistry() error {
 		Refuse: a.mesh.IsRemoved,
 	})
 	a.silent = silence.New(silence.Config{Mesh: a.mesh, Devices: a.registry.Devices, NameOf: a.nameOf})
+	a.narrow = narrow.New(narrow.Config{Mesh: a.mesh, ShortTimeout: silence.Timeout, NameOf: a.nameOf, OnChange: a.changes.tell})
 	a.sync = registrysync.New(registrysync.Config{
 		Registry: a.registry,
 		Self:     id.ID(),
@@ -237,7 +239,7 @@ func (a *Agent) openRegistry() error {
 		Dial: func(ctx context.Context, to identity.NodeID) (net.Conn, error) {
 			conn, err := a.mesh.Dial(ctx, to, registrysync.Protocol)
 			if err != nil {
-				a.narrow.suspect(to, time.Time{})
+				a.narrow.Suspect(to, time.Time{})
 			}
 			return conn, err
 		},
@@ -296,7 +298,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	users.Go(func() error { return serveRequests(usersCtx, a, reportProtocol, reportTimeout, a.serveReport) })
 	users.Go(func() error { return serveRequests(usersCtx, a, accessProtocol, reportTimeout, a.serveAccess) })
 	users.Go(func() error { a.followWaits(usersCtx); return nil })
-	users.Go(func() error { a.followPaths(usersCtx); return nil })
+	users.Go(func() error { a.narrow.Run(usersCtx); return nil })
 	users.Go(func() error { a.followEvents(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
 	users.Go(func() error { a.followMembers(usersCtx); return nil })

@@ -32,7 +32,7 @@ func (a *Agent) contactProblems(s mesh.Status) []string {
 }
 
 // AskNodes implements control.Agent.
-func (a *Agent) AskNodes(ctx context.Context) { a.silent.Ask(ctx, a.checkNarrowPaths, a.askDead) }
+func (a *Agent) AskNodes(ctx context.Context) { a.silent.Ask(ctx, a.narrow.Check, a.askDead) }
 
 // askDead asks the dead members that a problem names: seeds, and owners of attached devices.
 // Otherwise the mesh tries them only twice a minute, and the problem would outlast its cause.

@@ -10,7 +10,7 @@ import (
 
 // flowProblems says why bytes do not flow, or devices are not known.
 func (a *Agent) flowProblems() []string {
-	return slices.Concat(a.pathProblems(), a.waitProblems(a.waits.Waits()), a.unpublishedProblems(), a.registryProblems())
+	return slices.Concat(a.narrow.Problems(), a.waitProblems(a.waits.Waits()), a.unpublishedProblems(), a.registryProblems())
 }
 
 // degradedProblems lists what the agent was told to do and goes on without.

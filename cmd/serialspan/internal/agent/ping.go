@@ -29,6 +29,9 @@ func (a *Agent) Ping(ctx context.Context, node string) (client.Pong, error) {
 	return pong, nil
 }
 
+// PathSizes implements control.Agent.
+func (a *Agent) PathSizes(ctx context.Context) []client.PathSize { return a.narrow.Sizes(ctx) }
+
 // member finds a member by name or NodeID. If several have the name, it returns the one that is
 // alive.
 func (a *Agent) member(node string) (mesh.Member, error) {

@@ -82,7 +82,7 @@ func (a *Agent) registryProblems() []string {
 			all = append(all, fmt.Sprintf("registry: messages of node %s are not understood, so devices may be missing here: %v; update SerialSpan on both machines, or remove that node", node, t.Err))
 		case errors.Is(t.Err, registry.ErrFull):
 			all = append(all, fmt.Sprintf("registry: it has no room for all devices that node %s knows: %v; publish fewer devices, or remove the node that publishes too many", node, t.Err))
-		case a.narrow.cause(t.Peer) == "":
+		case a.narrow.Cause(t.Peer) == "":
 			all = append(all, fmt.Sprintf("registry: it differs from that of other members, and comparing it with node %s fails: %v; check the network between the two machines: serialspan doctor", node, t.Err))
 		}
 	}

@@ -61,7 +61,7 @@ func (a *Agent) followWaits(ctx context.Context) {
 				problems++
 			}
 			if w.For >= suspectAfter && (isSilence(w.Cause) || errors.Is(w.Cause, waits.ErrStuck)) {
-				a.narrow.suspect(w.Owner, time.Now().Add(-w.For))
+				a.narrow.Suspect(w.Owner, time.Now().Add(-w.For))
 			}
 			if w.Idle {
 				checks.Go(func() error { a.waits.Checked(w, a.causeNow(ctx, w)); return nil })
@@ -115,7 +115,7 @@ func (a *Agent) causeNow(ctx context.Context, w waits.Wait) error {
 		if !a.mayOpen(ctx, target) {
 			return w.Cause
 		}
-	case isSilence(w.Cause) && a.isNarrow(ctx, target.Owner): // a ping is small
+	case isSilence(w.Cause) && a.narrow.IsNarrow(ctx, target.Owner): // a ping is small
 		return w.Cause
 	case !a.answers(ctx, target.Owner):
 		return use.ErrNoAnswer
@@ -174,8 +174,8 @@ func (a *Agent) waitProblems(waiting []waits.Wait) []string {
 func (a *Agent) explain(w waits.Wait) string {
 	node := cmp.Or(a.nameOf(w.Owner), "of the device")
 	if target, ok := errors.AsType[*use.TargetError](w.Cause); ok {
-		if away, ok := errors.AsType[*registry.AwayError](target); ok && a.narrow.cause(away.Device.Owner) != "" {
-			return a.narrow.cause(away.Device.Owner)
+		if away, ok := errors.AsType[*registry.AwayError](target); ok && a.narrow.Cause(away.Device.Owner) != "" {
+			return a.narrow.Cause(away.Device.Owner)
 		}
 		return withNextStep(target.Error(), "see `serialspan devices`")
 	}
@@ -186,8 +186,8 @@ func (a *Agent) explain(w waits.Wait) string {
 		return closeText(w, node, closed)
 	}
 	switch {
-	case a.narrow.cause(w.Owner) != "":
-		return a.narrow.cause(w.Owner)
+	case a.narrow.Cause(w.Owner) != "":
+		return a.narrow.Cause(w.Owner)
 	case errors.Is(w.Cause, waits.ErrStuck):
 		return fmt.Sprintf("the device at node %s takes no bytes; check its flow control and its cable, or restart it: serialspan replug %s", node, naming.ShellWord(w.Device))
 	case errors.Is(w.Cause, session.ErrProtocol):

@@ -1,4 +1,4 @@
-package agent
+package narrow
 
 import (
 	"cmp"
@@ -15,13 +15,13 @@ import (
 // full size at once.
 const sizesAtOnce = 8
 
-// PathSizes implements control.Agent.
-func (a *Agent) PathSizes(ctx context.Context) []client.PathSize {
+// Sizes measures the paths to all members, suspect or not.
+func (n *Paths) Sizes(ctx context.Context) []client.PathSize {
 	all := []client.PathSize{}
 	var mu sync.Mutex // guards all
 	var trying sync.WaitGroup
 	room := make(chan struct{}, sizesAtOnce)
-	for _, m := range a.mesh.Members() {
+	for _, m := range n.config.Mesh.Members() {
 		if m.Self || m.State == mesh.Left || m.Path == "" {
 			continue
 		}
@@ -32,7 +32,7 @@ func (a *Agent) PathSizes(ctx context.Context) []client.PathSize {
 			case <-ctx.Done():
 				return
 			}
-			s, err := a.mesh.TryPathSize(ctx, m.ID)
+			s, err := n.config.Mesh.TryPathSize(ctx, m.ID)
 			if err != nil {
 				return // it has no path any more
 			}

@@ -1,4 +1,9 @@
-package agent
+// Package narrow finds the paths that carry small datagrams and drop large ones. Probes are small, so
+// such a path looks fine, and no stream works on it. A path is only measured while something
+// fails on it, or when a person asks.
+//
+// The agent calls Run. Each method joins its goroutines before it returns.
+package narrow
 
 import (
 	"context"
@@ -8,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/silence"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -23,13 +27,32 @@ const (
 	trialTimeout = 10 * time.Second
 )
 
-// narrowPaths knows the paths that carry small datagrams and drop large ones. Probes are small, so
-// such a path looks fine, and no stream works on it. A path is only measured while something
-// fails on it. Its zero value works.
-type narrowPaths struct {
+// Mesh is what Paths needs of mesh.Mesh.
+type Mesh interface {
+	Members() []mesh.Member
+	TryPathSize(ctx context.Context, id identity.NodeID) (mesh.PathSize, error)
+}
+
+// Config has the arguments of New. All are required.
+type Config struct {
+	Mesh         Mesh                         // measures the paths
+	ShortTimeout time.Duration                // bounds IsNarrow and Check
+	NameOf       func(identity.NodeID) string // a member's name for people
+	OnChange     func()                       // is called after each measurement of Run
+}
+
+// Paths knows the suspect paths and the narrow ones. It is safe for concurrent use.
+type Paths struct {
+	config Config
+	wake   chan struct{} // signals that a program waits for a measurement
+
 	mu    sync.Mutex
 	paths map[identity.NodeID]*suspectPath
-	wake  chan struct{} // signals that a program waits for a measurement; nil until followPaths runs
+}
+
+// New returns Paths of which none is suspect.
+func New(config Config) *Paths {
+	return &Paths{config: config, wake: make(chan struct{}, 1), paths: map[identity.NodeID]*suspectPath{}}
 }
 
 // suspectPath is the path to a member with which something fails.
@@ -40,16 +63,13 @@ type suspectPath struct {
 	cause       string    // "cause; what to do"; empty: it is not known to be narrow
 }
 
-// suspect notes that a member does not answer on a stream. since is when that began; zero: not
+// Suspect notes that a member does not answer on a stream. since is when that began; zero: not
 // known.
-func (n *narrowPaths) suspect(id identity.NodeID, since time.Time) {
+func (n *Paths) Suspect(id identity.NodeID, since time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now, p := time.Now(), n.paths[id]
 	if p == nil {
-		if n.paths == nil {
-			n.paths = map[identity.NodeID]*suspectPath{}
-		}
 		p = &suspectPath{first: now}
 		n.paths[id] = p
 	}
@@ -64,8 +84,8 @@ func (n *narrowPaths) suspect(id identity.NodeID, since time.Time) {
 	}
 }
 
-// cause returns the text about the narrow path to a member, "" if it has none.
-func (n *narrowPaths) cause(id identity.NodeID) string {
+// Cause returns the text about the narrow path to a member, "" if it has none.
+func (n *Paths) Cause(id identity.NodeID) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.paths[id]; p != nil {
@@ -75,7 +95,7 @@ func (n *narrowPaths) cause(id identity.NodeID) string {
 }
 
 // causes returns the texts about all narrow paths.
-func (n *narrowPaths) causes() map[identity.NodeID]string {
+func (n *Paths) causes() map[identity.NodeID]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	all := map[identity.NodeID]string{}
@@ -89,7 +109,7 @@ func (n *narrowPaths) causes() map[identity.NodeID]string {
 
 // due returns the members whose paths are to be measured now. paths are the present ones, by
 // member. It forgets suspects with which nothing fails any more.
-func (n *narrowPaths) due(paths map[identity.NodeID]string) (ids []identity.NodeID) {
+func (n *Paths) due(paths map[identity.NodeID]string) (ids []identity.NodeID) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := time.Now()
@@ -111,7 +131,7 @@ func (n *narrowPaths) due(paths map[identity.NodeID]string) (ids []identity.Node
 
 // measured notes the result of a measurement. The longer a path is suspect, the longer is the
 // pause until the next one.
-func (n *narrowPaths) measured(id identity.NodeID, path, cause string) {
+func (n *Paths) measured(id identity.NodeID, path, cause string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.paths[id]
@@ -128,52 +148,48 @@ func (n *narrowPaths) measured(id identity.NodeID, path, cause string) {
 	p.path, p.cause, p.due = path, cause, time.Now().Add(pause)
 }
 
-// followPaths measures suspect paths until ctx is done. A member that has a path and is not alive
+// Run measures suspect paths until ctx is done. A member that has a path and is not alive
 // is suspect too: it has joined, but its first stream fails.
-func (a *Agent) followPaths(ctx context.Context) {
-	wake := make(chan struct{}, 1)
-	a.narrow.mu.Lock()
-	a.narrow.wake = wake
-	a.narrow.mu.Unlock()
+func (n *Paths) Run(ctx context.Context) {
 	poll := time.NewTicker(narrowPoll)
 	defer poll.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-wake:
+		case <-n.wake:
 		case <-poll.C:
 		}
 		paths := map[identity.NodeID]string{}
-		for _, m := range a.mesh.Members() {
+		for _, m := range n.config.Mesh.Members() {
 			if m.Self || m.Path == "" {
 				continue
 			}
 			if paths[m.ID] = m.Path; m.State == mesh.Known || m.State == mesh.Dead {
-				a.narrow.suspect(m.ID, time.Time{})
+				n.Suspect(m.ID, time.Time{})
 			}
 		}
 		var trials sync.WaitGroup
-		for _, id := range a.narrow.due(paths) {
-			trials.Go(func() { a.narrow.measured(id, paths[id], a.measurePath(ctx, id)); a.changes.tell() })
+		for _, id := range n.due(paths) {
+			trials.Go(func() { n.measured(id, paths[id], n.measurePath(ctx, id)); n.config.OnChange() })
 		}
 		trials.Wait()
 	}
 }
 
 // measurePath returns the text about the path to a member, "" unless the path is narrow.
-func (a *Agent) measurePath(ctx context.Context, id identity.NodeID) string {
+func (n *Paths) measurePath(ctx context.Context, id identity.NodeID) string {
 	trial, cancel := context.WithTimeout(ctx, trialTimeout)
 	defer cancel()
-	size, err := a.mesh.TryPathSize(trial, id)
-	if err != nil || size.There == 0 || isWide(size) || !a.isNarrow(ctx, id) {
+	size, err := n.config.Mesh.TryPathSize(trial, id)
+	if err != nil || size.There == 0 || isWide(size) || !n.IsNarrow(ctx, id) {
 		return ""
 	}
 	way, most := "to", size.There
 	if most >= size.Data {
 		way, most = "from", size.Back
 	}
-	node := a.nameOf(id)
+	node := n.config.NameOf(id)
 	if size.Headers == 0 {
 		return fmt.Sprintf("large datagrams %s node %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; allow IP fragments in the firewalls between %s and both machines, or forward a UDP port for a direct path, which needs less",
 			way, node, size.Path, most, size.Data, strings.TrimPrefix(size.Path, "via "))
@@ -185,33 +201,33 @@ func (a *Agent) measurePath(ctx context.Context, id identity.NodeID) string {
 // isWide reports whether the largest datagrams of a stream get through.
 func isWide(s mesh.PathSize) bool { return s.There >= s.Data && (s.Back == 0 || s.Back >= s.Data) }
 
-// isNarrow is a short measurement, which does not search for the largest size.
-func (a *Agent) isNarrow(ctx context.Context, id identity.NodeID) bool {
-	ctx, cancel := context.WithTimeout(ctx, silence.Timeout)
+// IsNarrow is a short measurement, which does not search for the largest size.
+func (n *Paths) IsNarrow(ctx context.Context, id identity.NodeID) bool {
+	ctx, cancel := context.WithTimeout(ctx, n.config.ShortTimeout)
 	defer cancel()
-	size, err := a.mesh.TryPathSize(ctx, id)
+	size, err := n.config.Mesh.TryPathSize(ctx, id)
 	return err == nil && size.There > 0 && !isWide(size)
 }
 
-// checkNarrowPaths forgets the narrow paths that are wide now, or gone. It takes silence.Timeout at most.
-func (a *Agent) checkNarrowPaths(ctx context.Context) {
+// Check forgets the narrow paths that are wide now, or gone. It takes ShortTimeout at most.
+func (n *Paths) Check(ctx context.Context) {
 	var trials sync.WaitGroup
 	defer trials.Wait()
-	for id := range a.narrow.causes() {
+	for id := range n.causes() {
 		trials.Go(func() {
-			if !a.isNarrow(ctx, id) && ctx.Err() == nil {
-				a.narrow.measured(id, "", "")
+			if !n.IsNarrow(ctx, id) && ctx.Err() == nil {
+				n.measured(id, "", "")
 			}
 		})
 	}
 }
 
-// pathProblems lists the narrow paths.
-func (a *Agent) pathProblems() []string {
-	causes := a.narrow.causes()
+// Problems lists the narrow paths.
+func (n *Paths) Problems() []string {
+	causes := n.causes()
 	var all []string
 	for id, cause := range causes {
-		all = append(all, fmt.Sprintf("path to %s: %s", a.nameOf(id), cause))
+		all = append(all, fmt.Sprintf("path to %s: %s", n.config.NameOf(id), cause))
 	}
 	slices.Sort(all)
 	return all
