@@ -45,6 +45,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/narrow"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/outdated"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
@@ -119,7 +120,7 @@ type Agent struct {
 	changes    changes            // wakes those who watch the state of the agent
 	silent     *silence.Tracker   // nodes that do not answer
 	missing    missing            // devices of attachments that cannot be found
-	outdated   outdated           // members that are too old
+	outdated   *outdated.Members  // members that are too old
 	copies     copies             // of this node's disk
 	journal    journal.Journal
 	waits      *waits.Tracker // programs whose bytes do not flow
@@ -140,7 +141,6 @@ func New(options Options) (agent *Agent, err error) {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	a := &Agent{options: options, log: options.Logger, start: time.Now(), waits: waits.New()}
-	a.outdated.wake, a.outdated.epochs = make(chan struct{}, 1), map[identity.NodeID]uint64{}
 	a.peers.Store(new([]identity.NodeID))
 	a.names.Store(new(map[identity.NodeID]string))
 	defer func() {
@@ -157,6 +157,7 @@ func New(options Options) (agent *Agent, err error) {
 	if err := a.openRegistry(); err != nil {
 		return nil, err
 	}
+	a.openChecks()
 	a.openBridge()
 	return a, nil
 }
@@ -230,8 +231,6 @@ func (a *Agent) openRegistry() error {
 		Identity: id, Cluster: a.secret.Cluster, NodeName: a.options.Config.Node.Name,
 		Refuse: a.mesh.IsRemoved,
 	})
-	a.silent = silence.New(silence.Config{Mesh: a.mesh, Devices: a.registry.Devices, NameOf: a.nameOf})
-	a.narrow = narrow.New(narrow.Config{Mesh: a.mesh, ShortTimeout: silence.Timeout, NameOf: a.nameOf, OnChange: a.changes.tell})
 	a.sync = registrysync.New(registrysync.Config{
 		Registry: a.registry,
 		Self:     id.ID(),
@@ -251,6 +250,13 @@ func (a *Agent) openRegistry() error {
 		Logger:    a.log,
 	})
 	return a.sync.SetEpoch(a.store.Epoch())
+}
+
+// openChecks makes the parts that find out what is wrong with other members.
+func (a *Agent) openChecks() {
+	a.silent = silence.New(silence.Config{Mesh: a.mesh, Devices: a.registry.Devices, NameOf: a.nameOf})
+	a.narrow = narrow.New(narrow.Config{Mesh: a.mesh, ShortTimeout: silence.Timeout, NameOf: a.nameOf, OnChange: a.changes.tell})
+	a.outdated = outdated.New(outdated.Config{Version: a.options.Version, Members: a.mesh.Members, Ask: a.askForReport, OnChange: a.changes.tell})
 }
 
 // now is the monotonic time since New, the clock of the registry.
@@ -302,7 +308,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	users.Go(func() error { a.followEvents(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
 	users.Go(func() error { a.followMembers(usersCtx); return nil })
-	users.Go(func() error { a.findOutdated(usersCtx); return nil })
+	users.Go(func() error { a.outdated.Run(usersCtx); return nil })
 	users.Go(func() error { a.tellManager(ctx, usersCtx); return nil })
 	users.Go(func() error { a.maintain(usersCtx); return nil })
 	if path := a.options.Config.Control.Socket; path != "" {

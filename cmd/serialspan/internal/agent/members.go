@@ -64,7 +64,7 @@ func (a *Agent) takeMembers(members []mesh.Member) {
 	a.peers.Store(&peers)
 	a.registry.SetMembers(views)
 	a.sync.MembersChanged()
-	a.outdated.membersChanged()
+	a.outdated.MembersChanged()
 }
 
 // nameOf returns a member's name for people, its short NodeID if it has none.

@@ -24,7 +24,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	for _, f := range a.stateFiles() {
 		all = append(all, f.Problems()...)
 	}
-	all = append(all, a.outdatedProblems()...)
+	all = append(all, a.outdated.Problems()...)
 	all = append(all, a.flowProblems()...)
 	all = append(all, a.silent.Problems()...)
 	all = append(all, a.deviceProblems()...)

@@ -63,6 +63,14 @@ func (a *Agent) reportsOf(ctx context.Context, owner identity.NodeID, device str
 	return all, err
 }
 
+// askForReport asks a member about a device that cannot exist, so that the answer is short.
+// Each release from 0.1.0 on knows reportProtocol.
+func (a *Agent) askForReport(ctx context.Context, member identity.NodeID) error {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	return a.ask(ctx, member, reportProtocol, reportRequest{Device: "@"}, new([]client.DeviceReport))
+}
+
 // Reports asks all nodes about their devices. Nodes that do not answer are missing in it.
 func (a *Agent) Reports(ctx context.Context) map[identity.NodeID][]client.DeviceReport {
 	owners := map[identity.NodeID]bool{}

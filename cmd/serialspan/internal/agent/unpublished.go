@@ -77,7 +77,7 @@ func (a *Agent) registryProblems() []string {
 	for _, t := range troubles[:min(len(troubles), maxTroubles)] {
 		node := a.nameOf(t.Peer)
 		switch {
-		case slices.ContainsFunc(a.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && a.outdated.has(m) }): // outdatedProblems has it
+		case slices.ContainsFunc(a.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && a.outdated.Has(m) }): // outdated.Problems has it
 		case errors.Is(t.Err, registrysync.ErrNotUnderstood):
 			all = append(all, fmt.Sprintf("registry: messages of node %s are not understood, so devices may be missing here: %v; update SerialSpan on both machines, or remove that node", node, t.Err))
 		case errors.Is(t.Err, registry.ErrFull):

@@ -1,0 +1,125 @@
+// Package outdated knows the members that run the release before 0.1.0. Such a member joins the cluster,
+// but its registry messages have another format, so no device crosses. Its version is a commit's
+// hash or "dev", which says nothing about its age. So the agent asks it.
+//
+// It starts no goroutine. The agent calls Run.
+package outdated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// Config has the arguments of New. All are required.
+type Config struct {
+	Version string               // of this program
+	Members func() []mesh.Member // of the mesh
+	// Ask sends a member a request in a protocol that each release from 0.1.0 on knows. Its error
+	// is mesh.ErrUnknownProtocol if the member does not know it.
+	Ask      func(context.Context, identity.NodeID) error
+	OnChange func() // is called when a member turns out to be outdated
+}
+
+// Members are the outdated members. They are safe for concurrent use.
+type Members struct {
+	config Config
+	wake   chan struct{} // capacity 1: the members have changed
+
+	mu     sync.Mutex
+	epochs map[identity.NodeID]uint64 // of the outdated processes
+}
+
+// New returns Members of which none is known to be outdated.
+func New(config Config) *Members {
+	return &Members{config: config, wake: make(chan struct{}, 1), epochs: map[identity.NodeID]uint64{}}
+}
+
+// askOutdatedAgain is the pause before members that did not answer are asked again.
+const askOutdatedAgain = 5 * time.Second
+
+// MembersChanged makes Run look at the members. It does not block.
+func (o *Members) MembersChanged() {
+	select {
+	case o.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Has reports whether the present process of a member is outdated.
+func (o *Members) Has(m mesh.Member) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	epoch, ok := o.epochs[m.ID]
+	return ok && epoch == m.Epoch
+}
+
+func (o *Members) add(m mesh.Member) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.epochs[m.ID] = m.Epoch
+}
+
+// build tells programs apart: members with equal ones run the same program.
+type build struct {
+	version string
+	node    identity.NodeID // with epoch, only for programs without a version of their own
+	epoch   uint64
+}
+
+func buildOf(m mesh.Member) build {
+	if m.Version == "dev" {
+		return build{m.Version, m.ID, m.Epoch}
+	}
+	return build{version: m.Version}
+}
+
+// Run asks one member of each other version whether it is outdated, and all members of
+// an outdated version. It runs until ctx is done.
+func (o *Members) Run(ctx context.Context) {
+	current := map[build]bool{{version: o.config.Version}: true}
+	var again <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.wake:
+		case <-again:
+		}
+		again = nil
+		inUse := map[build]bool{{version: o.config.Version}: true}
+		for _, m := range o.config.Members() {
+			b := buildOf(m)
+			if !current[b] && m.State == mesh.Alive && m.Verified && !m.Self && !o.Has(m) {
+				switch err := o.config.Ask(ctx, m.ID); {
+				case err == nil:
+					current[b] = true
+				case errors.Is(err, mesh.ErrUnknownProtocol):
+					o.add(m)
+					o.config.OnChange()
+				default:
+					again = time.After(askOutdatedAgain)
+				}
+			}
+			if current[b] {
+				inUse[b] = true
+			}
+		}
+		current = inUse
+	}
+}
+
+// Problems names the outdated members that are alive.
+func (o *Members) Problems() (all []string) {
+	for _, m := range o.config.Members() {
+		if m.State == mesh.Alive && o.Has(m) {
+			all = append(all, fmt.Sprintf("node %s: its SerialSpan %s is older than 0.1.0, so it and this machine cannot use each other's devices; update SerialSpan on %[1]s", m.Name, m.Version))
+		}
+	}
+	return all
+}
