@@ -42,6 +42,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/board"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/narrow"
@@ -121,7 +122,8 @@ type Agent struct {
 	silent     *silence.Tracker   // nodes that do not answer
 	missing    missing            // devices of attachments that cannot be found
 	outdated   *outdated.Members  // members that are too old
-	copies     copies             // of this node's disk
+	board      *board.Record      // tells a cloned disk
+	separated  atomic.Bool        // Separate has given up the identity; the next agent makes a new one
 	journal    journal.Journal
 	waits      *waits.Tracker // programs whose bytes do not flow
 	narrow     *narrow.Paths
@@ -180,20 +182,21 @@ func (a *Agent) openMesh() (err error) {
 	if a.store, err = mesh.OpenStore(config.Node.StateDir, cmp.Or(a.options.MachineID, machineID())); err != nil {
 		return err
 	}
-	if _, origin := a.store.Identity(); origin == identity.Replaced {
+	id, origin := a.store.Identity()
+	if origin == identity.Replaced {
 		a.log.Warn("state directory was copied from another machine, so this machine made a new identity", "path", a.store.Dir())
 	}
 	if err := a.store.EpochError(); err != nil {
 		a.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
 	}
 	a.secretFile = secretfile.New(config.Cluster.SecretFile, a.store.Dir(), a.log)
-	a.openBoard()
+	a.board = board.Open(a.store.Dir(), id.ID(), a.options.Root, a.log)
 	var span mesh.KubeSpan
 	if config.Mesh.KubeSpan != "off" {
 		span = kubespan.New(kubespan.Config{Logger: a.log})
 	}
 	a.mesh, err = mesh.New(mesh.Config{
-		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.copies.otherBoard.Load(),
+		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.board.IsOther(),
 		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise,
 		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offersProtocol, reportProtocol, accessProtocol},
 		Admit:       a.settings.Admits,

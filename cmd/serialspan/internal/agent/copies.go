@@ -12,24 +12,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/roster"
 	"github.com/serialspan/serialspan/registry/naming"
 )
-
-// copies is what the agent knows of a cloned disk, besides what the mesh does.
-type copies struct {
-	board      *statefile.File[boardRecord]
-	here       boardRecord // of the board that the agent runs on
-	otherBoard atomic.Bool // that is not the recorded one
-
-	separated atomic.Bool // Separate has given up the identity; the next agent makes a new one
-}
 
 // copyProblems names the machines that run with a cloned or moved disk, this one first.
 func (a *Agent) copyProblems() (all []string) {
@@ -37,13 +26,13 @@ func (a *Agent) copyProblems() (all []string) {
 		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
 		choose   = "if you moved the disk to a replacement board: serialspan accept --board, or if it is a copy: serialspan separate"
 	)
-	if a.copies.separated.Load() {
+	if a.separated.Load() {
 		return []string{"identity: this machine has given it up; restart the agent, which then is a new node"}
 	}
 	if at, yielded := a.mesh.YieldedTo(); yielded {
 		all = append(all, fmt.Sprintf("identity %s: another machine%s runs with it, so this one counts as the copy and stays out of the cluster until that one is gone; to make this one a node of its own: serialspan separate",
 			a.mesh.Self().Short(), atText(at)))
-	} else if a.copies.otherBoard.Load() {
+	} else if a.board.IsOther() {
 		all = append(all, "this machine: "+withheld+"; "+choose)
 	}
 	for _, c := range a.mesh.Copies() {
@@ -70,6 +59,23 @@ func atText(addresses []netip.Addr) string {
 	return " at " + strings.Join(texts, " and ")
 }
 
+// AcceptBoard implements control.Agent.
+func (a *Agent) AcceptBoard() (changed bool, err error) {
+	if !a.board.IsOther() {
+		return false, nil
+	}
+	if at, yielded := a.mesh.YieldedTo(); yielded {
+		return false, client.Errorf(client.Refused, "switch that one off and wait half a minute, or make this one a node of its own: serialspan separate",
+			"accept board: another machine%s runs with this node's identity", atText(at))
+	}
+	defer a.changes.tell()
+	a.board.Accept()
+	a.mesh.AcceptBoard()
+	a.publisher.AcceptAll()
+	a.log.Info("board accepted as this node's own")
+	return true, nil
+}
+
 // Separate implements control.Agent.
 func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAnswer, err error) {
 	config := a.settings.Current()
@@ -77,7 +83,7 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 	if !naming.Valid(done.Node) {
 		return done, client.Errorf(client.Invalid, "write 1 to 63 letters, digits, '.', '_' or '-'", "separate: %q cannot be a node's name", done.Node)
 	}
-	if _, yielded := a.mesh.YieldedTo(); !yielded && !a.copies.otherBoard.Load() && !request.Force {
+	if _, yielded := a.mesh.YieldedTo(); !yielded && !a.board.IsOther() && !request.Force {
 		return done, client.Errorf(client.Refused, "run it on the copy; if this machine is the copy, add --force",
 			"separate: this machine is the node %s, and nothing shows that it is a copy", config.Node.Name)
 	}
@@ -85,7 +91,7 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 	if err := os.Rename(key, key+".from-another-machine"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return done, fmt.Errorf("separate: give up the identity: %w", err)
 	}
-	a.copies.separated.Store(true)
+	a.separated.Store(true)
 	a.forgetOriginal()
 	defer a.changes.tell()
 	if done.Node != config.Node.Name {
@@ -120,7 +126,7 @@ func (a *Agent) freeName(name string) string {
 // and programs that opened them as local devices would now reach them on the original. Run calls
 // it again at its end, since the names may have been saved meanwhile.
 func (a *Agent) forgetOriginal() {
-	if !a.copies.separated.Load() {
+	if !a.separated.Load() {
 		return
 	}
 	opened := maps.Clone(a.opened.Get())

@@ -23,7 +23,7 @@ func (a *Agent) openBridge() {
 		Policy:    policy,
 		Ports:     a.options.Ports,
 		Names:     a.own.Get(),
-		OnlyKnown: a.copies.otherBoard.Load(),
+		OnlyKnown: a.board.IsOther(),
 		OnNames:   a.keepOwnNames,
 		OnChoices: a.keepChoices,
 		OnDevices: a.publishDevices,

@@ -1,19 +1,23 @@
-package agent
+// Package board records the board on which a node's identity was first used. A cloned disk has the
+// same machine-id, so only the board tells the copy from the original.
+//
+// It starts no goroutine.
+package board
 
 import (
 	"cmp"
 	"io/fs"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 
-	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// boardFile has the board on which the identity was first used. A cloned disk has the same
-// machine-id, so only the board tells the copy from the original.
+// boardFile has the board on which the identity was first used.
 const boardFile = "board.json"
 
 // boardVersion is the version of boardFile. A file of a later version counts as no record.
@@ -91,17 +95,23 @@ func (b board) compare(other board) (same, known bool) {
 	return false, false
 }
 
-// openBoard compares this machine's board with the recorded one, and records it if there is none.
-func (a *Agent) openBoard() {
-	root := a.options.Root
+// Record has the recorded board and this machine's. It is safe for concurrent use.
+type Record struct {
+	file    *statefile.File[boardRecord]
+	here    boardRecord // of the board that the agent runs on
+	isOther atomic.Bool // that is not the recorded one
+}
+
+// Open compares this machine's board with the one recorded for a node in the state directory dir,
+// and records it if there is none. root has /sys and /proc; nil: the machine's.
+func Open(dir string, node identity.NodeID, root fs.FS, log *slog.Logger) *Record {
 	if root == nil {
 		root = os.DirFS("/")
 	}
-	id, _ := a.store.Identity()
-	here := boardRecord{Version: boardVersion, NodeID: id.ID(), board: readBoard(root)}
-	a.copies.here = here
-	a.copies.board = statefile.Open[boardRecord](a.store.Dir(), boardFile, "this machine can't tell whether its disk comes from another board", a.log)
-	a.copies.board.Set(func(recorded boardRecord) (boardRecord, bool) {
+	here := boardRecord{Version: boardVersion, NodeID: node, board: readBoard(root)}
+	r := &Record{here: here}
+	r.file = statefile.Open[boardRecord](dir, boardFile, "this machine can't tell whether its disk comes from another board", log)
+	r.file.Set(func(recorded boardRecord) (boardRecord, bool) {
 		switch {
 		case recorded.Version > boardVersion || here.board == board{}:
 			return recorded, false
@@ -109,28 +119,23 @@ func (a *Agent) openBoard() {
 			return here, true
 		}
 		same, known := recorded.compare(here.board)
-		a.copies.otherBoard.Store(known && !same)
+		r.isOther.Store(known && !same)
 		return recorded, false
 	})
-	if a.copies.otherBoard.Load() {
-		a.log.Warn("state directory comes from another board, so only known sticks with unique serial numbers are published", "path", a.store.Dir())
+	if r.isOther.Load() {
+		log.Warn("state directory comes from another board, so only known sticks with unique serial numbers are published", "path", dir)
 	}
+	return r
 }
 
-// AcceptBoard implements control.Agent.
-func (a *Agent) AcceptBoard() (changed bool, err error) {
-	if !a.copies.otherBoard.Load() {
-		return false, nil
-	}
-	if at, yielded := a.mesh.YieldedTo(); yielded {
-		return false, client.Errorf(client.Refused, "switch that one off and wait half a minute, or make this one a node of its own: serialspan separate",
-			"accept board: another machine%s runs with this node's identity", atText(at))
-	}
-	defer a.changes.tell()
-	_ = a.copies.board.Put(a.copies.here) // the status reports a failure, and the write is tried again
-	a.copies.otherBoard.Store(false)
-	a.mesh.AcceptBoard()
-	a.publisher.AcceptAll()
-	a.log.Info("board accepted as this node's own")
-	return true, nil
+// IsOther reports whether this machine's board is certainly not the recorded one.
+func (r *Record) IsOther() bool { return r.isOther.Load() }
+
+// Accept records this machine's board in place of the other one.
+func (r *Record) Accept() {
+	_ = r.file.Put(r.here) // the status reports a failure, and the write is tried again
+	r.isOther.Store(false)
 }
+
+// File returns the state file.
+func (r *Record) File() statefile.Keeper { return r.file }
