@@ -48,6 +48,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/narrow"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/outdated"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/resolver"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
@@ -111,8 +112,8 @@ type Agent struct {
 	sync       *registrysync.Engine
 	publisher  *publish.Publisher
 	attacher   *attach.Attacher
-	own        *statefile.File[[]publish.Named]        // sticks of this machine
-	opened     *statefile.File[map[string]openedStick] // by query
+	own        *statefile.File[[]publish.Named] // sticks of this machine
+	resolver   *resolver.Resolver
 	terminals  *statefile.File[attach.Memory]
 	choices    *statefile.File[[]profile.Choice]
 	wanted     *wantedSet
@@ -160,6 +161,7 @@ func New(options Options) (agent *Agent, err error) {
 		return nil, err
 	}
 	a.openChecks()
+	a.openNames()
 	a.openBridge()
 	return a, nil
 }
@@ -229,7 +231,6 @@ const compareEvery = 5 * time.Minute
 
 func (a *Agent) openRegistry() error {
 	id, _ := a.store.Identity()
-	a.openNames()
 	a.registry = registry.New(registry.Config{
 		Identity: id, Cluster: a.secret.Cluster, NodeName: a.options.Config.Node.Name,
 		Refuse: a.mesh.IsRemoved,

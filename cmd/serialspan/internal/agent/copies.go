@@ -129,8 +129,6 @@ func (a *Agent) forgetOriginal() {
 	if !a.separated.Load() {
 		return
 	}
-	opened := maps.Clone(a.opened.Get())
-	maps.DeleteFunc(opened, func(_ string, s openedStick) bool { return s.NodeID == a.mesh.Self() })
-	_ = a.opened.Put(opened) // put logs a failure
+	a.resolver.Forget(a.mesh.Self())
 	_ = a.own.Put(nil)
 }

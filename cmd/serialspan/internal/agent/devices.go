@@ -31,8 +31,8 @@ func (a *Agent) openBridge() {
 		Logger:    a.log,
 	})
 	a.attacher = attach.New(attach.Config{
-		Resolve:  a.target,
-		Opened:   a.remember,
+		Resolve:  a.resolver.Target,
+		Opened:   a.resolver.Remember,
 		Watch:    a.registry.Watch,
 		Dial:     a.dialOwner,
 		Observe:  a.observeAttachment,

@@ -71,7 +71,7 @@ func (a *Agent) openOffers() {
 	a.offers.identities = statefile.Open[identitiesState](a.store.Dir(), identitiesFile, "Home Assistant may not recognise its sticks", a.log)
 	a.offers.wanted, a.offers.mdns = make(chan struct{}, 1), mdns.New(a.log)
 	a.offers.server = homeassistant.New(homeassistant.Config{
-		Use:     use.Config{Resolve: a.target, Opened: a.remember, Watch: a.registry.Watch, Dial: a.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
+		Use:     use.Config{Resolve: a.resolver.Target, Opened: a.resolver.Remember, Watch: a.registry.Watch, Dial: a.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
 		Observe: a.observeHomeAssistant,
 		State:   a.lookForHome, Watch: a.changes.watch,
 		Reset: func(ctx context.Context, device, recipe string) error {
@@ -258,7 +258,7 @@ func (a *Agent) coordinator(entry string, stick registry.Device) (at netip.AddrP
 // lookForHome returns the present state of a device, for Home Assistant.
 func (a *Agent) lookForHome(entry string) homeassistant.DeviceState {
 	seen := homeassistant.DeviceState{Connected: true, Link: homeassistant.Lost}
-	status, err := a.registry.Resolve(a.withNodeID(entry), a.known(entry))
+	status, err := a.resolver.Resolve(entry)
 	if away, is := errors.AsType[*registry.AwayError](err); is {
 		status = away.Device
 		seen.Connected = !status.OwnerAlive // an unreachable node may still have it

@@ -137,7 +137,7 @@ func (a *Agent) twinOf(first, second string) (registry.Status, bool) {
 
 // deviceOf returns the device of an entry, also if it is away.
 func (a *Agent) deviceOf(entry string) (registry.Status, error) {
-	status, err := a.registry.Resolve(a.withNodeID(entry), a.known(entry))
+	status, err := a.resolver.Resolve(entry)
 	if away, is := errors.AsType[*registry.AwayError](err); is {
 		return away.Device, nil
 	}

@@ -21,9 +21,7 @@ func (a *Agent) degradedProblems() []string {
 			all = append(all, fmt.Sprintf("attachment %s: it has no Z-Wave assist, since %q is shared (busy: share) or its node has an older version; update that node, or remove one of the two settings", x.Where, x.Device))
 		}
 	}
-	if len(a.opened.Get()) >= maxOpened {
-		all = append(all, fmt.Sprintf("%s: it has %d names, so further names may come to mean another stick unnoticed; stop the agent, and remove unused names from that file in %s", openedFile, maxOpened, a.store.Dir()))
-	}
+	all = append(all, a.resolver.Problems()...)
 	if err := a.options.ManagerErr; err != nil {
 		all = append(all, fmt.Sprintf("service manager: it is not understood, so a restart of the agent hangs up programs: %v; check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment", err))
 	}

@@ -22,7 +22,7 @@ type missing struct {
 func (a *Agent) lookForMissing() (why map[string]error, since map[string]time.Time) {
 	why = map[string]error{}
 	for _, w := range a.wanted.places() {
-		_, err := a.registry.Resolve(a.withNodeID(w.Device), a.known(w.Device))
+		_, err := a.resolver.Resolve(w.Device)
 		if err != nil {
 			why[w.Device] = err
 		}

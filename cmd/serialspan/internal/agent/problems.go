@@ -71,7 +71,7 @@ func (a *Agent) deviceProblems() []string {
 			all = append(all, fmt.Sprintf("device %s: %s", d.Name, withNextStep(d.Detail, "check the device and its cable, and read the kernel's log")))
 		}
 	}
-	return append(all, a.conflictProblems()...)
+	return append(all, a.resolver.Conflicts()...)
 }
 
 // exists reports whether the path of a rule is a tty. It agrees with the publisher.

@@ -98,7 +98,7 @@ func isTaken(cause error) bool {
 // causeNow returns why the consumer would wait if it tried now, nil if it would get its device. It
 // does not open the device: that would take it from others, and move DTR and RTS.
 func (a *Agent) causeNow(ctx context.Context, w waits.Wait) error {
-	target, err := a.target(ctx, w.Device)
+	target, err := a.resolver.Target(ctx, w.Device)
 	if err != nil {
 		return &use.TargetError{Err: err}
 	}

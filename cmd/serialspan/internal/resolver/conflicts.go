@@ -1,7 +1,6 @@
-package agent
+package resolver
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -15,28 +14,30 @@ import (
 const maxListed = 8
 
 // isOnline reports whether the node of a device is alive, and has answered when it was last asked.
-func (a *Agent) isOnline(s registry.Status) bool { return s.OwnerAlive && a.silent.Of(s.Owner) == 0 }
+func (r *Resolver) isOnline(s registry.Status) bool {
+	return s.OwnerAlive && r.config.SilentFor(s.Owner) == 0
+}
 
-// conflictProblems lists the names that several sticks have.
-func (a *Agent) conflictProblems() (all []string) {
+// Conflicts lists the names that several sticks have.
+func (r *Resolver) Conflicts() (all []string) {
 	sticks := map[string][]registry.Status{}
-	for _, s := range a.registry.Devices() {
+	for _, s := range r.config.Registry.Devices() {
 		if s.Conflict {
 			sticks[s.Device.Name] = append(sticks[s.Device.Name], s)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sticks)) {
-		all = append(all, a.conflictText(name, sticks[name]))
+		all = append(all, r.conflictText(name, sticks[name]))
 	}
 	return all
 }
 
-func (a *Agent) conflictText(name string, sticks []registry.Status) string {
+func (r *Resolver) conflictText(name string, sticks []registry.Status) string {
 	text := fmt.Sprintf("device name %q: %d sticks have it, so machines that open it for the first time are refused", name, len(sticks))
 	var online, offline []registry.Status
 	nodes := map[string]int{} // by name
 	for _, s := range sticks {
-		if nodes[s.OwnerName]++; a.isOnline(s) {
+		if nodes[s.OwnerName]++; r.isOnline(s) {
 			online = append(online, s)
 		} else {
 			offline = append(offline, s)
@@ -49,10 +50,10 @@ func (a *Agent) conflictText(name string, sticks []registry.Status) string {
 		var remarks []string
 		if s.OwnerName == "" || nodes[s.OwnerName] > 1 {
 			place = name + "@" + s.Owner.String()
-			remarks = append(remarks, "node "+a.nameOf(s.Owner))
+			remarks = append(remarks, "node "+r.config.NameOf(s.Owner))
 		}
-		switch known := a.known(name); {
-		case !a.isOnline(s):
+		switch known := r.known(name); {
+		case !r.isOnline(s):
 			remarks, removes = append(remarks, "offline"), append(removes, "serialspan nodes remove "+s.Owner.String())
 		case len(offline) == 0:
 		case slices.ContainsFunc(offline, func(old registry.Status) bool { return old.OwnerName == s.OwnerName }):
@@ -80,19 +81,4 @@ func (a *Agent) conflictText(name string, sticks []registry.Status) string {
 		text += "; if a node is gone for good: " + remove
 	}
 	return text
-}
-
-// acceptElsewhere accepts a stick for the other queries that wait for it: they fit the stick, and
-// led to one of its name on a node that does not answer.
-func (a *Agent) acceptElsewhere(accepted registry.Status) {
-	as := &registry.Opened{Owner: accepted.Owner, Name: accepted.Device.Name, Hardware: accepted.Device.Hardware}
-	for query, was := range a.opened.Get() {
-		if was.Device != as.Name || was.NodeID == as.Owner {
-			continue
-		}
-		now, err := a.registry.Resolve(a.withNodeID(query), as)
-		if err == nil && now.Owner == as.Owner && now.Device.Name == as.Name && !a.answers(context.Background(), was.NodeID) {
-			a.remember(query, targetOf(accepted))
-		}
-	}
 }
