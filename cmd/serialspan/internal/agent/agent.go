@@ -6,7 +6,7 @@
 //	  └──digests── registrysync                 attacher ──dial───────┘
 //
 // The agent applies changes of the configuration file (maintain.go). One set has all wanted
-// attachments, those of the file and those made by command (wanted.go, kept.go). Status lists
+// attachments, those of the file and those made by command (package wanted). Status lists
 // what is wrong (problems.go).
 //
 //	state directory   identity, epoch, members, keys, removed   files of mesh.Store
@@ -55,6 +55,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/silence"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/wanted"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -116,12 +117,11 @@ type Agent struct {
 	resolver   *resolver.Resolver
 	terminals  *statefile.File[attach.Memory]
 	choices    *statefile.File[[]profile.Choice]
-	wanted     *wantedSet
+	wanted     *wanted.Set
 	offers     offers             // to Home Assistant
 	settings   *settings.Settings // the configuration in use
 	changes    changes            // wakes those who watch the state of the agent
 	silent     *silence.Tracker   // nodes that do not answer
-	missing    missing            // devices of attachments that cannot be found
 	outdated   *outdated.Members  // members that are too old
 	board      *board.Record      // tells a cloned disk
 	separated  atomic.Bool        // Separate has given up the identity; the next agent makes a new one
@@ -324,7 +324,7 @@ func (a *Agent) Run(ctx context.Context) error {
 			}
 			return control.Run(usersCtx, control.Config{
 				Agent: a, Socket: path, Mode: a.options.Config.Control.Mode.Perm(), Group: a.options.Config.Control.Group,
-				SessionKey: a.sessionKey(), LinkFor: a.wanted.linkFor, Observe: a.observeProgram, Logger: a.log,
+				SessionKey: a.sessionKey(), LinkFor: a.wanted.LinkFor, Observe: a.observeProgram, Logger: a.log,
 			})
 		})
 	}

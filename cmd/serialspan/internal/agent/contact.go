@@ -44,7 +44,7 @@ func (a *Agent) askDead(ctx context.Context) {
 	for _, j := range a.mesh.Joins() {
 		named[j.Node] = j.Err != nil
 	}
-	why, _ := a.lookForMissing()
+	why, _ := a.wanted.LookForMissing()
 	for _, err := range why {
 		if away, ok := errors.AsType[*registry.AwayError](err); ok {
 			named[away.Device.Owner] = true

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/wanted"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -42,12 +43,7 @@ func (a *Agent) openBridge() {
 		Logger:   a.log,
 	})
 	a.openOffers()
-	a.wanted = &wantedSet{
-		attacher: a.attacher, dir: a.store.Dir(), control: config.Control, log: a.log,
-		kept: statefile.Open[keptList](a.store.Dir(), keptFile, "attachments made by command are lost", a.log),
-	}
-	a.wanted.setFile(config)
-	a.wanted.load()
+	a.wanted = wanted.Open(wanted.Config{Dir: a.store.Dir(), Attacher: a.attacher, Resolve: a.resolver.Resolve, Logger: a.log}, config)
 }
 
 // publishDevices tells the cluster which devices this node has.

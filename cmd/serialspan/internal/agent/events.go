@@ -47,7 +47,7 @@ func (a *Agent) followEvents(ctx context.Context) {
 
 func (a *Agent) look() journal.View {
 	return journal.View{
-		Self: a.options.Config.Node.Name, Nodes: a.Nodes(), Devices: a.registry.Devices(), Attachments: a.wanted.list(), Traffic: a.Traffic(),
+		Self: a.options.Config.Node.Name, Nodes: a.Nodes(), Devices: a.registry.Devices(), Attachments: a.wanted.List(), Traffic: a.Traffic(),
 	}
 }
 

@@ -25,7 +25,7 @@ func (a *Agent) readSettings() (err error) {
 		Start: a.options.Config, Reload: a.options.Reload, Level: a.options.Level, Logger: a.log,
 		OnConfig: func(config *configs.Config) {
 			a.mesh.AdminsChanged()
-			a.wanted.setFile(config)
+			a.wanted.SetFile(config)
 		},
 		OnPolicy: func(policy profile.Policy) { a.publisher.Update(policy) },
 		OnJoin:   func(seeds []string) { a.mesh.SetJoin(seeds) },
@@ -61,7 +61,7 @@ func (a *Agent) maintain(ctx context.Context) {
 		case <-look:
 			began := time.Now()
 			a.seeOthers()
-			a.lookForMissing()
+			a.wanted.LookForMissing()
 			a.offerDevices()
 			a.changes.tell()
 			// Pause, so that a member that changes thousands of devices costs a tenth of a core
@@ -94,7 +94,7 @@ func (a *Agent) retry() {
 		f.Retry()
 	}
 	a.secretFile.Retry()
-	a.wanted.retry()
+	a.wanted.Retry()
 }
 
 // followProfiles applies changes in devices.profiles_dir.

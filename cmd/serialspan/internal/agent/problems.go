@@ -28,9 +28,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	all = append(all, a.flowProblems()...)
 	all = append(all, a.silent.Problems()...)
 	all = append(all, a.deviceProblems()...)
-	all = append(all, a.missingProblems()...)
-	all = append(all, a.wanted.problems()...)
-	all = append(all, a.wanted.droppedProblems()...)
+	all = append(all, a.wanted.Problems()...)
 	all = append(all, a.offerProblems()...)
 	all = append(all, a.degradedProblems()...)
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {

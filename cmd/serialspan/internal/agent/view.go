@@ -100,30 +100,14 @@ func device(s registry.Status) client.Device {
 
 // Attachments implements control.Agent.
 func (a *Agent) Attachments() []client.Attachment {
-	all := a.wanted.list()
-	why, _ := a.lookForMissing()
+	all := a.wanted.List()
+	why, _ := a.wanted.LookForMissing()
 	for i, x := range all {
 		if err := why[x.Device]; err != nil && x.State == client.AttachmentReady {
 			all[i].State, all[i].Error = client.AttachmentWaiting, err.Error()
 		}
 	}
 	return all
-}
-
-func attachment(s use.Status) client.Attachment {
-	out := client.Attachment{
-		ID: s.ID, Device: s.Device, Kind: client.Kind(s.Kind), Where: s.Where, State: client.AttachmentState(s.State.String()),
-		Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
-		Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost, RTT: milliseconds(s.RoundTrip), Users: s.Users,
-		Assist: s.Assist.String(),
-	}
-	if !s.Line.IsZero() {
-		out.Line = s.Line.String()
-	}
-	if s.Err != nil {
-		out.Error = s.Err.Error()
-	}
-	return out
 }
 
 // Sessions implements control.Agent.
@@ -170,13 +154,14 @@ func (a *Agent) Attach(ctx context.Context, spec client.AttachmentSpec) (client.
 	if err := a.attacher.WaitSetUp(ctx); err != nil { // after a start it may exist, and have no link yet
 		return client.Attachment{}, err
 	}
-	return a.wanted.attach(spec, control.CallerOf(ctx))
+	made, err := a.wanted.Attach(spec, control.CallerOf(ctx))
+	return made, controlError(err)
 }
 
 // Detach implements control.Agent.
 func (a *Agent) Detach(ctx context.Context, id string) error {
 	defer a.changes.tell()
-	return controlError(a.wanted.detach(id, control.CallerOf(ctx)))
+	return controlError(a.wanted.Detach(id, control.CallerOf(ctx)))
 }
 
 func lost(l mesh.Loss) client.Loss {

@@ -145,12 +145,12 @@ func (a *Agent) waitProblems(waiting []waits.Wait) []string {
 		switch where, isAttachment := strings.CutPrefix(w.Consumer, attachmentConsumer); {
 		case isAttachment:
 			if missing == nil {
-				attachments = a.wanted.places()
-				missing, _ = a.lookForMissing()
+				attachments = a.wanted.Places()
+				missing, _ = a.wanted.LookForMissing()
 			}
 			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == where && x.Device == w.Device })
 			if !isWanted || missing[w.Device] != nil {
-				continue // missingProblems has the second
+				continue // wanted.Problems has the second
 			}
 		case w.Consumer == homeAssistantConsumer:
 			who = "program: " + w.Consumer

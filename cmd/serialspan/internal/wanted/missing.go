@@ -1,4 +1,4 @@
-package agent
+package wanted
 
 import (
 	"errors"
@@ -17,33 +17,33 @@ type missing struct {
 	since map[string]time.Time
 }
 
-// lookForMissing finds out which devices of attachments can't be found. It returns the
+// LookForMissing finds out which devices of attachments can't be found. It returns the
 // reasons, and since when. Nobody changes the maps later.
-func (a *Agent) lookForMissing() (why map[string]error, since map[string]time.Time) {
+func (s *Set) LookForMissing() (why map[string]error, since map[string]time.Time) {
 	why = map[string]error{}
-	for _, w := range a.wanted.places() {
-		_, err := a.resolver.Resolve(w.Device)
+	for _, w := range s.Places() {
+		_, err := s.resolve(w.Device)
 		if err != nil {
 			why[w.Device] = err
 		}
 	}
-	a.missing.mu.Lock()
-	defer a.missing.mu.Unlock()
+	s.missing.mu.Lock()
+	defer s.missing.mu.Unlock()
 	since = map[string]time.Time{}
 	for device := range why {
-		if since[device] = a.missing.since[device]; since[device].IsZero() {
+		if since[device] = s.missing.since[device]; since[device].IsZero() {
 			since[device] = time.Now()
 		}
 	}
-	a.missing.since = since
+	s.missing.since = since
 	return why, since
 }
 
 // missingProblems lists the attachments whose devices can't be found.
-func (a *Agent) missingProblems() []string {
-	why, since := a.lookForMissing()
+func (s *Set) missingProblems() []string {
+	why, since := s.LookForMissing()
 	var all []string
-	for _, w := range a.wanted.places() {
+	for _, w := range s.Places() {
 		err := why[w.Device]
 		if err == nil {
 			continue
@@ -57,8 +57,8 @@ func (a *Agent) missingProblems() []string {
 	return all
 }
 
-// places returns the device and place of each attachment that is wanted.
-func (s *wantedSet) places() (all []client.Attachment) {
+// Places returns the device and place of each attachment that is wanted.
+func (s *Set) Places() (all []client.Attachment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, w := range s.all {

@@ -1,4 +1,4 @@
-package agent
+package wanted
 
 import (
 	"os"
@@ -15,9 +15,9 @@ import (
 
 // Defaults for "serialspan attach NAME".
 
-// linkFor returns the link for a device if the user gives no place. It is in a folder that has
+// LinkFor returns the link for a device if the user gives no place. It is in a folder that has
 // only such links, so that the folder can be mounted into a container.
-func (s *wantedSet) linkFor(device string) string {
+func (s *Set) LinkFor(device string) string {
 	name, _, _ := strings.Cut(device, "@")
 	name = strings.NewReplacer("/", "-", "=", "-", ",", "-").Replace(name)
 	return filepath.Join(s.usualDir(), name)
@@ -25,7 +25,7 @@ func (s *wantedSet) linkFor(device string) string {
 
 // usualDir returns the first folder of control.link_dirs. If the agent may not write there, it
 // returns a folder beside the control socket.
-func (s *wantedSet) usualDir() string {
+func (s *Set) usualDir() string {
 	if dirs := s.control.LinkDirs; len(dirs) > 0 && (os.Geteuid() == 0 || unix.Access(dirs[0], unix.W_OK) == nil) {
 		return dirs[0]
 	}

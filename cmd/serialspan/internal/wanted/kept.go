@@ -1,6 +1,8 @@
-package agent
+package wanted
 
 import (
+	"slices"
+
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 )
@@ -18,7 +20,7 @@ type kept struct {
 }
 
 // load makes the attachments from keptFile, with the rights of the users who asked for them.
-func (s *wantedSet) load() {
+func (s *Set) load() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, row := range s.kept.Get().rows {
@@ -32,7 +34,7 @@ func (s *wantedSet) load() {
 }
 
 // save writes the attachments made by command, if they have changed. mu is held.
-func (s *wantedSet) save() error {
+func (s *Set) save() error {
 	var all []kept
 	for _, w := range s.all {
 		if w.origin == client.OriginCommand {
@@ -47,8 +49,14 @@ func (s *wantedSet) save() error {
 	return s.kept.Put(keptList{rows: all})
 }
 
-// problems lists the attachments that cannot be made.
-func (s *wantedSet) problems() []string {
+// Problems lists the attachments that lack their device, that cannot be made, or that an update
+// has dropped.
+func (s *Set) Problems() []string {
+	return slices.Concat(s.missingProblems(), s.failedProblems(), s.droppedProblems())
+}
+
+// failedProblems lists the attachments that cannot be made.
+func (s *Set) failedProblems() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var all []string

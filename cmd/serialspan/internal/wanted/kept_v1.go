@@ -1,4 +1,4 @@
-package agent
+package wanted
 
 import (
 	"bytes"
@@ -98,13 +98,13 @@ const droppedFile = keptFile + ".broken"
 // droppedProblems names the attachments of droppedFile whose paths and addresses are free, each
 // with the command that makes it again. The agent does not make them itself: one may open a
 // port to the network that nobody wants any more.
-func (s *wantedSet) droppedProblems() (all []string) {
+func (s *Set) droppedProblems() (all []string) {
 	var dropped keptList
 	path := filepath.Join(s.dir, droppedFile)
 	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &dropped) != nil || !dropped.isV1 {
 		return nil
 	}
-	places := s.places()
+	places := s.Places()
 	for _, row := range dropped.rows {
 		if row.Err() != nil || slices.ContainsFunc(places, func(a client.Attachment) bool { return a.Where == row.Where() }) {
 			continue

@@ -1,4 +1,11 @@
-package agent
+// Package wanted decides which attachments a node shall have, and who may change them. Package
+// attach makes and runs them.
+//
+// kept.go stores those made by command, may.go has the rights of users, usual.go the defaults of
+// "serialspan attach", and missing.go notices devices that cannot be found.
+//
+// It starts no goroutine. The agent calls Retry regularly.
+package wanted
 
 import (
 	"cmp"
@@ -19,23 +26,50 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/registry"
 )
 
-// wantedSet are the attachments that this node shall have: those of the configuration and
+// Config has the arguments of Open. All are required.
+type Config struct {
+	Dir      string           // the state directory
+	Attacher *attach.Attacher // makes the attachments
+	Logger   *slog.Logger     // gets warnings
+	// Resolve finds a device without asking its node.
+	Resolve func(query string) (registry.Status, error)
+}
+
+// Set has the attachments that this node shall have: those of the configuration and
 // those made by command. Each path or address belongs to one of them only. An attachment that
 // cannot be made stays wanted, and is tried again.
 //
 // It is safe for concurrent use.
-type wantedSet struct {
+type Set struct {
 	attacher *attach.Attacher
 	kept     *statefile.File[keptList]
 	dir      string // the state directory
 	control  configs.Control
+	resolve  func(query string) (registry.Status, error)
 	log      *slog.Logger
+	missing  missing
 
 	mu  sync.Mutex
 	all []*wanted // in the order of their making
 }
+
+// Open makes the attachments of the configuration file, and then those that were made by command.
+// The section control of file stays in force.
+func Open(config Config, file *configs.Config) *Set {
+	s := &Set{
+		attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
+		kept: statefile.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
+	}
+	s.SetFile(file)
+	s.load()
+	return s
+}
+
+// File returns the state file.
+func (s *Set) File() statefile.Keeper { return s.kept }
 
 // wanted is one wanted attachment.
 type wanted struct {
@@ -55,8 +89,8 @@ func same(a, b client.AttachmentSpec) bool {
 	return a == b
 }
 
-// setFile replaces the attachments of the configuration. It leaves unchanged ones alone.
-func (s *wantedSet) setFile(config *configs.Config) {
+// SetFile replaces the attachments of the configuration. It leaves unchanged ones alone.
+func (s *Set) SetFile(config *configs.Config) {
 	who := control.Caller{User: config.Owner()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -90,7 +124,7 @@ func (s *wantedSet) setFile(config *configs.Config) {
 }
 
 // makeMissing makes all wanted attachments that are not made. mu is held.
-func (s *wantedSet) makeMissing() {
+func (s *Set) makeMissing() {
 	for _, w := range s.all {
 		if w.id != "" || w.off {
 			continue
@@ -105,7 +139,7 @@ func (s *wantedSet) makeMissing() {
 }
 
 // make hands w to the attacher. mu is held.
-func (s *wantedSet) make(w *wanted) error {
+func (s *Set) make(w *wanted) error {
 	if err := w.mayListen(); err != nil {
 		return err
 	}
@@ -130,7 +164,7 @@ func (s *wantedSet) make(w *wanted) error {
 }
 
 // at returns another attachment that has the path or address of w, nil if there is none.
-func (s *wantedSet) at(w *wanted) *wanted {
+func (s *Set) at(w *wanted) *wanted {
 	if w.spec.HasFreePort() {
 		return nil
 	}
@@ -151,7 +185,7 @@ func (w *wanted) source() string {
 }
 
 // unmake detaches w. mu is held.
-func (s *wantedSet) unmake(w *wanted) {
+func (s *Set) unmake(w *wanted) {
 	if w.id == "" {
 		return
 	}
@@ -161,9 +195,9 @@ func (s *wantedSet) unmake(w *wanted) {
 	w.id = ""
 }
 
-// attach makes an attachment by command, or changes its options. It returns an error if the
+// Attach makes an attachment by command, or changes its options. It returns an error if the
 // attachment cannot be made now.
-func (s *wantedSet) attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
+func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w := s.find(spec)
@@ -198,7 +232,7 @@ func (s *wantedSet) attach(spec client.AttachmentSpec, who control.Caller) (clie
 			if spec.File() != nil && errors.Is(err, fs.ErrPermission) {
 				err = client.Errorf(client.Refused, "or use one of control.link_dirs: "+strings.Join(s.control.LinkDirs, ", "), "%v", err)
 			}
-			return client.Attachment{}, controlError(err)
+			return client.Attachment{}, err
 		}
 	}
 	status := s.status(w)
@@ -215,7 +249,7 @@ func (s *wantedSet) attach(spec client.AttachmentSpec, who control.Caller) (clie
 }
 
 // change gives w the options in spec. If they are different, it makes the attachment again.
-func (s *wantedSet) change(w *wanted, spec client.AttachmentSpec) error {
+func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
 	next := w.spec
 	next.Line, next.Expose = cmp.Or(spec.Line, next.Line), spec.Expose || next.Expose
 	if spec.Busy != cmp.Or(next.Busy, profile.BusyKick) {
@@ -240,11 +274,11 @@ func (s *wantedSet) change(w *wanted, spec client.AttachmentSpec) error {
 		w.spec = before
 		s.makeMissing()
 	}
-	return controlError(err)
+	return err
 }
 
 // find returns the wanted attachment with the place and device of spec, nil if there is none.
-func (s *wantedSet) find(spec client.AttachmentSpec) *wanted {
+func (s *Set) find(spec client.AttachmentSpec) *wanted {
 	if spec.HasFreePort() {
 		return nil
 	}
@@ -257,14 +291,14 @@ func (s *wantedSet) find(spec client.AttachmentSpec) *wanted {
 }
 
 // idle reports whether no application would notice if w is made anew.
-func (s *wantedSet) idle(w *wanted) bool {
+func (s *Set) idle(w *wanted) bool {
 	state := s.status(w).State
 	return state != client.AttachmentConnected && state != client.AttachmentHolding
 }
 
-// detach removes an attachment by the ID that list returns. One that is in the file stays away
+// Detach removes an attachment by the ID that List returns. One that is in the file stays away
 // until its entry there changes or the agent restarts.
-func (s *wantedSet) detach(id string, who control.Caller) error {
+func (s *Set) Detach(id string, who control.Caller) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.all, func(w *wanted) bool { return w.listedID() == id })
@@ -287,65 +321,8 @@ func (s *wantedSet) detach(id string, who control.Caller) error {
 	return nil
 }
 
-// listedID returns the ID that list returns. One that is not made needs an ID of its own: the
-// attacher makes IDs from the place, which may belong to another attachment.
-func (w *wanted) listedID() string {
-	switch {
-	case w.id != "":
-		return w.id
-	case w.origin == client.OriginFile:
-		return w.key
-	}
-	return "failed:" + w.spec.Where()
-}
-
-// list returns all attachments, with those that cannot be made.
-func (s *wantedSet) list() []client.Attachment {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	made := map[string]client.Attachment{}
-	for _, status := range s.attacher.Statuses() {
-		made[status.ID] = attachment(status)
-	}
-	var all []client.Attachment
-	for _, w := range s.all {
-		if w.off {
-			continue
-		}
-		a, ok := made[w.id]
-		if !ok {
-			a = w.failed()
-		}
-		a.Origin = w.origin
-		all = append(all, a)
-	}
-	return all
-}
-
-// status returns the status of one attachment.
-func (s *wantedSet) status(w *wanted) client.Attachment {
-	for _, status := range s.attacher.Statuses() {
-		if status.ID == w.id {
-			a := attachment(status)
-			a.Origin = w.origin
-			return a
-		}
-	}
-	return w.failed()
-}
-
-func (w *wanted) failed() client.Attachment {
-	a := client.Attachment{
-		ID: w.listedID(), Device: w.spec.Device, Kind: w.spec.Kind(), Where: w.spec.Where(), State: client.AttachmentFailed, Origin: w.origin,
-	}
-	if w.err != nil {
-		a.Error = w.err.Error()
-	}
-	return a
-}
-
-// retry tries again to make the attachments that are not made.
-func (s *wantedSet) retry() {
+// Retry tries again to make the attachments that are not made.
+func (s *Set) Retry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.makeMissing()
