@@ -46,6 +46,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/narrow"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/offers"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/outdated"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/resolver"
@@ -118,7 +119,7 @@ type Agent struct {
 	terminals  *statefile.File[attach.Memory]
 	choices    *statefile.File[[]profile.Choice]
 	wanted     *wanted.Set
-	offers     offers             // to Home Assistant
+	offers     *offers.Set        // to Home Assistant
 	settings   *settings.Settings // the configuration in use
 	changes    changes            // wakes those who watch the state of the agent
 	silent     *silence.Tracker   // nodes that do not answer
@@ -200,7 +201,7 @@ func (a *Agent) openMesh() (err error) {
 	a.mesh, err = mesh.New(mesh.Config{
 		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.board.IsOther(),
 		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise,
-		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offersProtocol, reportProtocol, accessProtocol},
+		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offers.Protocol, reportProtocol, accessProtocol},
 		Admit:       a.settings.Admits,
 		Admins:      a.settings.Admins,
 		OnSecret:    a.secretFile.Keep,
@@ -301,10 +302,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	users.Go(func() error {
 		return serveRequests(usersCtx, a, signalProtocol, profile.MaxRun+signalPatience, a.serveSignal)
 	})
-	users.Go(func() error { return a.serveOffers(usersCtx) })
-	users.Go(func() error { return a.offers.server.Run(usersCtx) })
-	users.Go(func() error { a.followOffers(usersCtx); return nil })
-	users.Go(func() error { a.offers.mdns.Run(usersCtx); return nil })
+	users.Go(func() error { return a.offers.Run(usersCtx) })
 	users.Go(func() error { return serveRequests(usersCtx, a, reportProtocol, reportTimeout, a.serveReport) })
 	users.Go(func() error { return serveRequests(usersCtx, a, accessProtocol, reportTimeout, a.serveAccess) })
 	users.Go(func() error { a.followWaits(usersCtx); return nil })

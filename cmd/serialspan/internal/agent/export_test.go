@@ -2,6 +2,7 @@ package agent
 
 import (
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 )
@@ -35,4 +36,13 @@ func (a *Agent) WaitsAsProblems() []string {
 		all[i].IsProblem = true
 	}
 	return a.waitProblems(all)
+}
+
+// Offers returns what the agent offers to Home Assistant, by entry.
+func (a *Agent) Offers() map[string]homeassistant.Offer {
+	all := map[string]homeassistant.Offer{}
+	for _, s := range a.offers.Statuses() {
+		all[s.Offer.Device] = s.Offer
+	}
+	return all
 }

@@ -62,7 +62,7 @@ func (a *Agent) maintain(ctx context.Context) {
 			began := time.Now()
 			a.seeOthers()
 			a.wanted.LookForMissing()
-			a.offerDevices()
+			a.offers.Update()
 			a.changes.tell()
 			// Pause, so that a member that changes thousands of devices costs a tenth of a core
 			// at most.
@@ -76,7 +76,7 @@ func (a *Agent) maintain(ctx context.Context) {
 		case <-quiet.C:
 			if watched {
 				a.settings.Reload()
-				a.offerDevices()
+				a.offers.Update()
 				a.changes.tell()
 			}
 		case <-retry.C:

@@ -29,7 +29,7 @@ func (a *Agent) problems(s mesh.Status) []string {
 	all = append(all, a.silent.Problems()...)
 	all = append(all, a.deviceProblems()...)
 	all = append(all, a.wanted.Problems()...)
-	all = append(all, a.offerProblems()...)
+	all = append(all, a.offers.Problems()...)
 	all = append(all, a.degradedProblems()...)
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
 		all = append(all, fmt.Sprintf("join messages from %s: %d could not be decrypted; a node there may have another secret (compare `serialspan secret id`)", source.Source, source.Junk))

@@ -17,5 +17,6 @@ func (f meshFiles) Problems() []string { return f.store.Problems() }
 
 // stateFiles returns all state files of the agent.
 func (a *Agent) stateFiles() []statefile.Keeper {
-	return []statefile.Keeper{meshFiles{a.mesh, a.store}, a.board.File(), a.own, a.resolver.File(), a.choices, a.terminals, a.wanted.File(), a.offers.state, a.offers.identities}
+	all := []statefile.Keeper{meshFiles{a.mesh, a.store}, a.board.File(), a.own, a.resolver.File(), a.choices, a.terminals, a.wanted.File()}
+	return append(all, a.offers.Files()...)
 }

@@ -1,10 +1,9 @@
-package agent
+package offers
 
 import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -26,13 +25,4 @@ func TestYields(t *testing.T) {
 			}
 		})
 	}
-}
-
-// Offers returns what the agent offers to Home Assistant, by entry.
-func (a *Agent) Offers() map[string]homeassistant.Offer {
-	all := map[string]homeassistant.Offer{}
-	for _, s := range a.offers.server.Statuses() {
-		all[s.Offer.Device] = s.Offer
-	}
-	return all
 }

@@ -1,4 +1,4 @@
-package agent
+package offers
 
 import (
 	"cmp"
@@ -42,8 +42,8 @@ func (id offerIdentity) isOf(stick registry.Device) bool {
 }
 
 // keepIdentity sets the identity of an entry. It gets the highest rank.
-func (a *Agent) keepIdentity(entry string, id offerIdentity) {
-	a.offers.identities.Set(func(s identitiesState) (identitiesState, bool) {
+func (o *Set) keepIdentity(entry string, id offerIdentity) {
+	o.identities.Set(func(s identitiesState) (identitiesState, bool) {
 		next, rank := identitiesState{Version: 1, Entries: map[string]keptIdentity{}}, 0
 		for other, kept := range s.Entries {
 			next.Entries[other], rank = kept, max(rank, kept.Rank+1)
@@ -55,54 +55,54 @@ func (a *Agent) keepIdentity(entry string, id offerIdentity) {
 
 // keepOldIdentities gives each entry of offeredFile that has no identity the one of release 0.1.0.
 // Of two entries with one MAC, that release offered the one that is listed first.
-func (a *Agent) keepOldIdentities(listed []string) {
-	stored := a.offers.state.Get().Devices
+func (o *Set) keepOldIdentities(listed []string) {
+	stored := o.state.Get().Devices
 	for _, entry := range slices.Concat(listed, slices.Sorted(maps.Keys(stored))) {
-		_, has := a.offers.identities.Get().Entries[entry]
+		_, has := o.identities.Get().Entries[entry]
 		if old, ok := stored[entry]; ok && !has {
-			mac := homeassistant.IdentityOf(a.secret.Cluster.Label(), old.Stick).MAC
-			a.keepIdentity(entry, offerIdentity{MAC: mac, Name: old.Stick.Name, Hardware: old.Stick.Hardware})
+			mac := homeassistant.IdentityOf(o.config.Cluster.Label(), old.Stick).MAC
+			o.keepIdentity(entry, offerIdentity{MAC: mac, Name: old.Stick.Name, Hardware: old.Stick.Hardware})
 		}
 	}
 }
 
 // keepFirstIdentity gives a new entry its identity. If Home Assistant may know the stick already,
 // from another entry or another agent, that identity is used.
-func (a *Agent) keepFirstIdentity(entry string, stick registry.Device) {
-	own := a.offers.identities.Get().Entries
+func (o *Set) keepFirstIdentity(entry string, stick registry.Device) {
+	own := o.identities.Get().Entries
 	var known []offerIdentity
 	for _, other := range slices.Concat([]string{entry}, slices.Sorted(maps.Keys(own))) {
 		if kept, ok := own[other]; ok {
 			known = append(known, kept.offerIdentity)
 		}
 	}
-	for _, other := range a.offers.others {
+	for _, other := range o.others {
 		known = append(known, other.identity)
 	}
 	if at := slices.IndexFunc(known, func(id offerIdentity) bool { return id.isOf(stick) }); at >= 0 {
-		a.keepIdentity(entry, known[at])
+		o.keepIdentity(entry, known[at])
 		return
 	}
-	id := a.identityByName(stick, stick.Name)
+	id := o.identityByName(stick, stick.Name)
 	if stick.HasUniqueSerial() {
-		id.MAC = homeassistant.IdentityOf(a.secret.Cluster.Label(), stick).MAC
+		id.MAC = homeassistant.IdentityOf(o.config.Cluster.Label(), stick).MAC
 	}
-	if other, is := a.offers.others[id.MAC]; is {
+	if other, is := o.others[id.MAC]; is {
 		id.USB = other.identity.USB // an agent of release 0.1.0 sends only the MAC
 	}
-	a.keepIdentity(entry, id)
+	o.keepIdentity(entry, id)
 }
 
-func (a *Agent) identityByName(stick registry.Device, name string) offerIdentity {
-	mac := homeassistant.IdentityOf(a.secret.Cluster.Label(), registry.Device{Name: name}).MAC
+func (o *Set) identityByName(stick registry.Device, name string) offerIdentity {
+	mac := homeassistant.IdentityOf(o.config.Cluster.Label(), registry.Device{Name: name}).MAC
 	return offerIdentity{MAC: mac, USB: stick.USB, Name: stick.Name, Hardware: stick.Hardware}
 }
 
 // identitiesOf returns the identities of entries, all with different MACs. If two entries have the
 // same MAC and are twins, the later one gets another. If they are one stick, the later one is in
 // refused, with the reason.
-func (a *Agent) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]string) {
-	kept := a.offers.identities.Get().Entries
+func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]string) {
+	kept := o.identities.Get().Entries
 	entries = slices.Clone(entries)
 	slices.SortStableFunc(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
 	all, refused = map[string]offerIdentity{}, map[string]string{}
@@ -110,15 +110,15 @@ func (a *Agent) identitiesOf(entries []string) (all map[string]offerIdentity, re
 	for _, entry := range entries {
 		id := kept[entry].offerIdentity
 		if first := taken[id.MAC]; first != "" {
-			twin, is := a.twinOf(first, entry)
+			twin, is := o.twinOf(first, entry)
 			if !is {
 				refused[entry] = fmt.Sprintf("%q is the same stick; remove one of them from esphome.devices", first)
 				continue
 			}
-			if id = a.identityByName(twin.Device, twin.Device.Name); taken[id.MAC] != "" {
-				id = a.identityByName(twin.Device, twin.Device.Name+"@"+twin.Owner.String())
+			if id = o.identityByName(twin.Device, twin.Device.Name); taken[id.MAC] != "" {
+				id = o.identityByName(twin.Device, twin.Device.Name+"@"+twin.Owner.String())
 			}
-			a.keepIdentity(entry, id)
+			o.keepIdentity(entry, id)
 		}
 		all[entry], taken[id.MAC] = id, entry
 	}
@@ -126,9 +126,9 @@ func (a *Agent) identitiesOf(entries []string) (all map[string]offerIdentity, re
 }
 
 // twinOf returns the device of the entry second, if that is certainly another stick than first's.
-func (a *Agent) twinOf(first, second string) (registry.Status, bool) {
-	one, err := a.deviceOf(first)
-	two, secondErr := a.deviceOf(second)
+func (o *Set) twinOf(first, second string) (registry.Status, bool) {
+	one, err := o.deviceOf(first)
+	two, secondErr := o.deviceOf(second)
 	if err != nil || secondErr != nil || one.Owner == two.Owner && one.Device.Name == two.Device.Name {
 		return two, false
 	}
@@ -136,8 +136,8 @@ func (a *Agent) twinOf(first, second string) (registry.Status, bool) {
 }
 
 // deviceOf returns the device of an entry, also if it is away.
-func (a *Agent) deviceOf(entry string) (registry.Status, error) {
-	status, err := a.resolver.Resolve(entry)
+func (o *Set) deviceOf(entry string) (registry.Status, error) {
+	status, err := o.config.Resolve(entry)
 	if away, is := errors.AsType[*registry.AwayError](err); is {
 		return away.Device, nil
 	}

@@ -1,4 +1,4 @@
-package agent
+package offers
 
 import (
 	"errors"
@@ -17,18 +17,18 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// ESPHome implements control.Agent.
-func (a *Agent) ESPHome() client.ESPHomeAnswer {
-	config := a.settings.Current().ESPHome
-	answer := client.ESPHomeAnswer{API: client.Version, Key: a.offerKey(config), Devices: []client.ESPHomeDevice{}}
+// Answer returns all that Home Assistant is told, and why the other entries are not offered.
+func (o *Set) Answer() client.ESPHomeAnswer {
+	config := o.config.Settings().ESPHome
+	answer := client.ESPHomeAnswer{API: client.Version, Key: o.offerKey(config), Devices: []client.ESPHomeDevice{}}
 	if answer.Key == configs.NoKey {
 		answer.Key = ""
 	}
-	a.offers.mu.Lock()
-	why := a.offers.why
-	a.offers.mu.Unlock()
+	o.mu.Lock()
+	why := o.why
+	o.mu.Unlock()
 	offered := map[string]homeassistant.Status{}
-	for _, s := range a.offers.server.Statuses() {
+	for _, s := range o.Statuses() {
 		offered[s.Offer.Device] = s
 	}
 	for _, entry := range config.Devices {
@@ -48,6 +48,9 @@ func (a *Agent) ESPHome() client.ESPHomeAnswer {
 	}
 	return answer
 }
+
+// Statuses returns the state of each device that is offered.
+func (o *Set) Statuses() []homeassistant.Status { return o.server.Statuses() }
 
 func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 	o := s.Offer
@@ -133,22 +136,22 @@ func outgoing() netip.Addr {
 	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
 }
 
-// offerProblems lists the devices that are not offered to Home Assistant.
-func (a *Agent) offerProblems() []string {
+// Problems lists the devices that are not offered to Home Assistant.
+func (o *Set) Problems() []string {
 	var all []string
-	config := a.settings.Current()
-	for i, d := range a.ESPHome().Devices {
+	config := o.config.Settings()
+	for i, d := range o.Answer().Devices {
 		if d.State != client.ESPHomeOffered && d.Why != "" {
 			all = append(all, fmt.Sprintf("%s: %q is not offered to Home Assistant here: %s", config.Place(fmt.Sprintf("esphome.devices[%d]", i)), d.Device, d.Why))
 		}
 	}
-	for _, s := range a.offers.server.Statuses() {
+	for _, s := range o.Statuses() {
 		if s.Silent {
 			all = append(all, fmt.Sprintf("device %s: it does not answer as a Z-Wave stick, so Home Assistant does not see it; check its kind and line settings, or try: serialspan replug %s",
 				s.Offer.Device, naming.ShellWord(s.Offer.Device)))
 		}
 	}
-	if err := a.offers.mdns.Err(); err != nil {
+	if err := o.mdns.Err(); err != nil {
 		all = append(all, fmt.Sprintf("%s: Home Assistant cannot find the devices by itself: %v; free UDP port 5353, or add them by address and set esphome.mdns to false", config.Place("esphome.mdns"), err))
 	}
 	return all

@@ -1,4 +1,4 @@
-package agent
+package offers
 
 import (
 	"context"
@@ -13,10 +13,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// offersProtocol asks another agent which devices it offers to Home Assistant. If two agents
+// Protocol asks another agent which devices it offers to Home Assistant. If two agents
 // offered the same device, Home Assistant would switch between them all the time. The other
 // side answers with an offersAnswer in JSON and closes the stream.
-const offersProtocol = "esphome/1"
+const Protocol = "esphome/1"
 
 type offersAnswer struct {
 	Offers []offerNews `json:"offers"`
@@ -39,6 +39,8 @@ const (
 	// askOffersEvery is how often the other agents are asked. They are also asked after changes
 	// of the members.
 	askOffersEvery = 10 * time.Second
+	// askTimeout is how long an agent has to answer.
+	askTimeout = time.Second
 	// aloneAfter: an agent that has met no member so long after its start doesn't wait any more.
 	aloneAfter = 3 * time.Second
 	// membersPause is the wait after a change of the members before they are asked, since many
@@ -64,28 +66,28 @@ func yields(mine, theirs time.Duration, self, other identity.NodeID) bool {
 
 // followOffers asks the other agents regularly what they offer, while this one has something to
 // offer, until ctx is done.
-func (a *Agent) followOffers(ctx context.Context) {
-	members, stop := a.mesh.Watch()
+func (o *Set) followOffers(ctx context.Context) {
+	members, stop := o.config.Mesh.Watch()
 	defer stop()
 	for {
 		pause := askOffersEvery
 		switch {
-		case len(a.settings.Current().ESPHome.Devices) == 0:
+		case len(o.config.Settings().ESPHome.Devices) == 0:
 			pause = time.Hour
-		case len(*a.peers.Load()) == 0 && a.now() < aloneAfter:
-			pause = aloneAfter - a.now()
+		case len(o.config.Peers()) == 0 && time.Since(o.start) < aloneAfter:
+			pause = aloneAfter - time.Since(o.start)
 		default:
-			others := a.askOffers(ctx)
-			a.offers.mu.Lock()
-			a.offers.asked, a.offers.others = true, others
-			a.offers.mu.Unlock()
-			a.offerDevices()
+			others := o.askOffers(ctx)
+			o.mu.Lock()
+			o.asked, o.others = true, others
+			o.mu.Unlock()
+			o.Update()
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(pause):
-		case <-a.offers.wanted:
+		case <-o.wanted:
 		case <-members:
 			select { // others may follow at once
 			case <-ctx.Done():
@@ -98,17 +100,17 @@ func (a *Agent) followOffers(ctx context.Context) {
 
 // askOffers asks all members that are alive. If several offer a device, it returns the one to
 // which the others yield.
-func (a *Agent) askOffers(ctx context.Context) map[[6]byte]otherOffer {
+func (o *Set) askOffers(ctx context.Context) map[[6]byte]otherOffer {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	all := map[[6]byte]otherOffer{}
-	for _, node := range *a.peers.Load() {
+	for _, node := range o.config.Peers() {
 		asking.Go(func() {
-			answer, err := a.askOffersOf(ctx, node)
+			answer, err := o.askOffersOf(ctx, node)
 			if err != nil {
-				a.log.Debug("node does not say what it offers to Home Assistant", "node", node.Short(), "err", err)
+				o.config.Logger.Debug("node does not say what it offers to Home Assistant", "node", node.Short(), "err", err)
 				return
 			}
 			mu.Lock()
@@ -124,8 +126,8 @@ func (a *Agent) askOffers(ctx context.Context) map[[6]byte]otherOffer {
 	return all
 }
 
-func (a *Agent) askOffersOf(ctx context.Context, node identity.NodeID) (answer offersAnswer, err error) {
-	conn, err := a.mesh.Dial(ctx, node, offersProtocol)
+func (o *Set) askOffersOf(ctx context.Context, node identity.NodeID) (answer offersAnswer, err error) {
+	conn, err := o.config.Mesh.Dial(ctx, node, Protocol)
 	if err != nil {
 		return answer, err
 	}
@@ -135,36 +137,36 @@ func (a *Agent) askOffersOf(ctx context.Context, node identity.NodeID) (answer o
 }
 
 // serveOffers answers other agents.
-func (a *Agent) serveOffers(ctx context.Context) error {
+func (o *Set) serveOffers(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for {
-		conn, from, err := a.mesh.Accept(ctx, offersProtocol)
+		conn, from, err := o.config.Mesh.Accept(ctx, Protocol)
 		if err != nil {
 			return err
 		}
 		running.Go(func() {
-			if err := a.answerOffers(conn); err != nil {
-				a.log.Debug("node was not told what is offered to Home Assistant", "node", from.Short(), "err", err)
+			if err := o.answerOffers(conn); err != nil {
+				o.config.Logger.Debug("node was not told what is offered to Home Assistant", "node", from.Short(), "err", err)
 			}
 		})
 	}
 }
 
-func (a *Agent) answerOffers(conn net.Conn) error {
+func (o *Set) answerOffers(conn net.Conn) error {
 	defer conn.Close()
 	var answer offersAnswer
-	a.offers.mu.Lock()
-	for mac, since := range a.offers.since {
+	o.mu.Lock()
+	for mac, since := range o.since {
 		id := offerIdentity{MAC: mac}
-		for _, kept := range a.offers.identities.Get().Entries {
+		for _, kept := range o.identities.Get().Entries {
 			if kept.MAC == mac && len(answer.Offers) < maxIdentities {
 				id = kept.offerIdentity
 			}
 		}
 		answer.Offers = append(answer.Offers, offerNews{id, client.Seconds(time.Since(since))})
 	}
-	a.offers.mu.Unlock()
+	o.mu.Unlock()
 	if err := conn.SetDeadline(time.Now().Add(askTimeout)); err != nil {
 		return err
 	}

@@ -1,0 +1,87 @@
+package offers
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// neighbour is a mesh with one other agent, which gives the same answer to each question.
+type neighbour struct{ answer atomic.Pointer[string] }
+
+func (*neighbour) Self() identity.NodeID            { return identity.NodeID{1} }
+func (*neighbour) Members() []mesh.Member           { return nil }
+func (*neighbour) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+
+func (*neighbour) Accept(ctx context.Context, _ string) (net.Conn, identity.NodeID, error) {
+	<-ctx.Done()
+	return nil, identity.NodeID{}, ctx.Err()
+}
+
+func (n *neighbour) Dial(context.Context, identity.NodeID, string) (net.Conn, error) {
+	here, there := net.Pipe()
+	go func() {
+		defer there.Close()
+		_, _ = io.WriteString(there, *n.answer.Load()) // the reader may stop early
+	}()
+	return here, nil
+}
+
+// open returns a Set that finds each device, and whose neighbour offers none. Its server does not run.
+func open(t *testing.T, settings func() configs.Config) (*Set, *neighbour) {
+	n := new(neighbour)
+	n.answer.Store(new("{}"))
+	return Open(Config{
+		Dir: t.TempDir(), Mesh: n, Logger: slog.New(slog.DiscardHandler),
+		Settings: settings, Policy: func() profile.Policy { return profile.Policy{} },
+		Resolve: func(query string) (registry.Status, error) {
+			return registry.Status{Device: registry.Device{Name: query}}, nil
+		},
+		Peers:  func() []identity.NodeID { return []identity.NodeID{{2}} },
+		NameOf: identity.NodeID.Short, OnChange: func() {},
+	}), n
+}
+
+// listing returns a configuration with entries in esphome.devices.
+func listing(entries ...string) configs.Config {
+	config := configs.Default()
+	config.ESPHome.Devices = entries
+	return config
+}
+
+// FuzzAnswer: whatever another agent answers, a device is offered here, or the status says who offers it.
+func FuzzAnswer(f *testing.F) {
+	mac, _ := json.Marshal(homeassistant.IdentityOf(identity.ClusterID{}.Label(), registry.Device{Name: "lock"}).MAC)
+	f.Add(`{"offers": [{"mac": ` + string(mac) + `, "age_s": 60}]}`)
+	f.Add(`{"offers": [{"mac": [2, 0, 0, 0, 0, 1], "name": "lock", "age_s": -1}]}`)
+	f.Add(`{"offers": [`)
+	f.Fuzz(func(t *testing.T, answer string) {
+		synctest.Test(t, func(t *testing.T) {
+			o, n := open(t, func() configs.Config { return listing("lock") })
+			n.answer.Store(&answer)
+			go o.followOffers(t.Context())
+			synctest.Wait()
+			d := o.Answer().Devices[0]
+			if d.State != client.ESPHomeOffered && (d.State != client.ESPHomeSilent || len(o.Problems()) != 1) {
+				t.Errorf("%+v, problems %q", d, o.Problems())
+			}
+		})
+	})
+}
