@@ -95,6 +95,9 @@ func (s *Tracker) Ask(ctx context.Context, beside ...func(context.Context)) {
 	for _, id := range s.config.Mesh.Ask(soon, ids) {
 		silent[id] = heard[id] + Timeout
 	}
+	if ctx.Err() != nil {
+		return // the caller has left, so the nodes had less than Timeout to answer
+	}
 	s.asked = time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -70,3 +70,20 @@ func TestAnswersAreReusedAndForgotten(t *testing.T) {
 		}
 	})
 }
+
+// A command is interrupted, or a browser drops its request, before the answer can be there.
+func TestCallerThatLeavesMakesNoNodeSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &oneMember{roundTrip: 100 * time.Millisecond}
+		s := newTracker(m)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		s.Ask(ctx)
+		if all := s.Problems(); len(all) > 0 {
+			t.Errorf("problems: %q", all)
+		}
+		if s.Ask(t.Context()); m.asked != 2 {
+			t.Error("the next caller does not ask")
+		}
+	})
+}
