@@ -126,9 +126,9 @@ func (o *Set) Files() []statefile.Keeper { return []statefile.Keeper{o.state, o.
 // Update decides which devices are offered. This depends on the configuration, the
 // registry, and the offers of other agents.
 func (o *Set) Update() {
-	config := o.config.Settings().ESPHome
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	config := o.config.Settings().ESPHome    // with mu held, so that an older one cannot replace a newer one
 	if !o.asked && len(config.Devices) > 0 { // first ask whether another agent offers them
 		select {
 		case o.wanted <- struct{}{}:

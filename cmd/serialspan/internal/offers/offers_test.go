@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -84,4 +86,33 @@ func FuzzAnswer(f *testing.F) {
 			}
 		})
 	})
+}
+
+// The configuration is reloaded just after another Update has read it. The newer one stays in force.
+func TestUpdatesKeepTheirOrder(t *testing.T) {
+	var o *Set
+	var reload sync.WaitGroup
+	var isReloaded atomic.Bool
+	o, _ = open(t, func() configs.Config {
+		if isReloaded.Swap(true) {
+			return listing("new")
+		}
+		if o.mu.TryLock() { // the reload's Update can overtake this one
+			o.mu.Unlock()
+			o.Update()
+		} else {
+			reload.Go(o.Update)
+		}
+		return listing("old")
+	})
+	o.asked = true
+	o.Update()
+	reload.Wait()
+	var offered []string
+	for _, s := range o.Statuses() {
+		offered = append(offered, s.Offer.Device)
+	}
+	if !slices.Equal(offered, []string{"new"}) {
+		t.Errorf("offered: %q", offered)
+	}
 }
