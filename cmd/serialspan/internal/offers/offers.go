@@ -128,7 +128,10 @@ func (o *Set) Files() []statefile.Keeper { return []statefile.Keeper{o.state, o.
 func (o *Set) Update() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	config := o.config.Settings().ESPHome    // with mu held, so that an older one cannot replace a newer one
+	config := o.config.Settings().ESPHome // with mu held, so that an older one cannot replace a newer one
+	if len(config.Devices) == 0 {
+		o.asked = false // followOffers stops asking, so its answers get old
+	}
 	if !o.asked && len(config.Devices) > 0 { // first ask whether another agent offers them
 		select {
 		case o.wanted <- struct{}{}:

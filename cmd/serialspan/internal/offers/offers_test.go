@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -115,4 +116,27 @@ func TestUpdatesKeepTheirOrder(t *testing.T) {
 	if !slices.Equal(offered, []string{"new"}) {
 		t.Errorf("offered: %q", offered)
 	}
+}
+
+// esphome.devices is emptied, another agent takes the device over, and the entry comes back.
+func TestOthersAreAskedAfterAnEmptyList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var config atomic.Pointer[configs.Config]
+		config.Store(new(listing("lock")))
+		o, n := open(t, func() configs.Config { return *config.Load() })
+		go o.followOffers(t.Context())
+		synctest.Wait()
+		mac, _ := json.Marshal(o.Statuses()[0].Offer.MAC)
+		reload := func(entries ...string) {
+			config.Store(new(listing(entries...)))
+			o.Update()
+			time.Sleep(time.Minute + time.Second)
+		}
+		reload()
+		n.answer.Store(new(`{"offers": [{"mac": ` + string(mac) + `, "age_s": 60}]}`))
+		reload("lock")
+		if d := o.Answer().Devices[0]; d.State != client.ESPHomeSilent {
+			t.Errorf("the device is %s here, although the other agent offers it", d.State)
+		}
+	})
 }
