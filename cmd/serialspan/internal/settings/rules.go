@@ -3,6 +3,7 @@ package settings
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -112,6 +113,9 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		info, err := os.Stat(file)
 		if err == nil && info.Size() > maxProfileFile {
 			err = fmt.Errorf("%s: longer than %d bytes", file, maxProfileFile)
+		}
+		if err == nil && info.Mode()&fs.ModeNamedPipe != 0 { // to open it would block
+			err = fmt.Errorf("%s: it is a named pipe; remove it, or replace it by a file", file)
 		}
 		var data []byte
 		if err == nil {
