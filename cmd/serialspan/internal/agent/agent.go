@@ -5,9 +5,18 @@
 //	  ▲                  │ resolve                                    ▲
 //	  └──digests── registrysync                 attacher ──dial───────┘
 //
-// The agent applies changes of the configuration file (maintain.go). One set has all wanted
-// attachments, those of the file and those made by command (package wanted). Status lists
-// what is wrong (problems.go).
+// Each part with a state of its own is a package beside this one, and gets only what it needs:
+//
+//	settings                            the configuration in use; maintain.go applies its changes
+//	wanted                              attachments of the file, and those made by command
+//	resolver                            what a name means on this machine
+//	offers                              devices in Home Assistant
+//	silence, narrow, outdated, waits    faults of members, paths and sessions
+//	journal                             events
+//	statefile, secretfile, board        files
+//
+// Status lists the problems of all parts (problems.go). Locks are taken in the order offers,
+// settings, wanted, and then those of state files, mesh, registry and bridge.
 //
 //	state directory   identity, epoch, members, keys, removed   files of mesh.Store
 //	                  names.json                 the names of this machine's own sticks
