@@ -212,7 +212,7 @@ func TestConsoleFileAborted(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, quits := range []bool{false, true} {
-		device := &slow{taken: make(chan struct{}), release: make(chan struct{}), closed: make(chan struct{})}
+		device := &slow{taken: make(chan struct{}), closed: make(chan struct{})}
 		d := sit(t, &controltest.Agent{Open: func() io.ReadWriteCloser { return device }})
 		d.types("\x01\x13" + path + "\r")
 		<-device.taken
@@ -220,7 +220,6 @@ func TestConsoleFileAborted(t *testing.T) {
 		d.sees("a file is being sent; Ctrl-C stops it")
 		if !quits {
 			d.types("\x03")
-			close(device.release)
 			d.sees("*** stopped: ")
 		}
 		d.types("\x01\x18")
@@ -228,26 +227,22 @@ func TestConsoleFileAborted(t *testing.T) {
 	}
 }
 
-// slow is a device that takes nothing from its first byte until release.
-type slow struct{ taken, release, closed chan struct{} }
+// slow is a device that accepts no byte.
+type slow struct{ taken, closed chan struct{} }
 
 func (s *slow) Read([]byte) (int, error) {
 	<-s.closed
 	return 0, io.EOF
 }
 
-func (s *slow) Write(p []byte) (int, error) {
+func (s *slow) Write([]byte) (int, error) {
 	select {
 	case <-s.taken:
 	default:
 		close(s.taken)
 	}
-	select {
-	case <-s.release:
-		return len(p), nil
-	case <-s.closed:
-		return 0, net.ErrClosed
-	}
+	<-s.closed
+	return 0, net.ErrClosed
 }
 
 func (s *slow) Close() error {
