@@ -17,11 +17,13 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc"
 	resource "k8s.io/api/resource/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/dynamic"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/dynamic-resource-allocation/kubeletplugin"
+	registration "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
@@ -162,8 +164,17 @@ func (p *Plugin) work(ctx context.Context) error {
 
 // serve answers the kubelet until ctx is done.
 func (p *Plugin) serve(ctx context.Context) error {
+	// The helper's own RegistrationStatus has no lock, so the plugin watches the kubelet's calls.
+	accepted := make(chan struct{})
+	accept := sync.OnceFunc(func() { close(accepted) })
+	watch := func(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		if status, ok := request.(*registration.RegistrationStatus); ok && status.GetPluginRegistered() {
+			accept()
+		}
+		return handle(ctx, request)
+	}
 	helper, err := kubeletplugin.Start(context.WithoutCancel(ctx), p,
-		kubeletplugin.DriverName(serialdevice.Domain), kubeletplugin.KubeClient(p.API),
+		kubeletplugin.DriverName(serialdevice.Domain), kubeletplugin.KubeClient(p.API), kubeletplugin.GRPCInterceptor(watch),
 		kubeletplugin.PluginDataDirectoryPath(p.folder()),
 		kubeletplugin.RegistrarDirectoryPath(filepath.Join(p.Kubelet, "plugins_registry")),
 	)
@@ -172,12 +183,10 @@ func (p *Plugin) serve(ctx context.Context) error {
 	}
 	defer helper.Stop()
 	// While the kubelet refuses the plugin, its pod is not ready.
-	for tick := time.NewTicker(50 * time.Millisecond); !helper.RegistrationStatus().GetPluginRegistered(); {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return nil
-		}
+	select {
+	case <-accepted:
+	case <-ctx.Done():
+		return nil
 	}
 	p.Log.Info("plugin is registered with the kubelet")
 	ready, err := net.Listen("tcp", p.Ready)
