@@ -12,7 +12,8 @@ import (
 
 // TestZWaveAssist cuts the host of the sticks off while Z-Wave JS writes without a pause. With
 // "assist: zwave" a cut of 20 s costs no command and no reset of the stick: through an ESPHome
-// device, a PTY and TCP.
+// device, a PTY and TCP. The sticks are newer ones: their ACK of the soft reset, which Z-Wave JS
+// sends at its start, has a random upper half.
 //
 // A read whose report is on its way at the moment of the cut is late, with or without assist:
 // Z-Wave JS waits 1 s for a node, and takes the report as news when it comes. And after a cut
@@ -28,6 +29,7 @@ func TestZWaveAssist(t *testing.T) {
 	if os.Getenv("SERIALSPAN_ZWAVE_TABLE") != "" {
 		cuts, times, ways = []time.Duration{time.Second, 5 * time.Second, 20 * time.Second, 30 * time.Second}, 3, append(ways, zwaveWays(false)...)
 	}
+	t.Setenv("STICK_SPOILS_ACK", "1")
 	network := openZWaveWays(t, modules, ways)
 	driveZWaveWays(t, modules, ways, writesAlways)
 	table := make([]string, len(ways))
@@ -54,6 +56,9 @@ func TestZWaveAssist(t *testing.T) {
 	t.Logf("%d cuts each of %v: commands failed, resets of the stick, the longest time to a good command", times, cuts)
 	for i, way := range ways {
 		t.Logf("| %v |%s", way, table[i])
+		if !strings.Contains(way.stick.output.String(), "spoiled ") {
+			t.Errorf("%v: the stick has sent no ACK with a random upper half", way)
+		}
 		if way.assist {
 			way.driver.stop(t)
 		}

@@ -6,7 +6,10 @@
 // frames here (ACK, NAK, CAN: one byte; 0x01, length: a frame) and handed over one after the other. Prints a line for each
 // frame but those of one byte: "host HEX" for one that it got, "again HEX" for one that it sends once more; and the SHA-256 of
 // its memory and of firmware that it gets: "memory HEX", "firmware HEX".
+//
+// With STICK_SPOILS_ACK=1 it is a newer stick: the upper half of its ACK of a soft reset is random. It prints "spoiled HEX" then.
 "use strict";
+const { randomInt } = require("node:crypto");
 const path = require("node:path");
 const { Firmware } = require("./zwave_firmware.cjs");
 
@@ -70,11 +73,27 @@ function repeat(controller) {
   };
 }
 
+/** Makes the mock's next ACK after a call of the result one with an upper half that is random, but never 0. */
+function spoiler(controller) {
+  const ack = controller.ackHostMessage.bind(controller);
+  return () => {
+    controller.ackHostMessage = () => {
+      controller.ackHostMessage = ack;
+      const spoiled = (randomInt(1, 16) << 4) | 0x06;
+      console.log(`spoiled ${spoiled.toString(16)}`);
+      controller.mockPort.emitData(Uint8Array.of(spoiled));
+    };
+  };
+}
+
 async function main(host, port) {
+  const spoilsACK = process.env.STICK_SPOILS_ACK === "1";
   const stick = new MockServer({
     interface: host,
     port,
     config: {
+      // Z-Wave JS expects such an ACK only from SDK 7.19 on.
+      controller: spoilsACK ? { capabilities: { libraryVersion: "Z-Wave 7.21.4" } } : undefined,
       nodes: [{
         id: 2,
         capabilities: { commandClasses: [0x25 /* Binary Switch */, 0x72 /* Manufacturer Specific */, 0x86 /* Version */] },
@@ -83,6 +102,7 @@ async function main(host, port) {
   });
   await stick.start();
   repeat(stick.mockController);
+  const spoilNextACK = spoiler(stick.mockController);
   stick.mockController.capabilities.supportedFunctionTypes.push(...Firmware.commands);
 
   const framer = new Framer();
@@ -102,7 +122,10 @@ async function main(host, port) {
     }
     for (const frame of framer.push(Buffer.from(chunk))) {
       if (frame.length > 1) console.log(`host ${frame.toString("hex")}`);
-      last = last.then(() => firmware.answer(frame) || write(frame));
+      last = last.then(() => {
+        if (spoilsACK && frame.equals(SOFT_RESET)) spoilNextACK();
+        return firmware.answer(frame) || write(frame);
+      });
     }
     return last;
   };
