@@ -1,0 +1,26 @@
+package view
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+func TestSplitProblem(t *testing.T) {
+	all := []Problem{
+		{"/etc/serialspan/serialspan.yaml:14: devices.rules[0]", "no serial port matches it", "plug the stick in, or correct the rule: `serialspan ports` lists the IDs"},
+		{"attachment 127.0.0.1:4000", `for 31s, no device named "lock"`, "remove the attachment: serialspan detach 127.0.0.1:4000"},
+		{"attachment [::]:4000", `for 23s, device "lock" is away: it is unplugged from node shed`, "plug it in there"},
+		{"device lock", "the members' keys differ", "check allow in the device's rule and the members' names"},
+		{"device lock", `the node's port is 19" long`, "shorten the device's cable"},
+	}
+	for _, odd := range []string{"/run/a; rm -rf b", "/run/it's; here", `/run/"; x`, "/run/a\n; b", "'; x", "x; '"} {
+		all = append(all, Problem{"attachment", fmt.Sprintf("no device named %q", odd), "remove it: serialspan detach " + naming.ShellWord(odd)})
+	}
+	for _, want := range all {
+		if have := SplitProblem(want.What + ": " + want.Evidence + "; " + want.Do); have != want {
+			t.Errorf("have %q\nwant %q", have, want)
+		}
+	}
+}
