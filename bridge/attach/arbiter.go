@@ -45,7 +45,9 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	kicks := a.busy != profile.BusyRefuse && a.busy != profile.BusyWait
 	before := a.holderNow()
 	if before != nil && a.busy == profile.BusyRefuse {
-		a.noteContest(c, false)
+		if c.await(silentAlone) == nil { // a health check waits for nothing
+			a.noteContest(c, false)
+		}
 		return errTaken
 	}
 	silent := silentAlone

@@ -46,6 +46,58 @@ func TestContestIsAProblem(t *testing.T) {
 	}
 }
 
+// A client that has tried each second gives up. The other one keeps the device.
+func TestContestEndsSoon(t *testing.T) {
+	for _, rivals := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var c contest
+			for range 25 {
+				time.Sleep(time.Second)
+				c.note("192.0.2.1:7", rivals)
+			}
+			if c.problem() == "" {
+				t.Error("no problem after 24 s")
+			}
+			time.Sleep(5 * time.Second)
+			if text := c.problem(); text != "" {
+				t.Errorf("5 s after the last attempt: %s", text)
+			}
+		})
+	}
+}
+
+// With busy "refuse", a health check connects and closes while a client has the device.
+func TestHealthCheckIsNoContest(t *testing.T) {
+	listener, err := net.Listen("unix", filepath.Join(t.TempDir(), "sock"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	connect := func() (net.Conn, *clientConn) {
+		there, err := net.Dial("unix", listener.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		here, err := listener.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { there.Close(); here.Close() })
+		return there, &clientConn{streamConn: here.(streamConn)}
+	}
+	a := newArbiter(profile.BusyRefuse, slog.New(slog.DiscardHandler))
+	_, a.holder = connect()
+	for _, isCheck := range []bool{true, false} {
+		there, c := connect()
+		if isCheck {
+			there.Close()
+		}
+		if err := a.acquire(t.Context(), c); err != errTaken || a.contest.since.IsZero() != isCheck {
+			t.Errorf("health check %v: %v, %+v", isCheck, err, a.contest)
+		}
+	}
+}
+
 func TestStaleLinkIsAProblemUntilRemoved(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "tty")
 	if err := os.Symlink("/dev/pts/4711", path); err != nil {
