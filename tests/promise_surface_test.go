@@ -22,6 +22,8 @@ import (
 	"testing"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -33,6 +35,7 @@ import (
 //	json status .nodes[].rtt_ms number optional
 //	route POST /v1/ping answer .rtt_ms number
 //	metric serialspan_device_up gauge {device}
+//	object serialspan.io/v1alpha1 SerialDevice .spec.evict boolean
 
 // optional ends the line of a JSON field that may be left out. Such a field may become one that is
 // always there, but not the other way round.
@@ -116,7 +119,7 @@ func (s *sourceTree) declared(t *testing.T) (lines []string) {
 		fields("profile ", "yaml", s.typed(t, "configs/profiles").types.Scope().Lookup("file").Type()),
 		jsonOfCommands(s.typed(t, "cmd/serialspan")),
 		controlRoutes(s.typed(t, "cmd/serialspan/internal/control")),
-		s.kubeCommands(t), s.chartValues(t))
+		s.kubeCommands(t), s.chartValues(t), s.objectFields(t))
 }
 
 // typed reads a package from its source.
@@ -386,5 +389,50 @@ func (s *sourceTree) chartValues(t *testing.T) (lines []string) {
 		}
 	}
 	add("chart ", root)
+	return lines
+}
+
+// objectFields returns the fields of the SerialDevice, in each version that Kubernetes serves.
+func (s *sourceTree) objectFields(t *testing.T) (lines []string) {
+	t.Helper()
+	type schema struct {
+		Type       string
+		Properties map[string]schema
+		Items      *schema
+	}
+	var crd struct {
+		Spec struct {
+			Group    string
+			Names    struct{ Kind string }
+			Versions []struct {
+				Name   string
+				Served bool
+				Schema map[string]schema
+			}
+		}
+	}
+	text, err := os.ReadFile(filepath.Join(s.dir, "deploy/helm/serialspan/templates/crd.yaml"))
+	if err == nil {
+		err = yaml.Unmarshal(text, &crd)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var add func(path string, s schema)
+	add = func(path string, s schema) {
+		for key, value := range s.Properties {
+			add(path+"."+key, value)
+		}
+		if s.Items != nil {
+			add(path+"[]", *s.Items)
+		} else if s.Properties == nil {
+			lines = append(lines, path+" "+s.Type)
+		}
+	}
+	for _, version := range crd.Spec.Versions {
+		if version.Served {
+			add(fmt.Sprintf("object %s/%s %s ", crd.Spec.Group, version.Name, crd.Spec.Names.Kind), version.Schema["openAPIV3Schema"])
+		}
+	}
 	return lines
 }
