@@ -95,7 +95,7 @@ func (s *stream) Close() error {
 	switch {
 	case !s.accepted.IsZero():
 		s.end(s.lastFlow(), ErrBroken)
-	case time.Since(s.heard) < answerTime:
+	case time.Since(s.heard) < s.record.answerTime():
 		s.end(s.heard, errAbandoned)
 	default:
 		s.end(s.heard, use.ErrNoAnswer)

@@ -28,6 +28,9 @@ const (
 	idleAfter = 2500 * time.Millisecond
 	// answerTime is how long an attempt must have lasted to show that the owner does not answer.
 	answerTime = time.Second
+	// queueTime is the same for a device that others have. With busy "wait" its owner answers
+	// after 3 s, and package use gives an attempt 5 s.
+	queueTime = 4500 * time.Millisecond
 	// maxRecords bounds the waits without a stream: a local user can ask for any number of names.
 	maxRecords = 1024
 	// maxDevice is how many bytes of Key.Device count.
@@ -169,6 +172,14 @@ func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	case t.began <- struct{}{}:
 	default:
 	}
+}
+
+// answerTime returns how long the owner may take to answer an OPEN. r may be nil.
+func (r *record) answerTime() time.Duration {
+	if r != nil && !r.since.IsZero() && !r.dismissed && (errors.Is(r.cause, session.CodeBusy) || errors.Is(r.cause, session.CodeKicked)) {
+		return queueTime
+	}
+	return answerTime
 }
 
 // canBeChecked reports whether the caller can see the end of the cause without using the device.

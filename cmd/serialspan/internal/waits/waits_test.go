@@ -137,6 +137,28 @@ func TestHiddenProgramKeepsTheWait(t *testing.T) {
 	})
 }
 
+// With busy "wait" the owner holds an OPEN for 3 s. The program is hung up meanwhile. That does not
+// show that the owner is silent, but a whole attempt without an answer does.
+func TestQueueIsNoSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracker := waits.New()
+		_, open, _ := begin(t, waits.New(), "", "")
+		o := dial(tracker)
+		o.Write(open)
+		time.Sleep(3 * time.Second)
+		o.fromOwner(session.AppendClose(nil, session.CloseError{Code: session.CodeBusy}))
+		for i, want := range []error{session.CodeBusy, use.ErrNoAnswer} {
+			o, lasts := dial(tracker), []time.Duration{2900 * time.Millisecond, 5 * time.Second}[i]
+			o.Write(open)
+			time.Sleep(lasts)
+			o.Close()
+			if all := tracker.Waits(); len(all) != 1 || !errors.Is(all[0].Cause, want) {
+				t.Errorf("after an attempt of %v: %+v", lasts, all)
+			}
+		}
+	})
+}
+
 func TestWaitsAreBoundedAndEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
