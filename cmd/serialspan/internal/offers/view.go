@@ -59,7 +59,7 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 		Port: o.Port, Hidden: s.Hidden, Clients: s.Clients,
 	}
 	if s.Err != nil {
-		d.State, d.Why = client.ESPHomeFailed, s.Err.Error()
+		d.State, d.Why = client.ESPHomeFailed, s.Err.Error()+"; set esphome.listen to an address of this machine and a port that the agent may use"
 		if errors.Is(s.Err, syscall.EADDRINUSE) {
 			d.Why = fmt.Sprintf("another program uses TCP port %d; stop it, or set esphome.listen to another port", o.Port)
 		}

@@ -3,6 +3,7 @@ package resolver
 import (
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/use"
@@ -16,6 +17,9 @@ func TestOpenedIsBounded(t *testing.T) {
 		NodeID: func(string) (string, bool) { return "", false }, NameOf: identity.NodeID.Short,
 	})
 	for i := range 2 * maxOpened {
+		if all := r.Problems(); (len(all) == 1 && strings.HasPrefix(all[0], "opened.json: it has 1000 names")) != (i >= maxOpened) {
+			t.Fatalf("after %d names: %q", i, all)
+		}
 		r.Remember(fmt.Sprint("kind=meter,kind=meter,n=", i), use.Target{Device: "meter"})
 	}
 	if have := len(r.opened.Get()); have != maxOpened {

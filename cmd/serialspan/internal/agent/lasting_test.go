@@ -1,0 +1,72 @@
+package agent_test
+
+import (
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/configs"
+)
+
+// A device that is offered as a Z-Wave stick, and only echoes.
+func TestSilentZWaveStickIsAProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stick := usbStick("A1B2C3D4", "1-1")
+		stick.Path = stickPath
+		n := offering("shed", []string{"at-1-1"}, stick)
+		offer := n.change
+		n.change = func(c *configs.Config) { offer(c); c.Devices.Rules[0].Kind = "zwave" }
+		newHouse(t, lawLink).start(n)
+		time.Sleep(lawLimit)
+		if all := problems(n); !hasProblem(all, `^device at-1-1: it does not answer as a Z-Wave stick.*; .*: serialspan replug at-1-1$`) {
+			t.Errorf("problems %q", all)
+		}
+	})
+}
+
+func TestForeignListenAddressHasANextStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := offering("shed", []string{"at-1-1"}, usbStick("A1B2C3D4", "1-1"))
+		newHouse(t, lawLink).offersOf(n)
+		if all := problems(n); !hasProblem(all, `is not offered to Home Assistant here: .*; set esphome.listen `) {
+			t.Errorf("problems %q", all)
+		}
+	})
+}
+
+func TestWaitOfHomeAssistantIsObserved(t *testing.T) {
+	address := fmt.Sprintf("127.83.%d.%d:16060", os.Getpid()>>8&0xff, os.Getpid()&0xff) // no other test has it
+	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, "")+fmt.Sprintf("esphome: {devices: [stick], listen: '%s', key: %s, mdns: false}\n", address, configs.NoKey))
+	r.exists = func(string) bool { return true }
+	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
+	r.start()
+	var conn net.Conn
+	r.until("the ESPHome device", func() bool { conn, _ = net.Dial("tcp", address); return conn != nil })
+	defer conn.Close()
+	hello, subscribe := []byte{0, 0, 1}, []byte{0, 0, 0x90, 1}
+	if _, err := conn.Write(append(hello, subscribe...)); err != nil {
+		t.Fatal(err)
+	}
+	r.until("a wait of Home Assistant", func() bool {
+		return hasProblem(r.WaitsAsProblems(), `^program: Home Assistant has waited \S+ for "stick": node garage cannot use it: .*permission denied; .`)
+	})
+}
+
+func TestRefusedAssistIsAProblem(t *testing.T) {
+	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, ", busy: share")+"attachments: [{device: stick, unix: {link: $DIR/sock}, assist: zwave}]\n")
+	r.exists, r.open = func(string) bool { return true }, newEcho
+	r.start()
+	var conn net.Conn
+	r.until("the attachment", func() bool { conn, _ = net.Dial("unix", filepath.Join(r.dir, "sock")); return conn != nil })
+	defer conn.Close()
+	const text = "attachment $DIR/sock: it has no Z-Wave assist"
+	r.until("the problem", func() bool { return r.problem(text, "busy: share") != "" })
+	conn.Close()
+	r.until("no problem without a program", func() bool { return r.problem(text) == "" })
+}
