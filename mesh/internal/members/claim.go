@@ -153,7 +153,8 @@ func (c *claim) see(now time.Duration, own roster.Record, s sighting) (r reactio
 		v.asked, v.proven = true, false
 		c.name(v)
 		return reaction{sign: true, ask: true}
-	case s.proven && !v.named:
+	case !v.named && (s.proven || s.held && s.record.Claim.OtherBoard && !c.otherBoard):
+		// A rival on another board is told at once. An idle one would notice only after a timeout.
 		c.name(v)
 		r.sign, r.ask = true, true
 	}

@@ -198,7 +198,34 @@ func TestRecordedBoardStartsLast(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.net.WaitFor(time.Second, "the word at the right radio", func() bool { return ours.count() == 1 })
-		h.net.WaitFor(20*time.Second, "the copy to be named", server.reports("a copy at "+clone.addr.Addr().String()))
+		h.net.WaitFor(2*time.Second, "the copy to be named", server.reports("a copy at "+clone.addr.Addr().String()))
+	})
+}
+
+// Home Assistant finds a device by its MAC, and a cloned disk has the same. So the copy offers
+// nothing while the original runs.
+func TestCopyOffersNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		found := profile.Candidate{Path: stickPath, Hardware: registry.Hardware{VID: "1a86", PID: "7523", Port: "1"}}
+		shed := offering("shed", []string{"at-1"}, found)
+		shed.join = []string{h.start(&node{name: "server"}).addr.String()}
+		if offers := h.offersOf(shed); len(offers) != 1 {
+			t.Fatalf("the original offers %v", offers)
+		}
+		clone := h.cloneOf(shed, radio(), "")
+		clone.change, clone.discover = shed.change, shed.discover
+		h.start(clone)
+		for range 150 {
+			if time.Sleep(100 * time.Millisecond); len(clone.Offers()) > 0 {
+				t.Fatalf("the copy offers %v", clone.Offers())
+			}
+		}
+		if !clone.reports("not offered to Home Assistant", "serialspan separate")() || len(shed.Offers()) != 1 {
+			t.Errorf("the copy reports %q; the original offers %v", clone.Status().Problems, shed.Offers())
+		}
+		shed.crash()
+		h.net.WaitFor(30*time.Second, "the copy to take over", func() bool { return len(clone.Offers()) == 1 })
 	})
 }
 
