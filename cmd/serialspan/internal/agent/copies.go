@@ -87,6 +87,9 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 		return done, client.Errorf(client.Refused, "run it on the copy; if this machine is the copy, add --force",
 			"separate: this machine is the node %s, and nothing shows that it is a copy", config.Node.Name)
 	}
+	if a.isNodeName(done.Node) {
+		return done, client.Errorf(client.Refused, "choose another name, or leave out --name", "separate: a member has the name %s", done.Node)
+	}
 	key := filepath.Join(a.store.Dir(), "identity")
 	if err := os.Rename(key, key+".from-another-machine"); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return done, fmt.Errorf("separate: give up the identity: %w", err)
@@ -111,12 +114,15 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 	return done, nil
 }
 
+func (a *Agent) isNodeName(name string) bool {
+	return slices.Contains(slices.Collect(maps.Values(*a.names.Load())), name)
+}
+
 // freeName returns a name with a number that no member has.
 func (a *Agent) freeName(name string) string {
-	taken := slices.Collect(maps.Values(*a.names.Load()))
 	for n := 2; ; n++ {
 		number := "-" + strconv.Itoa(n)
-		if free := name[:min(len(name), roster.MaxName-len(number))] + number; !slices.Contains(taken, free) {
+		if free := name[:min(len(name), roster.MaxName-len(number))] + number; !a.isNodeName(free) {
 			return free
 		}
 	}

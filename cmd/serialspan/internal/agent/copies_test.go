@@ -108,6 +108,9 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 					t.Errorf("accept on the copy while the original runs: %v, %v", changed, err)
 				}
 
+				if _, err := clone.Separate(client.SeparateRequest{Name: "shed"}); !errors.Is(err, client.Refused) {
+					t.Errorf("separate with the original's name: %v", err)
+				}
 				if _, err := clone.Separate(client.SeparateRequest{}); err != nil {
 					t.Fatal(err)
 				}
