@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // onBoard returns the files of a machine whose board has this serial number.

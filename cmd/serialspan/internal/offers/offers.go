@@ -53,6 +53,7 @@ type offeredStick struct {
 type Mesh interface {
 	Self() identity.NodeID
 	Members() []mesh.Member
+	YieldedTo() (addresses []netip.Addr, yielded bool)
 	Watch() (changes <-chan struct{}, stop func())
 	Dial(ctx context.Context, to identity.NodeID, protocol string) (net.Conn, error)
 	Accept(ctx context.Context, protocol string) (net.Conn, identity.NodeID, error)
@@ -163,7 +164,12 @@ func (o *Set) Update() {
 		}
 	}
 	identities, refused := o.identitiesOf(found)
+	_, isCopy := o.config.Mesh.YieldedTo()
 	for _, entry := range found {
+		if isCopy { // it has the original's MACs and key, so Home Assistant would switch to its sticks
+			why[entry] = offerProblem{silent: true, text: "this machine counts as a copy of the one that offers it; to make it a node of its own: serialspan separate"}
+			continue
+		}
 		stick, id := known[entry], identities[entry]
 		if text := refused[entry]; text != "" {
 			why[entry] = offerProblem{text: text}

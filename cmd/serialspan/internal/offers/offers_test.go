@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,7 @@ type neighbour struct{ answer atomic.Pointer[string] }
 
 func (*neighbour) Self() identity.NodeID            { return identity.NodeID{1} }
 func (*neighbour) Members() []mesh.Member           { return nil }
+func (*neighbour) YieldedTo() ([]netip.Addr, bool)  { return nil, false }
 func (*neighbour) Watch() (<-chan struct{}, func()) { return nil, func() {} }
 
 func (*neighbour) Accept(ctx context.Context, _ string) (net.Conn, identity.NodeID, error) {
