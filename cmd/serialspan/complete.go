@@ -55,7 +55,7 @@ func deviceNames(ctx context.Context, c *client.Client, typed string) []cobra.Co
 	for _, d := range devices {
 		name := d.Name
 		if d.Conflict || strings.Contains(typed, "@") {
-			name += "@" + d.Node
+			name = view.AtNode(d, devices)
 		}
 		all = append(all, suggest(name, strings.TrimSpace(d.Kind+" on "+d.Node+", "+d.State.String())))
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // TestDevicesNotPublished: if a stick is missing in the list, a note says where to look.
@@ -20,6 +21,23 @@ func TestDevicesNotPublished(t *testing.T) {
 	for _, want := range []string{"not published on this machine: /dev/ttyUSB0; ", "published by command on this machine: door; "} {
 		if r.code != 0 || !strings.Contains(r.err, want) {
 			t.Errorf("want %q in\n%s%s", want, r.out, r.err)
+		}
+	}
+}
+
+// TestDevicesAfterReinstall: two nodes have one name, so the list and the completion tell their
+// devices apart by NodeID.
+func TestDevicesAfterReinstall(t *testing.T) {
+	agent := &controltest.Agent{}
+	for i, node := range []string{"shed", "shed", "attic"} {
+		agent.AddDevice(client.Device{Device: registry.Device{Name: "lock"}, Node: node, NodeID: controltest.ID(byte(i + 1)), Conflict: true})
+	}
+	socket := serve(t, agent)
+	for _, r := range []result{command(t, "", "devices", "--socket", socket), command(t, "", "__complete", "accept", "--socket", socket, "lo")} {
+		for _, want := range []string{"lock@" + controltest.ID(1).Short(), "lock@" + controltest.ID(2).Short(), "lock@attic"} {
+			if !strings.Contains(r.out, want) {
+				t.Errorf("want %q in\n%s%s", want, r.out, r.err)
+			}
 		}
 	}
 }

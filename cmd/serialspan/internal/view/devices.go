@@ -3,6 +3,7 @@ package view
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -21,7 +22,7 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	for _, d := range answer.Devices {
 		name := d.Name
 		if d.Conflict {
-			name, conflict = d.Name+"@"+d.Node, true
+			name, conflict = AtNode(d, answer.Devices), true
 		}
 		t.Add(name, d.Node, output.Dash(d.Kind), output.Dash(d.Profile), d.State.String(), output.Dash(d.User), output.Dash(d.Product))
 	}
@@ -52,6 +53,15 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	for _, names := range twins(answer.Devices) {
 		p.Note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))
 	}
+}
+
+// AtNode returns NAME@NODE for one of all devices. NODE is the short NodeID if another node with the
+// same name has such a device, as after a reinstall.
+func AtNode(d client.Device, all []client.Device) string {
+	if slices.ContainsFunc(all, func(o client.Device) bool { return o.NodeID != d.NodeID && o.Node == d.Node && o.Name == d.Name }) {
+		return d.Name + "@" + d.NodeID.Short()
+	}
+	return d.Name + "@" + d.Node
 }
 
 // twins returns groups of sticks of one model without serial numbers, by name. Only their USB
