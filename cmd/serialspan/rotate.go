@@ -91,5 +91,5 @@ func (a *app) printRotated(key client.Key) {
 		fmt.Fprintf(a.out, "another member rotated at the same time, and its key is valid: key %d is in use\n", key.Number)
 		return
 	}
-	fmt.Fprintf(a.out, "key %d is in use on %d members; a member that was away can join with key %d or a newer one\n", key.Number, len(r.Has)+1, key.Oldest)
+	fmt.Fprintf(a.out, "key %d is in use on %d members; a member that was away can join with key %d or a newer one\n", key.Number, len(r.Has)+1, max(key.Oldest, 1)) // keys count from 1
 }

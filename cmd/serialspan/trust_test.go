@@ -50,7 +50,7 @@ func TestSecretRotateTells(t *testing.T) {
 		code      int
 		out, err  string
 	}{
-		{"done", "done", nil, 0, "the members get key 2\ngarage has it\nshed does not have it: away\nkey 2 is in use on 2 members; a member that was away can join with key 0 or a newer one\n", ""},
+		{"done", "done", nil, 0, "the members get key 2\ngarage has it\nshed does not have it: away\nkey 2 is in use on 2 members; a member that was away can join with key 1 or a newer one\n", ""},
 		{"overtaken", "overtaken", nil, 0, "another member rotated at the same time, and its key is valid: key 2 is in use\n", ""},
 		{"for programs", "done", []string{"--json"}, 0, `"phase": "done"`, ""},
 		{"refused", "done", []string{"--drop-old"}, 4, "", "not here"},
