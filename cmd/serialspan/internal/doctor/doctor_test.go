@@ -45,6 +45,11 @@ func TestDiagnose(t *testing.T) {
 		{"configuration", func(p *facts) { p.configErr = errors.New("a.yaml:1: x: wrong\na.yaml:2: y: wrong") }, []string{
 			"configuration | a.yaml:1: x: wrong | REFERENCE.md", "configuration | a.yaml:2: y: wrong | REFERENCE.md",
 		}},
+		{"a reinstalled node", func(p *facts) {
+			p.nodes = append(p.nodes, client.Node{Name: "garage", ID: controltest.ID(4), State: client.NodeDead})
+		}, []string{
+			"node garage (" + controltest.ID(4).Short() + ") | another node with its name is online | only if you reinstalled it, forget the old node: serialspan nodes remove " + controltest.ID(4).String(),
+		}},
 		{"no configuration", func(p *facts) {
 			p.configErr = fmt.Errorf("%w at s.yaml; make one with \"serialspan init\"", configs.ErrNoConfig)
 		}, []string{"configuration | no configuration at s.yaml | serialspan init"}},
