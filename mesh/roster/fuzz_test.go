@@ -2,6 +2,7 @@ package roster_test
 
 import (
 	"bytes"
+	"reflect"
 	"testing"
 
 	"github.com/serialspan/serialspan/mesh/roster"
@@ -16,6 +17,8 @@ func FuzzParse(f *testing.F) {
 	}
 	seed(plain(1, 2, 3))
 	seed(full())
+	later := sign(f, node(1), full()).Wire() // a later version sets another flag of the claim
+	f.Add(bytes.Replace(later[:len(later)-64], []byte("\x0e\x58\x19\x07"), []byte("\x0e\x58\x19\x0f"), 1))
 	f.Add([]byte{})
 	f.Add(canonical(f, map[uint64]any{1: "a", 20: []any{1, "x"}}))
 	f.Fuzz(func(t *testing.T, body []byte) {
@@ -36,7 +39,11 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			t.Fatalf("a parsed record cannot be signed: %v", err)
 		}
-		if len(again.Wire()) == len(wire) && !bytes.Equal(again.Wire(), wire) {
+		if !reflect.DeepEqual(r.Claim, roster.Claim{}) { // Parse drops the flags of later versions
+			if s, err = roster.Parse(cluster, again.Wire()); err != nil || !reflect.DeepEqual(s.Record().Claim, r.Claim) {
+				t.Fatalf("the claim %+v does not come back: %v", r.Claim, err)
+			}
+		} else if len(again.Wire()) == len(wire) && !bytes.Equal(again.Wire(), wire) {
 			t.Fatal("two encodings of one record")
 		}
 	})
