@@ -7,7 +7,6 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/peering"
-	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // relayed runs two machines against each other that have nothing but relays
@@ -98,12 +97,14 @@ func (p *relayed) run(d time.Duration) {
 
 // Members in use try all relays each minute. That must not move their paths, nor
 // make them probe each other on and on, where now and then a datagram is lost.
+// The seeds are fixed, also in a soak: with some, three probes in a row are lost, and
+// then a path rightly moves.
 func TestGoodRelaysAreKept(t *testing.T) {
 	for _, c := range []struct {
 		loss   float64
 		delays []time.Duration
 	}{{0.05, []time.Duration{40 * ms, 42 * ms, 45 * ms}}, {0.02, []time.Duration{200 * ms, 210 * ms, 190 * ms}}} {
-		for seed := range seeds.Few(t, 6) {
+		for seed := range uint64(6) {
 			p := newRelayed(c.delays...)
 			p.random = rand.New(rand.NewPCG(seed, 2))
 			p.run(time.Minute)
