@@ -29,7 +29,7 @@ func Few(tb testing.TB, n int) iter.Seq[uint64] {
 	tb.Helper()
 	first, count := choose(tb, uint64(n))
 	return func(yield func(uint64) bool) {
-		seed, running := first, true
+		seed, running := first, !tb.Failed()
 		tb.Cleanup(func() {
 			if running && tb.Failed() {
 				tb.Logf("repeat with %s=%d", seedVariable, seed)
