@@ -75,8 +75,8 @@ func TestPackage(t *testing.T) {
 	testUpgrades(t, edge, consumer, stick, second)
 
 	// Any call of text/template, also by a library, keeps every exported method: 3 MB more.
-	if program, err := os.Stat(edge.Path("/usr/bin/serialspan")); err != nil || program.Size() > 20e6 {
-		t.Errorf("the program has %d bytes, %v, want at most 20 MB", program.Size(), err)
+	if program, err := os.Stat(edge.Path("/usr/bin/serialspan")); err != nil || program.Size() > 26e6 {
+		t.Errorf("the program has %d bytes, %v, want at most 26 MB", program.Size(), err)
 	}
 	score := regexp.MustCompile(`Overall exposure level for serialspan.service: (\S+)`).
 		FindStringSubmatch(edge.MustRun("systemd-analyze", "security", "--no-pager", "serialspan"))
