@@ -52,6 +52,48 @@ func TestWatch(t *testing.T) {
 	})
 }
 
+// TestBackDuringListing: a stick comes back while the ports are listed. That list lacks the stick,
+// and must not close its port.
+func TestBackDuringListing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		events, meanwhile := make(chan func(), 1), make(chan func(), 1)
+		var away atomic.Bool
+		w := bridgetest.NewWorld(t, publish.Config{
+			OnDevices: func(all []registry.Device) {
+				if len(all) > 0 && all[0].State == registry.StateAway {
+					away.Store(true)
+				}
+			},
+			Ports: publish.Ports{
+				Discover: func() ([]profile.Candidate, error) {
+					if len(meanwhile) > 0 {
+						(<-meanwhile)()
+					}
+					return nil, nil
+				},
+				Watch: func(ctx context.Context, changed func()) error {
+					changed()
+					events <- changed
+					<-ctx.Done()
+					return nil
+				},
+			},
+		}, bridgetest.Zwave)
+		defer w.Close()
+		changed := <-events
+		synctest.Wait()
+		w.Plug()
+		meanwhile <- func() {
+			w.Plug(bridgetest.Zwave)
+			changed()
+		}
+		changed()
+		if have := w.Published(); away.Load() || len(meanwhile) > 0 || !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
+			t.Errorf("published %q; it was away meanwhile: %v", have, away.Load())
+		}
+	})
+}
+
 // TestBrokenWatch: when the watch has failed, ports are listed every second, and the watch
 // is started again.
 func TestBrokenWatch(t *testing.T) {

@@ -145,6 +145,9 @@ const (
 	pollBlind   = time.Second      // while they are not
 )
 
+// maxListings bounds how often one reconcile lists the ports.
+const maxListings = 3
+
 // Run publishes until ctx is done, and then returns nil. Then sessions end with
 // session.CodeShuttingDown. If a device is withdrawn earlier, its sessions end with
 // session.CodeWithdrawn.
@@ -243,6 +246,13 @@ func (p *Publisher) interval(watched bool) time.Duration {
 // changes nothing and returns the reason.
 func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, eventful bool) (waiting []chan struct{}, failure string) {
 	candidates, err := p.config.Ports.Discover()
+	// A list is out of date if something changed while it was made. It may lack a stick that is
+	// back and open again. A stick that comes and goes without pause must not hold up the others.
+	for tries := 1; tries < maxListings && len(p.rescan) > 0; tries++ {
+		<-p.rescan
+		eventful = true
+		candidates, err = p.config.Ports.Discover()
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.discoverErr = err; err != nil {

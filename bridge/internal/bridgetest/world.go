@@ -85,10 +85,15 @@ func NewWorld(t *testing.T, config publish.Config, candidates ...profile.Candida
 
 func (w *World) startOwner(config publish.Config) {
 	config.NodeName = "garage"
+	meanwhile := config.Ports.Discover // of the test: runs after the ports were listed
 	config.Ports.Discover = func() ([]profile.Candidate, error) {
 		w.mu.Lock()
-		defer w.mu.Unlock()
-		return w.Present, nil
+		present := w.Present
+		w.mu.Unlock()
+		if meanwhile != nil {
+			_, _ = meanwhile()
+		}
+		return present, nil
 	}
 	config.Policy.Profiles = withSticks(config.Policy.Profiles)
 	if config.Ports.Exists == nil {
