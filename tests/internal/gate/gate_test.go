@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -61,7 +62,7 @@ func TestReport(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			var out strings.Builder
 			r := newReport(&out)
-			r.read(strings.NewReader(test.in), "")
+			r.read(t.Context(), strings.NewReader(test.in), "")
 			r.printSkipped(test.require)
 			if well := r.conclude(test.require); well != test.well {
 				t.Errorf("well = %v, want %v", well, test.well)
@@ -83,7 +84,7 @@ func TestTimes(t *testing.T) {
 	}
 	in.WriteString(`{"Action":"pass","Package":"p","Test":"T24/part","Elapsed":24}`)
 	r := newReport(&out)
-	r.read(strings.NewReader(in.String()), "race")
+	r.read(t.Context(), strings.NewReader(in.String()), "race")
 	r.phases = []timed{{"alone", 2 * time.Minute}}
 	r.printTimes("make lint=30s,")
 	const begins = "\nPhases, minutes:\n   0.5  make lint\n   2.0  alone\n   2.5  in all\n\nSlowest tests, seconds:\n    24  p T24 (race)\n    23  p T23 (race)\n"
@@ -122,5 +123,17 @@ func (w *world) TestNothing() {}
 	want := []wholeTest{{name: "TestKubernetes", parallel: true}, {name: "TestTimed", seeded: true}, {name: "FuzzInput"}}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("found %v, %v; want %v", got, err, want)
+	}
+}
+
+// The end of a soak stops a job. What the job says about that is no failure.
+func TestJobIsStopped(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	var out strings.Builder
+	g := &gate{report: newReport(&out)}
+	g.run(ctx, job{events: true, args: []string{"sh", "-c", `trap 'echo interrupted; exit 1' INT; while :; do sleep 0.05; done`}})
+	if g.report.failed != 0 || !strings.HasPrefix(out.String(), "stopped\t") {
+		t.Errorf("%d failed, and it printed %q", g.report.failed, out.String())
 	}
 }

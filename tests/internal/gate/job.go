@@ -40,7 +40,7 @@ type job struct {
 	nice    int
 }
 
-// run runs a job to its end and gives its output to the report.
+// run runs a job and gives its output to the report. The end of ctx interrupts the job, which is no failure.
 func (g *gate) run(ctx context.Context, j job) {
 	args := j.args
 	if j.nice != 0 {
@@ -65,9 +65,11 @@ func (g *gate) run(ctx context.Context, j job) {
 		err = cmd.Run()
 		_ = writer.Close()
 	}()
-	failed := g.report.read(events, j.variant)
+	failed := g.report.read(ctx, events, j.variant)
 	_, _ = io.Copy(io.Discard, events) // the job has ended after this
 	switch {
+	case ctx.Err() != nil:
+		g.report.print("stopped\t" + strings.Join(j.args, " ") + "\n")
 	case err != nil && !failed:
 		g.report.broken(strings.Join(slices.Concat(j.env, j.args), " "), fmt.Sprintf("%v\n%s", err, &text))
 	case err != nil:

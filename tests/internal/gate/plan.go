@@ -103,16 +103,17 @@ func (g *gate) rest(ctx context.Context) {
 	g.phase(ctx, "alone, since they bound a time", queue{jobs: alone})
 }
 
-// soak runs rounds of tests with fresh seeds and in a fresh order. It starts no job after length.
+// soak runs rounds of tests with fresh seeds and in a fresh order. It stops those that still run after length.
 func (g *gate) soak(ctx context.Context, length time.Duration) {
-	deadline := time.Now().Add(length)
+	ctx, cancel := context.WithTimeout(ctx, length)
+	defer cancel()
 	tests, ok := g.prepare(ctx)
 	if !ok {
 		return
 	}
 	g.env = []string{"RAPID_NOFAILFILE=true", "SERIALSPAN_SOAK=1"}
 	long := []string{fmt.Sprint("SERIALSPAN_SOAK=", soakFactor), fmt.Sprint("RAPID_CHECKS=", 100*soakFactor)}
-	for round := 1; time.Now().Before(deadline) && ctx.Err() == nil; round++ {
+	for round := 1; ctx.Err() == nil; round++ {
 		var jobs []job
 		for _, name := range g.units {
 			many := goTest("long", []string{name}, "-count=1", "-shuffle=on")
@@ -126,7 +127,7 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 		}
 		rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
 		jobs = slices.Insert(jobs, 0, g.withRace(kubeTests()))
-		g.phase(ctx, fmt.Sprint("round ", round), queue{jobs: jobs, atOnce: 2, until: deadline})
+		g.phase(ctx, fmt.Sprint("round ", round), queue{jobs: jobs, atOnce: 2})
 	}
 }
 
@@ -149,8 +150,7 @@ func (g *gate) prepare(ctx context.Context) (tests []wholeTest, ok bool) {
 // queue is jobs that start in order.
 type queue struct {
 	jobs   []job
-	atOnce int       // 0 means 1
-	until  time.Time // no job starts later; zero means no limit
+	atOnce int // 0 means 1
 }
 
 // phase works through the queues, all at the same time.
@@ -166,7 +166,7 @@ func (g *gate) phase(ctx context.Context, name string, queues ...queue) {
 		for range max(1, q.atOnce) {
 			all.Go(func() {
 				for j := range next {
-					if ctx.Err() == nil && (q.until.IsZero() || time.Now().Before(q.until)) {
+					if ctx.Err() == nil {
 						g.run(ctx, j)
 					}
 				}

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -59,12 +60,12 @@ type stream struct {
 	last    string            // the top-level test that ended last
 }
 
-// read takes the events of one job, and returns whether they reported a failure.
-func (r *report) read(in io.Reader, variant string) (failed bool) {
+// read takes the events of one job until ctx ends, and returns whether they reported a failure.
+func (r *report) read(ctx context.Context, in io.Reader, variant string) (failed bool) {
 	s := stream{report: r, variant: variant, pending: map[string]string{}}
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, 16<<20)
-	for lines.Scan() {
+	for lines.Scan() && ctx.Err() == nil {
 		var e event
 		if err := json.Unmarshal(lines.Bytes(), &e); err != nil {
 			r.broken("go", lines.Text()) // go's own complaints are not JSON
