@@ -6,12 +6,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -22,7 +24,8 @@ import (
 //	eventually command…   the command succeeds within 20 s, asked again and again
 //	mode OCTAL file       permission bits
 //
-// and the condition [mounts]: a mount namespace can be made.
+// and the conditions [mounts]: a mount namespace can be made, and [dialout]: the user may give
+// files to the group of the serial ports.
 func TestScripts(t *testing.T) {
 	program := lab.Program(t)
 	testscript.Run(t, testscript.Params{
@@ -36,10 +39,15 @@ func TestScripts(t *testing.T) {
 			return os.Mkdir(home, 0o700)
 		},
 		Condition: func(condition string) (bool, error) {
-			if condition != "mounts" {
-				return false, fmt.Errorf("unknown condition %q", condition)
+			switch condition {
+			case "mounts":
+				return exec.Command("unshare", "--mount", "true").Run() == nil, nil
+			case "dialout":
+				_, group := publish.SerialGroup()
+				mine, err := os.Getgroups()
+				return os.Geteuid() == 0 || slices.Contains(mine, group), err
 			}
-			return exec.Command("unshare", "--mount", "true").Run() == nil, nil
+			return false, fmt.Errorf("unknown condition %q", condition)
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"exits":      exits,
