@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/kube"
-	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
 // BenchmarkKubernetes prints the memory and processor time of the chart's containers, with 200
@@ -29,7 +28,7 @@ func BenchmarkKubernetes(b *testing.B) {
 func (w *kubeWorld) cost(t testing.TB) string {
 	t.Helper()
 	look := func(after time.Time) (all map[string]kube.Usage) {
-		lab.WaitFor(t, "the kubelets to look", patience, func() error {
+		kube.WaitFor(t, "the kubelets to look", patience, func() error {
 			all = w.Usage("serialspan")
 			for name, usage := range all {
 				if !usage.At.After(after) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -25,7 +26,7 @@ func (w *kubeWorld) failover(t *testing.T) {
 	_ = app.Close()
 	off := time.Now()
 	w.PowerOff("n2")
-	lab.WaitFor(t, "the next pod", 4*time.Minute, func() error {
+	kube.WaitFor(t, "the next pod", 4*time.Minute, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=furnace", "--output=jsonpath={.items[*].spec.nodeName} {.items[*].status.phase}")
 		if err == nil && out != "n1 Running" {
 			err = errors.New("it is " + out)
@@ -50,7 +51,7 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 	old.Stop()
 	again := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
 	var command string
-	lab.WaitFor(t, "the command that accepts the stick", patience, func() error {
+	kube.WaitFor(t, "the command that accepts the stick", patience, func() error {
 		message, err := w.Kubectl("get", "serialdevice", "barn-pump", `--output=jsonpath={.status.conditions[?(@.type=="Ready")].message}`)
 		_, command, _ = strings.Cut(message, "Only if you reinstalled it, take the first: kubectl ")
 		if err == nil && command == "" {
@@ -74,7 +75,7 @@ func (w *kubeWorld) older(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
 		w.restart("deployment/controller")()
-		lab.WaitFor(t, "what pods can do", patience, func() error {
+		kube.WaitFor(t, "what pods can do", patience, func() error {
 			is, err := w.Kubectl("get", "serialdevice", "attic-meter", `--output=jsonpath={.status.conditions[?(@.type=="Limits")].message}`)
 			if err == nil && (!strings.HasPrefix(is, want) || want == "" && is != "") {
 				err = fmt.Errorf("it says %q", is)
@@ -108,7 +109,7 @@ func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
 	}
 	began := time.Now()
 	w.joinAs("barn", lab.Settings{"publish": "listed", "rules": rules})
-	lab.WaitFor(t, "all devices", patience, func() error {
+	kube.WaitFor(t, "all devices", patience, func() error {
 		out := w.MustKubectl("get", "serialdevices", `--output=jsonpath={range .items[*]}{.metadata.name} {.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}`)
 		ready := 0
 		for line := range strings.Lines(out) {

@@ -146,7 +146,7 @@ func (w *kubeWorld) install() {
 // waitReady waits until pods can get a device. After a timeout, the error has the device's status.
 func (w *kubeWorld) waitReady(device string) {
 	w.t.Helper()
-	lab.WaitFor(w.t, device+" to be ready", patience, func() error {
+	kube.WaitFor(w.t, device+" to be ready", patience, func() error {
 		_, err := w.Kubectl("wait", "--for=condition=Ready", "serialdevice/"+device, "--timeout=1s")
 		if err != nil {
 			row, _ := w.Kubectl("get", "serialdevice", device, "--output=wide", "--no-headers") // empty if there is no such object
@@ -193,7 +193,7 @@ func (w *kubeWorld) secret() string {
 func (w *kubeWorld) renewSecret() {
 	was := w.secret()
 	w.garage.MustRun("secret", "rotate")
-	lab.WaitFor(w.t, "the new secret in Kubernetes", patience, func() error {
+	kube.WaitFor(w.t, "the new secret in Kubernetes", patience, func() error {
 		if w.secret() == was {
 			return errors.New("it is the old one")
 		}
@@ -216,7 +216,7 @@ func (w *kubeWorld) open(name, namespace, device, where string) net.Conn {
 // connect connects to a running application.
 func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
 	w.t.Helper()
-	lab.WaitFor(w.t, "a connection to the application", patience, func() error {
+	kube.WaitFor(w.t, "a connection to the application", patience, func() error {
 		addr, err := w.Kubectl("get", "pods", "--namespace="+namespace, "--selector=app="+name, "--output=jsonpath={.items[0].status.podIP}")
 		if err != nil || addr == "" {
 			return errors.Join(errors.New("it has no address"), err)
@@ -368,7 +368,7 @@ spec:
 func (w *kubeWorld) share(t *testing.T) {
 	w.Apply(kubeShared)
 	w.waits(t, "sharing", "home", "a serial device serves one pod at a time; give each pod a claim of its own by resourceClaimTemplateName")
-	lab.WaitFor(t, "the other pod to run", patience, func() error {
+	kube.WaitFor(t, "the other pod to run", patience, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=sharing", "--output=jsonpath={.items[*].status.phase}")
 		if err == nil && out != "Pending Running" && out != "Running Pending" {
 			err = errors.New("the pods are " + out)
@@ -381,7 +381,7 @@ func (w *kubeWorld) share(t *testing.T) {
 // waits wants a pod to wait, and its description to say why.
 func (w *kubeWorld) waits(t *testing.T, name, namespace, why string) {
 	t.Helper()
-	lab.WaitFor(t, name+" to wait", patience, func() error {
+	kube.WaitFor(t, name+" to wait", patience, func() error {
 		out, err := w.Kubectl("describe", "pod", "--show-events", "--namespace="+namespace, "--selector=app="+name)
 		if err == nil && !strings.Contains(out, why) {
 			err = errors.New(out)
@@ -418,7 +418,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 		w.Apply(fmt.Sprintf(kubeCaller, namespace))
 		w.WaitFor("the caller", patience, "rollout", "status", "--namespace="+namespace, "deployment/caller", "--timeout=5s")
 	}
-	lab.WaitFor(t, "a word each way by TCP", patience, func() error { // rules for a new Service take a moment
+	kube.WaitFor(t, "a word each way by TCP", patience, func() error { // rules for a new Service take a moment
 		app := w.connect("caller", "home")
 		defer func() { _ = app.Close() }()
 		return sayBothWays(app, w.sticks["attic-meter"])
@@ -446,7 +446,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 	if out, err := w.Helm(args...); err != nil {
 		t.Fatal(out, err)
 	}
-	lab.WaitFor(t, "nothing to be left", patience, func() error {
+	kube.WaitFor(t, "nothing to be left", patience, func() error {
 		left := ""
 		for _, kind := range strings.Fields(w.MustKubectl("api-resources", "--verbs=list", "--output=name")) {
 			out, err := w.Kubectl("get", kind, "--all-namespaces", "--output=name", "--ignore-not-found")

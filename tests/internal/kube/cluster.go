@@ -90,7 +90,7 @@ func (c *Cluster) StopAPI() {
 	if err := unix.Kill(c.api.PID, unix.SIGKILL); err != nil {
 		c.tb.Fatalf("stop the API server: %v", err)
 	}
-	lab.WaitFor(c.tb, "the API server's end", 10*time.Second, func() error {
+	WaitFor(c.tb, "the API server's end", 10*time.Second, func() error {
 		if _, err := c.Kubectl("get", "--raw=/livez"); err == nil {
 			return errors.New("it still answers")
 		}
@@ -181,8 +181,15 @@ func (c *Cluster) Apply(manifest string) {
 // WaitFor runs kubectl until it succeeds.
 func (c *Cluster) WaitFor(what string, patience time.Duration, args ...string) time.Duration {
 	c.tb.Helper()
-	return lab.WaitFor(c.tb, what, patience, func() error {
+	return WaitFor(c.tb, what, patience, func() error {
 		_, err := c.Kubectl(args...)
 		return err
 	})
+}
+
+// WaitFor is lab.WaitFor for a condition that runs kubectl. It asks once a second, since each
+// start of kubectl costs a fifth of a second of processor time.
+func WaitFor(tb testing.TB, what string, deadline time.Duration, holds func() error) time.Duration {
+	tb.Helper()
+	return lab.Poll(tb, time.Second, what, deadline, holds)
 }

@@ -14,8 +14,14 @@ const pollInterval = 25 * time.Millisecond
 // waited for and that error. A single call of holds may outlast the deadline.
 func WaitFor(tb testing.TB, what string, deadline time.Duration, holds func() error) time.Duration {
 	tb.Helper()
+	return Poll(tb, pollInterval, what, deadline, holds)
+}
+
+// Poll is WaitFor for a question that is costly: it asks at most once in each interval.
+func Poll(tb testing.TB, interval time.Duration, what string, deadline time.Duration, holds func() error) time.Duration {
+	tb.Helper()
 	start := time.Now()
-	tick := time.NewTicker(pollInterval)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
 		err := holds()
