@@ -77,9 +77,12 @@ func (g *gate) rest(ctx context.Context) {
 	if !ok {
 		return
 	}
-	// On a fresh machine the first job builds Kubernetes. Then the unit tests run while its test waits.
-	working := []job{goTest("", []string{"./tests/internal/kube"}, "-count=1")}
-	working = append(working, g.raced(g.units), g.narrow(ctx), kubeTests(), crossBuild("arm64"), crossBuild("arm"))
+	// The tests of mesh take a processor for minutes. They run in virtual time, so they can take what
+	// others leave over. On a fresh machine they wait until Kubernetes is built.
+	simulation := g.raced([]string{"./mesh"})
+	simulation.nice = lowest
+	long := []job{goTest("", []string{"./tests/internal/kube"}, "-count=1"), simulation}
+	working := []job{crossBuild("arm64"), crossBuild("arm")}
 	var waiting, alone []job
 	for _, t := range tests {
 		switch j := g.whole(t.name); {
@@ -99,7 +102,10 @@ func (g *gate) rest(ctx context.Context) {
 			waiting = append(waiting, j)
 		}
 	}
-	g.phase(ctx, "side by side", queue{jobs: working}, queue{jobs: waiting, atOnce: waitingAtOnce})
+	// Unit tests with real timeouts come after the builds, when most of the waiting tests have ended.
+	others := slices.DeleteFunc(slices.Clone(g.units), func(name string) bool { return name == "./mesh" })
+	working = append(working, g.raced(others), g.narrow(ctx), kubeTests())
+	g.phase(ctx, "side by side", queue{jobs: long}, queue{jobs: working}, queue{jobs: waiting, atOnce: waitingAtOnce})
 	g.phase(ctx, "alone, since they bound a time", queue{jobs: alone})
 }
 
@@ -184,9 +190,10 @@ func goTest(variant string, packages []string, flags ...string) job {
 
 // raced tests packages under the race detector, on one processor. Go 1.26 crashes under it
 // where two processors fire timers of one synctest bubble at once: runtime.(*timer).maybeRunChan
-// uses the bubble's one race context on both. narrow runs the same tests on all processors.
+// uses the bubble's one race context on both. narrow runs the same tests on all processors,
+// and with all their seeds: the race detector makes them several times slower.
 func (g *gate) raced(packages []string) job {
-	j := goTest("race", packages, "-count=1", "-shuffle=on", "-cpu=1")
+	j := goTest("race", packages, "-count=1", "-shuffle=on", "-short", "-cpu=1")
 	j.nice, j.private = low, true
 	return g.withRace(j)
 }
