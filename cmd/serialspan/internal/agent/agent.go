@@ -138,6 +138,7 @@ type Agent struct {
 	journal    journal.Journal
 	waits      *waits.Tracker // programs whose bytes do not flow
 	narrow     *narrow.Paths
+	listed     chan struct{}          // closed when the registry has this node's devices for the first time
 	refused    atomic.Pointer[error]  // why the registry lacks devices of this node
 	ready      atomic.Bool            // the attachments are there
 	webProblem atomic.Pointer[string] // why HTTP is not served
@@ -153,7 +154,7 @@ func New(options Options) (agent *Agent, err error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
-	a := &Agent{options: options, log: options.Logger, start: time.Now(), waits: waits.New()}
+	a := &Agent{options: options, log: options.Logger, start: time.Now(), waits: waits.New(), listed: make(chan struct{})}
 	a.peers.Store(new([]identity.NodeID))
 	a.names.Store(new(map[identity.NodeID]string))
 	defer func() {

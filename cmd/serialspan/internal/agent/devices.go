@@ -32,7 +32,7 @@ func (a *Agent) openBridge() {
 		Logger:    a.log,
 	})
 	a.attacher = attach.New(attach.Config{
-		Resolve:  a.resolver.Target,
+		Resolve:  a.target,
 		Opened:   a.resolver.Remember,
 		Watch:    a.registry.Watch,
 		Dial:     a.dialOwner,
@@ -52,6 +52,11 @@ func (a *Agent) publishDevices(devices []registry.Device) {
 	a.noteRefused(err)
 	if err != nil {
 		a.log.Warn("not all devices could be published", "err", err)
+	}
+	select {
+	case <-a.listed:
+	default:
+		close(a.listed) // only the publisher's goroutine calls this
 	}
 }
 

@@ -35,11 +35,28 @@ func (a *Agent) keepOwnNames(names []publish.Named) {
 func (a *Agent) Uses() use.Config {
 	return use.Config{
 		Resolve: func(ctx context.Context, query string) (use.Target, error) {
-			target, err := a.resolver.Target(ctx, query)
+			target, err := a.target(ctx, query)
 			return target, controlError(err)
 		},
 		Opened: a.resolver.Remember, Watch: a.registry.Watch, Dial: a.dialOwner,
 	}
+}
+
+// target finds the device for a session. A client may connect before the agent has listed its
+// own ports. Then a name that is not found yet waits for that list.
+func (a *Agent) target(ctx context.Context, query string) (use.Target, error) {
+	select {
+	case <-a.listed:
+	default:
+		if target, err := a.resolver.Target(ctx, query); err == nil {
+			return target, nil
+		}
+		select {
+		case <-a.listed:
+		case <-ctx.Done():
+		}
+	}
+	return a.resolver.Target(ctx, query)
 }
 
 // askTimeout is how long a node has to answer. After that its device is looked for at other
