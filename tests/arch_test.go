@@ -33,6 +33,7 @@ var floors = [][]string{
 		"mesh/internal/memnet", "mesh/internal/beacon", "bridge/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/use"},
+	{"bridge/internal/uart"},
 	{"bridge/internal/device", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members"},
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/homeassistant", "configs/profiles", "configs/ser2net"}, // assemblies

@@ -237,6 +237,9 @@ type Control struct {
 	Unknown bool   `cbor:"7,keyasint,omitempty"`
 	// Text is for people, or a name; at most MaxText bytes.
 	Text string `cbor:"8,keyasint,omitempty"`
+	// AtClose marks a KindModem that a program's close has caused. The owner then leaves alone
+	// the outputs that the device's rule or profile fixes.
+	AtClose bool `cbor:"9,keyasint,omitempty"`
 }
 
 type closeBody struct {

@@ -120,6 +120,9 @@ const maxBreak = profile.MaxRun
 func (d *Device) stepsOf(c session.Control) ([]profile.Step, error) {
 	switch c.Kind {
 	case session.KindModem:
+		if c.AtClose {
+			c.Mask &^= uint64(d.fixedOutputs())
+		}
 		var s profile.Step
 		s.DTR = drive(c, line.DTR)
 		s.RTS = drive(c, line.RTS)
@@ -137,6 +140,14 @@ func (d *Device) stepsOf(c session.Control) ([]profile.Step, error) {
 		return d.recipe(c.Text)
 	}
 	return nil, nil
+}
+
+// fixedOutputs returns the outputs that the rule or the profile sets.
+func (d *Device) fixedOutputs() line.ModemLines {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	fixed, _ := outputs(profile.Step{DTR: d.want.Rule.DTR, RTS: d.want.Rule.RTS})
+	return fixed
 }
 
 func drive(c session.Control, output line.ModemLines) line.Drive {
