@@ -47,6 +47,8 @@ type Agent struct {
 	manager *Manager // nil: none
 	exited  chan struct{}
 	err     error // of the process; valid once exited is closed
+
+	startCommand func(*exec.Cmd) error // nil: its Start
 }
 
 // NewSecret makes a cluster with `serialspan init` and returns its secret file.
@@ -205,7 +207,10 @@ func (a *Agent) run(cmd *exec.Cmd) {
 		a.tb.Fatal(err)
 	}
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
+	if a.startCommand == nil {
+		a.startCommand = (*exec.Cmd).Start
+	}
+	if err := a.startCommand(cmd); err != nil {
 		a.tb.Fatalf("start agent %s: %v", a.Name, err)
 	}
 	_ = log.Close() // the child has its own

@@ -1,0 +1,141 @@
+package tests
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// These tests make the table of docs/programs.md. Each scene is a real program, a simulated device
+// behind a simulated UART, and what the UART shall see on each way.
+//
+//	program ─ PTY, --usb or run ─ agent consumer ═══ agent owner ─ lab.UART ─ device
+
+// way is how a program reaches a device: a column of the table.
+type way string
+
+const (
+	wayPTY way = "PTY"
+	wayUSB way = "`--usb`"
+	wayRun way = "`run`"
+)
+
+// sceneTime bounds a program, and each wait for the UART. A virtual machine on a loaded host is slow.
+const sceneTime = 3 * time.Minute
+
+// sceneRunner runs a program to its end, and returns its standard output and standard error. It
+// replaces each argument "{}" by the path of the port.
+type sceneRunner func(args ...string) (output string, err error)
+
+// sceneOwner is an agent that publishes a device for each scene, under the scene's name.
+type sceneOwner struct {
+	*lab.Agent
+	port  string // UDP, on 127.0.0.1
+	uarts map[string]*lab.UART
+}
+
+// startSceneOwner starts an owner for one call of playScenes.
+func startSceneOwner(t *testing.T, secretFile string) *sceneOwner {
+	t.Helper()
+	lab.NeedTools(t, scenePrograms...)
+	o := &sceneOwner{uarts: map[string]*lab.UART{}}
+	var rules []lab.Settings
+	var uarts []*lab.UART
+	for _, s := range scenes() {
+		uart := lab.NewUART(t, s.inputs, s.device)
+		rule := lab.Settings{"match": lab.Settings{"path": uart.Path}, "name": s.name}
+		for key, value := range s.rule {
+			rule[key] = value
+		}
+		o.uarts[s.name], uarts, rules = uart, append(uarts, uart), append(rules, rule)
+	}
+	o.Agent = lab.StartAgentWithUARTs(t, "owner", secretFile, lab.Settings{
+		"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "devices": lab.Settings{"rules": rules},
+	}, uarts)
+	status, err := o.Client().Status(t.Context())
+	if err == nil {
+		_, o.port, err = net.SplitHostPort(status.Listen)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return o
+}
+
+// playScenes plays each scene as a subtest, and compares the outcome with the way's cell of the
+// table. prepare makes the device usable on that way.
+func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.T, device string) sceneRunner) {
+	for _, s := range scenes() {
+		t.Run(s.name, func(t *testing.T) {
+			run, uart := prepare(t, s.name), owner.uarts[s.name]
+			works, outputs := true, ""
+			for range max(1, s.times) {
+				out, err := run(s.command...)
+				works = works && err == nil && strings.Contains(out, s.prints)
+				outputs += fmt.Sprintf("%s(%v)\n", out, err)
+				waitDeviceState(t, owner.Client(), s.name, client.DeviceAvailable, sceneTime)
+			}
+			defer func() {
+				if t.Failed() {
+					t.Logf("the program printed:\n%sthe UART saw: %+v", outputs, uart.History())
+				}
+			}()
+			want := s.outcome(w)
+			if works == want.programFails || !strings.Contains(outputs, want.complaint) {
+				t.Fatalf("the program succeeded: %v; want %+v", works, want)
+			}
+			lab.WaitFor(t, "the UART to see "+want.saw, sceneTime/6, func() error {
+				if saw := s.saw(uart.History()); saw != want.saw {
+					return fmt.Errorf("it saw %s", saw)
+				}
+				return nil
+			})
+		})
+	}
+}
+
+// startSceneConsumer starts an agent that joins the owner.
+func startSceneConsumer(t *testing.T, owner *sceneOwner, secretFile string) *lab.Agent {
+	t.Helper()
+	return lab.StartAgent(t, nil, "consumer", secretFile, lab.Settings{
+		"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "cluster": lab.Settings{"join": []string{"127.0.0.1:" + owner.port}},
+	})
+}
+
+// runHere runs a program where the test runs, for a sceneRunner.
+func runHere(t *testing.T, args []string) (string, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), sceneTime)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+	cmd.WaitDelay = time.Second
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func TestProgramsOnPTY(t *testing.T) {
+	t.Parallel()
+	secret := lab.NewSecret(t)
+	owner := startSceneOwner(t, secret)
+	consumer := startSceneConsumer(t, owner, secret)
+	playScenes(t, owner, wayPTY, func(t *testing.T, device string) sceneRunner {
+		waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable, sceneTime)
+		link := filepath.Join(consumer.Dir, device)
+		if _, err := consumer.Run("attach", device, "--pty", link); err != nil {
+			t.Fatal(err)
+		}
+		return func(args ...string) (string, error) {
+			args = slices.Clone(args)
+			args[slices.Index(args, "{}")] = link
+			return runHere(t, args)
+		}
+	})
+}
