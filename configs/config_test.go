@@ -254,9 +254,20 @@ func TestRefused(t *testing.T) {
 		}},
 		{"busy", "attachments:\n  - {device: a, tcp: '127.0.0.1:1', busy: share}\n  - {device: a, rfc2217: '127.0.0.1:2', busy: stay}\n" +
 			"  - {device: a, pty: {link: /a}, busy: wait}\n  - {device: a, tcp: '127.0.0.1:3', busy: wait}\n", []string{
-			"2: attachments[0].busy: share is not possible, since a port has one client at a time; make an attachment for each, and write busy: share in the device's rule",
-			`3: attachments[1].busy: "stay" is not supported; write kick, refuse or wait`,
+			`3: attachments[1].busy: "stay" is not supported; write kick, refuse, wait or share`,
 			"4: attachments[2].busy: several programs may open one pty anyway; remove it",
+		}},
+		{"clients", "attachments:\n  - {device: a, tcp: '127.0.0.1:1', max_clients: 3}\n  - {device: a, tcp: '127.0.0.1:2', busy: share, max_clients: 0}\n" +
+			"  - {device: a, tcp: '127.0.0.1:3', from: []}\n  - {device: a, tcp: '127.0.0.1:4', from: [10.0.0.0/8, nas]}\n  - {device: a, unix: /a, from: 10.0.0.1}\n" +
+			"  - {device: a, pty: /b, gather: 1s}\n  - {device: a, pty: /c, read_only: true, line: 9600n81}\n" +
+			"  - {device: a, tcp: '127.0.0.1:5', busy: share, max_clients: 3, read_only: true, from: [10.0.0.0/8, '::1'], gather: 5ms}\n", []string{
+			"2: attachments[0].max_clients: it needs an attachment that takes many clients; remove it, or use a port or socket with busy: share (--busy share)",
+			`3: attachments[1].max_clients: "0" is no whole number above 0`,
+			"4: attachments[2].from: is empty; name the addresses that may connect, or remove it to allow all",
+			`5: attachments[3].from: "nas" is no IP address or prefix; write addresses such as 192.168.1.7 or prefixes such as 192.168.1.0/24`,
+			"6: attachments[4].from: it needs a network port; remove it; mode and group say who may open a path",
+			"7: attachments[5].gather: 1s is not supported; write up to 100ms, such as 5ms",
+			"8: attachments[6].read_only: the attachment cannot set the line to 9600n81; write line in the device's rule instead",
 		}},
 		{"esphome", "esphome:\n  devices: [a, b c, a, d@e]\n  listen: '6060'\n  key: abc\n", []string{
 			`2: esphome.devices[1]: "b c" is no device; write NAME or NAME@NODE`,

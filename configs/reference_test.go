@@ -134,7 +134,7 @@ func typeName(f reflect.StructField) string {
 		return "`" + strings.ReplaceAll(words, " ", "`, `") + "`"
 	}
 	switch f.Type {
-	case reflect.TypeFor[time.Duration]():
+	case reflect.TypeFor[time.Duration](), reflect.TypeFor[client.Duration]():
 		return "duration: `15s`, `500ms`"
 	case reflect.TypeFor[client.File]():
 		return "path, or mapping"
@@ -146,8 +146,10 @@ func typeName(f reflect.StructField) string {
 		return "octal"
 	case reflect.TypeFor[[]netip.AddrPort]():
 		return "list of IP:PORT"
-	case reflect.TypeFor[[]string]():
+	case reflect.TypeFor[[]string](), reflect.TypeFor[client.Sources]():
 		return "list"
+	case reflect.TypeFor[int]():
+		return "number"
 	}
 	switch f.Type.Kind() {
 	case reflect.Slice:

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -81,6 +82,9 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	w.at[key] = w.place(n)
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
 		return nil
+	}
+	if t == reflect.TypeFor[client.Sources]() {
+		return w.sources(n, key)
 	}
 	if t != durationType && !isText(t) {
 		switch t.Kind() {
@@ -205,6 +209,23 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 	return out
 }
 
+// sources reads a list of addresses as the text of a client.Sources.
+func (w *walker) sources(n *yaml.Node, key string) any {
+	items, ok := w.list(n, reflect.TypeFor[string](), key, "").([]any)
+	if !ok {
+		return nil
+	}
+	var words []string
+	for _, item := range items {
+		words = append(words, item.(string))
+	}
+	text := strings.Join(words, ",")
+	if text == "" {
+		w.add(w.place(n), key, "is empty; name the addresses that may connect, or remove it to allow all")
+	}
+	return text
+}
+
 func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	text := n.Value
 	switch {
@@ -243,6 +264,13 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 			return nil
 		}
 		return text == "true"
+	case t.Kind() == reflect.Int:
+		number, err := strconv.Atoi(text)
+		if err != nil || number <= 0 {
+			w.add(w.place(n), key, "%q is no whole number above 0", text)
+			return nil
+		}
+		return number
 	}
 	return text
 }

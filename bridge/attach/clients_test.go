@@ -187,7 +187,7 @@ func TestBusyOfListener(t *testing.T) {
 		}
 	})
 	for _, spec := range []client.AttachmentSpec{
-		{Device: "lab", TCP: "127.0.0.1:0", Busy: profile.BusyShare}, {Device: "lab", PTY: client.File{Link: "/x"}, Busy: profile.BusyWait},
+		{Device: "lab", TCP: "127.0.0.1:0", Busy: "stay"}, {Device: "lab", PTY: client.File{Link: "/x"}, Busy: profile.BusyWait},
 	} {
 		if _, err := attach.New(attach.Config{}).Attach(spec, attach.Requester{}); err == nil {
 			t.Errorf("%+v is attached", spec)

@@ -35,7 +35,7 @@ type AttachmentSpec struct {
 	// Address to listen on for rfc2217:// clients, which can also set baud rate and modem
 	// lines, IP:PORT. Port 0: any free port.
 	RFC2217 string `json:"rfc2217,omitempty" mapstructure:"rfc2217"`
-	// UNIX stream socket for raw bytes, for one client at a time. The agent replaces a
+	// UNIX stream socket for raw bytes. The agent replaces a
 	// socket that nobody listens on, and no other. The path is enough:
 	// "unix: /run/serialspan/zwave.sock".
 	Unix File `json:"unix,omitzero" mapstructure:"unix"`
@@ -44,10 +44,23 @@ type AttachmentSpec struct {
 	// The line settings at the start of a session. A PTY keeps data bits and parity from here,
 	// since no application can set them there. Default: the device's.
 	Line line.Settings `json:"line,omitzero" mapstructure:"line"`
-	// Policy for a second client, since tcp, rfc2217 and unix take one at a time. `kick`: the new
+	// Policy for a second client of tcp, rfc2217 and unix. `kick`: the new
 	// client replaces the old one when it sends, or after 2 s. `refuse`: the agent closes its
-	// connection. `wait`: it waits until the first client leaves. Default: `kick`.
+	// connection. `wait`: it waits until the first client leaves. `share`: all clients get the
+	// device's bytes, and all may write; the agent closes a client that falls behind. Default: `kick`.
 	Busy profile.Busy `json:"busy,omitempty" mapstructure:"busy"`
+	// How many clients may be connected with `busy: share`, up to 256. Default: `16`.
+	MaxClients int `json:"max_clients,omitempty" mapstructure:"max_clients"`
+	// Discard what applications write and set. The attachment never takes the device from its
+	// writer, and allow_read of the device's rule is enough for it.
+	ReadOnly bool `json:"read_only,omitempty" mapstructure:"read_only"`
+	// The IP addresses and prefixes that may connect to a network port, such as
+	// [192.168.1.0/24, 10.0.0.7]. Empty: all.
+	From Sources `json:"from,omitempty" mapstructure:"from"`
+	// Hand a reply over in one piece, for applications that read only once: after the device was
+	// silent for this time, such as 5ms, and at the latest after 100 ms or 4 KiB. Empty: each
+	// byte is handed over at once.
+	Gather Duration `json:"gather,omitempty" mapstructure:"gather"`
 	// `zwave`: for programs that use a Z-Wave stick, such as Z-Wave JS. They then lose no
 	// command in outages of up to 30 s: this host confirms their commands at once. A
 	// command never reaches the stick after the program gave it up. Empty: only the stick
@@ -221,11 +234,10 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	case s.Busy == "":
 	case kind.Kind == KindPTY:
 		wrong(Invalid, "busy", "remove it", "several programs may open one pty anyway")
-	case s.Busy == profile.BusyShare:
-		wrong(Invalid, "busy", "make an attachment for each, and write busy: share in the device's rule", "share is not possible, since a port has one client at a time")
-	case s.Busy != profile.BusyKick && s.Busy != profile.BusyRefuse && s.Busy != profile.BusyWait:
-		wrong(Invalid, "busy", "write kick, refuse or wait", "%q is not supported", s.Busy)
+	case s.Busy != profile.BusyKick && s.Busy != profile.BusyRefuse && s.Busy != profile.BusyWait && s.Busy != profile.BusyShare:
+		wrong(Invalid, "busy", "write kick, refuse, wait or share", "%q is not supported", s.Busy)
 	}
+	s.checkClients(kind, wrong)
 	switch zwave := line.Default(); {
 	case s.Assist == "":
 	case s.Assist != AssistZWave:

@@ -34,13 +34,20 @@ func (a *app) attachCommand() *cobra.Command {
 	flags.StringVar(&file.Group, "group", "", "group of PATH, `name` or number")
 	flags.BoolVar(&spec.Expose, "expose", false, "allow an address that other hosts can reach")
 	flags.TextVar(&spec.Line, "line", line.Settings{}, "line `settings` at the start, such as 9600e71; the data bits and parity of a PTY stay as set here")
-	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client; kick: it replaces the first client (default); refuse: it is disconnected; wait: it waits until the first one leaves")
+	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client; kick: it replaces the first client (default); refuse: it is disconnected; wait: it waits until the first one leaves; share: all clients use the device together")
+	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("with --busy share: the greatest `number` of clients (default: %d)", client.DefaultMaxClients))
+	flags.BoolVar(&spec.ReadOnly, "read-only", false, "discard what applications write and set, and take the device from nobody")
+	from := flags.StringSlice("from", nil, "only these IP `addresses` and prefixes may connect, such as 192.168.1.0/24,10.0.0.7 (default: all)")
+	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "hand a reply over in one piece, after this `time` of silence, such as 5ms")
 	flags.StringVar((*string)(&spec.Assist), "assist", "", "`zwave`: confirm the commands of a Z-Wave program on this host, so that short outages lose none")
 	take := flags.Bool("take", false, "take the device from whoever uses it now")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		spec.Device, spec.Take = args[0], takeOf(*take)
+		if spec.From = client.Sources(strings.Join(*from, ",")); spec.From == "" && flags.Changed("from") {
+			return wrongUsage("attach %q: --from is empty; name the addresses that may connect, or leave it out to allow all", args[0])
+		}
 		usual := !spec.HasPlace() // then the agent chooses the place
 		switch f := spec.File(); {
 		case usual:

@@ -17,6 +17,7 @@ func (f meshFiles) Problems() []string { return f.store.Problems() }
 
 // stateFiles returns all state files of the agent.
 func (a *Agent) stateFiles() []statefile.Keeper {
-	all := []statefile.Keeper{meshFiles{a.mesh, a.store}, a.board.File(), a.own, a.resolver.File(), a.choices, a.terminals, a.wanted.File()}
+	all := []statefile.Keeper{meshFiles{a.mesh, a.store}, a.board.File(), a.own, a.resolver.File(), a.choices, a.terminals}
+	all = append(all, a.wanted.Files()...)
 	return append(all, a.offers.Files()...)
 }

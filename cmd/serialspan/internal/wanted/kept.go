@@ -1,6 +1,7 @@
 package wanted
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -8,7 +9,7 @@ import (
 )
 
 // keptFile has the attachments that were made by command, and that are made again after a
-// restart.
+// restart. It has only those that 0.1.0 understands; see keptV2File.
 const keptFile = "attachments.json"
 
 // kept is an attachment and the user who asked for it, with the groups that the
@@ -19,23 +20,30 @@ type kept struct {
 	Groups []int `json:"groups,omitempty"`
 }
 
-// load makes the attachments from keptFile, with the rights of the users who asked for them.
+// load makes the attachments from both files, with the rights of the users who asked for them.
 func (s *Set) load() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, row := range s.kept.Get().rows {
+	newer, isStale := s.keptV2.Get().rows, s.kept.Get().isV1
+	for i, row := range slices.Concat(newer, s.kept.Get().rows) {
+		// An attachment is in both files after a crash between the two writes of save, or if it was
+		// made again with 0.1.0. The row with the restrictions wins.
+		if i >= len(newer) && slices.ContainsFunc(newer, func(k kept) bool { return isSamePlace(k.AttachmentSpec, row.AttachmentSpec) }) {
+			isStale = true
+			continue
+		}
 		w := &wanted{spec: row.AttachmentSpec, who: control.Caller{User: row.User, Groups: row.Groups}, origin: client.OriginCommand}
 		s.all = append(s.all, w)
 	}
 	s.makeMissing()
-	if s.kept.Get().isV1 {
+	if isStale {
 		_ = s.save() // so that 0.1.0 can read it too; the status reports the error
 	}
 }
 
 // save writes the attachments made by command, if they have changed. mu is held.
 func (s *Set) save() error {
-	var all []kept
+	var older, newer []kept
 	for _, w := range s.all {
 		if w.origin == client.OriginCommand {
 			row := kept{AttachmentSpec: w.spec, User: w.who.User, Groups: w.who.Groups}
@@ -43,16 +51,21 @@ func (s *Set) save() error {
 			if w.spec.Take == client.TakePolite {
 				row.Take = client.TakePolite
 			}
-			all = append(all, row)
+			if isOf010(row.AttachmentSpec) {
+				older = append(older, row)
+			} else {
+				newer = append(newer, row)
+			}
 		}
 	}
-	return s.kept.Put(keptList{rows: all})
+	err := s.keptV2.Put(keptV2{rows: newer, foreign: s.keptV2.Get().foreign})
+	return cmp.Or(err, s.kept.Put(keptList{rows: older}))
 }
 
 // Problems lists the attachments that lack their device, that cannot be made, or that an update
 // has dropped.
 func (s *Set) Problems() []string {
-	return slices.Concat(s.missingProblems(), s.failedProblems(), s.droppedProblems())
+	return slices.Concat(s.missingProblems(), s.failedProblems(), s.droppedProblems(), s.foreignProblems())
 }
 
 // failedProblems lists the attachments that cannot be made.

@@ -8,7 +8,6 @@
 package wanted
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,11 +21,11 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Config has the arguments of Open. All are required.
@@ -46,6 +45,7 @@ type Config struct {
 type Set struct {
 	attacher *attach.Attacher
 	kept     *statefile.File[keptList]
+	keptV2   *statefile.File[keptV2]
 	dir      string // the state directory
 	control  configs.Control
 	resolve  func(query string) (registry.Status, error)
@@ -61,15 +61,16 @@ type Set struct {
 func Open(config Config, file *configs.Config) *Set {
 	s := &Set{
 		attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
-		kept: statefile.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
+		kept:   statefile.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
+		keptV2: statefile.Open[keptV2](config.Dir, keptV2File, "attachments made by command are lost", config.Logger),
 	}
 	s.SetFile(file)
 	s.load()
 	return s
 }
 
-// File returns the state file.
-func (s *Set) File() statefile.Keeper { return s.kept }
+// Files returns the state files.
+func (s *Set) Files() []statefile.Keeper { return []statefile.Keeper{s.kept, s.keptV2} }
 
 // wanted is one wanted attachment.
 type wanted struct {
@@ -87,6 +88,11 @@ type wanted struct {
 func same(a, b client.AttachmentSpec) bool {
 	b.Expose, b.Take, b.Ephemeral = a.Expose, a.Take, a.Ephemeral
 	return a == b
+}
+
+// isSamePlace reports whether two specs have the same device at the same place.
+func isSamePlace(a, b client.AttachmentSpec) bool {
+	return a.Where() == b.Where() && a.Device == b.Device && a.Kind() == b.Kind()
 }
 
 // SetFile replaces the attachments of the configuration. It leaves unchanged ones alone.
@@ -211,7 +217,7 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 			w.origin = client.OriginEphemeral
 		}
 	} else if err := w.mayChange("attach", who); err != nil {
-		if w.id != "" && spec.Take == client.TakeNormal {
+		if w.id != "" && spec.Take == client.TakeNormal && (isOf010(spec) || same(merged(w.spec, spec), w.spec)) {
 			return s.status(w), nil // it exists already
 		}
 		return client.Attachment{}, err
@@ -250,17 +256,12 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 
 // change gives w the options in spec. If they are different, it makes the attachment again.
 func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
-	next := w.spec
-	next.Line, next.Expose = cmp.Or(spec.Line, next.Line), spec.Expose || next.Expose
-	if spec.Busy != cmp.Or(next.Busy, profile.BusyKick) {
-		next.Busy = cmp.Or(spec.Busy, next.Busy)
-	}
-	if said, has := spec.File(), next.File(); has != nil {
-		has.Mode, has.Owner, has.Group = cmp.Or(said.Mode, has.Mode), cmp.Or(said.Owner, has.Owner), cmp.Or(said.Group, has.Group)
-	}
+	next := merged(w.spec, spec)
 	switch {
 	case next == w.spec:
 		return nil
+	case next.Err() != nil:
+		return fmt.Errorf("%w; to drop the options that it has: serialspan detach %s", next.Err(), naming.ShellWord(w.spec.Where()))
 	case w.origin == client.OriginFile:
 		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s has it with other options", spec.Device, w.spec.Where(), w.place)
 	case w.id != "" && !s.idle(w):
@@ -283,7 +284,7 @@ func (s *Set) find(spec client.AttachmentSpec) *wanted {
 		return nil
 	}
 	for _, w := range s.all {
-		if w.spec.Where() == spec.Where() && w.spec.Device == spec.Device && w.spec.Kind() == spec.Kind() {
+		if isSamePlace(w.spec, spec) {
 			return w
 		}
 	}
