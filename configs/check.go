@@ -216,6 +216,7 @@ func (c *Config) checkRule(p *places, i int) {
 		p.report(key+".allow_read", "has no effect without allow, since then every member may open the device; add allow, or remove it")
 	}
 	checkRS485(p, key+".rs485", rule.RS485)
+	checkModbus(p, key, rule)
 }
 
 // checkName checks an optional word.

@@ -37,6 +37,8 @@ type Rule struct {
 	RS485    line.RS485    // zero: off
 	Busy     Busy          // empty: from the profile, else BusyKick
 	Hold     time.Duration // 0: from the profile, else 15 s
+	Protocol Protocol      // empty: none
+	Modbus   Modbus        // for ProtocolModbus
 	// MaxStale is how old bytes may be when they are sent after an outage; older ones are
 	// dropped. 0: from the profile, else any age. Negative: any age.
 	MaxStale time.Duration
@@ -95,6 +97,9 @@ func (r Rule) Over(p Profile, hold time.Duration) Rule {
 	r.Line = cmp.Or(r.Line, p.Line)
 	r.DTR, r.RTS = cmp.Or(r.DTR, p.DTR), cmp.Or(r.RTS, p.RTS)
 	r.Busy = cmp.Or(r.Busy, p.Busy, BusyKick)
+	if r.Protocol == ProtocolModbus {
+		r.Busy = BusyShare
+	}
 	r.Hold = cmp.Or(max(r.Hold, 0), p.Hold, hold)
 	switch {
 	case r.MaxStale < 0:

@@ -104,6 +104,8 @@ type Open struct {
 	// capture.Live, then new records. Time 0 of the records is that many milliseconds ago.
 	// The owner drops no record because the consumer is slow. 0: no history.
 	SinceMillis uint64 `cbor:"17,keyasint,omitempty"`
+	// Modbus: the consumer can send KindRequest, if the device is a Modbus bus.
+	Modbus bool `cbor:"18,keyasint,omitempty"`
 }
 
 // Assist is what the owner does for a Z-Wave stick, so that neither the stick nor the
@@ -166,6 +168,10 @@ type Accept struct {
 	// version is older, if several consumers may write to the device, or if this consumer
 	// only reads along.
 	Assist Assist `cbor:"10,keyasint,omitempty"`
+	// Modbus grants Open.Modbus. ClockMillis then is the owner's monotonic clock, since the begin
+	// of the session.
+	Modbus      bool   `cbor:"11,keyasint,omitempty"`
+	ClockMillis uint64 `cbor:"12,keyasint,omitempty"`
 }
 
 // Kind is the kind of a CONTROL frame. Numbers are append-only. A receiver ignores kinds
@@ -240,6 +246,11 @@ type Control struct {
 	// AtClose marks a KindModem that a program's close has caused. The owner then leaves alone
 	// the outputs that the device's rule or profile fixes.
 	AtClose bool `cbor:"9,keyasint,omitempty"`
+	// These belong to KindRequest and KindAnswer.
+	Number      uint64      `cbor:"10,keyasint,omitempty"`
+	Frame       ModbusFrame `cbor:"11,keyasint,omitempty"`
+	ClockMillis uint64      `cbor:"12,keyasint,omitempty"`
+	Replaces    uint64      `cbor:"13,keyasint,omitempty"`
 }
 
 type closeBody struct {

@@ -54,6 +54,14 @@
 // SKIP in their place, and later offsets do not change. The receiver counts a gap. Controls
 // are kept. Bytes written by End.WriteWithin have their own age limit instead.
 //
+// # Modbus
+//
+// If the device is a Modbus bus and OPEN has key 18, ACCEPT has key 11. Requests and answers then
+// travel as controls (KindRequest, KindAnswer). The owner ignores DATA, which the consumer may have
+// written before it knew. ACCEPT and each answer carry the owner's monotonic clock. From the latest
+// of them the consumer works out each request's deadline on that clock, so that the time in the
+// network counts too. Without key 18 the owner finds the requests in DATA, and answers by DATA.
+//
 // # Liveness
 //
 // A side that has received nothing for 2 s sends a PING, and gives up the stream after 6 s.

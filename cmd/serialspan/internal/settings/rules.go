@@ -53,7 +53,7 @@ func bridgeRule(config configs.Config, r configs.Rule, known []profile.Profile) 
 	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff}
 	result := profile.Rule{
 		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS],
-		Busy: profile.Busy(r.Busy),
+		Busy: profile.Busy(r.Busy), Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
 		Hold: r.Hold, MaxStale: time.Duration(r.MaxStale), History: int(r.History),
 		RS485: line.RS485{
 			On: r.RS485.On, RTSOnSend: levels[r.RS485.RTSOnSend], RTSAfterSend: levels[r.RS485.RTSAfterSend],

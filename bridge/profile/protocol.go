@@ -1,0 +1,18 @@
+package profile
+
+import "time"
+
+// Protocol is a protocol that the owner of a device speaks on its line. The zero value means
+// none: bytes pass unchanged.
+type Protocol string
+
+// ProtocolModbus is Modbus RTU. The owner queues the requests of all consumers, and each consumer
+// gets only its own answers. It implies BusyShare.
+const ProtocolModbus Protocol = "modbus"
+
+// Modbus are the settings of a Modbus RTU bus. The zero value is the default.
+type Modbus struct {
+	Timeout time.Duration // from the end of a request to the begin of its answer; 0: 1 s
+	Pause   time.Duration // silence before a request; the standard's 3.5 characters are the least
+	Echo    bool          // the adapter receives what it sends
+}
