@@ -54,7 +54,7 @@ func (p *PTY) Interrupt() {
 func (p *PTY) Suspend() (State, error) {
 	err := ErrClosed
 	p.closeOnce.Do(func() {
-		err = errors.Join(p.watch.Close(), p.master.Close())
+		err = errors.Join(p.closeWatch(), p.master.Close())
 	})
 	if err != nil {
 		return State{}, err
@@ -112,7 +112,7 @@ func (p *PTY) adopt(c Config, s *State) error {
 		return err
 	}
 	if err := c.Link.make(p.path); err != nil {
-		_ = p.watch.Close()
+		_ = p.closeWatch()
 		return err
 	}
 	return nil
@@ -132,6 +132,7 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	if p.last = now; s != nil {
 		p.last = s.Last
 		p.last.Line = s.Last.Line.WithFrameOf(p.framing)
+		p.last.WantedParity = now.WantedParity
 	}
 	if s != nil && s.Opened {
 		p.attached, p.noBytesYet = true, s.Fresh
@@ -236,5 +237,6 @@ func newPTY(c *Config) (*PTY, error) {
 	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = p.writeMaster(fd, p.tryBytes) }
 	p.writePark = p.writeAttempt
 	p.readPark = p.readAttempt
+	p.framed.Store(hasFrame(c.Line))
 	return p, nil
 }

@@ -1,6 +1,6 @@
 // Package pty makes pseudoterminals, through which apps on a consumer use a remote
-// serial device. Their path stays the same. Every byte passes unchanged. The caller
-// learns when an app opens, closes, flushes, or changes the line settings.
+// serial device. Their path stays the same. Every byte passes unchanged, unless an app asks
+// for line mode. The caller learns when an app opens, closes, flushes, or changes the line settings.
 //
 // The package knows nothing of sessions: it keeps no bytes, and decides nothing about
 // the device.
@@ -36,11 +36,25 @@
 // app makes in between. node-serialport clears the bit, and sets the baud rate some
 // microseconds later. So the repair waits until the modes have stayed the same for
 // repairDelay. Until then Read looks at the settings itself. The repair comes earlier only
-// if the kernel would alter bytes that are written to the app.
+// if it makes a difference for bytes that are written to the app.
 //
 // A repair takes about a microsecond. If an app changes the modes in that time, the change
 // is still lost. TIOCSLCKTRMIOS could lock the bit, but it needs CAP_SYS_ADMIN and makes
 // "stty sane" fail.
+//
+// # Line mode
+//
+// EXTPROC also turns off line editing, echo and the mapping of CR and NL. So while an app has
+// set ICANON, ECHO, ICRNL, INLCR or IGNCR, the repair clears EXTPROC instead. The kernel then
+// reports no tcsetattr. The package reads the modes before it passes bytes in either direction,
+// and every lineModePoll.
+//
+// # Parity
+//
+// The kernel sets CS8 and clears PARENB at each tcsetattr. Debian's C library then fails the
+// call with EINVAL, unless it has changed something else. So if the device has parity or fewer
+// data bits, the package clears CLOCAL while the terminal is closed. That bit has no effect on a
+// pseudoterminal, and nearly all apps set it.
 //
 // # Order
 //
@@ -65,8 +79,8 @@
 //
 // # Goroutines
 //
-// None. One goroutine of the caller calls Read in a loop; any may write. Close
-// ends both.
+// All terminals share one that reads inotify, and each has a timer for CLOCAL. One goroutine of
+// the caller calls Read in a loop; any may write. Close ends all of them.
 //
 // References: ioctl_tty(2) (TIOCPKT, TCGETS2, TIOCGPTPEER),
 // termios(3) (EXTPROC), pty(7), inotify(7).

@@ -32,6 +32,9 @@ type Event struct {
 	// LinesOff: the app has set the baud rate 0, so it wants DTR and RTS off now. Line
 	// has the rate from before.
 	LinesOff bool
+	// WantedParity is the parity that the app has asked for, as far as the modes show it. Many
+	// apps with even parity leave no sign. Adopt reads it from the terminal.
+	WantedParity line.Parity `cbor:"-"`
 }
 
 // heldEvent is a change of settings that Read returns after bytes that were written before

@@ -35,24 +35,27 @@ type Config struct {
 // PTY is a pseudoterminal. Only one goroutine may Read; the other methods are safe for
 // concurrent use. The caller of Open must Close it.
 type PTY struct {
-	path        string
-	link        Link
-	byPath      bool // see findNode
-	master      *rawio.File
-	watch       *watch
-	closeOnce   sync.Once
-	closeErr    error
-	closedModes *unix.Termios // as Close found them; nil: unknown
+	path         string
+	link         Link
+	byPath       bool // see findNode
+	master       *rawio.File
+	watch        *watch
+	prepareTimer *time.Timer // runs prepareOpen; it exists as long as watch
+	closeOnce    sync.Once
+	closeErr     error
+	closedModes  *unix.Termios // as Close found them; nil: unknown
 
-	opened     atomic.Bool // an app has it open; changed with mu held
-	unrepaired atomic.Bool // the modes needed a repair when Read last looked
+	opened atomic.Bool // an app has it open; changed with mu held
+	polled atomic.Bool // when Read last looked, the modes needed a repair, or the kernel reported no changes
+	framed atomic.Bool // hasFrame of Config.Line, or of the last Show
 	// explained: the kernel's next report of settings needs no event of its own. It is about a
 	// repair, or about a change that Read has returned already.
 	explained atomic.Bool
 	toShow    atomic.Pointer[line.Settings] // from Show; nil: it was not called
 
 	// mu is held during each write system call, so that none begins after opened became
-	// false. The fields below are arguments and results of tryOnce. All closures here are
+	// false. It is also held while the modes of a closed terminal are changed or examined.
+	// The fields below are arguments and results of tryOnce. All closures here are
 	// made only once, so that reads and writes allocate nothing.
 	mu       sync.Mutex
 	tryBytes []byte
@@ -166,8 +169,17 @@ func (p *PTY) prepare(c Config) error {
 }
 
 func (p *PTY) openWatch() (err error) {
-	p.watch, err = openWatch(p.path)
+	p.prepareTimer = time.AfterFunc(time.Hour, p.prepareOpen)
+	p.prepareTimer.Stop()
+	if p.watch, err = openWatch(p.path, p.prepareSoon); err == nil {
+		p.prepareSoon()
+	}
 	return err
+}
+
+func (p *PTY) closeWatch() error {
+	defer p.prepareTimer.Stop()
+	return p.watch.Close()
 }
 
 // checkNode checks that path is our slave. In some containers it is a terminal with the same
@@ -287,11 +299,11 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 	return p.writeErr != unix.EAGAIN
 }
 
-// writeMaster is one write that does not block. If the kernel would alter the bytes,
-// writeMaster first repairs the modes, without repairDelay.
+// writeMaster is one write that does not block. If a repair makes a difference for the
+// bytes, writeMaster first repairs the modes, without repairDelay.
 func (p *PTY) writeMaster(fd uintptr, b []byte) (int, error) {
-	if p.unrepaired.Load() {
-		if err := p.repairIf(int(fd), altersInput); err != nil {
+	if p.polled.Load() {
+		if err := p.repairIf(int(fd), repairChangesInput); err != nil {
 			return 0, err
 		}
 	}
@@ -320,7 +332,7 @@ func (p *PTY) Close() error {
 	p.closeOnce.Do(func() {
 		p.closeErr = p.link.remove(p.path)
 		if p.watch != nil {
-			p.closeErr = errors.Join(p.closeErr, p.watch.Close())
+			p.closeErr = errors.Join(p.closeErr, p.closeWatch())
 		}
 		_ = p.control(func(fd int) error {
 			modes, err := unix.IoctlGetTermios(fd, unix.TCGETS2)

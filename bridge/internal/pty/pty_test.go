@@ -247,48 +247,37 @@ func TestLineChange(t *testing.T) {
 	r.wantBytes([]byte("x"))
 }
 
-// TestBytesPassACookedTerminal: bytes pass unchanged although an app has set modes that
-// normally change or swallow bytes: line editing, echo, signals, XON and XOFF.
-func TestBytesPassACookedTerminal(t *testing.T) {
-	for _, tt := range []struct {
-		name  string
-		lflag uint32
-		size  int
-	}{
-		{"line editing", unix.ICANON | unix.ECHO | unix.ISIG | unix.IEXTEN, 2 << 10}, // the kernel keeps 4 KiB and drops the rest, as on any tty
-		{"no line editing", unix.ECHO | unix.ISIG | unix.IEXTEN, 64 << 10},           // more than the line discipline keeps: see needsRepair
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			r := open(t, pty.Config{})
-			f := r.openApp()
-			change(t, f, func(termios *unix.Termios) {
-				baud(unix.B9600, 9600)(termios)
-				termios.Iflag |= unix.IXON
-				termios.Lflag = tt.lflag
-				termios.Cc[unix.VSTART], termios.Cc[unix.VSTOP] = 0x11, 0x13
-				termios.Cc[unix.VINTR], termios.Cc[unix.VEOF], termios.Cc[unix.VERASE] = 0x03, 0x04, 0x7f
-			})
-			r.want(pty.LineChanged)
-			data := make([]byte, tt.size)
-			for i := range data {
-				data[i] = byte(i)
-			}
-			data[len(data)-1] = 0x13
-			var group sync.WaitGroup
-			group.Go(func() {
-				if n, err := r.pty.Write(data); n != len(data) || err != nil {
-					t.Errorf("Write = %d, %v", n, err)
-				}
-			})
-			have := make([]byte, len(data))
-			if _, err := io.ReadFull(f, have); err != nil || !bytes.Equal(have, data) {
-				t.Errorf("the app reads other bytes, %v", err)
-			}
-			group.Wait()
-			write(t, f, []byte("not stopped, no echo"))
-			r.wantBytes([]byte("not stopped, no echo"))
-		})
+// TestBytesPassSignalsAndXON: outside of line mode, bytes pass unchanged although an app has set
+// modes that normally swallow bytes.
+func TestBytesPassSignalsAndXON(t *testing.T) {
+	r := open(t, pty.Config{})
+	f := r.openApp()
+	change(t, f, func(termios *unix.Termios) {
+		baud(unix.B9600, 9600)(termios)
+		termios.Iflag |= unix.IXON
+		termios.Lflag = unix.ISIG | unix.IEXTEN
+		termios.Cc[unix.VSTART], termios.Cc[unix.VSTOP] = 0x11, 0x13
+		termios.Cc[unix.VINTR], termios.Cc[unix.VEOF], termios.Cc[unix.VERASE] = 0x03, 0x04, 0x7f
+	})
+	r.want(pty.LineChanged)
+	data := make([]byte, 64<<10) // more than the line discipline keeps: see repaired
+	for i := range data {
+		data[i] = byte(i)
 	}
+	data[len(data)-1] = 0x13
+	var group sync.WaitGroup
+	group.Go(func() {
+		if n, err := r.pty.Write(data); n != len(data) || err != nil {
+			t.Errorf("Write = %d, %v", n, err)
+		}
+	})
+	have := make([]byte, len(data))
+	if _, err := io.ReadFull(f, have); err != nil || !bytes.Equal(have, data) {
+		t.Errorf("the app reads other bytes, %v", err)
+	}
+	group.Wait()
+	write(t, f, []byte("not stopped"))
+	r.wantBytes([]byte("not stopped"))
 }
 
 func TestLineChangeComesAfterBytesBefore(t *testing.T) {

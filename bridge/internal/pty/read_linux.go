@@ -29,7 +29,7 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 			event, err = p.awaitOpen()
 		case len(p.heldEvents) > 0:
 			n, event = p.readHeld(b)
-		case p.noBytesYet || p.unrepaired.Load():
+		case p.noBytesYet || p.polled.Load():
 			n, event, err = p.readChecked(b)
 		default:
 			n, err = p.readMaster(b)
@@ -77,7 +77,7 @@ func (p *PTY) readChecked(b []byte) (int, Event, error) {
 	}
 	n := 0
 	err = p.control(func(fd int) (err error) {
-		if time.Since(p.modesSince) >= repairDelay {
+		if needsRepair(&p.modes) && time.Since(p.modesSince) >= repairDelay {
 			err = p.repairIf(fd, func(t *unix.Termios) bool { return *t == p.modes })
 		}
 		if err == nil && ready != 0 {
@@ -92,10 +92,10 @@ func (p *PTY) readChecked(b []byte) (int, Event, error) {
 }
 
 // awaitReadable waits until the master has something to read, and returns the result of poll(2).
-// While the modes need a repair, it returns 0 after modesPoll.
+// While p.polled is set, it returns 0 after modesPoll.
 func (p *PTY) awaitReadable() (ready int16, err error) {
-	if p.unrepaired.Load() {
-		p.setReadDeadline(time.Now().Add(modesPoll))
+	if p.polled.Load() {
+		p.setReadDeadline(time.Now().Add(p.modesPoll()))
 		defer p.setReadDeadline(time.Time{})
 	}
 	waitErr := p.master.Read(func(fd uintptr) bool {
@@ -127,6 +127,7 @@ func (p *PTY) awaitOpen() (Event, error) {
 	}
 	var events int16
 	current := p.last
+	p.mu.Lock() // the report of prepareOpen is no sign of an app
 	err := p.control(func(fd int) error {
 		var err error
 		if events, err = poll(fd); err == nil {
@@ -136,6 +137,7 @@ func (p *PTY) awaitOpen() (Event, error) {
 		}
 		return err
 	})
+	p.mu.Unlock()
 	if err != nil {
 		return Event{}, err
 	}

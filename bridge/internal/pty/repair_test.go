@@ -92,12 +92,11 @@ func awaitRepair(t *testing.T, f *os.File) {
 	}
 }
 
-// TestBytesPassBeforeTheRepair: without EXTPROC, some modes alter bytes. The test sets one at a time.
+// TestBytesPassBeforeTheRepair: without EXTPROC, some modes alter bytes outside of line mode. The test
+// sets one at a time.
 func TestBytesPassBeforeTheRepair(t *testing.T) {
 	for name, modes := range map[string]unix.Termios{
-		"raw": {}, "icanon": {Lflag: unix.ICANON}, "echo": {Lflag: unix.ECHO}, "isig": {Lflag: unix.ISIG},
-		"ixon": {Iflag: unix.IXON}, "icrnl": {Iflag: unix.ICRNL}, "inlcr": {Iflag: unix.INLCR},
-		"igncr": {Iflag: unix.IGNCR}, "parmrk": {Iflag: unix.PARMRK},
+		"raw": {}, "isig": {Lflag: unix.ISIG}, "ixon": {Iflag: unix.IXON}, "parmrk": {Iflag: unix.PARMRK},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := open(t, pty.Config{})

@@ -9,11 +9,16 @@ import (
 )
 
 // Show makes an untouched terminal show these settings, as soon as no app has it open. Read does
-// that, and returns LineShown. Show does nothing if s is not valid. It does not block.
+// that, and returns LineShown. A touched terminal only learns whether the device has parity. Show
+// does nothing if s is not valid. It does not block.
 func (p *PTY) Show(s line.Settings) {
-	if s.Check() == nil {
-		p.toShow.Store(&s)
-		p.watch.signal()
+	if s.Check() != nil {
+		return
+	}
+	p.toShow.Store(&s)
+	p.watch.signal()
+	if p.framed.Swap(hasFrame(s)) != hasFrame(s) {
+		p.prepareSoon()
 	}
 }
 
@@ -29,6 +34,8 @@ func (p *PTY) MarkTouched() { p.touched = true }
 func (p *PTY) refresh(s line.Settings) (event Event, err error) {
 	modes := p.modes
 	makeInitial(&modes, s)
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	err = p.control(func(fd int) error {
 		if events, err := poll(fd); err != nil || !isIdle(events) {
 			return err
@@ -36,10 +43,7 @@ func (p *PTY) refresh(s line.Settings) (event Event, err error) {
 		if err := unix.IoctlSetTermios(fd, unix.TCSETS2, &modes); err != nil {
 			return fmt.Errorf("set terminal: %w", err)
 		}
-		// The kernel reports our change like that of an app. One byte takes the report and no
-		// data. The read does not wait, so no signal interrupts it.
-		var report [1]byte
-		_, _ = unix.Read(fd, report[:])
+		takeReport(fd)
 		p.framing = s
 		p.describe(&modes, &p.last)
 		event = p.last

@@ -36,6 +36,9 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 	t.Iflag, t.Oflag, t.Lflag = 0, 0, unix.EXTPROC
 	t.Cflag &^= unix.CBAUD | unix.CSTOPB | unix.CRTSCTS | unix.PARODD | unix.CMSPAR | unix.HUPCL
 	t.Cflag |= unix.CREAD | unix.CLOCAL
+	if hasFrame(s) {
+		t.Cflag &^= unix.CLOCAL // see prepareOpen
+	}
 	if constant, ok := speeds[s.Baud]; ok {
 		t.Cflag |= constant
 	} else {
@@ -53,7 +56,7 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 	case line.FlowNone:
 	}
 	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
-	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see needsRepair
+	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see repaired
 }
 
 // snapshot reads the slave's settings into the event, and notes whether the modes need a repair.
@@ -88,6 +91,23 @@ func (p *PTY) describe(t *unix.Termios, event *Event) {
 	}
 	event.Line = s
 	event.HangUpOnClose = t.Cflag&unix.HUPCL != 0
+	event.WantedParity = wantedParity(t)
+}
+
+// wantedParity returns the parity to which the modes point. The kernel clears PARENB, but keeps
+// the bits that only have a meaning with it.
+func wantedParity(t *unix.Termios) line.Parity {
+	switch bits := t.Cflag & (unix.PARODD | unix.CMSPAR); {
+	case bits == unix.PARODD|unix.CMSPAR:
+		return line.ParityMark
+	case bits == unix.CMSPAR:
+		return line.ParitySpace
+	case bits == unix.PARODD:
+		return line.ParityOdd
+	case t.Iflag&unix.INPCK != 0:
+		return line.ParityEven
+	}
+	return line.ParityNone
 }
 
 // poll returns the state of the master without waiting.
@@ -126,23 +146,26 @@ func (p *PTY) openPeer(master int) (int, error) {
 }
 
 // discardInput drops bytes that were written to the master and that no app has read. It reads them:
-// a flush would empty only one of the kernel's two buffers, and the master would report it like the
-// flush of an app.
+// a flush would empty only one of the kernel's two buffers. But with ICANON a read gets one line at
+// a time, and no unfinished one. Then a flush comes before each read, and after the last.
 func (p *PTY) discardInput(master int) error {
 	peer, err := p.openPeer(master)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = unix.Close(peer) }()
+	flush := func() {}
+	if t, err := unix.IoctlGetTermios(peer, unix.TCGETS2); err == nil && t.Lflag&unix.ICANON != 0 {
+		flush = func() { _ = unix.IoctlSetInt(peer, unix.TCFLSH, unix.TCIFLUSH) }
+		defer takeReport(master)
+		defer flush()
+	}
 	var scratch [4096]byte
 	// The kernel holds about 20 KiB. The bound is for an app that opens the terminal meanwhile
 	// and makes it echo.
 	for range 64 {
-		n, err := unix.Read(peer, scratch[:])
-		if err == unix.EINTR {
-			continue
-		}
-		if err != nil || n <= 0 {
+		flush()
+		if _, err := unix.Read(peer, scratch[:]); err != nil && err != unix.EINTR { // VEOF and VMIN 0 give no bytes
 			return nil
 		}
 	}

@@ -30,6 +30,7 @@ type watch struct {
 	path   string
 	number int32
 	opened chan struct{} // has a value if the terminal was opened since the last await
+	used   func()        // is called after each open and close; it must not block
 
 	over chan struct{} // closed when err is set
 
@@ -38,8 +39,8 @@ type watch struct {
 }
 
 // openWatch watches the terminal at path from now on.
-func openWatch(path string) (*watch, error) {
-	w := &watch{path: path, opened: make(chan struct{}, 1), over: make(chan struct{})}
+func openWatch(path string, used func()) (*watch, error) {
+	w := &watch{path: path, used: used, opened: make(chan struct{}, 1), over: make(chan struct{})}
 	if err := inotify.add(w); err != nil {
 		return nil, fmt.Errorf("watch terminal %q: %w", path, err)
 	}
@@ -66,7 +67,7 @@ func (s *shared) add(w *watch) error {
 		defer s.mu.Unlock()
 		// If an old terminal had the same path, and its watch still exists, the kernel gives
 		// the same number again. Then the new watch replaces the old one in the map.
-		number, err := unix.InotifyAddWatch(fd, w.path, unix.IN_OPEN)
+		number, err := unix.InotifyAddWatch(fd, w.path, unix.IN_OPEN|unix.IN_CLOSE)
 		if err == nil {
 			w.number = int32(number)
 			s.watches[w.number] = w
@@ -140,9 +141,13 @@ func (s *shared) read(file *os.File, ended chan struct{}) {
 			if event.Mask&unix.IN_Q_OVERFLOW != 0 { // events were lost, for any of them
 				for _, w := range s.watches {
 					w.signal()
+					w.used()
 				}
 			} else if w := s.watches[event.Wd]; w != nil {
-				w.signal()
+				if event.Mask&unix.IN_CLOSE == 0 {
+					w.signal()
+				}
+				w.used()
 			}
 		}
 		s.mu.Unlock()
