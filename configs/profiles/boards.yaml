@@ -14,7 +14,7 @@ profiles:
       - {vid: "2a03", pid: "0043"}
     kind: board
     line: 9600n81
-    pulse: An open resets the board, and its bootloader then listens for about a second. SerialSpan keeps the port open after the first use, so that a reset only happens at the first use after the agent's start, and after a replug.
+    pulse: An open resets the board, and its bootloader then listens for about a second. SerialSpan keeps the port open after the first use, but the next open of a PTY resets it again, unless its rule turns hupcl off.
     recipes: {run: arduino-run, bootloader: arduino-run}
     sources:
       - https://github.com/arduino/ArduinoCore-avr/blob/master/boards.txt
@@ -55,6 +55,17 @@ profiles:
     sources:
       - https://github.com/espressif/esptool/blob/master/esptool/reset.py
     notes: RTS on with DTR off holds it in reset. After a reset it is gone from USB for a moment.
+  - name: printer
+    title: 3D printer, CNC machine or plotter that a host feeds for hours
+    kind: printer
+    line: 115200n81
+    dtr: on
+    rts: on
+    hold: 10m
+    pulse: The first open resets many controllers. Later opens and closes leave DTR and RTS on.
+    sources:
+      - https://playground.arduino.cc/Main/DisablingAutoResetOnSerialConnection
+    notes: Printers have the USB IDs of boards and bridge chips, so only a rule chooses this profile. No byte is dropped as stale, since a missing line spoils the job.
   - name: rfxtrx
     title: RFXCOM RFXtrx433 and relatives
     match: [{vid: "0403", product: "rfxtrx"}, {vid: "0403", manufacturer: "rfxcom"}]
