@@ -45,6 +45,7 @@ type attachment struct {
 	// wanted are the line settings that an application has set on the PTY; zero: the PTY is
 	// untouched. They outlive a hang-up.
 	wanted line.Settings
+	parity parityWish
 
 	// For a PTY that survives a restart; see handover.go.
 	stored    *storedPTY

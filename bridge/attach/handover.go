@@ -306,7 +306,7 @@ func (r *ptyReader) continueReader(ctx context.Context) {
 	r.linesOff = from.Left.LinesOff
 	r.begin(ctx)
 	if from.Left.Closing {
-		r.close()
+		r.close(ctx)
 	}
 }
 

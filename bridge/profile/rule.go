@@ -48,6 +48,9 @@ type Rule struct {
 	Allow []identity.NodeID
 	// AllowRead lists more nodes, which may only read.
 	AllowRead []identity.NodeID
+	// HUPCL says whether a program's last close of a PTY switches DTR and RTS off. Unchanged: on
+	// for the kind "board" only.
+	HUPCL line.Drive
 }
 
 // maxRS485Delay is the kernel's limit (RS485_MAX_RTS_DELAY).

@@ -6,8 +6,12 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
+
+// kindBoard is the kind of microcontroller boards. Their tools rely on a reset at each open.
+const kindBoard = "board"
 
 // choose returns how c is published, and what publishes it, as in client.SerialPort.By. by
 // is empty if c is not published.
@@ -31,6 +35,9 @@ func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
 		kind = chosen.Kind
 	case isKnown:
 		kind = known.Kind
+	}
+	if kind == kindBoard && chosen.HUPCL == line.DriveUnchanged {
+		chosen.HUPCL = line.DriveOn
 	}
 	switch {
 	case by != "" || c.Skip != "":

@@ -45,6 +45,11 @@ func (p *Publisher) Problems() []string {
 	}
 	all = append(all, p.inventory.unnamed...)
 	all = append(all, p.inventory.notInDevProblems()...)
+	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
+		if text := p.devices[name].HUPCLProblem(); text != "" {
+			all = append(all, "device "+name+": "+text)
+		}
+	}
 	for _, name := range slices.Sorted(maps.Keys(p.absent)) {
 		a := p.absent[name]
 		if lasts := time.Since(a.since); lasts >= awayLimit {

@@ -106,6 +106,8 @@ type Open struct {
 	SinceMillis uint64 `cbor:"17,keyasint,omitempty"`
 	// Modbus: the consumer can send KindRequest, if the device is a Modbus bus.
 	Modbus bool `cbor:"18,keyasint,omitempty"`
+	// HUPCL: the consumer of Kind "pty" follows CapabilityHUPCL.
+	HUPCL bool `cbor:"25,keyasint,omitempty"`
 }
 
 // Assist is what the owner does for a Z-Wave stick, so that neither the stick nor the

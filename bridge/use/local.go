@@ -233,6 +233,7 @@ func (u *Use) withFailure(err error) error {
 func (u *Use) setFailure(err error) {
 	u.mu.Lock()
 	u.failure = err
+	u.changed.Broadcast()
 	u.mu.Unlock()
 	if n, ok := u.to.(interface{ StatusChanged() }); ok {
 		n.StatusChanged()

@@ -128,6 +128,7 @@ func (u *Use) request(conn net.Conn, device string) session.Open {
 		Window: uint64(u.config.Window), Line: u.openLine, Frameless: u.Frameless, Kind: u.Kind,
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
 	}
+	o.HUPCL = u.Kind == "pty"
 	if !u.hadSession {
 		o.SinceMillis = uint64(u.Since.Milliseconds())
 	}
@@ -168,7 +169,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.log.Warn("a new session begins; bytes that the device sent since the last session are lost", "unknown", true)
 	}
 	u.acceptLineLocked(open, accept)
-	u.capabilities = accept.Capabilities
+	u.capabilities, u.answered = accept.Capabilities, true
 	if hold := time.Duration(accept.HoldMillis) * time.Millisecond; hold > 0 {
 		u.hold = hold
 	}

@@ -114,6 +114,7 @@ type Use struct {
 	attempts     uint64          // how many OPENs were sent
 	gap          session.Control // bytes lost before link, not yet reported to the owner; zero: none
 	hadSession   bool            // there was a session
+	answered     bool            // this process has got an ACCEPT
 	over         bool
 	suspended    bool  // see Save
 	failure      error // why there is no stream now

@@ -189,6 +189,7 @@ func (d *Device) begin(open session.Open, peer identity.NodeID) (*lease, error) 
 		}
 	}
 	d.mu.Lock()
+	d.noteHUPCLLocked(open, peer)
 	writers, readers := split(d.leases)
 	alone := len(writers) == 0 && (len(readers) == 0 || !l.readOnly) && l.since == 0 // a purge would leave a gap in the history
 	if open.Assist != session.AssistNone && !l.readOnly && d.want.Rule.Busy != profile.BusyShare {
@@ -201,6 +202,9 @@ func (d *Device) begin(open session.Open, peer identity.NodeID) (*lease, error) 
 		d.prepare(open, log)
 	} else {
 		d.confirmLine(open)
+		if !l.readOnly && !d.hasOpenWriter() {
+			d.restoreOutputs(log)
+		}
 	}
 	d.hold(l)
 	if closed := d.addLease(l); closed != nil {

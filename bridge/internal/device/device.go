@@ -100,6 +100,7 @@ type Device struct {
 	personalOutputs struct{ dtr, rts line.Drive } // set by a person; every session begins with them
 	capabilities    []string                      // what the port could do when it was last open
 	modem           line.ModemLines               // as last seen
+	lacksHUPCL      identity.NodeID               // the node of the last PTY session, if that lacked Open.HUPCL
 	modemKnown      bool                          // modem is known
 	leases          []*lease                      // oldest first; replaced, never changed in place
 	users           atomic.Pointer[[]*lease]      // the same, for the reader of the port, which must not wait for mu

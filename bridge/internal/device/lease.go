@@ -41,6 +41,7 @@ type lease struct {
 	toldOpens  int         // the value of Device.opens that the consumer knows of; only the port's reader uses it
 	breaking   atomic.Bool // it has begun a break and not ended it
 	appClosed  atomic.Bool // its application has closed
+	dropped    atomic.Bool // its last KindModem had AtClose
 	othersWait atomic.Bool // its application has closed, and others wait for the device
 	toldModem  int         // modem lines as the consumer was last told, plus 1; guarded by Device.tellingModem
 }

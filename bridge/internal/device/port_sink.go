@@ -120,6 +120,9 @@ func (s *portSink) Apply(ctx context.Context, c session.Control) {
 		steps, err := d.stepsOf(c)
 		if err == nil {
 			s.drain(ctx)
+			if d.isEarlyClose(s.lease, c) {
+				return
+			}
 			err = d.signal(ctx, steps, s.lease)
 		}
 		if err != nil {

@@ -30,6 +30,9 @@ const (
 	maxCapability   = 32 // bytes
 )
 
+// ruleCapabilities is the room for the capabilities that canLocked adds.
+const ruleCapabilities = 3
+
 // noteCapabilities finds out and remembers what an opened port can do.
 func (d *Device) noteCapabilities(open slot.Port) {
 	hasModemLines := false
@@ -52,7 +55,7 @@ func capabilities(hasModemLines bool, known profile.Profile) []string {
 	}
 	can := []string{session.CapabilityModem}
 	for _, r := range known.Recipes {
-		if word := session.CapabilityReset + r.Name; len(can) < maxCapabilities && len(word) <= maxCapability {
+		if word := session.CapabilityReset + r.Name; len(can) < maxCapabilities-ruleCapabilities && len(word) <= maxCapability {
 			can = append(can, word)
 		}
 	}
@@ -64,6 +67,9 @@ func (d *Device) canLocked() []string {
 	can := slices.Clone(d.capabilities)
 	if d.want.Rule.History > 0 {
 		can = append(can, session.CapabilityHistory)
+	}
+	if d.hasHUPCLLocked() {
+		can = append(can, session.CapabilityHUPCL)
 	}
 	return can
 }

@@ -50,9 +50,9 @@ func bridgeRules(config configs.Config, known []profile.Profile) ([]profile.Rule
 }
 
 func bridgeRule(config configs.Config, r configs.Rule, known []profile.Profile) (profile.Rule, error) {
-	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff}
+	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff, "true": line.DriveOn, "false": line.DriveOff}
 	result := profile.Rule{
-		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS],
+		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
 		Busy: profile.Busy(r.Busy), Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
 		Hold: r.Hold, MaxStale: time.Duration(r.MaxStale), History: int(r.History),
 		RS485: line.RS485{
