@@ -13,10 +13,12 @@ import (
 // the consumer can tell that from a hang-up or a restart. The next session begins with
 // restoreOutputs, which switches them on.
 
-// hasHUPCLLocked reports whether the device has session.CapabilityHUPCL. A port that was never open
-// may have modem lines. mu is held.
+// hasHUPCLLocked reports whether the device has session.CapabilityHUPCL. That needs a line that
+// may move. A port that was never open may have modem lines. mu is held.
 func (d *Device) hasHUPCLLocked() bool {
-	return d.want.Rule.HUPCL == line.DriveOn && (d.opens == 0 || slices.Contains(d.capabilities, session.CapabilityModem))
+	rule := d.want.Rule
+	return rule.HUPCL == line.DriveOn && (rule.DTR == line.DriveUnchanged || rule.RTS == line.DriveUnchanged) &&
+		(d.opens == 0 || slices.Contains(d.capabilities, session.CapabilityModem))
 }
 
 // hasOpenWriter reports whether a program that writes still has the device open.
