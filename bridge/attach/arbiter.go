@@ -44,6 +44,7 @@ func newArbiter(busy profile.Busy, log *slog.Logger) *arbiter {
 func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	kicks := a.busy != profile.BusyRefuse && a.busy != profile.BusyWait
 	before := a.holderNow()
+	c.late = before != nil
 	if before != nil && a.busy == profile.BusyRefuse {
 		if c.await(silentAlone) == nil { // a health check waits for nothing
 			a.noteContest(c, false)
@@ -65,6 +66,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 		return a.acquire(ctx, c) // another client was first; now the longer silentBehind applies
 	}
 	defer func() { <-a.next }()
+	c.pass()
 	switch before = a.holderNow(); {
 	case before != nil && a.busy == profile.BusyRefuse:
 		return errTaken
@@ -115,13 +117,19 @@ func (a *arbiter) holderNow() *clientConn {
 }
 
 // queue waits until the client can put a token into turn, in order of arrival. With busy "wait"
-// that can take long. If the client has closed meanwhile, its bytes are too old for the device,
-// and queue returns errLeft.
+// that can take long. If the client has closed while it waited for a connected one, its bytes are
+// too old for the device, and queue returns errLeft.
 func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) error {
-	select {
-	case turn <- struct{}{}:
-		return nil
-	default:
+	if c.ahead() == nil {
+		select {
+		case turn <- struct{}{}:
+			if !a.hasLeft(c) {
+				return nil
+			}
+			<-turn
+			return errLeft
+		default:
+		}
 	}
 	look := time.NewTicker(lostPoll)
 	defer look.Stop()
@@ -129,15 +137,20 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		if a.busy == profile.BusyWait {
 			a.noteContest(c, false)
 		}
-		got := false
+		c.late = c.late || a.holderNow() != nil
+		got, ahead, mine := false, c.ahead(), turn
+		if ahead != nil {
+			mine = nil
+		}
 		select {
-		case turn <- struct{}{}:
+		case mine <- struct{}{}:
 			got = true
+		case <-ahead:
 		case <-look.C:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		left := a.busy == profile.BusyWait && c.hasClosed()
+		left := a.hasLeft(c)
 		switch {
 		case got && left:
 			<-turn
@@ -148,6 +161,10 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 			return nil
 		}
 	}
+}
+
+func (a *arbiter) hasLeft(c *clientConn) bool {
+	return a.busy == profile.BusyWait && c.late && c.hasClosed()
 }
 
 func (a *arbiter) noteContest(c *clientConn, rivals bool) {

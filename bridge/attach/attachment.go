@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -25,6 +26,7 @@ type attachment struct {
 	cancel    context.CancelFunc // nil: not started; guarded by Attacher.mu, like stopped
 	stopped   chan struct{}      // closed at the end of run
 	ready     chan struct{}      // closed after the first attempt to set up
+	dropped   atomic.Int64       // clients that fell behind
 
 	mu        sync.Mutex
 	where     string
@@ -40,6 +42,7 @@ type attachment struct {
 	refusal   error     // why the last client was refused
 	refusedAt time.Time // when that was logged
 	arbiter   *arbiter  // of the listener; nil: there is none
+	sharers   *arrivals // of a listener with busy "share"; nil: there is none
 	unkept    error     // why the terminal is not in Config.Files
 
 	// wanted are the line settings that an application has set on the PTY; zero: the PTY is
@@ -121,6 +124,7 @@ func (t *attachment) startUse(ctx context.Context, to link.Sink, line string, wo
 		Device: t.spec.Device, Kind: string(t.spec.Kind()), Line: line, SetsLine: t.isPTY() && !t.isContinued(),
 		Frameless: t.isPTY() && t.spec.Line.IsZero(), FailFast: !t.isPTY() && !t.mayWait(),
 		SurvivesRestart: t.isKept(), OnChange: t.saveRecord, Claim: t.requester.Claim, Assist: t.assist(),
+		ReadOnly: t.spec.ReadOnly, Gather: time.Duration(t.spec.Gather),
 	})
 	t.continueUse(u)
 	t.mu.Lock()
@@ -186,6 +190,7 @@ func (t *attachment) status() use.Status {
 	}
 	s.ID, s.Device, s.Kind, s.Where = t.id, t.spec.Device, string(t.spec.Kind()), t.where
 	s.Sent, s.Received, s.Resumed, s.Gaps, s.Lost = sum.Sent, sum.Received, sum.Resumed, sum.Gaps, sum.Lost
+	s.Clients, s.ClientsDropped = t.sharers.count(), int(t.dropped.Load())
 	if s.State != t.state {
 		t.state, t.since = s.State, time.Now()
 	}

@@ -2,6 +2,7 @@ package attach
 
 import (
 	"context"
+	"io"
 	"net"
 	"os"
 	"slices"
@@ -31,16 +32,18 @@ const rfcBreak = 250 * time.Millisecond
 func (t *attachment) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync.WaitGroup) {
 	c := &rfcClient{conn: conn}
 	c.changed = sync.NewCond(&c.mu)
-	c.use = t.startUse(ctx, c, t.spec.Line.String(), workers, func(error) { c.close() })
-	defer func() { c.use.Finish(c.use.HoldTime(), conn.next) }()
-	early, ok := c.await(workers)
-	if !ok {
-		c.close()
-		return
+	c.seat = t.takeSeat(ctx, conn, c, workers, c.close)
+	c.use = c.seat.use
+	var err error
+	if early, ok := c.await(workers); ok {
+		c.start()
+		workers.Go(c.write)
+		err = c.read(early)
 	}
-	c.start()
-	workers.Go(c.write)
-	c.read(early)
+	if err != io.EOF {
+		c.close()
+	}
+	c.seat.leave(err)
 	c.close()
 }
 
@@ -48,7 +51,8 @@ func (t *attachment) serveRFC2217(ctx context.Context, conn *clientConn, workers
 // One goroutine reads the connection, another writes to it.
 type rfcClient struct {
 	conn net.Conn
-	use  *use.Use
+	seat seat
+	use  *use.Use // of seat
 
 	mu             sync.Mutex
 	changed        *sync.Cond       // signals changes of the fields below
@@ -63,12 +67,13 @@ type rfcClient struct {
 }
 
 // await blocks until there is a session. It returns the bytes that the client sent meanwhile,
-// and false if the client has closed or the use is over.
+// and false if the client has left or the use is over.
 func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
 	ready := make(chan error, 1)
 	workers.Go(func() {
-		ready <- c.use.Await()
+		err := c.use.Await()
 		_ = c.conn.SetReadDeadline(time.Unix(1, 0)) // long ago: Read returns at once
+		ready <- err
 	})
 	buf := make([]byte, 4096)
 	n := 0
@@ -78,10 +83,17 @@ func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
 		more, err = c.conn.Read(buf[n:])
 		n += more
 	}
-	if err != nil && !os.IsTimeout(err) {
+	var giveUp <-chan time.Time
+	if err == io.EOF && n > 0 { // it may wait for a reply
+		giveUp = time.After(replyTime)
+	} else if err != nil && !os.IsTimeout(err) {
 		return nil, false
 	}
-	if <-ready != nil {
+	select {
+	case err = <-ready:
+	case <-giveUp:
+	}
+	if err != nil {
 		return nil, false
 	}
 	_ = c.conn.SetReadDeadline(time.Time{})
@@ -122,21 +134,22 @@ func (c *rfcClient) flush() {
 	c.changed.Broadcast()
 }
 
-// read carries out the client's requests, until it closes or the use is over.
-func (c *rfcClient) read(early []byte) {
+// read carries out the client's requests, until it closes or the use is over. It returns why.
+func (c *rfcClient) read(early []byte) error {
 	buf := make([]byte, session.MaxData)
 	n := copy(buf, early)
 	for {
 		for p := buf[:n]; len(p) > 0; {
 			request, taken, ok := c.next(p)
-			if !ok || c.do(request) != nil {
-				return
+			if !ok || c.seat.inTurn(func() error { return c.do(request) }) != nil {
+				return net.ErrClosed
 			}
 			p = p[taken:]
 		}
+		c.seat.caughtUp()
 		var err error
 		if n, err = c.conn.Read(buf); n == 0 && err != nil {
-			return
+			return err
 		}
 	}
 }
@@ -183,7 +196,7 @@ func (c *rfcClient) do(r rfc2217.Request) error {
 		if r.Purge&rfc2217.PurgeTransmit != 0 {
 			bits |= session.PurgeTransmit
 		}
-		c.use.Purge(bits)
+		c.seat.purge(bits)
 	}
 	return nil
 }

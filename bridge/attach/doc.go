@@ -23,6 +23,7 @@
 // Attacher.Run has one goroutine per attachment (the reader of a PTY, or a listener) and one
 // per use (the reader of the stream). A PTY has one more that follows the device's rule.
 // Each client of a listener has one, one more while it
-// has the device, and two more for RFC 2217. All end with Run's context, and Run joins them
+// has the device, two more for RFC 2217, and with busy "share" one more while it has a backlog.
+// All end with Run's context, and Run joins them
 // before it returns.
 package attach

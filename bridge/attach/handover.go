@@ -38,9 +38,14 @@ type FileStore interface {
 const keptPrefix = "pty-"
 
 // keptName is the name of a PTY attachment's files in the store. It depends on device and
-// path: an application must not get the terminal of another device.
+// path: an application must not get the terminal of another device. It also depends on
+// read_only, because a session cannot change between reading and writing.
 func keptName(s client.AttachmentSpec) string {
-	sum := sha256.Sum256([]byte(s.Where() + "\x00" + s.Device))
+	name := s.Where() + "\x00" + s.Device
+	if s.ReadOnly {
+		name += "\x00read_only"
+	}
+	sum := sha256.Sum256([]byte(name))
 	return keptPrefix + hex.EncodeToString(sum[:8])
 }
 

@@ -201,6 +201,10 @@ type Attachment struct {
 	Line     string          `json:"line,omitempty"`   // line settings in force
 	Users    string          `json:"users,omitempty"`  // other users of the device, for people
 	Assist   string          `json:"assist,omitempty"` // with assist: "on"; "off" until the next open, because of bytes that are no Z-Wave frame; "refused" by the device's node
+
+	ReadOnly       bool `json:"read_only,omitempty"`       // it discards what applications write and set
+	Clients        int  `json:"clients,omitempty"`         // with busy "share": how many are connected
+	ClientsDropped int  `json:"clients_dropped,omitempty"` // how many it has closed because they fell behind
 }
 
 // Session is a consumer's use of a device of this node, or this node's use of a device.

@@ -208,9 +208,14 @@ const (
 	KindMark Kind = 11
 
 	// KindDone, from the consumer: its application has closed. After it, the consumer sends
-	// nothing but another KindDone. Bits: DoneOthersWait. If others wait for the device and it
+	// nothing but KindListens or another KindDone. Bits: DoneOthersWait. If others wait for the device and it
 	// takes no more bytes, the owner drops the rest, and a KindLoss counts them.
 	KindDone Kind = 12
+
+	// KindListens, from the consumer, with Bits 1: its application has closed its sending side and
+	// waits for a last reply. The owner ends the session as soon as another consumer wants the
+	// device. Bits 0 takes that back.
+	KindListens Kind = 20
 )
 
 // DoneOthersWait is a bit of KindDone: another application waits at the consumer.

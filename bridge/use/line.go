@@ -14,7 +14,7 @@ import (
 
 // SetLine sets the line settings for the bytes sent after it, and for later sessions.
 func (u *Use) SetLine(s line.Settings) {
-	if !u.isLineQueued(s) {
+	if !u.ReadOnly && !u.isLineQueued(s) {
 		u.Control(u.noteLine(s))
 	}
 }

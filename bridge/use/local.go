@@ -67,6 +67,9 @@ func (u *Use) reportGapLocked() {
 // Send sends p for the application. It blocks until there is room for all of p. ErrClosed:
 // the use is over. If a session is lost with undelivered bytes, they are not sent again.
 func (u *Use) Send(p []byte) error {
+	if u.ReadOnly {
+		return nil
+	}
 	if u.zwave != nil {
 		return u.sendAssisted(p)
 	}
@@ -89,6 +92,9 @@ func (u *Use) send(p []byte, patience time.Duration) error {
 
 // Control sends c, after everything sent before it.
 func (u *Use) Control(c session.Control) {
+	if u.ReadOnly && (c.Kind == session.KindModem || c.Kind == session.KindBreak || c.Kind == session.KindReset) {
+		return
+	}
 	u.withLink(func(l *link.Link) error { return l.Control(c) })
 }
 
@@ -104,6 +110,9 @@ func (u *Use) withLink(f func(*link.Link) error) {
 // PurgeTransmit.
 func (u *Use) Purge(bits uint64) {
 	u.withLink(func(l *link.Link) error { return l.Drop(bits) })
+	if bits&session.PurgeReceive != 0 {
+		u.gather.discard()
+	}
 }
 
 // Drive sets the modem outputs in mask: those in on are switched on, the others off.

@@ -78,7 +78,7 @@ func (u *Use) Save() *Saved {
 
 // Resume makes a use go on with a saved one. Call it before Start.
 func (u *Use) Resume(from *Saved) error {
-	l, err := link.Restore(from.Session, u.config.Window, from.End, from.Born, consumerSink{u.to, u}, u.log)
+	l, err := link.Restore(from.Session, u.config.Window, from.End, from.Born, u.sink(), u.log)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
@@ -67,8 +68,11 @@ type Options struct {
 	// FailFast ends the use on a refusal before the first session: a person waits for the
 	// answer.
 	FailFast bool
-	// ReadOnly asks to read along.
+	// ReadOnly asks to read along. The use discards the application's bytes and settings.
 	ReadOnly bool
+	// Gather holds the device's bytes back until none came for this time, but at most 100 ms or
+	// 4 KiB. 0: they pass at once.
+	Gather time.Duration
 	// Since asks for the device's history of that time, for monitors, if the owner keeps one.
 	// 0: none. Only the first session has it.
 	Since time.Duration
@@ -95,6 +99,9 @@ type Use struct {
 	to     link.Sink
 	right  *Right     // to take the device from another consumer
 	zwave  *zwaveHost // nil: all bytes pass unchanged
+	gather *gatherer  // nil: bytes pass at once
+
+	listening atomic.Bool // see SetListening
 
 	closedLinks sync.WaitGroup // goroutines of closed links; joined by run
 
@@ -132,10 +139,16 @@ type Use struct {
 //	BytesLost(n uint64)           at most n bytes for the device were lost with a session
 //	StatusChanged()               the result of View may have changed
 func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *Use {
+	if o.ReadOnly {
+		o.Line = ""
+	}
 	u := &Use{Options: o, config: config, log: log, to: to, right: r, line: o.Line, displaced: !o.SetsLine, hold: config.Hold, done: make(chan struct{})}
 	u.changed = sync.NewCond(&u.mu)
 	if o.Assist == session.AssistBoth {
 		u.zwave = &zwaveHost{began: time.Now()}
+	}
+	if o.Gather > 0 {
+		u.gather = newGatherer(to, o.Gather)
 	}
 	u.renewLocked(newID())
 	return u
@@ -148,7 +161,7 @@ func newID() (id session.ID) {
 
 // renewLocked makes the link of the next session. mu is held.
 func (u *Use) renewLocked(id session.ID) {
-	u.link, u.open, u.target, u.openLine = link.New(id, u.config.Window, consumerSink{u.to, u}, u.log), false, Target{}, u.line
+	u.link, u.open, u.target, u.openLine = link.New(id, u.config.Window, u.sink(), u.log), false, Target{}, u.line
 	u.restate, u.lineUntil = u.line != "" && !u.displaced, 0
 	u.changed.Broadcast()
 }
@@ -177,6 +190,7 @@ func (u *Use) run(ctx context.Context) error {
 	changes, unwatch := u.config.Watch()
 	defer unwatch()
 	defer u.closedLinks.Wait()
+	defer u.stopGathering()
 	defer u.finished()
 	pause := backoff.Backoff{First: firstRedialPause, Most: link.MaxRedialPause, Least: minRedialPause}
 	since := time.Now() // since when there is no stream
@@ -265,6 +279,9 @@ func (u *Use) handleError(err error) error {
 	u.setFailure(err)
 	var closed *session.CloseError
 	switch {
+	case errors.As(err, &closed) && u.listening.Load() && u.HasSession():
+		u.endSession(session.CloseError{Code: closed.Code})
+		return ErrLocalClosed
 	case errors.As(err, &closed):
 		u.endSession(session.CloseError{Code: closed.Code})
 	case errors.Is(err, session.ErrProtocol):

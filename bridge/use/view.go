@@ -56,6 +56,9 @@ type Status struct {
 	Line      line.Settings // in force; zero: not known
 	Users     string        // other users of the device; empty: none
 	Assist    AssistState
+	// Clients is how many are connected to an attachment with busy "share". ClientsDropped is how
+	// many it has closed because they fell behind.
+	Clients, ClientsDropped int
 }
 
 // current returns the present session and its owner, or zero values.

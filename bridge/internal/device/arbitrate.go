@@ -85,6 +85,7 @@ func (d *Device) arbitrate(ctx context.Context, open session.Open, peer identity
 	if err := d.requestPort(ctx); err != nil {
 		return nil, false, err
 	}
+	leases = d.endListeners(leases, open, under.Busy)
 	writers, _ := split(leases)
 	first := d.firstOther(open.ID)
 	name := d.config.NameOf

@@ -43,6 +43,7 @@ type lease struct {
 	appClosed  atomic.Bool // its application has closed
 	dropped    atomic.Bool // its last KindModem had AtClose
 	othersWait atomic.Bool // its application has closed, and others wait for the device
+	listens    atomic.Bool // its application only waits for a last reply
 	toldModem  int         // modem lines as the consumer was last told, plus 1; guarded by Device.tellingModem
 }
 

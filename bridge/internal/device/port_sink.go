@@ -114,6 +114,8 @@ func (s *portSink) Apply(ctx context.Context, c session.Control) {
 		return
 	}
 	switch c.Kind {
+	case session.KindListens:
+		d.setListens(s.lease, c.Bits != 0)
 	case session.KindLine:
 		s.applyLine(ctx, c.Line)
 	case session.KindModem, session.KindBreak, session.KindReset:

@@ -22,6 +22,9 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 	}
 	for _, x := range answer.Attachments {
 		cells := []string{x.Device, x.Where, string(x.State), output.Since(time.Duration(x.Since)), output.Size(x.Sent), output.Size(x.Received)}
+		if x.ReadOnly {
+			cells[4] = "read-only"
+		}
 		if assisted {
 			cells = append(cells, cmp.Or(x.Assist, "-"))
 		}
@@ -31,6 +34,9 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 	for _, x := range answer.Attachments {
 		if x.Error != "" {
 			p.Note("%s: %s", x.Where, x.Error)
+		}
+		if x.Clients > 0 || x.ClientsDropped > 0 {
+			p.Note("%s: clients: %d connected, %d closed because they fell behind", x.Where, x.Clients, x.ClientsDropped)
 		}
 		switch x.Assist {
 		case use.AssistOff.String():

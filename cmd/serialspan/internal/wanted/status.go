@@ -36,7 +36,7 @@ func (s *Set) List() []client.Attachment {
 		if !ok {
 			a = w.failed()
 		}
-		a.Origin = w.origin
+		a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
 		all = append(all, a)
 	}
 	return all
@@ -47,7 +47,7 @@ func (s *Set) status(w *wanted) client.Attachment {
 	for _, status := range s.attacher.Statuses() {
 		if status.ID == w.id {
 			a := attachment(status)
-			a.Origin = w.origin
+			a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
 			return a
 		}
 	}
@@ -59,7 +59,7 @@ func attachment(s use.Status) client.Attachment {
 		ID: s.ID, Device: s.Device, Kind: client.Kind(s.Kind), Where: s.Where, State: client.AttachmentState(s.State.String()),
 		Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
 		Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost, RTT: float64(s.RoundTrip) / float64(time.Millisecond), Users: s.Users,
-		Assist: s.Assist.String(),
+		Assist: s.Assist.String(), Clients: s.Clients, ClientsDropped: s.ClientsDropped,
 	}
 	if !s.Line.IsZero() {
 		out.Line = s.Line.String()

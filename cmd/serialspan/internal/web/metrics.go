@@ -126,6 +126,8 @@ func (c collector) attachments(gauge gauges, count counters) {
 		count("attachment_resumed_total", "How often a session continued after a broken connection.", uint64(a.Resumed), labels...)
 		count("attachment_gaps_total", "How often bytes were lost.", uint64(a.Gaps), labels...)
 		count("attachment_lost_bytes_total", "Bytes that were lost, at most.", a.Lost, labels...)
+		gauge("attachment_clients", "Connected clients of an attachment with busy: share.", float64(a.Clients), labels...)
+		count("attachment_dropped_clients_total", "Clients that were closed because they fell behind.", uint64(a.ClientsDropped), labels...)
 	}
 }
 

@@ -1,0 +1,106 @@
+package attach
+
+import (
+	"context"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/use"
+)
+
+// A client that has closed its sending side gets the device's bytes until replySilence passes without
+// any, and for at most replyTime. TCP does not tell such a client from one that has left.
+const (
+	replySilence = time.Second
+	replyTime    = 5 * time.Second
+	replyPoll    = 20 * time.Millisecond
+)
+
+// seat is a client's access to the device: a use of its own, or a part in that of a group. Only the
+// client's goroutine calls its methods.
+type seat struct {
+	conn   *clientConn
+	use    *use.Use
+	member *member // nil: the use is the client's own
+}
+
+// takeSeat gives a client the device. Its bytes go to the Sink. ended is called when the device or
+// the agent ends the client; it must close the connection.
+func (t *attachment) takeSeat(ctx context.Context, conn *clientConn, to link.Sink, workers *sync.WaitGroup, ended func()) seat {
+	if conn.sharing == nil {
+		return seat{conn: conn, use: t.startUse(ctx, to, t.spec.Line.String(), workers, func(error) { ended() })}
+	}
+	m := conn.sharing.join(conn, to, ended)
+	return seat{conn: conn, use: m.group.use, member: m}
+}
+
+// inTurn calls send, which passes one write or one request of the client to the use.
+func (s seat) inTurn(send func() error) error {
+	if s.member == nil {
+		return send()
+	}
+	for ahead := s.conn.ahead(); ahead != nil; ahead = s.conn.ahead() {
+		<-ahead
+	}
+	s.member.group.sending.Lock()
+	defer s.member.group.sending.Unlock()
+	return send()
+}
+
+// caughtUp says that all that was read from the client is sent. Later clients then go on, unless
+// this one has closed: its remaining bytes go first.
+func (s seat) caughtUp() {
+	if c := s.conn; !c.hasPassed() && c.spoke.Load() && !c.hasClosed() {
+		c.pass()
+	}
+}
+
+// purge drops waiting bytes. A member of a group drops only those that wait for itself.
+func (s seat) purge(bits uint64) {
+	if s.member == nil {
+		s.use.Purge(bits)
+	} else {
+		s.member.purge(bits)
+	}
+}
+
+// leave returns when the client's bytes are delivered, and it has had time for the reply. readErr
+// is why its connection is not read any more.
+func (s seat) leave(readErr error) {
+	s.conn.pass()
+	listens := readErr == io.EOF && s.conn.spoke.Load()
+	switch {
+	case s.member != nil:
+		s.member.stopSending()
+		if listens {
+			s.awaitReply()
+		}
+		s.member.leave()
+	case listens:
+		s.use.FinishListening(s.use.HoldTime(), s.conn.next, s.awaitReply)
+	default:
+		s.use.Finish(s.use.HoldTime(), s.conn.next)
+	}
+}
+
+// awaitReply waits until the device is silent, the client is gone, or another client needs its place.
+func (s seat) awaitReply() {
+	tick := time.NewTicker(replyPoll)
+	defer tick.Stop()
+	l := s.use.Link()
+	written, _ := l.Offsets()
+	began, received := time.Now(), s.use.View().Received
+	for heard := began; time.Since(heard) < replySilence && time.Since(began) < replyTime && !s.conn.hurried.Load() && !s.conn.isGone(); {
+		select {
+		case <-tick.C:
+		case <-s.conn.next:
+			return
+		}
+		_, delivered := l.Offsets()
+		if now := s.use.View().Received; now != received || s.member != nil && delivered < written {
+			heard, received = time.Now(), now
+		}
+	}
+}

@@ -1,0 +1,148 @@
+package use
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// A gatherer hands its bytes over at the latest when they are this many, or this old.
+const (
+	gatherSize = 4096
+	gatherAge  = 100 * time.Millisecond
+)
+
+// gatherer is a Sink that collects bytes, and passes them on in one write after a silence. Its
+// methods accept a nil receiver where the use calls them.
+type gatherer struct {
+	link.Sink
+	silence time.Duration
+
+	mu     sync.Mutex // also held during each call of Sink, but for Apply
+	held   []byte
+	oldest time.Time // when the first held byte came
+	timer  *time.Timer
+	failed error // of a write by the timer
+}
+
+func newGatherer(to link.Sink, silence time.Duration) *gatherer {
+	g := &gatherer{Sink: to, silence: silence}
+	g.timer = time.AfterFunc(time.Hour, func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.flushLocked()
+	})
+	g.timer.Stop()
+	return g
+}
+
+func (g *gatherer) TryWrite(p []byte) (n int, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for n < len(p) && len(g.held) < gatherSize && g.failed == nil {
+		if n += g.holdLocked(p[n:]); len(g.held) == gatherSize {
+			g.flushLocked()
+		}
+	}
+	return n, g.failed
+}
+
+func (g *gatherer) Write(p []byte) (n int, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for err = g.failed; n < len(p) && err == nil; {
+		if n += g.holdLocked(p[n:]); len(g.held) == gatherSize {
+			var written int
+			written, err = g.Sink.Write(g.held)
+			g.releaseLocked(written)
+		}
+	}
+	return n, err
+}
+
+// holdLocked keeps the part of p that there is room for, and returns its length.
+func (g *gatherer) holdLocked(p []byte) int {
+	if len(g.held) == 0 {
+		g.oldest = time.Now()
+	}
+	n := min(len(p), gatherSize-len(g.held))
+	g.held = append(g.held, p[:n]...)
+	g.timer.Reset(min(g.silence, gatherAge-time.Since(g.oldest)))
+	return n
+}
+
+func (g *gatherer) releaseLocked(n int) { g.held = g.held[:copy(g.held, g.held[n:])] }
+
+// flushLocked passes on what the application has room for, and tries the rest later.
+func (g *gatherer) flushLocked() {
+	if len(g.held) == 0 || g.failed != nil {
+		return
+	}
+	n, err := g.Sink.TryWrite(g.held)
+	g.releaseLocked(n)
+	if g.failed = err; len(g.held) > 0 {
+		g.timer.Reset(gatherAge)
+	}
+}
+
+// Apply passes a control on at once. Only a gap waits for the bytes before it.
+func (g *gatherer) Apply(ctx context.Context, c session.Control) {
+	if c.Kind == session.KindGap {
+		g.mu.Lock()
+		g.flushLocked()
+		g.mu.Unlock()
+	}
+	g.Sink.Apply(ctx, c)
+}
+
+// ControlArrived implements link.ArrivalObserver for a Sink that does.
+func (g *gatherer) ControlArrived(c session.Control) {
+	if to, ok := g.Sink.(link.ArrivalObserver); ok {
+		to.ControlArrived(c)
+	}
+}
+
+// discard drops the held bytes.
+func (g *gatherer) discard() {
+	if g == nil {
+		return
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.held = g.held[:0]
+}
+
+// stop passes the held bytes on, and returns how many the application had no room for.
+func (g *gatherer) stop() (lost int) {
+	if g == nil {
+		return 0
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.flushLocked()
+	g.timer.Stop()
+	lost, g.held = len(g.held), nil
+	return lost
+}
+
+// sink returns the Sink for the use's links.
+func (u *Use) sink() consumerSink {
+	if u.gather != nil {
+		return consumerSink{u.gather, u}
+	}
+	return consumerSink{u.to, u}
+}
+
+// stopGathering ends the gatherer. The owner counts its bytes as delivered, so the next process
+// cannot get them again.
+func (u *Use) stopGathering() {
+	lost := u.gather.stop()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if lost > 0 && u.suspended {
+		u.totals.Add(Totals{Gaps: 1, Lost: uint64(lost)})
+	}
+}
