@@ -1,0 +1,258 @@
+package rfc2217
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// Client is the client side of one connection. Make it with NewClient, and write what Output
+// returns after each call of another method. It is not safe for concurrent use.
+//
+// The client asks for BINARY, and passes CR and NUL unchanged whatever the answer is: some
+// gateways refuse every option but COM-PORT and are transparent all the same.
+type Client struct {
+	options options
+	mode    mode
+	verb    byte // of modeOption
+
+	value    [maxValue]byte
+	valueLen int // above maxValue: the value is too long
+
+	out []byte // that Output has not returned yet
+
+	line      line.Settings // as asked for, corrected by the server's answers
+	awaited   uint8         // bit n: command n of the last SetLine has no answer yet
+	inputs    line.ModemLines
+	outputs   [2]output // DTR, RTS
+	suspended bool
+}
+
+// output is the state of DTR or RTS. Both are taken to be on at first, as after an open on Linux.
+type output struct {
+	wantedOff, off bool
+	awaited        int // commands without an answer
+}
+
+// outputControls has the line and the values of SET-CONTROL for each of Client.outputs.
+var outputControls = [2]struct {
+	line    line.ModemLines
+	on, off control
+}{{line.DTR, controlDTROn, controlDTROff}, {line.RTS, controlRTSOn, controlRTSOff}}
+
+// NewClient returns the Client for a new connection. Output has its first bytes.
+func NewClient() *Client {
+	return &Client{
+		options: options{
+			ofBinary:  {optionBinary, asked, asked},
+			ofEcho:    {optionEcho, refused, off},
+			ofSGA:     {optionSGA, asked, asked},
+			ofComPort: {optionComPort, asked, off},
+		},
+		out: []byte{
+			iac, will, optionComPort, iac, will, optionBinary, iac, do, optionBinary, iac, will, optionSGA, iac, do, optionSGA,
+		},
+	}
+}
+
+// ComPort reports whether the server has answered the offer of COM-PORT, and whether it agrees.
+func (c *Client) ComPort() (answered, agreed bool) {
+	o := c.options[ofComPort]
+	agreed = o.us == on || o.them == on
+	return agreed || o.us != asked, agreed
+}
+
+// Decode appends the data in p, which came from the server, to dst: at most one byte for each.
+// Afterwards Output has the answers, at most 3 bytes for each byte of p.
+func (c *Client) Decode(dst, p []byte) []byte {
+	for len(p) > 0 {
+		if c.mode == modeData {
+			data, rest, found := bytes.Cut(p, []byte{iac})
+			if dst, p = append(dst, data...), rest; found {
+				c.mode = modeCommand
+			}
+			continue
+		}
+		if c.mode == modeCommand && p[0] == iac {
+			dst = append(dst, iac)
+		}
+		c.decode(p[0])
+		p = p[1:]
+	}
+	return dst
+}
+
+// decode decodes a byte after IAC, or within a command.
+func (c *Client) decode(b byte) {
+	switch {
+	case c.mode == modeOption:
+		c.mode = modeData
+		if answer := c.options.negotiate(c.verb, b); answer != 0 {
+			c.out = append(c.out, iac, answer, b)
+		}
+	case c.mode == modeValue && b == iac:
+		c.mode = modeValueIAC
+	case c.mode == modeValue, c.mode == modeValueIAC && b == iac:
+		c.mode = modeValue
+		if c.valueLen < maxValue {
+			c.value[c.valueLen] = b
+		}
+		c.valueLen = min(c.valueLen+1, maxValue+1)
+	case c.mode == modeValueIAC && b == se:
+		c.mode = modeData
+		if c.valueLen >= 2 && c.valueLen <= maxValue && c.value[0] == optionComPort {
+			c.take(command(c.value[1]%fromServer), c.value[2:c.valueLen]) // some servers do not add 100
+		}
+	case b == sb:
+		c.mode, c.valueLen = modeValue, 0
+	case will <= b && b <= dont:
+		c.mode, c.verb = modeOption, b
+	default:
+		c.mode = modeData
+	}
+}
+
+// take handles an answer or a notification of the server.
+func (c *Client) take(what command, value []byte) {
+	if what == commandSuspend || what == commandResume {
+		c.suspended = what == commandSuspend
+	}
+	if len(value) == 0 {
+		return
+	}
+	now, first := c.line, value[0]
+	switch what {
+	case commandBaud:
+		if now.Baud = ciscoBaud(first); len(value) >= 4 {
+			now.Baud = binary.BigEndian.Uint32(value)
+		}
+	case commandDataSize:
+		setDataSize(&now, first)
+	case commandParity:
+		choose(parities[:], first, &now.Parity)
+	case commandStopSize:
+		choose(stopSizes[:], first, &now.StopBits)
+	case commandControl:
+		if !choose(flows[:], control(first), &now.Flow) {
+			c.takeOutput(control(first))
+			return
+		}
+	case commandModemState:
+		c.inputs = 0
+		for _, input := range [...]line.ModemLines{line.CTS, line.DSR, line.RI, line.DCD} {
+			if ModemState(first)&modemState(input) != 0 {
+				c.inputs |= input
+			}
+		}
+		return
+	default:
+		return
+	}
+	if now.Check() == nil {
+		c.line = now
+		c.awaited &^= 1 << what
+	}
+}
+
+// takeOutput handles an answer about DTR or RTS. Only the answer to the last command counts.
+func (c *Client) takeOutput(value control) {
+	for i, controls := range outputControls {
+		if o := &c.outputs[i]; value == controls.on || value == controls.off {
+			if o.awaited = max(o.awaited-1, 0); o.awaited == 0 {
+				o.off = value == controls.off
+			}
+		}
+	}
+}
+
+// Send encodes data for the device: at most 2 bytes for each. The caller must not send data while
+// Suspended.
+func (c *Client) Send(p []byte) {
+	for {
+		n := bytes.IndexByte(p, iac)
+		if n < 0 {
+			c.out = append(c.out, p...)
+			return
+		}
+		c.out, p = append(append(c.out, p[:n+1]...), iac), p[n+1:]
+	}
+}
+
+func (c *Client) command(what command, value ...byte) {
+	c.out = append(c.out, iac, sb, optionComPort, byte(what))
+	c.Send(value)
+	c.out = append(c.out, iac, se)
+}
+
+// SetLine asks for line settings, which must pass their Check.
+func (c *Client) SetLine(s line.Settings) {
+	c.line, c.awaited = s, 1<<commandBaud|1<<commandDataSize|1<<commandParity|1<<commandStopSize
+	if s.Flow != line.FlowNone { // a server without flow control may not answer
+		c.awaited |= 1 << commandControl
+	}
+	c.command(commandBaud, binary.BigEndian.AppendUint32(nil, s.Baud)...)
+	c.command(commandDataSize, s.DataBits)
+	c.command(commandParity, parities[s.Parity])
+	c.command(commandStopSize, stopSizes[s.StopBits])
+	c.command(commandControl, byte(flows[s.Flow]))
+}
+
+// Line returns the line settings of the last SetLine, corrected by the server's answers. confirmed
+// is false while an answer is missing.
+func (c *Client) Line() (s line.Settings, confirmed bool) { return c.line, c.awaited == 0 }
+
+// SetOutputs asks for the outputs in the mask to get their state in on.
+func (c *Client) SetOutputs(mask, on line.ModemLines) {
+	for i, controls := range outputControls {
+		if !mask.Has(controls.line) {
+			continue
+		}
+		value, isOff := controls.on, !on.Has(controls.line)
+		if isOff {
+			value = controls.off
+		}
+		c.outputs[i] = output{wantedOff: isOff, off: isOff, awaited: min(c.outputs[i].awaited+1, 1<<16)}
+		c.command(commandControl, byte(value))
+	}
+}
+
+// WatchInputs asks the server to notify all changes of the modem inputs.
+func (c *Client) WatchInputs() { c.command(commandModemMask, 0xff) }
+
+// Modem returns the modem lines that are on, and the outputs that the server has in another state
+// than SetOutputs asked for.
+func (c *Client) Modem() (on, refused line.ModemLines) {
+	on = c.inputs
+	for i, o := range c.outputs {
+		if !o.off {
+			on |= outputControls[i].line
+		}
+		if o.off != o.wantedOff {
+			refused |= outputControls[i].line
+		}
+	}
+	return on, refused
+}
+
+// SetBreak begins (on) or ends (off) a break.
+func (c *Client) SetBreak(to line.Drive) {
+	value := controlBreakOff
+	if to == line.DriveOn {
+		value = controlBreakOn
+	}
+	c.command(commandControl, byte(value))
+}
+
+// Purge asks the server to empty its buffers.
+func (c *Client) Purge(p Purge) { c.command(commandPurge, byte(p)) }
+
+// Suspended reports whether the server wants no data at the moment.
+func (c *Client) Suspended() bool { return c.suspended }
+
+// Output appends the bytes for the server to dst.
+func (c *Client) Output(dst []byte) []byte {
+	dst = append(dst, c.out...)
+	c.out = c.out[:0]
+	return dst
+}
