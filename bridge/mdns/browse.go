@@ -1,0 +1,189 @@
+package mdns
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/net/dns/dnsmessage"
+	"golang.org/x/net/ipv4"
+)
+
+const (
+	// askRounds times askRound is how long answers are collected. Each round asks for what is still
+	// missing, and repeats a question that Wi-Fi may have lost.
+	askRounds = 3
+	askRound  = 200 * time.Millisecond
+	// maxHeard bounds the names of each kind that are kept from answers.
+	maxHeard = 256
+)
+
+// Browse returns the services of these types that answer on the networks of this machine, sorted by
+// type and name. Their Address is the IPv4 address of their host. It takes 0.6 s.
+func Browse(ctx context.Context, types ...string) ([]Service, error) {
+	h := newHeard()
+	err := ask(ctx, h, func() []question { return h.missing(types) })
+	return h.services(types), err
+}
+
+// Lookup returns the IPv4 address of a host such as "zigbee.local". It takes at most 0.6 s.
+func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
+	h, name := newHeard(), strings.ToLower(strings.TrimSuffix(host, "."))+"."
+	_ = ask(ctx, h, func() []question { // after an error nothing is found
+		if ip, ok = h.hosts[name]; ok {
+			return nil
+		}
+		return []question{{name, dnsmessage.TypeA}}
+	})
+	return ip, ok
+}
+
+// ask sends one-shot queries (RFC 6762, section 5.1) on each link, and adds the answers to h. It ends
+// early when missing returns no question.
+func ask(ctx context.Context, h *heard, missing func() []question) error {
+	interfaces, err := net.Interfaces()
+	if err != nil {
+		return fmt.Errorf("look for links: %w", err)
+	}
+	var links []link
+	for _, i := range interfaces {
+		if l, ok := linkOf(i); ok && !l.isTunnel {
+			links = append(links, l)
+		}
+	}
+	if len(links) == 0 {
+		return nil
+	}
+	socket, err := net.ListenUDP("udp4", nil)
+	if err != nil {
+		return fmt.Errorf("open socket for mDNS: %w", err)
+	}
+	defer func() { _ = socket.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
+	conn, buf := ipv4.NewPacketConn(socket), make([]byte, 9000)
+	for round := 0; round < askRounds && ctx.Err() == nil; round++ {
+		for _, q := range missing() {
+			for _, l := range links { // a link that takes no packet has no answers
+				_, _ = conn.WriteTo(q.pack(), &ipv4.ControlMessage{IfIndex: l.index}, &net.UDPAddr{IP: group.AsSlice(), Port: port})
+			}
+		}
+		_ = socket.SetReadDeadline(time.Now().Add(askRound))
+		for {
+			if len(missing()) == 0 {
+				return nil
+			}
+			n, from, err := socket.ReadFromUDPAddrPort(buf)
+			if err != nil {
+				break
+			}
+			if from.Port() == port && isOnLink(links, from.Addr().Unmap()) { // RFC 6762, sections 6 and 11
+				h.add(buf[:n])
+			}
+		}
+	}
+	return nil
+}
+
+func isOnLink(links []link, ip netip.Addr) bool {
+	return slices.ContainsFunc(links, func(l link) bool {
+		return slices.ContainsFunc(l.prefixes, func(p netip.Prefix) bool { return p.Contains(ip) })
+	})
+}
+
+// pack returns a query with this one question: small responders read no more. It returns nil for an
+// invalid name.
+func (q question) pack() []byte {
+	name, err := dnsmessage.NewName(q.name)
+	if err != nil {
+		return nil
+	}
+	message, _ := (&dnsmessage.Message{Questions: []dnsmessage.Question{{Name: name, Type: q.kind, Class: dnsmessage.ClassINET}}}).Pack()
+	return message
+}
+
+// heard has the records of answers. Its keys are full names in lower case.
+type heard struct {
+	instances map[string]string // the name as it was written
+	places    map[string]dnsmessage.SRVResource
+	texts     map[string][]string
+	hosts     map[string]netip.Addr
+}
+
+func newHeard() *heard {
+	return &heard{map[string]string{}, map[string]dnsmessage.SRVResource{}, map[string][]string{}, map[string]netip.Addr{}}
+}
+
+// add takes the records of an answer, up to the first that is damaged.
+func (h *heard) add(message []byte) {
+	var p dnsmessage.Parser
+	if header, err := p.Start(message); err != nil || !header.Response || p.SkipAllQuestions() != nil {
+		return
+	}
+	for _, next := range []func() (dnsmessage.Resource, error){p.Answer, p.Authority, p.Additional} {
+		for r, err := next(); err == nil; r, err = next() {
+			if r.Header.TTL == 0 {
+				continue // a service that has gone
+			}
+			switch body := r.Body.(type) {
+			case *dnsmessage.PTRResource:
+				keep(h.instances, body.PTR, body.PTR.String())
+			case *dnsmessage.SRVResource:
+				keep(h.places, r.Header.Name, *body)
+			case *dnsmessage.TXTResource:
+				keep(h.texts, r.Header.Name, body.TXT)
+			case *dnsmessage.AResource:
+				keep(h.hosts, r.Header.Name, netip.AddrFrom4(body.A))
+			}
+		}
+	}
+}
+
+// keep keeps the first record of a name.
+func keep[V any](in map[string]V, name dnsmessage.Name, value V) {
+	key := strings.ToLower(name.String())
+	if _, known := in[key]; !known && len(in) < maxHeard {
+		in[key] = value
+	}
+}
+
+// instancesOf returns the keys of the instances of a type, sorted.
+func (h *heard) instancesOf(kind string) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(h.instances)), func(key string) bool { return !strings.HasSuffix(key, "."+kind+"."+domain) })
+}
+
+// missing returns the questions for the instances of the types, and for their records that no answer
+// has had yet.
+func (h *heard) missing(types []string) (all []question) {
+	for _, kind := range types {
+		all = append(all, question{kind + "." + domain, dnsmessage.TypePTR})
+		for _, key := range h.instancesOf(kind) {
+			if place, ok := h.places[key]; !ok {
+				all = append(all, question{h.instances[key], dnsmessage.TypeSRV}, question{h.instances[key], dnsmessage.TypeTXT})
+			} else if host := place.Target.String(); !h.hosts[strings.ToLower(host)].IsValid() {
+				all = append(all, question{host, dnsmessage.TypeA})
+			}
+		}
+	}
+	return all
+}
+
+// services returns the instances of the types whose port and address are known.
+func (h *heard) services(types []string) (all []Service) {
+	for _, kind := range slices.SortedFunc(slices.Values(types), cmp.Compare) {
+		for _, key := range h.instancesOf(kind) {
+			place := h.places[key]
+			host := strings.ToLower(place.Target.String())
+			if ip := h.hosts[host]; ip.IsValid() && place.Port != 0 {
+				name, _, _ := strings.Cut(h.instances[key], ".")
+				all = append(all, Service{Type: kind, Name: name, Host: strings.TrimSuffix(host, "."+domain), Port: place.Port, Text: h.texts[key], Address: ip})
+			}
+		}
+	}
+	return all
+}
