@@ -174,7 +174,9 @@ var (
 func (c *Config) checkRule(p *places, i int) {
 	rule := c.Devices.Rules[i]
 	key := fmt.Sprintf("devices.rules[%d]", i)
-	if rule.Match == (profile.Match{}) {
+	if rule.Connect != "" {
+		checkConnect(p, key, rule, c.Devices.Rules[:i])
+	} else if rule.Match == (profile.Match{}) {
 		p.report(key+".match", "matches nothing; write at least one of vid, pid, product, manufacturer, interface, driver, serial, port, path")
 	} else if j := slices.IndexFunc(c.Devices.Rules[:i], func(r Rule) bool { return r.Match == rule.Match }); j >= 0 {
 		p.report(key+".match", "the same as in devices.rules[%d], which is tried first; remove one", j)
@@ -193,7 +195,9 @@ func (c *Config) checkRule(p *places, i int) {
 			p.report(key+".match."+field.key, "%q: write %s", field.value, field.want)
 		}
 	}
-	if path := rule.Match.Path; path != "" && !filepath.IsAbs(path) {
+	if path := rule.Match.Path; profile.IsGateway(path) {
+		p.report(key+".match.path", "%q is a gateway; write connect: %[1]q instead of match", path)
+	} else if path != "" && !filepath.IsAbs(path) {
 		p.report(key+".match.path", "%q must be an absolute path such as /dev/ttyS1", path)
 	}
 	if rule.Name != "" {
@@ -207,6 +211,9 @@ func (c *Config) checkRule(p *places, i int) {
 		if _, err := line.Parse(rule.Line); err != nil {
 			p.report(key+".line", "%v", err)
 		}
+	}
+	if rule.CloseUnused && rule.History > 0 {
+		p.report(key+".close_unused", "history keeps the port open; remove one of them")
 	}
 	checkName(p, key+".kind", rule.Kind)
 	checkName(p, key+".profile", rule.Profile)

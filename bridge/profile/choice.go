@@ -31,6 +31,9 @@ func (o Choice) Over(r Rule) Rule {
 // Rule returns the same choice as an item of devices.rules, in one line of YAML.
 func (o Choice) Rule() string {
 	fields := []string{"match: " + o.Match.YAML()}
+	if IsGateway(o.Match.Path) {
+		fields[0] = "connect: " + strconv.Quote(o.Match.Path)
+	}
 	for _, f := range []struct{ key, value string }{{"name", o.Name}, {"kind", o.Kind}} {
 		if f.value != "" {
 			fields = append(fields, f.key+": "+strconv.Quote(f.value))

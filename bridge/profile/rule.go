@@ -24,6 +24,7 @@ const (
 // Rule says how the devices that it matches are published. If several rules match a device, the
 // first counts.
 type Rule struct {
+	// Match with the address of a Gateway as its Path publishes that gateway.
 	Match Match
 	// Name is a template over .Node and .Kind; empty: "{{.Node}}-{{.Kind}}".
 	Name string
@@ -44,6 +45,8 @@ type Rule struct {
 	MaxStale time.Duration
 	// History is how many bytes of the history are kept in memory; 0: there is no history.
 	History int
+	// CloseUnused closes the port when its last consumer leaves. Default: it stays open.
+	CloseUnused bool
 	// Allow lists the nodes that may open the device; empty: all members.
 	Allow []identity.NodeID
 	// AllowRead lists more nodes, which may only read.
@@ -63,6 +66,12 @@ const ProfileNone = "none"
 func (r Rule) Check() error {
 	if r.Match == (Match{}) {
 		return fmt.Errorf("check rule: match has no field; give at least one of vid, pid, serial, interface, port, path")
+	}
+	if err := r.CheckGateway(); err != nil {
+		return fmt.Errorf("check rule: %w", err)
+	}
+	if r.CloseUnused && r.History > 0 {
+		return fmt.Errorf("check rule: history keeps the port open, and close_unused closes it; remove one of them")
 	}
 	if !r.Line.IsZero() {
 		if err := r.Line.Check(); err != nil {

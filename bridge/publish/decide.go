@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // decide adds a choice for a port, and returns the port. what is as for portNamed. Settings
@@ -21,6 +23,9 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 	}
 	c, err := v.portNamed(what, !choice.Unpublished)
 	if err != nil {
+		return c, err
+	}
+	if err := checkGatewayChoice(c, choice); err != nil {
 		return c, err
 	}
 	choice.Match = profile.MatchOf(c, v.byPort(c))
@@ -47,6 +52,9 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 // portNamed returns the port that a person means: what is a path, the name of a tty, or the
 // name of a device. To publish, it may also be a tty that discovery does not list.
 func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, err error) {
+	if profile.IsGateway(what) {
+		return v.gatewayNamed(what, publish)
+	}
 	verb := "unpublish"
 	if publish {
 		verb = "publish"
@@ -75,6 +83,9 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 			return c, client.Errorf(client.Invalid, "\"serialspan ports\" lists the ports of this machine", "publish: %v", err)
 		}
 		return profile.Candidate{Path: path}, nil
+	}
+	if _, _, err := net.SplitHostPort(what); c.Path == "" && err == nil && !strings.Contains(what, "/") {
+		return c, client.Errorf(client.NotFound, "for a gateway write tcp:// or rfc2217:// before its address", "%s %q: this machine has no such serial port", verb, what)
 	}
 	if c.Path == "" {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists them", "%s %q: this machine has no such serial port", verb, what)
@@ -113,6 +124,9 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 func (v *inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
+		if old.isHere() && profile.IsGateway(old.Path) {
+			return nil, client.Errorf(client.Exists, "choose another name, or first run: serialspan unpublish "+naming.ShellWord(name), "publish %s as %q: %s has this name", c.Path, name, old.Path)
+		}
 		if old.isHere() {
 			return nil, client.Errorf(client.Exists, "choose another name, or first give that device another name", "publish %s as %q: %s has this name", c.Path, name, old.Path)
 		}

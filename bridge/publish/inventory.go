@@ -56,6 +56,12 @@ type stick struct {
 
 func (s *stick) isHere() bool { return s.left.IsZero() }
 
+// isAliasOf reports whether s was known only by a path that now leads to one of the ports that are
+// plugged in. One tty is one device.
+func (s *stick) isAliasOf(here []profile.Candidate) bool {
+	return !s.isHere() && key(s.Candidate) == "path:"+s.Path && slices.ContainsFunc(here, profile.Match{Path: s.Path}.Matches)
+}
+
 // Named is a stick that has a name on this machine, as it is saved for the next start.
 type Named struct {
 	Name              string `json:"name"`
@@ -134,7 +140,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	})
 	v.paths = v.paths[:0]
 	for _, path := range v.rulePaths() {
-		if !v.config.Ports.Exists(path) {
+		if !v.exists(path) {
 			continue
 		}
 		v.paths = append(v.paths, path)
@@ -155,7 +161,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 			c.Path = s.RulePath // not its tty, which another stick may have now
 		}
 		w, by := v.choose(c)
-		if s.isPublished = by != ""; s.isPublished && !v.withholds(s) {
+		if s.isPublished = by != "" && !s.isAliasOf(candidates); s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
 		if s.isHere() {
@@ -349,6 +355,6 @@ func (v *inventory) dropConfigured() {
 // pathsChanged reports whether one of rulePaths has appeared or vanished since the last wanted.
 func (v *inventory) pathsChanged() bool {
 	return slices.ContainsFunc(v.rulePaths(), func(path string) bool {
-		return v.config.Ports.Exists(path) != slices.Contains(v.paths, path)
+		return v.exists(path) != slices.Contains(v.paths, path)
 	})
 }

@@ -48,10 +48,13 @@ func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 		seen = d.View()
 	}
 	switch {
+	case d != nil && d.GatewayProblem() != "":
+		one.Why = d.GatewayProblem()
 	case !seen.User.IsZero():
 		one.User = p.config.NameOf(seen.User)
 	case seen.State == registry.StateFault, seen.State == registry.StateAway:
 		one.Why = seen.Detail
+	case profile.IsGateway(one.Path):
 	case one.Skip == "" && (d == nil || seen.State == registry.StateInUse):
 		inspectPort(one, p.config.Ports.Look)
 	}
@@ -90,9 +93,12 @@ func sortPorts(all []client.SerialPort) {
 }
 
 // Publish publishes a port with the settings of the choice, whose Match is ignored. port is
-// its path, the name of its tty, or the name of its device. Publish returns when the port
-// is published.
+// its path, the name of its tty, the name of its device, or the address of a gateway. Publish
+// returns when the port is published, and a gateway has been dialled.
 func (p *Publisher) Publish(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
+	if err := p.refuseLoop(ctx, port); err != nil {
+		return client.SerialPort{}, err
+	}
 	return p.decide(ctx, port, choice)
 }
 
@@ -115,6 +121,7 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 	if err != nil {
 		return client.SerialPort{}, err
 	}
+	p.awaitDial(ctx, c)
 	here, away := p.ports()
 	for _, one := range append(here, away...) {
 		if one.Candidate == c {
@@ -196,7 +203,7 @@ func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
 	if why, next = whyNever(c); why != "" {
 		return "", why, next
 	}
-	next = "serialspan publish " + naming.ShellWord(filepath.Base(c.Path))
+	next = "serialspan publish " + naming.ShellWord(c.ShortPath())
 	if at := v.choiceOf(c); at >= 0 && v.policy.Choices[at].Unpublished {
 		return client.ByCommand, "it was removed by \"serialspan unpublish\"", next
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -45,6 +46,7 @@ func (p *Publisher) Problems() []string {
 	}
 	all = append(all, p.inventory.unnamed...)
 	all = append(all, p.inventory.notInDevProblems()...)
+	all = append(all, p.gatewayProblemsLocked()...)
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if text := p.devices[name].HUPCLProblem(); text != "" {
 			all = append(all, "device "+name+": "+text)
@@ -81,7 +83,7 @@ func isNamedBy(by string) bool { return by != "" && by != client.ByProfile && by
 // the device: a stick that was never used, or one of many on a bench with "publish: all".
 func (v *inventory) whyAway(name, detail string, lasts time.Duration) string {
 	for _, s := range v.sticks {
-		if s.Name != name {
+		if s.Name != name || s.isHere() && profile.IsGateway(s.Path) { // gatewayProblemsLocked has it
 			continue
 		}
 		if s.isHere() {

@@ -24,6 +24,9 @@ type Config struct {
 	Policy profile.Policy
 	// Ports are this machine's ttys.
 	Ports Ports
+	// OwnAddresses returns where this node listens, each as [IP]:PORT or as a path. These are
+	// refused as gateways. Default: none.
+	OwnAddresses func() []string
 	// PollInterval is how often Discover is called even if Watch reports nothing.
 	// Default: 30 s, or 1 s while Watch does not work.
 	PollInterval time.Duration
@@ -61,7 +64,10 @@ func (c Config) withDefaults() Config {
 	if c.NodeName == "" {
 		c.NodeName = "node"
 	}
-	c.Ports = c.Ports.withDefaults(c.Logger)
+	if c.OwnAddresses == nil {
+		c.OwnAddresses = func() []string { return nil }
+	}
+	c.Ports = c.Ports.withDefaults(c.Logger, c.OwnAddresses)
 	if c.OnNames == nil {
 		c.OnNames = func([]Named) {}
 	}
@@ -119,7 +125,7 @@ func New(config Config) *Publisher {
 		savedChoices: config.Policy.Choices,
 	}
 	p.deviceConfig = device.Config{
-		Open: config.Ports.Open, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
+		Open: config.Ports.Open, Dial: config.Ports.Dial, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
 		Changed: func() { signal(p.viewsChanged) },
 		Lost:    func() { signal(p.rescan) },
 	}
@@ -295,7 +301,7 @@ func (p *Publisher) nameDue() time.Time {
 func (p *Publisher) rulePaths() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.inventory.rulePaths()
+	return slices.DeleteFunc(p.inventory.rulePaths(), profile.IsGateway)
 }
 
 func (p *Publisher) pathsChanged() bool {

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -20,12 +21,20 @@ var (
 
 // Replug has the effect of pulling out one of this node's devices and plugging it in again.
 // switched reports whether its power was switched off. Sessions on it are held meanwhile.
-// Replug blocks for some seconds. Errors may wrap session.CodeNotFound, ErrNotUSB or
-// ErrStickInUse.
+// A gateway is dialled again instead, which counts as switched.
+// Replug blocks for some seconds. Errors may wrap session.CodeNotFound, session.CodeGone,
+// ErrNotUSB or ErrStickInUse.
 func (p *Publisher) Replug(name string) (switched bool, err error) {
 	d := p.device(name)
 	if d == nil {
 		return false, fmt.Errorf("replug device %q: %w", name, session.CodeNotFound)
+	}
+	if d.IsGateway() {
+		if err := d.Redial(context.Background()); err != nil {
+			return false, fmt.Errorf("replug device %q: %w", name, err)
+		}
+		p.log.Info("gateway dialled again", "device", name)
+		return true, nil
 	}
 	stick := d.View().Hardware
 	if stick.VID == "" || stick.Port == "" {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -40,6 +41,8 @@ type Config struct {
 	// Open opens a port. An error that wraps port.ErrBusy says that another
 	// program has it.
 	Open func(PortSpec) (slot.Port, error)
+	// Dial connects to a gateway.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Look checks without opening the port at a path whether it could be opened. The
 	// error says why not.
 	Look func(path string) error
@@ -85,6 +88,8 @@ type Device struct {
 
 	fromPort, toPort atomic.Uint64 // see Totals
 	history          history
+	dialling         dialling
+	usage            usage
 
 	mu              sync.Mutex
 	want            Want
@@ -118,7 +123,8 @@ func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
 	d := &Device{
 		config: config, log: config.Logger.With("device", w.Name), name: w.Name, cancel: cancel,
 		recheck: make(chan struct{}, 1), gate: make(chan struct{}, 1), reading: make(chan struct{}, 1), signalling: make(chan struct{}, 1), outputsChanged: make(chan struct{}, 1),
-		slot: slot.New(), want: w, changed: make(chan struct{}),
+		usage: usage{changed: make(chan struct{}, 1)},
+		slot:  slot.New(), want: w, changed: make(chan struct{}),
 		capabilities: capabilities(w.Candidate.Hardware.VID != "" || w.Candidate.Driver != "", w.Profile), // a guess until the first open: USB ttys and UARTs have modem lines
 	}
 	d.users.Store(new([]*lease))
@@ -138,6 +144,7 @@ func (d *Device) Update(w Want, eventful bool) {
 	defer d.mu.Unlock()
 	old := d.want
 	d.want = w
+	wake(d.usage.changed)
 	if old.Rule.Line != w.Rule.Line {
 		d.followRuleLocked()
 	}
@@ -177,8 +184,8 @@ func (d *Device) Run(ctx context.Context) {
 		case !openable:
 		case asked:
 			began := time.Now()
-			wasOpen, err := d.openAndServe(ctx, hold)
-			if ctx.Err() != nil {
+			wasOpen, err := d.serve(ctx, hold)
+			if ctx.Err() != nil || errors.Is(err, errUnused) {
 				continue
 			}
 			if time.Since(began) > reopenMost {
@@ -227,7 +234,7 @@ func (d *Device) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bo
 	wanted := d.want.port()
 	spec := d.override.over(wanted)
 	d.mu.Unlock()
-	port, err := d.config.Open(spec)
+	port, err := d.open(ctx, spec)
 	if err != nil {
 		return false, err
 	}
@@ -243,7 +250,7 @@ func (d *Device) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bo
 	if m, ok := port.(modemWatcher); ok {
 		d.workers.Go(func() { d.watchModem(inner, m) })
 	}
-	<-inner.Done()
+	d.awaitRelease(inner, port)
 	if ctx.Err() != nil {
 		d.end(nil, closing(ctx)) // while the sessions still have the port
 	}

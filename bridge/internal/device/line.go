@@ -97,6 +97,7 @@ func (d *Device) keepLine(s line.Settings) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.override.line = s
+	d.noteRawLineLocked(s)
 }
 
 // catchUpLineLocked applies line settings that a session has set while the port was being opened

@@ -6,14 +6,15 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
 // A port is opened when somebody first asks for the device, and then stays open. The
 // agent does not open ports at its start: it would take them from programs of its own
 // machine, and each open moves DTR and RTS, which resets many boards. Until the first
-// open the port is only inspected from outside. A rule with a history is the
-// exception: its port is opened at once.
+// open the port is only inspected from outside. A gateway, and a port whose
+// rule has a history, are opened at once.
 
 // inspectAgain is how often a port is inspected while another program has it. If only an
 // open shows the other program, as when that runs in another container, opens are also
@@ -23,6 +24,10 @@ const inspectAgain = 10 * time.Second
 // requestPort makes Run open the port, unless it is open, and waits for the result. If there
 // is no port, the error is a *session.CloseError that says why.
 func (d *Device) requestPort(ctx context.Context) error {
+	return d.requestPortWithin(ctx, waitPatience)
+}
+
+func (d *Device) requestPortWithin(ctx context.Context, limit time.Duration) error {
 	outcome := make(chan error, 1)
 	d.mu.Lock()
 	if d.release != nil || !d.want.Openable() || d.closeReason.Code != 0 || time.Now().Before(d.noOpenBefore) {
@@ -33,13 +38,13 @@ func (d *Device) requestPort(ctx context.Context) error {
 	d.requests = append(d.requests, outcome)
 	d.mu.Unlock()
 	wake(d.recheck)
-	patience := time.NewTimer(waitPatience)
+	patience := time.NewTimer(limit)
 	defer patience.Stop()
 	select {
 	case err := <-outcome:
 		return err
 	case <-patience.C:
-		return &session.CloseError{Code: session.CodeGone, Text: "being opened"}
+		return &session.CloseError{Code: session.CodeGone, Text: d.whyGone()}
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -76,6 +81,7 @@ func (d *Device) wantsOpen() (asked, openable bool) {
 	}
 	// A history also has what the device sends while nobody uses it.
 	keeps := d.want.Rule.History > 0 && !time.Now().Before(d.noOpenBefore)
+	keeps = keeps || d.want.isGateway() && !d.want.Rule.CloseUnused
 	return d.isRequested || keeps, d.want.Openable()
 }
 
@@ -87,7 +93,10 @@ func (d *Device) inspect() error {
 	if spared {
 		return port.ErrBusy
 	}
-	err := d.config.Look(path)
+	var err error
+	if !profile.IsGateway(path) {
+		err = d.config.Look(path)
+	}
 	d.mu.Lock()
 	changed := d.setFaultLocked(err)
 	d.mu.Unlock()

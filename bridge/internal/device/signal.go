@@ -173,6 +173,7 @@ func drive(c session.Control, output line.ModemLines) line.Drive {
 func (d *Device) signal(ctx context.Context, steps []profile.Step, by *lease) error {
 	missing := error(session.CodeGone)
 	if by == nil {
+		defer d.pin()()
 		if why, ok := errors.AsType[*session.CloseError](d.requestPort(ctx)); ok && why.Text != "" {
 			missing = fmt.Errorf("%w: %s", why.Code, why.Text)
 		}

@@ -48,6 +48,7 @@ func (d *Device) View() registry.Device {
 	if len(readers) > 0 && v.Detail == "" {
 		v.Detail = fmt.Sprintf("read along by %d", len(readers))
 	}
+	d.showGatewayLocked(&v, port)
 	return v
 }
 

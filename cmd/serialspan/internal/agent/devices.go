@@ -20,16 +20,17 @@ func (a *Agent) openBridge() {
 	policy := a.settings.Policy()
 	policy.Choices = a.choices.Get()
 	a.publisher = publish.New(publish.Config{
-		NodeName:  config.Node.Name,
-		Policy:    policy,
-		Ports:     a.options.Ports,
-		Names:     a.own.Get(),
-		OnlyKnown: a.board.IsOther(),
-		OnNames:   a.keepOwnNames,
-		OnChoices: a.keepChoices,
-		OnDevices: a.publishDevices,
-		NameOf:    a.nameOf,
-		Logger:    a.log,
+		NodeName:     config.Node.Name,
+		Policy:       policy,
+		Ports:        a.options.Ports,
+		OwnAddresses: a.ownAddresses,
+		Names:        a.own.Get(),
+		OnlyKnown:    a.board.IsOther(),
+		OnNames:      a.keepOwnNames,
+		OnChoices:    a.keepChoices,
+		OnDevices:    a.publishDevices,
+		NameOf:       a.nameOf,
+		Logger:       a.log,
 	})
 	a.attacher = attach.New(attach.Config{
 		Resolve:  a.target,

@@ -49,7 +49,7 @@ func (a *Agent) ruleProblems() []string {
 	var ports []client.SerialPort
 	for i, rule := range config.Devices.Rules {
 		isPathMissing := rule.Match.Path != "" && !a.exists(rule.Match.Path) // deviceProblems has it
-		if rule.Name == "" || strings.Contains(rule.Name, "{{") || names[rule.Name] || isPathMissing {
+		if rule.Name == "" || strings.Contains(rule.Name, "{{") || names[rule.Name] || isPathMissing || rule.Connect != "" {
 			continue
 		}
 		if ports == nil {

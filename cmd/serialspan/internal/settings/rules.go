@@ -53,13 +53,20 @@ func bridgeRule(config configs.Config, r configs.Rule, known []profile.Profile) 
 	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff, "true": line.DriveOn, "false": line.DriveOff}
 	result := profile.Rule{
 		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
-		Busy: profile.Busy(r.Busy), Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
+		Busy: profile.Busy(r.Busy), CloseUnused: r.CloseUnused, Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
 		Hold: r.Hold, MaxStale: time.Duration(r.MaxStale), History: int(r.History),
 		RS485: line.RS485{
 			On: r.RS485.On, RTSOnSend: levels[r.RS485.RTSOnSend], RTSAfterSend: levels[r.RS485.RTSAfterSend],
 			BeforeSend: r.RS485.BeforeSend, AfterSend: r.RS485.AfterSend,
 			ReceiveDuringSend: r.RS485.ReceiveDuringSend, Terminate: r.RS485.Terminate,
 		},
+	}
+	if r.Connect != "" {
+		g, err := profile.ParseGateway(r.Connect)
+		if err != nil {
+			return result, fmt.Errorf("connect: %w", err)
+		}
+		result.Match.Path = g.String()
 	}
 	var err error
 	if r.Line != "" {

@@ -1,0 +1,69 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+const (
+	// dialTimeout bounds the lookup and the TCP handshake. Linux gives up ARP after 3 s.
+	dialTimeout = 4 * time.Second
+	// probation is how long a new connection must last before it is used. A gateway that is full
+	// accepts and closes: it must not swallow a program's bytes, and its excuse is not the
+	// device's data.
+	probation = 100 * time.Millisecond
+	// longProbation replaces probation after a connection that ended sooner than this.
+	longProbation = 500 * time.Millisecond
+)
+
+// Spec says which gateway to open, and with which settings.
+type Spec struct {
+	Gateway  profile.Gateway
+	Line     line.Settings // zero: line.Default
+	DTR, RTS line.Drive    // zero: as the gateway leaves them
+	Timeout  time.Duration // of the dial; 0: dialTimeout
+}
+
+// Dialer opens one gateway again and again. Only one goroutine may use it.
+type Dialer struct {
+	// Dial connects, as Network.Dial does. It is required.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	last *Port
+}
+
+// Open returns a *Port, or a *ComPort for RFC 2217. The error is an *AwayError, or wraps ErrLoop.
+func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
+	dialling, cancel := context.WithTimeout(ctx, cmp.Or(spec.Timeout, dialTimeout))
+	defer cancel()
+	conn, err := d.Dial(dialling, spec.Gateway.Network, spec.Gateway.Address)
+	if err != nil {
+		return nil, dialError(err)
+	}
+	wait := probation
+	if d.last != nil && d.last.wasBrief() {
+		wait = longProbation
+	}
+	spec.Line = cmp.Or(spec.Line, line.Default())
+	p := newPort(conn, spec)
+	d.last = p
+	defer context.AfterFunc(ctx, func() { p.end(net.ErrClosed) })()
+	var opened slot.Port = p
+	if spec.Gateway.RFC2217 {
+		opened = negotiate(p, spec)
+	}
+	p.mu.Lock()
+	p.waitLocked(wait-time.Since(p.began), func() bool { return false })
+	ended, said := p.err != nil, p.in
+	p.mu.Unlock()
+	if ended {
+		_ = p.Close()
+		return nil, closedEarly(said)
+	}
+	return opened, nil
+}

@@ -1,0 +1,14 @@
+// Package gateway makes a port of a socket: that of a serial gateway on the network, raw or with
+// RFC 2217, or the console of a virtual machine. A Port is one connection. Package device dials
+// again when it ends.
+//
+//	Write ─▶ buffer ─▶ rfc2217.Client, if any ─▶ socket
+//	Read  ◀─ buffer ◀─ rfc2217.Client, if any ◀─ socket
+//
+// A raw connection carries nothing but the bytes of Write. Some gateways choose their mode by the
+// first bytes, or reset their chip, so the package never probes.
+//
+// # Goroutines
+//
+// A Port has one goroutine that reads the socket and one that writes it. Close joins them.
+package gateway

@@ -1,0 +1,88 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/port"
+)
+
+// ErrLoop refuses an address at which this agent listens itself.
+var ErrLoop = errors.New("this agent itself listens there, which would be a loop")
+
+// AwayError says why there is no connection to a gateway. It unwraps to port.ErrGone. Its texts
+// do not change between attempts that fail in the same way.
+type AwayError struct {
+	Cause string
+	Next  string // what a person can do
+}
+
+// Error returns the cause.
+func (e *AwayError) Error() string { return e.Cause }
+
+// Unwrap returns port.ErrGone.
+func (e *AwayError) Unwrap() error { return port.ErrGone }
+
+// dialError explains a failed dial.
+func dialError(err error) error {
+	const checkNetwork = "check its power, its address and the network"
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
+		if lookup.IsNotFound {
+			return &AwayError{"the gateway's host name is not known", "check its power, and correct the name or write its IP address"}
+		}
+		return &AwayError{"the gateway's host name cannot be looked up", "check this machine's DNS server, or write the IP address"}
+	}
+	switch {
+	case errors.Is(err, ErrLoop):
+		return fmt.Errorf("%w; write the gateway's own address", ErrLoop)
+	case errors.Is(err, unix.ECONNREFUSED):
+		return &AwayError{"the gateway refused the connection", "check the port, that its serial server runs, and that no other client is connected"}
+	case errors.Is(err, unix.EHOSTUNREACH), errors.Is(err, unix.ENETUNREACH), errors.Is(err, unix.EHOSTDOWN):
+		return &AwayError{"no route to the gateway", checkNetwork}
+	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, unix.ETIMEDOUT):
+		return &AwayError{"no route to the gateway, or it does not answer", checkNetwork}
+	case errors.Is(err, unix.ECONNRESET):
+		return closedEarly(nil)
+	case errors.Is(err, fs.ErrNotExist):
+		return &AwayError{"the socket is not there", "start the program that makes it, or correct the path"}
+	case errors.Is(err, fs.ErrPermission):
+		return &AwayError{"the agent may not connect to the gateway", "check the permissions of the socket, or this machine's firewall"}
+	}
+	return &AwayError{"the gateway cannot be dialled: " + innermost(err), checkNetwork}
+}
+
+// closedEarly is the error for a connection that ended right after its begin. said are the bytes
+// that came before: ser2net writes its reason there.
+func closedEarly(said []byte) error {
+	const longest = 80
+	cause := "the gateway accepted, then closed the connection"
+	text := strings.Join(strings.Fields(string(said)), " ")
+	if text != "" && len(text) <= longest && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) {
+		cause += fmt.Sprintf(" (it said %q)", text)
+	}
+	return &AwayError{cause, "end its other client, and check its limit of clients and its serial port"}
+}
+
+// endError explains the end of an established connection.
+func endError(err error) error {
+	if errors.Is(err, io.EOF) {
+		return &AwayError{"the gateway closed the connection", "check the gateway"}
+	}
+	return &AwayError{"the connection to the gateway broke: " + innermost(err), "check its power and the network"}
+}
+
+// innermost returns the text of the cause without the addresses around it, whose local port changes.
+func innermost(err error) string {
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return err.Error()
+}

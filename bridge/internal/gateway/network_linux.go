@@ -1,0 +1,127 @@
+package gateway
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/mdns"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+const (
+	// probeEvery is the pause between TCP keepalives. A gateway that has restarted answers the
+	// next one with a reset.
+	probeEvery = 5 * time.Second
+	// deadAfter is how long bytes and keepalives may stay unacknowledged (TCP_USER_TIMEOUT).
+	deadAfter = 20 * time.Second
+	// sendBuffer keeps the kernel from taking minutes of bytes for a slow line.
+	sendBuffer = 16 << 10
+)
+
+// Network connects to gateways through this machine's network.
+type Network struct {
+	// Own returns where this agent listens, each as [IP]:PORT or as the path of a UNIX socket.
+	Own func() []string
+}
+
+// Dial connects to a gateway, unless that would be a loop. It looks a host name up each time. Go
+// sets TCP_NODELAY.
+func (n Network) Dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if host, port, err := net.SplitHostPort(address); err == nil && network == "tcp" {
+		address = net.JoinHostPort(localHost(ctx, host), port)
+	}
+	dialer := net.Dialer{
+		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: probeEvery, Interval: probeEvery},
+		Control: func(network, address string, socket syscall.RawConn) error {
+			if n.isOwn(address) {
+				return ErrLoop
+			}
+			return socket.Control(func(fd uintptr) { // the connection also works without these
+				_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF, sendBuffer)
+				if network != "unix" {
+					_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(deadAfter.Milliseconds()))
+				}
+			})
+		},
+	}
+	return dialer.DialContext(ctx, network, address)
+}
+
+// localHost returns the IP address of a host below .local, which Go's resolver can't find. It returns
+// other hosts, and those that do not answer by mDNS, unchanged.
+func localHost(ctx context.Context, host string) string {
+	if strings.HasSuffix(strings.TrimSuffix(host, "."), ".local") {
+		if ip, ok := mdns.Lookup(ctx, host); ok {
+			return ip.String()
+		}
+	}
+	return host
+}
+
+// IsLoop reports whether Dial would refuse the gateway with ErrLoop. It connects to nothing.
+func (n Network) IsLoop(ctx context.Context, g profile.Gateway) bool {
+	host, port, err := net.SplitHostPort(g.Address)
+	if g.Network == "unix" || err != nil {
+		return n.isOwn(g.Address)
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	ips, _ := net.DefaultResolver.LookupHost(ctx, localHost(ctx, host)) // each dial checks again
+	return slices.ContainsFunc(ips, func(ip string) bool { return n.isOwn(net.JoinHostPort(ip, port)) })
+}
+
+// isOwn reports whether a connection to IP:PORT or to a path would reach this agent.
+func (n Network) isOwn(address string) bool {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil {
+		socket, err := os.Stat(address)
+		return err == nil && slices.ContainsFunc(n.Own(), func(path string) bool {
+			own, err := os.Stat(path)
+			return err == nil && os.SameFile(own, socket)
+		})
+	}
+	ip := to.Addr().Unmap().WithZone("")
+	return slices.ContainsFunc(n.Own(), func(own string) bool {
+		if strings.HasPrefix(own, ":") {
+			own = "[::]" + own
+		}
+		at, err := netip.ParseAddrPort(own)
+		listens := at.Addr().Unmap().WithZone("")
+		return err == nil && at.Port() == to.Port() && (listens == ip || ip.IsUnspecified() || listens.IsUnspecified() && isLocal(ip))
+	})
+}
+
+// isLocal reports whether ip is an address of this machine.
+func isLocal(ip netip.Addr) bool {
+	all, _ := net.InterfaceAddrs() // none without netlink
+	return ip.IsLoopback() || slices.ContainsFunc(all, func(a net.Addr) bool {
+		prefix, err := netip.ParsePrefix(a.String())
+		return err == nil && prefix.Addr() == ip
+	})
+}
+
+// unacknowledged returns how many of the sent bytes that a TCP connection has taken have not
+// reached the gateway yet; 0 for other connections.
+func unacknowledged(conn net.Conn, sent uint64) (n int) {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok {
+		return 0
+	}
+	if socket, err := tcp.SyscallConn(); err == nil {
+		_ = socket.Control(func(fd uintptr) { // fails only after Close
+			// The kernel counts the SYN as one byte. One that does not count at all says 0.
+			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Bytes_acked > 0 {
+				n = int(sent - min(sent, info.Bytes_acked-1))
+			}
+		})
+	}
+	return n
+}

@@ -1,0 +1,298 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/rfc2217"
+)
+
+const (
+	// buffered bounds the bytes that wait in each direction, as the 4 KiB of a tty's driver do.
+	buffered = 4096
+	// maxCommands bounds the Telnet commands that wait for a gateway that does not read.
+	maxCommands = 64 << 10
+	// closeWait is how long Close waits until the socket has taken the last bytes.
+	closeWait = time.Second
+	// drainPoll is how often Drain asks the kernel.
+	drainPoll = 5 * time.Millisecond
+)
+
+// Port is a connection to a gateway, as a slot.Port. By itself it is raw: it has no modem lines, and
+// SetLine reaches nothing.
+type Port struct {
+	conn    net.Conn
+	began   time.Time
+	workers sync.WaitGroup
+
+	mu       sync.Mutex
+	changed  *sync.Cond      // signals changes of the fields below
+	telnet   *rfc2217.Client // nil: raw
+	line     line.Settings   // as last asked for
+	in       []byte          // from the device, for Read
+	out      []byte          // for the device, not encoded yet
+	wire     []byte          // encoded; it goes before out
+	writing  int             // bytes in the write that runs
+	sent     uint64          // bytes that the socket has taken
+	deadline time.Time       // of Write
+	err      error           // why the connection has ended
+	isBrief  bool            // the gateway ended it within longProbation
+}
+
+func newPort(conn net.Conn, spec Spec) *Port {
+	p := &Port{conn: conn, began: time.Now(), line: spec.Line}
+	p.changed = sync.NewCond(&p.mu)
+	if spec.Gateway.RFC2217 {
+		p.telnet = rfc2217.NewClient()
+		p.wire = p.telnet.Output(nil)
+	}
+	p.workers.Go(func() { p.end(p.receive()) })
+	p.workers.Go(p.send)
+	return p
+}
+
+// receive reads the socket until that fails.
+func (p *Port) receive() error {
+	buf := make([]byte, buffered)
+	for {
+		n, err := p.conn.Read(buf)
+		p.mu.Lock()
+		if p.telnet == nil {
+			p.in = append(p.in, buf[:n]...)
+		} else {
+			p.in = p.telnet.Decode(p.in, buf[:n])
+			p.wire = p.telnet.Output(p.wire)
+		}
+		p.changed.Broadcast()
+		for err == nil && p.err == nil && (len(p.in) >= buffered || len(p.wire) > maxCommands) {
+			p.changed.Wait()
+		}
+		p.mu.Unlock()
+		if err != nil {
+			return endError(err)
+		}
+	}
+}
+
+// send writes the socket until the connection ends.
+func (p *Port) send() {
+	var buf []byte
+	for {
+		p.mu.Lock()
+		for p.err == nil && len(p.wire) == 0 && (len(p.out) == 0 || p.isSuspendedLocked()) {
+			p.changed.Wait()
+		}
+		if p.err != nil {
+			p.mu.Unlock()
+			return
+		}
+		if !p.isSuspendedLocked() {
+			p.encodeLocked()
+		}
+		buf, p.wire = p.wire, buf[:0]
+		p.writing = len(buf)
+		p.changed.Broadcast()
+		p.mu.Unlock()
+		n, err := p.conn.Write(buf)
+		if err != nil {
+			p.end(endError(err))
+			return
+		}
+		p.mu.Lock()
+		p.writing, p.sent = 0, p.sent+uint64(n)
+		p.changed.Broadcast()
+		p.mu.Unlock()
+	}
+}
+
+func (p *Port) isSuspendedLocked() bool { return p.telnet != nil && p.telnet.Suspended() }
+
+// encodeLocked moves out to the end of wire. mu is held.
+func (p *Port) encodeLocked() {
+	if p.telnet == nil {
+		p.wire = append(p.wire, p.out...)
+	} else {
+		p.telnet.Send(p.out)
+		p.wire = p.telnet.Output(p.wire)
+	}
+	p.out = p.out[:0]
+}
+
+// end ends the connection. The first reason counts.
+func (p *Port) end(why error) {
+	p.mu.Lock()
+	if p.err == nil {
+		p.err, p.isBrief = why, why != port.ErrClosed && time.Since(p.began) < longProbation
+	}
+	p.changed.Broadcast()
+	p.mu.Unlock()
+	_ = p.conn.Close()
+}
+
+func (p *Port) wasBrief() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.isBrief
+}
+
+func (p *Port) wake() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.changed.Broadcast()
+}
+
+// waitLocked waits until done, the end of the connection, or the limit. mu is held.
+func (p *Port) waitLocked(limit time.Duration, done func() bool) {
+	began := time.Now()
+	defer time.AfterFunc(limit, p.wake).Stop()
+	for p.err == nil && !done() && time.Since(began) < limit {
+		p.changed.Wait()
+	}
+}
+
+// Read waits for bytes from the device. Bytes that came before the end of the connection are
+// returned before its error, an *AwayError or port.ErrClosed.
+func (p *Port) Read(b []byte) (int, error) { return p.ReadTaking(b, func() {}) }
+
+// ReadTaking is Read, but calls taking right before it takes bytes. taking must not block.
+func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for len(p.in) == 0 {
+		if p.err != nil {
+			return 0, p.err
+		}
+		p.changed.Wait()
+	}
+	taking()
+	n := copy(b, p.in)
+	p.in = append(p.in[:0], p.in[n:]...)
+	p.changed.Broadcast()
+	return n, nil
+}
+
+// putLocked takes the part of b that there is room for. mu is held.
+func (p *Port) putLocked(b []byte) (int, error) {
+	if p.err != nil {
+		return 0, p.err
+	}
+	n := min(len(b), buffered-len(p.out))
+	if n > 0 {
+		p.out = append(p.out, b[:n]...)
+		p.changed.Broadcast()
+	}
+	return n, nil
+}
+
+// TryWrite takes what the buffer has room for.
+func (p *Port) TryWrite(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.putLocked(b)
+}
+
+// Write waits until the buffer has taken all of b, or fails with os.ErrDeadlineExceeded.
+func (p *Port) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for done := 0; ; {
+		n, err := p.putLocked(b[done:])
+		if done += n; err != nil || done == len(b) {
+			return done, err
+		}
+		switch deadline := p.deadline; {
+		case deadline.IsZero():
+			p.changed.Wait()
+		case time.Until(deadline) <= 0:
+			return done, os.ErrDeadlineExceeded
+		default:
+			p.waitLocked(time.Until(deadline), func() bool { return len(p.out) < buffered || !p.deadline.Equal(deadline) })
+		}
+	}
+}
+
+// SetWriteDeadline sets when a blocked Write gives up. The zero time means never.
+func (p *Port) SetWriteDeadline(t time.Time) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.deadline = t
+	p.changed.Broadcast()
+	return nil
+}
+
+// Queued returns how many bytes the gateway has not acknowledged yet. Its own buffer does not count.
+func (p *Port) Queued() (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.err != nil {
+		return 0, p.err
+	}
+	return len(p.out) + len(p.wire) + unacknowledged(p.conn, p.sent) + p.writing, nil
+}
+
+// Drain waits until Queued is 0.
+func (p *Port) Drain(ctx context.Context) error {
+	for {
+		if queued, err := p.Queued(); err != nil || queued == 0 {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("drain connection to the gateway: %w", context.Cause(ctx))
+		case <-time.After(drainPoll):
+		}
+	}
+}
+
+// SetLine only notes the settings: a raw gateway has its own. Programs set the line at each open,
+// and would fail on an error.
+func (p *Port) SetLine(s line.Settings) error {
+	if err := s.Check(); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.line = s
+	return nil
+}
+
+// Line returns the settings that were last asked for.
+func (p *Port) Line() line.Settings {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.line
+}
+
+// PurgeInput drops what has arrived and was not read.
+func (p *Port) PurgeInput() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.in = p.in[:0]
+	p.changed.Broadcast()
+	return nil
+}
+
+// PurgeOutput drops what the socket has not taken yet.
+func (p *Port) PurgeOutput() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.out = p.out[:0]
+	p.changed.Broadcast()
+	return nil
+}
+
+// Close waits up to closeWait until the socket has taken the last bytes, and closes it.
+func (p *Port) Close() error {
+	p.mu.Lock()
+	p.waitLocked(closeWait, func() bool { return len(p.out)+len(p.wire)+p.writing == 0 })
+	p.mu.Unlock()
+	p.end(port.ErrClosed)
+	p.workers.Wait()
+	return nil
+}

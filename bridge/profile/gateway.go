@@ -1,0 +1,129 @@
+package profile
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// Gateway is the address of a device that is behind a socket. Its String stands where a tty has
+// its path: in Match.Path and Candidate.Path.
+type Gateway struct {
+	Network string // "tcp" or "unix"
+	Address string // HOST:PORT, or an absolute path
+	RFC2217 bool   // the gateway speaks RFC 2217; otherwise it passes raw bytes
+}
+
+const (
+	maxGateway    = 128 // bytes of the path in a registry entry
+	maxSocketPath = 107 // bytes of sun_path without its NUL, unix(7)
+)
+
+var (
+	gatewayScheme = regexp.MustCompile(`^(?i:unix:|[a-z][a-z0-9+]*://)`)
+	hostName      = regexp.MustCompile(`^[a-z0-9_][a-z0-9_-]{0,62}(\.[a-z0-9_][a-z0-9_-]{0,62})*\.?$`)
+)
+
+// IsGateway reports whether text begins like the address of a gateway. It does not check the rest.
+func IsGateway(text string) bool {
+	return !strings.HasPrefix(text, "/") && gatewayScheme.MatchString(text)
+}
+
+// ParseGateway reads tcp://HOST:PORT, rfc2217://HOST:PORT or unix:PATH. It takes pyserial's
+// socket:// for tcp://.
+func ParseGateway(text string) (Gateway, error) {
+	scheme, rest, _ := strings.Cut(strings.TrimSpace(text), ":")
+	address, hasSlashes := strings.CutPrefix(rest, "//")
+	g := Gateway{Network: "tcp"}
+	var err error
+	switch scheme = strings.ToLower(scheme); {
+	case strings.ContainsFunc(rest, func(c rune) bool { return !strconv.IsPrint(c) || c == '\uFFFD' }):
+		err = errors.New("it has a character that cannot be printed; remove it")
+	case scheme == "unix":
+		g = Gateway{Network: "unix", Address: path.Clean(address)}
+		if !path.IsAbs(address) || len(g.Address) > maxSocketPath {
+			err = fmt.Errorf("write an absolute path of at most %d bytes, such as unix:/run/vm/console.sock", maxSocketPath)
+		}
+	case hasSlashes && (scheme == "tcp" || scheme == "socket" || scheme == "rfc2217"):
+		g.RFC2217 = scheme == "rfc2217"
+		g.Address, err = hostAndPort(strings.TrimSuffix(address, "/"))
+	default:
+		err = errors.New("write tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT or unix:PATH")
+	}
+	if err == nil && len(g.String()) > maxGateway {
+		err = fmt.Errorf("it is longer than %d bytes; write the IP address", maxGateway)
+	}
+	if err != nil {
+		return Gateway{}, fmt.Errorf("%.140q is no address of a gateway: %w", text, err)
+	}
+	return g, nil
+}
+
+// hostAndPort returns HOST:PORT in the one spelling by which equal addresses are equal texts.
+func hostAndPort(text string) (string, error) {
+	if strings.ContainsAny(text, "@?#/") {
+		return "", errors.New("write only HOST:PORT after the scheme, without user, path or options")
+	}
+	host, port, err := net.SplitHostPort(text)
+	if err != nil {
+		return "", errors.New("write HOST:PORT after the scheme, an IPv6 address in brackets")
+	}
+	number, err := strconv.ParseUint(port, 10, 16)
+	if err != nil || number == 0 {
+		return "", errors.New("write a port from 1 to 65535")
+	}
+	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() && !ip.IsMulticast() {
+		host = ip.Unmap().String()
+	} else if host = strings.ToLower(host); !hostName.MatchString(host) || strings.Trim(host, "0123456789.") == "" {
+		return "", errors.New("write the gateway's host name or IP address")
+	}
+	return net.JoinHostPort(host, strconv.FormatUint(number, 10)), nil
+}
+
+// String returns the text that ParseGateway reads.
+func (g Gateway) String() string {
+	switch {
+	case g.Network == "unix":
+		return "unix:" + g.Address
+	case g.RFC2217:
+		return "rfc2217://" + g.Address
+	}
+	return "tcp://" + g.Address
+}
+
+// CheckGateway refuses the settings that the rule's gateway cannot carry out. Check includes it.
+func (r Rule) CheckGateway() error {
+	if !IsGateway(r.Match.Path) {
+		return nil
+	}
+	g, err := ParseGateway(r.Match.Path)
+	switch {
+	case err != nil:
+		return err
+	case r.RS485 != line.RS485{}:
+		return fmt.Errorf("%s cannot set rs485; set it on the gateway itself, and remove it here", g)
+	case g.RFC2217:
+		return nil
+	case !r.Line.IsZero():
+		return fmt.Errorf("%s carries only bytes and cannot set the line; set it on the gateway itself and remove it here, or use rfc2217:// if the gateway speaks it", g)
+	case r.DTR != line.DriveUnchanged || r.RTS != line.DriveUnchanged:
+		return fmt.Errorf("%s carries only bytes and cannot set dtr or rts; remove them, or use rfc2217:// if the gateway speaks it", g)
+	}
+	return nil
+}
+
+// ShortPath returns the shortest text by which "serialspan publish" knows the port: "ttyUSB0" for
+// /dev/ttyUSB0, and the whole address of a gateway.
+func (c Candidate) ShortPath() string {
+	if IsGateway(c.Path) {
+		return c.Path
+	}
+	return path.Base(c.Path)
+}

@@ -1,0 +1,18 @@
+package profile
+
+import "golang.org/x/sys/unix"
+
+// The major numbers of PTY slaves, from the kernel's devices.txt. Each devpts counts from 0.
+const firstPTYMajor, lastPTYMajor = 136, 143
+
+// isSameNode reports whether two paths lead to the same character device, also by nodes of their
+// own, as a container has them.
+func isSameNode(a, b string) bool {
+	var one, two unix.Stat_t
+	if unix.Stat(a, &one) != nil || one.Mode&unix.S_IFMT != unix.S_IFCHR ||
+		unix.Stat(b, &two) != nil || two.Mode&unix.S_IFMT != unix.S_IFCHR || one.Rdev != two.Rdev {
+		return false
+	}
+	major := unix.Major(uint64(one.Rdev)) // 32 bits on some machines
+	return major < firstPTYMajor || major > lastPTYMajor || one.Dev == two.Dev
+}

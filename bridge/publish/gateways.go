@@ -1,0 +1,75 @@
+package publish
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/gateway"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// exists reports whether the path of a rule leads to a port. A gateway always counts as plugged
+// in: its device finds out by dialling whether it is there.
+func (v *inventory) exists(path string) bool {
+	return profile.IsGateway(path) || v.config.Ports.Exists(path)
+}
+
+// gatewayNamed is portNamed for the address of a gateway.
+func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, error) {
+	g, err := profile.ParseGateway(what)
+	if err != nil {
+		return profile.Candidate{}, client.Errorf(client.Invalid, "", "%v", err)
+	}
+	c := profile.Candidate{Path: g.String()}
+	if s := v.sticks[key(c)]; !publish && (s == nil || !s.isHere() && !s.isPublished) {
+		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists those that it does", "unpublish %s: this machine does not publish that gateway", c.Path)
+	}
+	return c, nil
+}
+
+// checkGatewayChoice refuses a choice with settings that the gateway c cannot carry out.
+func checkGatewayChoice(c profile.Candidate, choice profile.Choice) error {
+	if !profile.IsGateway(c.Path) {
+		return nil
+	}
+	if err := (profile.Rule{Match: profile.Match{Path: c.Path}, Line: choice.Line}).CheckGateway(); err != nil {
+		return client.Errorf(client.Unsupported, "", "publish: %v", err)
+	}
+	return nil
+}
+
+// refuseLoop refuses to publish an address at which this agent listens.
+func (p *Publisher) refuseLoop(ctx context.Context, port string) error {
+	g, err := profile.ParseGateway(port)
+	if err == nil && p.config.Ports.isLoop(ctx, g) {
+		return client.Errorf(client.Refused, "write the gateway's own address", "publish %s: %v", g, gateway.ErrLoop)
+	}
+	return nil
+}
+
+// awaitDial waits for the first dial of a gateway that a person has just published, so that the
+// answer says whether it works.
+func (p *Publisher) awaitDial(ctx context.Context, c profile.Candidate) {
+	p.mu.Lock()
+	var name string
+	if s := p.inventory.sticks[key(c)]; s != nil {
+		name = s.Name
+	}
+	p.mu.Unlock()
+	if d := p.device(name); d != nil && d.IsGateway() {
+		_ = d.AwaitDial(ctx) // inspect reports the cause
+	}
+}
+
+// gatewayProblemsLocked lists the gateways that are away, or do not carry out settings. mu is held.
+func (p *Publisher) gatewayProblemsLocked() (all []string) {
+	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
+		if text := p.devices[name].GatewayProblem(); text != "" {
+			all = append(all, fmt.Sprintf("device %s at %s: %s", name, p.devices[name].View().Hardware.Path, text))
+		}
+	}
+	return all
+}

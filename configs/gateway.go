@@ -1,0 +1,38 @@
+package configs
+
+import (
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// checkConnect checks a rule with the key connect. earlier are the rules before it.
+func checkConnect(p *places, key string, rule Rule, earlier []Rule) {
+	if rule.Match != (profile.Match{}) {
+		p.report(key+".connect", "a rule has either connect or match; remove one, or write two rules")
+	}
+	g, err := profile.ParseGateway(rule.Connect)
+	if err != nil {
+		p.report(key+".connect", "%v", err)
+		return
+	}
+	if j := slices.IndexFunc(earlier, func(r Rule) bool {
+		other, err := profile.ParseGateway(r.Connect)
+		return err == nil && other.Address == g.Address
+	}); j >= 0 {
+		p.report(key+".connect", "the same gateway as in devices.rules[%d]; remove one", j)
+	}
+	settings, _ := line.Parse(rule.Line) // checkRule reports the error
+	dtr, _ := line.ParseDrive(rule.DTR)
+	rts, _ := line.ParseDrive(rule.RTS)
+	for _, one := range []struct {
+		key  string
+		rule profile.Rule
+	}{{"line", profile.Rule{Line: settings}}, {"dtr", profile.Rule{DTR: dtr}}, {"rts", profile.Rule{RTS: rts}}, {"rs485", profile.Rule{RS485: line.RS485{On: rule.RS485.On}}}} {
+		one.rule.Match.Path = g.String()
+		if err := one.rule.CheckGateway(); err != nil {
+			p.report(key+"."+one.key, "%v", err)
+		}
+	}
+}
