@@ -1,5 +1,10 @@
 package session
 
+import "time"
+
+// MaxAnswerWithin is the longest time that a request waits in the owner's queue.
+const MaxAnswerWithin = time.Minute
+
 // In a session with Accept.Modbus, requests and answers are controls, and the owner ignores DATA.
 const (
 	// KindRequest, from the consumer: Frame is a request, and Number identifies it. The owner

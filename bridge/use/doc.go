@@ -22,6 +22,11 @@
 // If the owner refuses access, the use ends at once. With Options.FailFast, any refusal
 // before the first session ends it.
 //
+// # Modbus
+//
+// If the owner says that the device is a Modbus bus, a Program cuts the application's bytes into
+// requests, and hands over only the answers that the application still waits for.
+//
 // # Restart
 //
 // A use with Options.SurvivesRestart that ends by ErrShutdown is suspended, not closed: the

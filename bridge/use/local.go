@@ -66,7 +66,10 @@ func (u *Use) reportGapLocked() {
 
 // Send sends p for the application. It blocks until there is room for all of p. ErrClosed:
 // the use is over. If a session is lost with undelivered bytes, they are not sent again.
-func (u *Use) Send(p []byte) error {
+func (u *Use) Send(p []byte) error { return u.program.Send(p) }
+
+// sendBytes is Send for a device that is no Modbus bus.
+func (u *Use) sendBytes(p []byte) error {
 	if u.ReadOnly {
 		return nil
 	}
@@ -109,6 +112,12 @@ func (u *Use) withLink(f func(*link.Link) error) {
 // Purge drops waiting bytes, here and at the owner. bits are session.PurgeReceive and
 // PurgeTransmit.
 func (u *Use) Purge(bits uint64) {
+	if u.IsModbus() { // the owner has nothing to drop, and in an outage the controls would jam
+		if bits&session.PurgeReceive != 0 {
+			u.program.Flush()
+		}
+		return
+	}
 	u.withLink(func(l *link.Link) error { return l.Drop(bits) })
 	if bits&session.PurgeReceive != 0 {
 		u.gather.discard()
@@ -176,6 +185,10 @@ func (s consumerSink) Write(p []byte) (int, error) {
 }
 
 func (s consumerSink) Apply(ctx context.Context, c session.Control) {
+	if c.Kind == session.KindAnswer {
+		s.use.requests.answered(c)
+		return
+	}
 	if c.Kind == session.KindGap {
 		s.use.noteControl(c)
 	}

@@ -126,7 +126,7 @@ func (u *Use) request(conn net.Conn, device string) session.Open {
 	o := session.Open{
 		Protocol: session.Protocol, Device: device, ID: u.link.ID, Take: u.right.takeNow(),
 		Window: uint64(u.config.Window), Line: u.openLine, Frameless: u.Frameless, Kind: u.Kind,
-		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
+		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist, Modbus: true,
 	}
 	o.HUPCL = u.Kind == "pty"
 	if !u.hadSession {
@@ -175,6 +175,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	}
 	u.changed.Broadcast()
 	u.mu.Unlock()
+	u.requests.accepted(l, accept)
 	if !accept.Resumed {
 		if to, ok := u.to.(interface{ SessionBegins(between bool) }); ok {
 			to.SessionBegins(missed)
@@ -187,5 +188,6 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.endSession(session.CloseError{Code: session.CodeCannotResume})
 		return nil, err
 	}
+	u.requests.connected()
 	return l, nil
 }

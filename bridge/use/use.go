@@ -85,6 +85,8 @@ type Options struct {
 	// reaches the stick after the program has stopped waiting for it. If the owner does not
 	// grant its part, all bytes pass unchanged.
 	Assist session.Assist
+	// AnswerWithin is how long the answer to a Modbus request may take. 0: 900 ms.
+	AnswerWithin time.Duration
 	// OnChange is called when a session begins, or when another consumer takes the device.
 	// It may be nil.
 	OnChange func()
@@ -102,6 +104,9 @@ type Use struct {
 	gather *gatherer  // nil: bytes pass at once
 
 	listening atomic.Bool // see SetListening
+
+	requests requests // for a Modbus bus
+	program  *Program // the application of Send
 
 	closedLinks sync.WaitGroup // goroutines of closed links; joined by run
 
@@ -144,6 +149,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	}
 	u := &Use{Options: o, config: config, log: log, to: to, right: r, line: o.Line, displaced: !o.SetsLine, hold: config.Hold, done: make(chan struct{})}
 	u.changed = sync.NewCond(&u.mu)
+	u.program = u.NewProgram(func(answer []byte) { _, _ = to.TryWrite(answer) }) // a program without room reads no answers
 	if o.Assist == session.AssistBoth {
 		u.zwave = &zwaveHost{began: time.Now()}
 	}
@@ -191,6 +197,7 @@ func (u *Use) run(ctx context.Context) error {
 	defer unwatch()
 	defer u.closedLinks.Wait()
 	defer u.stopGathering()
+	defer u.requests.close()
 	defer u.finished()
 	pause := backoff.Backoff{First: firstRedialPause, Most: link.MaxRedialPause, Least: minRedialPause}
 	since := time.Now() // since when there is no stream

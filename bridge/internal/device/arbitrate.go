@@ -37,6 +37,7 @@ func (d *Device) acquire(ctx context.Context, conn net.Conn, open session.Open, 
 		if err == nil {
 			d.leaveQueue(open.ID)
 			accept := d.accept(l, conn, resumed)
+			l.master.grant(open, &accept)
 			<-d.gate
 			return l, accept, nil
 		}
@@ -70,6 +71,9 @@ func (d *Device) arbitrate(ctx context.Context, open session.Open, peer identity
 		}
 		text := fmt.Sprintf("%q may not be %s by node %s; add it to %s of the device's rule", d.name, verb, peer, key)
 		return nil, false, &session.CloseError{Code: session.CodeRefused, Text: text}
+	}
+	if err := d.refuseModbus(open); err != nil {
+		return nil, false, err
 	}
 	leases = d.endReplaced(leases, open.Replaces, peer)
 	if l := leaseOf(leases, open.ID, peer); l != nil && open.Attempt != 0 && open.Attempt <= l.attempt {
@@ -180,7 +184,7 @@ func (d *Device) begin(open session.Open, peer identity.NodeID) (*lease, error) 
 	if l.isMonitor() {
 		l.since = time.Duration(open.SinceMillis) * time.Millisecond
 	}
-	l.link = link.New(open.ID, d.config.Window, &portSink{device: d, lease: l}, log)
+	l.link = link.New(open.ID, d.config.Window, d.sinkFor(l), log)
 	if open.Resume {
 		// The consumer wants to resume a session that has ended here. Before anything
 		// else it learns how many bytes of the device it has missed.
@@ -199,7 +203,9 @@ func (d *Device) begin(open session.Open, peer identity.NodeID) (*lease, error) 
 		l.link.SetMaxStale(d.want.Rule.MaxStale) // not with an assistant: bytes that it acknowledged must arrive
 	}
 	d.mu.Unlock()
-	if alone {
+	if l.master != nil {
+		d.prepareLine(session.Open{}, log) // the rule's settings win, and the port's input may be another consumer's answer
+	} else if alone {
 		d.prepare(open, log)
 	} else {
 		d.confirmLine(open)
@@ -245,6 +251,7 @@ func (d *Device) end(l *lease, why session.CloseError) {
 	}
 	lost := ended.link.Close(why)
 	ended.writer.Leave()
+	ended.master.stop(why.Code)
 	if ended.assist != nil {
 		ended.assist.stop()
 	}

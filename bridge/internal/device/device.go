@@ -88,6 +88,7 @@ type Device struct {
 
 	fromPort, toPort atomic.Uint64 // see Totals
 	history          history
+	bus              *bus // idle unless the rule says "protocol: modbus"
 	dialling         dialling
 	usage            usage
 
@@ -128,6 +129,7 @@ func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
 		capabilities: capabilities(w.Candidate.Hardware.VID != "" || w.Candidate.Driver != "", w.Profile), // a guess until the first open: USB ttys and UARTs have modem lines
 	}
 	d.users.Store(new([]*lease))
+	d.bus = newBus(d)
 	d.history.resize(w.Rule.History)
 	return d
 }
@@ -144,6 +146,7 @@ func (d *Device) Update(w Want, eventful bool) {
 	defer d.mu.Unlock()
 	old := d.want
 	d.want = w
+	d.followProtocolLocked()
 	wake(d.usage.changed)
 	if old.Rule.Line != w.Rule.Line {
 		d.followRuleLocked()
@@ -215,6 +218,7 @@ func (d *Device) Run(ctx context.Context) {
 	d.answerRequestsLocked()
 	d.mu.Unlock()
 	d.end(nil, closing(ctx))
+	d.bus.stop()
 	d.workers.Wait()
 }
 

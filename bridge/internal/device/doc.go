@@ -27,6 +27,9 @@
 // Z-Wave sticks want each frame acknowledged sooner than a program far away can do
 // it. An assistant beside the stick acknowledges them then (Assist in session.Open).
 //
+// On a Modbus bus no consumer writes to the port. Each lease has a master that queues its
+// requests on the device's bus, and gets only their answers (package modbus).
+//
 // If its rule says so, a device keeps a history of what passed its port, in memory.
 // The history belongs to no session, so it is complete when consumers were away. A
 // monitor can ask for it (SinceMillis in session.Open).

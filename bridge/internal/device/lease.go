@@ -21,6 +21,7 @@ type lease struct {
 	link   *link.Link
 	writer *slot.Writer
 	assist *assistant // nil: bytes pass unchanged
+	master *master    // nil: the device is no Modbus bus, or this is a monitor
 	peer   identity.NodeID
 	kind   string // "pty", "tcp", "console" ...
 	user   string // on the peer's machine, or "claim" and its name

@@ -25,11 +25,14 @@ func split(leases []*lease) (writers, readers []*lease) {
 // Any other consumer gets what fits into its window; the rest is a counted gap.
 func (d *Device) deliver(p []byte, leases []*lease) {
 	d.mu.Lock()
-	shared := d.want.Rule.Busy == profile.BusyShare
+	shared, isModbus := d.want.Rule.Busy == profile.BusyShare, d.want.isModbus()
 	d.mu.Unlock()
+	if isModbus {
+		defer d.bus.receive(p) // after the monitors have the bytes
+	}
 	for _, l := range leases {
-		if l.since > 0 {
-			continue // replay sends it
+		if l.since > 0 || l.master != nil {
+			continue // replay or the bus sends it
 		} else if l.isMonitor() {
 			l.record(capture.Event{Kind: capture.FromDevice, Data: p})
 		} else if l.readOnly || shared {

@@ -65,6 +65,9 @@ func capabilities(hasModemLines bool, known profile.Profile) []string {
 // canLocked returns what the device can do. mu is held.
 func (d *Device) canLocked() []string {
 	can := slices.Clone(d.capabilities)
+	if d.want.isModbus() {
+		can = append(can[:min(len(can), maxCapabilities-3)], session.CapabilityModbus) // others follow
+	}
 	if d.want.Rule.History > 0 {
 		can = append(can, session.CapabilityHistory)
 	}

@@ -145,7 +145,8 @@ func (l *Link) waitDelivered(ctx context.Context, patience time.Duration, tell f
 	return l.end.Unacknowledged() == 0 && !l.closed
 }
 
-// Stats are the counters of a session since it began. Controls do not count as bytes.
+// Stats are the counters of a session since it began. Of controls, only Modbus frames
+// count as bytes.
 type Stats struct {
 	Sent, Received uint64 // to and from the peer
 	Resumed        int
@@ -210,6 +211,9 @@ func (l *Link) waitAcknowledged(ctx context.Context, until uint64) error {
 	}
 }
 
+// PurgeObserver is a Sink that learns when this side drops its input by Drop or Purge.
+type PurgeObserver interface{ PurgeAsked() }
+
 // Drop drops waiting bytes at both ends. bits are session.PurgeReceive and PurgeTransmit.
 func (l *Link) Drop(bits uint64) error { return l.Control(l.drop(bits)) }
 
@@ -220,6 +224,9 @@ func (l *Link) Purge(ctx context.Context, bits uint64) error { return l.Ask(ctx,
 func (l *Link) drop(bits uint64) session.Control {
 	if bits&session.PurgeReceive != 0 {
 		l.Discard()
+		if to, ok := l.out.to.(PurgeObserver); ok {
+			to.PurgeAsked()
+		}
 	}
 	if bits&session.PurgeTransmit != 0 {
 		l.mu.Lock()

@@ -27,6 +27,7 @@ func (l *Link) OfferControl(c session.Control) bool {
 	}
 	ok, err := l.end.Control(c)
 	if ok {
+		l.stats.Sent += uint64(len(c.Frame))
 		l.flushSoonLocked()
 	}
 	return ok || err != nil

@@ -1,0 +1,177 @@
+package device
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// sendAgain is how soon a request is tried again that the port did not take.
+const sendAgain = 10 * time.Millisecond
+
+// bus runs the modbus.Bus of a device whose rule says "protocol: modbus". It has no goroutine: the
+// port's reader, the readers of the streams and a timer call it, and it never blocks. Its lock
+// comes before Device.mu.
+type bus struct {
+	device *Device
+	began  time.Time
+	writer *slot.Writer
+
+	mu      sync.Mutex
+	queue   modbus.Bus[*master] // a request from nil is of a session that has ended
+	timer   *time.Timer
+	units   map[byte]UnitTotals
+	stopped bool
+}
+
+// UnitTotals counts the requests for one Modbus unit since its device was published.
+type UnitTotals struct {
+	Unit       byte
+	Requests   uint64        // that were sent
+	Answers    uint64        // exceptions included
+	Timeouts   uint64        // requests without an answer
+	CRCErrors  uint64        // requests with a damaged answer
+	Expired    uint64        // requests that waited too long, and were not sent
+	AnswerTime time.Duration // the sum over Answers, from the write of the request to the answer's last byte
+}
+
+func newBus(d *Device) *bus {
+	b := &bus{device: d, began: time.Now(), writer: d.slot.NewWriter(), units: map[byte]UnitTotals{}}
+	b.timer = time.AfterFunc(time.Hour, func() { b.step(func(time.Duration) {}) })
+	b.timer.Stop()
+	return b
+}
+
+func (w Want) isModbus() bool { return w.Rule.Protocol == profile.ProtocolModbus }
+
+// Units returns the counts of each Modbus unit that had a request, by ascending number.
+func (d *Device) Units() []UnitTotals {
+	d.bus.mu.Lock()
+	defer d.bus.mu.Unlock()
+	return slices.SortedFunc(maps.Values(d.bus.units), func(a, b UnitTotals) int { return cmp.Compare(a.Unit, b.Unit) })
+}
+
+// followProtocolLocked ends the sessions that began under another protocol. Their consumers begin
+// new ones. mu is held.
+func (d *Device) followProtocolLocked() {
+	for _, l := range d.leases {
+		if !l.isMonitor() && (l.master != nil) != d.want.isModbus() && d.closeReason.Code == 0 {
+			d.workers.Go(func() {
+				d.end(l, session.CloseError{Code: session.CodeCannotResume, Text: "the device's rule has another protocol now"})
+			})
+		}
+	}
+}
+
+// receive takes bytes from the port.
+func (b *bus) receive(p []byte) { b.step(func(now time.Duration) { b.queue.Receive(now, p) }) }
+
+// step calls change with mu held, and then does what is due.
+func (b *bus) step(change func(now time.Duration)) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.stopped {
+		return
+	}
+	d, now := b.device, time.Since(b.began)
+	d.mu.Lock()
+	rule := d.want.Rule.Modbus
+	b.queue.Config = modbus.Config{Baud: int(d.ruleLineLocked().Baud), Timeout: rule.Timeout, Pause: rule.Pause, Echo: rule.Echo}
+	watched := d.want.Rule.History > 0 || slices.ContainsFunc(d.leases, (*lease).isMonitor)
+	d.mu.Unlock()
+	change(now)
+	var sent *modbus.Request[*master]
+	ended, wake := b.queue.Step(now, func(r modbus.Request[*master]) bool {
+		if b.write(r.Frame) {
+			sent = &r
+		}
+		return sent != nil
+	})
+	for _, r := range ended {
+		if r.From != nil {
+			r.From.answer(r)
+		}
+		b.count(r)
+		if watched && r.Outcome != modbus.Broadcast {
+			d.record(capture.Event{Kind: capture.Note, Text: describe(r)})
+		}
+	}
+	if watched && sent != nil {
+		who := "a closed program"
+		if sent.From != nil {
+			who = d.config.NameOf(sent.From.lease.peer)
+		}
+		d.record(capture.Event{Kind: capture.Note, Text: who + " asks " + modbus.DescribeRequest(sent.Frame)})
+	}
+	switch {
+	case wake == modbus.Never:
+		b.timer.Stop()
+	case wake <= now:
+		b.timer.Reset(sendAgain)
+	default:
+		b.timer.Reset(wake - time.Since(b.began))
+	}
+}
+
+// write writes a request, unless there is no port or it still holds earlier bytes. The rest of a
+// request that the driver took in part is dropped: after a pause no unit would accept it.
+func (b *bus) write(frame []byte) bool {
+	if queued(b.device.slot.Current()) > 0 {
+		return false
+	}
+	n := b.writer.TryWrite(frame)
+	b.writer.Leave()
+	b.device.recordWritten(frame[:n])
+	return n > 0
+}
+
+func (b *bus) count(r modbus.Result[*master]) {
+	unit := b.units[r.Frame[0]]
+	unit.Unit = r.Frame[0]
+	if r.Outcome != modbus.Unsent {
+		unit.Requests++
+	}
+	switch r.Outcome {
+	case modbus.Answered:
+		unit.Answers++
+		unit.AnswerTime += r.Took
+	case modbus.TimedOut:
+		unit.Timeouts++
+	case modbus.Damaged:
+		unit.CRCErrors++
+	case modbus.Unsent:
+		unit.Expired++
+	}
+	b.units[unit.Unit] = unit
+}
+
+// describe returns the end of a request as text for monitors.
+func describe(r modbus.Result[*master]) string {
+	unit, took := r.Frame[0], r.Took.Round(100*time.Microsecond)
+	switch r.Outcome {
+	case modbus.Answered:
+		return fmt.Sprintf("unit %d answers after %v: %s", unit, took, modbus.DescribeAnswer(r.Answer))
+	case modbus.Damaged:
+		return fmt.Sprintf("unit %d answers with a wrong CRC", unit)
+	case modbus.Unsent:
+		return "expired in the queue: " + modbus.DescribeRequest(r.Frame)
+	}
+	return fmt.Sprintf("unit %d has not answered for %v", unit, took)
+}
+
+// stop ends the bus. After it returns, the port gets no more requests.
+func (b *bus) stop() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.stopped = true
+	b.timer.Stop()
+}

@@ -1,0 +1,89 @@
+package modbus
+
+import (
+	"fmt"
+	"strings"
+)
+
+// shownValues is how many values of a frame a description lists.
+const shownValues = 16
+
+func functionName(function byte) string {
+	name := map[byte]string{
+		1: "read coils", 2: "read discrete inputs", 3: "read holding registers", 4: "read input registers",
+		5: "write coil", 6: "write register", 7: "read exception status", 8: "diagnostics",
+		11: "get event counter", 12: "get event log", 15: "write coils", 16: "write registers",
+		17: "report server ID", 20: "read file record", 21: "write file record", 22: "mask write register",
+		23: "read and write registers", 24: "read FIFO queue", 43: "encapsulated interface",
+	}[function]
+	if name == "" {
+		return fmt.Sprintf("function %d", function)
+	}
+	return name
+}
+
+func exceptionName(code byte) string {
+	name := map[byte]string{
+		1: "illegal function", 2: "illegal data address", 3: "illegal data value", 4: "server device failure",
+		5: "acknowledge", 6: "server device busy", 8: "memory parity error",
+		PathUnavailable: "gateway path unavailable", NoAnswer: "gateway target failed to respond",
+	}[code]
+	return strings.TrimSpace(fmt.Sprintf("exception %02X %s", code, name))
+}
+
+// DescribeRequest returns a request as text for people. Addresses count from 0, as on the wire.
+func DescribeRequest(frame []byte) string {
+	text, data := fmt.Sprintf("unit %d: %s", frame[0], functionName(frame[1])), frame[2:len(frame)-crcSize]
+	if requestSize(frame) == len(frame) {
+		switch frame[1] {
+		case 1, 2, 3, 4:
+			return fmt.Sprintf("%s, %d at %d", text, word(data, 2), word(data, 0))
+		case 5, 15:
+			return fmt.Sprintf("%s at %d:%s", text, word(data, 0), octets(data[2:]))
+		case 6:
+			return fmt.Sprintf("%s at %d:%s", text, word(data, 0), registers(data[2:]))
+		case 16:
+			return fmt.Sprintf("%s at %d:%s", text, word(data, 0), registers(data[5:]))
+		}
+	}
+	return text + octets(data)
+}
+
+// DescribeAnswer returns an answer as text for people, without its unit.
+func DescribeAnswer(frame []byte) string {
+	data := frame[2 : len(frame)-crcSize]
+	if answerSize(frame) == len(frame) {
+		switch frame[1] {
+		case 1, 2:
+			return "bits" + octets(data[1:])
+		case 3, 4, 23:
+			return "values" + registers(data[1:])
+		case 5, 6, 15, 16, 22:
+			return "written"
+		}
+		if frame[1]&exceptionBit != 0 {
+			return exceptionName(data[0])
+		}
+	}
+	return "data" + octets(data)
+}
+
+func registers(p []byte) string {
+	return list(len(p)/2, func(i int) string { return fmt.Sprint(word(p, 2*i)) })
+}
+
+func octets(p []byte) string {
+	return list(len(p), func(i int) string { return fmt.Sprintf("%02x", p[i]) })
+}
+
+// list returns the first values of n, each after a space.
+func list(n int, value func(i int) string) string {
+	var text strings.Builder
+	for i := range min(n, shownValues) {
+		text.WriteString(" " + value(i))
+	}
+	if n > shownValues {
+		fmt.Fprintf(&text, " and %d more", n-shownValues)
+	}
+	return text.String()
+}

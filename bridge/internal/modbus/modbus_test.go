@@ -1,0 +1,323 @@
+package modbus_test
+
+import (
+	"bytes"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
+)
+
+const ms = time.Millisecond
+
+func raw(text string) []byte {
+	b, err := hex.DecodeString(strings.ReplaceAll(text, " ", ""))
+	if err != nil {
+		panic(err)
+	}
+	return b
+}
+
+func frame(text string) []byte { return modbus.Seal(raw(text)) }
+
+// exchanges has a request and an answer of each kind.
+var exchanges = []struct {
+	request, answer string
+	isRead          bool
+}{
+	{"11 01 0013 000a", "11 01 02 cd01", true},
+	{"11 02 00c4 0008", "11 02 01 ac", true},
+	{"9d 03 006b 0002", "9d 03 04 022b 0064", true},
+	{"11 04 0008 0001", "11 04 02 000a", true},
+	{"11 05 00ac ff00", "11 05 00ac ff00", false},
+	{"11 06 ea60 0003", "11 86 05", false},
+	{"11 07", "11 07 6d", true},
+	{"11 08 0000 a537 0102", "11 08 0000 a537 0102", false},
+	{"11 0b", "11 0b ffff 0108", true},
+	{"11 0c", "11 0c 08 0000 0108 0121 2000", true},
+	{"11 0f 0013 000a 02 cd01", "11 0f 0013 000a", false},
+	{"11 10 0001 0002 04 000a 0102", "11 10 0001 0002", false},
+	{"11 11", "11 11 02 2aff", true},
+	{"11 14 07 06 0004 0001 0001", "11 14 04 03 06 0dfe", true},
+	{"11 15 09 06 0004 0007 0001 06af", "11 15 09 06 0004 0007 0001 06af", false},
+	{"11 16 0004 00f2 0025", "11 16 0004 00f2 0025", false},
+	{"11 17 0003 0001 000e 0001 02 00ff", "11 17 02 00fe", false},
+	{"11 18 04de", "11 18 0004 0001 01b8", true},
+	{"11 2b 0e 01 00", "11 2b 0e 01 01 00 00 01 00 02 4142", true},
+	{"11 2b 0d 01 00", "11 2b 0d 00", false},
+	{"11 41 0102 03", "11 41 09", false},
+	{"11 03 0000 0001 11 06 0000 0001", "11 03 02 0000", false},
+}
+
+func TestCRC(t *testing.T) {
+	if got := frame("01 03 0000 000a"); !bytes.Equal(got, raw("01 03 0000 000a c5cd")) {
+		t.Errorf("% x", got)
+	}
+}
+
+// split gives the pieces to a splitter, pause apart, and lets its time pass.
+func split(pause time.Duration, pieces ...[]byte) (requests [][]byte, dropped int) {
+	var s modbus.Splitter
+	now := time.Hour
+	take := func(p []byte) {
+		some, n := s.Split(now, p)
+		requests, dropped = append(requests, some...), dropped+n
+	}
+	for _, p := range pieces {
+		now += pause
+		take(p)
+	}
+	for at, ok := s.Deadline(); ok; at, ok = s.Deadline() {
+		now = at
+		take(nil)
+	}
+	return requests, dropped
+}
+
+// bus is a modbus.Bus with a clock, and with a list of what it did.
+type bus struct {
+	modbus.Bus[string]
+	now, wake time.Duration
+	events    []string
+	answer    []byte
+}
+
+func (b *bus) step() {
+	var ended []modbus.Result[string]
+	var sent []string
+	ended, b.wake = b.Step(b.now, func(r modbus.Request[string]) bool {
+		sent = append(sent, fmt.Sprintf("%v send %s%d", b.now, r.From, r.Number))
+		return true
+	})
+	for _, r := range ended {
+		b.answer = r.Answer
+		b.events = append(b.events, fmt.Sprintf("%v %s %s%d", b.now, []string{"answered", "broadcast", "timeout", "damaged", "unsent"}[r.Outcome], r.From, r.Number))
+	}
+	b.events = append(b.events, sent...)
+}
+
+func (b *bus) pass(d time.Duration) {
+	end := b.now + d
+	for b.step(); b.wake <= end; b.step() {
+		if b.wake <= b.now {
+			panic("the bus spins")
+		}
+		b.now = b.wake
+	}
+	b.now = end
+}
+
+func (b *bus) add(from string, number uint64, request []byte) {
+	b.Add(modbus.Request[string]{From: from, Number: number, Frame: request, Until: modbus.Never})
+	b.step()
+}
+
+func (b *bus) hear(after time.Duration, p []byte) {
+	b.pass(after)
+	b.Receive(b.now, p)
+	b.step()
+}
+
+func (b *bus) want(t *testing.T, events string) {
+	t.Helper()
+	if got := strings.Join(b.events, ", "); got != events {
+		t.Errorf("got  %s\nwant %s", got, events)
+	}
+}
+
+func TestEachFunctionInAnyPieces(t *testing.T) {
+	for _, e := range exchanges {
+		request, answer := frame(e.request), frame(e.answer)
+		if modbus.IsRead(request) != e.isRead {
+			t.Errorf("%s: IsRead is %v", e.request, !e.isRead)
+		}
+		for size := 1; size <= len(request); size++ {
+			if got, dropped := split(ms, slices.Collect(slices.Chunk(request, size))...); len(got) != 1 || !bytes.Equal(got[0], request) || dropped > 0 {
+				t.Errorf("%s in pieces of %d: % x, %d dropped", e.request, size, got, dropped)
+			}
+			for _, echo := range []bool{false, true} {
+				b := bus{Bus: modbus.Bus[string]{Config: modbus.Config{Baud: 9600, Echo: echo}}}
+				b.add("a", 1, request)
+				heard := append([]byte{0}, answer...)
+				if echo {
+					heard = slices.Concat(request, heard)
+				}
+				for p := range slices.Chunk(heard, size) {
+					b.hear(16*ms, p)
+				}
+				if b.pass(20 * ms); !bytes.Equal(b.answer, answer) {
+					t.Errorf("%s in pieces of %d, echo %v: % x, %v", e.answer, size, echo, b.answer, b.events)
+				}
+			}
+		}
+	}
+}
+
+func TestSplitterFindsItsWayBack(t *testing.T) {
+	read, own := frame("01 03 0000 0001"), frame("01 41 07")
+	for name, c := range map[string]struct {
+		pieces, want [][]byte
+		dropped      int
+	}{
+		"three at once":         {[][]byte{slices.Concat(read, read, own)}, [][]byte{read, read, own}, 0},
+		"noise in front":        {[][]byte{slices.Concat(raw("00 10"), read)}, [][]byte{read}, 2},
+		"half a request before": {[][]byte{read[:5], own, read}, [][]byte{own, read}, 5},
+		"a slow writer":         {[][]byte{read[:5], read[5:]}, [][]byte{read}, 0},
+		"wrong CRC":             {[][]byte{raw("01 03 0000 0001 0000")}, nil, 8},
+		"text":                  {[][]byte{bytes.Repeat([]byte("hello"), 1000), read}, [][]byte{read}, 5000},
+	} {
+		if got, dropped := split(50*ms, c.pieces...); !slices.EqualFunc(got, c.want, bytes.Equal) || dropped != c.dropped {
+			t.Errorf("%s: % x, %d dropped", name, got, dropped)
+		}
+	}
+}
+
+func TestBus(t *testing.T) {
+	read, value := frame("01 03 0000 0001"), frame("01 03 02 002a")
+	t.Run("consumers take turns", func(t *testing.T) {
+		var b bus
+		b.Config.Pause = 5 * ms
+		b.add("a", 1, read)
+		b.add("a", 2, read)
+		b.add("a", 3, read)
+		b.add("b", 1, read)
+		for range 3 {
+			b.hear(10*ms, value)
+		}
+		b.want(t, "0s send a1, 10ms answered a1, 15ms send b1, 20ms answered b1, 25ms send a2, 30ms answered a2")
+	})
+	t.Run("after a timeout the bus waits for silence", func(t *testing.T) {
+		var b bus
+		b.add("a", 1, read)
+		b.add("b", 1, read)
+		b.hear(1050*ms, value[:3])
+		b.hear(90*ms, value[3:])
+		b.pass(time.Minute)
+		b.want(t, "0s send a1, 1s timeout a1, 1.24s send b1, 2.24s timeout b1")
+	})
+	t.Run("a request expires in the queue", func(t *testing.T) {
+		var b bus
+		b.add("a", 1, read)
+		b.Add(modbus.Request[string]{From: "b", Number: 1, Frame: read, Until: 900 * ms})
+		b.pass(time.Minute)
+		b.want(t, "0s send a1, 900ms unsent b1, 1s timeout a1")
+	})
+	t.Run("other answers do not count", func(t *testing.T) {
+		for _, other := range []string{"02 03 02 002a", "01 04 02 002a", "01 03 04 002a 002b", "01 84 02"} {
+			var b bus
+			b.add("a", 1, read)
+			b.hear(10*ms, frame(other))
+			b.pass(time.Minute)
+			b.want(t, "0s send a1, 1s timeout a1")
+		}
+	})
+	t.Run("an echo is no answer to a write", func(t *testing.T) {
+		b, write := bus{}, frame("01 06 0000 0001")
+		b.Config.Echo = true
+		b.add("a", 1, write)
+		b.hear(ms, write)
+		b.pass(time.Minute)
+		b.want(t, "0s send a1, 1s timeout a1")
+	})
+	t.Run("a wrong CRC ends the wait", func(t *testing.T) {
+		var b bus
+		b.add("a", 1, read)
+		b.add("b", 1, read)
+		b.hear(10*ms, raw("01 03 02 002a 0000"))
+		b.pass(time.Second)
+		b.want(t, "0s send a1, 30ms damaged a1, 110ms send b1")
+	})
+	t.Run("a broadcast has no answer", func(t *testing.T) {
+		var b bus
+		b.add("a", 1, frame("00 06 0000 0001"))
+		b.add("a", 2, read)
+		b.pass(time.Second)
+		b.want(t, "0s broadcast a1, 0s send a1, 100ms send a2")
+	})
+	t.Run("a slow line has time for a long answer", func(t *testing.T) {
+		var b bus
+		b.Config.Baud = 1100 // 10 ms a byte
+		b.add("a", 1, frame("01 03 0000 007d"))
+		b.pass(time.Second)
+		for _, c := range modbus.Seal(append(raw("01 03 fa"), make([]byte, 250)...)) {
+			b.hear(10*ms, []byte{c})
+		}
+		b.want(t, "0s send a1, 3.55s answered a1")
+	})
+}
+
+func TestTCP(t *testing.T) {
+	request := raw("1234 0000 0006 01 03 0000 000a")
+	for n := range len(request) {
+		if _, _, size, err := modbus.ParseTCP(request[:n]); size != 0 || err != nil {
+			t.Errorf("%d bytes: size %d, %v", n, size, err)
+		}
+	}
+	id, rtu, size, err := modbus.ParseTCP(append(request, 0xff))
+	if id != 0x1234 || !bytes.Equal(rtu, frame("01 03 0000 000a")) || size != len(request) || err != nil {
+		t.Errorf("%x, % x, %d, %v", id, rtu, size, err)
+	}
+	if got := modbus.TCP(id, modbus.Exception(rtu, modbus.NoAnswer)); !bytes.Equal(got, raw("1234 0000 0003 01 83 0b")) {
+		t.Errorf("% x", got)
+	}
+	for _, wrong := range []string{"0001 0001 0006", "0001 0000 0001", "0001 0000 00ff", "01 03 0000 0100"} {
+		if _, _, _, err := modbus.ParseTCP(raw(wrong)); err == nil {
+			t.Errorf("%s is accepted", wrong)
+		}
+	}
+}
+
+func TestDescribe(t *testing.T) {
+	for _, c := range [][2]string{
+		{modbus.DescribeRequest(frame("9d 03 006b 0002")), "unit 157: read holding registers, 2 at 107"},
+		{modbus.DescribeRequest(frame("01 10 0001 0002 04 000a 0102")), "unit 1: write registers at 1: 10 258"},
+		{modbus.DescribeRequest(frame("01 41 0102")), "unit 1: function 65 01 02"},
+		{modbus.DescribeAnswer(frame("01 03 04 022b 0064")), "values 555 100"},
+		{modbus.DescribeAnswer(frame("01 83 02")), "exception 02 illegal data address"},
+	} {
+		if c[0] != c[1] {
+			t.Errorf("%q, want %q", c[0], c[1])
+		}
+	}
+}
+
+// FuzzFrames gives any bytes to each decoder: as a program's, as a TCP client's, and as a bus's.
+func FuzzFrames(f *testing.F) {
+	for _, e := range exchanges {
+		f.Add(raw(e.request), frame(e.answer), uint8(3))
+		f.Add(raw(e.answer), modbus.TCP(1, frame(e.request)), uint8(200))
+	}
+	f.Fuzz(func(t *testing.T, body, stream []byte, piece uint8) {
+		pieces := slices.Collect(slices.Chunk(stream, int(piece)+1))
+		requests, total := split(time.Duration(piece%8)*ms, pieces...)
+		for _, r := range requests {
+			if total += len(r); !modbus.IsFrame(r) || !bytes.Contains(stream, r) {
+				t.Fatalf("request % x", r)
+			}
+		}
+		if total != len(stream) {
+			t.Fatalf("%d of %d bytes are requests or dropped", total, len(stream))
+		}
+		if id, r, size, _ := modbus.ParseTCP(stream); size > 0 && (!modbus.IsFrame(r) || !bytes.Equal(modbus.TCP(id, r), stream[:size])) {
+			t.Fatalf("TCP request % x", r)
+		}
+		request := modbus.Seal(slices.Clone(body))
+		if !modbus.IsFrame(request) {
+			return
+		}
+		_, _, _ = modbus.DescribeRequest(request), modbus.DescribeAnswer(request), modbus.IsRead(request)
+		b := bus{Bus: modbus.Bus[string]{Config: modbus.Config{Baud: 9600, Echo: piece%2 == 0}}}
+		b.add("a", 1, request)
+		for _, p := range pieces {
+			b.hear(time.Duration(piece)*ms/4, p)
+		}
+		b.pass(time.Minute)
+		if a := b.answer; len(b.events) != 2 || a != nil && (!modbus.IsFrame(a) || !bytes.Contains(stream, a) || a[0] != request[0] || a[1]|0x80 != request[1]|0x80) {
+			t.Fatalf("%v, answer % x", b.events, a)
+		}
+	})
+}

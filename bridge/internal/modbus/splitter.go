@@ -1,0 +1,70 @@
+package modbus
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// programSilence ends a request that has no known size. Programs write a request at once.
+	programSilence = 5 * time.Millisecond
+	// staleAfter is how long the begin of a request waits for the rest.
+	staleAfter = time.Second
+)
+
+// Splitter finds the RTU requests in the bytes of a program, and drops all other bytes. It keeps
+// at most the bytes of one frame. The zero value is ready. It is not safe for concurrent use.
+type Splitter struct {
+	rest     []byte        // bytes that are no request so far
+	burst    int           // where in rest the bytes after the last silence begin
+	last     time.Duration // when the last byte came
+	searched bool          // there was silence after rest, and it ends with no request
+}
+
+// Split takes the program's next bytes; p is empty for a call at the Deadline. It returns the
+// requests that are whole now, and how many bytes it has dropped.
+func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, dropped int) {
+	if now >= s.last+programSilence && !s.searched {
+		s.searched = true
+		if at := s.lastRequest(); at >= 0 {
+			requests, dropped, s.rest = append(requests, s.rest[at:]), at, nil
+		}
+	}
+	if now >= s.last+staleAfter {
+		dropped, s.rest = dropped+len(s.rest), nil
+	}
+	if len(p) == 0 {
+		return requests, dropped
+	}
+	if s.searched {
+		s.burst = len(s.rest)
+	}
+	s.last, s.searched = now, false
+	all := slices.Concat(s.rest, p)
+	rest := all
+	for size := requestSize(rest); size > 0 && size <= len(rest) && IsFrame(rest[:size]); size = requestSize(rest) {
+		requests, rest = append(requests, rest[:size:size]), rest[size:]
+	}
+	surplus := max(len(rest)-maxFrame, 0)
+	s.rest = slices.Clone(rest[surplus:])
+	s.burst = max(s.burst-(len(all)-len(s.rest)), 0)
+	return requests, dropped + surplus
+}
+
+// lastRequest returns where in rest a request begins that ends with it; -1: nowhere.
+func (s *Splitter) lastRequest() int {
+	for at := range s.rest {
+		if p := s.rest[at:]; (at == 0 || at == s.burst || requestSize(p) == len(p)) && IsFrame(p) {
+			return at
+		}
+	}
+	return -1
+}
+
+// Deadline returns when Split has to be called again, if no bytes come before.
+func (s *Splitter) Deadline() (at time.Duration, ok bool) {
+	if s.searched {
+		return s.last + staleAfter, len(s.rest) > 0
+	}
+	return s.last + programSilence, len(s.rest) > 0
+}
