@@ -86,6 +86,9 @@ type Config struct {
 	// Relay says whether this node passes messages on for others; default
 	// RelayAuto.
 	Relay RelayMode
+	// Metered says that this node's line is paid by the byte. Then it relays for nobody, whatever
+	// Relay says, and it and the others send each other less while nothing happens. Default: off.
+	Metered bool
 	// KubeSpan follows the KubeSpan of this host; Run runs it. Default: none is
 	// looked for, and none used.
 	KubeSpan KubeSpan
@@ -106,7 +109,7 @@ type Config struct {
 	// Default: ignored.
 	OnDiffer func(identity.NodeID)
 	// Addresses returns this host's own addresses; default those of the
-	// network interfaces that are up.
+	// network interfaces that are up. If it is set, no member counts as on the same link.
 	Addresses func() ([]netip.Addr, error)
 	// Resolve looks a host name up; default net.DefaultResolver.
 	Resolve func(ctx context.Context, host string) ([]netip.Addr, error)
@@ -122,6 +125,9 @@ type Config struct {
 func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Metered {
+		c.Relay = RelayOff
 	}
 	if c.ForgetAfter <= 0 {
 		c.ForgetAfter = DefaultForgetAfter

@@ -11,11 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// Sizes of datagrams, as TestWireSize of package tunnel measures them.
-const (
-	fullSize   = 1296 // our largest on a straight path
-	passedSize = 1408 // the same, passed on by a relay
-)
+const fullSize = 1120 // the largest that is not cut in halves
 
 // trySize tries the path and returns what was found and how long it took.
 func trySize(t *testing.T, from, to *meshtest.Node) (mesh.PathSize, time.Duration) {
@@ -40,9 +36,9 @@ func TestPathSize(t *testing.T) {
 	}{
 		{"all get through", meshtest.Link{}, meshtest.Link{}, mesh.PathSize{There: fullSize, Back: fullSize}, 2 * delay},
 		{"just so", meshtest.Link{MTU: fullSize}, meshtest.Link{MTU: fullSize}, mesh.PathSize{There: fullSize, Back: fullSize}, 2 * delay},
-		{"black hole both ways", meshtest.Link{MTU: 1252}, meshtest.Link{MTU: 1252}, mesh.PathSize{There: 1252}, 6 * time.Second},
+		{"black hole both ways", meshtest.Link{MTU: 1052}, meshtest.Link{MTU: 1052}, mesh.PathSize{There: 1052}, 6 * time.Second},
 		{"black hole on the way there", meshtest.Link{MTU: fullSize - 1}, meshtest.Link{}, mesh.PathSize{There: fullSize - 1}, 6 * time.Second},
-		{"black hole on the way back", meshtest.Link{}, meshtest.Link{MTU: 1252}, mesh.PathSize{There: fullSize, Back: 1252}, 6 * time.Second},
+		{"black hole on the way back", meshtest.Link{}, meshtest.Link{MTU: 1052}, mesh.PathSize{There: fullSize, Back: 1052}, 6 * time.Second},
 		{"nothing gets through", meshtest.Link{Loss: 1}, meshtest.Link{}, mesh.PathSize{}, 2 * time.Second},
 		{"losses", meshtest.Link{Loss: 0.05}, meshtest.Link{Loss: 0.05}, mesh.PathSize{There: fullSize, Back: fullSize}, 2 * time.Second},
 	} {
@@ -67,8 +63,7 @@ func TestPathSize(t *testing.T) {
 	}
 }
 
-// Through a relay it is the narrower of two legs that counts, and on each a
-// message is larger by what the relay is told.
+// Through a relay it is the narrower of two legs that counts. Long messages pass it in halves.
 func TestPathSizeThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := meshtest.New(t, lan)
@@ -79,8 +74,8 @@ func TestPathSizeThroughRelay(t *testing.T) {
 			t.Errorf("have %+v; want %+v", have, whole)
 		}
 		const (
-			uplink  = 1400 // of a relay to b: 1408 are needed
-			largest = 1295 // 16 bytes of NodeID, 49 of headers, 32 of WireGuard's: 1392
+			uplink  = 600 // of a relay to b: too little even for halves
+			largest = 495 // 16 bytes of NodeID, 49 of headers, 32 of WireGuard's: 592
 		)
 		for _, relay := range []*meshtest.Node{r1, r2} {
 			net.SetDirection(relay, b, meshtest.Link{Delay: lan.Delay, MTU: uplink})
@@ -88,7 +83,7 @@ func TestPathSizeThroughRelay(t *testing.T) {
 		if have, _ := trySize(t, a, b); have.There != largest || have.Headers != 0 {
 			t.Errorf("over a leg of %d: have %+v; want %d to get there", uplink, have, largest)
 		}
-		want := mesh.PathSize{Path: "direct", Endpoint: b.Addr.String(), Data: fullSize, Full: passedSize, There: uplink, Headers: 28}
+		want := mesh.PathSize{Path: "direct", Endpoint: b.Addr.String(), Data: fullSize, Full: fullSize, There: uplink, Headers: 28}
 		want.Seen = r1.Addr
 		if have, _ := trySize(t, r1, b); have != want {
 			t.Errorf("the relay has %+v; want %+v", have, want)

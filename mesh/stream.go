@@ -27,7 +27,7 @@ type accepted struct {
 // It blocks until there is a connection, ctx ends or the attempt fails: the
 // error unwraps to net.ErrClosed once Run is over, or is a net.Error. Bytes may
 // be written before the other side accepts. The caller closes the stream; it
-// also has CloseWrite() error.
+// also has CloseWrite() error and, with another member, IsMetered() bool.
 func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (net.Conn, error) {
 	if id == m.self {
 		return m.dialSelf(ctx, protocol)
@@ -39,12 +39,15 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 		return nil, fmt.Errorf("dial node %s: not a known member", id)
 	}
 	done := m.paths.InUse(id)
+	if m.paths.Status(id).Route.IsZero() {
+		m.recall.Wake()
+	}
 	conn, err := m.quic.Dial(ctx, id, protocol)
 	if err != nil {
 		done()
 		return nil, err
 	}
-	return &session{Conn: conn, done: done}, nil
+	return &session{Conn: conn, mesh: m, with: id, done: done}, nil
 }
 
 // Accept waits for the next stream of a protocol of Config.Protocols and says
@@ -76,7 +79,7 @@ func (m *Mesh) acceptLoop(ctx context.Context, protocol string, to chan<- accept
 			continue
 		}
 		select {
-		case to <- accepted{&session{Conn: conn, done: m.paths.InUse(from)}, from}:
+		case to <- accepted{&session{Conn: conn, mesh: m, with: from, done: m.paths.InUse(from)}, from}:
 		case <-ctx.Done():
 			conn.Close()
 			return
@@ -105,8 +108,21 @@ func (m *Mesh) dialSelf(ctx context.Context, protocol string) (net.Conn, error) 
 // session is a stream whose member is in use until it is closed.
 type session struct {
 	net.Conn
+	mesh *Mesh
+	with identity.NodeID
 	done func()
 }
+
+// Write has the path watched until the member acknowledges the bytes.
+func (s *session) Write(p []byte) (int, error) {
+	if len(p) > 0 {
+		s.mesh.paths.Wrote(s.with)
+	}
+	return s.Conn.Write(p)
+}
+
+// IsMetered reports whether either end is on a line that is paid by the byte.
+func (s *session) IsMetered() bool { return s.mesh.IsMetered(s.with) }
 
 // Close ends both directions.
 func (s *session) Close() error {

@@ -18,27 +18,29 @@ import (
 // Options are the settings of a node. The zero value is a node that joins nobody;
 // others can join through it.
 type Options struct {
-	Join        []*Node                    // nodes to join through
-	JoinAddress []string                   // more addresses to join through
-	Protocols   []string                   // for Accept
-	Relay       mesh.RelayMode             // default: auto
-	ForgetAfter time.Duration              // default: mesh.DefaultForgetAfter
-	OnBroadcast func([]byte)               // see mesh.Config
-	Known       func([]byte) bool          // see mesh.Config
-	Digest      func() [8]byte             // see mesh.Config
-	OnDiffer    func(identity.NodeID)      // see mesh.Config
-	Admit       func(identity.NodeID) bool // default: everybody
-	Admins      func() []identity.NodeID   // default: none
-	OnSecret    func(identity.Secret)      // see mesh.Config
-	OnRemoved   func(identity.NodeID)      // see mesh.Config
-	Secret      identity.Secret            // default: the network's
-	StateDir    string                     // default: a new one
-	OtherBoard  bool                       // see mesh.Config
-	Addr        netip.AddrPort             // default: a new one
-	NAT         NAT                        // the router in front of it; default: none
-	Wall        func() time.Time           // its wall clock; default: the bubble's
-	KubeSpan    *KubeSpan                  // the KubeSpan in which it is; default: none
-	PassThrough bool                       // use package memwg in place of wireguard-go
+	Join        []*Node                                             // nodes to join through
+	JoinAddress []string                                            // more addresses to join through
+	Protocols   []string                                            // for Accept
+	Relay       mesh.RelayMode                                      // default: auto
+	Metered     bool                                                // see mesh.Config
+	Resolve     func(context.Context, string) ([]netip.Addr, error) // see mesh.Config
+	ForgetAfter time.Duration                                       // default: mesh.DefaultForgetAfter
+	OnBroadcast func([]byte)                                        // see mesh.Config
+	Known       func([]byte) bool                                   // see mesh.Config
+	Digest      func() [8]byte                                      // see mesh.Config
+	OnDiffer    func(identity.NodeID)                               // see mesh.Config
+	Admit       func(identity.NodeID) bool                          // default: everybody
+	Admins      func() []identity.NodeID                            // default: none
+	OnSecret    func(identity.Secret)                               // see mesh.Config
+	OnRemoved   func(identity.NodeID)                               // see mesh.Config
+	Secret      identity.Secret                                     // default: the network's
+	StateDir    string                                              // default: a new one
+	OtherBoard  bool                                                // see mesh.Config
+	Addr        netip.AddrPort                                      // default: a new one
+	NAT         NAT                                                 // the router in front of it; default: none
+	Wall        func() time.Time                                    // its wall clock; default: the bubble's
+	KubeSpan    *KubeSpan                                           // the KubeSpan in which it is; default: none
+	PassThrough bool                                                // use package memwg in place of wireguard-go
 	// Prepare is called before the node runs; default: nothing.
 	Prepare func(*mesh.Mesh, *identity.Identity, identity.ClusterID)
 	Logger  *slog.Logger // default: none
@@ -110,7 +112,7 @@ func (n *Network) Start(name string, o Options) *Node {
 		newDevice = memwg.New
 	}
 	node.Mesh, err = mesh.New(mesh.Config{
-		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard,
+		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard, Metered: o.Metered, Resolve: o.Resolve,
 		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer, Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved, ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, Logger: o.Logger,
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{o.Addr.Addr()}, nil },
 	})

@@ -25,8 +25,8 @@
 // reply for one second by the route of the member's last probe (ReplyRoute), and
 // meanwhile wait for the answer to our own probe.
 //
-// Quiet means that we received nothing: for 250 ms if a session is in use, else
-// for 10 s after we sent something.
+// Quiet means that we received nothing: for 250 ms after data of a session left,
+// else for 10 s after we sent something. A session at rest causes no probes (Pace).
 //
 // # Which route becomes the path
 //

@@ -50,6 +50,9 @@ type Effect struct {
 	// the member's record. Nothing ever came from there, so it may belong to
 	// somebody else.
 	Unverified bool
+	// Unheard, with SendRequest: tell the member that a session waits, and that we get no
+	// answers on our path. See Machine.Unheard.
+	Unheard bool
 	// Down, with PathUp, is how long the member was without a path; zero for
 	// its first one.
 	Down time.Duration

@@ -58,6 +58,9 @@ func (m *Machine) RefreshNAT(now time.Duration, id identity.NodeID) []Effect {
 	if !ok || p.path.IsZero() || p.path.IsRelay() || p.path.KubeSpan || now-p.probedPath < keepaliveEvery {
 		return nil
 	}
+	if p.pace == Metered && (p.inUse || p.keepalive) {
+		return nil // pings or keepalives hold the port
+	}
 	return []Effect{m.request(now, p, p.path)}
 }
 

@@ -4,13 +4,15 @@ import "time"
 
 // The times of the policy.
 const (
-	// A session is in use, and nothing was received for quietInUse: the path is in
-	// doubt. The probes that follow are as far apart.
+	// Data of a session is not acknowledged for quietInUse: the path is in doubt. With
+	// an Eager member any silence counts. The probes that follow are as far apart.
 	quietInUse = 250 * time.Millisecond
 	// No session is in use, and a member does not reply to what we sent for
 	// quietIdle: the path is in doubt. We do not see WireGuard's own keepalives, so
 	// most of these doubts are unfounded. Each costs one probe.
 	quietIdle = 10 * time.Second
+	// quietMetered is quietIdle for a Metered member.
+	quietMetered = time.Minute
 	// On a slow path the probes of a doubt are two round trips apart, but at most
 	// maxProbeGap.
 	maxProbeGap = time.Second
@@ -53,6 +55,8 @@ const (
 	firstUpgradeGap = time.Second
 	maxUpgradeGap   = time.Minute
 	maxKubeSpanGap  = 5 * time.Second
+	// maxMeteredUpgradeGap is maxUpgradeGap for a Metered member.
+	maxMeteredUpgradeGap = 10 * time.Minute
 	// After a KubeSpan path has died, firstAnswersNeeded answers in a row, a second
 	// apart, are needed before it is used again. The number doubles, up to
 	// maxAnswersNeeded, each time the path dies within flapWithin of its return.

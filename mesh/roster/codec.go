@@ -29,6 +29,7 @@ type body struct {
 	Leaving    bool     `cbor:"12,keyasint,omitempty"`
 	Requires   uint64   `cbor:"13,keyasint,omitempty"`
 	Claim      []byte   `cbor:"14,keyasint,omitempty"`
+	Metered    bool     `cbor:"16,keyasint,omitempty"`
 }
 
 // lastKnownKey is the largest key of body.
@@ -44,7 +45,7 @@ func encodeBody(r *Record) ([]byte, error) {
 	b := body{
 		Name: r.Name, Key: r.Key, WireGuard: r.WireGuard[:], Start: r.Start[:],
 		Epoch: r.Epoch, Sequence: r.Sequence, Version: r.Version, Relay: r.Relay, Leaving: r.Leaving, Requires: r.Requires,
-		Claim: r.Claim.encode(),
+		Claim: r.Claim.encode(), Metered: r.Metered,
 	}
 	if r.KubeSpan.IsValid() {
 		b.KubeSpan = r.KubeSpan.AsSlice()
@@ -67,7 +68,7 @@ func decodeBody(data []byte) (Record, error) {
 	if err := checkCanonical(data, &b); err != nil {
 		return Record{}, err
 	}
-	r := Record{Name: b.Name, Key: b.Key, Epoch: b.Epoch, Sequence: b.Sequence, Version: b.Version, Relay: b.Relay, Leaving: b.Leaving, Requires: b.Requires}
+	r := Record{Name: b.Name, Key: b.Key, Epoch: b.Epoch, Sequence: b.Sequence, Version: b.Version, Relay: b.Relay, Leaving: b.Leaving, Requires: b.Requires, Metered: b.Metered}
 	if len(b.WireGuard) != len(r.WireGuard) || len(b.Start) != len(r.Start) {
 		return Record{}, fmt.Errorf("%w: a key or start of the wrong length", ErrRecord)
 	}

@@ -34,6 +34,7 @@
 //	14   claim: bytes, flags (1) ‖ age in ms (8, big endian) ‖ the first 4 bytes of the
 //	     starts of 0 to 4 rivals. Flags: 1 other board, 2 met, 4 waiting. See Claim;
 //	     absent: the node is on its own board, and knows of no rival
+//	16   metered: true if the node's line is paid by the byte; key 10 is absent then
 //
 // The largest record that this version writes has 478 bytes: 66 (name) + 2·35 (keys) + 18
 // (start) + 2·10 (epoch, sequence) + 18 (KubeSpan) + 154 (endpoints) + 27

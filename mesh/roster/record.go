@@ -69,6 +69,7 @@ type Record struct {
 	HomeRelays []RelayHint           // best first, at most MaxHomeRelays; see the package comment
 	Leaving    bool                  // the node is being stopped properly; its next start has a later epoch
 	Requires   uint64                // the lowest Level that a member needs to speak with this one; 0: any
+	Metered    bool                  // its line is paid by the byte; it is no Relay then
 	Claim      Claim                 // against other processes with this identity
 }
 

@@ -191,6 +191,9 @@ func ping(to, from identity.NodeID, address netip.Addr) []byte {
 	}.append([]byte{typePing})
 }
 
+// ack is the answer to the ping with a sequence number.
+func ack(sequence uint64) []byte { return fields{number("SeqNo", sequence)}.append([]byte{typeAck}) }
+
 // The states of members in an exchange; all others mean that the member is gone.
 const (
 	exchangedAlive   = 0

@@ -2,6 +2,7 @@ package paths
 
 import (
 	"sync"
+	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -14,6 +15,7 @@ type notes struct {
 	mu         sync.Mutex
 	wanted     map[identity.NodeID]bool // members to send to; true: something of our own
 	handshakes map[identity.NodeID]struct{}
+	unanswered map[identity.NodeID]time.Duration // since when
 	burnt      bool
 }
 
@@ -43,6 +45,25 @@ func (n *notes) handshaking(id identity.NodeID) {
 	n.handshakes[id] = struct{}{}
 	n.mu.Unlock()
 	n.wakeRun()
+}
+
+// noteUnanswered notes that a member has not acknowledged data that left at since.
+func (n *notes) noteUnanswered(id identity.NodeID, since time.Duration) {
+	n.mu.Lock()
+	if n.unanswered == nil {
+		n.unanswered = make(map[identity.NodeID]time.Duration)
+	}
+	n.unanswered[id] = since
+	n.mu.Unlock()
+	n.wakeRun()
+}
+
+// takeUnanswered returns what noteUnanswered has noted, and forgets it.
+func (n *notes) takeUnanswered() (all map[identity.NodeID]time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	all, n.unanswered = n.unanswered, nil
+	return all
 }
 
 // keyBurnt notes that this node needs another WireGuard key.

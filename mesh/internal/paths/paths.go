@@ -22,7 +22,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Config is what Paths needs. All fields but KubeSpan and NewDevice must be set.
+// Config is what Paths needs. All fields but KubeSpan, NewDevice, Metered and Links must be set.
 type Config struct {
 	Self      identity.NodeID           // this node
 	Cluster   identity.ClusterID        // whose mesh addresses the members have
@@ -32,6 +32,10 @@ type Config struct {
 	NewDevice tunnel.NewDevice          // nil: wireguard-go; only simulations set another
 	KubeSpan  KubeSpan                  // nil: this host is in none
 	Relay     RelayMode                 // whether to pass messages on for others
+	// Metered: this node's line is paid by the byte. It has one home relay and no repeats.
+	Metered bool
+	// Links returns the networks on which members get long datagrams whole; nil: there are none.
+	Links func() []netip.Prefix
 	// Advertise are addresses, besides those of the interfaces, at which others may try
 	// to reach this node.
 	Advertise []netip.AddrPort
@@ -123,6 +127,7 @@ type Paths struct {
 	holders     map[probe.Sender]identity.NodeID // who has which WireGuard key
 	openStreams map[identity.NodeID]int          // their number, by member
 	own         own
+	links       links
 	budget      budget
 	trials      map[uint64]chan<- sizeAnswer // by token, see TrySize
 	waiting     map[chan struct{}]struct{}   // calls of Ask that wait for answers
@@ -159,6 +164,7 @@ func New(cfg Config) *Paths {
 		Control:     p.receive,
 		WantPath:    p.notes.wantPath,
 		Handshaking: p.notes.handshaking,
+		Unanswered:  p.notes.noteUnanswered,
 		RelayKind:   byte(plane.Relay),
 		NeedNewKey:  p.notes.keyBurnt,
 		Now:         p.now,

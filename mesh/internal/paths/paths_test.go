@@ -164,6 +164,11 @@ func TestPath(t *testing.T) {
 		at := func(n *node) []net.Addr { return []net.Addr{memnet.UDPAddr(n.socket.LocalAddr())} }
 		hub.Cut(at(a), at(b))
 		time.Sleep(3 * time.Second)
+		if c := a.takeChanges(); len(c) > 0 {
+			t.Errorf("changes %+v; want no probes at rest", c)
+		}
+		a.Wrote(member)
+		time.Sleep(3 * time.Second)
 		if c := a.takeChanges(); len(c) != 1 || c[0].Event != paths.Lost {
 			t.Errorf("changes %+v; want that the path is lost", c)
 		}

@@ -36,11 +36,17 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		return true
 	}
 	p.plane.SetNumbered(id, opened.Numbers)
+	p.takeAbilities(id, opened)
 	p.classify(id, &d.route)
 	switch {
 	case p.takeTrial(id, d, opened):
 	case opened.Kind == probe.Request:
-		p.plane.SetLoss(id, float64(opened.Lost)/256)
+		if !p.isMetered(id) { // without a report there are no repeats
+			p.plane.SetLoss(id, float64(opened.Lost)/256)
+		}
+		if opened.Unheard {
+			p.apply(p.peering.Unheard(p.now(), id, d.route))
+		}
 		p.apply(p.peering.Request(p.now(), id, d.route, opened.Token, opened.Initiate))
 	case opened.Kind == probe.Answer && p.provesKubeSpan(id, d.route, opened.Seen):
 		p.takeAnswer(id, d.route, opened)
@@ -50,6 +56,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 
 // takeAnswer takes the answer to a probe of ours; mu is held.
 func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Probe) {
+	p.tunnel.Answered(id)
 	p.apply(p.peering.Answer(p.now(), id, r, answer.Token))
 	for waiting := range p.waiting {
 		select {
@@ -100,8 +107,10 @@ func (p *Paths) sendProbe(id identity.NodeID, r peering.Route, pr probe.Probe, s
 	if r.KubeSpan {
 		size = max(size, kubeSpanProbe)
 	}
-	lost, _ := p.plane.Loss(id)
-	pr.Numbers, pr.Lost = true, uint8(min(255, math.Round(256*lost)))
+	pr.Numbers, pr.Halves, pr.Rests = true, true, true
+	if lost, _ := p.plane.Loss(id); !p.isMetered(id) {
+		pr.Lost = uint8(min(255, math.Round(256*lost)))
+	}
 	data := probe.Pad(keys.Seal(pr), size)
 	// Whether it could be sent does not matter: it may get lost anyway.
 	if r.IsRelay() {
@@ -112,13 +121,13 @@ func (p *Paths) sendProbe(id identity.NodeID, r peering.Route, pr probe.Probe, s
 	}
 }
 
-// reportLoss tells members with a session, by a probe, how many of their datagrams get
+// reportLoss tells members with a busy session, by a probe, how many of their datagrams get
 // lost on the way to us.
 func (p *Paths) reportLoss() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.openStreams {
-		if lost, _ := p.plane.Loss(id); lost > 0 {
+		if lost, _ := p.plane.Loss(id); lost > 0 && p.plane.TakeBusy(id) && !p.isMetered(id) {
 			p.apply(p.peering.ProbeOnce(p.now(), id))
 		}
 	}

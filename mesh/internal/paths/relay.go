@@ -182,7 +182,11 @@ func (p *Paths) chooseHomeRelays(relays []reachable) {
 		all = append(all, r)
 	}
 	slices.SortFunc(all, faster)
-	p.own.homeRelays = idsOf(all[:min(len(all), roster.MaxHomeRelays)])
+	most := roster.MaxHomeRelays
+	if p.cfg.Metered {
+		most = 1
+	}
+	p.own.homeRelays = idsOf(all[:min(len(all), most)])
 	p.peering.SetKeepalive(p.own.homeRelays)
 }
 

@@ -41,6 +41,8 @@ type PathSize struct {
 	// Translated: it is none of this host's, so a router on the way has changed it.
 	Seen       netip.AddrPort
 	Translated bool
+	// TooOld: the member can't join halves, so it needs larger datagrams than an updated one.
+	TooOld bool
 }
 
 const (
@@ -94,13 +96,14 @@ func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, erro
 	if member := p.peers[id]; member != nil {
 		relays = relays || member.isRelay
 	}
+	cut := p.cuts(id, t.route)
 	p.mu.Unlock()
 	if t.route.IsZero() {
 		return PathSize{}, fmt.Errorf("try datagrams to node %s: %w", id, ErrNoPath)
 	}
 	defer t.end()
-	size := PathSize{Path: status.Path, Endpoint: status.Endpoint}
-	size.Data, size.Full = fullSizes(t.route, relays)
+	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld}
+	size.Data, size.Full = fullSizes(t.route, relays, cut)
 	t.measure(ctx, status.RoundTrip, &size)
 	p.addMTU(t.route, &size)
 	if !t.route.IsRelay() && !t.route.KubeSpan {
@@ -110,12 +113,14 @@ func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, erro
 }
 
 // fullSizes returns Data and Full of a PathSize.
-func fullSizes(r peering.Route, relays bool) (data, full int) {
+func fullSizes(r peering.Route, relays, cut bool) (data, full int) {
 	data = tunnel.WireSize(quicnet.PacketSize)
 	passedOn := identity.NodeIDLen + data
 	switch {
 	case r.KubeSpan:
 		data, full = kubeSpanProbe, tunnel.BareSize(passedOn)
+	case cut:
+		return tunnel.WireSize(tunnel.MaxWhole), tunnel.WireSize(tunnel.MaxWhole)
 	case r.IsRelay():
 		return data, data
 	default:
@@ -258,18 +263,18 @@ func (p *Paths) isOwn(a netip.AddrPort) bool {
 	})
 }
 
+// mtuSocket is a Socket that knows the MTU of its routes.
+type mtuSocket interface {
+	PathMTU(to netip.AddrPort) (int, error)
+}
+
 // addMTU adds what our kernel knows of a path.
 func (p *Paths) addMTU(r peering.Route, size *PathSize) {
 	if r.IsRelay() {
 		return
 	}
-	size.Headers = 20 + 8
-	if r.Remote.Addr().Is6() {
-		size.Headers = 40 + 8
-	}
-	socket, ok := p.cfg.Socket.(interface {
-		PathMTU(to netip.AddrPort) (int, error)
-	})
+	size.Headers = headersTo(r.Remote.Addr())
+	socket, ok := p.cfg.Socket.(mtuSocket)
 	if !ok {
 		return
 	}

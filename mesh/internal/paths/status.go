@@ -22,6 +22,8 @@ type Status struct {
 	// Verified: the member has shown to this node that it holds the key in its record.
 	Verified bool
 	InUse    bool // a stream with it is open
+	// TooOld: its probes show a version that neither joins halves nor lets a session rest.
+	TooOld bool
 }
 
 // Loss is which shares of the latest datagrams, up to a thousand, were lost on the way to a
@@ -53,6 +55,7 @@ func (p *Paths) status(id identity.NodeID) Status {
 	}
 	if member := p.peers[id]; member != nil {
 		s.Skew, s.SkewKnown, s.Verified = member.skew, member.skewKnown, member.verified
+		s.TooOld = member.probed > 0 && !(member.joinsHalves && member.rests)
 	}
 	return s
 }

@@ -10,7 +10,8 @@
 //	kind 3  relay   sender to relay: NodeID of the receiver (16) ‖ message
 //	kind 4  relayed relay to receiver: NodeID of the sender (16) ‖ message
 //
-// Receivers drop other kinds. Kind 7 is left for a second byte of kind.
+// Receivers drop other kinds. Kind 7 has a second byte of kind, and never gets here: package
+// tunnel cuts long datagrams into halves of that kind, and joins them.
 //
 // The message of kinds 3 and 4 is a datagram as it would leave by the UDP socket: one of
 // WireGuard's, or a probe. A QUIC packet of 1200 bytes is 1296 as a WireGuard message and

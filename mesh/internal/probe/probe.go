@@ -14,7 +14,10 @@
 //	 0  1  kind: 1 request, 2 answer
 //	 1  1  flags: 1 = the receiver should initiate a WireGuard handshake,
 //	       2 = the answer should be a datagram as large as the request,
-//	       4 = the sender reads numbered datagrams (package plane)
+//	       4 = the sender reads numbered datagrams (package plane),
+//	       8 = the sender joins halves (package tunnel),
+//	       16 = the sender does not probe a session at rest, and understands flag 32,
+//	       32 = a session waits, and the sender gets no answers on its path
 //	 2  8  token: chosen by the requester, returned in the answer
 //	10 16  address that the sender saw the receiver's request come from, in
 //	       IPv6 form; all zero in a request
@@ -61,6 +64,9 @@ const (
 	flagInitiate = 1
 	flagSameSize = 2
 	flagNumbers  = 4
+	flagHalves   = 8
+	flagRests    = 16
+	flagUnheard  = 32
 )
 
 // Errors of Open. After ErrForged nobody knows who has sent the datagram.
@@ -102,6 +108,9 @@ type Probe struct {
 	Initiate bool           // please initiate a WireGuard handshake with me
 	SameSize bool           // request: please answer with a datagram as large as this one
 	Numbers  bool           // I read numbered datagrams, see package plane
+	Halves   bool           // I join halves, see package tunnel
+	Rests    bool           // I do not probe a session at rest, and understand Unheard
+	Unheard  bool           // request: a session waits, and I get no answers on my path
 	Token    uint64         // chosen by the requester
 	Seen     netip.AddrPort // answer: where your request came from
 	Wall     int64          // answer: my wall clock, ns since 1970
@@ -169,6 +178,15 @@ func (p *Pair) Seal(pr Probe) []byte {
 	if pr.Numbers {
 		body[1] |= flagNumbers
 	}
+	if pr.Halves {
+		body[1] |= flagHalves
+	}
+	if pr.Rests {
+		body[1] |= flagRests
+	}
+	if pr.Unheard {
+		body[1] |= flagUnheard
+	}
 	binary.BigEndian.PutUint64(body[2:10], pr.Token)
 	if pr.Seen.IsValid() {
 		a := pr.Seen.Addr().As16()
@@ -201,6 +219,9 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 		Initiate: body[1]&flagInitiate != 0,
 		SameSize: body[1]&flagSameSize != 0,
 		Numbers:  body[1]&flagNumbers != 0,
+		Halves:   body[1]&flagHalves != 0,
+		Rests:    body[1]&flagRests != 0,
+		Unheard:  body[1]&flagUnheard != 0,
 		Token:    binary.BigEndian.Uint64(body[2:10]),
 	}
 	if pr.Kind == Request {

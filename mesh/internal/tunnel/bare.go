@@ -140,7 +140,7 @@ func (t *Tunnel) receiveBare(p []byte, from netip.AddrPort, local netip.Addr, li
 		return
 	}
 	if peer := t.peer(id); peer != nil {
-		peer.heard.Store(int64(t.now()))
+		peer.hear(t.now())
 	} else {
 		t.cfg.WantPath(id) // it was removed as an idle peer, and is in use again
 	}

@@ -42,11 +42,12 @@
 //
 // wireguard-go carries IPv6/UDP packets between mesh addresses, with port 51821 on both
 // sides and UDP checksum zero (RFC 6935: the tunnel authenticates every bit). The
-// payload begins with a kind byte that the plane defines.
+// payload begins with a kind byte that the plane defines. Long datagrams go in two halves
+// (halves.go).
 //
 // # Goroutines
 //
 // Run makes the device, owns the repeat loop, and closes the device before it
 // returns; wireguard-go's own goroutines end with the device. The callbacks of
-// Config run on those goroutines and must not block.
+// Config run on those goroutines, or on that of a timer, and must not block.
 package tunnel

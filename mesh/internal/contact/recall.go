@@ -1,0 +1,95 @@
+package contact
+
+import (
+	"context"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+const (
+	// While a session waits for a path, silent seeds are tried every recallFast during the first
+	// recallFor, and then every recallSlow. While none waits, their names are looked up every
+	// recallSlow, for recallFor.
+	recallFast = time.Second
+	recallSlow = 5 * time.Second
+	recallFor  = time.Minute
+)
+
+// Recall looks for seeds that have fallen silent, long before gossip takes their members for dead.
+// A seed's name may have a new address. Make one with NewRecall.
+type Recall struct {
+	contact *Contact
+	wake    chan struct{}
+}
+
+// NewRecall returns a Recall for the seeds of c.
+func NewRecall(c *Contact) *Recall { return &Recall{contact: c, wake: make(chan struct{}, 1)} }
+
+// Wake says that a path is lost, or that a session needs one. It does not block.
+func (r *Recall) Wake() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run looks for silent seeds after each Wake, until ctx ends.
+func (r *Recall) Run(ctx context.Context) error {
+	var due <-chan time.Time // nil: no seed is silent
+	var began time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-r.wake:
+		case <-due:
+		}
+		if due == nil {
+			began = time.Now()
+		}
+		waiting, late := r.contact.cfg.Paths.IsWaiting(), time.Since(began) >= recallFor
+		due = nil
+		if late && !waiting || !r.trySilent(ctx, waiting) {
+			continue
+		}
+		least, most := recallFast, recallSlow
+		if late {
+			least = recallSlow
+		} else if waiting {
+			most = recallFast
+		}
+		due = time.After(most)
+		select {
+		case <-ctx.Done():
+		case <-time.After(least):
+		}
+	}
+}
+
+// trySilent looks up the seeds whose members have no path, all at once, and begins handshakes with
+// their new addresses. While a session waits, it tries their known addresses too. It reports
+// whether a seed is silent.
+func (r *Recall) trySilent(ctx context.Context, waiting bool) (silent bool) {
+	c := r.contact
+	c.mu.Lock()
+	seeds := slices.Clone(c.seeds)
+	c.mu.Unlock()
+	var trying sync.WaitGroup
+	defer trying.Wait()
+	for _, s := range seeds {
+		if s.Node.IsZero() || c.cfg.Trust.IsRemoved(s.Node) || !c.cfg.Paths.Status(s.Node).Route.IsZero() {
+			continue
+		}
+		silent = true
+		trying.Go(func() {
+			c.try(slices.DeleteFunc(slices.Clone(c.resolveSeed(ctx, s.Address)), func(addr netip.AddrPort) bool {
+				return !waiting && c.cfg.Paths.IsAt(addr, []identity.NodeID{s.Node})
+			}))
+		})
+	}
+	return silent
+}

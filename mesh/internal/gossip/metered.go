@@ -1,0 +1,86 @@
+package gossip
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// On a metered line, a new digest is sent as often as to any member for meteredFresh, since packets
+// get lost. Then it is repeated after meteredRepeat.
+const (
+	meteredFresh  = 30 * time.Second
+	meteredRepeat = 15 * time.Minute
+)
+
+// answerLocally answers the pings in a packet for a member, if the member need not be asked. It
+// returns the rest of the packet, nil if there is none.
+func (g *Gossip) answerLocally(to identity.NodeID, packet []byte) (rest []byte) {
+	if !g.cfg.IsFresh(to) || g.hasOtherKey(to) {
+		return packet
+	}
+	var answers [][]byte
+	others := slices.DeleteFunc(messagesIn(packet), func(m []byte) bool {
+		if m[0] != typePing {
+			return false
+		}
+		f, err := readFields(bytes.NewReader(m[1:]))
+		if err == nil {
+			answers = append(answers, ack(f.get("SeqNo").number))
+		}
+		return err == nil
+	})
+	if len(answers) == 0 {
+		return packet
+	}
+	g.transport.offer(answers)
+	if len(others) == 0 {
+		return nil
+	}
+	return packets(others)[0] // they came in one, so they fit in one
+}
+
+// noteOpened notes whether the last packet of a member opened with one of our keys. If it did not,
+// one of the two has missed a rotation. Then pings must fail: that makes them compare their secrets.
+func (g *Gossip) noteOpened(id identity.NodeID, opened bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if m := g.members[id]; m != nil {
+		m.otherKey = !opened
+	}
+}
+
+func (g *Gossip) hasOtherKey(id identity.NodeID) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.members[id] != nil && g.members[id].otherKey
+}
+
+// sentDigest is the last digest that went to a member on a metered line.
+type sentDigest struct {
+	digest
+	first, last time.Time // monotonic
+}
+
+// isDigestDue reports whether a member gets our digest now.
+func (g *Gossip) isDigestDue(now time.Time, to identity.NodeID, own digest) bool {
+	if !g.cfg.IsMetered(to) {
+		return true
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	m := g.members[to]
+	switch {
+	case m == nil:
+		return false
+	case m.sent == nil || m.sent.digest != own:
+		m.sent = &sentDigest{digest: own, first: now}
+	case m.differs: // it repairs only after a digest of ours
+	case now.Sub(m.sent.first) > meteredFresh && now.Sub(m.sent.last) < meteredRepeat:
+		return false
+	}
+	m.sent.last, m.differs = now, false
+	return true
+}

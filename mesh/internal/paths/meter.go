@@ -1,0 +1,113 @@
+package paths
+
+import (
+	"errors"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Traffic is what a node has sent and received, bytes with their IP and UDP headers. Beacons are not
+// counted: they stay on the link.
+type Traffic struct {
+	Sent, Received uint64 // since the start
+	// PerDay is both together during the last day. In the first day it is extrapolated.
+	PerDay uint64
+}
+
+const day = 24 * time.Hour
+
+// Meter is a Socket that counts its bytes. Make one with NewMeter.
+type Meter struct {
+	Socket
+	start          time.Time // monotonic
+	sent, received atomic.Uint64
+	nextReading    atomic.Int64 // since start
+
+	mu       sync.Mutex
+	readings []reading // hourly; the first is the newest one that is a day old, if there is any
+}
+
+// reading is the sum of both directions at a time since the start.
+type reading struct {
+	at    time.Duration
+	total uint64
+}
+
+// NewMeter counts the bytes of a socket.
+func NewMeter(s Socket) *Meter {
+	m := &Meter{Socket: s, start: time.Now(), readings: []reading{{}}}
+	m.nextReading.Store(int64(time.Hour))
+	return m
+}
+
+// ReadFrom implements Socket.
+func (m *Meter) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error) {
+	n, from, local, link, err = m.Socket.ReadFrom(b)
+	m.count(&m.received, n, from, err)
+	return n, from, local, link, err
+}
+
+// WriteTo implements Socket.
+func (m *Meter) WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error {
+	err := m.Socket.WriteTo(b, to, local)
+	m.count(&m.sent, len(b), to, err)
+	return err
+}
+
+// WriteFrom implements Socket.
+func (m *Meter) WriteFrom(b []byte, to netip.AddrPort, local netip.Addr) error {
+	err := m.Socket.WriteFrom(b, to, local)
+	m.count(&m.sent, len(b), to, err)
+	return err
+}
+
+// PathMTU returns the MTU of the socket's route to an address, if the socket knows it.
+func (m *Meter) PathMTU(to netip.AddrPort) (int, error) {
+	if s, ok := m.Socket.(mtuSocket); ok {
+		return s.PathMTU(to)
+	}
+	return 0, errors.ErrUnsupported
+}
+
+func (m *Meter) count(direction *atomic.Uint64, n int, remote netip.AddrPort, err error) {
+	if err != nil {
+		return
+	}
+	if now := time.Since(m.start); int64(now) >= m.nextReading.Load() {
+		m.read(now)
+	}
+	direction.Add(uint64(n + headersTo(remote.Addr())))
+}
+
+// read keeps a reading if one is due, and returns the oldest that counts.
+func (m *Meter) read(now time.Duration) reading {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if int64(now) >= m.nextReading.Load() {
+		m.nextReading.Store(int64(now + time.Hour))
+		m.readings = append(m.readings, reading{now, m.sent.Load() + m.received.Load()})
+	}
+	for len(m.readings) > 1 && now-m.readings[1].at >= day {
+		m.readings = m.readings[1:]
+	}
+	return m.readings[0]
+}
+
+// Traffic returns the counts.
+func (m *Meter) Traffic() Traffic {
+	now := time.Since(m.start)
+	first := m.read(now)
+	t := Traffic{Sent: m.sent.Load(), Received: m.received.Load()}
+	t.PerDay = uint64(float64(t.Sent+t.Received-first.total) * day.Seconds() / max(now-first.at, time.Minute).Seconds())
+	return t
+}
+
+// headersTo is what IP and UDP add to a datagram, bytes.
+func headersTo(addr netip.Addr) int {
+	if addr.Is6() {
+		return 40 + 8
+	}
+	return 20 + 8
+}

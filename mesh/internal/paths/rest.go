@@ -1,0 +1,90 @@
+package paths
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/probe"
+	"github.com/serialspan/serialspan/mesh/peering"
+)
+
+// takeAbilities notes what a member announces in a probe; mu is held.
+func (p *Paths) takeAbilities(id identity.NodeID, opened probe.Probe) {
+	member := p.peers[id]
+	member.probed, member.joinsHalves, member.rests = p.now(), opened.Halves, opened.Rests
+	p.setPace(id)
+	if r := p.peering.Status(id).Route; !r.IsZero() {
+		p.tunnel.SetHalves(id, p.cuts(id, r)) // the MTU of a link may have changed
+	}
+}
+
+// setPace tells peering how closely to watch the path to a member; mu is held.
+func (p *Paths) setPace(id identity.NodeID) {
+	pace := peering.Resting
+	switch {
+	case !p.peers[id].rests:
+		pace = peering.Eager
+	case p.isMetered(id):
+		pace = peering.Metered
+	}
+	p.peering.SetPace(id, pace)
+}
+
+// IsMetered reports whether this node or the member is on a line that is paid by the byte.
+func (p *Paths) IsMetered(id identity.NodeID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.isMetered(id)
+}
+
+func (p *Paths) isMetered(id identity.NodeID) bool {
+	return p.cfg.Metered || p.peers[id] != nil && p.peers[id].metered
+}
+
+// How long a datagram or probe from a member stands for the answer to a ping of gossip.
+const (
+	freshInUse   = 5 * time.Second // one interval of gossip's pings
+	freshMetered = time.Minute
+)
+
+// IsFresh reports whether gossip need not ping a member: it has a session with us or a metered line,
+// it was heard lately, and its path is not lost.
+func (p *Paths) IsFresh(id identity.NodeID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	within := freshInUse
+	if p.isMetered(id) {
+		within = freshMetered
+	} else if p.openStreams[id] == 0 {
+		return false
+	}
+	_, heard := p.tunnel.Activity(id)
+	if member := p.peers[id]; member != nil {
+		heard = max(heard, member.probed)
+	}
+	return heard > 0 && p.now()-heard < within && !p.peering.Status(id).Route.IsZero()
+}
+
+// IsWaiting reports whether a session waits for a path to any member.
+func (p *Paths) IsWaiting() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.peering.IsWaiting(p.now())
+}
+
+// Wrote says that bytes were written to a stream with a member. If nothing comes from the member
+// soon, its path is in doubt. Wrote does not block.
+func (p *Paths) Wrote(id identity.NodeID) {
+	p.tunnel.Await(id)
+	p.plane.Wrote(id)
+}
+
+// takeUnanswered passes on to peering which members have not acknowledged data. That matters for
+// those with a session, and for relays; mu is held.
+func (p *Paths) takeUnanswered() {
+	for id, since := range p.notes.takeUnanswered() {
+		if member := p.peers[id]; member != nil && (p.openStreams[id] > 0 || member.isRelay) {
+			p.peering.Unanswered(id, since)
+		}
+	}
+}

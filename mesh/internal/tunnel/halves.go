@@ -1,0 +1,112 @@
+package tunnel
+
+import (
+	"encoding/binary"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// A datagram with more than MaxWhole bytes goes through WireGuard in two halves, if SetHalves
+// says so for the peer. Each half is a datagram of kindHalf:
+//
+//	0  1  part: 1 the first half, 2 the second; receivers drop other values
+//	1  4  number of the datagram, big endian; the same in both halves
+//	5  …  that half of kind ‖ payload
+const (
+	// MaxWhole is the longest payload that is never cut, bytes. It is 1120 as a WireGuard
+	// message, 1232 through a relay, and 1280 with IPv6 and UDP: the least MTU of IPv6
+	// (RFC 8200 section 5).
+	MaxWhole = 1024
+
+	kindHalf              = 7
+	firstHalf, secondHalf = 1, 2
+	halfHeader            = 1 + 4
+	maxHalf               = (1 + MaxPayload + 1) / 2
+
+	// At most maxHalves halves of a peer wait for their other half, each for halfLife.
+	maxHalves = 16
+	halfLife  = time.Second
+)
+
+// SetHalves says whether long datagrams to a peer are cut in two. The peer must have announced
+// that it joins them.
+func (t *Tunnel) SetHalves(id identity.NodeID, cut bool) {
+	if peer := t.peer(id); peer != nil {
+		peer.cut.Store(cut)
+	}
+}
+
+// halve makes the packets with the two halves of kind ‖ head ‖ payload.
+func (t *Tunnel) halve(to *peer, kind byte, head, payload []byte) [2]*packet {
+	var buf [1 + MaxPayload]byte
+	whole := append(append(append(buf[:0], kind), head...), payload...)
+	header := [halfHeader]byte{firstHalf}
+	binary.BigEndian.PutUint32(header[1:], to.halved.Add(1))
+	first := t.ep.build(to.addr, kindHalf, header[:], whole[:len(whole)/2])
+	header[0] = secondHalf
+	return [2]*packet{first, t.ep.build(to.addr, kindHalf, header[:], whole[len(whole)/2:])}
+}
+
+// half waits for its other half.
+type half struct {
+	part   byte // 0: the place is free
+	number uint32
+	at     time.Duration
+	n      int
+	buf    [maxHalf]byte
+}
+
+// joiner joins the halves from one peer. Its zero value is ready, and it is safe for concurrent
+// use.
+type joiner struct {
+	mu      sync.Mutex
+	waiting []*half // at most maxHalves
+}
+
+// join takes the payload of a datagram of kindHalf. If the other half has come before, join
+// appends kind ‖ payload of the whole datagram to dst; else it returns nil. ok is false for a
+// malformed half.
+func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok bool) {
+	if len(payload) <= halfHeader || len(payload) > halfHeader+maxHalf || payload[0] != firstHalf && payload[0] != secondHalf {
+		return nil, false
+	}
+	part, number, data := payload[0], binary.BigEndian.Uint32(payload[1:]), payload[halfHeader:]
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	var place *half // a free one, else the oldest
+	for _, h := range j.waiting {
+		if now-h.at > halfLife {
+			h.part = 0
+		}
+		switch {
+		case h.part != 0 && h.number == number && h.part != part:
+			h.part = 0
+			if part == firstHalf {
+				return append(append(dst, data...), h.buf[:h.n]...), true
+			}
+			return append(append(dst, h.buf[:h.n]...), data...), true
+		case place == nil, place.part != 0 && (h.part == 0 || h.at < place.at):
+			place = h
+		}
+	}
+	if place == nil || place.part != 0 && len(j.waiting) < maxHalves {
+		place = new(half)
+		j.waiting = append(j.waiting, place)
+	}
+	place.part, place.number, place.at, place.n = part, number, now, copy(place.buf[:], data)
+	return nil, true
+}
+
+// deliverHalf delivers the whole datagram when its second half has come.
+func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
+	p := t.ep.pool.Get().(*packet)
+	defer t.ep.pool.Put(p)
+	switch whole, ok := from.halves.join(t.now(), payload, p.buf[:0]); {
+	case !ok:
+		t.stats.MalformedInside.Add(1)
+	case whole != nil:
+		t.cfg.Deliver(from.id, whole[0], whole[1:])
+	}
+}

@@ -1,0 +1,75 @@
+package tunnel
+
+import (
+	"bytes"
+	"encoding/binary"
+	"net/netip"
+	"testing"
+	"time"
+)
+
+func halfOf(part byte, number uint32, data string) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{part}, number), data...)
+}
+
+func TestHalvesOnTheWire(t *testing.T) {
+	addr := netip.MustParseAddr("fd00::1")
+	tunnel := &Tunnel{ep: newEndpoint(addr, nil, nil)}
+	for i, p := range tunnel.halve(&peer{addr: addr}, 2, []byte("ab"), []byte("cdef")) {
+		want := [2]string{"\x07\x01\x00\x00\x00\x01\x02ab", "\x07\x02\x00\x00\x00\x01cdef"}[i]
+		if got := string(p.buf[innerHeader:p.n]); got != want {
+			t.Errorf("half %d is %q, want %q", i+1, got, want)
+		}
+	}
+}
+
+func TestLongestWholeFitsIPv6ThroughARelay(t *testing.T) {
+	if got := 48 + WireSize(16+WireSize(MaxWhole)); got > 1280 {
+		t.Errorf("the packet has %d bytes", got)
+	}
+}
+
+func TestJoin(t *testing.T) {
+	type arrival struct {
+		at   time.Duration
+		half []byte
+		want string
+	}
+	others := func(n uint32) (all []arrival) {
+		for i := range n {
+			all = append(all, arrival{1, halfOf(firstHalf, 100+i, "x"), ""})
+		}
+		return all
+	}
+	first, second := halfOf(firstHalf, 7, "ab"), halfOf(secondHalf, 7, "cd")
+	for name, arrivals := range map[string][]arrival{
+		"in order":        {{0, first, ""}, {0, second, "abcd"}, {0, second, ""}},
+		"overtaken":       {{0, second, ""}, {halfLife, first, "abcd"}},
+		"too late":        {{0, first, ""}, {halfLife + 1, second, ""}},
+		"the same twice":  {{0, first, ""}, {0, first, ""}},
+		"another number":  {{0, first, ""}, {0, halfOf(secondHalf, 8, "cd"), ""}},
+		"15 others wait":  append(append([]arrival{{0, first, ""}}, others(15)...), arrival{2, second, "abcd"}),
+		"16 push it away": append(append([]arrival{{0, first, ""}}, others(16)...), arrival{2, second, ""}),
+	} {
+		var j joiner
+		for i, a := range arrivals {
+			if got, ok := j.join(a.at, a.half, nil); !ok || string(got) != a.want {
+				t.Errorf("%s: half %d gives %q, %v; want %q", name, i, got, ok, a.want)
+			}
+		}
+	}
+}
+
+func FuzzJoin(f *testing.F) {
+	f.Add(bytes.Join([][]byte{halfOf(firstHalf, 1, "a"), halfOf(secondHalf, 1, "b"), halfOf(3, 1, "c"), {1}}, []byte{0xff}))
+	f.Add(append(halfOf(firstHalf, 1, ""), make([]byte, maxHalf+1)...))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		var j joiner
+		for half := range bytes.SplitSeq(data, []byte{0xff}) {
+			whole, ok := j.join(0, half, nil)
+			if len(whole) > 1+MaxPayload || whole != nil && (!ok || len(whole) < 2) || len(j.waiting) > maxHalves {
+				t.Fatalf("%x gives %d bytes, %v; %d halves wait", half, len(whole), ok, len(j.waiting))
+			}
+		}
+	})
+}

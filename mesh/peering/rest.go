@@ -1,0 +1,79 @@
+package peering
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// Pace says how closely the path to a member is watched.
+type Pace int
+
+const (
+	// Eager: while a session is in use, any silence puts the path in doubt. It is the default, for
+	// members that do not send or understand Effect.Unheard.
+	Eager Pace = iota
+	// Resting: while a session is in use, only data without an acknowledgement puts the path in
+	// doubt (Unanswered).
+	Resting
+	// Metered is Resting on a line that is paid by the byte. An idle path gets fewer probes too.
+	Metered
+)
+
+// SetPace sets how closely the path to a member is watched.
+func (m *Machine) SetPace(id identity.NodeID, pace Pace) { m.peer(id).pace = pace }
+
+// Unanswered says that data went to a member at since, and that no acknowledgement has come.
+func (m *Machine) Unanswered(id identity.NodeID, since time.Duration) {
+	if p, ok := m.touch(id); ok {
+		p.unanswered = since
+	}
+}
+
+// Unheard handles a request with Effect.Unheard that came by r; call it before Request. The member
+// gets no answers on its path. If it had to take another route than our path, ours is most likely
+// dead too, though at rest we have not noticed. That counts as a missed probe.
+func (m *Machine) Unheard(now time.Duration, id identity.NodeID, r Route) []Effect {
+	p, ok := m.touch(id)
+	if !ok || p.path.IsZero() || p.path.same(r) || r.better(p.path) || p.missed > 1 || now-p.confirmed < quietInUse {
+		return nil
+	}
+	p.addCandidate(r, false)
+	p.doubt, p.missed, p.nextProbe = otherRoute, 1, now
+	return m.probePath(now, p)
+}
+
+// refreshRelays probes the paths to our relays, because a session may need them in a moment. If our
+// router has given us another port at rest, the relays learn it.
+func (m *Machine) refreshRelays(now time.Duration) (effects []Effect) {
+	for _, id := range m.relays {
+		if relay := m.peers[id]; relay != nil && !relay.path.IsZero() && now-relay.probedPath >= doubtGap {
+			e := m.request(now, relay, relay.path)
+			e.Unheard = true
+			effects = append(effects, e)
+		}
+	}
+	return effects
+}
+
+// isUnheard reports whether a session waits, and the member does not answer on the path or there
+// is none any more.
+func (p *peer) isUnheard(now time.Duration) bool {
+	if p.path.IsZero() {
+		return p.since > 0 && (p.inUse || now < p.heldUntil)
+	}
+	return p.inUse && p.doubt == quiet && p.missed > 1
+}
+
+// IsWaiting reports whether a session waits for a path to any member.
+func (m *Machine) IsWaiting(now time.Duration) bool {
+	for _, p := range m.peers {
+		if p.path.IsZero() && (p.inUse || now < p.heldUntil) {
+			return true
+		}
+	}
+	return false
+}
+
+// probeGap is how long an answer may take on the path.
+func (p *peer) probeGap() time.Duration { return min(max(quietInUse, 2*p.roundTrip), maxProbeGap) }

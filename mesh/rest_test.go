@@ -1,0 +1,218 @@
+package mesh_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// wan has a round trip of 50 ms.
+var wan = meshtest.Link{Delay: 25 * time.Millisecond}
+
+// sites are two members behind routers, and a relay that both reach.
+type sites struct {
+	*meshtest.Network
+	hub, edge, consumer *meshtest.Node
+}
+
+// newSites returns when the consumer's path to the edge is direct, or relayed behind symmetric
+// routers. o are the edge's options.
+func newSites(t *testing.T, link meshtest.Link, nat meshtest.NATKind, o meshtest.Options) sites {
+	t.Helper()
+	s := sites{Network: meshtest.New(t, link)}
+	s.hub = s.Start("hub", meshtest.Options{Relay: mesh.RelayOn})
+	o.Protocols, o.NAT = []string{"chat/1"}, meshtest.NAT{Kind: nat}
+	if o.JoinAddress == nil {
+		o.Join = []*meshtest.Node{s.hub}
+	}
+	s.edge = s.Start("edge", o)
+	o.Metered = false
+	s.consumer = s.Start("consumer", o)
+	s.WaitFor(20*time.Second, "all to see all alive", allAlive(s.hub, s.edge, s.consumer))
+	return s
+}
+
+// echoStream returns a stream whose other end echoes.
+func echoStream(t *testing.T, from, to *meshtest.Node) net.Conn {
+	t.Helper()
+	go func() {
+		if far, _, err := to.Accept(t.Context(), "chat/1"); err == nil {
+			_, _ = io.Copy(far, far)
+			far.Close()
+		}
+	}()
+	conn, err := from.Dial(t.Context(), to.Self(), "chat/1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// roundTrip returns how long the echo of size bytes takes.
+func roundTrip(t *testing.T, conn net.Conn, size int) time.Duration {
+	t.Helper()
+	began, sent, got := time.Now(), make([]byte, size), make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(sent)
+	_ = conn.SetDeadline(began.Add(20 * time.Second))
+	go conn.Write(sent)
+	if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
+		t.Fatalf("echo of %d bytes after %v: %v", size, time.Since(began), err)
+	}
+	return time.Since(began)
+}
+
+// rest does for so long what a session does in which nobody sends.
+func rest(t *testing.T, conn net.Conn, ping, length time.Duration) {
+	t.Helper()
+	const pingFrame = 11
+	for began := time.Now(); time.Since(began) < length; time.Sleep(ping) {
+		roundTrip(t, conn, pingFrame)
+	}
+}
+
+var ways = map[string]meshtest.NATKind{"direct": meshtest.Cone, "via hub": meshtest.Symmetric}
+
+func (s sites) wantWay(t *testing.T, way string) {
+	t.Helper()
+	if there, back := path(s.consumer, s.edge), path(s.edge, s.consumer); there != way || back != way {
+		t.Fatalf("the paths are %q and %q, want %q", there, back, way)
+	}
+}
+
+func TestLeastMTUCarriesAll(t *testing.T) {
+	for way, nat := range ways {
+		t.Run(way, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSites(t, meshtest.Link{Delay: wan.Delay, Jitter: time.Millisecond, MTU: 1280 - 48}, nat, meshtest.Options{})
+				conn := echoStream(t, s.consumer, s.edge)
+				rest(t, conn, 10*time.Second, 30*time.Second)
+				for size := 960; size < 1210; size += 3 {
+					roundTrip(t, conn, size)
+				}
+				roundTrip(t, conn, 200_000)
+				s.wantWay(t, way)
+			})
+		})
+	}
+}
+
+// The bounds leave room for the registry's comparisons, which an agent adds.
+func TestTrafficAtRest(t *testing.T) {
+	for _, c := range []struct {
+		way     string
+		metered bool
+		most    float64 // MB a day
+	}{{"direct", false, 27}, {"via hub", false, 32}, {"direct", true, 6}, {"via hub", true, 6}} {
+		t.Run(fmt.Sprintf("%s, metered %v", c.way, c.metered), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSites(t, wan, ways[c.way], meshtest.Options{Metered: c.metered})
+				ping := map[bool]time.Duration{false: 10 * time.Second, true: 25 * time.Second}[c.metered]
+				conn := echoStream(t, s.consumer, s.edge)
+				rest(t, conn, ping, 10*time.Minute)
+				before, began := s.edge.Status().Traffic, time.Now()
+				rest(t, conn, ping, 120*ping)
+				after := s.edge.Status().Traffic
+				perDay := float64(after.Sent+after.Received-before.Sent-before.Received) / 1e6 * 24 / time.Since(began).Hours()
+				t.Logf("%.1f MB a day", perDay)
+				if perDay > c.most {
+					t.Errorf("%.1f MB a day, want at most %v", perDay, c.most)
+				}
+				if _, sent := s.edge.Traffic(); sent != after.Sent {
+					t.Errorf("the node has counted %d bytes sent, the network %d", after.Sent, sent)
+				}
+				s.wantWay(t, c.way)
+				if !allAlive(s.hub, s.edge, s.consumer)() {
+					t.Error("not all are alive")
+				}
+			})
+		})
+	}
+}
+
+// Z-Wave waits 1.6 s for the answer.
+func TestFirstAnswerAfterSilentDeath(t *testing.T) {
+	for name, c := range map[string]struct {
+		metered bool
+		die     func(s sites)
+	}{
+		"both ways":         {false, func(s sites) { s.Cut([]*meshtest.Node{s.consumer}, []*meshtest.Node{s.edge}) }},
+		"metered":           {true, func(s sites) { s.Cut([]*meshtest.Node{s.consumer}, []*meshtest.Node{s.edge}) }},
+		"the way there":     {false, func(s sites) { s.SetDirection(s.consumer, s.edge, meshtest.Link{Loss: 1}) }},
+		"the way back":      {false, func(s sites) { s.SetDirection(s.edge, s.consumer, meshtest.Link{Loss: 1}) }},
+		"our NAT's mapping": {false, func(s sites) { s.consumer.ForgetFlows() }},
+		"its NAT's mapping": {false, func(s sites) { s.edge.ForgetFlows(s.hub) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: c.metered})
+				conn := echoStream(t, s.consumer, s.edge)
+				rest(t, conn, 10*time.Second, 6*time.Minute)
+				s.wantWay(t, "direct")
+				c.die(s)
+				took := roundTrip(t, conn, 20)
+				t.Logf("answer after %v, %s", took, path(s.consumer, s.edge))
+				if took > time.Second {
+					t.Errorf("the answer took %v", took)
+				}
+			})
+		})
+	}
+}
+
+func TestMeteredNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: true, Relay: mesh.RelayOn})
+		s.Start("spare", meshtest.Options{Relay: mesh.RelayOn, Join: []*meshtest.Node{s.hub}})
+		time.Sleep(5 * time.Minute)
+		if r := s.hub.RecordOf(s.edge.Self()).Record(); !r.Metered || r.Relay || len(r.HomeRelays) != 1 {
+			t.Errorf("its record says metered %v, relay %v, %d home relays", r.Metered, r.Relay, len(r.HomeRelays))
+		}
+		if !s.hub.IsMetered(s.edge.Self()) || !s.edge.IsMetered(s.hub.Self()) || s.hub.IsMetered(s.consumer.Self()) {
+			t.Error("not just the lines to the edge count as metered")
+		}
+		s.edge.Crash()
+		t.Log("dead after", s.WaitFor(150*time.Second, "the edge to be dead", func() bool {
+			time.Sleep(time.Second)
+			return s.hub.State(s.edge) == mesh.Dead
+		}))
+	})
+}
+
+func TestRelayGetsNewAddress(t *testing.T) {
+	for _, lag := range []time.Duration{0, 6 * time.Second} { // of the name
+		t.Run(lag.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var at atomic.Pointer[netip.Addr]
+				first := netip.MustParseAddr("192.0.2.2")
+				at.Store(&first)
+				s := newSites(t, wan, meshtest.Symmetric, meshtest.Options{
+					JoinAddress: []string{"hub.test"},
+					Resolve:     func(context.Context, string) ([]netip.Addr, error) { return []netip.Addr{*at.Load()}, nil },
+				})
+				conn := echoStream(t, s.consumer, s.edge)
+				rest(t, conn, 10*time.Second, time.Minute)
+				s.hub.Crash()
+				hub := s.Start("hub", meshtest.Options{Relay: mesh.RelayOn, StateDir: s.hub.Dir})
+				time.AfterFunc(lag, func() { at.Store(new(hub.Addr.Addr())) })
+				_, _ = conn.Write([]byte("request"))
+				time.Sleep(2 * time.Second)
+				took := s.WaitFor(lag+12*time.Second, "a path", func() bool { return strings.HasPrefix(path(s.consumer, s.edge), "via") })
+				t.Logf("a path after %v", took+2*time.Second)
+				say(t, s.consumer, s.edge)
+			})
+		})
+	}
+}
