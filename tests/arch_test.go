@@ -32,7 +32,7 @@ var floors = [][]string{
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
 		"mesh/internal/memnet", "mesh/internal/beacon", "bridge/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
-	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/use"},
+	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/internal/gateway", "bridge/use"},
 	{"bridge/internal/uart"},
 	{"bridge/internal/device", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members"},
