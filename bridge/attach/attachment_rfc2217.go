@@ -120,10 +120,11 @@ func (c *rfcClient) start() {
 }
 
 // grantRFC returns the state that a device with these capabilities will have after a request
-// for wanted.
+// for wanted. A break needs no modem lines, so it is granted as IAC BRK is. Apply takes it back
+// if it fails.
 func grantRFC(can []string, now, wanted rfc2217.State) rfc2217.State {
 	if !slices.Contains(can, session.CapabilityModem) {
-		wanted.Outputs, wanted.Break = now.Outputs, now.Break
+		wanted.Outputs = now.Outputs
 	}
 	return wanted
 }
@@ -313,6 +314,8 @@ func (c *rfcClient) Apply(ctx context.Context, control session.Control) {
 		really := c.machine.State()
 		if s, err := line.Parse(control.Line); err == nil {
 			really.Line = s
+		} else {
+			really.Break = false // a signal has failed, and the owner has ended any break
 		}
 		mask := line.ModemLines(control.Mask) & line.ModemOutputs
 		really.Outputs = really.Outputs&^mask | line.ModemLines(control.Bits)&mask
