@@ -29,7 +29,7 @@ func checkConnect(p *places, key string, rule Rule, earlier []Rule) {
 	for _, one := range []struct {
 		key  string
 		rule profile.Rule
-	}{{"line", profile.Rule{Line: settings}}, {"dtr", profile.Rule{DTR: dtr}}, {"rts", profile.Rule{RTS: rts}}, {"rs485", profile.Rule{RS485: line.RS485{On: rule.RS485.On}}}} {
+	}{{"line", profile.Rule{Line: settings, Protocol: profile.Protocol(rule.Protocol)}}, {"dtr", profile.Rule{DTR: dtr}}, {"rts", profile.Rule{RTS: rts}}, {"rs485", profile.Rule{RS485: line.RS485{On: rule.RS485.On}}}} {
 		one.rule.Match.Path = g.String()
 		if err := one.rule.CheckGateway(); err != nil {
 			p.report(key+"."+one.key, "%v", err)

@@ -111,7 +111,7 @@ func (r Rule) CheckGateway() error {
 		return fmt.Errorf("%s cannot set rs485; set it on the gateway itself, and remove it here", g)
 	case g.RFC2217:
 		return nil
-	case !r.Line.IsZero():
+	case !r.Line.IsZero() && r.Protocol == "": // a protocol takes its timing from the line
 		return fmt.Errorf("%s carries only bytes and cannot set the line; set it on the gateway itself and remove it here, or use rfc2217:// if the gateway speaks it", g)
 	case r.DTR != line.DriveUnchanged || r.RTS != line.DriveUnchanged:
 		return fmt.Errorf("%s carries only bytes and cannot set dtr or rts; remove them, or use rfc2217:// if the gateway speaks it", g)
