@@ -34,6 +34,8 @@ type DevicesAnswer struct {
 type PortsAnswer struct {
 	API   string       `json:"api"`
 	Ports []SerialPort `json:"ports"`
+	// Gateways are those of Client.Gateways. An agent never sets them; "serialspan ports --json" does.
+	Gateways []Gateway `json:"gateways,omitempty"`
 	// Unasked says why no agent could be asked which ports are published. An agent never sets
 	// it; "serialspan ports --json" does.
 	Unasked string `json:"unasked,omitempty"`

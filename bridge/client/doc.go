@@ -18,6 +18,7 @@
 //	GET    /v1/nodes                           {"nodes": [Node…]}
 //	GET    /v1/devices                         {"devices": [Device…]}
 //	GET    /v1/ports                           {"ports": [SerialPort…]}
+//	GET    /v1/gateways                        {"gateways": [Gateway…]}; takes up to 1 s
 //	GET    /v1/attachments                     {"attachments": [Attachment…]}
 //	GET    /v1/sessions                        {"sessions": [Session…]}
 //	GET    /v1/events[?device=NAME[@NODE]]     {"events": [Event…]}

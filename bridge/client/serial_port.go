@@ -32,7 +32,7 @@ func (p SerialPort) IsUndecided() bool { return p.Device == "" && p.By == "" && 
 // PublishRequest publishes a serial port of this machine. Rules and profiles decide about empty
 // fields.
 type PublishRequest struct {
-	Port string        `json:"port"` // path, name of the tty, or name of its device
+	Port string        `json:"port"` // path, name of the tty, name of its device, or address of a gateway
 	Name string        `json:"name,omitempty"`
 	Kind string        `json:"kind,omitempty"`
 	Line line.Settings `json:"line,omitzero"`

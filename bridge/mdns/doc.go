@@ -9,8 +9,10 @@
 // answer. On each network, the package announces this machine's address there. Programs of this
 // machine would hear all networks, so they are told one address: that of the default route.
 //
-// It does not check whether a name is free: the caller has to choose unique names. It does not look
-// for services of other machines.
+// It does not check whether a name is free: the caller has to choose unique names.
+//
+// Browse and Lookup find the services and hosts of other machines by one-shot queries. They need no
+// Responder, and keep no socket and no cache.
 //
 // # Goroutines
 //

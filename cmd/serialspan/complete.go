@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -74,7 +73,7 @@ func serialPorts(ctx context.Context, c *client.Client, _ string) []cobra.Comple
 			all = append(all, suggest(p.Device, view.ProductOf(p)))
 		}
 		if p.Skip == "" {
-			all = append(all, suggest(filepath.Base(p.Path), view.ProductOf(p)), suggest(p.Path, view.ProductOf(p)))
+			all = append(all, suggest(p.ShortPath(), view.ProductOf(p)), suggest(p.Path, view.ProductOf(p)))
 		}
 	}
 	return all

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +23,11 @@ func (a *app) portsCommand() *cobra.Command {
 			if errors.Is(err, client.ErrNoAgent) || errors.Is(err, client.Refused) {
 				answer.Unasked = err.Error()
 				answer.Ports, err = publish.LocalPorts()
+			} else if err == nil {
+				var failure error
+				if answer.Gateways, failure = c.Gateways(ctx); failure != nil {
+					a.note("gateways on the network are not listed: %v", failure)
+				}
 			}
 			return answer, err
 		},
@@ -31,20 +35,24 @@ func (a *app) portsCommand() *cobra.Command {
 	}.command(a)
 	c.Long = "ports lists every serial port of this host: its name in the cluster, who has it open, and what it is. If a " +
 		"port is not published or cannot be used, it says why, and what to do. It opens no port. Without a running agent it " +
-		"only shows the ports and who has them open."
+		"only shows the ports and who has them open.\n\n" +
+		"It also lists the gateways that announce themselves by mDNS, unless mesh.lan is off or --watch is given. None of " +
+		"them is published until you publish it."
 	return c
 }
 
 func (a *app) publishCommand() *cobra.Command {
 	var request client.PublishRequest
 	c := &cobra.Command{
-		Use:   "publish PORT",
-		Short: "Publish a serial port of this host, or change its name",
+		Use:   "publish PORT|URL",
+		Short: "Publish a serial port of this host or a gateway, or change its name",
 		Long: "publish gives a serial port of this host to the cluster, now and after each restart. PORT is a path, " +
 			"the name of a tty such as ttyUSB0, or the name of a device. The name belongs to the hardware: it stays " +
 			"the same at any USB port, and whatever number the tty has. Only a stick without a serial number is " +
 			"recognised by its USB port. Run publish again to change its options. The configuration says who may open " +
 			"the device.\n\n" +
+			"URL is the address of a device behind a gateway: tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, or " +
+			"unix:PATH. The agent stays connected to it. Only rfc2217:// takes --line.\n\n" +
 			"To give the name of a broken stick to its replacement: publish PORT --name NAME.\n\n" +
 			"\"serialspan ports\" lists the ports. It also prints the rules with which the configuration publishes the " +
 			"same.",
@@ -101,7 +109,7 @@ func (a *app) unpublishCommand() *cobra.Command {
 			return nil
 		}
 		fmt.Fprintf(a.out, "unpublished %s\n", naming.Printable(port.Path))
-		a.note("attachments of this device wait until you run \"serialspan publish %s\"", naming.ShellWord(filepath.Base(port.Path)))
+		a.note("attachments of this device wait until you run \"serialspan publish %s\"", naming.ShellWord(port.ShortPath()))
 		return nil
 	}
 	return a.complete(c, serialPorts)

@@ -14,7 +14,7 @@ func (a *app) replugCommand() *cobra.Command {
 		Short: "Restart a USB stick, as if you pulled it out and plugged it in again",
 		Long: "replug restarts a stick that no longer answers. If the USB hub can switch the power of a single port, the " +
 			"stick is without power for two seconds. If not, the system of its host removes the stick and detects " +
-			"it again. Applications keep the device open. Everybody who may open the device may replug it.",
+			"it again. A gateway is only dialled again. Applications keep the device open. Everybody who may open the device may replug it.",
 		Args: oneArg("NAME or NAME@NODE"),
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {

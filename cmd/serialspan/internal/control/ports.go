@@ -6,6 +6,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
+func (s *server) gateways(w http.ResponseWriter, r *http.Request) {
+	all, err := s.config.Agent.Gateways(r.Context())
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	answer(w, client.GatewaysAnswer{API: client.Version, Gateways: filled(all)})
+}
+
 func (s *server) publish(w http.ResponseWriter, r *http.Request) {
 	var request client.PublishRequest
 	err := read(r, &request)

@@ -25,7 +25,9 @@ type Agent interface {
 	Devices() []client.Device
 	// Ports lists the serial ports of this machine.
 	Ports() []client.SerialPort
-	// Publish publishes one of them; the request has been checked.
+	// Gateways asks the networks of this machine for gateways.
+	Gateways(ctx context.Context) ([]client.Gateway, error)
+	// Publish publishes a port or a gateway; the request has been checked.
 	Publish(ctx context.Context, request client.PublishRequest) (client.SerialPort, error)
 	// Unpublish stops publishing one of them.
 	Unpublish(ctx context.Context, port string) (client.SerialPort, error)
@@ -208,6 +210,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 		})
 	}
 	mux.HandleFunc("GET /v1/esphome", func(w http.ResponseWriter, _ *http.Request) { answer(w, agent.ESPHome()) })
+	mux.HandleFunc("GET /v1/gateways", s.gateways)
 	mux.HandleFunc("GET /v1/events", s.events)
 	mux.HandleFunc("GET /v1/resolve", byName("resolve", agent.Resolve))
 	mux.HandleFunc("POST /v1/accept", governed("which devices names mean on this machine", byName("accept", agent.Accept)))

@@ -3,7 +3,6 @@ package view
 import (
 	"cmp"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -26,6 +25,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 		}
 	}
 	t.Write(p)
+	gateways(p, answer.Gateways)
 	if len(rules) > 0 {
 		fmt.Fprintf(&p.Out, "\npublished by command; to write this into the configuration instead, add below devices.rules:\n")
 		for _, rule := range rules {
@@ -36,9 +36,9 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 		switch {
 		case one.Why == "" || one.Skip != "" && one.Next+one.Device == "":
 		case one.Device == "" && answer.Unasked == "":
-			p.Note("%s is not published: %s", filepath.Base(one.Path), WhyAndNext(one))
+			p.Note("%s is not published: %s", one.ShortPath(), WhyAndNext(one))
 		default:
-			p.Note("%s: %s", filepath.Base(one.Path), WhyAndNext(one))
+			p.Note("%s: %s", one.ShortPath(), WhyAndNext(one))
 		}
 	}
 	if len(empty) > 0 {
@@ -46,6 +46,24 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 	}
 	if answer.Unasked != "" {
 		p.Note("whether they are published is not known: %s", answer.Unasked)
+	}
+}
+
+// gateways adds the table of the gateways on the network, and how to publish them.
+func gateways(p *output.Page, all []client.Gateway) {
+	if len(all) == 0 {
+		return
+	}
+	t := output.Table{Header: []string{"GATEWAY", "DEVICE", "IP", "ANNOUNCED AS"}}
+	for _, g := range all {
+		t.Add(g.Address, output.Dash(g.Device), g.IP, strings.TrimSpace(g.Name+" "+g.Serial))
+	}
+	fmt.Fprintln(&p.Out)
+	t.Write(p)
+	for _, g := range all {
+		if g.Device == "" {
+			p.Note("to publish %s: serialspan publish %s --name NAME --kind %s", naming.Printable(g.Name), naming.ShellWord(g.Address), naming.ShellWord(cmp.Or(g.Kind, "serial")))
+		}
 	}
 }
 

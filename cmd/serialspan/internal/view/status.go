@@ -6,12 +6,12 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 )
 
@@ -28,7 +28,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	}
 	missed := slices.DeleteFunc(slices.Clone(s.Ports), func(p client.SerialPort) bool { return !p.IsUndecided() })
 	for _, one := range missed {
-		width = max(width, len(filepath.Base(one.Path))+len("  "))
+		width = max(width, len(one.ShortPath())+len("  "))
 	}
 	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.State == client.NodeRemoved })
 	for _, n := range nodes {
@@ -50,7 +50,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 		}
 		for _, one := range missed {
 			if n.Self {
-				p.Entry(width, "  "+filepath.Base(one.Path), "", "not published; \"serialspan ports\" says why, and what to do")
+				p.Entry(width, "  "+one.ShortPath(), "", "not published; \"serialspan ports\" says why, and what to do")
 			}
 		}
 	}
@@ -101,11 +101,15 @@ func nodeText(n client.Node, up time.Duration) string {
 
 // deviceText says who uses a device, or why nobody can use it.
 func deviceText(d client.Device, on client.Node, here string) string {
+	note := ""
+	if profile.IsGateway(d.Hardware.Path) && d.Detail != "" { // such as line settings that it does not get
+		note = "; " + d.Detail
+	}
 	switch {
 	case d.State == client.DeviceInUse && d.User == here:
-		return "used by this machine"
+		return "used by this machine" + note
 	case d.State == client.DeviceInUse && d.User != "":
-		return "used by " + d.User
+		return "used by " + d.User + note
 	case d.State == client.DeviceInUse:
 		_, program, _ := strings.Cut(d.Detail, " is in use by ")
 		return "used by " + cmp.Or(program, "another program") + " there"

@@ -112,6 +112,9 @@ func (a *Agent) Devices() []client.Device {
 	return append([]client.Device(nil), a.devices...)
 }
 
+// Gateways returns none.
+func (a *Agent) Gateways(context.Context) ([]client.Gateway, error) { return nil, nil }
+
 // Ports returns Serial.
 func (a *Agent) Ports() []client.SerialPort { return a.Serial }
 
