@@ -108,6 +108,8 @@ type Open struct {
 	Modbus bool `cbor:"18,keyasint,omitempty"`
 	// HUPCL: the consumer of Kind "pty" follows CapabilityHUPCL.
 	HUPCL bool `cbor:"25,keyasint,omitempty"`
+	// PingMillis is the longest interval of PINGs at rest that the consumer accepts. 0: PingAfter.
+	PingMillis uint64 `cbor:"20,keyasint,omitempty"`
 }
 
 // Assist is what the owner does for a Z-Wave stick, so that neither the stick nor the
@@ -174,6 +176,8 @@ type Accept struct {
 	// of the session.
 	Modbus      bool   `cbor:"11,keyasint,omitempty"`
 	ClockMillis uint64 `cbor:"12,keyasint,omitempty"`
+	// PingMillis is the interval of PINGs at rest, at most Open.PingMillis. 0: PingAfter.
+	PingMillis uint64 `cbor:"15,keyasint,omitempty"`
 }
 
 // Kind is the kind of a CONTROL frame. Numbers are append-only. A receiver ignores kinds

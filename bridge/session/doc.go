@@ -64,8 +64,11 @@
 //
 // # Liveness
 //
-// A side that has received nothing for 2 s sends a PING, and gives up the stream after 6 s.
-// While the peer has not acknowledged all its bytes, the times are 500 ms and 2 s.
+// A side that has received nothing for the ping interval sends a PING, and gives up the
+// stream 4 s later. The consumer offers the longest interval that it accepts (key 20 of OPEN).
+// The owner chooses 10 s, or 25 s on a metered line (key 15 of ACCEPT), and itself waits 1 s
+// longer. Without these keys the interval is 2 s. While the peer has not acknowledged all its
+// bytes, a side sends a PING after 500 ms and gives up after 2 s. The hold time starts then.
 //
 // # States of a session
 //

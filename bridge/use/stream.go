@@ -126,7 +126,8 @@ func (u *Use) request(conn net.Conn, device string) session.Open {
 	o := session.Open{
 		Protocol: session.Protocol, Device: device, ID: u.link.ID, Take: u.right.takeNow(),
 		Window: uint64(u.config.Window), Line: u.openLine, Frameless: u.Frameless, Kind: u.Kind,
-		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist, Modbus: true,
+		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
+		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
 	}
 	o.HUPCL = u.Kind == "pty"
 	if !u.hadSession {
@@ -184,6 +185,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	}
 	u.notifyChange()
 	l.SetMaxStale(time.Duration(accept.StaleMillis) * time.Millisecond)
+	l.SetPingAfter(session.AgreedPing(accept.PingMillis, session.MeteredPing))
 	if err := l.Connect(conn, accept.Next, accept.Window); err != nil {
 		u.endSession(session.CloseError{Code: session.CodeCannotResume})
 		return nil, err

@@ -36,12 +36,17 @@ func (d *Device) acquire(ctx context.Context, conn net.Conn, open session.Open, 
 		l, resumed, err := d.arbitrate(ctx, open, peer)
 		if err == nil {
 			d.leaveQueue(open.ID)
+			ping := d.agreeOnRest(l, conn, open)
 			accept := d.accept(l, conn, resumed)
+			accept.PingMillis = uint64(ping.Milliseconds())
 			l.master.grant(open, &accept)
 			<-d.gate
 			return l, accept, nil
 		}
 		<-d.gate
+		if errors.Is(err, session.CodeBusy) {
+			d.verifyConsumers()
+		}
 		if !errors.Is(err, session.CodeBusy) || !d.enqueue(open.ID, peer) {
 			return nil, session.Accept{}, err
 		}

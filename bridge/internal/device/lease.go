@@ -41,6 +41,7 @@ type lease struct {
 	missed     uint64      // dropped bytes of which the consumer was not told yet; only the port's reader uses it
 	toldOpens  int         // the value of Device.opens that the consumer knows of; only the port's reader uses it
 	breaking   atomic.Bool // it has begun a break and not ended it
+	metered    atomic.Bool // a line between the two nodes is paid by the byte
 	appClosed  atomic.Bool // its application has closed
 	dropped    atomic.Bool // its last KindModem had AtClose
 	othersWait atomic.Bool // its application has closed, and others wait for the device
@@ -58,6 +59,8 @@ func (l *lease) leastHold() time.Duration {
 		return session.AssistHold
 	case l.since > 0:
 		return session.HistoryHold
+	case l.metered.Load():
+		return session.MeteredHold
 	}
 	return 0
 }

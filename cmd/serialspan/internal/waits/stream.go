@@ -33,11 +33,12 @@ type stream struct {
 	record   *record // nil: before OPEN, and after the end
 	ended    bool
 	open     session.Open
-	accepted time.Time // zero: not yet
-	heard    time.Time // when the owner last sent something
-	ponged   time.Time // of the last PONG, which follows the owner's kept bytes; zero: none yet
-	advanced bool      // an ACK has covered new bytes
-	proven   bool      // bytes flow in both directions
+	accepted time.Time     // zero: not yet
+	heard    time.Time     // when the owner last sent something
+	ponged   time.Time     // of the last PONG, which follows the owner's kept bytes; zero: none yet
+	slack    time.Duration // how much longer than session.PingAfter the stream may rest
+	advanced bool          // an ACK has covered new bytes
+	proven   bool          // bytes flow in both directions
 
 	sent, acked uint64    // offsets after the last DATA, and of the last ACK
 	unacked     time.Time // since when acked stands still behind sent
@@ -171,7 +172,7 @@ func (s *stream) fromConsumer(f session.Frame) {
 		switch now := time.Now(); {
 		case s.isStuck(now, session.UnackedDeadAfter):
 			s.end(s.unacked, ErrStuck)
-		case !s.isAway(s.record) && (s.sent > s.acked && !s.haveArrived() || now.Sub(s.heard) > session.DeadAfter/2):
+		case !s.isAway(s.record) && (s.sent > s.acked && !s.haveArrived() || now.Sub(s.heard) > session.DeadAfter/2+s.slack):
 			s.end(s.lastFlow(), ErrBroken)
 		default:
 			s.end(time.Time{}, nil)
@@ -227,6 +228,7 @@ func (s *stream) flows() bool {
 
 func (s *stream) accept(a session.Accept) {
 	s.accepted, s.sent, s.acked, s.baud = s.heard, a.Next, a.Next, baudOf(a.Line)
+	s.slack = max(0, session.AgreedPing(a.PingMillis, session.MeteredPing)-session.PingAfter)
 	if r := s.record; s.isAway(r) && a.Resumed {
 		s.tracker.waitLocked(r, s.heard, r.away.cause)
 	} else if s.isAway(r) {
@@ -262,7 +264,7 @@ func (s *stream) compareLine(inForce string) {
 
 // isServed reports whether the owner answers and has the device.
 func (s *stream) isServed(now time.Time) bool {
-	return now.Sub(s.heard) <= session.DeadAfter && !s.isAway(s.record)
+	return now.Sub(s.heard) <= session.DeadAfter+s.slack && !s.isAway(s.record)
 }
 
 // isStuck reports whether the device has taken no bytes for some time. A slow line gets longer.
@@ -276,15 +278,20 @@ func (s *stream) isStuck(now time.Time, patience time.Duration) bool {
 // haveArrived reports whether the unacknowledged bytes have reached the owner: it has answered a
 // later PING, or has kept the stream for longer than it keeps a silent one.
 func (s *stream) haveArrived() bool {
-	return s.ponged.Sub(s.unacked) >= session.UnackedPingAfter || s.heard.Sub(s.unacked) > session.DeadAfter+session.PingAfter
+	return s.ponged.Sub(s.unacked) >= session.UnackedPingAfter || s.heard.Sub(s.unacked) > session.DeadAfter+session.PingAfter+s.slack
 }
 
-// lastFlow returns when bytes last got through in both directions.
+// lastFlow returns when bytes last got through in both directions. Silence at rest is no outage
+// until a PING or bytes are due.
 func (s *stream) lastFlow() time.Time {
 	if s.sent > s.acked && s.unacked.Before(s.heard) && !s.haveArrived() {
 		return s.unacked
 	}
-	return s.heard
+	due := time.Now()
+	if s.sent > s.acked {
+		due = s.unacked
+	}
+	return s.heard.Add(min(max(due.Sub(s.heard), 0), s.slack))
 }
 
 // fault returns what has been wrong for Limit on a stream whose owner answers, and since when.

@@ -1,0 +1,120 @@
+package device_test
+
+import (
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// paidLine is the owner's end of a stream. It counts the owner's writes.
+type paidLine struct {
+	net.Conn
+	metered bool
+	writes  atomic.Int64
+	cut     atomic.Bool // nothing arrives any more, not even the end of the stream
+	closed  chan struct{}
+	closing sync.Once
+}
+
+func (c *paidLine) IsMetered() bool { return c.metered }
+
+func (c *paidLine) Write(p []byte) (int, error) {
+	if c.writes.Add(1); c.cut.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *paidLine) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if c.cut.Load() {
+		<-c.closed
+		return 0, net.ErrClosed
+	}
+	return n, err
+}
+
+func (c *paidLine) Close() error {
+	c.closing.Do(func() { close(c.closed) })
+	return c.Conn.Close()
+}
+
+// TestRest has a session in which nobody sends, and whose consumer vanishes after a PING.
+func TestRest(t *testing.T) {
+	for name, c := range map[string]struct {
+		metered, asked      bool
+		ping, givenUp, hold time.Duration
+	}{
+		"plain":                 {false, false, 10 * time.Second, 15 * time.Second, 15 * time.Second},
+		"another one asks":      {false, true, 10 * time.Second, 2 * time.Second, 15 * time.Second},
+		"metered":               {true, false, 25 * time.Second, 30 * time.Second, 45 * time.Second},
+		"metered, and is asked": {true, true, 25 * time.Second, 2 * time.Second, 45 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
+				defer w.Close()
+				line := &paidLine{metered: c.metered, closed: make(chan struct{})}
+				writes := &line.writes
+				w.Set(func() {
+					w.Serve = func(conn net.Conn) {
+						line.Conn = conn
+						_ = w.Publisher.Serve(w.OwnerCtx, line, identity.NodeID{1})
+					}
+				})
+				r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+				defer r.Close()
+				time.Sleep(time.Second)
+				writes.Store(0)
+				time.Sleep(20 * c.ping)
+				if n := writes.Load(); n != 20 {
+					t.Errorf("the owner wrote %d times in %v, want 20 PONGs", n, 20*c.ping)
+				}
+				for writes.Store(0); writes.Load() == 0; {
+					time.Sleep(10 * time.Millisecond)
+				}
+				line.cut.Store(true)
+				w.Set(func() { w.Serve = nil })
+				if c.asked {
+					if _, err := w.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeBusy) {
+						t.Fatalf("the session is not held: %v", err)
+					}
+				}
+				w.Set(func() { w.Down = true })
+				const margin = 50 * time.Millisecond
+				for _, step := range []struct {
+					after           time.Duration
+					kept, connected bool
+				}{{c.givenUp - margin, true, true}, {2 * margin, true, false}, {c.hold - 2*margin, true, false}, {2 * margin, false, false}} {
+					time.Sleep(step.after)
+					if s := w.Publisher.Sessions(); len(s) == 1 != step.kept || step.kept && s[0].Connected != step.connected {
+						t.Fatalf("want %+v, have %+v", step, s)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestPingIsAgreed(t *testing.T) {
+	for offered, want := range map[uint64]uint64{0: 0, 1: 2000, 5000: 5000, 25_000: 10_000, 1 << 63: 10_000} {
+		synctest.Test(t, func(t *testing.T) {
+			w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
+			defer w.Close()
+			synctest.Wait()
+			p := w.DialOwner(session.Open{Device: "garage-zwave", PingMillis: offered})
+			defer p.Close()
+			if p.Accept.PingMillis != want {
+				t.Errorf("offered %d ms, the owner chose %d, want %d", offered, p.Accept.PingMillis, want)
+			}
+		})
+	}
+}
