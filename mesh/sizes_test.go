@@ -69,7 +69,8 @@ func TestPathSizeThroughRelay(t *testing.T) {
 		net := meshtest.New(t, lan)
 		r1, r2, a, b := relayed(t, net)
 		say(t, a, b)
-		whole := mesh.PathSize{Path: path(a, b), Data: fullSize, Full: fullSize, There: fullSize, Back: fullSize}
+		const uncut = 1024 - 16 // with the NodeID for the relay
+		whole := mesh.PathSize{Path: path(a, b), Data: uncut, Full: uncut, There: uncut, Back: uncut}
 		if have, _ := trySize(t, a, b); have != whole {
 			t.Errorf("have %+v; want %+v", have, whole)
 		}

@@ -35,6 +35,8 @@ type Status struct {
 	Key *Key `json:"key,omitempty"`
 	// KubeSpan is nil if the machine has none, or if mesh.kubespan is off.
 	KubeSpan *KubeSpan `json:"kubespan,omitempty"`
+	// Traffic is zero if the agent is too old to count it.
+	Traffic WireTraffic `json:"traffic,omitzero"`
 	// Counters count since the agent's start. Their names are in snake case: join_rejected,
 	// junk_datagrams and so on.
 	Counters map[string]uint64 `json:"counters"`
@@ -132,6 +134,8 @@ type PathSize struct {
 	// Translated: a router on the way has replaced the address.
 	Seen       netip.AddrPort `json:"seen,omitzero"`
 	Translated bool           `json:"translated,omitempty"`
+	// TooOld: the member's version can't join halves of long datagrams, so it needs a wider path.
+	TooOld bool `json:"too_old,omitempty"`
 }
 
 // The states of a device.

@@ -96,14 +96,14 @@ func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, erro
 	if member := p.peers[id]; member != nil {
 		relays = relays || member.isRelay
 	}
-	cut := p.cuts(id, t.route)
+	longest := p.longestCut(id, t.route)
 	p.mu.Unlock()
 	if t.route.IsZero() {
 		return PathSize{}, fmt.Errorf("try datagrams to node %s: %w", id, ErrNoPath)
 	}
 	defer t.end()
 	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld}
-	size.Data, size.Full = fullSizes(t.route, relays, cut)
+	size.Data, size.Full = fullSizes(t.route, relays, longest)
 	t.measure(ctx, status.RoundTrip, &size)
 	p.addMTU(t.route, &size)
 	if !t.route.IsRelay() && !t.route.KubeSpan {
@@ -112,15 +112,27 @@ func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, erro
 	return size, nil
 }
 
+// longestCut returns the size that needs the widest path if datagrams to a member are cut in halves,
+// else 0; mu is held.
+func (p *Paths) longestCut(id identity.NodeID, r peering.Route) int {
+	switch {
+	case !p.cuts(id, r):
+		return 0
+	case r.IsRelay() && p.cuts(r.Via, p.peering.Status(r.Via).Route):
+		return tunnel.MaxWhole - identity.NodeIDLen // a longer message goes to the relay in halves
+	}
+	return tunnel.WireSize(tunnel.MaxWhole)
+}
+
 // fullSizes returns Data and Full of a PathSize.
-func fullSizes(r peering.Route, relays, cut bool) (data, full int) {
+func fullSizes(r peering.Route, relays bool, longestCut int) (data, full int) {
 	data = tunnel.WireSize(quicnet.PacketSize)
 	passedOn := identity.NodeIDLen + data
 	switch {
 	case r.KubeSpan:
 		data, full = kubeSpanProbe, tunnel.BareSize(passedOn)
-	case cut:
-		return tunnel.WireSize(tunnel.MaxWhole), tunnel.WireSize(tunnel.MaxWhole)
+	case longestCut > 0:
+		return longestCut, longestCut
 	case r.IsRelay():
 		return data, data
 	default:

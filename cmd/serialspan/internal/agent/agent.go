@@ -218,6 +218,7 @@ func (a *Agent) openMesh() (err error) {
 		OnRemoved:   a.nodeRemoved,
 		LAN:         config.Mesh.LAN,
 		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
+		Metered:     config.Mesh.Metered,
 		KubeSpan:    span,
 		OnBroadcast: func(message []byte) { a.sync.OnBroadcast(message) },
 		Known:       func(message []byte) bool { return a.sync.Knows(message) },
@@ -262,6 +263,7 @@ func (a *Agent) openRegistry() error {
 		},
 		Broadcast: a.mesh.Broadcast,
 		Interval:  compareEvery,
+		IsMetered: a.mesh.IsMetered,
 		Logger:    a.log,
 	})
 	return a.sync.SetEpoch(a.store.Epoch())

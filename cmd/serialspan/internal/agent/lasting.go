@@ -15,7 +15,7 @@ func (a *Agent) flowProblems() []string {
 
 // degradedProblems lists what the agent was told to do and goes on without.
 func (a *Agent) degradedProblems() []string {
-	all := slices.Concat(a.settings.ProfilesProblems(), a.attacher.Problems())
+	all := slices.Concat(a.settings.ProfilesProblems(), a.attacher.Problems(), a.meteredProblems())
 	for _, x := range a.wanted.List() {
 		if x.State == client.AttachmentConnected && x.Assist == use.AssistRefused.String() {
 			all = append(all, fmt.Sprintf("attachment %s: it has no Z-Wave assist, since %q is shared (busy: share) or its node has an older version; update that node, or remove one of the two settings", x.Where, x.Device))

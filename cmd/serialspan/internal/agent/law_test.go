@@ -73,10 +73,10 @@ var lawFaults = []lawFault{
 	{name: "link cut", inject: badLink(meshtest.Link{Loss: 1}, meshtest.Link{Loss: 1}, 8), cause: unreachable},
 	{name: "nothing leaves the shed", inject: badLink(meshtest.Link{Loss: 1}, meshtest.Link{}, 8), cause: unreachable},
 	{name: "nothing reaches the shed", inject: badLink(meshtest.Link{}, meshtest.Link{Loss: 1}, 8), cause: unreachable},
-	{name: "narrow path", inject: badLink(meshtest.Link{MTU: 1252}, meshtest.Link{MTU: 1252}, 3000), cause: narrowPath},
-	{name: "narrow path from the shed", inject: badLink(meshtest.Link{MTU: 1252}, meshtest.Link{}, 3000), cause: narrowPath},
-	{name: "narrow path to the shed", inject: badLink(meshtest.Link{}, meshtest.Link{MTU: 1252}, 3000), cause: narrowPath},
-	{name: "too narrow for a relay", inject: badLink(meshtest.Link{MTU: 1400}, meshtest.Link{MTU: 1400}, 3000), cause: narrowPath, needsRelay: true},
+	{name: "narrow path", inject: badLink(meshtest.Link{MTU: 600}, meshtest.Link{MTU: 600}, 3000), cause: narrowPath},
+	{name: "narrow path from the shed", inject: badLink(meshtest.Link{MTU: 600}, meshtest.Link{}, 3000), cause: narrowPath},
+	{name: "narrow path to the shed", inject: badLink(meshtest.Link{}, meshtest.Link{MTU: 600}, 3000), cause: narrowPath},
+	{name: "too narrow for a relay", inject: badLink(meshtest.Link{MTU: 750}, meshtest.Link{MTU: 750}, 3000), cause: narrowPath, needsRelay: true},
 	{name: "shed crashes", cause: unreachable, inject: func(w *lawWorld) func() {
 		w.shed.crash()
 		return func() { w.start(w.shed) }

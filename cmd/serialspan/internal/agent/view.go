@@ -46,6 +46,7 @@ func (a *Agent) Status() client.Status {
 			"relay_refused":      s.RelayRefused,
 			"browsers_refused":   a.attacher.Browsers(),
 		},
+		Traffic:  client.WireTraffic{Sent: s.Traffic.Sent, Received: s.Traffic.Received, PerDay: s.Traffic.PerDay, Metered: a.options.Config.Mesh.Metered},
 		KubeSpan: a.kubeSpan(s.KubeSpan),
 		Problems: a.problems(s),
 	}

@@ -76,22 +76,20 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 	}
 }
 
-// With an MTU of 1280 the join handshake works, and nothing after it. No program waits.
-func TestPathTooNarrowToBecomeAMember(t *testing.T) {
+// An MTU of 1280 is enough for members that join halves.
+func TestLeastMTUIsNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 28})
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 48})
 		edge := h.start(&node{name: "edge"})
 		desk := h.start(&node{name: "desk", join: []string{edge.addr.String()}})
 		time.Sleep(lawLimit)
-		for n, other := range map[*node]string{edge: "desk", desk: "edge"} {
-			if all := problems(n); !hasProblem(all, "^path to "+other+`: .* IP packets of 1280 bytes arrive, but SerialSpan needs \d+; allow`) {
-				t.Errorf("%s says %q", n.name, all)
+		for _, n := range []*node{edge, desk} {
+			if all, members := problems(n), n.Status().Members; len(all) > 0 || members != 2 {
+				t.Errorf("%s has %d members, and says %q", n.name, members, all)
 			}
-		}
-		h.net.SetLink(&meshtest.Node{Addr: edge.addr}, &meshtest.Node{Addr: desk.addr}, lawLink)
-		time.Sleep(lawGone)
-		if all := slices.Concat(problems(edge), problems(desk)); len(all) > 0 {
-			t.Errorf("on a wide path: %q", all)
+			if sizes := n.PathSizes(t.Context()); len(sizes) != 1 || sizes[0].TooOld || sizes[0].There != sizes[0].Full || sizes[0].Back != sizes[0].Full {
+				t.Errorf("%s measures %+v", n.name, sizes)
+			}
 		}
 	})
 }

@@ -28,6 +28,15 @@ func checkPaths(p facts) []Finding {
 // narrow returns the finding for a path that loses datagrams of more than most bytes in one
 // direction.
 func narrow(s client.PathSize, way string, most int, arrive string) Finding {
+	f := narrowNetwork(s, way, most, arrive)
+	if s.TooOld && s.Path != "kubespan" {
+		f.Do = "update SerialSpan on " + s.Node + ", which then needs an MTU of only 1280; or " + f.Do
+	}
+	return f
+}
+
+// narrowNetwork is narrow with advice about the network alone.
+func narrowNetwork(s client.PathSize, way string, most int, arrive string) Finding {
 	f := Finding{What: "path " + way + " " + s.Node, Hint: most >= s.Data}
 	lost, whose := s.Data, "the largest that SerialSpan sends"
 	if f.Hint {

@@ -1,5 +1,6 @@
 // Package narrow finds the paths that carry small datagrams and drop large ones. Probes are small, so
-// such a path looks fine, and no stream works on it. A path is only measured while something
+// such a path looks fine, and no stream works on it. With an MTU of 1280 or more this happens only
+// to members that are too old to join halves of datagrams. A path is only measured while something
 // fails on it, or when a person asks.
 //
 // The agent calls Run. Each method joins its goroutines before it returns.
@@ -190,12 +191,16 @@ func (n *Paths) measurePath(ctx context.Context, id identity.NodeID) string {
 		way, most = "from", size.Back
 	}
 	node := n.config.NameOf(id)
-	if size.Headers == 0 {
-		return fmt.Sprintf("large datagrams %s node %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; allow IP fragments in the firewalls between %s and both machines, or forward a UDP port for a direct path, which needs less",
-			way, node, size.Path, most, size.Data, strings.TrimPrefix(size.Path, "via "))
+	update := ""
+	if size.TooOld {
+		update = "update SerialSpan on " + node + ", which then needs an MTU of only 1280, or "
 	}
-	return fmt.Sprintf("large datagrams %s node %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; allow IP fragments in the firewalls on the way and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
-		way, node, size.Path, most+size.Headers, size.Data+size.Headers)
+	if size.Headers == 0 {
+		return fmt.Sprintf("large datagrams %s node %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls between %s and both machines, or forward a UDP port for a direct path, which needs less",
+			way, node, size.Path, most, size.Data, update, strings.TrimPrefix(size.Path, "via "))
+	}
+	return fmt.Sprintf("large datagrams %s node %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls on the way and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
+		way, node, size.Path, most+size.Headers, size.Data+size.Headers, update)
 }
 
 // isWide reports whether the largest datagrams of a stream get through.

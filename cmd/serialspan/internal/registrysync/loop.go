@@ -110,7 +110,7 @@ func (l *loop) run(ctx context.Context) {
 		case <-l.firstOver.C:
 			l.parallel = true
 		case <-l.compare.C:
-			l.want(l.random(1)...)
+			l.want(slices.DeleteFunc(l.random(1), func(id identity.NodeID) bool { return l.failures == 0 && l.cfg.IsMetered(id) })...)
 			for _, t := range l.Troubles() { // to find out whether it is over
 				l.want(t.Peer)
 			}

@@ -1,0 +1,27 @@
+package agent
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/mesh"
+)
+
+// meteredProblems names the members that do not spare this node's metered line.
+func (a *Agent) meteredProblems() []string {
+	if !a.options.Config.Mesh.Metered {
+		return nil
+	}
+	var old []string
+	for _, m := range a.mesh.Members() {
+		if m.TooOld && m.State == mesh.Alive {
+			old = append(old, m.Name)
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	slices.Sort(old)
+	return []string{fmt.Sprintf("mesh.metered: an older version runs on %s, and sends as much as on any line; update SerialSpan there", output.Few(old))}
+}
