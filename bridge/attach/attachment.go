@@ -63,9 +63,13 @@ const (
 )
 
 func newAttachment(a *Attacher, id string, s client.AttachmentSpec, by Requester) *attachment {
+	take := s.Take
+	if s.Kind() == client.KindModbus {
+		take = session.TakePolite // an older owner does not refuse it, and would kick its device's user
+	}
 	return &attachment{
 		attacher: a, log: a.config.Logger.With("attachment", id, "device", s.Device), id: id, spec: s, requester: by,
-		right: use.NewRight(s.Take), ready: make(chan struct{}),
+		right: use.NewRight(take), ready: make(chan struct{}),
 		where: s.Where(), since: time.Now(),
 	}
 }
@@ -122,9 +126,9 @@ func (t *attachment) startUse(ctx context.Context, to link.Sink, line string, wo
 	config = t.attacher.config.Observe(where, t.spec.Device, config)
 	u := use.New(&config, t.log, to, t.right, use.Options{
 		Device: t.spec.Device, Kind: string(t.spec.Kind()), Line: line, SetsLine: t.isPTY() && !t.isContinued(),
-		Frameless: t.isPTY() && t.spec.Line.IsZero(), FailFast: !t.isPTY() && !t.mayWait(),
+		Frameless: t.isPTY() && t.spec.Line.IsZero(), FailFast: !t.isPTY() && !t.isModbus() && !t.mayWait(),
 		SurvivesRestart: t.isKept(), OnChange: t.saveRecord, Claim: t.requester.Claim, Assist: t.assist(),
-		ReadOnly: t.spec.ReadOnly, Gather: time.Duration(t.spec.Gather),
+		ReadOnly: t.spec.ReadOnly, Gather: time.Duration(t.spec.Gather), AnswerWithin: time.Duration(t.spec.AnswerWithin),
 	})
 	t.continueUse(u)
 	t.mu.Lock()
@@ -163,6 +167,8 @@ func (t *attachment) assist() session.Assist {
 }
 
 func (t *attachment) isPTY() bool { return t.spec.Kind() == client.KindPTY }
+
+func (t *attachment) isModbus() bool { return t.spec.Kind() == client.KindModbus }
 
 // mayWait reports whether a new client of a listener may wait for the device, because the last
 // session ended less than the hold time ago. Otherwise its connection is closed at once if the

@@ -176,7 +176,7 @@ func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
 func (c *rfcClient) do(r rfc2217.Request) error {
 	switch r.Kind {
 	case rfc2217.KindData:
-		return c.use.Send(r.Data)
+		return c.seat.send(r.Data)
 	case rfc2217.KindLine:
 		c.use.SetLine(r.State.Line)
 	case rfc2217.KindOutputs:

@@ -1,6 +1,7 @@
 // Package attach is the consumer's side of the bridge. An Attacher makes devices of any node
 // usable for applications on this machine: as a PTY with a symbolic link to it, a TCP port,
-// an RFC 2217 port, or a UNIX socket. A client.AttachmentSpec describes each attachment.
+// an RFC 2217 port, a Modbus TCP port, or a UNIX socket.
+// A client.AttachmentSpec describes each attachment.
 // Package use opens and keeps the sessions. Go programs use package client instead.
 //
 //	application ── PTY, TCP client ── attachment ── use.Use ── link.Link ══ stream ══ owner

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -21,9 +22,10 @@ const (
 // seat is a client's access to the device: a use of its own, or a part in that of a group. Only the
 // client's goroutine calls its methods.
 type seat struct {
-	conn   *clientConn
-	use    *use.Use
-	member *member // nil: the use is the client's own
+	conn    *clientConn
+	use     *use.Use
+	member  *member      // nil: the use is the client's own
+	program *use.Program // of member: on a Modbus bus it gets only its own answers
 }
 
 // takeSeat gives a client the device. Its bytes go to the Sink. ended is called when the device or
@@ -33,7 +35,15 @@ func (t *attachment) takeSeat(ctx context.Context, conn *clientConn, to link.Sin
 		return seat{conn: conn, use: t.startUse(ctx, to, t.spec.Line.String(), workers, func(error) { ended() })}
 	}
 	m := conn.sharing.join(conn, to, ended)
-	return seat{conn: conn, use: m.group.use, member: m}
+	return seat{conn: conn, use: m.group.use, member: m, program: m.group.use.NewProgram(m.put)}
+}
+
+// send sends bytes of the client. It fails if the use is over.
+func (s seat) send(p []byte) error {
+	if s.member == nil {
+		return s.use.Send(p)
+	}
+	return s.program.Send(p)
 }
 
 // inTurn calls send, which passes one write or one request of the client to the use.
@@ -61,9 +71,12 @@ func (s seat) caughtUp() {
 func (s seat) purge(bits uint64) {
 	if s.member == nil {
 		s.use.Purge(bits)
-	} else {
-		s.member.purge(bits)
+		return
 	}
+	if bits&session.PurgeReceive != 0 {
+		s.program.Flush()
+	}
+	s.member.purge(bits)
 }
 
 // leave returns when the client's bytes are delivered, and it has had time for the reply. readErr

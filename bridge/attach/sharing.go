@@ -198,6 +198,13 @@ func (g *group) SetWriteDeadline(time.Time) error { return nil }
 
 func (g *group) Purge(uint64) {}
 
+// put gives bytes to this member only.
+func (m *member) put(p []byte) {
+	m.group.sharing.mu.Lock()
+	defer m.group.sharing.mu.Unlock()
+	m.putLocked(piece{data: p})
+}
+
 // putLocked gives the client what it has room for, and keeps a copy of the rest. It closes a client
 // whose backlog would be too large.
 func (m *member) putLocked(p piece) {

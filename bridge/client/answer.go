@@ -73,9 +73,10 @@ type DeviceReport struct {
 	Events []Event `json:"events"` // the latest ones, the oldest first
 
 	// The rest is missing if the owner does not answer.
-	Traffic  *Traffic  `json:"traffic,omitempty"`
-	Hour     *Hour     `json:"hour,omitempty"`
-	Sessions []Session `json:"sessions,omitempty"`
+	Traffic  *Traffic     `json:"traffic,omitempty"`
+	Hour     *Hour        `json:"hour,omitempty"`
+	Sessions []Session    `json:"sessions,omitempty"`
+	Modbus   []ModbusUnit `json:"modbus,omitempty"`
 }
 
 // IsAbout reports whether an event is about the device or its node.

@@ -40,6 +40,8 @@ type Status struct {
 	// Counters count since the agent's start. Their names are in snake case: join_rejected,
 	// junk_datagrams and so on.
 	Counters map[string]uint64 `json:"counters"`
+	// Modbus has the units on this node's Modbus buses that had a request.
+	Modbus []ModbusUnit `json:"modbus,omitempty"`
 	// Problems are the present ones, the worst first. Each is one line with the object, the
 	// cause and what to do.
 	Problems []string `json:"problems"`

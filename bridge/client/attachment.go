@@ -16,7 +16,7 @@ import (
 )
 
 // AttachmentSpec is a device wanted on this machine. It has exactly one place where
-// applications find the device: PTY, TCP, RFC2217 or Unix.
+// applications find the device: PTY, TCP, RFC2217, Unix or Modbus.
 //
 // The configuration file, the control API, the agent's state directory and the
 // command line all use this type. The comments of its fields are the text of
@@ -39,6 +39,9 @@ type AttachmentSpec struct {
 	// socket that nobody listens on, and no other. The path is enough:
 	// "unix: /run/serialspan/zwave.sock".
 	Unix File `json:"unix,omitzero" mapstructure:"unix"`
+	// Address to listen on for Modbus TCP clients, many at a time, IP:PORT. The device's rule
+	// needs `protocol: modbus`.
+	Modbus string `json:"modbus,omitempty" mapstructure:"modbus"`
 	// Must be true if other hosts can reach the address.
 	Expose bool `json:"expose,omitempty" mapstructure:"expose"`
 	// The line settings at the start of a session. A PTY keeps data bits and parity from here,
@@ -49,7 +52,7 @@ type AttachmentSpec struct {
 	// connection. `wait`: it waits until the first client leaves. `share`: all clients get the
 	// device's bytes, and all may write; the agent closes a client that falls behind. Default: `kick`.
 	Busy profile.Busy `json:"busy,omitempty" mapstructure:"busy"`
-	// How many clients may be connected with `busy: share`, up to 256. Default: `16`.
+	// How many clients may be connected with `busy: share` or modbus, up to 256. Default: `16`.
 	MaxClients int `json:"max_clients,omitempty" mapstructure:"max_clients"`
 	// Discard what applications write and set. The attachment never takes the device from its
 	// writer, and allow_read of the device's rule is enough for it.
@@ -61,6 +64,10 @@ type AttachmentSpec struct {
 	// silent for this time, such as 5ms, and at the latest after 100 ms or 4 KiB. Empty: each
 	// byte is handed over at once.
 	Gather Duration `json:"gather,omitempty" mapstructure:"gather"`
+	// For a device with `protocol: modbus`: how long an answer may take. A later one is dropped,
+	// and a Modbus TCP client gets an exception. Keep it below the program's timeout.
+	// Default: `900ms`.
+	AnswerWithin Duration `json:"answer_within,omitempty" mapstructure:"answer_within"`
 	// `zwave`: for programs that use a Z-Wave stick, such as Z-Wave JS. They then lose no
 	// command in outages of up to 30 s: this host confirms their commands at once. A
 	// command never reaches the stick after the program gave it up. Empty: only the stick
@@ -119,6 +126,7 @@ func AttachmentKinds() []AttachmentKind {
 		{Kind: KindTCP, address: func(s *AttachmentSpec) *string { return &s.TCP }, Usage: "listen on `IP:PORT`, raw bytes"},
 		{Kind: KindRFC2217, address: func(s *AttachmentSpec) *string { return &s.RFC2217 }, Usage: "listen on `IP:PORT` for rfc2217:// clients, which also set baud rate and modem lines"},
 		{Kind: KindUnix, file: func(s *AttachmentSpec) *File { return &s.Unix }, Usage: "listen on a UNIX socket at `PATH`, raw bytes"},
+		{Kind: KindModbus, address: func(s *AttachmentSpec) *string { return &s.Modbus }, Usage: "listen on `IP:PORT` for Modbus TCP clients; the device's rule needs protocol: modbus"},
 	}
 }
 
@@ -238,6 +246,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		wrong(Invalid, "busy", "write kick, refuse, wait or share", "%q is not supported", s.Busy)
 	}
 	s.checkClients(kind, wrong)
+	s.checkModbus(wrong)
 	switch zwave := line.Default(); {
 	case s.Assist == "":
 	case s.Assist != AssistZWave:

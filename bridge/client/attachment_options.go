@@ -110,4 +110,6 @@ func (s AttachmentSpec) checkClients(kind AttachmentKind, wrong func(code Code, 
 }
 
 // hasManyClients reports whether several clients use the attachment at the same time.
-func (s AttachmentSpec) hasManyClients() bool { return s.Busy == profile.BusyShare }
+func (s AttachmentSpec) hasManyClients() bool {
+	return s.Busy == profile.BusyShare || s.Kind() == KindModbus
+}

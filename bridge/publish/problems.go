@@ -44,6 +44,7 @@ func (p *Publisher) Problems() []string {
 	if p.discoverErr != nil {
 		all = append(all, fmt.Sprintf("serial ports: they cannot be listed, so no new device is published: %v; check that /sys is mounted, and that the agent may read it", p.discoverErr))
 	}
+	all = append(all, p.modbusProblems()...)
 	all = append(all, p.inventory.unnamed...)
 	all = append(all, p.inventory.notInDevProblems()...)
 	all = append(all, p.gatewayProblemsLocked()...)

@@ -27,7 +27,7 @@ func (a *app) attachCommand() *cobra.Command {
 	}
 	c.Use = "attach NAME[@NODE] [" + strings.Join(places, " | ") + "]"
 	c.Long = "attach gives a device to the applications of this host, now and after each restart. Without --pty, --tcp, " +
-		"--rfc2217 or --unix it makes a PTY, and a link to it in the first folder of control.link_dirs. The group that " +
+		"--rfc2217, --unix or --modbus it makes a PTY, and a link to it in the first folder of control.link_dirs. The group that " +
 		"may use the serial ports of this host, such as dialout, may use it too. Run attach again to change its options."
 	var file client.File
 	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the group of serial ports, such as dialout)")
@@ -35,10 +35,11 @@ func (a *app) attachCommand() *cobra.Command {
 	flags.BoolVar(&spec.Expose, "expose", false, "allow an address that other hosts can reach")
 	flags.TextVar(&spec.Line, "line", line.Settings{}, "line `settings` at the start, such as 9600e71; the data bits and parity of a PTY stay as set here")
 	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client; kick: it replaces the first client (default); refuse: it is disconnected; wait: it waits until the first one leaves; share: all clients use the device together")
-	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("with --busy share: the greatest `number` of clients (default: %d)", client.DefaultMaxClients))
+	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("with --busy share or --modbus: the greatest `number` of clients (default: %d)", client.DefaultMaxClients))
 	flags.BoolVar(&spec.ReadOnly, "read-only", false, "discard what applications write and set, and take the device from nobody")
 	from := flags.StringSlice("from", nil, "only these IP `addresses` and prefixes may connect, such as 192.168.1.0/24,10.0.0.7 (default: all)")
 	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "hand a reply over in one piece, after this `time` of silence, such as 5ms")
+	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0), "for a Modbus bus: drop an answer after this `time`, a little below the program's timeout (default: 900ms)")
 	flags.StringVar((*string)(&spec.Assist), "assist", "", "`zwave`: confirm the commands of a Z-Wave program on this host, so that short outages lose none")
 	take := flags.Bool("take", false, "take the device from whoever uses it now")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")

@@ -19,7 +19,8 @@ func (a *app) monitorCommand() *cobra.Command {
 		Long: "monitor prints what a device sends (<) and receives (>), and between that changes of line settings and " +
 			"modem lines, gaps, and who uses the device. Each line begins with the seconds since monitor started, on " +
 			"the clock of the device's host. monitor neither changes nor delays anything: if it is too slow to read " +
-			"some bytes, they become a gap. Ctrl-C ends it.",
+			"some bytes, they become a gap. On a Modbus bus (protocol: modbus), a line after each frame decodes it. " +
+			"Ctrl-C ends it.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
 	hex := c.Flags().Bool("hex", false, "print bytes in hexadecimal and as text")

@@ -66,7 +66,7 @@ func capabilities(hasModemLines bool, known profile.Profile) []string {
 func (d *Device) canLocked() []string {
 	can := slices.Clone(d.capabilities)
 	if d.want.isModbus() {
-		can = append(can[:min(len(can), maxCapabilities-3)], session.CapabilityModbus) // others follow
+		can = append(can, session.CapabilityModbus)
 	}
 	if d.want.Rule.History > 0 {
 		can = append(can, session.CapabilityHistory)

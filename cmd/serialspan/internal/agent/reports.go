@@ -123,6 +123,7 @@ func (a *Agent) reportsHere(device string) []client.DeviceReport {
 		}
 		if device != "" {
 			r.Events = a.journal.Own(name, time.Now())
+			r.Modbus = slices.DeleteFunc(a.publisher.ModbusUnits(), func(u client.ModbusUnit) bool { return u.Device != name })
 		}
 		all = append(all, r)
 	}

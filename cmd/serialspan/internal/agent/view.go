@@ -48,6 +48,7 @@ func (a *Agent) Status() client.Status {
 		},
 		Traffic:  client.WireTraffic{Sent: s.Traffic.Sent, Received: s.Traffic.Received, PerDay: s.Traffic.PerDay, Metered: a.options.Config.Mesh.Metered},
 		KubeSpan: a.kubeSpan(s.KubeSpan),
+		Modbus:   a.publisher.ModbusUnits(),
 		Problems: a.problems(s),
 	}
 }

@@ -135,6 +135,7 @@ func Agent(p *output.Page, s client.Status) {
 	p.Line("members", "%d alive", s.Members)
 	p.Line("up", "%s, start %d", output.Since(time.Duration(s.Uptime)), s.Epoch)
 	p.Line("version", "%s", s.Version)
+	printModbus(p, s.Modbus)
 	for _, name := range slices.Sorted(maps.Keys(s.Counters)) {
 		if s.Counters[name] > 0 {
 			p.Line("counter", "%s %d", name, s.Counters[name])

@@ -65,7 +65,7 @@ func (s *Set) save() error {
 // Problems lists the attachments that lack their device, that cannot be made, or that an update
 // has dropped.
 func (s *Set) Problems() []string {
-	return slices.Concat(s.missingProblems(), s.failedProblems(), s.droppedProblems(), s.foreignProblems())
+	return slices.Concat(s.missingProblems(), s.modbusProblems(), s.failedProblems(), s.droppedProblems(), s.foreignProblems())
 }
 
 // failedProblems lists the attachments that cannot be made.

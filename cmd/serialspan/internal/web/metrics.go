@@ -69,6 +69,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	c.nodes(gauge)
 	c.devices(status, gauge, count)
 	c.attachments(gauge, count)
+	modbusMetrics(to, status.Modbus, count)
 }
 
 type gauges func(name, help string, value float64, labels ...string)

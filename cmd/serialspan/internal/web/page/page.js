@@ -257,6 +257,7 @@ function page(key) {
 			figure('Bytes in total', size(traffic.bytes_from_device + traffic.bytes_to_device)),
 			figure('Lost', traffic.gaps ? `${size(traffic.bytes_lost)} in ${plural(traffic.gaps, 'gap')}` : 'nothing')),
 		report.hour && chart(report.hour),
+		report.modbus && units(report.modbus),
 		h('div.details', null,
 			h('section', null, h('h2', null, 'Port'), h('dl.facts', null,
 				fact('Stick', device.product), fact('Kind', kinds[device.kind] || device.kind), fact('Line', settings(device.line)),
@@ -267,6 +268,16 @@ function page(key) {
 			h('section', null, h('h2', null, 'What happened'), report.events?.length ? eventList(report.events, 'device', 20) : h('p.soft', null, 'Nothing since the agent started'))));
 }
 
+// units shows the counts of each unit of a Modbus bus.
+function units(all) {
+	const count = n => h(n ? 'td.wrong' : 'td', null, `${n}`);
+	return h('section.units', {'aria-labelledby': 'units'}, h('h2', {id: 'units'}, 'Modbus units'), h('table', null,
+		h('thead', null, h('tr', null, ['Unit', 'Requests', 'Timeouts', 'CRC errors', 'Expired', 'Answers in'].map(name => h('th', {scope: 'col'}, name)))),
+		h('tbody', null, all.map(u => h('tr', null,
+			h('th', {scope: 'row'}, u.unit ? `${u.unit}` : 'all'), h('td', null, `${u.requests}`), count(u.timeouts), count(u.crc_errors), count(u.expired),
+			h('td', null, u.answers ? milliseconds(1000 * u.answer_time_s / u.answers) : '–'))))));
+}
+
 function modem(on) {
 	return h('span.modem', null, ['dtr', 'rts', 'cts', 'dsr', 'dcd', 'ri'].map(name => {
 		const isOn = on.split('+').includes(name);
@@ -275,7 +286,7 @@ function modem(on) {
 }
 
 function session(s) {
-	const by = {pty: 'by a terminal', tcp: 'by TCP', rfc2217: 'by RFC 2217', unix: 'by a socket', console: 'by serialspan console', port: 'by a program', monitor: 'reads along', esphome: 'for Home Assistant'}[s.kind] || s.kind;
+	const by = {pty: 'by a terminal', tcp: 'by TCP', rfc2217: 'by RFC 2217', unix: 'by a socket', modbus: 'by Modbus TCP', console: 'by serialspan console', port: 'by a program', monitor: 'reads along', esphome: 'for Home Assistant'}[s.kind] || s.kind;
 	const broke = [s.resumed && `continued after ${plural(s.resumed, 'broken connection')}`, s.gaps && `${size(s.bytes_lost)} lost in ${plural(s.gaps, 'gap')}`].filter(Boolean);
 	return h('li', null,
 		h('strong', null, s.peer), ` ${by}`, s.user && ` (${s.user})`,

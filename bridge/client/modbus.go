@@ -1,0 +1,53 @@
+package client
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// KindModbus is a port for Modbus TCP clients.
+const KindModbus Kind = session.ModbusKind
+
+// leastAnswerWithin is the least AttachmentSpec.AnswerWithin: no bus answers sooner.
+const leastAnswerWithin = 10 * time.Millisecond
+
+// ModbusUnit counts the requests for one unit of a Modbus bus, since its node published the device.
+type ModbusUnit struct {
+	Device    string `json:"device"`
+	Unit      int    `json:"unit"`       // 0: broadcasts
+	Requests  uint64 `json:"requests"`   // that were sent
+	Answers   uint64 `json:"answers"`    // exceptions included
+	Timeouts  uint64 `json:"timeouts"`   // requests without an answer
+	CRCErrors uint64 `json:"crc_errors"` // requests with a damaged answer
+	Expired   uint64 `json:"expired"`    // requests that waited too long, and were not sent
+	// AnswerTime is the sum over all answers, each from the write of the request to its last byte.
+	AnswerTime Seconds `json:"answer_time_s"`
+}
+
+// checkModbus checks answer_within, and the options that a port for Modbus TCP cannot carry out.
+func (s AttachmentSpec) checkModbus(wrong func(code Code, key, next, format string, args ...any)) {
+	if within := time.Duration(s.AnswerWithin); within != 0 && (within < leastAnswerWithin || within > session.MaxAnswerWithin) {
+		wrong(Invalid, "answer_within", fmt.Sprintf("write %v to %v, a little less than the program's timeout", leastAnswerWithin, session.MaxAnswerWithin), "%v is not supported", within)
+	}
+	if s.Kind() != KindModbus {
+		return
+	}
+	for _, option := range []struct {
+		key   string
+		isSet bool
+		why   string
+	}{
+		{"busy", s.Busy != "" && s.Busy != profile.BusyShare, "all Modbus TCP clients use the bus together"},
+		{"take", s.Take == TakeForce, "a Modbus bus is shared"},
+		{"line", !s.Line.IsZero(), "only the device's rule sets the line of a Modbus bus"},
+		{"gather", s.Gather != 0, "a Modbus TCP client gets each answer in one piece anyway"},
+		{"assist", s.Assist != "", "it is for Z-Wave sticks"},
+	} {
+		if option.isSet {
+			wrong(Invalid, option.key, "remove it", "%s", option.why)
+		}
+	}
+}

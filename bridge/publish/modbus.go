@@ -1,0 +1,35 @@
+package publish
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/client"
+)
+
+// ModbusUnits returns the counts of all units on this node's Modbus buses, by device and unit.
+func (p *Publisher) ModbusUnits() (all []client.ModbusUnit) {
+	p.mu.Lock()
+	devices := maps.Clone(p.devices)
+	p.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(devices)) {
+		for _, u := range devices[name].Units() {
+			all = append(all, client.ModbusUnit{
+				Device: name, Unit: int(u.Unit), Requests: u.Requests, Answers: u.Answers, Timeouts: u.Timeouts,
+				CRCErrors: u.CRCErrors, Expired: u.Expired, AnswerTime: client.Seconds(u.AnswerTime),
+			})
+		}
+	}
+	return all
+}
+
+// modbusProblems lists the consumers that are too old to drop late answers. mu is held.
+func (p *Publisher) modbusProblems() (all []string) {
+	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
+		for _, node := range p.devices[name].Unprotected() {
+			all = append(all, fmt.Sprintf("device %s: programs on node %s can get late Modbus answers, since they use an older SerialSpan; update it there", name, p.config.NameOf(node)))
+		}
+	}
+	return all
+}
