@@ -1,0 +1,359 @@
+package attach_test
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// place attaches the device with the options of spec, and returns a function that connects a client.
+func (b *bench) place(kind client.Kind, spec client.AttachmentSpec) (where string, dial func() net.Conn) {
+	b.t.Helper()
+	spec.Device = "lab"
+	network := "tcp"
+	switch kind {
+	case client.KindTCP:
+		spec.TCP = "127.0.0.1:0"
+	case client.KindRFC2217:
+		spec.RFC2217 = "127.0.0.1:0"
+	case client.KindUnix:
+		spec.Unix.Link, network = filepath.Join(b.t.TempDir(), "s"), "unix"
+	}
+	s, err := b.attacher.Attach(spec, attach.Requester{})
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return s.Where, func() net.Conn {
+		b.t.Helper()
+		conn, err := net.Dial(network, s.Where)
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		_ = conn.SetDeadline(time.Now().Add(time.Minute))
+		b.t.Cleanup(func() { _ = conn.Close() })
+		return conn
+	}
+}
+
+func (b *bench) status() use.Status { return b.attacher.Statuses()[0] }
+
+// hears makes the device send text, and checks that each client gets it. It skips what an RFC 2217
+// port sends before.
+func (b *bench) hears(text string, clients ...io.Reader) {
+	b.t.Helper()
+	if _, err := io.WriteString(b.stick, text); err != nil {
+		b.t.Fatal(err)
+	}
+	for i, c := range clients {
+		var have []byte
+		for !bytes.HasSuffix(have, []byte(text)) {
+			next, err := bridgetest.ReadExactly(c, 1)
+			if err != nil {
+				b.t.Fatalf("client %d got %q, %v, want %q", i, have, err, text)
+			}
+			have = append(have, next...)
+		}
+	}
+}
+
+func closeWrite(t *testing.T, conn net.Conn) {
+	t.Helper()
+	if err := conn.(interface{ CloseWrite() error }).CloseWrite(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+var (
+	listeners = []client.Kind{client.KindTCP, client.KindRFC2217, client.KindUnix}
+	shared    = client.AttachmentSpec{Busy: profile.BusyShare}
+)
+
+// TestTenReadersAndAStoppedOne: ten clients get all bytes of a meter, in one session, while an
+// eleventh reads nothing. That one gets a beginning of them, and is closed and counted.
+func TestTenReadersAndAStoppedOne(t *testing.T) {
+	b := newBench(t, 0)
+	_, dial := b.place(client.KindTCP, client.AttachmentSpec{Busy: profile.BusyShare, ReadOnly: true})
+	var all []net.Conn
+	for range 11 {
+		all = append(all, dial())
+	}
+	b.eventually("a session", func() bool { return b.status().State == use.Connected })
+	for i, c := range all { // an answer shows that the client has joined
+		b.eventually(fmt.Sprint("client ", i), func() bool {
+			_, _ = b.stick.Write([]byte{0})
+			_ = c.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
+			_, err := c.Read(make([]byte, 1))
+			return err == nil
+		})
+		_ = c.SetReadDeadline(time.Now().Add(time.Minute))
+	}
+	b.hears("go", readers(all)...)
+	var sent []byte
+	for i := uint64(0); b.status().ClientsDropped == 0 || i < 32; i++ {
+		if len(sent) > 16<<20 {
+			t.Fatal("the stopped client is not closed")
+		}
+		telegram := bridgetest.Noise(i, 32<<10)
+		sent = append(sent, telegram...)
+		if _, err := b.stick.Write(telegram); err != nil {
+			t.Fatal(err)
+		}
+		for n, c := range all[:10] {
+			if have, err := bridgetest.ReadExactly(c, len(telegram)); err != nil || !bytes.Equal(have, telegram) {
+				t.Fatalf("reader %d: telegram %d differs: %v", n, i, err)
+			}
+		}
+	}
+	have, err := io.ReadAll(all[10])
+	if err != nil || len(have) >= len(sent) || !bytes.HasPrefix(sent, have) {
+		t.Errorf("the stopped client got %d of %d bytes, or wrong ones: %v", len(have), len(sent), err)
+	}
+	b.eventually("ten are left", func() bool { return b.status().Clients == 10 })
+	sessions, s := b.publisher.Sessions(), b.status()
+	if len(sessions) != 1 || sessions[0].Sent != s.Received || s.Received > uint64(len(sent))*11/10 || s.ClientsDropped != 1 || s.Gaps != 0 {
+		t.Errorf("for %d bytes: %+v, %+v", len(sent), sessions, s)
+	}
+}
+
+func readers(conns []net.Conn) (all []io.Reader) {
+	for _, c := range conns {
+		all = append(all, c)
+	}
+	return all
+}
+
+// TestShare: all clients write and read, up to max_clients. The session ends with the last.
+func TestShare(t *testing.T) {
+	for _, kind := range listeners {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			b := newBench(t, 0)
+			_, dial := b.place(kind, client.AttachmentSpec{Busy: profile.BusyShare, MaxClients: 2})
+			one, two := dial(), dial()
+			b.says(one, "one")
+			b.says(two, "two")
+			b.isClosed("a third client", dial())
+			b.cut()
+			b.hears("both", one, two)
+			_ = one.Close()
+			three := dial()
+			b.says(three, "three")
+			b.hears("again", two, three)
+			_, _ = two.Close(), three.Close()
+			b.eventually("the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
+			b.says(dial(), "anew")
+		})
+	}
+}
+
+// TestShareKeepsWritesWhole: the writes of several clients are not mixed.
+func TestShareKeepsWritesWhole(t *testing.T) {
+	b := newBench(t, 0)
+	_, dial := b.place(client.KindUnix, shared)
+	const size, writes = 100, 50
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	for _, letter := range "abcd" {
+		conn := dial()
+		writing.Go(func() {
+			for range writes {
+				_, _ = io.WriteString(conn, strings.Repeat(string(letter), size))
+			}
+		})
+	}
+	for range 4 * writes {
+		if have, err := bridgetest.ReadExactly(b.stick, size); err != nil || bytes.Count(have, have[:1]) != size {
+			t.Fatalf("%q, %v", have, err)
+		}
+	}
+}
+
+// TestReadOnly: an attachment of any kind reads along with allow_read only. Its bytes and settings
+// reach neither the device nor its owner.
+func TestReadOnly(t *testing.T) {
+	rule := profile.Rule{Allow: []identity.NodeID{{7}}, AllowRead: []identity.NodeID{bridgetest.Owner}}
+	for _, kind := range append([]client.Kind{client.KindPTY}, listeners...) {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			b := newBenchOf(t, 0, rule)
+			var app io.ReadWriteCloser
+			text := "unlock"
+			if kind == client.KindPTY {
+				where, _ := b.place(kind, client.AttachmentSpec{ReadOnly: true, PTY: client.File{Link: filepath.Join(t.TempDir(), "pty")}})
+				tty := openTTY(t, where)
+				editTTY(t, tty, func(s *unix.Termios) { s.Cflag = s.Cflag&^unix.CBAUD | unix.B1200 })
+				app = tty
+			} else {
+				_, dial := b.place(kind, client.AttachmentSpec{ReadOnly: true})
+				app = dial()
+			}
+			defer app.Close()
+			if kind == client.KindRFC2217 {
+				text += "\xff\xfb\x2c\xff\xfa\x2c\x01\x00\x00\x04\xb0\xff\xf0" // 1200 baud
+			}
+			if _, err := io.WriteString(app, text); err != nil {
+				t.Fatal(err)
+			}
+			b.eventually("a session", func() bool { return b.status().State == use.Connected })
+			b.hears("telegram", app)
+			if s := b.publisher.Sessions(); len(s) != 1 || !s[0].ReadOnly || s[0].Received != 0 || s[0].Line.Baud == 1200 || b.status().Sent != 0 {
+				t.Errorf("%+v, %+v", s, b.status())
+			}
+		})
+	}
+}
+
+// TestReadOnlyLeavesTheWriter: the writer keeps the device, also with busy "kick".
+func TestReadOnlyLeavesTheWriter(t *testing.T) {
+	b := newBench(t, 0)
+	writer := b.dial(b.listen(""))
+	b.says(writer, "mine")
+	_, dial := b.place(client.KindTCP, client.AttachmentSpec{ReadOnly: true})
+	reader := dial()
+	_, _ = io.WriteString(reader, "not yours")
+	b.eventually("two sessions", func() bool { return len(b.publisher.Sessions()) == 2 })
+	b.hears("both", writer, reader)
+	b.says(writer, "still mine")
+}
+
+// TestFrom: another address is closed, and takes the device from nobody.
+func TestFrom(t *testing.T) {
+	b := newBench(t, 0)
+	where, dial := b.place(client.KindTCP, client.AttachmentSpec{From: "10.0.0.0/8,127.0.0.1"})
+	known := dial()
+	b.says(known, "known")
+	other, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", where)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	_, _ = io.WriteString(other, "other")
+	b.isClosed("another address", other)
+	b.says(known, "still known")
+}
+
+// TestWildcards: only 0.0.0.0 is for IPv4 alone. Go shows a dual-stack listener as [::].
+func TestWildcards(t *testing.T) {
+	b := newBench(t, 0)
+	dualStack, err := net.Listen("tcp", ":0") // 0.0.0.0 on a host without IPv6
+	if err != nil {
+		t.Fatal(err)
+	}
+	both, _, _ := net.SplitHostPort(dualStack.Addr().String())
+	_ = dualStack.Close()
+	for address, want := range map[string]string{"0.0.0.0:0": "0.0.0.0", "[::]:0": both, ":0": both} {
+		s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", TCP: address, Expose: true, From: "127.0.0.1"}, attach.Requester{})
+		host, port, _ := net.SplitHostPort(s.Where)
+		if err != nil || host != want {
+			t.Fatalf("%s listens on %s, %v, want %s", address, s.Where, err, want)
+		}
+		conn := b.dial("127.0.0.1:" + port)
+		b.says(conn, address)
+		_ = conn.Close()
+	}
+}
+
+// TestHalfClose: a client that closes its sending side gets the reply, and is closed after a silence.
+func TestHalfClose(t *testing.T) {
+	for _, kind := range listeners {
+		for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyShare} {
+			t.Run(fmt.Sprint(kind, " ", busy), func(t *testing.T) {
+				t.Parallel()
+				b := newBench(t, 0)
+				_, dial := b.place(kind, client.AttachmentSpec{Busy: busy})
+				conn := dial()
+				_, _ = io.WriteString(conn, "AT\n")
+				began := time.Now()
+				closeWrite(t, conn)
+				if have, err := bridgetest.ReadExactly(b.stick, 3); err != nil || string(have) != "AT\n" {
+					t.Fatalf("%q, %v", have, err)
+				}
+				b.hears("OK\r\n", conn)
+				if _, err := io.ReadAll(conn); err != nil || time.Since(began) < time.Second {
+					t.Errorf("closed after %v: %v", time.Since(began), err)
+				}
+				b.eventually("the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
+			})
+		}
+	}
+}
+
+// TestHalfCloseOfChatteringDevice: a device that is never silent keeps such a client for 5 s only.
+func TestHalfCloseOfChatteringDevice(t *testing.T) {
+	t.Parallel()
+	b := newBench(t, 0)
+	conn := b.dial(b.listen(""))
+	b.says(conn, "AT\n")
+	closeWrite(t, conn)
+	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
+		_, _ = b.stick.Write([]byte("."))
+		if _, err := conn.Read(make([]byte, 100)); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatal("it is not closed")
+		} else if err != nil {
+			return
+		}
+	}
+}
+
+// TestShortConnections: many more connections than a port has room for reach the device in their
+// order. Each has closed before the next one comes, and none waits out the time for its reply.
+func TestShortConnections(t *testing.T) {
+	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait, profile.BusyShare} {
+		for _, kind := range []client.Kind{client.KindTCP, client.KindRFC2217} {
+			t.Run(fmt.Sprint(kind, " ", busy), func(t *testing.T) {
+				t.Parallel()
+				b := newBenchOf(t, 0, profile.Rule{Busy: profile.BusyRefuse})
+				_, dial := b.place(kind, client.AttachmentSpec{Busy: busy})
+				began, want := time.Now(), ""
+				for i := range 80 {
+					conn, text := dial(), fmt.Sprint(i, " ")
+					_, _ = io.WriteString(conn, text)
+					closeWrite(t, conn)
+					want += text
+				}
+				watchdog := time.AfterFunc(40*time.Second, func() { _ = b.stick.Close() })
+				defer watchdog.Stop()
+				if have, err := bridgetest.ReadExactly(b.stick, len(want)); string(have) != want {
+					t.Errorf("after %v the device has %q, %v", time.Since(began), have, err)
+				}
+			})
+		}
+	}
+}
+
+// TestTelnetSynch: whichever byte of IAC DM is urgent, the device gets neither.
+func TestTelnetSynch(t *testing.T) {
+	b := newBench(t, 0)
+	_, dial := b.place(client.KindRFC2217, client.AttachmentSpec{})
+	conn := dial()
+	b.says(conn, "before")
+	raw, err := conn.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, parts := range [][2]string{{"\xff", "\xf2"}, {"\xff\xf2", ""}} {
+		_ = raw.Control(func(fd uintptr) { _, err = unix.SendmsgN(int(fd), []byte(parts[0]), nil, nil, unix.MSG_OOB) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(conn, parts[1])
+		b.says(conn, "abc")
+	}
+}

@@ -1,0 +1,264 @@
+package device
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// A device that always answers is silent after unansweredWrites writes and answerTimeout without a
+// byte. Fewer writes say nothing: a host's acknowledgement gets no answer. Bytes within writeGap are
+// one write, because the network may split a frame.
+const (
+	unansweredWrites = 3
+	writeGap         = 200 * time.Millisecond
+	answerTimeout    = 5 * time.Second
+)
+
+// Limits of a rule's WhenSilent.
+const (
+	replugsPerHour = 3
+	// replugPause is the least time between two replugs; a longer Expect replaces it.
+	replugPause = 30 * time.Second
+	// bootloaderTime is how long after a reset, or a change of baud rate or modem lines, a
+	// bootloader may be at work. It is silent, and a loss of power may ruin the firmware.
+	bootloaderTime = 10 * time.Minute
+)
+
+// silence notices that a device sends nothing. It only counts what passes the port, and writes
+// nothing. Its clock stands still while the port is closed, or while its reader waits for a consumer.
+type silence struct {
+	changed chan struct{} // signals watchSilence
+
+	mu      sync.Mutex
+	expect  time.Duration // 0: none
+	answers bool          // the device always answers
+	replugs bool          // it is replugged when it is silent
+
+	opened     time.Time // of the port; zero: it is closed
+	closed     time.Time
+	heard      time.Time // the last byte, or the start of the clock; later by the time that the port was closed
+	delivering bool      // the reader waits for a consumer
+	writes     int       // since the last byte, up to unansweredWrites
+	written    time.Time // the last that counted
+	disturbed  time.Time // see bootloaderTime
+
+	why        string      // for people; empty: the device is not silent
+	replugged  []time.Time // the latest replugsPerHour, the oldest first
+	replugging bool
+	replugErr  error // of the last replug in this silence
+}
+
+// follow takes the settings from the device's rule and profile.
+func (s *silence) follow(w Want) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	expect, answers, replugs := w.Rule.Expect, w.Profile.AlwaysAnswers, w.Rule.WhenSilent == profile.Replug && w.WhyNoReplug() == ""
+	if expect == s.expect && answers == s.answers && replugs == s.replugs {
+		return
+	}
+	if expect != s.expect {
+		s.heard, s.closed = time.Now(), time.Now()
+	}
+	s.expect, s.answers, s.replugs = expect, answers, replugs
+	wake(s.changed)
+}
+
+// WhyNoReplug returns why the rule's WhenSilent must not or cannot act; "" if it may.
+func (w Want) WhyNoReplug() string {
+	for _, kind := range []string{w.Kind, w.Profile.Kind} {
+		if !profile.MayReplugUnasked(kind) {
+			return "the agent never replugs a " + kind + " by itself"
+		}
+	}
+	if c := w.Candidate; w.Present && (c.Hardware.VID == "" || c.Hardware.Port == "") && !profile.IsGateway(c.Path) {
+		return "the device is neither on USB nor a gateway"
+	}
+	return ""
+}
+
+func (s *silence) portOpened() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened, s.writes = time.Now(), 0
+	s.heard = s.heard.Add(s.opened.Sub(s.closed))
+	wake(s.changed)
+}
+
+func (s *silence) portClosed() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened, s.closed = time.Time{}, time.Now()
+	wake(s.changed)
+}
+
+// noteBytes notes that the device has sent bytes. delivered follows when the port is read again.
+func (s *silence) noteBytes() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.delivering, s.writes, s.replugErr = true, 0, nil
+	if s.why != "" {
+		wake(s.changed)
+	}
+}
+
+func (s *silence) delivered() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.delivering = false; s.expect > 0 {
+		s.heard, s.closed = time.Now(), time.Now()
+	}
+}
+
+func (s *silence) noteWrite() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.answers || s.delivering || s.writes == unansweredWrites || s.writes > 0 && time.Since(s.written) < writeGap {
+		return
+	}
+	if s.writes, s.written = s.writes+1, time.Now(); s.writes == unansweredWrites {
+		wake(s.changed)
+	}
+}
+
+// disturb notes a reset, or a change of baud rate or modem lines.
+func (s *silence) disturb() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.disturbed = time.Now()
+}
+
+// NoteReplug says that the device is being replugged. Unless the device itself has asked for that,
+// it counts as a reset.
+func (d *Device) NoteReplug() {
+	s := &d.silence
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.replugging {
+		s.disturbed = time.Now()
+	}
+}
+
+// noteSteps calls disturb unless the steps leave all as it is. Many programs set DTR and RTS at each
+// open, and one that restarts all the time must not prevent the replug.
+func (d *Device) noteSteps(steps []profile.Step) {
+	d.mu.Lock()
+	now := d.override.over(d.want.port())
+	d.mu.Unlock()
+	changes := func(is, to line.Drive) bool {
+		return to != line.DriveUnchanged && (is == line.DriveOff) != (to == line.DriveOff)
+	}
+	if slices.ContainsFunc(steps, func(s profile.Step) bool {
+		return s.Baud != 0 || s.Break == line.DriveOn || changes(now.DTR, s.DTR) || changes(now.RTS, s.RTS)
+	}) {
+		d.silence.disturb()
+	}
+}
+
+// judge updates why. It reports whether that has changed, whether to replug the device now, and when
+// to judge again; zero: after a signal.
+func (s *silence) judge() (changed, replug bool, again time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, why := time.Now(), ""
+	hasCome := func(at time.Time) bool {
+		if at.After(now) && (again.IsZero() || at.Before(again)) {
+			again = at
+		}
+		return !at.After(now)
+	}
+	if s.delivering {
+		s.heard = now
+	}
+	switch {
+	case s.opened.IsZero():
+	case s.expect > 0 && hasCome(s.heard.Add(s.expect)):
+		why = fmt.Sprintf("it has sent nothing for more than %v", s.expect)
+	case s.writes == unansweredWrites && s.answers && hasCome(s.written.Add(answerTimeout)):
+		why = "it has not answered several writes"
+	}
+	changed, s.why = why != s.why, why
+	if why != "" && s.replugs && s.expect > 0 && hasCome(s.nextReplugLocked()) {
+		s.replugged = append(s.replugged[max(0, len(s.replugged)+1-replugsPerHour):], now)
+		s.replugging, replug = true, true
+	}
+	return changed, replug, again
+}
+
+// nextReplugLocked returns the earliest time for a replug. mu is held.
+func (s *silence) nextReplugLocked() time.Time {
+	limits := []time.Time{s.heard.Add(s.expect)}
+	if !s.disturbed.IsZero() {
+		limits = append(limits, s.disturbed.Add(bootloaderTime))
+	}
+	if n := len(s.replugged); n > 0 {
+		limits = append(limits, s.replugged[n-1].Add(max(replugPause, s.expect)))
+	}
+	if len(s.replugged) == replugsPerHour {
+		limits = append(limits, s.replugged[0].Add(time.Hour))
+	}
+	return slices.MaxFunc(limits, time.Time.Compare)
+}
+
+// watchSilence reports a silent device and replugs it as its rule says, until ctx is done.
+func (d *Device) watchSilence(ctx context.Context) {
+	s := &d.silence
+	for ctx.Err() == nil {
+		changed, replug, again := s.judge()
+		if changed {
+			d.config.Changed()
+		}
+		if replug {
+			d.log.Info("device is silent, and its rule says to replug it")
+			err := d.config.Replug(d.name)
+			s.mu.Lock()
+			s.replugging, s.replugErr = false, err
+			s.mu.Unlock()
+			continue
+		}
+		var due <-chan time.Time
+		if !again.IsZero() {
+			due = time.After(time.Until(again))
+		}
+		select {
+		case <-due:
+		case <-s.changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// whySilent returns why the device counts as silent, "" if it does not.
+func (s *silence) whySilent() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.why
+}
+
+// SilenceNotes returns what people should know of the rule's WhenSilent. never says why it has no
+// effect. meanwhile says what it does about a silence that lasts. Both may be empty.
+func (d *Device) SilenceNotes() (never, meanwhile string) {
+	d.mu.Lock()
+	w := d.want
+	d.mu.Unlock()
+	s := &d.silence
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case w.Rule.WhenSilent == "":
+	case !s.replugs:
+		never = w.WhyNoReplug()
+	case s.replugErr != nil:
+		meanwhile = fmt.Sprintf("when_silent failed: %v", s.replugErr)
+	case !s.disturbed.IsZero() && time.Since(s.disturbed) < bootloaderTime:
+		meanwhile = "when_silent waits, since a bootloader may be at work for 10 minutes after a reset or a change of baud rate or modem lines"
+	case len(s.replugged) == replugsPerHour && time.Since(s.replugged[0]) < time.Hour:
+		meanwhile = "when_silent has replugged it three times within an hour, and waits"
+	}
+	return never, meanwhile
+}

@@ -1,0 +1,115 @@
+package use_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// pieces is a Sink that notes the size and time of each write.
+type pieces struct {
+	mu    sync.Mutex
+	began time.Time
+	all   []string
+}
+
+func (s *pieces) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.all = append(s.all, fmt.Sprint(len(p), " at ", time.Since(s.began)))
+	return len(p), nil
+}
+
+func (s *pieces) TryWrite(p []byte) (int, error)         { return s.Write(p) }
+func (s *pieces) SetWriteDeadline(time.Time) error       { return nil }
+func (s *pieces) Apply(context.Context, session.Control) {}
+func (s *pieces) Purge(uint64)                           {}
+
+func startUse(w *bridgetest.World, to *pieces, right *use.Right, o use.Options) *use.Use {
+	synctest.Wait()
+	config := w.Uses(1, time.Minute)
+	o.Device = "garage-zwave"
+	u := use.New(&config, slog.New(slog.DiscardHandler), to, right, o)
+	u.Start(w.Ctx, &w.Running, func(error) {})
+	synctest.Wait()
+	return u
+}
+
+func TestGather(t *testing.T) {
+	for name, c := range map[string]struct {
+		writes, size int
+		then         func(*use.Use)
+		want         []string
+	}{
+		"after the silence": {10, 2, nil, []string{"20 at 32ms"}},
+		"after 100 ms":      {40, 1, nil, []string{"34 at 100ms", "6 at 122ms"}},
+		"after 4 KiB":       {3, 3000, nil, []string{"4096 at 3ms", "4096 at 6ms", "808 at 11ms"}},
+		"not after a flush": {2, 5, func(u *use.Use) { u.Purge(session.PurgeReceive) }, nil},
+		"at the end":        {2, 5, func(u *use.Use) { u.Cancel(use.ErrShutdown) }, []string{"10 at 6ms"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
+				defer w.Close()
+				to := &pieces{began: time.Now()}
+				u := startUse(w, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
+				for range c.writes {
+					_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, c.size))
+					time.Sleep(3 * time.Millisecond)
+				}
+				if c.then != nil {
+					c.then(u)
+				}
+				time.Sleep(time.Second)
+				synctest.Wait()
+				if !slices.Equal(to.all, c.want) {
+					t.Errorf("have %q, want %q", to.all, c.want)
+				}
+			})
+		})
+	}
+}
+
+// TestListenerYields: a use that only waits for a reply is in no other consumer's way, whatever the
+// rule says. It does not count as kicked.
+func TestListenerYields(t *testing.T) {
+	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait} {
+		synctest.Test(t, func(t *testing.T) {
+			rule := profile.Rule{Match: profile.Match{Path: bridgetest.Zwave.Path}, Busy: busy}
+			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+			defer w.Close()
+			right := use.NewRight(session.TakeNormal)
+			u := startUse(w, &pieces{}, right, use.Options{})
+			other := func() error {
+				synctest.Wait()
+				_, err := w.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave", Take: session.TakePolite})
+				return err
+			}
+			u.SetListening(true)
+			u.SetListening(false)
+			if other() == nil {
+				t.Errorf("%s: a use that sends again has lost the device", busy)
+			}
+			time.Sleep(time.Minute) // the other's place in the queue expires
+			u.SetListening(true)
+			if err := other(); err != nil {
+				t.Fatalf("%s: %v", busy, err)
+			}
+			if u.Wait(); right.IsKicked() {
+				t.Errorf("%s: it counts as kicked", busy)
+			}
+		})
+	}
+}

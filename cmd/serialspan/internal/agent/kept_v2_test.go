@@ -1,0 +1,63 @@
+package agent_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// TestKeptWithNewKeys: the file that 0.1.0 reads has no attachment with a key or value that 0.1.0
+// lacks, also if the attachment got it later. A row with an unknown key is kept, and not started.
+func TestKeptWithNewKeys(t *testing.T) {
+	r := newReal(t, base)
+	newer := r.putState("attachments-v2.json", `{"version": 2, "attachments": [{"device": "future", "tcp": "127.0.0.1:0", "password": "x", "user": 0}]}`)
+	older := filepath.Join(filepath.Dir(newer), "attachments.json")
+	r.start()
+	r.attach(client.AttachmentSpec{Device: "plain", TCP: "127.0.0.1:0", Busy: profile.BusyWait, Assist: client.AssistZWave})
+	r.attach(client.AttachmentSpec{Device: "shared", TCP: "127.0.0.1:0", Busy: profile.BusyShare})
+	r.attach(client.AttachmentSpec{Device: "guarded", TCP: "127.0.0.1:0", From: "127.0.0.9"})
+	meter := client.AttachmentSpec{Device: "meter", PTY: client.File{Link: filepath.Join(r.dir, "meter")}}
+	r.attach(meter)
+	read := func(file string) string {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	unrestricted := read(older)
+	meter.ReadOnly = true
+	r.attach(meter)
+	for _, step := range []string{"restart", "crash between the two writes"} {
+		r.stop()
+		if text := read(older); strings.Count(text, `"device"`) != 1 || !strings.Contains(text, `"plain"`) {
+			t.Errorf("0.1.0 would start: %s", text)
+		}
+		if step != "restart" {
+			if err := os.WriteFile(older, []byte(unrestricted), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r.start()
+		var have []string
+		for _, a := range r.Attachments() {
+			if have = append(have, a.Device); a.ReadOnly != (a.Device == "meter") {
+				t.Errorf("after a %s: %+v", step, a)
+			}
+		}
+		if slices.Sort(have); !slices.Equal(have, []string{"guarded", "meter", "plain", "shared"}) {
+			t.Errorf("after a %s: %v", step, have)
+		}
+	}
+	if text := read(newer); !strings.Contains(text, "password") || !strings.Contains(text, "127.0.0.9") {
+		t.Errorf("lost a key: %s", text)
+	}
+	if problems := strings.Join(r.Status().Problems, "\n"); !strings.Contains(problems, `attachment of "future": it is not started`) {
+		t.Errorf("problems: %s", problems)
+	}
+}

@@ -1,0 +1,31 @@
+package wanted
+
+import (
+	"fmt"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// SilentProblems lists the silent devices of other nodes that this node, self, uses or has attached.
+// Their owners report them too.
+func (s *Set) SilentProblems(devices []client.Device, self identity.NodeID) (all []string) {
+	for _, d := range devices {
+		if !d.Silent || d.NodeID == self || d.State == client.DeviceAway || d.Device.User != self && !s.isAttached(d) {
+			continue
+		}
+		all = append(all, fmt.Sprintf("device %s: %s, although the network to %s is fine and the port there is open; check its power, cable and line settings, or try: serialspan replug %s",
+			d.Name, naming.Printable(d.Detail), d.Node, naming.ShellWord(d.Name+"@"+d.Node)))
+	}
+	return all
+}
+
+func (s *Set) isAttached(d client.Device) bool {
+	for _, a := range s.Places() {
+		if found, err := s.resolve(a.Device); err == nil && found.Owner == d.NodeID && found.Device.Name == d.Name {
+			return true
+		}
+	}
+	return false
+}
