@@ -79,6 +79,9 @@ type Device struct {
 	// USB has more of what a USB device reports. Zero: it is none, its owner has version 0.1.0, or the
 	// entry has no room.
 	USB USB `json:"usb,omitzero" cbor:"17,keyasint,omitzero"`
+	// Silent says for people why the device counts as silent, although its port is open; cut to 64
+	// bytes. Empty: it does not, its owner has version 0.1.0, or the entry has no room.
+	Silent string `json:"silent,omitempty" cbor:"18,keyasint,omitempty"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.
@@ -100,6 +103,7 @@ const (
 	maxLabels       = 16
 	maxDetail       = 200
 	maxProduct      = 48
+	maxSilent       = 64
 	maxMaker        = 63 // as in the names of udev
 )
 
@@ -113,7 +117,7 @@ func (d Device) clone() Device {
 func (d Device) tidy() Device {
 	d = d.clone()
 	d.Detail, d.Product = tidyText(d.Detail, maxDetail), tidyText(d.Product, maxProduct)
-	d.USB.Maker = tidyText(d.USB.Maker, maxMaker)
+	d.USB.Maker, d.Silent = tidyText(d.USB.Maker, maxMaker), tidyText(d.Silent, maxSilent)
 	d.Hardware.VID, d.Hardware.PID = strings.ToLower(d.Hardware.VID), strings.ToLower(d.Hardware.PID)
 	return d
 }
@@ -128,7 +132,7 @@ func (d Device) check() error {
 		limit      int
 	}{
 		{"kind", d.Kind, maxKind}, {"profile", d.Profile, maxProfile}, {"line settings", d.Line, maxLine}, {"line settings of the rule", d.RuleLine, maxLine},
-		{"detail", d.Detail, maxDetail}, {"product", d.Product, maxProduct}, {"maker", d.USB.Maker, maxMaker},
+		{"detail", d.Detail, maxDetail}, {"product", d.Product, maxProduct}, {"maker", d.USB.Maker, maxMaker}, {"silence", d.Silent, maxSilent},
 		{"hardware vid", d.Hardware.VID, maxHardware}, {"hardware pid", d.Hardware.PID, maxHardware},
 		{"hardware serial", d.Hardware.Serial, maxHardware}, {"hardware interface", d.Hardware.Interface, maxHardware},
 		{"hardware port", d.Hardware.Port, maxHardware}, {"hardware path", d.Hardware.Path, maxHardware},

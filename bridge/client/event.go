@@ -9,13 +9,14 @@ const (
 	EventJoined    EventKind = "joined"    // a node is online for the first time
 	EventLost      EventKind = "lost"      // a node does not answer any more
 	EventStopped   EventKind = "stopped"   // a node's agent was stopped
-	EventBack      EventKind = "back"      // a node or a device is there again
+	EventBack      EventKind = "back"      // a node or a device is there again, or a silent device sends again
 	EventRemoved   EventKind = "removed"   // a node was removed from the cluster
 	EventPath      EventKind = "path"      // the path to a node has changed
 	EventPublished EventKind = "published" // a new device
 	EventWithdrawn EventKind = "withdrawn" // a device is not published any more
 	EventUnplugged EventKind = "unplugged" //
 	EventFault     EventKind = "fault"     // a device cannot be opened
+	EventSilent    EventKind = "silent"    // a device sends nothing, although its port is open
 	EventMoved     EventKind = "moved"     // a device is plugged in at another node
 	EventTaken     EventKind = "taken"     // a node took a device from another
 	EventGap       EventKind = "gap"       // bytes of a device were lost

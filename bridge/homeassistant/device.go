@@ -28,6 +28,7 @@ const (
 	entityUser      = "in_use_by"
 	entityLink      = "link"
 	entityRoundTrip = "round_trip"
+	entitySilent    = "silent"
 	entityReset     = "reset"
 )
 
@@ -120,6 +121,7 @@ func (d *device) entities() []esphome.Entity {
 		{Kind: esphome.EntityText, ID: entityUser, Name: "In use by"},
 		{Kind: esphome.EntityText, ID: entityLink, Name: "Link"},
 		{Kind: esphome.EntityNumber, ID: entityRoundTrip, Name: "Round trip", Class: "duration", Unit: "ms", Decimals: 1},
+		{Kind: esphome.EntityBinary, ID: entitySilent, Name: "Silent", Class: "problem"},
 	}
 	if d.isZWave || slices.Contains(d.offer.Stick.Capabilities, session.CapabilityReset+resetRecipe) {
 		all = append(all, esphome.Entity{Kind: esphome.EntityButton, ID: entityReset, Name: "Reset", Class: "restart"})
@@ -234,6 +236,9 @@ func (d *device) hideLocked() {
 // statesLocked are the present values of the entities. mu is held.
 func (d *device) statesLocked() map[string]any {
 	states := map[string]any{entityConnected: d.state.Connected && d.state.Link != Lost, entityUser: d.state.User, entityLink: string(d.state.Link), entityRoundTrip: nil}
+	if states[entitySilent] = nil; d.state.Link != Lost { // without a path, nothing is known
+		states[entitySilent] = d.state.IsSilent
+	}
 	if d.turn != nil {
 		states[entityUser] = d.turn.client.client.String()
 	}

@@ -167,7 +167,7 @@ func TestEntities(t *testing.T) {
 			button = body[2+body[1]:][:5] // its key, field 2
 		}
 		ha.receive(19)
-		if want := []string{"connected", "in_use_by", "link", "round_trip", "reset"}; !slices.Equal(ids, want) {
+		if want := []string{"connected", "in_use_by", "link", "round_trip", "silent", "reset"}; !slices.Equal(ids, want) {
 			t.Errorf("entities %q, want %q", ids, want)
 		}
 		ha.send(20, nil)

@@ -81,6 +81,8 @@ type DeviceState struct {
 	User   string
 	IsHere bool
 	Link   Link
+	// IsSilent: it sends nothing, although its node answers and its port is open.
+	IsSilent bool
 	// HasModemLines: the port has DTR and RTS. Offer.Stick may not say that yet.
 	HasModemLines bool
 	// RoundTrip is that between this node and the device's node; 0: not measured.

@@ -73,6 +73,8 @@ type Profile struct {
 	Busy     Busy
 	// Hold is how long a session outlives its stream; 0: the default.
 	Hold time.Duration
+	// AlwaysAnswers: the device answers each command, so that silence after several is a fault.
+	AlwaysAnswers bool
 	// Recipes are the ways to reset the device.
 	Recipes []Recipe
 	// Sources say where the facts come from: addresses or titles. At least one, unless

@@ -43,6 +43,10 @@ type Rule struct {
 	// MaxStale is how old bytes may be when they are sent after an outage; older ones are
 	// dropped. 0: from the profile, else any age. Negative: any age.
 	MaxStale time.Duration
+	// Expect is the longest time for which the device sends nothing while it works; 0: no limit.
+	Expect time.Duration
+	// WhenSilent is Replug for a device that is replugged after Expect; empty: nothing is done.
+	WhenSilent string
 	// History is how many bytes of the history are kept in memory; 0: there is no history.
 	History int
 	// CloseUnused closes the port when its last consumer leaves. Default: it stays open.

@@ -35,7 +35,7 @@ func (p *Publisher) noteAbsent(devices []registry.Device) {
 	p.absent = absent
 }
 
-// Problems says why devices that the policy wants are not there. Each line is "object: cause;
+// Problems says why devices that the policy wants are not there, or silent. Each line is "object: cause;
 // what to do". Devices in registry.StateFault are left out, since OnDevices reports their cause.
 func (p *Publisher) Problems() []string {
 	p.mu.Lock()
@@ -61,7 +61,7 @@ func (p *Publisher) Problems() []string {
 			}
 		}
 	}
-	return all
+	return append(all, p.silentProblemsLocked()...)
 }
 
 // notInDevProblems lists the ports that a rule or a command publishes, and that are missing in

@@ -128,6 +128,10 @@ func New(config Config) *Publisher {
 		Open: config.Ports.Open, Dial: config.Ports.Dial, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
 		Changed: func() { signal(p.viewsChanged) },
 		Lost:    func() { signal(p.rescan) },
+		Replug: func(name string) error {
+			_, err := p.Replug(name)
+			return err
+		},
 	}
 	return p
 }

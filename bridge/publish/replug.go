@@ -29,6 +29,7 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 	if d == nil {
 		return false, fmt.Errorf("replug device %q: %w", name, session.CodeNotFound)
 	}
+	d.NoteReplug()
 	if d.IsGateway() {
 		if err := d.Redial(context.Background()); err != nil {
 			return false, fmt.Errorf("replug device %q: %w", name, err)

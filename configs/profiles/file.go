@@ -42,23 +42,24 @@ type file struct {
 }
 
 type entry struct {
-	Name     text            `yaml:"name"`
-	Title    text            `yaml:"title"`
-	Disabled bool            `yaml:"disabled"`
-	Match    []matchEntry    `yaml:"match"`
-	Kind     text            `yaml:"kind"`
-	Generic  bool            `yaml:"generic"`
-	Radio    text            `yaml:"radio"`
-	Line     text            `yaml:"line"`
-	DTR      text            `yaml:"dtr"`
-	RTS      text            `yaml:"rts"`
-	Pulse    text            `yaml:"pulse"`
-	MaxStale text            `yaml:"max_stale"`
-	Busy     text            `yaml:"busy"`
-	Hold     text            `yaml:"hold"`
-	Recipes  map[string]text `yaml:"recipes"`
-	Sources  []text          `yaml:"sources"`
-	Notes    text            `yaml:"notes"`
+	Name          text            `yaml:"name"`
+	Title         text            `yaml:"title"`
+	Disabled      bool            `yaml:"disabled"`
+	Match         []matchEntry    `yaml:"match"`
+	Kind          text            `yaml:"kind"`
+	Generic       bool            `yaml:"generic"`
+	Radio         text            `yaml:"radio"`
+	Line          text            `yaml:"line"`
+	DTR           text            `yaml:"dtr"`
+	RTS           text            `yaml:"rts"`
+	Pulse         text            `yaml:"pulse"`
+	MaxStale      text            `yaml:"max_stale"`
+	Busy          text            `yaml:"busy"`
+	Hold          text            `yaml:"hold"`
+	AlwaysAnswers bool            `yaml:"always_answers"`
+	Recipes       map[string]text `yaml:"recipes"`
+	Sources       []text          `yaml:"sources"`
+	Notes         text            `yaml:"notes"`
 }
 
 type matchEntry struct {
@@ -248,7 +249,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 			Name: e.Name.value, Title: e.Title.value, Disabled: e.Disabled, Kind: e.Kind.value, Generic: e.Generic,
 			Line: r.settings(e.Line), DTR: r.drive(e.DTR), RTS: r.drive(e.RTS), Pulse: e.Pulse.value,
 			MaxStale: r.duration(e.MaxStale), Busy: profile.Busy(e.Busy.value), Radio: e.Radio.value, Hold: r.duration(e.Hold),
-			Sources: r.texts(e.Sources), Notes: e.Notes.value,
+			Sources: r.texts(e.Sources), Notes: e.Notes.value, AlwaysAnswers: e.AlwaysAnswers,
 		}
 		for _, m := range e.Match {
 			p.Matches = append(p.Matches, profile.Match{

@@ -19,6 +19,7 @@
 //	    max_stale: 1500ms
 //	    busy: kick                      # kick | refuse | wait | share
 //	    hold: 15s
+//	    always_answers: false           # true: no byte after several writes is a problem in "serialspan status"
 //	    recipes: {run: my-reset}        # name for "serialspan signal": name below, or of a built-in recipe
 //	    sources: ["where the facts come from"]
 //	    notes: for people

@@ -4,6 +4,7 @@ profiles:
   - name: thread
     title: Any other Thread radio, on USB or not
     kind: thread
+    always_answers: true
     line: 115200n81
     max_stale: 2s
     busy: kick
@@ -14,6 +15,7 @@ profiles:
     match:
       - {vid: "1915", pid: "cafe", product: "openthread device"}
     kind: thread
+    always_answers: true
     line: 115200n81
     max_stale: 2s
     busy: kick

@@ -5,6 +5,7 @@ profiles:
   - name: zigbee
     title: Any other Zigbee coordinator, on USB or not
     kind: zigbee
+    always_answers: true
     line: 115200n81
     max_stale: 2400ms
     busy: kick
@@ -15,6 +16,7 @@ profiles:
     title: dresden elektronik ConBee II
     match: [{vid: "1cf1", pid: "0030"}]
     kind: zigbee
+    always_answers: true
     radio: deconz
     line: 115200n81
     busy: kick
@@ -27,6 +29,7 @@ profiles:
     title: dresden elektronik ConBee III
     match: [{vid: "0403", pid: "6015", product: "conbee"}]
     kind: zigbee
+    always_answers: true
     radio: deconz
     line: 115200n81
     busy: kick
@@ -39,6 +42,7 @@ profiles:
       - {vid: "10c4", pid: "ea60", product: "skyconnect"}
       - {vid: "10c4", pid: "ea60", product: "home assistant connect zbt-1"}
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 115200n81/rtscts
     max_stale: 2400ms
@@ -54,6 +58,7 @@ profiles:
       - {vid: "303a", pid: "4001", product: "zbt-2"}
       - {vid: "303a", pid: "831a", product: "zbt-2"}
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 460800n81/rtscts
     max_stale: 2400ms
@@ -68,6 +73,7 @@ profiles:
     title: Sonoff Zigbee 3.0 USB Dongle Plus (ZBDongle-P)
     match: [{vid: "10c4", pid: "ea60", product: "sonoff zigbee 3.0 usb dongle plus"}]
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -83,6 +89,7 @@ profiles:
       - {vid: "1a86", pid: "55d4", product: "sonoff zigbee 3.0 usb dongle plus"}
       - {vid: "10c4", pid: "ea60", product: "sonoff zigbee 3.0 usb dongle plus v2"}
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 115200n81
     max_stale: 2400ms
@@ -96,6 +103,7 @@ profiles:
     title: Sonoff Dongle Max (MG24)
     match: [{vid: "10c4", pid: "ea60", product: "sonoff dongle max"}]
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 115200n81
     max_stale: 2400ms
@@ -108,6 +116,7 @@ profiles:
       - {vid: "10c4", pid: "ea60", product: "sonoff dongle plus mg24"}
       - {vid: "10c4", pid: "ea60", product: "sonoff dongle lite mg21"}
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 115200n81
     max_stale: 2400ms
@@ -120,6 +129,7 @@ profiles:
       - {vid: "10c4", pid: "ea60", product: "sonoff dongle plus cc2674p10"}
       - {vid: "303a", pid: "4001", product: "sonoff dongle max cc2674p10"}
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -130,6 +140,7 @@ profiles:
     title: SMLIGHT SLZB-06M and its variants, on USB
     match: [{vid: "10c4", pid: "ea60", product: "slzb-06m"}]
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 115200n81
     max_stale: 2400ms
@@ -140,6 +151,7 @@ profiles:
     title: SMLIGHT SLZB-07, SLZB-07mg24
     match: [{vid: "10c4", pid: "ea60", product: "slzb-07"}]
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 115200n81/rtscts
     max_stale: 2400ms
@@ -156,6 +168,7 @@ profiles:
       - {vid: "10c4", pid: "ea60", product: "slzb-06p7"}
       - {vid: "10c4", pid: "ea60", product: "slzb-06p10"}
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -166,6 +179,7 @@ profiles:
     title: slae.sh CC2652RB stick
     match: [{vid: "10c4", pid: "ea60", product: "cc2652"}]
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     dtr: off
@@ -183,6 +197,7 @@ profiles:
     title: Electrolama zig-a-zig-ah (zzh, zzh-p)
     match: [{vid: "0403", pid: "6015", manufacturer: "electrolama"}]
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -197,6 +212,7 @@ profiles:
       - {vid: "10c4", pid: "ea60", product: "tubeszb"}
       - {vid: "1a86", pid: "7523", product: "tubeszb"}
     kind: zigbee
+    always_answers: true
     line: 115200n81
     max_stale: 2400ms
     busy: kick
@@ -207,6 +223,7 @@ profiles:
     title: ZigStar coordinator
     match: [{vid: "1a86", pid: "7523", product: "zigstar"}]
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -217,6 +234,7 @@ profiles:
     title: Texas Instruments CC2531 stick
     match: [{vid: "0451", pid: "16a8"}]
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -228,6 +246,7 @@ profiles:
     title: Texas Instruments CC2538 stick
     match: [{vid: "0451", pid: "16c8"}]
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -238,6 +257,7 @@ profiles:
     title: Texas Instruments LaunchPad (CC1352P, CC26X2R), the radio's port
     match: [{vid: "0451", pid: "bef3", interface: "00"}]
     kind: zigbee
+    always_answers: true
     radio: znp
     line: 115200n81
     max_stale: 6s
@@ -249,6 +269,7 @@ profiles:
     title: Nortek HUSBZB-1, Zigbee half
     match: [{vid: "10c4", pid: "8a2a", interface: "01"}]
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 57600n81/xonxoff
     max_stale: 2400ms
@@ -260,6 +281,7 @@ profiles:
     title: Bitron Video AV2010/10
     match: [{vid: "10c4", pid: "8b34", product: "bv 2010/10"}]
     kind: zigbee
+    always_answers: true
     radio: ezsp
     line: 57600n81/xonxoff
     max_stale: 2400ms
@@ -275,6 +297,7 @@ profiles:
       - {vid: "10c4", pid: "ea60", product: "zigate"}
       - {vid: "0403", pid: "6015", product: "zigate"}
     kind: zigbee
+    always_answers: true
     radio: zigate
     line: 115200n81
     busy: kick
@@ -285,6 +308,7 @@ profiles:
     title: Nordic Zigbee NCP (ZBOSS)
     match: [{vid: "2fe3", pid: "0100", product: "zigbee ncp"}]
     kind: zigbee
+    always_answers: true
     line: 115200n81
     busy: kick
     sources:

@@ -4,6 +4,7 @@ profiles:
   - name: zwave
     title: Any other Z-Wave controller, on USB or not
     kind: zwave
+    always_answers: true
     line: 115200n81
     max_stale: 1500ms
     busy: kick
@@ -13,6 +14,7 @@ profiles:
     title: Z-Wave 500 series stick (Aeotec Z-Stick Gen5, Z-Wave.Me UZB, Zooz ZST10)
     match: [{vid: "0658", pid: "0200"}]
     kind: zwave
+    always_answers: true
     line: 115200n81
     max_stale: 1500ms
     busy: kick
@@ -24,6 +26,7 @@ profiles:
     title: Home Assistant Connect ZWA-2
     match: [{vid: "303a", pid: "4001", product: "zwa-2"}]
     kind: zwave
+    always_answers: true
     line: 115200n81
     max_stale: 1500ms
     busy: kick
@@ -36,6 +39,7 @@ profiles:
     title: Zooz 800 Z-Wave Stick (ZST39)
     match: [{vid: "1a86", pid: "55d4", product: "800 z-wave stick"}]
     kind: zwave
+    always_answers: true
     line: 115200n81
     max_stale: 1500ms
     busy: kick
@@ -46,6 +50,7 @@ profiles:
     title: Sonoff Z-Wave Dongle-PZG23
     match: [{vid: "10c4", pid: "ea60", product: "dongle-pzg23"}]
     kind: zwave
+    always_answers: true
     line: 115200n81
     max_stale: 1500ms
     busy: kick
@@ -55,6 +60,7 @@ profiles:
     title: Nortek HUSBZB-1, Z-Wave half
     match: [{vid: "10c4", pid: "8a2a", interface: "00"}]
     kind: zwave
+    always_answers: true
     line: 115200n81
     max_stale: 1500ms
     busy: kick

@@ -10,6 +10,13 @@ groups:
     annotations:
       summary: "{{ $labels.device }} is unplugged or cannot be opened"
       description: "Plug it in again. If it is, `serialspan ports` on its machine ({{ $labels.instance }}) says what is wrong."
+  - alert: SerialSpanDeviceSilent
+    expr: serialspan_device_silent == 1
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.device }} is plugged in, but sends nothing"
+      description: "The network is not the cause. Check its power and cable, or run `serialspan replug {{ $labels.device }}`."
   - alert: SerialSpanAttachmentWaits
     expr: serialspan_attachment_up == 0
     for: 5m

@@ -25,6 +25,20 @@ tests:
       exp_annotations:
         summary: zwave cannot be used at /run/zwave
         description: "`serialspan status` on server says why, and what to do."
+- name: a meter hangs, and another pauses for a moment
+  interval: 1m
+  input_series:
+  - {series: 'serialspan_device_silent{device="meter", instance="garage"}', values: '0x4 1x20'}
+  - {series: 'serialspan_device_silent{device="gas", instance="garage"}', values: '0x6 1 0x20'}
+  alert_rule_test:
+  - {alertname: SerialSpanDeviceSilent, eval_time: 6m, exp_alerts: []}
+  - alertname: SerialSpanDeviceSilent
+    eval_time: 7m
+    exp_alerts:
+    - exp_labels: {device: meter, instance: garage, severity: critical}
+      exp_annotations:
+        summary: meter is plugged in, but sends nothing
+        description: "The network is not the cause. Check its power and cable, or run `serialspan replug meter`."
 - name: an agent is gone, another has problems
   interval: 1m
   input_series:

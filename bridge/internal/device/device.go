@@ -57,7 +57,9 @@ type Config struct {
 	Changed func()
 	// Lost is called when a port was lost: its hardware may be at another port now. It
 	// must not block.
-	Lost   func()
+	Lost func()
+	// Replug pulls a device out and plugs it in again, or dials its gateway again. It blocks meanwhile.
+	Replug func(name string) error
 	Logger *slog.Logger // required
 }
 
@@ -88,6 +90,7 @@ type Device struct {
 
 	fromPort, toPort atomic.Uint64 // see Totals
 	history          history
+	silence          silence
 	bus              *bus // idle unless the rule says "protocol: modbus"
 	dialling         dialling
 	usage            usage
@@ -129,6 +132,8 @@ func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
 		capabilities: capabilities(w.Candidate.Hardware.VID != "" || w.Candidate.Driver != "", w.Profile), // a guess until the first open: USB ttys and UARTs have modem lines
 	}
 	d.users.Store(new([]*lease))
+	d.silence.changed = make(chan struct{}, 1)
+	d.silence.follow(w)
 	d.bus = newBus(d)
 	d.history.resize(w.Rule.History)
 	return d
@@ -146,6 +151,10 @@ func (d *Device) Update(w Want, eventful bool) {
 	defer d.mu.Unlock()
 	old := d.want
 	d.want = w
+	d.silence.follow(w)
+	if old.Rule.Line.Baud != w.Rule.Line.Baud || old.Rule.DTR != w.Rule.DTR || old.Rule.RTS != w.Rule.RTS {
+		d.silence.disturb()
+	}
 	d.followProtocolLocked()
 	wake(d.usage.changed)
 	if old.Rule.Line != w.Rule.Line {
@@ -178,6 +187,7 @@ func (d *Device) Update(w Want, eventful bool) {
 // done. When the port is lost, sessions wait for it for the hold time.
 func (d *Device) Run(ctx context.Context) {
 	d.workers.Go(func() { d.tellUsers(ctx) })
+	d.workers.Go(func() { d.watchSilence(ctx) })
 	pause := backoff.Backoff{First: reopenFirst, Most: reopenMost}
 	hold := time.NewTimer(time.Hour)
 	hold.Stop()
@@ -250,6 +260,8 @@ func (d *Device) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bo
 		return false, errUnwanted
 	}
 	hold.Stop()
+	d.silence.portOpened()
+	defer d.silence.portClosed()
 	d.workers.Go(func() { cancel(d.pump(inner, port)) })
 	if m, ok := port.(modemWatcher); ok {
 		d.workers.Go(func() { d.watchModem(inner, m) })
@@ -318,8 +330,10 @@ func (d *Device) pump(ctx context.Context, port slot.Port) error {
 		n, err := read(buf)
 		if n > 0 {
 			d.fromPort.Add(uint64(n))
+			d.silence.noteBytes()
 			d.history.add(capture.Event{Kind: capture.FromDevice, Data: buf[:n]})
 			d.deliver(buf[:n], users)
+			d.silence.delivered()
 		}
 		if err != nil {
 			return err

@@ -34,11 +34,14 @@
 // The history belongs to no session, so it is complete when consumers were away. A
 // monitor can ask for it (SinceMillis in session.Open).
 //
+// An open device is silent if it sends nothing for its rule's Expect, or does not answer although its
+// profile says that it always does. The device only counts bytes for that, and writes none.
+//
 // # Goroutines
 //
 // Device.Run has one goroutine that opens and closes the port, one that reads it,
-// one that watches its modem lines while somebody uses the device, and one that
-// tells the users of each other. Each session that reads history has one more, and
+// one that watches its modem lines while somebody uses the device, one that notices
+// its silence, and one that tells the users of each other. Each session that reads history has one more, and
 // a session whose hold time is over has a short one that ends it. Run joins them
 // all before it returns. Device.Serve runs on its caller's goroutine as long as the
 // stream lasts, and joins the goroutines of its link.

@@ -85,6 +85,9 @@ func (d *Device) lineInForce() line.Settings {
 
 // setLine changes the line settings now, and for when the port is opened again.
 func (d *Device) setLine(s line.Settings) error {
+	if s.Baud != d.lineInForce().Baud {
+		d.silence.disturb()
+	}
 	d.keepLine(s)
 	if port := d.slot.Current(); port != nil {
 		return port.SetLine(s)

@@ -187,6 +187,7 @@ func (d *Device) signal(ctx context.Context, steps []profile.Step, by *lease) er
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	d.noteSteps(steps)
 	open := d.slot.Current()
 	to, ok := open.(signaller)
 	switch {

@@ -58,6 +58,9 @@ func (d *Device) restoreOutputs(log *slog.Logger) {
 	if !ok || mask == 0 {
 		return
 	}
+	if changesOutputs(before.over(fresh), s) {
+		d.silence.disturb()
+	}
 	if err := to.SetModem(mask, on); err != nil {
 		log.Warn("modem lines not set as at an open", "err", err)
 	}

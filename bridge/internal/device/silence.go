@@ -150,14 +150,19 @@ func (d *Device) noteSteps(steps []profile.Step) {
 	d.mu.Lock()
 	now := d.override.over(d.want.port())
 	d.mu.Unlock()
-	changes := func(is, to line.Drive) bool {
-		return to != line.DriveUnchanged && (is == line.DriveOff) != (to == line.DriveOff)
-	}
 	if slices.ContainsFunc(steps, func(s profile.Step) bool {
-		return s.Baud != 0 || s.Break == line.DriveOn || changes(now.DTR, s.DTR) || changes(now.RTS, s.RTS)
+		return s.Baud != 0 || s.Break == line.DriveOn || changesOutputs(now, s)
 	}) {
 		d.silence.disturb()
 	}
+}
+
+// changesOutputs reports whether a step changes DTR or RTS of a port that has them as in now.
+func changesOutputs(now PortSpec, s profile.Step) bool {
+	changes := func(is, to line.Drive) bool {
+		return to != line.DriveUnchanged && (is == line.DriveOff) != (to == line.DriveOff)
+	}
+	return changes(now.DTR, s.DTR) || changes(now.RTS, s.RTS)
 }
 
 // judge updates why. It reports whether that has changed, whether to replug the device now, and when

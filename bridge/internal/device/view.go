@@ -45,6 +45,9 @@ func (d *Device) View() registry.Device {
 			v.Detail = fmt.Sprintf("shared by %d", len(writers))
 		}
 	}
+	if port != nil && d.want.Openable() {
+		v.Silent = d.silence.whySilent()
+	}
 	if len(readers) > 0 && v.Detail == "" {
 		v.Detail = fmt.Sprintf("read along by %d", len(readers))
 	}

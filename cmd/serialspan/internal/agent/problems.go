@@ -64,7 +64,9 @@ func (a *Agent) deviceProblems() []string {
 		}
 	}
 	self := a.mesh.Self()
-	for _, d := range a.Devices() {
+	devices := a.Devices()
+	all = append(all, a.wanted.SilentProblems(devices, self)...)
+	for _, d := range devices {
 		if d.NodeID == self && d.State == client.DeviceFault {
 			all = append(all, fmt.Sprintf("device %s: %s", d.Name, withNextStep(d.Detail, "check the device and its cable, and read the kernel's log")))
 		}

@@ -117,10 +117,14 @@ func change(before, now registry.Status) (kind client.EventKind, text string, wr
 		return client.EventUnplugged, text + "; plug it in again, there or at another machine", true
 	case is == registry.StateFault && was != registry.StateFault:
 		return client.EventFault, fmt.Sprintf("%s on %s cannot be used: %s", name, node, now.Device.Detail), true
+	case now.Device.Silent != "" && before.Device.Silent == "":
+		return client.EventSilent, fmt.Sprintf("%s on %s is silent: %s; check its power and cable, or try: serialspan replug %s", name, node, now.Device.Silent, naming.ShellWord(name)), true
 	case was == registry.StateAway && is != registry.StateAway:
 		return client.EventBack, fmt.Sprintf("%s is plugged in again at %s", name, node), false
 	case was == registry.StateFault && is != registry.StateFault:
 		return client.EventBack, fmt.Sprintf("%s on %s can be used again", name, node), false
+	case now.Device.Silent == "" && before.Device.Silent != "":
+		return client.EventBack, fmt.Sprintf("%s on %s is not silent any more", name, node), false
 	case !now.Device.User.IsZero() && !before.Device.User.IsZero() && now.Device.User != before.Device.User && !strings.HasPrefix(before.Device.Detail, "shared"):
 		return client.EventTaken, fmt.Sprintf("%s took %s from %s", cmp.Or(now.UserName, now.Device.User.Short()), name, cmp.Or(before.UserName, before.Device.User.Short())), false
 	}

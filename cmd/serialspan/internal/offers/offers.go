@@ -317,6 +317,7 @@ func (o *Set) lookForHome(entry string) homeassistant.DeviceState {
 	seen.HasModemLines = slices.Contains(status.Device.Capabilities, session.CapabilityModem)
 	if d := status.Device; status.OwnerAlive {
 		seen.Connected = d.State == registry.StateAvailable || d.State == registry.StateInUse
+		seen.IsSilent = d.Silent != ""
 		if d.State == registry.StateInUse {
 			seen.User, seen.IsHere = cmp.Or(status.UserName, d.User.Short()), d.User == o.config.Mesh.Self()
 			if d.User == (identity.NodeID{}) {

@@ -31,6 +31,9 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 		if (d.State == client.DeviceFault || d.State == client.DeviceInUse && d.User == "") && d.Detail != "" {
 			p.Note("%s@%s: %s", d.Name, d.Node, d.Detail)
 		}
+		if d.Silent != "" && d.State != client.DeviceAway {
+			p.Note("%s@%s is silent: %s", d.Name, d.Node, d.Silent)
+		}
 	}
 	var left, chosen []string
 	for _, one := range answer.Ports {
@@ -99,7 +102,7 @@ func Device(w io.Writer, d client.Device) {
 	}
 	for _, line := range [][2]string{
 		{"device", d.Name}, {"node", d.Node + " (" + d.NodeID.Short() + ")"}, {"kind", d.Kind}, {"state", state},
-		{"line", d.Line}, {"hardware", hardware}, {"profile", d.Profile}, {"resets", resets(d)}, {"detail", d.Detail},
+		{"line", d.Line}, {"hardware", hardware}, {"profile", d.Profile}, {"resets", resets(d)}, {"detail", d.Detail}, {"silent", d.Silent},
 	} {
 		if line[1] != "" {
 			fmt.Fprintf(w, "%-13s %s\n", naming.Printable(line[0]), naming.Printable(line[1]))

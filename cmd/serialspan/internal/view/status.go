@@ -105,6 +105,10 @@ func deviceText(d client.Device, on client.Node, here string) string {
 	if profile.IsGateway(d.Hardware.Path) && d.Detail != "" { // such as line settings that it does not get
 		note = "; " + d.Detail
 	}
+	if why := d.Silent; why != "" && d.State != client.DeviceAway {
+		d.Silent = ""
+		return deviceText(d, on, here) + ", but silent: " + why
+	}
 	switch {
 	case d.State == client.DeviceInUse && d.User == here:
 		return "used by this machine" + note

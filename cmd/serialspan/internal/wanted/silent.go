@@ -12,11 +12,11 @@ import (
 // Their owners report them too.
 func (s *Set) SilentProblems(devices []client.Device, self identity.NodeID) (all []string) {
 	for _, d := range devices {
-		if !d.Silent || d.NodeID == self || d.State == client.DeviceAway || d.Device.User != self && !s.isAttached(d) {
+		if d.Silent == "" || d.NodeID == self || d.State == client.DeviceAway || d.Device.User != self && !s.isAttached(d) {
 			continue
 		}
-		all = append(all, fmt.Sprintf("device %s: %s, although the network to %s is fine and the port there is open; check its power, cable and line settings, or try: serialspan replug %s",
-			d.Name, naming.Printable(d.Detail), d.Node, naming.ShellWord(d.Name+"@"+d.Node)))
+		all = append(all, fmt.Sprintf("device %s: silent: %s, although the network to %s is fine and the port there is open; check its power, cable and line settings, or try: serialspan replug %s",
+			d.Name, naming.Printable(d.Silent), d.Node, naming.ShellWord(d.Name+"@"+d.Node)))
 	}
 	return all
 }

@@ -106,6 +106,7 @@ func (c collector) devices(status client.Status, gauge gauges, count counters) {
 		labels := []string{"device", d.Name}
 		gauge("device_up", "1 if the device is plugged in and works, else 0.", flag(d.State == client.DeviceAvailable || d.State == client.DeviceInUse), labels...)
 		gauge("device_used", "1 if somebody uses the device, else 0.", flag(d.State == client.DeviceInUse), labels...)
+		gauge("device_silent", "1 if the device's port is open, and the device does not send or answer as it should, else 0.", flag(d.Silent != ""), labels...)
 		t := traffic[d.Name]
 		count("device_received_bytes_total", "Bytes that the device sent.", t.FromDevice, labels...)
 		count("device_sent_bytes_total", "Bytes that the device got.", t.ToDevice, labels...)
