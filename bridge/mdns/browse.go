@@ -28,14 +28,14 @@ const (
 // type and name. Their Address is the IPv4 address of their host. It takes 0.6 s.
 func Browse(ctx context.Context, types ...string) ([]Service, error) {
 	h := newHeard()
-	err := ask(ctx, h, func() []question { return h.missing(types) })
+	err := collect(ctx, h, func() []question { return h.missing(types) })
 	return h.services(types), err
 }
 
 // Lookup returns the IPv4 address of a host such as "zigbee.local". It takes at most 0.6 s.
 func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
 	h, name := newHeard(), strings.ToLower(strings.TrimSuffix(host, "."))+"."
-	_ = ask(ctx, h, func() []question { // after an error nothing is found
+	_ = collect(ctx, h, func() []question { // after an error nothing is found
 		if ip, ok = h.hosts[name]; ok {
 			return nil
 		}
@@ -44,9 +44,9 @@ func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
 	return ip, ok
 }
 
-// ask sends one-shot queries (RFC 6762, section 5.1) on each link, and adds the answers to h. It ends
+// collect sends one-shot queries (RFC 6762, section 5.1) on each link, and adds the answers to h. It ends
 // early when missing returns no question.
-func ask(ctx context.Context, h *heard, missing func() []question) error {
+func collect(ctx context.Context, h *heard, missing func() []question) error {
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return fmt.Errorf("look for links: %w", err)
