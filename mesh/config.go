@@ -57,7 +57,7 @@ type Config struct {
 	OtherBoard bool
 	// Version is the software version that others see; default none.
 	Version string
-	// Join are addresses to join through, "HOST[:PORT]"; default none. Names
+	// Join are addresses to join through, "HOST[:PORT]" or the URL of a WebSocket; default none. Names
 	// are resolved again at each try.
 	Join []string
 	// Advertise are addresses, besides those of the interfaces, at which
@@ -89,6 +89,8 @@ type Config struct {
 	// Metered says that this node's line is paid by the byte. Then it relays for nobody, whatever
 	// Relay says, and it and the others send each other less while nothing happens. Default: off.
 	Metered bool
+	// WebSocket is the way through networks that pass only HTTPS.
+	WebSocket WebSocket
 	// KubeSpan follows the KubeSpan of this host; Run runs it. Default: none is
 	// looked for, and none used.
 	KubeSpan KubeSpan

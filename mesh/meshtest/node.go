@@ -40,6 +40,7 @@ type Options struct {
 	NAT         NAT                                                 // the router in front of it; default: none
 	Wall        func() time.Time                                    // its wall clock; default: the bubble's
 	KubeSpan    *KubeSpan                                           // the KubeSpan in which it is; default: none
+	WebSocket   mesh.WebSocket                                      // see mesh.Config
 	PassThrough bool                                                // use package memwg in place of wireguard-go
 	// Prepare is called before the node runs; default: nothing.
 	Prepare func(*mesh.Mesh, *identity.Identity, identity.ClusterID)
@@ -113,7 +114,7 @@ func (n *Network) Start(name string, o Options) *Node {
 	}
 	node.Mesh, err = mesh.New(mesh.Config{
 		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard, Metered: o.Metered, Resolve: o.Resolve,
-		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer, Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved, ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, Logger: o.Logger,
+		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer, Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved, ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, WebSocket: o.WebSocket, Logger: o.Logger,
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{o.Addr.Addr()}, nil },
 	})
 	n.fatal(err, "start %s", name)

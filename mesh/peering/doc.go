@@ -33,7 +33,8 @@
 //   - The first route on which a probe is answered becomes the path.
 //   - A path that is up and not in doubt is left only for a route of a better
 //     kind. Best is the KubeSpan that both members are in, then a direct route,
-//     then a relay. Better kinds are tried from time to time.
+//     then a WebSocket, then a relay. Better kinds are tried from time to time.
+//     The caller opens a WebSocket only if nothing else will do.
 //   - Among relays, the member's home relays are tried before ours. While a
 //     session is in use, the path moves to another relay that is faster by a
 //     quarter.

@@ -7,7 +7,7 @@ import (
 )
 
 // Route is a way to a member: direct to an address, through the KubeSpan that both are
-// in, or through a relay. The zero value is no route. It is comparable.
+// in, through a WebSocket, or through a relay. The zero value is no route. It is comparable.
 type Route struct {
 	Remote netip.AddrPort  // where to send; invalid if Via is set
 	Local  netip.Addr      // which of our addresses to send from; invalid: any
@@ -22,10 +22,12 @@ func (r Route) rank() int {
 	switch {
 	case r.KubeSpan:
 		return 0
-	case !r.IsRelay():
-		return 1
+	case r.IsWebSocket():
+		return 2
+	case r.IsRelay():
+		return 3
 	}
-	return 2
+	return 1
 }
 
 // better reports whether r is of a better kind than other.
@@ -49,6 +51,8 @@ func (r Route) String() string {
 		return "via " + r.Via.Short()
 	case r.IsZero():
 		return "none"
+	case r.IsWebSocket():
+		return "websocket"
 	}
 	return r.Remote.String()
 }

@@ -29,6 +29,7 @@ type body struct {
 	Leaving    bool     `cbor:"12,keyasint,omitempty"`
 	Requires   uint64   `cbor:"13,keyasint,omitempty"`
 	Claim      []byte   `cbor:"14,keyasint,omitempty"`
+	WebSocket  string   `cbor:"15,keyasint,omitempty"`
 	Metered    bool     `cbor:"16,keyasint,omitempty"`
 }
 
@@ -45,7 +46,7 @@ func encodeBody(r *Record) ([]byte, error) {
 	b := body{
 		Name: r.Name, Key: r.Key, WireGuard: r.WireGuard[:], Start: r.Start[:],
 		Epoch: r.Epoch, Sequence: r.Sequence, Version: r.Version, Relay: r.Relay, Leaving: r.Leaving, Requires: r.Requires,
-		Claim: r.Claim.encode(), Metered: r.Metered,
+		Claim: r.Claim.encode(), WebSocket: r.WebSocket, Metered: r.Metered,
 	}
 	if r.KubeSpan.IsValid() {
 		b.KubeSpan = r.KubeSpan.AsSlice()
@@ -72,6 +73,7 @@ func decodeBody(data []byte) (Record, error) {
 	if len(b.WireGuard) != len(r.WireGuard) || len(b.Start) != len(r.Start) {
 		return Record{}, fmt.Errorf("%w: a key or start of the wrong length", ErrRecord)
 	}
+	r.WebSocket = b.WebSocket
 	r.WireGuard = identity.WireGuardKey(b.WireGuard)
 	r.Start = Start(b.Start)
 	if b.KubeSpan != nil {

@@ -34,13 +34,16 @@
 //	14   claim: bytes, flags (1) ‖ age in ms (8, big endian) ‖ the first 4 bytes of the
 //	     starts of 0 to 4 rivals. Flags: 1 other board, 2 met, 4 waiting. See Claim;
 //	     absent: the node is on its own board, and knows of no rival
+//	15   WebSocket: text, the URL at which the node accepts WebSockets, 1 to 56 bytes;
+//	     absent: it announces none
 //	16   metered: true if the node's line is paid by the byte; key 10 is absent then
 //
-// The largest record that this version writes has 478 bytes: 66 (name) + 2·35 (keys) + 18
+// The largest record without a URL has 478 bytes: 66 (name) + 2·35 (keys) + 18
 // (start) + 2·10 (epoch, sequence) + 18 (KubeSpan) + 154 (endpoints) + 27
 // (version) + 2 (relay) + 8 (home relays) + 2 (leaving) + 28 (claim) + 1 (map) + 64 (signature).
 // A record must fit into memberlist's 512 bytes of meta, and two records into the 1200
-// bytes of a join datagram. So 34 bytes are left to later versions.
+// bytes of a join datagram. So 34 bytes are left. A URL takes up to 59; if they
+// are not there, the last endpoints make room.
 //
 // Other keys, which must be unsigned integers, are allowed and ignored. Members verify the
 // body and pass it on byte for byte, so records of newer versions pass through older

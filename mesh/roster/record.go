@@ -14,8 +14,7 @@ import (
 
 // Limits of a record.
 const (
-	// MaxWire bounds the wire form of a record, in bytes. This version writes at most 478;
-	// the rest is left to later ones.
+	// MaxWire bounds the wire form of a record, in bytes. Members refuse a larger one.
 	MaxWire = 512
 	// MaxName bounds a node name, in bytes.
 	MaxName = 63
@@ -25,6 +24,8 @@ const (
 	MaxHomeRelays = 3
 	// MaxVersion bounds the software version, in bytes.
 	MaxVersion = 24
+	// MaxURL bounds the URL of a WebSocket, in bytes.
+	MaxURL = 56
 	// MaxCount bounds epoch and sequence, so that epoch + 1 never overflows.
 	MaxCount = 1<<62 - 1
 )
@@ -69,6 +70,7 @@ type Record struct {
 	HomeRelays []RelayHint           // best first, at most MaxHomeRelays; see the package comment
 	Leaving    bool                  // the node is being stopped properly; its next start has a later epoch
 	Requires   uint64                // the lowest Level that a member needs to speak with this one; 0: any
+	WebSocket  string                // URL at which it accepts WebSockets, at most MaxURL bytes; empty: none
 	Metered    bool                  // its line is paid by the byte; it is no Relay then
 	Claim      Claim                 // against other processes with this identity
 }
@@ -107,6 +109,9 @@ func (r *Record) check() error {
 		return fmt.Errorf("%w: %d endpoints, want at most %d", ErrRecord, len(r.Endpoints), MaxEndpoints)
 	case len(r.Version) > MaxVersion || !printable(r.Version):
 		return fmt.Errorf("%w: %q cannot be a software version (at most %d printable ASCII bytes)", ErrRecord, r.Version, MaxVersion)
+	}
+	if len(r.WebSocket) > MaxURL || !printable(r.WebSocket) {
+		return fmt.Errorf("%w: %q cannot be the URL of a WebSocket (at most %d printable ASCII bytes)", ErrRecord, r.WebSocket, MaxURL)
 	}
 	if len(r.HomeRelays) > MaxHomeRelays {
 		return fmt.Errorf("%w: %d relays, want at most %d", ErrRecord, len(r.HomeRelays), MaxHomeRelays)

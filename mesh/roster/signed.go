@@ -31,7 +31,8 @@ type signed struct {
 }
 
 // Sign makes the signed record of a node. A nil r.Key is filled in; any other
-// must be that of id. IPv4-mapped endpoints are unmapped. The error wraps
+// must be that of id. IPv4-mapped endpoints are unmapped. If the record would be
+// larger than MaxWire, its last endpoints are left out. The error wraps
 // ErrRecord if r breaks a limit.
 func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, error) {
 	r = r.clone()
@@ -48,6 +49,10 @@ func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, 
 		return Signed{}, fmt.Errorf("sign node record: %w: the identity key is that of another node", ErrRecord)
 	}
 	body, err := encodeBody(&r)
+	for err == nil && len(body)+ed25519.SignatureSize > MaxWire {
+		r.Endpoints = r.Endpoints[:len(r.Endpoints)-1] // without any, every record fits
+		body, err = encodeBody(&r)
+	}
 	if err != nil {
 		return Signed{}, fmt.Errorf("sign node record: %w", err)
 	}

@@ -4,7 +4,7 @@
 //
 // It tries these addresses:
 //
-//	seeds       the addresses in the configuration
+//	seeds       the addresses in the configuration; a URL among them is dialled
 //	members     the addresses in the records of members that are not alive
 //	KubeSpan    the other nodes of the KubeSpan that this host is in
 //	beacons     addresses on the same link where a holder of the secret sends beacons

@@ -72,17 +72,33 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 	if err != nil {
 		return identity.Secret{}, netip.AddrPort{}, err
 	}
+	var secret identity.Secret
+	var answered netip.AddrPort
+	failed := show(ctx, socket, i.Addrs, datagram, func(from netip.AddrPort, answer []byte) bool {
+		answered = from
+		secret, err = guest.Open(from, answer)
+		return !errors.Is(err, join.ErrStray)
+	})
+	if failed != nil {
+		return identity.Secret{}, netip.AddrPort{}, fmt.Errorf("show invitation: %w", failed)
+	}
+	return secret, answered, err
+}
+
+// show sends a guest's datagram to all addresses, again and again. It gives each datagram that comes
+// back to take, until that returns true or ctx ends.
+func show(ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datagram []byte, take func(netip.AddrPort, []byte) (done bool)) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = socket.SetReadDeadline(time.Unix(1, 0)) })()
 	buf := make([]byte, join.FirstLen+1)
 	for ctx.Err() == nil {
 		var sent bool
-		for _, addr := range i.Addrs {
+		for _, addr := range addrs {
 			if err = socket.WriteTo(datagram, addr, netip.Addr{}); err == nil {
 				sent = true
 			}
 		}
 		if !sent && err != nil {
-			return identity.Secret{}, netip.AddrPort{}, fmt.Errorf("show invitation: %w", err)
+			return err
 		}
 		_ = socket.SetReadDeadline(time.Now().Add(guestPause))
 		for {
@@ -90,14 +106,10 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				break
 			}
-			if err != nil {
-				return identity.Secret{}, netip.AddrPort{}, fmt.Errorf("show invitation: %w", err)
-			}
-			secret, err := guest.Open(from, buf[:n])
-			if !errors.Is(err, join.ErrStray) {
-				return secret, from, err
+			if err != nil || take(from, buf[:n]) {
+				return err
 			}
 		}
 	}
-	return identity.Secret{}, netip.AddrPort{}, fmt.Errorf("show invitation: %w", ErrNoAnswer)
+	return ErrNoAnswer
 }

@@ -1,6 +1,7 @@
 package contact
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/websocket"
 )
 
 // DefaultPort is the UDP port of a node, and of a seed without one.
@@ -101,9 +103,15 @@ func (c *Contact) noAnswer(addrs []netip.AddrPort) {
 	}
 	c.mu.Unlock()
 	alive := c.cfg.Alive()
+	reached := c.seedsBehindWebSockets(alive)
 	c.editSeeds(addrs, func(s *seed) {
-		if !slices.Contains(alive, s.Node) {
+		if id, ok := reached[s.Address]; ok {
+			s.Node, s.Err = id, nil
+		} else if !slices.Contains(alive, s.Node) {
 			s.Err = fmt.Errorf("no answer from %s: %w", s.Address, ErrNoAnswer)
+			if websocket.IsURL(s.Address) {
+				s.Err = cmp.Or(c.cfg.Paths.WebSocketErr(s.Address), s.Err)
+			}
 		}
 	})
 }
@@ -171,8 +179,12 @@ func (c *Contact) resolveSeed(ctx context.Context, address string) []netip.AddrP
 	return s.addrs
 }
 
-// resolve returns the addresses of "HOST[:PORT]".
+// resolve returns the addresses of "HOST[:PORT]". For a URL it asks for a WebSocket, and returns the
+// address that stands for that.
 func (c *Contact) resolve(ctx context.Context, address string) (all []netip.AddrPort, err error) {
+	if websocket.IsURL(address) {
+		return []netip.AddrPort{c.cfg.Paths.DialWebSocket(address)}, nil
+	}
 	host, port, err := SplitAddress(address)
 	if err != nil {
 		return nil, err

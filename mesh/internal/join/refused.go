@@ -1,6 +1,7 @@
 package join
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -65,6 +66,7 @@ func (s Side) String() string {
 // RefusedError says why one side refused the other, although both hold a secret of the
 // cluster. It unwraps to one of the causes above.
 type RefusedError struct {
+	Where           string          // Addr for people; empty: as it prints
 	Addr            netip.AddrPort  // the peer; for ErrSelf the address that was tried, if known
 	Node            identity.NodeID // the peer; zero if we have no record of it
 	Side            Side            // who refused
@@ -81,7 +83,7 @@ func (e *RefusedError) Error() string {
 	if e.Side == There {
 		who = "refused by"
 	}
-	peer := e.Addr.String()
+	peer := cmp.Or(e.Where, e.Addr.String())
 	if !e.Node.IsZero() {
 		peer = e.Node.Short() + " at " + peer
 	}

@@ -17,6 +17,7 @@
 //	kubespan   bare datagrams to its address in the KubeSpan that both are in
 //	direct     WireGuard to an address of the member
 //	relay      WireGuard through a third member, which cannot read it (relay.go)
+//	websocket  WireGuard in a WebSocket (websocket.go); hubs.go says when
 //
 // # What this node says of itself
 //
@@ -27,7 +28,7 @@
 // # Concurrency
 //
 // All methods are safe for concurrent use and may be called with a lock held: Paths.mu
-// is a leaf but for the locks of roster and tunnel. The functions of Config are called
+// is a leaf but for the locks of roster, tunnel and websocket. The functions of Config are called
 // by Run, one after the other, with no lock held.
 //
 // Functions that run on wireguard-go's goroutines (receive, passOn, the tunnel's notes)

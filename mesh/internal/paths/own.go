@@ -50,7 +50,7 @@ func (p *Paths) Own() Own {
 func (p *Paths) seenAt(addr netip.AddrPort) {
 	// A link-local address is of no use on another link. That in a KubeSpan has a place
 	// of its own in the record.
-	if !addr.IsValid() || addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(p.own.Endpoints, addr) {
+	if !addr.IsValid() || IsWebSocket(addr) || addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(p.own.Endpoints, addr) {
 		return
 	}
 	if p.own.seenAt > 0 && p.now()-p.own.seenAt < seenEvery {

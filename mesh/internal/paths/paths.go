@@ -17,12 +17,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
+	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/kubespan"
 	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Config is what Paths needs. All fields but KubeSpan, NewDevice, Metered and Links must be set.
+// Config is what Paths needs. All fields but KubeSpan, WebSockets, NewDevice, Metered and Links must be set.
 type Config struct {
 	Self      identity.NodeID           // this node
 	Cluster   identity.ClusterID        // whose mesh addresses the members have
@@ -35,7 +36,8 @@ type Config struct {
 	// Metered: this node's line is paid by the byte. It has one home relay and no repeats.
 	Metered bool
 	// Links returns the networks on which members get long datagrams whole; nil: there are none.
-	Links func() []netip.Prefix
+	Links      func() []netip.Prefix
+	WebSockets WebSockets // the last resort
 	// Advertise are addresses, besides those of the interfaces, at which others may try
 	// to reach this node.
 	Advertise []netip.AddrPort
@@ -112,6 +114,7 @@ type Paths struct {
 	tunnel *tunnel.Tunnel
 	plane  *plane.Plane
 
+	webSockets    *websocket.Links
 	notes         notes
 	probes, joins chan *datagram
 	unused        sync.Pool // of *datagram
@@ -132,6 +135,7 @@ type Paths struct {
 	trials      map[uint64]chan<- sizeAnswer // by token, see TrySize
 	waiting     map[chan struct{}]struct{}   // calls of Ask that wait for answers
 	marking     marking
+	hubs        hubs
 	// relaysChanged: a path or a record has changed that may matter to relays.
 	relaysChanged bool
 	calls         []func() // of Config's functions, for Run
@@ -152,12 +156,13 @@ func New(cfg Config) *Paths {
 		trials:      make(map[uint64]chan<- sizeAnswer),
 		waiting:     make(map[chan struct{}]struct{}),
 	}
+	p.openWebSockets()
 	p.kubeSpan.Store(&kubespan.State{})
 	p.own.Relay = cfg.Relay == RelayOn
 	p.relay.offered.Store(p.own.Relay)
 	p.own.Endpoints = p.findAddresses()
 	p.tunnel = tunnel.New(tunnel.Config{
-		Cluster: cfg.Cluster, Self: cfg.Self, Private: cfg.Private, Socket: cfg.Socket,
+		Cluster: cfg.Cluster, Self: cfg.Self, Private: cfg.Private, Socket: p.cfg.Socket,
 		Deliver: func(from identity.NodeID, kind byte, payload []byte) {
 			p.plane.Deliver(from, plane.Kind(kind), payload)
 		},
@@ -194,6 +199,7 @@ func (p *Paths) Run(ctx context.Context) error {
 		return nil
 	})
 	running.Go(func() error { p.loop(ctx); return nil })
+	running.Go(func() error { p.webSockets.Run(ctx); return nil })
 	if p.cfg.KubeSpan != nil {
 		running.Go(func() error { return p.cfg.KubeSpan.Run(ctx) })
 		running.Go(func() error { p.kubeSpanLoop(ctx); return nil })

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/quota"
+	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
@@ -32,7 +33,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		return false
 	}
 	p.verify(id)
-	if !p.usePeer(id) {
+	if !p.usePeer(id) || !p.proveRoute(id, d.route) {
 		return true
 	}
 	p.plane.SetNumbered(id, opened.Numbers)
@@ -41,7 +42,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	switch {
 	case p.takeTrial(id, d, opened):
 	case opened.Kind == probe.Request:
-		if !p.isMetered(id) { // without a report there are no repeats
+		if p.mayRepeat(id) { // without a report there are no repeats
 			p.plane.SetLoss(id, float64(opened.Lost)/256)
 		}
 		if opened.Unheard {
@@ -65,9 +66,14 @@ func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Pro
 		}
 	}
 	member := p.peers[id]
-	if !r.IsRelay() && !r.KubeSpan {
+	if r.IsRelay() {
+		p.takeRelayedAnswer(id, r.Via, answer.Seen)
+	} else if !r.KubeSpan {
 		p.seenAt(answer.Seen)
 		across := p.isAcrossRouter(answer.Seen)
+		if r.IsWebSocket() {
+			across = websocket.IsDialled(r.Remote) // then the member may be our home relay
+		}
 		p.relaysChanged = p.relaysChanged || across != member.acrossRouter
 		member.acrossRouter = across
 	}
@@ -93,9 +99,9 @@ func (p *Paths) probeKeys(id identity.NodeID) *probe.Pair {
 	return member.probes
 }
 
-// answerTo returns the answer to a probe that came by r.
+// answerTo returns the answer to a probe that came by r; mu is held.
 func (p *Paths) answerTo(token uint64, r peering.Route) probe.Probe {
-	return probe.Probe{Kind: probe.Answer, Token: token, Seen: r.Remote, Wall: p.cfg.Wall().UnixNano()}
+	return probe.Probe{Kind: probe.Answer, Token: token, Seen: p.seenBy(r), Wall: p.cfg.Wall().UnixNano()}
 }
 
 // sendProbe sends a probe as a datagram of at least size bytes; mu is held.
@@ -108,7 +114,7 @@ func (p *Paths) sendProbe(id identity.NodeID, r peering.Route, pr probe.Probe, s
 		size = max(size, kubeSpanProbe)
 	}
 	pr.Numbers, pr.Halves, pr.Rests = true, true, true
-	if lost, _ := p.plane.Loss(id); !p.isMetered(id) {
+	if lost, _ := p.plane.Loss(id); p.mayRepeat(id) {
 		pr.Lost = uint8(min(255, math.Round(256*lost)))
 	}
 	data := probe.Pad(keys.Seal(pr), size)
@@ -121,13 +127,19 @@ func (p *Paths) sendProbe(id identity.NodeID, r peering.Route, pr probe.Probe, s
 	}
 }
 
+// mayRepeat reports whether small packets may be repeated on the path to a member; mu is held. TCP
+// loses nothing, and repeats would only fill its buffer.
+func (p *Paths) mayRepeat(id identity.NodeID) bool {
+	return !p.isMetered(id) && !p.crossesWebSocket(id)
+}
+
 // reportLoss tells members with a busy session, by a probe, how many of their datagrams get
 // lost on the way to us.
 func (p *Paths) reportLoss() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.openStreams {
-		if lost, _ := p.plane.Loss(id); lost > 0 && p.plane.TakeBusy(id) && !p.isMetered(id) {
+		if lost, _ := p.plane.Loss(id); lost > 0 && p.plane.TakeBusy(id) && p.mayRepeat(id) {
 			p.apply(p.peering.ProbeOnce(p.now(), id))
 		}
 	}

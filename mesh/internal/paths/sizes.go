@@ -32,7 +32,7 @@ type PathSize struct {
 	// Back is the size of the largest that came back. 0: not known, because There is not
 	// Full, or because the member is too old to answer with large ones.
 	Back int
-	// Headers is what IP and UDP add, bytes; 0 through a relay.
+	// Headers is what IP and UDP add, bytes; 0 through a relay or a WebSocket.
 	Headers int
 	// MTU is the largest IP packet that our kernel sends whole on this path, bytes; 0: not
 	// known.
@@ -106,7 +106,7 @@ func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, erro
 	size.Data, size.Full = fullSizes(t.route, relays, longest)
 	t.measure(ctx, status.RoundTrip, &size)
 	p.addMTU(t.route, &size)
-	if !t.route.IsRelay() && !t.route.KubeSpan {
+	if !t.route.IsRelay() && !t.route.KubeSpan && !t.route.IsWebSocket() {
 		size.Seen, size.Translated = t.seen, t.seen.IsValid() && !p.isOwn(t.seen)
 	}
 	return size, nil
@@ -282,7 +282,7 @@ type mtuSocket interface {
 
 // addMTU adds what our kernel knows of a path.
 func (p *Paths) addMTU(r peering.Route, size *PathSize) {
-	if r.IsRelay() {
+	if r.IsRelay() || r.IsWebSocket() {
 		return
 	}
 	size.Headers = headersTo(r.Remote.Addr())

@@ -12,7 +12,7 @@ import (
 // Status is what this node knows of how to reach a member.
 type Status struct {
 	Route     peering.Route // zero: there is no path
-	Path      string        // "kubespan", "direct", "via NAME", or empty: no path
+	Path      string        // "kubespan", "direct", "websocket", "via NAME", or empty: no path
 	Endpoint  string        // where datagrams go, for people; empty: no path, or a relay
 	RoundTrip time.Duration // smoothed; 0: not measured
 	Heard     time.Duration // since data last came from it; negative: never
@@ -22,6 +22,8 @@ type Status struct {
 	// Verified: the member has shown to this node that it holds the key in its record.
 	Verified bool
 	InUse    bool // a stream with it is open
+	// WebSocketErr says why a WebSocket that is needed with it can't be opened.
+	WebSocketErr error
 	// TooOld: its probes show a version that neither joins halves nor lets a session rest.
 	TooOld bool
 }
@@ -40,12 +42,14 @@ func (p *Paths) Status(id identity.NodeID) Status {
 // status is Status with mu held.
 func (p *Paths) status(id identity.NodeID) Status {
 	path := p.peering.Status(id)
-	s := Status{Route: path.Route, RoundTrip: path.RoundTrip, Heard: -1, InUse: p.openStreams[id] > 0}
+	s := Status{Route: path.Route, RoundTrip: path.RoundTrip, Heard: -1, InUse: p.openStreams[id] > 0, WebSocketErr: p.hubErr(id)}
 	switch {
 	case s.Route.IsRelay():
 		s.Path = "via " + p.cfg.Roster.NameOf(s.Route.Via)
 	case s.Route.KubeSpan:
 		s.Path, s.Endpoint = "kubespan", s.Route.String()
+	case s.Route.IsWebSocket():
+		s.Path, s.Endpoint = "websocket", p.Describe(s.Route.Remote)
 	case !s.Route.IsZero():
 		s.Path, s.Endpoint = "direct", s.Route.String()
 	}
@@ -64,14 +68,15 @@ func (p *Paths) status(id identity.NodeID) Status {
 type Counters struct {
 	Peers int // members that are peers of the tunnel now
 
-	Strangers    uint64 // opened with none of our keys, or of no known kind
-	Dropped      uint64 // probes and join messages that came too fast
-	PlaneDropped uint64 // QUIC and gossip that came faster than it was read
-	NoRoute      uint64 // for members without a path
-	SendErrors   uint64 // refused by the socket
-	BareRefused  uint64 // KubeSpan's datagrams by another interface, or to another address
-	BareUnknown  uint64 // KubeSpan's datagrams from addresses of no known member
-	CookiesMet   uint64 // handshakes in which our WireGuard wanted a cookie without need
+	Strangers     uint64 // opened with none of our keys, or of no known kind
+	Dropped       uint64 // probes and join messages that came too fast
+	PlaneDropped  uint64 // QUIC and gossip that came faster than it was read
+	NoRoute       uint64 // for members without a path
+	SendErrors    uint64 // refused by the socket
+	WebSocketFull uint64 // for which a WebSocket had no room
+	BareRefused   uint64 // KubeSpan's datagrams by another interface, or to another address
+	BareUnknown   uint64 // KubeSpan's datagrams from addresses of no known member
+	CookiesMet    uint64 // handshakes in which our WireGuard wanted a cookie without need
 
 	// Messages that members asked us to pass on.
 	RelayPassed  uint64
@@ -86,7 +91,7 @@ func (p *Paths) Counters() Counters {
 	return Counters{
 		Peers:     len(p.tunnel.Peers()),
 		Strangers: p.strangers.Load() + t.Strangers.Load(), Dropped: p.dropped.Load(), PlaneDropped: slow + unknown,
-		NoRoute: t.NoRoute.Load(), SendErrors: t.SendErrors.Load(),
+		NoRoute: t.NoRoute.Load(), SendErrors: t.SendErrors.Load(), WebSocketFull: p.webSockets.Dropped(),
 		BareRefused: t.BareRefused.Load(), BareUnknown: t.BareUnknown.Load(), CookiesMet: t.CookiesMet.Load(),
 		RelayPassed: p.relay.passed.Load(), RelayLimited: p.relay.limited.Load(), RelayRefused: p.relay.refused.Load(),
 	}
@@ -114,6 +119,7 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 	}()
 	for _, id := range ids {
 		defer p.InUse(id)()
+		p.tunnel.Await(id) // a path that has died at rest must get into doubt
 	}
 	silent = slices.Clone(ids)
 	for {

@@ -20,7 +20,8 @@
 //	       32 = a session waits, and the sender gets no answers on its path
 //	 2  8  token: chosen by the requester, returned in the answer
 //	10 16  address that the sender saw the receiver's request come from, in
-//	       IPv6 form; all zero in a request
+//	       IPv6 form; all zero in a request. In ff00::/16 if the request came to
+//	       the sender through a WebSocket, from the receiver or from a relay
 //	26  2  its port
 //	28  8  in an answer: the sender's wall clock, nanoseconds since 1970 in two's
 //	       complement; people see the difference as clock skew.

@@ -11,12 +11,12 @@ import (
 const (
 	// relayQueue bounds the messages from relays that wireguard-go has not taken yet.
 	relayQueue = 128
-	// maxRelayed is the longest message that fits a relay's datagram.
-	maxRelayed = MaxPayload
+	// maxRelayed is the longest message of WireGuard.
+	maxRelayed = MTU + minTransport
 )
 
-// relayed is a message for wireguard-go that does not come from the socket: a relay passed
-// it on, or the bind gives it to wireguard-go a second time (cookies).
+// relayed is a message for wireguard-go that does not come from the socket: a relay or a WebSocket
+// brought it, or the bind gives it to wireguard-go a second time (cookies).
 type relayed struct {
 	n      int
 	buf    [maxRelayed]byte

@@ -1,0 +1,85 @@
+package contact
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/join"
+	"github.com/serialspan/serialspan/mesh/internal/websocket"
+)
+
+// DialKeys returns the keys with which this node asks for a WebSocket.
+func (c *Contact) DialKeys() [][32]byte { return c.join.OwnKeys() }
+
+// AcceptKeys returns the keys with which others may ask this node for a WebSocket.
+func (c *Contact) AcceptKeys() [][32]byte { return c.join.KnownKeys(c.now()) }
+
+// seedsBehindWebSockets returns the members behind the seeds that are UDP addresses of a member
+// with a WebSocket as its path. Such a seed does not answer, but it has done its work.
+func (c *Contact) seedsBehindWebSockets(alive []identity.NodeID) map[string]identity.NodeID {
+	c.mu.Lock()
+	seeds := slices.Clone(c.seeds)
+	c.mu.Unlock()
+	found := make(map[string]identity.NodeID)
+	for _, id := range alive {
+		if !c.cfg.Paths.Status(id).Route.IsWebSocket() {
+			continue
+		}
+		for _, s := range seeds {
+			if slices.ContainsFunc(s.addrs, func(a netip.AddrPort) bool { return c.cfg.Paths.IsAt(a, []identity.NodeID{id}) }) {
+				found[s.Address] = id
+			}
+		}
+	}
+	return found
+}
+
+// AskSecretVia is AskSecret by UDP and through a WebSocket to url, both at once. It returns the
+// join address that answered first. If neither does, the error is that of the WebSocket.
+func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation, url, name string) (identity.Secret, string, error) {
+	guest, datagram, err := join.NewGuest(i.Key, name, rand.Reader)
+	if err != nil {
+		return identity.Secret{}, "", err
+	}
+	ctx, answered := context.WithCancel(ctx)
+	defer answered()
+	var (
+		mu      sync.Mutex // guards guest and the first answer:
+		secret  identity.Secret
+		address string
+		refusal error
+	)
+	open := func(from netip.AddrPort, where string, answer []byte) (done bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		if address != "" {
+			return true
+		}
+		if secret, refusal = guest.Open(from, answer); errors.Is(refusal, join.ErrStray) {
+			return false
+		}
+		if refused, ok := errors.AsType[*join.RefusedError](refusal); ok {
+			refused.Where = where
+		}
+		address = where
+		answered()
+		return true
+	}
+	var asking sync.WaitGroup
+	asking.Go(func() {
+		// UDP is expected to fail.
+		_ = show(ctx, socket, i.Addrs, datagram, func(from netip.AddrPort, answer []byte) bool { return open(from, from.String(), answer) })
+	})
+	err = websocket.Exchange(ctx, url, i.Key.JoinKey(), datagram, func(answer []byte) bool { return open(netip.AddrPort{}, url, answer) })
+	asking.Wait()
+	if address == "" {
+		return identity.Secret{}, "", fmt.Errorf("show invitation: no answer by UDP, and %w", err)
+	}
+	return secret, address, refusal
+}

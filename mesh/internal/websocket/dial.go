@@ -1,0 +1,216 @@
+package websocket
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+	"time"
+
+	ws "github.com/coder/websocket"
+)
+
+const (
+	dialTimeout = 10 * time.Second
+	// The pause after a failed dial doubles from firstPause to shortPause. After manyFailures, which
+	// take two minutes, it is longPause.
+	firstPause, shortPause, longPause = 500 * time.Millisecond, 4 * time.Second, 30 * time.Second
+	manyFailures                      = 32
+	// Dial replaces a link in which nothing was answered for stuckAfter. A router may have forgotten
+	// the connection, and TCP would notice that only after minutes.
+	stuckAfter = 4 * time.Second
+	// maxTargets bounds the URLs that are remembered.
+	maxTargets = 64
+	// maxHeader bounds the header of a response, in bytes.
+	maxHeader = 16 << 10
+)
+
+// IsURL reports whether a join address is the URL of a WebSocket.
+func IsURL(address string) bool {
+	return strings.HasPrefix(address, "wss://") || strings.HasPrefix(address, "ws://")
+}
+
+// target is a URL that was dialled. Links.mu guards it.
+type target struct {
+	url       string
+	proven    bool // it has led to a member before
+	failures  int  // in a row
+	notBefore time.Duration
+	err       error
+}
+
+// ended notes that a link to the target has ended, or that its dial has failed.
+func (t *target) ended(now time.Duration, k *link, cause error) {
+	if !k.proven.Load() {
+		t.err = cause
+	} else if now-k.began >= proveWithin {
+		t.failures, t.notBefore = 0, now
+		return
+	}
+	t.notBefore = now + min(firstPause<<min(t.failures, 8), shortPause)
+	if t.failures++; t.failures > manyFailures {
+		t.notBefore = now + longPause
+	}
+}
+
+// State is what is known of a URL.
+type State struct {
+	Open    bool  // a link is open, or is being dialled
+	Pausing bool  // Dial does nothing now, since the last dial has failed
+	Proven  bool  // the URL has led to a member before
+	Err     error // why the last dial failed, as "object: cause; next step"; nil: it did not
+}
+
+// State returns what is known of the URL at an address.
+func (l *Links) State(addr netip.AddrPort) State {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	t := l.targets[addr]
+	if t == nil {
+		return State{}
+	}
+	s := State{Open: l.byAddr[addr] != nil, Pausing: l.now() < t.notBefore, Proven: t.proven}
+	if t.err != nil {
+		s.Err = explain(t.url, t.err)
+	}
+	return s
+}
+
+// Dial asks for a link to a URL, and reports whether one is open or being dialled. It does not wait.
+// Call it again while the link is needed and gives no path.
+func (l *Links) Dial(url string) (open bool) {
+	addr := AddrOf(url)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if k := l.byAddr[addr]; k != nil {
+		if asked := time.Duration(k.asked.Load()); asked > 0 && l.now()-asked >= stuckAfter {
+			k.close()
+		}
+		return true
+	}
+	t := l.target(addr, url)
+	if t == nil || l.now() < t.notBefore {
+		return false
+	}
+	k := l.newLink(addr, url)
+	l.byAddr[addr] = k
+	l.dials <- k // has room for one link of each target
+	return true
+}
+
+// target returns the target of a URL, nil if there is no room for another; mu is held.
+func (l *Links) target(addr netip.AddrPort, url string) *target {
+	if t := l.targets[addr]; t != nil {
+		return t
+	}
+	for other, t := range l.targets {
+		if len(l.targets) >= maxTargets && l.byAddr[other] == nil && l.now() >= t.notBefore {
+			delete(l.targets, other)
+		}
+	}
+	if len(l.targets) >= maxTargets {
+		return nil
+	}
+	l.targets[addr] = &target{url: url}
+	return l.targets[addr]
+}
+
+func (l *Links) dial(ctx context.Context, k *link) {
+	conn, err := connect(ctx, l.cfg.Dial, k.remote, l.cfg.DialKeys(), l.onPing(k))
+	if err == nil {
+		err = l.carry(ctx, k, conn)
+	}
+	l.remove(k, err)
+}
+
+// statusError is the HTTP status of an answer that is no upgrade.
+type statusError int
+
+func (e statusError) Error() string {
+	return strings.TrimSpace(fmt.Sprintf("the answer is %d %s", int(e), http.StatusText(int(e))))
+}
+
+// connect opens a WebSocket. It follows no redirect.
+func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onPing func(context.Context, []byte) bool) (*ws.Conn, error) {
+	if u, err := url.Parse(to); err != nil || !IsURL(to) || u.User != nil {
+		return nil, errors.New("this is no URL of the form wss://HOST/PATH")
+	}
+	transport := &http.Transport{
+		DialContext:            dial,
+		TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, // see Trust in the package comment
+		MaxResponseHeaderBytes: maxHeader,
+		TLSHandshakeTimeout:    dialTimeout,
+	}
+	defer transport.CloseIdleConnections()
+	if dial == nil {
+		transport.Proxy, transport.DialContext = http.ProxyFromEnvironment, dialTCP
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	conn, answer, err := ws.Dial(ctx, to, &ws.DialOptions{
+		HTTPClient:     &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
+		HTTPHeader:     http.Header{keyHeader: {newHeader(keys)}},
+		OnPingReceived: onPing,
+	})
+	if err != nil && answer != nil && answer.StatusCode != http.StatusSwitchingProtocols {
+		return nil, statusError(answer.StatusCode)
+	}
+	if request, ok := errors.AsType[*url.Error](err); ok {
+		err = request.Err // without the library's words, and without the URL as https
+	}
+	return conn, err
+}
+
+func dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: dialTimeout, KeepAlive: -1} // the pings keep it alive
+	conn, err := dialer.DialContext(ctx, network, address)
+	limitBuffer(conn)
+	return conn, err
+}
+
+// explain adds the URL and the next step to the cause of a failed dial.
+func explain(url string, cause error) error {
+	next := "check the URL, the proxy there, and HTTPS_PROXY here"
+	status, _ := errors.AsType[statusError](cause)
+	switch {
+	case status == http.StatusNotFound:
+		next = "check that the proxy passes this path to mesh.websocket.listen, and compare `serialspan secret id`"
+	case status == http.StatusUpgradeRequired:
+		next = "make the proxy pass on the headers Upgrade and Connection, with HTTP/1.1"
+	case status/100 == 3:
+		next = "write the final URL, since redirects are not followed"
+	case status/100 == 5:
+		next = "check that the agent behind the proxy runs, and its mesh.websocket.listen"
+	case errors.Is(cause, errUnproven):
+		next = "run `serialspan status` on that machine"
+	case errors.Is(cause, context.DeadlineExceeded):
+		cause = errors.New("no answer")
+	}
+	return fmt.Errorf("WebSocket %s: %w; %s", url, cause, next)
+}
+
+// Exchange opens a WebSocket with the join key of an invitation, and sends one datagram. It gives
+// each datagram that comes back to take, until that returns true or ctx ends.
+func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, take func([]byte) (done bool)) error {
+	conn, err := connect(ctx, nil, url, [][32]byte{key}, nil)
+	if status, _ := errors.AsType[statusError](err); status == http.StatusNotFound {
+		return fmt.Errorf("WebSocket %s: %w; make a new invitation on the member behind this URL, and check that the proxy passes this path to it", url, err)
+	}
+	if err != nil {
+		return explain(url, err)
+	}
+	defer conn.CloseNow()
+	conn.SetReadLimit(maxDatagram)
+	for err = conn.Write(ctx, ws.MessageBinary, datagram); err == nil; {
+		var answer []byte
+		if _, answer, err = conn.Read(ctx); err == nil && take(answer) {
+			return nil
+		}
+	}
+	return explain(url, err)
+}

@@ -1,0 +1,158 @@
+package websocket
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	ws "github.com/coder/websocket"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+const (
+	// maxDatagram bounds a message, in bytes. A larger one ends the link.
+	maxDatagram = 2048
+	// maxQueued bounds the datagrams that wait for room in the TCP buffer, and sendBuffer that
+	// buffer, in bytes. A larger buffer would only delay probes and serial data.
+	maxQueued  = 128
+	sendBuffer = 128 << 10
+
+	// A link must be proven within proveWithin, and within maxUnprovenDatagrams.
+	proveWithin          = 10 * time.Second
+	maxUnprovenDatagrams = 64
+
+	// A side that has received nothing for so long sends a ping: proxies close a connection
+	// after 60 s of silence. The side that has dialled is first, so usually only it pings.
+	dialledPingAfter, acceptedPingAfter = 25 * time.Second, 35 * time.Second
+	pongWithin                          = 15 * time.Second
+)
+
+var errUnproven = errors.New("no member has completed a handshake in it")
+
+// link is one WebSocket, from the start of its dial or from its upgrade.
+type link struct {
+	addr   netip.AddrPort
+	remote string // the URL, or the source of an accepted connection
+	began  time.Duration
+	queue  chan []byte
+	closed chan struct{}
+	close  func() // closes closed, once
+
+	proven atomic.Bool
+	member identity.NodeID // who has proven it; Links.mu guards it
+	heard  atomic.Int64    // when a datagram or a ping last came, on the clock of Links.now
+	asked  atomic.Int64    // when the first datagram left since then; 0: none has
+}
+
+func (l *Links) newLink(addr netip.AddrPort, remote string) *link {
+	k := &link{addr: addr, remote: remote, began: l.now(), queue: make(chan []byte, maxQueued), closed: make(chan struct{})}
+	k.close = sync.OnceFunc(func() { close(k.closed) })
+	return k
+}
+
+// hear notes that something came from the other side.
+func (l *Links) hear(k *link) {
+	k.heard.Store(int64(l.now()))
+	k.asked.Store(0)
+}
+
+// onPing returns the library's callback for the pings of a link.
+func (l *Links) onPing(k *link) func(context.Context, []byte) bool {
+	return func(context.Context, []byte) bool {
+		l.hear(k)
+		return k.proven.Load()
+	}
+}
+
+// carry passes datagrams both ways until the link fails or is closed, or ctx ends. It closes conn.
+func (l *Links) carry(ctx context.Context, k *link, conn *ws.Conn) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	conn.SetReadLimit(maxDatagram)
+	l.hear(k)
+	var running sync.WaitGroup
+	running.Go(func() { stop(l.read(k, conn)) })
+	running.Go(func() { stop(l.write(ctx, k, conn)) })
+	running.Go(func() { stop(l.watch(ctx, k, conn)) })
+	select {
+	case <-ctx.Done():
+	case <-k.closed:
+	}
+	stop(errUnproven) // people see the cause only for a link that was not proven
+	_ = conn.CloseNow()
+	running.Wait()
+	return context.Cause(ctx)
+}
+
+// read ends when conn is closed. A context that can end would cost an allocation for each message.
+func (l *Links) read(k *link, conn *ws.Conn) error {
+	for n := 1; ; n++ {
+		kind, datagram, err := conn.Read(context.Background())
+		if err != nil {
+			return err
+		}
+		proven := k.proven.Load()
+		if !proven && n > maxUnprovenDatagrams {
+			return errUnproven
+		}
+		l.hear(k)
+		if kind == ws.MessageBinary && len(datagram) > 0 {
+			l.cfg.Deliver(datagram, k.addr, proven)
+		}
+	}
+}
+
+func (l *Links) write(ctx context.Context, k *link, conn *ws.Conn) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case datagram := <-k.queue:
+			k.asked.CompareAndSwap(0, int64(l.now()))
+			if err := conn.Write(context.Background(), ws.MessageBinary, datagram); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// watch returns an error when the link is not proven in time, or does not answer a ping.
+func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
+	pingAfter := acceptedPingAfter
+	if IsDialled(k.addr) {
+		pingAfter = dialledPingAfter
+	}
+	timer := time.NewTimer(proveWithin)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-timer.C:
+		}
+		if !k.proven.Load() {
+			return errUnproven
+		}
+		if l.now()-time.Duration(k.heard.Load()) >= pingAfter {
+			ping, cancel := context.WithTimeout(ctx, pongWithin)
+			err := conn.Ping(ping)
+			cancel()
+			if err != nil {
+				return err
+			}
+			l.hear(k)
+		}
+		timer.Reset(time.Duration(k.heard.Load()) + pingAfter - l.now())
+	}
+}
+
+// limitBuffer sets the send buffer of a TCP connection. If that is refused, the kernel's size applies.
+func limitBuffer(conn net.Conn) {
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		_ = tcp.SetWriteBuffer(sendBuffer)
+	}
+}

@@ -1,0 +1,72 @@
+package peering
+
+import (
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// webSockets are the addresses that stand for WebSockets. They are multicast addresses, so no node
+// record has one and no UDP datagram comes from one.
+var webSockets = netip.MustParsePrefix("ff00::/16")
+
+// IsWebSocket reports whether r leads through a WebSocket with the member. Remote then only stands
+// for that WebSocket.
+func (r Route) IsWebSocket() bool { return webSockets.Contains(r.Remote.Addr()) }
+
+// IsWanted reports whether this node needs a path to the member.
+func (m *Machine) IsWanted(now time.Duration, id identity.NodeID) bool {
+	p, ok := m.peers[id]
+	return ok && p.wanted(now)
+}
+
+// IsWantedAsRelay reports whether the path to another member leads through this one, or whether a
+// path is wanted to a member that has this one as a home relay.
+func (m *Machine) IsWantedAsRelay(now time.Duration, id identity.NodeID) bool {
+	for _, p := range m.peers {
+		if p.path.Via == id || p.path.IsZero() && p.wanted(now) && slices.Contains(p.homeRelays, id) {
+			return true
+		}
+	}
+	return false
+}
+
+// ProbeBetter probes r now, if it is of a better kind than the path to a member.
+func (m *Machine) ProbeBetter(now time.Duration, id identity.NodeID, r Route) []Effect {
+	p, ok := m.touch(id)
+	if !ok || p.path.IsZero() || !r.better(p.path) {
+		return nil
+	}
+	return []Effect{m.request(now, p, r)}
+}
+
+// ProbeRelays sends a probe to a member through each relay that a search would try.
+func (m *Machine) ProbeRelays(now time.Duration, id identity.NodeID) []Effect {
+	p, ok := m.touch(id)
+	if !ok {
+		return nil
+	}
+	return m.probeRelays(now, p)
+}
+
+// RemoveAddress forgets an address at which no member is any more, because its WebSocket is closed. A
+// path that leads there is lost.
+func (m *Machine) RemoveAddress(now time.Duration, addr netip.AddrPort) (effects []Effect) {
+	for id, p := range m.peers {
+		p.candidates = slices.DeleteFunc(p.candidates, func(c candidate) bool { return c.route.Remote == addr })
+		if p.path.Remote != addr {
+			continue
+		}
+		last := now // the path worked until now
+		if p.doubt != trusted {
+			last = max(p.heard, p.since)
+		}
+		effects = append(effects, p.losePath(last)...)
+		p.restartSearch(now)
+		effects = append(effects, m.search(now, p)...)
+		m.touched[id] = struct{}{}
+	}
+	return effects
+}

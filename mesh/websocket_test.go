@@ -1,0 +1,326 @@
+package mesh_test
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+const hubURL = "ws://hub.test/serialspan"
+
+// proxy is a reverse proxy in memory, and the listener of the hub behind it. It closes a connection
+// after 60 s of silence in one direction.
+type proxy struct {
+	accepted chan net.Conn
+
+	mu    sync.Mutex
+	down  chan struct{} // closed with the listener
+	dials int
+	open  map[net.Conn]bool // false: its bytes vanish
+}
+
+type proxyListener struct {
+	*proxy
+	closed chan struct{}
+	close  func()
+}
+
+func (l proxyListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.accepted:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+func (l proxyListener) Close() error   { l.close(); return nil }
+func (l proxyListener) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (p *proxy) listen() net.Listener {
+	closed := make(chan struct{})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.down = closed
+	return proxyListener{p, closed, sync.OnceFunc(func() { close(closed) })}
+}
+
+func (p *proxy) dial(context.Context, string, string) (net.Conn, error) {
+	p.mu.Lock()
+	p.dials++
+	down := p.down
+	p.mu.Unlock()
+	client, front := net.Pipe()
+	back, server := net.Pipe()
+	select {
+	case p.accepted <- server:
+	case <-down:
+		return nil, errors.New("connection refused")
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open[front] = true
+	pass := func(to, from net.Conn) {
+		for buf := make([]byte, 32<<10); ; {
+			_ = from.SetReadDeadline(time.Now().Add(time.Minute))
+			n, err := from.Read(buf)
+			p.mu.Lock()
+			passes := p.open[front]
+			if err != nil {
+				delete(p.open, front)
+			}
+			p.mu.Unlock()
+			if err != nil {
+				_, _ = to.Close(), from.Close()
+				return
+			}
+			if passes {
+				time.Sleep(time.Millisecond)
+				_, _ = to.Write(buf[:n])
+			}
+		}
+	}
+	go pass(front, back)
+	go pass(back, front)
+	return client, nil
+}
+
+func (p *proxy) counts() (dials, open int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.dials, len(p.open)
+}
+
+func (p *proxy) isIdle() bool { _, open := p.counts(); return open == 0 }
+
+// each calls f with each open connection, and the lock held.
+func (p *proxy) each(f func(net.Conn)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for conn := range p.open {
+		f(conn)
+	}
+}
+
+// webWorld has a hub with a WebSocket, and a server that reaches it by UDP.
+type webWorld struct {
+	*meshtest.Network
+	proxy       *proxy
+	hub, server *meshtest.Node
+}
+
+func newWebWorld(t *testing.T) *webWorld {
+	w := &webWorld{Network: meshtest.New(t, lan), proxy: &proxy{accepted: make(chan net.Conn), open: map[net.Conn]bool{}}}
+	w.hub = w.start("hub", meshtest.Options{WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
+	w.server = w.start("server", meshtest.Options{Join: []*meshtest.Node{w.hub}})
+	w.WaitFor(5*time.Second, "the server to join", allAlive(w.hub, w.server))
+	return w
+}
+
+// start starts a node that has no UDP with some others.
+func (w *webWorld) start(name string, o meshtest.Options, blocked ...*meshtest.Node) *meshtest.Node {
+	o.Protocols, o.WebSocket.Dial = []string{"chat/1"}, w.proxy.dial
+	if !o.Addr.IsValid() {
+		o.Addr = w.Addr()
+	}
+	for _, other := range blocked {
+		w.CutAddrs(o.Addr, other.Addr)
+	}
+	return w.Start(name, o)
+}
+
+// startBlocked starts a node without any UDP, which joins through the URL.
+func (w *webWorld) startBlocked(name string) *meshtest.Node {
+	n := w.start(name, meshtest.Options{JoinAddress: []string{hubURL}}, w.hub, w.server)
+	w.WaitFor(10*time.Second, name+" to join", allAlive(w.hub, w.server, n))
+	return n
+}
+
+func (w *webWorld) waitPath(limit time.Duration, a, b *meshtest.Node, want string) time.Duration {
+	return w.WaitFor(limit, a.Name+" and "+b.Name+" to have the path "+want, func() bool { return path(a, b) == want && path(b, a) == want })
+}
+
+// answersWithin fails unless a node answers another within limit.
+func answersWithin(t *testing.T, limit time.Duration, from, to *meshtest.Node, when string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	defer cancel()
+	start := time.Now()
+	if silent := from.Ask(ctx, ids(to)); len(silent) > 0 {
+		t.Fatalf("%s: no answer within %v", when, limit)
+	}
+	t.Logf("%s: answer after %v", when, time.Since(start))
+}
+
+func TestWebSocketThenDirect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		stick := w.startBlocked("stick")
+		say(t, w.server, stick)
+		w.waitPath(time.Second, stick, w.hub, "websocket")
+		w.waitPath(time.Second, stick, w.server, "via hub")
+		if m, _ := stick.Member(w.hub); m.Endpoint != hubURL || m.WebSocket != hubURL || stick.Joins()[0].Err != nil {
+			t.Errorf("the hub is %+v, the join %+v", m, stick.Joins())
+		}
+
+		echo, sent := echoing(t, w.server, stick), make([]byte, 200<<10)
+		rand.Read(sent)
+		go echo.Write(sent)
+		got := make([]byte, len(sent))
+		if _, err := io.ReadFull(echo, got); err != nil || !bytes.Equal(got, sent) {
+			t.Errorf("bulk data came back changed, or with %v", err)
+		}
+		echo.Close()
+
+		time.Sleep(10 * time.Minute)
+		if dials, open := w.proxy.counts(); dials != 1 || open != 1 {
+			t.Errorf("after 10 idle minutes %d dials, %d connections; want the first one", dials, open)
+		}
+		for _, n := range []*meshtest.Node{w.hub, stick} {
+			if m, _ := w.server.Member(n); !slices.Equal(m.Endpoints, []netip.AddrPort{n.Addr}) {
+				t.Errorf("%s advertises %v", n.Name, m.Endpoints)
+			}
+		}
+
+		pause := pump(t, stick, w.server, func() {
+			w.Heal([]*meshtest.Node{stick}, []*meshtest.Node{w.hub, w.server})
+			w.waitPath(65*time.Second, stick, w.hub, "direct")
+			w.waitPath(65*time.Second, stick, w.server, "direct")
+			w.WaitFor(10*time.Second, "the WebSocket to be closed", w.proxy.isIdle)
+		})
+		if pause > 100*time.Millisecond {
+			t.Errorf("the way back to UDP held bytes up for %v", pause)
+		}
+	})
+}
+
+// A learned URL is the last resort: after the direct path, and after a relay.
+func TestLearnedURL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		stick := w.start("stick", meshtest.Options{Join: []*meshtest.Node{w.server}})
+		w.WaitFor(10*time.Second, "the stick to join", allAlive(w.hub, w.server, stick))
+		one, hub, server := []*meshtest.Node{stick}, []*meshtest.Node{w.hub}, []*meshtest.Node{w.server}
+		w.Cut(one, hub)
+		answersWithin(t, 2*time.Second, stick, w.hub, "no direct path")
+		w.waitPath(time.Minute, stick, w.hub, "via server")
+		time.Sleep(time.Minute)
+		if dials, _ := w.proxy.counts(); dials != 0 {
+			t.Errorf("%d dials while UDP works", dials)
+		}
+		w.Cut(one, server)
+		answersWithin(t, 4*time.Second, stick, w.hub, "no UDP")
+		w.waitPath(time.Second, stick, w.hub, "websocket")
+		w.Heal(one, server)
+		w.waitPath(2*time.Minute, stick, w.hub, "via server")
+		time.Sleep(time.Minute)
+		if dials, open := w.proxy.counts(); dials != 1 || open != 0 {
+			t.Errorf("%d dials, %d connections; want one that is closed", dials, open)
+		}
+
+		// After a restart the stored record has the URL.
+		stick.Crash()
+		w.Cut(one, server)
+		stick = stick.Restart()
+		t.Logf("back after a crash in %v", w.WaitFor(10*time.Second, "the stick to be back", allAlive(w.hub, w.server, stick)))
+		say(t, w.server, stick)
+	})
+}
+
+// Two blocked nodes of one site relay for each other, but each needs a WebSocket of its own.
+func TestWebSocketsOfNeighbours(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		first := w.startBlocked("first")
+		second := w.start("second", meshtest.Options{Join: []*meshtest.Node{first}}, w.hub, w.server)
+		w.WaitFor(30*time.Second, "all to see each other", allAlive(w.hub, w.server, first, second))
+		say(t, w.server, second)
+		time.Sleep(5 * time.Minute)
+		if dials, open := w.proxy.counts(); dials != 2 || open != 2 || path(first, second) != "direct" {
+			t.Errorf("%d dials, %d connections, path %q between the two", dials, open, path(first, second))
+		}
+	})
+}
+
+// A node that reaches the hub only through a relay needs a WebSocket to reach those behind the hub.
+func TestWebSocketToUseHubAsRelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		outside := w.start("outside", meshtest.Options{Join: []*meshtest.Node{w.server}}, w.hub)
+		w.WaitFor(10*time.Second, "the node to join", allAlive(w.hub, w.server, outside))
+		stick := w.start("stick", meshtest.Options{JoinAddress: []string{hubURL}}, w.hub, w.server, outside)
+		w.WaitFor(30*time.Second, "all to see each other", allAlive(w.hub, w.server, outside, stick))
+		t.Logf("first byte after %v", say(t, stick, outside))
+		w.waitPath(time.Minute, stick, outside, "via hub")
+	})
+}
+
+func TestWebSocketComesBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		stick := w.startBlocked("stick")
+		time.Sleep(15 * time.Second)
+		w.proxy.each(func(c net.Conn) { c.Close() })
+		answersWithin(t, 200*time.Millisecond, stick, w.hub, "connection closed")
+		time.Sleep(15 * time.Second)
+		w.proxy.each(func(c net.Conn) { w.proxy.open[c] = false })
+		answersWithin(t, 7*time.Second, stick, w.hub, "connection silent")
+
+		w.hub.Crash()
+		before, _ := w.proxy.counts()
+		time.Sleep(10 * time.Minute)
+		if dials, _ := w.proxy.counts(); dials-before > 2*55 {
+			t.Errorf("%d dials of two nodes in 10 minutes", dials-before)
+		}
+		m, _ := stick.Member(w.hub)
+		for _, err := range []error{m.WebSocketErr, stick.Joins()[0].Err} {
+			if err == nil || !strings.Contains(err.Error(), hubURL+": connection refused; ") {
+				t.Errorf("error %v, want the URL, the cause and a next step", err)
+			}
+		}
+		w.hub = w.start("hub", meshtest.Options{StateDir: w.hub.Dir, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
+		w.WaitFor(40*time.Second, "the hub to be back", allAlive(w.hub, w.server, stick))
+		say(t, stick, w.server)
+	})
+}
+
+// A node that has missed a rotation of the secret still gets a WebSocket, and the new secret.
+func TestWebSocketAfterRotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		stick := w.startBlocked("stick")
+		stick.Stop()
+		number := rotate(t, w.Network, w.hub, mesh.RotateOptions{})
+		w.WaitFor(30*time.Second, "the new secret", onKey(number, stick.Restart()))
+	})
+}
+
+// A member that loses datagrams gets repeats, but not if a WebSocket is on the way.
+func TestNoRepeatsInWebSocket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		stick := w.startBlocked("stick")
+		echo := echoing(t, w.server, stick)
+		request(t, echo, 1)
+		w.SetLink(w.hub, w.server, meshtest.Link{Delay: time.Millisecond, Loss: 0.05})
+		request(t, echo, 200)
+		before := stick.Status().Traffic
+		request(t, echo, 200)
+		// A request costs up to 800 bytes each way here, and 1,400 with repeats.
+		if after := stick.Status().Traffic; (after.Sent-before.Sent)/200 > 1100 || (after.Received-before.Received)/200 > 1100 || after.Sent == before.Sent {
+			t.Errorf("200 requests took the traffic from %+v to %+v", before, after)
+		}
+	})
+}
