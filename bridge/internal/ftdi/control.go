@@ -1,0 +1,206 @@
+package ftdi
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// The kinds of control requests: bmRequestType without the recipient.
+const (
+	standardOut = 0x00
+	standardIn  = 0x80
+	vendorOut   = 0x40
+	vendorIn    = 0xc0
+	recipient   = 0x1f
+)
+
+// The standard requests (USB 2.0, table 9-4). vhci-hcd answers SET_ADDRESS itself.
+const (
+	getStatus        = 0
+	clearFeature     = 1
+	getDescriptor    = 6
+	getConfiguration = 8
+	setConfiguration = 9
+	setInterface     = 11
+)
+
+// FTDI's requests.
+const (
+	requestReset      = 0
+	requestModem      = 1
+	requestFlow       = 2
+	requestBaud       = 3
+	requestData       = 4
+	requestStatus     = 5
+	requestEventChar  = 6
+	requestSetLatency = 9
+	requestGetLatency = 10
+)
+
+// The values of requestModem by which the kernel opens and closes.
+const (
+	bothOn  = 0x0303
+	bothOff = 0x0300
+)
+
+// step is the latest step of what may be an open or a close by the kernel.
+type step uint8
+
+const (
+	stepNone    step = 0
+	stepOpened  step = 1 // the bulk-IN URBs came
+	stepNoFlow  step = 2 // FLOW (none) came alone
+	stepDropped step = 3 // MODEM (both off) came after it
+)
+
+// control answers a request on endpoint 0.
+func (c *Chip) control(now time.Duration, cmd command) {
+	s, r := &c.state, cmd.setup
+	var data []byte // nil: refused
+	switch kind := r.kind &^ recipient; {
+	case cmd.isIn != (kind&standardIn != 0):
+	case kind == standardIn && r.request == getDescriptor:
+		data = c.identity.descriptor(uint8(r.value>>8), uint8(r.value))
+	case kind == standardIn && r.request == getStatus:
+		data = []byte{0, 0}
+	case kind == standardIn && r.request == getConfiguration:
+		data = []byte{1}
+	case kind == vendorIn && r.request == requestGetLatency:
+		data = []byte{s.Latency}
+	case kind == vendorIn && r.request == requestStatus:
+		if s.InputsBy != 0 && len(s.Polls) < maxPending {
+			s.Polls = append(s.Polls, cmd.urb)
+			return
+		}
+		status := statusOf(s.Inputs)
+		data = status[:]
+	case kind == standardOut && (r.request == setConfiguration || r.request == setInterface || r.request == clearFeature),
+		kind == vendorOut && c.set(now, r):
+		data = []byte{}
+	}
+	c.answer(cmd.urb, data)
+}
+
+// answer completes a control request; without data it refuses the request.
+func (c *Chip) answer(to urb, data []byte) {
+	if data == nil {
+		c.out = appendReply(c.out, retSubmit, to.Number, statusStall, 0)
+		return
+	}
+	data = data[:min(uint32(len(data)), to.Length)]
+	c.out = append(appendReply(c.out, retSubmit, to.Number, statusOK, len(data)), data...)
+}
+
+// set carries out one of FTDI's requests, and reports whether it is valid.
+func (c *Chip) set(now time.Duration, r setup) bool {
+	s := &c.state
+	if c.isKernelStep(now, r) {
+		return true
+	}
+	c.endSteps()
+	switch r.request {
+	case requestReset:
+		if r.value == 0 { // an open begins; the other values purge buffers that this chip does not have
+			c.close()
+		}
+	case requestModem:
+		c.push(Event{Kind: Driven, Mask: outputsOf(r.value >> 8), On: outputsOf(r.value)})
+	case requestFlow:
+		s.Line.Flow = flowOf(r.index)
+		c.reportLine()
+	case requestBaud:
+		s.Line.Baud, s.IsStaged = baudOf(uint32(r.index&1)<<16|uint32(r.value)), true
+	case requestData:
+		return c.setData(r.value)
+	case requestSetLatency:
+		s.Latency = uint8(r.value)
+	case requestEventChar: // no byte waits in this chip
+	default:
+		return false
+	}
+	return true
+}
+
+// isKernelStep takes a request that may belong to an open or a close.
+func (c *Chip) isKernelStep(now time.Duration, r setup) bool {
+	switch s := &c.state; {
+	case !s.IsOpen:
+		return false
+	case r.request == requestModem && r.value == bothOn && s.Step == stepOpened:
+		s.Step = stepNone // the owner sets the outputs for each new session
+	case r.request == requestFlow && flowOf(r.index) == line.FlowNone && !s.IsStaged:
+		c.endSteps()
+		s.Step, s.SettleAt = stepNoFlow, now+closeTimeout
+	case r.request == requestModem && r.value == bothOff && s.Step == stepNoFlow:
+		c.push(Event{Kind: Dropped})
+		s.Step, s.SettleAt = stepDropped, now+closeTimeout
+	default:
+		return false
+	}
+	return true
+}
+
+// settle reports the steps so far as the program's. After FLOW a slow close can still go on.
+func (c *Chip) settle() {
+	s := &c.state
+	if s.SettleAt == 0 {
+		return
+	}
+	s.Line.Flow, s.SettleAt = line.FlowNone, 0
+	c.reportLine()
+	if s.Step == stepDropped {
+		c.push(Event{Kind: Driven, Mask: line.ModemOutputs})
+		s.Step = stepNone
+	}
+}
+
+// endSteps is called for a request that belongs to no open and no close.
+func (c *Chip) endSteps() {
+	c.settle()
+	c.state.Step = stepNone
+}
+
+func (c *Chip) reportLine() {
+	c.state.IsStaged = false
+	c.push(Event{Kind: LineSet, Line: c.state.Line})
+}
+
+// setData takes the frame and the break, which share a request.
+func (c *Chip) setData(value uint16) bool {
+	s := &c.state
+	next := s.Line
+	next.DataBits, next.Parity, next.StopBits = uint8(value), line.Parity(value>>8&7), line.StopBits(value>>11&3) // both have FTDI's order
+	if next.DataBits == 5 && next.StopBits == line.StopTwo {
+		next.StopBits = line.StopOneAndHalf // as termios means it
+	}
+	if next.Check() != nil {
+		return false
+	}
+	s.Line, s.IsStaged = next, s.IsStaged || next != s.Line
+	if isBreak := value&(1<<14) != 0; isBreak != s.IsBreak {
+		s.IsBreak = isBreak
+		c.push(Event{Kind: Broken, IsBreak: isBreak})
+	}
+	return true
+}
+
+func flowOf(index uint16) line.Flow {
+	switch {
+	case index&0x0100 != 0:
+		return line.FlowRTSCTS
+	case index&0x0400 != 0:
+		return line.FlowXONXOFF
+	}
+	return line.FlowNone
+}
+
+func outputsOf(bits uint16) (lines line.ModemLines) {
+	if bits&1 != 0 {
+		lines |= line.DTR
+	}
+	if bits&2 != 0 {
+		lines |= line.RTS
+	}
+	return lines
+}

@@ -1,0 +1,181 @@
+package vhci
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Why a stick cannot be plugged in.
+var (
+	ErrNoModule = errors.New("the kernel module vhci-hcd is not loaded")
+	ErrNoRight  = errors.New("the agent may not use vhci-hcd")
+	ErrFull     = errors.New("all ports of vhci-hcd are taken")
+	ErrNoDriver = errors.New("the kernel module ftdi_sio is not loaded")
+)
+
+// otherWays ends the errors of a machine that may be unable to have a virtual stick.
+const otherWays = `"serialspan run" or a PTY`
+
+const (
+	controllerDir = "sys/devices/platform/vhci_hcd.0" // it has the files of all controllers
+	driverDir     = "sys/bus/usb-serial/drivers/ftdi_sio"
+	fullSpeed     = 2 // USB_SPEED_FULL
+	// The states of a port, enum usbip_device_status.
+	portFree = 4
+	portUsed = 6
+)
+
+// Controller is the vhci-hcd of a machine. The zero value is that of this machine. It is safe for
+// concurrent use.
+type Controller struct {
+	// Root has sys, dev and run. Default: "/".
+	Root string
+
+	// lacksDriver is set when a stick got no driver. Later sticks then fail without the wait.
+	lacksDriver atomic.Bool
+}
+
+func (c *Controller) path(names ...string) string {
+	return filepath.Join(append([]string{"/", c.Root}, names...)...)
+}
+
+func (c *Controller) exists(name string) bool {
+	_, err := os.Stat(c.path(name))
+	return err == nil
+}
+
+// Plug plugs a stick into a free port. The caller answers on the socket, and calls Prepare.
+func (c *Controller) Plug() (socket *Socket, port int, err error) {
+	attach, err := os.OpenFile(c.path(controllerDir, "attach"), os.O_WRONLY, 0)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, 0, fmt.Errorf(`%w; run "modprobe vhci-hcd" as root, and for each boot "echo vhci-hcd > /etc/modules-load.d/serialspan.conf"; if the kernel has no such module, use %s`, ErrNoModule, otherWays)
+	case errors.Is(err, unix.EROFS):
+		return nil, 0, fmt.Errorf("%w: /sys is read-only; in a container mount /sys/devices and /dev of the host writable, or use %s", ErrNoRight, otherWays)
+	case errors.Is(err, fs.ErrPermission):
+		return nil, 0, fmt.Errorf("%w: that needs root, and it runs as user %d; run the agent as root, or use %s", ErrNoRight, os.Geteuid(), otherWays)
+	case err != nil:
+		return nil, 0, err
+	}
+	defer func() { _ = attach.Close() }()
+	if c.lacksDriver.Load() && !c.exists(driverDir) {
+		return nil, 0, errNoDriver()
+	}
+	ports, err := c.ports()
+	if err != nil {
+		return nil, 0, err
+	}
+	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return nil, 0, fmt.Errorf("make socket pair: %w", err)
+	}
+	defer func() { _ = unix.Close(pair[1]) }() // the kernel has its own reference
+	if socket, err = NewSocket(pair[0]); err != nil {
+		return nil, 0, err
+	}
+	for _, p := range ports {
+		if p.state != portFree {
+			continue
+		}
+		const deviceID = 1 // only a server with several devices needs it
+		if _, err = fmt.Fprintf(attach, "%d %d %d %d", p.number, pair[1], deviceID, fullSpeed); err == nil {
+			return socket, p.number, nil
+		}
+		if !errors.Is(err, unix.EBUSY) { // another stick was faster
+			return nil, 0, errors.Join(err, socket.Close())
+		}
+	}
+	_ = socket.Close()
+	return nil, 0, fmt.Errorf(`%w: it has %d; detach a --usb attachment or another USB/IP device ("usbip port" lists them), or use %s`, ErrFull, len(ports), otherWays)
+}
+
+func errNoDriver() error {
+	return fmt.Errorf(`%w; run "modprobe ftdi_sio" as root; if the kernel has no such module, use %s`, ErrNoDriver, otherWays)
+}
+
+// portStatus is a line of the controller's status.
+type portStatus struct {
+	number, state int
+	busID         string // of its USB device, such as "3-1"
+}
+
+// ports returns the ports for USB 2.
+func (c *Controller) ports() (all []portStatus, err error) {
+	files, _ := filepath.Glob(c.path(controllerDir, "status*")) // the pattern is valid
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return nil, err
+		}
+		for row := range strings.Lines(string(text)) {
+			f := strings.Fields(row) // hub port sta spd dev sockfd local_busid
+			if len(f) != 7 || f[0] != "hs" {
+				continue
+			}
+			number, badNumber := strconv.Atoi(f[1])
+			state, badState := strconv.Atoi(f[2])
+			if badNumber == nil && badState == nil {
+				all = append(all, portStatus{number, state, f[6]})
+			}
+		}
+	}
+	if len(all) == 0 {
+		return nil, fmt.Errorf("read the ports of vhci-hcd: %s lists none; update the kernel, or use %s", c.path(controllerDir, "status"), otherWays)
+	}
+	return all, nil
+}
+
+// port returns the status of one port; zero if the controller is gone.
+func (c *Controller) port(number int) portStatus {
+	all, _ := c.ports()
+	for _, p := range all {
+		if p.number == number {
+			return p
+		}
+	}
+	return portStatus{}
+}
+
+// unplugTimeout bounds how long Unplug waits for the kernel.
+const unplugTimeout = 2 * time.Second
+
+// Unplug unplugs a stick and closes its socket, also if other processes have the socket. It waits
+// until the tty is gone, since the next stick may have the same entry.
+func (c *Controller) Unplug(socket *Socket, entry string) {
+	node := c.nodeOf(entry)
+	socket.shutDown()
+	_ = socket.Close()
+	if node != "" {
+		_ = poll(context.Background(), unplugTimeout, func() bool { return !c.exists(node) || c.nodeOf(entry) != node })
+	}
+	c.removeDangling()
+}
+
+// pollPause is the pause between two looks at sysfs, which has no notifications for this.
+const pollPause = 20 * time.Millisecond
+
+// poll waits until isDone. Its errors are those of a context.
+func poll(ctx context.Context, timeout time.Duration, isDone func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	tick := time.NewTicker(pollPause)
+	defer tick.Stop()
+	for !isDone() {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
