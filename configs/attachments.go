@@ -2,8 +2,33 @@ package configs
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/bridge/client"
 )
+
+// usb reads the key usb of an attachment: true, false, a path, or a mapping whose link is optional.
+func (w *walker) usb(n *yaml.Node, t reflect.Type, key string) any {
+	switch {
+	case n.Kind != yaml.ScalarNode:
+		file, ok := w.mapping(n, t, key).(map[string]any)
+		if !ok {
+			return nil
+		}
+		if file["link"] == nil {
+			file["link"] = client.UsualLink
+		}
+		return file
+	case n.Value == "true":
+		return map[string]any{"link": client.UsualLink}
+	case n.Value == "false":
+		return nil
+	}
+	return map[string]any{"link": n.Value}
+}
 
 func (c *Config) checkAttachments(p *places) {
 	first := map[string]int{}
@@ -15,6 +40,9 @@ func (c *Config) checkAttachments(p *places) {
 		where := a.Where()
 		if where == "" || a.HasFreePort() {
 			continue
+		}
+		if a.USB.Link == client.UsualLink {
+			where = "the usual link for " + a.Device
 		}
 		if j, twice := first[where]; twice {
 			p.report(key+"."+string(a.Kind()), "%s is also the place of attachments[%d]; remove one", where, j)

@@ -137,6 +137,9 @@ func typeName(f reflect.StructField) string {
 	case reflect.TypeFor[time.Duration](), reflect.TypeFor[client.Duration]():
 		return "duration: `15s`, `500ms`"
 	case reflect.TypeFor[client.File]():
+		if f.Name == "USB" {
+			return "`true`, path, or mapping"
+		}
 		return "path, or mapping"
 	case reflect.TypeFor[line.Settings]():
 		return "text"

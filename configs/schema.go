@@ -89,6 +89,9 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	if t != durationType && !isText(t) {
 		switch t.Kind() {
 		case reflect.Struct:
+			if strings.HasSuffix(key, "]."+string(client.KindUSB)) {
+				return w.usb(n, t, key)
+			}
 			if n.Kind == yaml.ScalarNode && t == reflect.TypeFor[client.File]() {
 				return map[string]any{"link": n.Value}
 			}

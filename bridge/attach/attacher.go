@@ -123,6 +123,7 @@ var ErrNoAttachment = errors.New("no such attachment")
 type Attacher struct {
 	config Config
 	memory *remembered
+	usb    usbKernel
 	// browsers is how many connections of browsers were closed.
 	browsers atomic.Uint64
 	started  chan struct{} // closed by the first Run
@@ -140,7 +141,7 @@ type Attacher struct {
 // New returns an Attacher that does nothing until Run.
 func New(config Config) *Attacher {
 	config = config.withDefaults()
-	return &Attacher{config: config, memory: recall(config), attachments: map[string]*attachment{}, started: make(chan struct{})}
+	return &Attacher{config: config, memory: recall(config), usb: realKernel(), attachments: map[string]*attachment{}, started: make(chan struct{})}
 }
 
 // useConfig returns the configuration for one use of a device. Call leave after the use.

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -23,6 +24,7 @@ type attachment struct {
 	spec      client.AttachmentSpec
 	requester Requester
 	right     *use.Right
+	uart      *uart.UART         // of a virtual USB stick
 	cancel    context.CancelFunc // nil: not started; guarded by Attacher.mu, like stopped
 	stopped   chan struct{}      // closed at the end of run
 	ready     chan struct{}      // closed after the first attempt to set up
@@ -69,7 +71,7 @@ func newAttachment(a *Attacher, id string, s client.AttachmentSpec, by Requester
 	}
 	return &attachment{
 		attacher: a, log: a.config.Logger.With("attachment", id, "device", s.Device), id: id, spec: s, requester: by,
-		right: use.NewRight(take), ready: make(chan struct{}),
+		right: use.NewRight(take), uart: uart.New(func() {}), ready: make(chan struct{}),
 		where: s.Where(), since: time.Now(),
 	}
 }
@@ -79,9 +81,12 @@ func (t *attachment) run(ctx context.Context) {
 	pause := backoff.Backoff{First: firstSetupPause, Most: maxSetupPause}
 	for ctx.Err() == nil {
 		var err error
-		if t.isPTY() {
+		switch {
+		case t.isPTY():
 			err = t.runPTY(ctx)
-		} else {
+		case t.isUSB():
+			err = t.runUSB(ctx)
+		default:
 			err = t.listen(ctx)
 		}
 		if err == nil {
@@ -125,12 +130,15 @@ func (t *attachment) startUse(ctx context.Context, to link.Sink, line string, wo
 	t.mu.Unlock()
 	config = t.attacher.config.Observe(where, t.spec.Device, config)
 	u := use.New(&config, t.log, to, t.right, use.Options{
-		Device: t.spec.Device, Kind: string(t.spec.Kind()), Line: line, SetsLine: t.isPTY() && !t.isContinued(),
-		Frameless: t.isPTY() && t.spec.Line.IsZero(), FailFast: !t.isPTY() && !t.isModbus() && !t.mayWait(),
+		Device: t.spec.Device, Kind: string(t.spec.Kind()), Line: line, SetsLine: t.isTTY() && !t.isContinued(),
+		Frameless: t.isPTY() && t.spec.Line.IsZero(), FailFast: !t.isTTY() && !t.isModbus() && !t.mayWait(),
 		SurvivesRestart: t.isKept(), OnChange: t.saveRecord, Claim: t.requester.Claim, Assist: t.assist(),
 		ReadOnly: t.spec.ReadOnly, Gather: time.Duration(t.spec.Gather), AnswerWithin: time.Duration(t.spec.AnswerWithin),
 	})
 	t.continueUse(u)
+	if t.isUSB() {
+		t.uart.Attach(u)
+	}
 	t.mu.Lock()
 	t.use, t.last = u, nil
 	t.mu.Unlock()

@@ -1,6 +1,6 @@
 // Package attach is the consumer's side of the bridge. An Attacher makes devices of any node
-// usable for applications on this machine: as a PTY with a symbolic link to it, a TCP port,
-// an RFC 2217 port, a Modbus TCP port, or a UNIX socket.
+// usable for applications on this machine: as a PTY or a virtual USB stick with a symbolic link
+// to it, a TCP port, an RFC 2217 port, a Modbus TCP port, or a UNIX socket.
 // A client.AttachmentSpec describes each attachment.
 // Package use opens and keeps the sessions. Go programs use package client instead.
 //
@@ -23,6 +23,7 @@
 //
 // Attacher.Run has one goroutine per attachment (the reader of a PTY, or a listener) and one
 // per use (the reader of the stream). A PTY has one more that follows the device's rule.
+// A virtual USB stick has three more; see usbStick.
 // Each client of a listener has one, one more while it
 // has the device, two more for RFC 2217, and with busy "share" one more while it has a backlog.
 // All end with Run's context, and Run joins them

@@ -46,6 +46,9 @@ func keptName(s client.AttachmentSpec) string {
 		name += "\x00read_only"
 	}
 	sum := sha256.Sum256([]byte(name))
+	if s.Kind() == client.KindUSB {
+		return keptStickPrefix + hex.EncodeToString(sum[:8])
+	}
 	return keptPrefix + hex.EncodeToString(sum[:8])
 }
 
@@ -125,7 +128,7 @@ func (t *attachment) openPTY(c pty.Config) (*pty.PTY, error) {
 	if store == nil {
 		return pty.Open(c)
 	}
-	k := &storedPTY{store: store, name: keptName(t.spec), log: t.log, constant: record{Device: t.spec.Device, Link: t.spec.Where()}}
+	k := t.newStored()
 	if files := store.Take(k.name); len(files) > 0 {
 		tty, err := t.adopt(c, k, files)
 		if err == nil {
@@ -139,17 +142,7 @@ func (t *attachment) openPTY(c pty.Config) (*pty.PTY, error) {
 		return nil, err
 	}
 	k.initial = tty.Last().Line
-	if k.memory, err = newMemory(); err == nil {
-		t.setStored(k)
-		t.saveRecord()
-		if err = store.Keep(k.name, tty, k.memory); err == nil {
-			return tty, nil
-		}
-		t.setStored(nil)
-		_ = k.memory.Close()
-	}
-	t.setUnkept(err)
-	t.log.Warn("terminal will not survive a restart of the agent", "err", err)
+	t.keep(k, tty)
 	return tty, nil
 }
 
@@ -354,7 +347,7 @@ func (a *Attacher) releaseLeftoversLocked() {
 	}
 	wanted := map[string]bool{}
 	for _, t := range a.attachments {
-		if t.isPTY() {
+		if t.isTTY() {
 			wanted[keptName(t.spec)] = true
 		}
 	}
@@ -362,19 +355,27 @@ func (a *Attacher) releaseLeftoversLocked() {
 		if wanted[name] || !strings.HasPrefix(name, keptPrefix) {
 			continue
 		}
-		link := pty.Link{}
-		master, memory, err := masterAndMemory(store.Take(name))
-		if err == nil {
-			r, _ := readRecord(memory) // if it is unreadable, r.Link is empty
-			link = pty.Link{Path: r.Link, Devpts: a.config.Devpts(r.Link)}
-			err = errors.Join(pty.Release(master, link), memory.Close())
+		release := a.releasePTY
+		if strings.HasPrefix(name, keptStickPrefix) {
+			release = a.releaseStick
 		}
+		path, err := release(name)
 		if err = errors.Join(err, store.Drop(name)); err != nil {
-			a.config.Logger.Warn("could not clean up the terminal of a removed attachment", "path", link.Path, "err", err)
+			a.config.Logger.Warn("could not clean up the terminal of a removed attachment", "path", path, "err", err)
 			continue
 		}
-		a.config.Logger.Info("terminal of a removed attachment is closed", "path", link.Path)
+		a.config.Logger.Info("terminal of a removed attachment is closed", "path", path)
 	}
+}
+
+// releasePTY closes a stored terminal, and removes its link.
+func (a *Attacher) releasePTY(name string) (path string, err error) {
+	master, memory, err := masterAndMemory(a.config.Files.Take(name))
+	if err != nil {
+		return "", err
+	}
+	r, _ := readRecord(memory) // if it is unreadable, r.Link is empty
+	return r.Link, errors.Join(pty.Release(master, pty.Link{Path: r.Link, Devpts: a.config.Devpts(r.Link)}), memory.Close())
 }
 
 // WaitSetUp waits until the Attacher has tried once to set up each attachment, or until ctx is

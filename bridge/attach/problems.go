@@ -77,6 +77,9 @@ func (a *Attacher) Problems() []string {
 		if text := t.parityProblem(); text != "" {
 			all = append(all, "attachment "+where+": "+text)
 		}
+		if text := t.usbProblem(); text != "" {
+			all = append(all, "attachment "+where+": "+text)
+		}
 		if unkept != nil {
 			all = append(all, fmt.Sprintf("attachment %s: a restart of the agent will hang up its program: %v; check the service manager, with systemd FileDescriptorStoreMax of the unit", where, unkept))
 		}

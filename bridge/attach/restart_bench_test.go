@@ -116,6 +116,7 @@ type restartBench struct {
 	spec  client.AttachmentSpec
 	log   *lockedBuffer
 
+	prepare  func(*attach.Attacher) // is called before Run; may be nil
 	attacher *attach.Attacher
 	end      func()
 
@@ -192,6 +193,9 @@ func (r *restartBench) start() {
 		Files:  r.files,
 		Logger: slog.New(slog.NewTextHandler(r.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
+	if r.prepare != nil {
+		r.prepare(a)
+	}
 	r.files.nextProcess()
 	if _, err := a.Attach(r.spec, attach.Requester{}); err != nil {
 		r.t.Fatal(err)

@@ -17,13 +17,14 @@ func (t *attachment) noteLink(tty *pty.PTY) {
 // removeStaleLinksLocked removes the links that a killed process has left, except those to PTYs in
 // the store. It runs before the first new PTY, which could get the number of one of them. mu is held.
 func (a *Attacher) removeStaleLinksLocked() {
+	a.usb.removeStale()
 	var kept []string
 	if a.config.Files != nil {
 		kept = a.config.Files.Names()
 	}
 	wanted := map[string]bool{}
 	for _, t := range a.attachments {
-		if !t.isPTY() {
+		if !t.isTTY() {
 			continue
 		}
 		wanted[t.spec.Where()] = true

@@ -16,7 +16,7 @@ import (
 )
 
 // AttachmentSpec is a device wanted on this machine. It has exactly one place where
-// applications find the device: PTY, TCP, RFC2217, Unix or Modbus.
+// applications find the device: PTY, USB, TCP, RFC2217, Unix or Modbus.
 //
 // The configuration file, the control API, the agent's state directory and the
 // command line all use this type. The comments of its fields are the text of
@@ -28,6 +28,10 @@ type AttachmentSpec struct {
 	// Pseudoterminal (PTY), with a symbolic link to it. The path of the link is enough:
 	// "pty: /run/serialspan/zwave".
 	PTY File `json:"pty,omitzero" mapstructure:"pty"`
+	// A real tty, /dev/ttyUSBn, with parity, modem lines and break, and a symbolic link to it. The
+	// agent plays a USB serial chip, which needs root and the kernel module vhci-hcd. "usb: true"
+	// is enough: then the link is the device's name in the first folder of control.link_dirs.
+	USB File `json:"usb,omitzero" mapstructure:"usb"`
 	// Address to listen on for raw bytes, IP:PORT. Port 0: any free port. Any local user
 	// can connect. Web browsers are refused, since a web site could use them to send bytes
 	// to the device.
@@ -100,6 +104,7 @@ type Kind string
 // The kinds of attachments, and of uses without an attachment.
 const (
 	KindPTY     Kind = "pty"
+	KindUSB     Kind = "usb"
 	KindTCP     Kind = "tcp"
 	KindRFC2217 Kind = "rfc2217"
 	KindUnix    Kind = "unix"
@@ -127,6 +132,7 @@ func AttachmentKinds() []AttachmentKind {
 		{Kind: KindRFC2217, address: func(s *AttachmentSpec) *string { return &s.RFC2217 }, Usage: "listen on `IP:PORT` for rfc2217:// clients, which also set baud rate and modem lines"},
 		{Kind: KindUnix, file: func(s *AttachmentSpec) *File { return &s.Unix }, Usage: "listen on a UNIX socket at `PATH`, raw bytes"},
 		{Kind: KindModbus, address: func(s *AttachmentSpec) *string { return &s.Modbus }, Usage: "listen on `IP:PORT` for Modbus TCP clients; the device's rule needs protocol: modbus"},
+		{Kind: KindUSB, file: func(s *AttachmentSpec) *File { return &s.USB }, Usage: usbUsage},
 	}
 }
 
@@ -242,6 +248,8 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	case s.Busy == "":
 	case kind.Kind == KindPTY:
 		wrong(Invalid, "busy", "remove it", "several programs may open one pty anyway")
+	case kind.Kind == KindUSB:
+		wrong(Invalid, "busy", "remove it", "several programs may open one tty anyway")
 	case s.Busy != profile.BusyKick && s.Busy != profile.BusyRefuse && s.Busy != profile.BusyWait && s.Busy != profile.BusyShare:
 		wrong(Invalid, "busy", "write kick, refuse, wait or share", "%q is not supported", s.Busy)
 	}
@@ -263,8 +271,11 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		}
 		return all
 	}
+	if kind.Kind == KindUSB && !s.Line.IsZero() && !isUSBLine(s.Line) {
+		wrong(Invalid, "line", "write 300 to 3000000 baud and 7 or 8 data bits, or use a pty", "a virtual USB stick cannot have %v", s.Line)
+	}
 	key += ".link"
-	if !filepath.IsAbs(where) {
+	if !filepath.IsAbs(where) && s.USB.Link != UsualLink {
 		wrong(Invalid, key, "write an absolute path such as /run/serialspan/zwave", "%q is no absolute path", where)
 	}
 	if kind.Kind == KindUnix && len(where) > maxSocketPath {

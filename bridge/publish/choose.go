@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
@@ -16,6 +17,9 @@ const kindBoard = "board"
 // choose returns how c is published, and what publishes it, as in client.SerialPort.By. by
 // is empty if c is not published.
 func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
+	if c.Skip == string(port.SkipVirtual) {
+		return device.Want{}, "" // not even by its path: a real stick may have had that
+	}
 	var chosen profile.Rule
 	mayMatch := func(m profile.Match) bool { return m.Matches(c) && (c.Skip == "" || m.Path != "") }
 	if at := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return mayMatch(r.Match) }); at >= 0 {

@@ -192,6 +192,8 @@ func whyNever(c profile.Candidate) (why, next string) {
 		return "the kernel writes its messages there", "remove console=" + filepath.Base(c.Path) + " from the kernel's command line"
 	case string(port.SkipNoHardware):
 		return "there is no hardware behind it", ""
+	case string(port.SkipVirtual):
+		return "it is the virtual stick of an attachment", "\"serialspan attachments\" names its device"
 	case SkipNotInDev:
 		return whyNotInDev(c.Path)
 	}

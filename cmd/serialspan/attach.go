@@ -15,18 +15,27 @@ import (
 func (a *app) attachCommand() *cobra.Command {
 	var spec client.AttachmentSpec
 	c := &cobra.Command{
-		Short: "Give a device to applications on this host, as a PTY, TCP port or UNIX socket",
-		Args:  oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
+		Short: "Give a device to applications on this host, as a PTY, USB tty, TCP port or UNIX socket",
+		Args: func(c *cobra.Command, args []string) error {
+			if len(args) == 2 && spec.USB.Link == client.UsualLink && strings.Contains(args[1], "/") {
+				return wrongUsage("attach %q: write the link of --usb with =, as in --usb=%s", args[0], naming.ShellWord(args[1]))
+			}
+			return oneArg("NAME, NAME@NODE or LABEL=VALUE,...")(c, args)
+		},
 	}
 	flags := c.Flags()
 	var places []string
 	for _, kind := range client.AttachmentKinds() {
 		name := string(kind.Kind)
 		flags.StringVar(kind.Where(&spec), name, "", kind.Usage)
-		places = append(places, "--"+name+" "+strings.Split(kind.Usage, "`")[1])
+		value := " " + strings.Split(kind.Usage, "`")[1]
+		if kind.Kind == client.KindUSB {
+			flags.Lookup(name).NoOptDefVal, value = client.UsualLink, "[=PATH]"
+		}
+		places = append(places, "--"+name+value)
 	}
 	c.Use = "attach NAME[@NODE] [" + strings.Join(places, " | ") + "]"
-	c.Long = "attach gives a device to the applications of this host, now and after each restart. Without --pty, --tcp, " +
+	c.Long = "attach gives a device to the applications of this host, now and after each restart. Without --pty, --usb, --tcp, " +
 		"--rfc2217, --unix or --modbus it makes a PTY, and a link to it in the first folder of control.link_dirs. The group that " +
 		"may use the serial ports of this host, such as dialout, may use it too. Run attach again to change its options."
 	var file client.File
@@ -53,6 +62,8 @@ func (a *app) attachCommand() *cobra.Command {
 		switch f := spec.File(); {
 		case usual:
 			spec.PTY = file
+		case f != nil && spec.USB.Link == client.UsualLink:
+			f.Mode, f.Group = file.Mode, file.Group
 		case f != nil:
 			link, err := filepath.Abs(f.Link)
 			if err != nil {
@@ -60,7 +71,7 @@ func (a *app) attachCommand() *cobra.Command {
 			}
 			f.Link, f.Mode, f.Group = link, file.Mode, file.Group
 		case file != (client.File{}):
-			return wrongUsage("attach %q: --mode and --group need --pty or --unix", args[0])
+			return wrongUsage("attach %q: --mode and --group need --pty, --usb or --unix", args[0])
 		}
 		if err := spec.Err(); err != nil && !usual {
 			return err

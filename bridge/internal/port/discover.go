@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/serialspan/serialspan/bridge/internal/ftdi"
 )
 
 // Skip says why a candidate should not be published.
@@ -16,6 +18,7 @@ const (
 	SkipNone       Skip = ""
 	SkipConsole    Skip = "console"     // the kernel writes its messages there
 	SkipNoHardware Skip = "no hardware" // a placeholder of the 8250 driver without a chip
+	SkipVirtual    Skip = "virtual"     // an agent plays it, for "attach --usb"
 )
 
 // Candidate is a serial port that the kernel knows. Control characters are removed from
@@ -103,6 +106,10 @@ func candidate(dir, name string) (Candidate, bool) {
 		c.Manufacturer = attribute(up, "manufacturer")
 		c.Product = attribute(up, "product")
 		c.PortPath = filepath.Base(up)
+	}
+	// The controller does not tell: real sticks of other machines are on vhci-hcd too.
+	if c.VID == ftdi.Vendor && c.PID == ftdi.Product && c.Manufacturer == ftdi.Manufacturer {
+		c.Skip = SkipVirtual
 	}
 	// While a stick is pulled out, the kernel removes the interface's attributes before
 	// the tty. Without them the stick would look like another one, so it is left out.

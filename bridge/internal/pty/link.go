@@ -118,6 +118,8 @@ func (l Link) existing(dir int, name string) (target string, err error) {
 		return "", fmt.Errorf("%w by something that is not a symbolic link; move it away or choose another path", ErrLinkTaken)
 	case err != nil:
 		return "", err
+	case strings.HasPrefix(target, stickEntries):
+		return target, nil
 	}
 	number, ok := strings.CutPrefix(target, filepath.Dir(l.target(l.node(0)))+"/")
 	if !ok || number == "" || strings.Trim(number, "0123456789") != "" {

@@ -200,7 +200,7 @@ func (t *UART) Modem() Modem {
 // the owner has answered.
 func (t *UART) HasSignals() bool {
 	u := t.current()
-	if u == nil || !u.HadSession() {
+	if u == nil || !u.IsAnswered() {
 		return true
 	}
 	_, can := u.Port()

@@ -24,6 +24,16 @@ func (w *wanted) mayListen() error {
 		"attach %q at %s: user %d may not have a port below %d", w.spec.Device, w.spec.Where(), w.who.User, firstFreePort)
 }
 
+// mayPlug refuses a virtual USB stick by command to a user who does not govern the agent. The whole
+// machine sees such a stick, and its controller has few ports.
+func (w *wanted) mayPlug() error {
+	if w.spec.Kind() != client.KindUSB || w.origin == client.OriginFile || w.who.Governs() {
+		return nil
+	}
+	return client.Errorf(client.Refused, `run it as root, or use "serialspan run", which needs no rights`,
+		"attach %q as a virtual USB stick: only root and the agent's user may make one, and you are user %d", w.spec.Device, w.who.User)
+}
+
 // mayChange refuses a caller who neither made the attachment nor governs the agent. The owner of
 // the configuration file has made the attachments in it.
 func (w *wanted) mayChange(verb string, who control.Caller) error {

@@ -23,6 +23,14 @@ func (s *Set) LinkFor(device string) string {
 	return filepath.Join(s.usualDir(), name)
 }
 
+// withLink returns spec with the path that client.UsualLink stands for.
+func (s *Set) withLink(spec client.AttachmentSpec) client.AttachmentSpec {
+	if spec.USB.Link == client.UsualLink {
+		spec.USB.Link = s.LinkFor(spec.Device)
+	}
+	return spec
+}
+
 // usualDir returns the first folder of control.link_dirs. If the agent may not write there, it
 // returns a folder beside the control socket.
 func (s *Set) usualDir() string {

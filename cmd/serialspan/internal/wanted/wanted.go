@@ -8,6 +8,7 @@
 package wanted
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -111,6 +112,7 @@ func (s *Set) SetFile(config *configs.Config) {
 	var next []*wanted
 	for i, a := range config.Attachments {
 		key := fmt.Sprintf("attachments[%d]", i)
+		a = s.withLink(a)
 		j := slices.IndexFunc(left, func(w *wanted) bool {
 			return same(w.spec, a) && w.who.User == who.User
 		})
@@ -146,7 +148,7 @@ func (s *Set) makeMissing() {
 
 // make hands w to the attacher. mu is held.
 func (s *Set) make(w *wanted) error {
-	if err := w.mayListen(); err != nil {
+	if err := cmp.Or(w.mayListen(), w.mayPlug()); err != nil {
 		return err
 	}
 	spec, by := w.spec, attach.Requester{User: w.who.User, Groups: w.who.Groups}
@@ -206,6 +208,7 @@ func (s *Set) unmake(w *wanted) {
 func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	spec = s.withLink(spec)
 	w := s.find(spec)
 	fresh := w == nil
 	if fresh {

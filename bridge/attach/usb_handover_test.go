@@ -1,0 +1,139 @@
+package attach_test
+
+import (
+	"net"
+	"os"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/vhci"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// newUSBRestartBench returns a bench with a virtual stick, and a function for the latest stick's driver.
+func newUSBRestartBench(t *testing.T) (*restartBench, func() *usbDriver) {
+	var mu sync.Mutex
+	var drivers []*usbDriver
+	t.Cleanup(func() {
+		for _, d := range drivers {
+			_ = d.conn.Close()
+			<-d.gone
+		}
+	})
+	latest := func() *usbDriver {
+		mu.Lock()
+		defer mu.Unlock()
+		return drivers[len(drivers)-1]
+	}
+	plug := func() (attach.USBSocket, error) {
+		pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+		if err != nil {
+			return nil, err
+		}
+		file := os.NewFile(uintptr(pair[1]), "kernel")
+		defer file.Close()
+		kernel, err := net.FileConn(file)
+		if err != nil {
+			return nil, err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		drivers = append(drivers, newUSBDriver(kernel))
+		return vhci.NewSocket(pair[0])
+	}
+	r := newRestartBench(t)
+	r.spec.PTY, r.spec.USB = client.File{}, r.spec.PTY
+	r.prepare = func(a *attach.Attacher) { a.PlayKernel(plug, func(s line.Settings) { latest().preset(s) }) }
+	r.restart()
+	return r, latest
+}
+
+// Bytes wait in the session, in the chip and in the socket, in both directions.
+func TestUSBRestartLosesNothing(t *testing.T) {
+	r, latest := newUSBRestartBench(t)
+	tty := latest()
+	r.restart()
+	tty.open()
+	r.becomes(use.Connected)
+	up, down := everyByte(1, 300_000), everyByte(2, 100_000)
+	tty.locked(func() { tty.throttled = true })
+	mustWrite(t, r.stick, down)
+	r.eventually("the bytes wait for the driver", func() bool { return r.status().Received > 50_000 })
+	r.reach(false)
+	var writing sync.WaitGroup
+	writing.Go(func() {
+		_, _ = tty.Write(up)
+		tty.tcsetattr(line.Settings{Baud: 1200, DataBits: 8})
+	})
+	r.eventually("the session is full", func() bool { return r.status().Sent > 262144-4096 })
+	for range 3 {
+		r.restart()
+		r.becomes(use.Holding)
+	}
+	r.reach(true)
+	tty.locked(func() { tty.throttled = false })
+	wantRead(t, tty, down[:50_000])
+	r.restart()
+	wantRead(t, tty, down[50_000:])
+	wantRead(t, r.stick, up)
+	writing.Wait()
+	r.eventually("the line is as the application has set it", func() bool {
+		s := r.publisher.Sessions()
+		return len(s) == 1 && s[0].Line.Baud == 1200
+	})
+	if s := r.status(); s.Gaps != 0 || s.Sent != 300_000 || latest() != tty {
+		t.Errorf("another stick, or %+v", s)
+	}
+}
+
+func TestUSBRestartAfterClose(t *testing.T) {
+	r, latest := newUSBRestartBench(t)
+	tty := latest()
+	tty.open()
+	r.becomes(use.Connected)
+	r.reach(false)
+	mustWrite(t, tty, []byte("last words,"))
+	tty.close()
+	tty.open()
+	var writing sync.WaitGroup
+	writing.Go(func() { _, _ = tty.Write([]byte("first words")) })
+	r.restart()
+	r.restart()
+	r.reach(true)
+	wantRead(t, r.stick, []byte("last words,first words"))
+	writing.Wait()
+	tty.close()
+	r.await(registry.StateAvailable)
+}
+
+func TestUSBIsReplacedAfterAKill(t *testing.T) {
+	r, latest := newUSBRestartBench(t)
+	old := latest()
+	old.open()
+	r.becomes(use.Connected)
+	r.crash(same)
+	<-old.gone
+	latest().open()
+	mustWrite(t, latest(), []byte("again"))
+	wantRead(t, r.stick, []byte("again"))
+	if s := r.status(); s.Gaps != 1 {
+		t.Errorf("%+v", s)
+	}
+}
+
+func TestUSBOfARemovedAttachmentIsUnplugged(t *testing.T) {
+	r, latest := newUSBRestartBench(t)
+	old, link := latest(), r.spec.USB.Link
+	r.spec.USB.Link += "2"
+	r.restart()
+	<-old.gone
+	if target, err := os.Readlink(link); err == nil {
+		t.Errorf("the link still leads to %s", target)
+	}
+}

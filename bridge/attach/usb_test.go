@@ -1,0 +1,312 @@
+package attach_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// usbWorld has a device with modem lines, and a virtual stick for it.
+type usbWorld struct {
+	*bridgetest.World
+	attacher *attach.Attacher
+	link     string
+
+	mu      sync.Mutex
+	drivers []*usbDriver // of all sticks so far
+	missing bool         // the registry lacks the device
+}
+
+type memSocket struct{ *bridgetest.Stream }
+
+func (memSocket) SyscallConn() (syscall.RawConn, error) { return nil, errors.ErrUnsupported }
+
+// inUSBWorld runs a test in virtual time. The rule's line is 19200n81.
+func inUSBWorld(t *testing.T, rule profile.Rule, device profile.Candidate, test func(*testing.T, *usbWorld)) {
+	synctest.Test(t, func(t *testing.T) {
+		rule.Match, rule.Name, rule.Line = profile.Match{VID: device.Hardware.VID}, "lab", line.Settings{Baud: 19200, DataBits: 8}
+		w := &usbWorld{link: filepath.Join(t.TempDir(), "tty")}
+		w.World = bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, device)
+		defer w.Close()
+		w.Device("lab")
+		uses := w.Uses(1, 0)
+		w.attacher = attach.New(attach.Config{Dial: uses.Dial, Logger: w.Logger("consumer"), Resolve: func(context.Context, string) (use.Target, error) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if w.missing {
+				return use.Target{}, registry.ErrNotFound
+			}
+			return use.Target{Owner: bridgetest.Owner, Device: "lab", RuleLine: rule.Line}, nil
+		}})
+		w.attacher.PlayKernel(func() (attach.USBSocket, error) {
+			kernel, chip := bridgetest.NewStreams(1 << 16)
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.drivers = append(w.drivers, newUSBDriver(kernel))
+			return memSocket{chip}, nil
+		}, func(s line.Settings) { w.tty().preset(s) })
+		w.Running.Go(func() { _ = w.attacher.Run(w.Ctx) })
+		<-w.attacher.Started()
+		if _, err := w.attacher.Attach(client.AttachmentSpec{Device: "lab", USB: client.File{Link: w.link}}, attach.Requester{}); err != nil {
+			t.Fatal(err)
+		}
+		test(t, w)
+	})
+}
+
+// tty returns the driver of the latest stick.
+func (w *usbWorld) tty() *usbDriver {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.drivers[len(w.drivers)-1]
+}
+
+func (w *usbWorld) port() *bridgetest.Port { return w.Port(bridgetest.Pinned.Path) }
+
+// wantOutputs compares the states that the outputs have had, from the first change on.
+func (w *usbWorld) wantOutputs(want ...string) {
+	w.T.Helper()
+	var have []string
+	for _, text := range w.port().Happened() {
+		_, state, _ := strings.Cut(text, " ")
+		have = append(have, state)
+	}
+	if have = slices.Compact(have); !slices.Equal(have, want) {
+		w.T.Errorf("the outputs were %q, want %q", have, want)
+	}
+}
+
+func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
+	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+		if target, _ := os.Readlink(w.link); !regexp.MustCompile(`^/dev/serial/by-id/usb-SerialSpan_lab_[0-9A-F]{8}-if00-port0$`).MatchString(target) {
+			t.Errorf("the link leads to %q", target)
+		}
+		if w.port().WasOpened() || w.tty().set.Baud != 19200 {
+			t.Fatalf("a new stick has opened the device, or has the line %v", w.tty().set)
+		}
+		for _, throttled := range []bool{false, true} { // a throttled driver submits no more URBs
+			tty, data := w.tty(), bridgetest.Noise(1, 50_000)
+			tty.open()
+			port := w.port()
+			w.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
+			w.Running.Go(func() { _, _ = tty.Write(data) })
+			wantRead(t, tty, data)
+			wantRead(t, port.ToDevice, data)
+			if s := w.Only(); s.Kind != "usb" || s.Line.String() != "19200n81" {
+				t.Errorf("%+v", s)
+			}
+			tty.locked(func() { tty.throttled = throttled })
+			mustWrite(t, port.FromDevice, data[:4000])
+			synctest.Wait()
+			tty.close()
+			<-time.After(time.Second)
+			if all := w.Publisher.Sessions(); len(all) != 0 {
+				t.Fatalf("sessions after the close: %+v", all)
+			}
+		}
+		if err := w.attacher.Detach(w.link); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if _, err := os.Lstat(w.link); err == nil || !w.tty().isUnplugged() {
+			t.Error("the link or the stick is still there")
+		}
+	})
+}
+
+// The device gets the settings of a tcsetattr in one step, and none from the kernel's open and close.
+func TestUSBSetsLine(t *testing.T) {
+	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+		tty, meter := w.tty(), line.Settings{Baud: 115200, DataBits: 7, Parity: line.ParityEven, Flow: line.FlowRTSCTS}
+		tty.open()
+		tty.tcsetattr(meter)
+		tty.close()
+		<-time.After(time.Minute)
+		if have := w.port().Settings(); !slices.Equal(have, []line.Settings{meter}) {
+			t.Errorf("the device got %v", have)
+		}
+		tty.open()
+		if have := w.Only().Line; have != meter {
+			t.Errorf("the next session has %v", have)
+		}
+	})
+}
+
+func TestUSBOutputs(t *testing.T) {
+	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+		tty := w.tty()
+		tty.open()
+		tty.request(1, 0x0303, 0)
+		tty.request(1, 0x0100, 0)
+		tty.request(4, tty.frame()|1<<14, 0)
+		tty.request(4, tty.frame(), 0)
+		tty.close()
+		tty.open()
+		<-time.After(time.Minute)
+		w.wantOutputs("dtr+rts", "rts", "break on", "break off", "none", "dtr+rts")
+	})
+}
+
+func TestUSBFixedLinesIgnoreOpenAndClose(t *testing.T) {
+	inUSBWorld(t, profile.Rule{DTR: line.DriveOn, RTS: line.DriveOff}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+		tty := w.tty()
+		tty.open()
+		tty.request(1, 0x0101, 0) // the simulated port begins with both off
+		for range 2 {
+			tty.close()
+			tty.open()
+		}
+		<-time.After(time.Minute)
+		w.wantOutputs("dtr")
+		// A program's own calls count, although the kernel sends the same at a close.
+		tty.tcsetattr(tty.set)
+		tty.request(1, 0x0300, 0)
+		<-time.After(2 * time.Second)
+		tty.request(1, 0x0303, 0)
+		w.wantOutputs("dtr", "none", "dtr+rts")
+	})
+}
+
+func TestUSBInputs(t *testing.T) {
+	const cts, dcd = 1, 8
+	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+		tty := w.tty()
+		w.Set(func() { w.Down = true })
+		time.AfterFunc(200*time.Millisecond, func() { w.Set(func() { w.Down = false }) })
+		tty.open()
+		if have := tty.inputs(); have != cts {
+			t.Errorf("the inputs right after the open are %04b", have)
+		}
+		synctest.Wait()
+		tty.locked(func() { tty.throttled = true })
+		for _, on := range []bool{true, false, true} {
+			w.port().Drive(line.DCD, on)
+			synctest.Wait()
+		}
+		if have := tty.inputs(); have != cts|dcd {
+			t.Errorf("the inputs of a throttled tty are %04b", have)
+		}
+		tty.locked(func() { tty.throttled = false })
+		synctest.Wait()
+		if want := []byte{cts, cts | dcd, cts, cts | dcd}; !slices.Equal(tty.statuses, want) {
+			t.Errorf("the driver saw %04b, want %04b", tty.statuses, want)
+		}
+	})
+}
+
+func TestUSBRefusalIsAProblem(t *testing.T) {
+	inUSBWorld(t, profile.Rule{}, bridgetest.Zwave, func(t *testing.T, w *usbWorld) {
+		tty, began := w.tty(), time.Now()
+		tty.open()
+		tty.inputs()
+		if all := w.attacher.Problems(); len(all) != 0 || time.Since(began) != 0 {
+			t.Errorf("after an open of %v: %q", time.Since(began), all)
+		}
+		tty.request(1, 0x0100, 0)
+		synctest.Wait()
+		if all := w.attacher.Problems(); len(all) != 1 || !strings.Contains(all[0], line.ErrNoSignals.Error()) {
+			t.Errorf("problems are %q", all)
+		}
+	})
+}
+
+func TestUSBLivesThroughAnOutage(t *testing.T) {
+	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+		tty, data := w.tty(), bridgetest.Noise(2, session.DefaultWindow+50_000)
+		tty.open()
+		port := w.port()
+		w.Set(func() { w.Down = true })
+		w.Cut()
+		w.Running.Go(func() { _, _ = tty.Write(data) })
+		mustWrite(t, port.FromDevice, []byte("meanwhile"))
+		<-time.After(10 * time.Second)
+		began := time.Now()
+		tty.request(1, 0x0100, 0) // the session is full
+		if tty.inputs(); time.Since(began) != 0 {
+			t.Errorf("control requests took %v", time.Since(began))
+		}
+		w.Set(func() { w.Down = false })
+		wantRead(t, port.ToDevice, data)
+		wantRead(t, tty, []byte("meanwhile"))
+		if s := w.attacher.Statuses()[0]; s.Gaps != 0 || s.Resumed != 1 {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+func TestUSBIsUnpluggedAfterHold(t *testing.T) {
+	for name, isOpen := range map[string]bool{"in use": true, "unused": false} {
+		t.Run(name, func(t *testing.T) {
+			inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+				first := w.tty()
+				target, _ := os.Readlink(w.link)
+				away := func(is bool) {
+					w.Set(func() { w.Down = is })
+					w.Cut()
+					w.mu.Lock()
+					defer w.mu.Unlock()
+					w.missing = is && !isOpen // in use, the registry has not noticed
+				}
+				if isOpen {
+					first.open()
+					first.request(1, 0x0303, 0)
+					synctest.Wait()
+				}
+				away(true)
+				if <-time.After(session.DefaultHold - time.Second); first.isUnplugged() {
+					t.Fatal("unplugged within the hold time")
+				}
+				if <-time.After(5 * time.Second); !first.isUnplugged() {
+					t.Fatal("still plugged in")
+				}
+				<-time.After(time.Hour)
+				if err := w.attacher.Statuses()[0].Err; w.tty() != first || err == nil || !strings.Contains(err.Error(), "unplugged until") {
+					t.Fatalf("plugged in without the device, or the status has %v", err)
+				}
+				away(false)
+				<-time.After(3 * time.Second)
+				if now, _ := os.Readlink(w.link); w.tty() == first || now != target {
+					t.Fatalf("not plugged in again, or the link leads to %q", now)
+				}
+				w.tty().open()
+				mustWrite(t, w.tty(), []byte("back"))
+				wantRead(t, w.port().ToDevice, []byte("back"))
+				if isOpen {
+					w.wantOutputs("dtr+rts")
+				}
+			})
+		})
+	}
+}
+
+func TestUSBComesBackAfterTheKernelHasDisconnectedIt(t *testing.T) {
+	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+		first := w.tty()
+		first.open()
+		synctest.Wait()
+		_ = first.conn.Close()
+		<-time.After(2 * time.Second)
+		if all := w.Publisher.Sessions(); len(all) != 0 || w.tty() == first {
+			t.Errorf("no new stick, or sessions %+v", all)
+		}
+	})
+}

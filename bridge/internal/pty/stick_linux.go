@@ -1,0 +1,50 @@
+package pty
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/ftdi"
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// This file gives the tty of a virtual USB stick the link and the first settings that a PTY has.
+
+// stickEntries begins the target of each link to a virtual stick.
+const stickEntries = "/dev/serial/by-id/" + ftdi.EntryPrefix
+
+// Make makes the link lead to target. It replaces a link to a terminal or a virtual stick, and
+// nothing else. RemoveStale removes it.
+func (l Link) Make(target string) error { return l.make(target) }
+
+// Preset puts the tty of a serial port into raw mode with these settings. Unlike a PTY it keeps
+// HUPCL, as programs expect of a serial port.
+func Preset(path string, s line.Settings) error {
+	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return fmt.Errorf("open %s: %w", path, err)
+	}
+	defer func() { _ = unix.Close(fd) }()
+	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
+	if err == nil {
+		makePreset(t, s)
+		err = unix.IoctlSetTermios(fd, unix.TCSETS2, t)
+	}
+	if err != nil {
+		return fmt.Errorf("set %s to %v: %w", path, s, err)
+	}
+	return nil
+}
+
+func makePreset(t *unix.Termios, s line.Settings) {
+	start, stop := t.Cc[unix.VSTART], t.Cc[unix.VSTOP]
+	makeInitial(t, s)
+	t.Lflag, t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, start, stop
+	t.Cflag = t.Cflag&^(unix.CSIZE|unix.PARENB) | unix.HUPCL | unix.CLOCAL
+	t.Cflag |= map[uint8]uint32{5: unix.CS5, 6: unix.CS6, 7: unix.CS7, 8: unix.CS8}[s.DataBits]
+	t.Cflag |= map[line.Parity]uint32{
+		line.ParityOdd: unix.PARENB | unix.PARODD, line.ParityEven: unix.PARENB,
+		line.ParityMark: unix.PARENB | unix.PARODD | unix.CMSPAR, line.ParitySpace: unix.PARENB | unix.CMSPAR,
+	}[s.Parity]
+}
