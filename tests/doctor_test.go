@@ -60,14 +60,14 @@ var (
 
 // TestDoctorPacketSize is a path on which large packets vanish while small ones
 // pass, so that it is up and good for nothing: doctor says so at both ends, and
-// what it advises helps. A router that says what is wrong needs no advice.
+// what it advises helps. The edge runs 0.1.0, which can't join halves. A router that says what is wrong needs no advice.
 func TestDoctorPacketSize(t *testing.T) {
 	t.Parallel()
 	const narrow = 1280
 	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
 	host := network.Host("cloud")
 	cloud := lab.StartAgent(t, host, "cloud", secret, nil)
-	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
+	edge := lab.StartAgentBy(t, lab.ProgramOf(t, newestRelease), network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
 	for _, a := range []*lab.Agent{cloud, edge} {
 		lab.WaitFor(t, "a path from "+a.Name, 15*time.Second, func() error {
 			nodes, err := a.Client().Nodes(t.Context())
@@ -86,7 +86,7 @@ func TestDoctorPacketSize(t *testing.T) {
 	wrong, _ := doctorOn(t, cloud, sizes)
 	t.Logf("after %v: %+v", time.Since(began).Round(time.Millisecond), wrong)
 	endpoint := edge.Host().Addr.String() + ":51821"
-	wantOne(t, "cloud", wrong, "path to edge", "direct "+endpoint, "up to 1252 bytes", "more than 1280 bytes get lost", "here set the MTU", "to 1280")
+	wantOne(t, "cloud", wrong, "path to edge", "direct "+endpoint, "up to 1252 bytes", "more than 1280 bytes get lost", "update SerialSpan on edge", "here set the MTU", "to 1280")
 	wrong, _ = doctorOn(t, edge, sizes)
 	wantOne(t, "edge", wrong, "path from cloud", "up to 1252 bytes", "on cloud set the MTU", "to 1280")
 

@@ -114,7 +114,14 @@ func BenchmarkCompare(b *testing.B) {
 	if *eventsFlag > 0 {
 		events(tb, []revised{{chainEvents + atBase, base}, {chainEvents + atHead, head}}, *eventsFlag, s)
 	}
+	idleMeans := func(io.Writer) {}
+	if *idleFlag > 0 {
+		idleMeans = idleRest(tb, idleBeside(tb, base, head), *roundsFlag, s)
+	}
 	names = append(names, chainMany, chainEvents)
+	for _, k := range idleKinds {
+		names = append(names, k.name)
+	}
 	finish(b, s, func(w io.Writer) {
 		for name, reason := range missing {
 			fmt.Fprintf(w, "%s: %s\n", name, reason)
@@ -123,6 +130,7 @@ func BenchmarkCompare(b *testing.B) {
 		if worse := compareTable(w, s, names); worse > 0 {
 			fmt.Fprintf(w, "%d figures are worse by more than the noise\n", worse)
 		}
+		idleMeans(w)
 	})
 }
 

@@ -5,7 +5,7 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also Scale, Agent, Kubernetes, Micro
+//	make bench PARTS=Paced                           also Idle, Scale, Agent, Kubernetes, Micro
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
 //	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Micro
 //
@@ -46,6 +46,10 @@
 // Events measures, 30 times each, how long an application waits for an answer: from the end of a cut
 // of 1.5 to 3.5 s, while the direct path is cut, while the device's PTY is replaced, and after the
 // start of either agent.
+//
+// Idle watches chains in which nobody sends, all at once, for ten minutes after 90 s of rest. It counts the
+// IP packets from and to the edge, and the processor time of edge and consumer. Both are behind routers,
+// and a third member is not. ser2net and socat run through wireguard-go with a keepalive of 25 s.
 //
 // Scale is TestScale of cmd/serialspan/internal/registrysync: whole meshes in virtual time. Above 100
 // members only the rows "pass-through" run, with mesh/internal/memwg in wireguard-go's place. Above

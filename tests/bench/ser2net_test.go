@@ -95,8 +95,9 @@ var wireguardGo = sync.OnceValues(func() (string, error) {
 })
 
 // wireguard makes a tunnel of two wireguard-go processes: a TUN device of that
-// name on each host, with the address. It returns the processes.
-func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip.Prefix) []int {
+// name on each host, with the address. more are further lines for each peer. It
+// returns the processes.
+func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip.Prefix, more ...string) []int {
 	tb.Helper()
 	program, err := wireguardGo()
 	if err != nil {
@@ -115,9 +116,9 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 	}
 	for i, host := range hosts {
 		peer := 1 - i
-		wants := fmt.Sprintf("set=1\nprivate_key=%s\nlisten_port=%d\npublic_key=%s\nendpoint=%s\nallowed_ip=%s\n\n",
+		wants := fmt.Sprintf("set=1\nprivate_key=%s\nlisten_port=%d\npublic_key=%s\nendpoint=%s\nallowed_ip=%s\n%s\n",
 			hex.EncodeToString(keys[i].Bytes()), wireguardPort, hex.EncodeToString(keys[peer].PublicKey().Bytes()),
-			netip.AddrPortFrom(hosts[peer].Addr, wireguardPort), netip.PrefixFrom(inside[peer].Addr(), inside[peer].Addr().BitLen()))
+			netip.AddrPortFrom(hosts[peer].Addr, wireguardPort), netip.PrefixFrom(inside[peer].Addr(), inside[peer].Addr().BitLen()), strings.Join(more, ""))
 		socket := fmt.Sprintf("/proc/%d/root/run/wireguard/%s.sock", pids[i], device)
 		lab.WaitFor(tb, "wireguard-go", 10*time.Second, func() error { return configure(socket, wants) })
 		for _, args := range [][]string{

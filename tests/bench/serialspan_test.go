@@ -3,6 +3,7 @@ package bench
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"path/filepath"
 	"slices"
@@ -48,9 +49,16 @@ type cluster struct {
 // with a third that both join at, third.
 func newCluster(tb testing.TB, program string, n *lab.Network, withThird bool) *cluster {
 	tb.Helper()
+	return newClusterWith(tb, program, n, withThird, nil)
+}
+
+// newClusterWith is newCluster with more settings for the edge.
+func newClusterWith(tb testing.TB, program string, n *lab.Network, withThird bool, more lab.Settings) *cluster {
+	tb.Helper()
 	c := &cluster{network: n, device: newDevice(tb)}
 	secret, at := lab.NewSecretBy(tb, program), n.Host("edge")
 	edge := lab.Settings{"devices": lab.Device(deviceName, c.device.Path)}
+	maps.Copy(edge, more)
 	if withThird {
 		at = n.Host("third")
 		c.third = lab.StartAgentBy(tb, program, at, "third", secret, quietly(nil))

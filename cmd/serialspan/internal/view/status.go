@@ -138,6 +138,13 @@ func Agent(p *output.Page, s client.Status) {
 	}
 	p.Line("members", "%d alive", s.Members)
 	p.Line("up", "%s, start %d", output.Since(time.Duration(s.Uptime)), s.Epoch)
+	if t := s.Traffic; t != (client.WireTraffic{}) {
+		metered := ""
+		if t.Metered {
+			metered = ", metered"
+		}
+		p.Line("traffic", "%s a day%s; %s sent and %s received since the start", output.Size(t.PerDay), metered, output.Size(t.Sent), output.Size(t.Received))
+	}
 	p.Line("version", "%s", s.Version)
 	printModbus(p, s.Modbus)
 	for _, name := range slices.Sorted(maps.Keys(s.Counters)) {

@@ -1,0 +1,133 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// settleTime is how long the chains of Idle rest before they are watched: members change their
+// records for a minute after the start.
+const settleTime = 90 * time.Second
+
+// idleKind is an edge, a consumer and a third member. The first two are behind routers.
+type idleKind struct {
+	name            string
+	nat             lab.NAT
+	metered, closed bool // the edge has mesh.metered; nobody has the device open
+}
+
+var idleKinds = []idleKind{
+	{name: "idle_direct", nat: lab.Cone},
+	{name: "idle_relayed", nat: lab.Symmetric},
+	{name: "idle_closed", nat: lab.Cone, closed: true},
+	{name: "idle_metered", nat: lab.Cone, metered: true},
+	{name: "idle_metered_relayed", nat: lab.Symmetric, metered: true},
+	{name: "idle_metered_closed", nat: lab.Cone, metered: true, closed: true},
+}
+
+// idleWireGuard is ser2net and socat through wireguard-go, with a keepalive of 25 s.
+const idleWireGuard = "idle_wireguard"
+
+// idleChain is a chain in which nobody sends.
+type idleChain struct {
+	name  string
+	pids  []int
+	bytes func() int // of the edge
+}
+
+func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
+	tb.Helper()
+	n := lab.NewNetwork(tb, "third")
+	edge := n.AddSite(tb, "edge", k.nat)
+	n.AddSite(tb, "consumer", k.nat)
+	var more lab.Settings
+	if k.metered {
+		more = lab.Settings{"mesh": lab.Settings{"listen": ":51821", "lan": false, "metered": true}}
+	}
+	c := newClusterWith(tb, program, n, true, more)
+	if !k.closed {
+		c.chain(tb)
+		c.wantPath(tb, map[lab.NAT]string{lab.Cone: "direct", lab.Symmetric: "via third"}[k.nat], 90*time.Second)
+	}
+	return idleChain{k.name + suffix, []int{c.edge.PID, c.consumer.PID}, n.Count(tb, edge)}
+}
+
+func openIdleWireGuard(tb testing.TB) idleChain {
+	tb.Helper()
+	n := hosts(tb)
+	edge, consumer := netip.MustParsePrefix("10.94.0.1/24"), netip.MustParsePrefix("10.94.0.2/24")
+	tunnel := wireguard(tb, "wg0", [2]*lab.Host{n.Host("edge"), n.Host("consumer")}, [2]netip.Prefix{edge, consumer}, "persistent_keepalive_interval=25\n")
+	c := ser2net(tb, n, edge.Addr(), false)
+	return idleChain{idleWireGuard, slices.Concat(tunnel, c.pids()), n.Count(tb, n.Host("edge"))}
+}
+
+// idleRest watches chains, all at once, for -idle in so many rounds. It writes the means.
+func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means func(io.Writer)) {
+	tb.Helper()
+	progress("idle: %v to settle, %v to watch", settleTime, *idleFlag)
+	pause(tb, settleTime)
+	type reading struct {
+		at    time.Time
+		bytes int
+		cpu   time.Duration
+	}
+	read := func(c idleChain) reading { return reading{time.Now(), c.bytes(), cpuTime(tb, c.pids)} }
+	rates := func(from, to reading) (perDay, cores float64) {
+		took := to.at.Sub(from.at)
+		return float64(to.bytes-from.bytes) * 24 / took.Hours(), (to.cpu - from.cpu).Seconds() / took.Seconds()
+	}
+	var first []reading
+	for _, c := range chains {
+		first = append(first, read(c))
+	}
+	last := slices.Clone(first)
+	for round := range rounds {
+		pause(tb, *idleFlag/time.Duration(rounds))
+		for i, c := range chains {
+			now := read(c)
+			perDay, cores := rates(last[i], now)
+			s.add(c.name, "bytes_a_day", round, perDay, "B")
+			s.add(c.name, "idle_cpu", round, cores, "cores")
+			last[i] = now
+		}
+	}
+	return func(w io.Writer) {
+		fmt.Fprintf(w, "\nmeans over %v: bytes a day of the edge, processor time of edge and consumer\n", *idleFlag)
+		for i, c := range chains {
+			perDay, cores := rates(first[i], last[i])
+			fmt.Fprintf(w, "%-28s %9s  %.3f %% of a core\n", c.name, show(perDay, "B"), 100*cores)
+		}
+	}
+}
+
+// idleBeside opens the chains of Idle with this tree's program, and those without mesh.metered with
+// base too, if that is not empty.
+func idleBeside(tb testing.TB, base, head string) []idleChain {
+	tb.Helper()
+	chains := []idleChain{openIdleWireGuard(tb)}
+	for _, k := range idleKinds {
+		progress("open %s", k.name)
+		switch {
+		case base == "":
+			chains = append(chains, k.open(tb, "", head))
+		case k.metered:
+			chains = append(chains, k.open(tb, atHead, head))
+		default:
+			chains = append(chains, k.open(tb, atBase, base), k.open(tb, atHead, head))
+		}
+	}
+	return chains
+}
+
+// BenchmarkIdle is the part of `make bench` about what silence costs.
+func BenchmarkIdle(b *testing.B) {
+	lab.NeedRoot(b)
+	tb, s := interruptible(b), newSamples(b)
+	finish(b, s, idleRest(tb, idleBeside(tb, "", lab.Program(b)), *roundsFlag, s))
+}

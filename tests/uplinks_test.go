@@ -1,0 +1,238 @@
+package tests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// farStick is a session between an edge and a consumer that both join through a cloud host.
+type farStick struct {
+	edge, consumer *lab.Agent
+	device         *lab.TTY
+	app            *os.File
+}
+
+// farOptions are what differs from a cluster of this tree's program with default settings.
+type farOptions struct {
+	cloud, sites string // programs
+	seed         string
+	metered      bool // the edge
+	// spare adds a second seed on the host of that name. It does not relay.
+	spare bool
+}
+
+func openFarStick(t *testing.T, network *lab.Network, o farOptions) *farStick {
+	t.Helper()
+	for _, program := range []*string{&o.cloud, &o.sites} {
+		if *program == "" {
+			*program = lab.Program(t)
+		}
+	}
+	if o.seed == "" {
+		o.seed = network.Host("cloud").Addr.String()
+	}
+	secret, join, f := lab.NewSecret(t), lab.Settings{"join": []string{o.seed}}, &farStick{device: lab.NewTTY(t)}
+	lab.StartAgentBy(t, o.cloud, network.Host("cloud"), "cloud", secret, nil)
+	if o.spare {
+		spare := network.Host("spare")
+		lab.StartAgent(t, spare, "spare", secret, lab.Settings{"cluster": join, "mesh": lab.Settings{"listen": ":51821", "lan": false, "relay": "off"}})
+		join = lab.Settings{"join": []string{o.seed, spare.Addr.String()}}
+	}
+	f.edge = lab.StartAgentBy(t, o.sites, network.Host("edge"), "edge", secret, lab.Settings{
+		"cluster": join, "devices": lab.Device("far-stick", f.device.Path), "mesh": lab.Settings{"listen": ":51821", "lan": false, "metered": o.metered},
+	})
+	f.consumer = lab.StartAgentBy(t, o.sites, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": join})
+	f.consumer.WaitDevice("far-stick", time.Minute)
+	link := filepath.Join(f.consumer.Dir, "stick")
+	f.consumer.MustRun("attach", "far-stick", "--pty", link)
+	f.app = lab.OpenTTY(t, link)
+	f.consumer.WaitAttachment(link, client.AttachmentConnected, time.Minute)
+	return f
+}
+
+// wantPath waits until the consumer reaches the edge in that way.
+func (f *farStick) wantPath(t *testing.T, want string) {
+	t.Helper()
+	lab.Poll(t, 200*time.Millisecond, "the path to be "+want, 90*time.Second, func() error {
+		nodes, err := f.consumer.Client().Nodes(t.Context())
+		if err == nil && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Name == "edge" && n.Path == want }) {
+			err = fmt.Errorf("the nodes are %+v", nodes)
+		}
+		return err
+	})
+}
+
+// carries wants bytes to get through in both directions without a gap.
+func (f *farStick) carries(t *testing.T, size int) {
+	t.Helper()
+	lab.Exchange(t, f.app, f.device, size)
+	if s := sessionOf(t, f.consumer.Client(), "far-stick"); s.Gaps > 0 {
+		t.Errorf("the session has gaps: %+v", s)
+	}
+}
+
+// behindRouters returns a cloud host, and an edge and a consumer behind routers.
+func behindRouters(t *testing.T, nat lab.NAT) *lab.Network {
+	t.Helper()
+	network := lab.NewNetwork(t, "cloud")
+	network.AddSite(t, "edge", nat)
+	network.AddSite(t, "consumer", nat)
+	return network
+}
+
+var pathBehind = map[string]lab.NAT{"direct": lab.Cone, "via cloud": lab.Symmetric}
+
+// TestSmallMTU has an edge whose uplink drops long packets, fragments and ICMP.
+func TestSmallMTU(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	for _, way := range []struct{ name, path, cloud string }{
+		{"direct", "direct", ""}, {"relayed", "via cloud", ""}, {"relayed by 0.1.0", "via cloud", lab.ProgramOf(t, newestRelease)},
+	} {
+		for _, c := range []struct {
+			ipv6 bool
+			mtu  int
+			late bool // the path narrows in mid-session
+		}{{false, 1280, false}, {true, 1280, false}, {false, 1428, false}, {true, 1428, false}, {true, 1280, true}} {
+			t.Run(fmt.Sprintf("%s %+v", way.name, c), func(t *testing.T) {
+				t.Parallel()
+				network := lab.NewNetwork(t, "cloud", "edge", "consumer", "spare")
+				if c.ipv6 {
+					network.UseIPv6(t)
+				}
+				if way.path != "direct" {
+					network.Separate(t, network.Host("edge"), network.Host("consumer"))
+				}
+				if !c.late {
+					network.Squeeze(t, network.Host("edge"), c.mtu)
+				}
+				// At 1280, 0.1.0 relays, but can't send its list of members: see TestOldSeedOnSmallMTU.
+				f := openFarStick(t, network, farOptions{cloud: way.cloud, spare: way.cloud != "" && c.mtu == 1280 && !c.late})
+				f.wantPath(t, way.path)
+				if c.late {
+					f.carries(t, 16<<10)
+					network.Squeeze(t, network.Host("edge"), c.mtu)
+				}
+				f.carries(t, 64<<10)
+			})
+		}
+	}
+}
+
+// TestOldSeedOnSmallMTU: a member of 0.1.0 can't join halves, so no stream with it works. status
+// says so.
+func TestOldSeedOnSmallMTU(t *testing.T) {
+	t.Parallel()
+	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
+	network.Squeeze(t, network.Host("edge"), 1280)
+	lab.StartAgentBy(t, lab.ProgramOf(t, newestRelease), network.Host("cloud"), "cloud", secret, nil)
+	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("cloud").Addr.String()}}})
+	lab.Poll(t, 3*time.Second, "the advice to update", 2*time.Minute, func() error {
+		status, err := edge.Client().Status(t.Context())
+		if all := strings.Join(status.Problems, "\n"); err == nil && !strings.Contains(all, "IP packets of 1280 bytes arrive, but SerialSpan needs 1324; update SerialSpan on cloud") {
+			err = fmt.Errorf("the problems are %q", all)
+		}
+		return err
+	})
+}
+
+// TestNATChangesAtRest gives each router another address while nobody sends.
+func TestNATChangesAtRest(t *testing.T) {
+	t.Parallel()
+	for path, nat := range pathBehind {
+		for _, site := range []string{"edge", "consumer"} {
+			t.Run(path+", "+site, func(t *testing.T) {
+				t.Parallel()
+				network := behindRouters(t, nat)
+				f := openFarStick(t, network, farOptions{})
+				f.wantPath(t, path)
+				lab.Pass(t, 2*time.Second)
+				network.Host(site).Renumber(t)
+				f.carries(t, 256)
+			})
+		}
+	}
+}
+
+// TestRelayMoves gives the only relay another address, which its name follows. The application is
+// not hung up.
+func TestRelayMoves(t *testing.T) {
+	t.Parallel()
+	network, dir := behindRouters(t, lab.Symmetric), t.TempDir()
+	cloud, hosts, program := network.Host("cloud"), filepath.Join(dir, "hosts"), filepath.Join(dir, "serialspan")
+	write := func(path, text string) {
+		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(hosts, cloud.Addr.String()+" hub.test\n")
+	write(program, fmt.Sprintf("#!/bin/sh\nexec unshare --mount sh -ec 'mount --bind %s /etc/hosts; exec \"$0\" \"$@\"' %s \"$@\"\n", hosts, lab.Program(t)))
+	f := openFarStick(t, network, farOptions{sites: program, seed: "hub.test"})
+	f.wantPath(t, "via cloud")
+	cloud.Renumber(t)
+	write(hosts, cloud.Addr.String()+" hub.test\n")
+	f.carries(t, 256)
+}
+
+// TestSilenceIsCheap waits until an open session, over two of its pings, costs no more than its
+// budget. The benchmark's part Idle has the means over a longer time.
+func TestSilenceIsCheap(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		path    string
+		metered bool
+		window  time.Duration
+		most    float64 // MB a day
+	}{{"direct", false, 20 * time.Second, 30}, {"via cloud", false, 20 * time.Second, 35}, {"direct", true, 50 * time.Second, 6}} {
+		t.Run(fmt.Sprintf("%s, metered %v", c.path, c.metered), func(t *testing.T) {
+			t.Parallel()
+			network := behindRouters(t, pathBehind[c.path])
+			count := network.Count(t, network.Host("edge"))
+			f := openFarStick(t, network, farOptions{metered: c.metered})
+			f.wantPath(t, c.path)
+			const step = 5 * time.Second
+			var counts []int
+			lab.Poll(t, step, "the traffic to settle", 5*time.Minute, func() error {
+				counts = append(counts, count())
+				first := len(counts) - 1 - int(c.window/step)
+				if first < 0 {
+					return fmt.Errorf("it was not watched for %v", c.window)
+				}
+				perDay := float64(counts[len(counts)-1]-counts[first]) / 1e6 * 24 / c.window.Hours()
+				if perDay > c.most {
+					return fmt.Errorf("it is %.1f MB a day", perDay)
+				}
+				t.Logf("%.1f MB a day", perDay)
+				return nil
+			})
+			status, err := f.edge.Client().Status(t.Context())
+			// The two differ by probes that do not get through.
+			if own, all := int(status.Traffic.Sent+status.Traffic.Received), count(); err != nil || own > all*5/4 || own < all*3/4 {
+				t.Errorf("the edge has counted %d bytes, the router %d; %v", own, all, err)
+			}
+			if out := f.edge.MustRun("status", "-v"); !strings.Contains(out, "B a day") {
+				t.Errorf("status -v says:\n%s", out)
+			}
+			f.carries(t, 256)
+		})
+	}
+}
+
+// TestMeteredNamesOldMembers: a member of 0.1.0 can't spare a metered line.
+func TestMeteredNamesOldMembers(t *testing.T) {
+	t.Parallel()
+	f := openFarStick(t, behindRouters(t, lab.Symmetric), farOptions{cloud: lab.ProgramOf(t, newestRelease), metered: true})
+	f.carries(t, 16<<10)
+	status, err := f.edge.Client().Status(t.Context())
+	if err != nil || !slices.ContainsFunc(status.Problems, func(p string) bool { return strings.HasPrefix(p, "mesh.metered: an older version runs on cloud,") }) {
+		t.Errorf("the problems are %q, %v", status.Problems, err)
+	}
+}
