@@ -69,8 +69,15 @@ func under(dir, path string) string {
 	return filepath.Join(dir, path)
 }
 
-// JoinAddress completes HOST[:PORT] with the default port and checks it.
+// JoinAddress completes HOST[:PORT] with the default port and checks it. It also takes the URL of
+// a WebSocket.
 func JoinAddress(s string) (string, error) {
+	if strings.Contains(s, "://") {
+		if err := checkURL(s, maxJoinURL); err != nil {
+			return "", fmt.Errorf("parse address: %w", err)
+		}
+		return s, nil
+	}
 	host, port := s, strconv.Itoa(DefaultPort)
 	if addr, err := netip.ParseAddr(strings.Trim(s, "[]")); err == nil {
 		host = addr.String() // an IPv6 address has colons but no port
@@ -109,6 +116,7 @@ func (c *Config) check(p *places) {
 	required(p, "cluster.secret_file", c.Cluster.SecretFile)
 	required(p, "control.socket", c.Control.Socket)
 	c.checkMesh(p)
+	c.checkWebSocket(p)
 	c.checkNodes(p)
 	c.checkAdmission(p)
 	for i := range c.Devices.Rules {

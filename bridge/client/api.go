@@ -87,7 +87,7 @@ type Node struct {
 	Name     string          `json:"name"`
 	ID       identity.NodeID `json:"id"`
 	State    NodeState       `json:"state"`
-	Path     string          `json:"path,omitempty"`     // "kubespan", "direct", "via NAME", "self"; "": no path now
+	Path     string          `json:"path,omitempty"`     // "kubespan", "direct", "websocket", "via NAME", "self"; "": no path now
 	Endpoint string          `json:"endpoint,omitempty"` // UDP address in use, IP:PORT
 	Class    string          `json:"class,omitempty"`    // of that address: kubespan, public, private, shared, link-local, loopback
 	KubeSpan netip.Addr      `json:"kubespan,omitzero"`  // its address in a KubeSpan, as it reports it

@@ -68,6 +68,8 @@ type Invitation struct {
 	Lifetime  Seconds  `json:"lifetime_s"`
 	// Notes say what else a person has to do.
 	Notes []string `json:"notes"`
+	// Via is the URL for "serialspan join --via", if this node announces a WebSocket.
+	Via string `json:"via,omitempty"`
 }
 
 // Invite makes an invitation. The error is Refused if the caller may not do that.

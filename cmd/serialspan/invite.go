@@ -32,8 +32,12 @@ func (a *app) inviteCommand() *cobra.Command {
 		}
 		p := output.NewPage(a.out)
 		p.Say("run this on the other machine, as root and within %d minutes:", int(time.Duration(made.Lifetime).Minutes()))
-		fmt.Fprintf(&p.Out, "\n  serialspan join %s\n\n", naming.ShellWord(made.Code))
-		if !made.Public {
+		if made.Via == "" {
+			fmt.Fprintf(&p.Out, "\n  serialspan join %s\n\n", naming.ShellWord(made.Code))
+		} else {
+			fmt.Fprintf(&p.Out, "\n  serialspan join %s --via %s\n\n", naming.ShellWord(made.Code), naming.ShellWord(made.Via))
+		}
+		if !made.Public && made.Via == "" {
 			p.Say("This machine has no public address, so the other one has to be in the same network. If it is elsewhere, run \"serialspan invite\" on a member with a public address.")
 		}
 		for _, note := range made.Notes {

@@ -10,11 +10,11 @@ import (
 
 func (a *app) joinCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "join [TOKEN | HOST[:PORT]]",
+		Use:   "join [TOKEN | HOST[:PORT] | URL]",
 		Short: "Add this host to an existing cluster",
 		Long: "join adds this host to a cluster. It takes the invitation token that \"serialspan invite\" printed on a " +
 			"host of the cluster, or asks for it.\n\n" +
-			"With HOST, the address of any member, join needs the cluster secret instead. It takes " +
+			"With HOST, the address of any member, or with the URL of its mesh.websocket, join needs the cluster secret instead. It takes " +
 			"that from --secret-file or from $" + setup.SecretVariable + ", or asks for it. If this host is in the " +
 			"cluster already, it gets HOST as one more address to join through.\n\n" +
 			"A host that is alone in a cluster of its own, as after \"serialspan init\", leaves that one. If its cluster has " +
@@ -25,6 +25,7 @@ func (a *app) joinCommand() *cobra.Command {
 	config := a.setupFlags(c)
 	var join setup.JoinConfig
 	c.Flags().StringVar(&join.SecretFrom, "secret-file", "", "`file` that holds the cluster secret, mode 0600")
+	c.Flags().StringVar(&join.Via, "via", "", "`URL` of the inviting host's WebSocket, for networks that block UDP")
 	c.Flags().BoolVar(&join.Leave, "leave", false, "leave this host's present cluster without asking")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		join.Config, join.Named = *config, c.Flags().Changed("name")

@@ -118,6 +118,7 @@ type Agent struct {
 
 	store      *mesh.Store
 	socket     mesh.Socket
+	webSocket  mesh.WebSocket
 	mesh       *mesh.Mesh
 	registry   *registry.Registry
 	sync       *registrysync.Engine
@@ -192,6 +193,9 @@ func (a *Agent) openMesh() (err error) {
 			return err
 		}
 	}
+	if err := a.listenForWebSockets(); err != nil {
+		return err
+	}
 	if a.store, err = mesh.OpenStore(config.Node.StateDir, cmp.Or(a.options.MachineID, machineID())); err != nil {
 		return err
 	}
@@ -210,7 +214,7 @@ func (a *Agent) openMesh() (err error) {
 	}
 	a.mesh, err = mesh.New(mesh.Config{
 		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.board.IsOther(),
-		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise,
+		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise, WebSocket: a.webSocket,
 		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offers.Protocol, reportProtocol, accessProtocol},
 		Admit:       a.settings.Admits,
 		Admins:      a.settings.Admins,
@@ -372,6 +376,9 @@ func onlyEnded(err error) bool {
 func (a *Agent) close() {
 	if a.socket != nil {
 		a.socket.Close()
+	}
+	if a.webSocket.Listener != nil {
+		a.webSocket.Listener.Close()
 	}
 	if a.store != nil {
 		a.store.Close()

@@ -14,17 +14,8 @@ import (
 
 // contactProblems says why this node does not find other members.
 func (a *Agent) contactProblems(s mesh.Status) []string {
-	var all []string
 	peers := *a.peers.Load()
-	for _, j := range a.mesh.Joins() {
-		switch {
-		case j.Err == nil, slices.Contains(peers, j.Node): // a seed whose member is alive is not tried again
-		case errors.Is(j.Err, mesh.ErrNoAnswer):
-			all = append(all, j.Err.Error()+"; check that the agent there runs, and that the firewalls on the way let UDP through")
-		default:
-			all = append(all, withNextStep(j.Err.Error(), "check cluster.join, and run `serialspan status` on that machine"))
-		}
-	}
+	all := silence.JoinProblems(a.mesh.Joins(), a.mesh.Members(), peers)
 	if s.BeaconErr != nil && len(peers) == 0 && len(a.settings.Current().Cluster.Join) == 0 {
 		all = append(all, fmt.Sprintf("local network: other machines are not found on it: %v; write the address of one into cluster.join, or set mesh.lan to false", s.BeaconErr))
 	}

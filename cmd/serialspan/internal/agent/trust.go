@@ -22,7 +22,7 @@ func (a *Agent) Invite() (client.Invitation, error) {
 	if err != nil {
 		return client.Invitation{}, controlError(err)
 	}
-	out := client.Invitation{Code: made.Text(), Lifetime: client.Seconds(mesh.InvitationLifetime)}
+	out := client.Invitation{Code: made.Text(), Via: a.webSocket.URL, Lifetime: client.Seconds(mesh.InvitationLifetime)}
 	for _, addr := range made.Addrs {
 		out.Addresses = append(out.Addresses, addr.String())
 		out.Public = out.Public || mesh.IsPublic(addr.Addr())

@@ -38,6 +38,7 @@ func (a *Agent) Status() client.Status {
 			"datagrams_dropped":  s.PlaneDropped,
 			"datagrams_no_route": s.NoRoute,
 			"send_errors":        s.SendErrors,
+			"websocket_full":     s.WebSocketFull,
 			"kubespan_refused":   s.BareRefused,
 			"kubespan_unknown":   s.BareUnknown,
 			"cookies_met":        s.CookiesMet,

@@ -196,6 +196,11 @@ func checkNodes(p facts) []Finding {
 				What: what, Evidence: "online, but not reachable from here, " + heard,
 				Do: "allow UDP between the two machines, or forward a port in a router and name it in mesh.advertise, or run an agent that both can reach and that relays (mesh.relay)",
 			})
+		case n.Path == "websocket":
+			all = append(all, Finding{
+				What: what, Evidence: "reached through a WebSocket (" + n.Endpoint + "), since UDP does not get through",
+				Do: "nothing; for less delay on a lossy line allow UDP between the two machines", Hint: true,
+			})
 		case strings.HasPrefix(n.Path, "via "):
 			all = append(all, Finding{
 				What: what, Evidence: "reached " + n.Path + ": another node passes on the messages between the two, and cannot read them",

@@ -112,7 +112,7 @@ func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool
 	}
 	first := b.reported == ""
 	b.reported = b.path
-	way := map[string]string{"direct": "directly", "kubespan": "through KubeSpan"}[b.path]
+	way := map[string]string{"direct": "directly", "kubespan": "through KubeSpan", "websocket": "through a WebSocket"}[b.path]
 	if way == "" {
 		way = "through " + strings.TrimPrefix(b.path, "via ")
 	}

@@ -29,6 +29,7 @@ const (
 type JoinConfig struct {
 	Config
 	SecretFrom string // file with the cluster secret; empty: the environment, or ask
+	Via        string // URL of the inviting member's WebSocket; empty: none
 	Leave      bool   // leave the present cluster without asking
 	Named      bool   // the user has chosen Name
 }
@@ -37,6 +38,7 @@ type JoinConfig struct {
 type joining struct {
 	*setup
 	secretFrom string // --secret-file
+	via        string // --via
 	leave      bool   // --leave
 	named      bool   // --name was given
 }
@@ -44,7 +46,7 @@ type joining struct {
 // Join adds this host to a cluster. to is an invitation token or the address of a member. If it is
 // empty, Join asks for a token.
 func Join(ctx context.Context, to string, config JoinConfig) error {
-	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, leave: config.Leave, named: config.Named}
+	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, via: config.Via, leave: config.Leave, named: config.Named}
 	if err := j.check("join"); err != nil {
 		return err
 	}
@@ -56,6 +58,12 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 		if to == "" {
 			return wrongUsage("join: no invitation; run \"serialspan invite\" on a machine of the cluster, and paste here what it prints")
 		}
+	}
+	if token, url, pasted := strings.Cut(to, " --via "); pasted { // the whole command, at the prompt
+		to, j.via = token, strings.Trim(url, " '\"")
+	}
+	if _, err := configs.JoinAddress(j.via); j.via != "" && (err != nil || !mesh.IsURL(j.via)) {
+		return wrongUsage("join: --via needs a URL wss://HOST[:PORT]/PATH; copy the whole command that \"serialspan invite\" printed")
 	}
 	secret, address, err := j.admission(ctx, to)
 	if err != nil {
@@ -92,6 +100,9 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 	case errors.Is(err, identity.ErrLater): // check this last: a secret can contain "ssi2" by chance
 		return secret, "", wrongUsage("%v", err)
 	}
+	if j.via != "" {
+		return secret, "", wrongUsage("join: --via goes with an invitation; with the cluster secret, run \"serialspan join URL\"")
+	}
 	if strings.ContainsAny(to, " \t") {
 		return secret, "", wrongUsage("join %q: this is neither an invitation nor HOST[:PORT] of a machine of the cluster", to)
 	}
@@ -123,7 +134,7 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 	defer socket.Close()
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	secret, from, err := mesh.AskSecret(ctx, socket, i, j.Name)
+	secret, address, err := j.ask(ctx, socket, i)
 	if errors.Is(err, mesh.ErrNoAnswer) {
 		var addrs []netip.Addr
 		var names []string
@@ -131,7 +142,7 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 			addrs, names = append(addrs, a.Addr()), append(names, a.String())
 		}
 		j.sayElsewhere(addrs)
-		return fail(client.Errorf(client.Away, "", "join: no answer from %s. If the invitation is older than 15 minutes, or the agent there was restarted since, make a new one. Otherwise open that UDP port in the firewall there",
+		return fail(client.Errorf(client.Away, "", "join: no answer from %s. If the invitation is older than 15 minutes, or the agent there was restarted since, make a new one. Otherwise open that UDP port in the firewall there, or set mesh.websocket there if only HTTPS gets out of here",
 			strings.Join(names, " or ")))
 	}
 	if _, statErr := os.Lstat(j.configFile()); errors.Is(err, mesh.ErrInvitationUsed) && statErr == nil {
@@ -141,7 +152,20 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 	if err != nil {
 		return fail(err)
 	}
-	return secret, from.String(), nil
+	return secret, address, nil
+}
+
+// ask shows the invitation by UDP, and with --via through a WebSocket too.
+func (j *joining) ask(ctx context.Context, socket mesh.Socket, i identity.Invitation) (secret identity.Secret, address string, err error) {
+	if j.via == "" {
+		secret, from, err := mesh.AskSecret(ctx, socket, i, j.Name)
+		return secret, from.String(), err
+	}
+	secret, address, err = mesh.AskSecretVia(ctx, socket, i, j.via, j.Name)
+	if err != nil && address == "" {
+		err = client.Errorf(client.Away, "", "join: %s", naming.Printable(err.Error()))
+	}
+	return secret, address, err
 }
 
 // sayElsewhere tells on which machine to begin the cluster, if all addresses are in another

@@ -78,7 +78,7 @@ type counters func(name, help string, value uint64, labels ...string)
 
 func (c collector) nodes(gauge gauges) {
 	states := map[client.NodeState]int{client.NodeAlive: 0, client.NodeKnown: 0, client.NodeSilent: 0, client.NodeLeft: 0, client.NodeDead: 0, client.NodeRemoved: 0}
-	paths := map[string]int{"direct": 0, "kubespan": 0, "relay": 0, "none": 0}
+	paths := map[string]int{"direct": 0, "kubespan": 0, "websocket": 0, "relay": 0, "none": 0}
 	for _, n := range c.agent.Nodes() {
 		states[n.State]++
 		path, _, relayed := strings.Cut(cmp.Or(n.Path, "none"), " ")

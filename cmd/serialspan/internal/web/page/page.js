@@ -42,7 +42,7 @@ const kinds = {zwave: 'Z-Wave', zigbee: 'Zigbee', thread: 'Thread', rfxtrx: 'RFX
 // way writes how a machine is reached.
 function way(path, rtt, lost) {
 	if (!path) return 'not reachable from here';
-	const words = [{self: 'this machine', direct: 'direct', kubespan: 'KubeSpan'}[path] || path.replace(/^via /, 'through ')];
+	const words = [{self: 'this machine', direct: 'direct', kubespan: 'KubeSpan', websocket: 'WebSocket'}[path] || path.replace(/^via /, 'through ')];
 	if (rtt && path !== 'self') words.push(milliseconds(rtt));
 	const most = Math.max(lost?.to_percent || 0, lost?.from_percent || 0);
 	if (most) words.push(`${most} % lost`);

@@ -1,0 +1,60 @@
+package configs
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+)
+
+// Limits of a URL, in bytes: of one that a node record has room for, and of one to join through.
+const maxAnnouncedURL, maxJoinURL = 56, 255
+
+// WebSocket is the key websocket of the section "mesh".
+type WebSocket struct {
+	// Local TCP address, [IP]:PORT, for members whose network blocks UDP. It takes plain HTTP from
+	// a reverse proxy, and TLS with a certificate of its own. Empty: off.
+	Listen string `mapstructure:"listen"`
+	// The URL that leads to this address, `wss://HOST[:PORT]/PATH`, at most 56 bytes. All members
+	// learn it, and "serialspan invite" prints it. Empty: members need it in cluster.join.
+	URL string `mapstructure:"url"`
+}
+
+// checkURL checks the URL of a WebSocket. Its error does not quote the URL, which may have a password.
+func checkURL(s string, most int) error {
+	u, err := url.Parse(s)
+	switch {
+	case strings.HasPrefix(s, "https://"), strings.HasPrefix(s, "http://"):
+		return errors.New("the URL of a WebSocket begins with wss:// or ws://; write wss:// for https://")
+	case len(s) > most:
+		return fmt.Errorf("the URL has %d bytes, and at most %d fit; take a shorter host name or path", len(s), most)
+	case err != nil, !strings.HasPrefix(s, "wss://") && !strings.HasPrefix(s, "ws://"), u.Hostname() == "",
+		strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }), u.Port() != "" && !isTCPPort(u.Port()):
+		return errors.New("this is no URL of a WebSocket; write wss://HOST[:PORT]/PATH, in ASCII")
+	case u.User != nil || strings.Contains(s, "#"):
+		return errors.New("the URL of a WebSocket has no user, password or '#'; write wss://HOST[:PORT]/PATH")
+	}
+	return nil
+}
+
+func isTCPPort(s string) bool {
+	n, err := strconv.ParseUint(s, 10, 16)
+	return err == nil && n > 0
+}
+
+func (c *Config) checkWebSocket(p *places) {
+	w := c.Mesh.WebSocket
+	if host, port, err := net.SplitHostPort(w.Listen); w.Listen != "" && (err != nil || !isTCPPort(port) || host != "" && !isIP(host)) {
+		p.report("mesh.websocket.listen", "%q is no TCP address; write \":8443\" or \"IP:PORT\"", w.Listen)
+	}
+	if w.URL == "" {
+		return
+	}
+	if err := checkURL(w.URL, maxAnnouncedURL); err != nil {
+		p.report("mesh.websocket.url", "%v", err)
+	} else if w.Listen == "" {
+		p.report("mesh.websocket.url", "this node does not listen for WebSockets; set mesh.websocket.listen too, or write another member's URL into cluster.join")
+	}
+}
