@@ -21,6 +21,18 @@ agent:
   secretName: ""
   resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 128Mi}}
 
+# Lets machines whose network passes only HTTPS reach the agent of one node, and all members through it.
+websocket:
+  node: "" # the node's name; empty: off
+  host: "" # with path the URL, wss://HOST/PATH, of at most 56 bytes
+  path: /serialspan
+  port: 8443 # a free TCP port of that node
+  ingress:
+    enabled: true # false: only the Service serialspan-websocket, for a route of your own
+    className: ""
+    annotations: {}
+    secretName: "" # of the TLS certificate; empty: the controller's default, which is good enough
+
 # Gives devices to the pods of its node.
 plugin:
   kubelet: /var/lib/kubelet # MicroK8s: /var/snap/microk8s/common/var/lib/kubelet; k0s: /var/lib/k0s/kubelet

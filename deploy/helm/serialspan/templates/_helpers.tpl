@@ -3,6 +3,10 @@ image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppV
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
+{{- define "serialspan.url" -}}
+wss://{{ .Values.websocket.host }}{{ .Values.websocket.path }}
+{{- end }}
+
 {{- define "serialspan.secret" -}}
 {{ .Values.agent.secretName | default "serialspan" }}
 {{- end }}

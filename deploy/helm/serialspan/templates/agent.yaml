@@ -23,17 +23,20 @@ spec:
   selector: {serialspan.io/part: agent}
   ports: [{name: mesh, port: 51821, protocol: UDP}]
 ---
+{{- /* The agent of websocket.node has a DaemonSet of its own: a Service can select pods by label only. */}}
+{{- range $isHub := ternary (list false) (list false true) (empty .Values.websocket.node) }}
+{{- with $ }}
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {name: agent, namespace: {{ .Release.Namespace }}}
+metadata: {name: agent{{ if $isHub }}-websocket{{ end }}, namespace: {{ .Release.Namespace }}}
 spec:
-  selector: {matchLabels: {serialspan.io/part: agent}}
+  selector: {matchLabels: {serialspan.io/part: agent{{ if $isHub }}, serialspan.io/websocket: "true"{{ end }}}}
   # One node after another. Two agents can't run on a node at the same time: it has one UDP port and one identity.
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   minReadySeconds: 5
   template:
     metadata:
-      labels: {serialspan.io/part: agent}
+      labels: {serialspan.io/part: agent{{ if $isHub }}, serialspan.io/websocket: "true"{{ end }}}
       annotations:
         # Without the keys that the agent applies without a restart.
         serialspan.io/configuration: {{ omit $config "devices" "attachments" "log" | toJson | sha256sum | trunc 16 | quote }}
@@ -45,6 +48,12 @@ spec:
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 10
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
+      {{- with .Values.websocket.node }}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: {{ ternary "In" "NotIn" $isHub }}, values: [{{ quote . }}]}]}]
+      {{- end }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -60,6 +69,10 @@ spec:
         - {name: SERIALSPAN_NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: SERIALSPAN_SECRET, valueFrom: {secretKeyRef: {name: {{ include "serialspan.secret" . }}, key: secret}}}
         - {name: SERIALSPAN_CLUSTER_SECRET_FILE, value: /var/lib/serialspan/secret/cluster.secret}
+        {{- if $isHub }}
+        - {name: SERIALSPAN_MESH_WEBSOCKET_LISTEN, value: ":{{ .Values.websocket.port }}"}
+        - {name: SERIALSPAN_MESH_WEBSOCKET_URL, value: {{ include "serialspan.url" . | quote }}}
+        {{- end }}
         resources: {{- toYaml .Values.agent.resources | nindent 10 }}
         securityContext:
           runAsUser: 0
@@ -86,6 +99,8 @@ spec:
       - {name: metrics, secret: {secretName: {{ . }}}}
       {{- end }}
 ---
+{{- end }}
+{{- end }}
 {{- if .Values.metrics.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
