@@ -179,13 +179,13 @@ type NoAgentError struct {
 
 // Error names the socket and the next step.
 func (e *NoAgentError) Error() string {
-	service := e.Socket == systemSocket && installed()
-	if service && !configured() {
+	service, installed := FindService(e.Socket)
+	if installed && !configured() {
 		return fmt.Sprintf("no agent at %s: this machine is in no cluster yet; make one with \"serialspan init\", or join one with \"serialspan join\"", e.Socket)
 	}
 	text := fmt.Sprintf("no agent at %s: start it with %q", e.Socket, StartCommand(e.Socket))
-	if service {
-		text += "; if it ends again, \"journalctl -u serialspan\" says why"
+	if installed {
+		text += fmt.Sprintf("; if it ends again, %q says why", service.Log)
 	}
 	return text
 }

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 )
 
 // SocketVariable is the environment variable with the path of the control socket.
@@ -21,17 +20,6 @@ const (
 	systemSocket = "/run/serialspan/" + socketFile
 )
 
-// serviceFiles are the places of the systemd service.
-var serviceFiles = []string{"/etc/systemd/system/serialspan.service", "/usr/lib/systemd/system/serialspan.service"}
-
-// installed reports whether systemd starts the agent of this machine.
-func installed() bool {
-	return slices.ContainsFunc(serviceFiles, func(path string) bool {
-		_, err := os.Stat(path)
-		return err == nil
-	})
-}
-
 // configured reports whether the service has a configuration. Without one, systemd does not start the
 // service, and reports no error.
 func configured() bool {
@@ -41,8 +29,8 @@ func configured() bool {
 
 // StartCommand returns the command that starts the agent of a control socket.
 func StartCommand(socket string) string {
-	if socket == systemSocket && installed() {
-		return "systemctl start serialspan"
+	if service, ok := FindService(socket); ok {
+		return service.Start
 	}
 	return "serialspan agent"
 }
@@ -72,7 +60,8 @@ func FindSocket() string {
 	if _, err := os.Lstat(own); err == nil {
 		return own
 	}
-	if _, err := os.Lstat(systemSocket); err == nil || installed() {
+	_, installed := FindService(systemSocket)
+	if _, err := os.Lstat(systemSocket); err == nil || installed {
 		return systemSocket
 	}
 	return own

@@ -123,7 +123,11 @@ func (a *app) printImport(imported ser2net.Import, to string) error {
 	t.Write(p)
 	fmt.Fprintf(&p.Out, "\nadded to %s, with a comment for what has no equivalent\n", naming.Printable(to))
 	if imported.HasAttachments() {
-		fmt.Fprintln(&p.Out, "ser2net still uses the devices and the ports; stop it for good:\n  systemctl disable --now ser2net")
+		stop := "systemctl disable --now ser2net"
+		if service, _ := client.FindService(client.FindSocket()); service.Manager == "OpenRC" {
+			stop = "rc-service ser2net stop && rc-update del ser2net default"
+		}
+		fmt.Fprintln(&p.Out, "ser2net still uses the devices and the ports; stop it for good:\n  "+stop)
 	}
 	return p.Write(a.out, a.err)
 }

@@ -18,7 +18,7 @@ func (a *app) keepCommand() *cobra.Command {
 		Use:   "keep",
 		Short: "Keep PTYs open while the agent's container is replaced",
 		Long: "keep runs in a container of its own, beside the agent's. Applications then keep their PTYs open while the " +
-			"agent's container is restarted or upgraded. Without containers systemd does this, and keep is not needed. " +
+			"agent's container is restarted or upgraded. Under OpenRC the service serialspan-keeper runs it. With systemd keep is not needed. " +
 			"Both containers need the socket whose path is in $" + servicemanager.KeeperVariable + ".",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -12,6 +12,8 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
@@ -70,7 +72,11 @@ func report(ctx context.Context, c Config) []part {
 			return Answer{API: client.Version, Findings: diagnose(examine(ctx, c))}, nil
 		})},
 	}
-	log, err := exec.CommandContext(ctx, "journalctl", "--unit=serialspan", "--lines="+logLines, "--no-pager", "--output=short-iso-precise").CombinedOutput()
+	command := []string{"journalctl", "--unit=serialspan", "--lines=" + logLines, "--no-pager", "--output=short-iso-precise"}
+	if service, _ := client.FindService(agent.Socket()); service.Manager == "OpenRC" {
+		command = slices.Insert(strings.Fields(service.Log), 1, "-n", logLines)
+	}
+	log, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput()
 	if err != nil {
 		log = append(log, err.Error()+"\n"...)
 	}

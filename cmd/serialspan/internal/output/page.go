@@ -100,7 +100,7 @@ func wrapped(text string, width int) (lines []string) {
 }
 
 // unbreakable matches a command after a colon, up to "; " or ", ", and a word in single quotes.
-var unbreakable = regexp.MustCompile(`: (sudo|serialspan|systemctl|kubectl|chmod|rm|mv|cp)( ('[^']*'|\\'|[^ ',;]|[,;][^ '])+)+|(^| )('[^']*'|\\')+`)
+var unbreakable = regexp.MustCompile(`: (sudo|serialspan|systemctl|rc-service|kubectl|chmod|rm|mv|cp)( ('[^']*'|\\'|[^ ',;]|[,;][^ '])+)+|(^| )('[^']*'|\\')+`)
 
 // The colours of a state.
 const (

@@ -18,21 +18,17 @@ func RestartAgent(ctx context.Context, agent *client.Client) error {
 		return nil
 	case !errors.Is(err, client.Unsupported) && !errors.Is(err, client.Invalid): // 0.1.0 answers Invalid
 		return err
-	case isService(agent.Socket()):
-		return systemctl(ctx, "systemctl restart serialspan")
+	}
+	if service, ok := client.FindService(agent.Socket()); ok {
+		return startService(ctx, service, service.Restart)
 	}
 	return client.Errorf(client.Unsupported, "stop it and start it again", "restart the agent: it cannot do that itself")
 }
 
-func isService(socket string) bool {
-	return strings.HasPrefix(client.StartCommand(socket), "systemctl")
-}
-
-// systemctl runs a command that starts the service.
-func systemctl(ctx context.Context, command string) error {
-	words := strings.Fields(command)
-	if out, err := exec.CommandContext(ctx, words[0], words[1:]...).CombinedOutput(); err != nil {
-		return fmt.Errorf("start service: %w: %s; \"journalctl -u serialspan\" says more", err, strings.TrimSpace(string(out)))
+// startService runs one of the service's commands that start it.
+func startService(ctx context.Context, service client.Service, command string) error {
+	if out, err := exec.CommandContext(ctx, "sh", "-c", command).CombinedOutput(); err != nil {
+		return fmt.Errorf("start service: %w: %s; %q says more", err, strings.TrimSpace(string(out)), service.Log)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (s *setup) check(command string) (err error) {
 	if s.Dir, err = filepath.Abs(s.Dir); err != nil {
 		return fmt.Errorf("make configuration: %w", err)
 	}
-	if os.Geteuid() != 0 && s.Dir == configs.DefaultDir() && isService(client.FindSocket()) {
+	if _, installed := client.FindService(client.FindSocket()); installed && os.Geteuid() != 0 && s.Dir == configs.DefaultDir() {
 		return client.Errorf(client.Refused, "run \"sudo serialspan "+command+"\"", "%s: the agent of this machine is a service of root's", command)
 	}
 	return nil
@@ -110,13 +110,11 @@ func writeNew(path string, data []byte) error {
 // and has something to show.
 const StartTimeout = 10 * time.Second
 
-// startService is the command that starts the service.
-const startService = "systemctl enable --now serialspan"
-
 // run asks the user, starts the service, and shows the status as soon as seen
 // returns true. If there is no service, it says how to start the agent.
 func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (err error) {
-	if s.Dir != configs.DefaultDir() || !isService(client.DefaultSocket()) {
+	service, installed := client.FindService(client.DefaultSocket())
+	if s.Dir != configs.DefaultDir() || !installed {
 		fmt.Fprintf(s.Out, "\nstart the agent, and let it run in this terminal; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
 		return nil
 	}
@@ -128,10 +126,10 @@ func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (e
 		}
 	}
 	if !s.Start {
-		fmt.Fprintf(s.Out, "\n%s:\n\n  %s\n", what, startService)
+		fmt.Fprintf(s.Out, "\n%s:\n\n  %s\n", what, naming.Printable(service.Enable))
 		return nil
 	}
-	if err := systemctl(ctx, startService); err != nil {
+	if err := startService(ctx, service, service.Enable); err != nil {
 		return err
 	}
 	return s.show(ctx, client.New(client.Config{Socket: client.DefaultSocket()}), seen)
@@ -150,10 +148,10 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 		return err == nil && seen(now)
 	})
 	if err != nil && status.API == "" {
-		if !isService(agent.Socket()) {
-			return fmt.Errorf("%w; its log says why", err)
+		if service, ok := client.FindService(agent.Socket()); ok {
+			return fmt.Errorf("%w; %q says why", err, service.Log)
 		}
-		return fmt.Errorf("%w; \"journalctl -u serialspan\" says why", err)
+		return fmt.Errorf("%w; its log says why", err)
 	}
 	p := output.NewPage(s.Out)
 	fmt.Fprintln(&p.Out)
