@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -11,7 +12,8 @@ import (
 // release is set by the linker: -X main.release=1.2.3.
 var release string
 
-// version returns the release, or else the commit from which the program was built.
+// version returns the release, or else the commit from which the program was built. "go install" of
+// a version has no checkout, and records the module's version.
 func version() string {
 	if release != "" {
 		return release
@@ -21,6 +23,9 @@ func version() string {
 			if setting.Key == "vcs.revision" && len(setting.Value) >= 12 {
 				return "dev-" + setting.Value[:12]
 			}
+		}
+		if module, ok := strings.CutPrefix(info.Main.Version, "v"); ok {
+			return module
 		}
 	}
 	return "dev"
