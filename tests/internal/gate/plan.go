@@ -77,11 +77,7 @@ func (g *gate) rest(ctx context.Context) {
 	if !ok {
 		return
 	}
-	// The tests of mesh take a processor for minutes. They run in virtual time, so they can take what
-	// others leave over. On a fresh machine they wait until Kubernetes is built.
-	simulation := g.raced([]string{"./mesh"})
-	simulation.nice = lowest
-	long := []job{goTest("", []string{"./tests/internal/kube"}, "-count=1"), simulation}
+	long := []job{goTest("", []string{"./tests/internal/kube"}, "-count=1")}
 	working := []job{crossBuild("arm64"), crossBuild("arm")}
 	var waiting, alone []job
 	for _, t := range tests {
@@ -106,7 +102,11 @@ func (g *gate) rest(ctx context.Context) {
 	others := slices.DeleteFunc(slices.Clone(g.units), func(name string) bool { return name == "./mesh" })
 	working = append(working, g.raced(others), g.narrow(ctx), kubeTests())
 	g.phase(ctx, "side by side", queue{jobs: long}, queue{jobs: working}, queue{jobs: waiting, atOnce: waitingAtOnce})
-	g.phase(ctx, "alone, since they bound a time", queue{jobs: alone})
+	// The tests of mesh take one processor for minutes. They run in virtual time, so they can take
+	// only what the tests that bound a time leave idle.
+	simulation := g.raced([]string{"./mesh"})
+	simulation.nice = lowest
+	g.phase(ctx, "one by one, since they bound a time", queue{jobs: alone}, queue{jobs: []job{simulation}})
 }
 
 // soak runs rounds of tests with fresh seeds and in a fresh order. It stops those that still run after length.
