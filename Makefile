@@ -6,6 +6,7 @@ VERSION := $(shell git describe --tags --always --dirty --abbrev=7 2>/dev/null |
 BUILT   := $(shell git log -1 --format=%cI 2>/dev/null)
 FUZZ    ?= 30s
 SOAK    ?= 30m
+RELEASE  = $(GO) -C deploy/release run . -repository '$(GITHUB_REPOSITORY)' -registry '$(REGISTRY)' -tag '$(TAG)'
 
 # One set of flags for the program, the tests and the linters: Go compiles each package once.
 export CGO_ENABLED := 0
@@ -17,7 +18,7 @@ ifneq ($(OLD),)
 $(error $(OLD)is too old, SerialSpan wants 1.26; install it from https://go.dev/doc/install or Debian's backports)
 endif
 
-.PHONY: help build demo release test test-all soak lint fuzz cover bench bench-compare clean
+.PHONY: help build demo release push publish gate test test-all soak lint fuzz cover bench bench-compare clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -30,7 +31,17 @@ demo: build ## three agents with a simulated stick on this machine, until Ctrl-C
 
 release: ## make packages, images and tarballs of CHANGELOG.md's newest release in dist/
 	@rm -rf dist
-	@$(GO) -C deploy/release run .
+	@$(RELEASE)
+
+push: ## put the images and the chart of dist/ into REGISTRY=HOST[:PORT][/OWNER]
+	@$(if $(REGISTRY)$(GITHUB_REPOSITORY),,$(error name the registry: make push REGISTRY=192.168.1.10:5000))
+	@$(RELEASE) -push
+
+publish: push ## push, and make the GitHub release TAG=v1.2.3 of dist/
+	@gh release create '$(TAG)' --verify-tag --title 'SerialSpan $(TAG:v%=%)' --notes-file dist/RELEASE_NOTES.md dist/*
+
+gate: ## what CI runs: lint, test and test-all, and no test may skip
+	@./.ci/run
 
 test: ## the quick tests, which need Go alone
 	@$(GO) run ./tests/internal/gate quick

@@ -22,7 +22,8 @@ import (
 // otherPrograms are those that a page may show besides serialspan and make. The shell parses their
 // command lines, and no test runs them as they stand.
 var otherPrograms = []string{
-	"adduser", "apt", "cp", "crane", "docker", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir", "skopeo", "systemctl", "talosctl", "tar",
+	"addgroup", "adduser", "apk", "apt", "cp", "dnf", "docker", "firewall-cmd", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir",
+	"systemctl", "talosctl", "tar", "usermod",
 }
 
 // notRun has the commands that the program only has to accept, each with the reason.

@@ -3,7 +3,6 @@ package tests
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -24,13 +23,9 @@ type installedMachine struct {
 // install installs or upgrades the package and returns how long that took.
 func (m installedMachine) install(dist string) time.Duration {
 	m.t.Helper()
-	found, err := filepath.Glob(filepath.Join(dist, "*.deb"))
-	if err != nil || len(found) != 1 {
-		m.t.Fatalf("packages are %v, %v", found, err)
-	}
-	m.Copy(found[0], "/root/serialspan.deb")
+	file := m.copyPackage(dist, "deb")
 	began := time.Now()
-	m.MustRun("apt-get", "install", "-qq", "/root/serialspan.deb")
+	m.MustRun("apt-get", "install", "-qq", file)
 	return time.Since(began)
 }
 

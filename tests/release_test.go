@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -25,9 +26,24 @@ func releaseHere(tb testing.TB, version string) string {
 	})
 }
 
+// releaseProgram returns the path of the release tool.
+func releaseProgram(tb testing.TB) string {
+	return lab.Built(tb, "release-tool", func(path string) *exec.Cmd { return lab.Go(tb, "-C", "deploy/release", "build", "-o", path, ".") })
+}
+
+// newestVersion returns the newest release in the changelog.
+func newestVersion(tb testing.TB) string {
+	tb.Helper()
+	text, err := os.ReadFile("../CHANGELOG.md")
+	if err != nil {
+		tb.Fatal(err)
+	}
+	return regexp.MustCompile(`(?m)^## \[(\d\S*)\]`).FindStringSubmatch(string(text))[1]
+}
+
 // releaseCommand runs the release tool on the repository at root, for this machine's architecture.
 func releaseCommand(tb testing.TB, root, out, version string) *exec.Cmd {
-	return lab.Go(tb, "-C", "deploy/release", "run", ".", "-root", root, "-out", out, "-version", version, "-only", debianArch())
+	return exec.Command(releaseProgram(tb), "-root", root, "-out", out, "-version", version, "-only", debianArch())
 }
 
 // TestRelease makes the release again from a copy of the source, and gets the same bytes.
@@ -52,7 +68,7 @@ func TestRelease(t *testing.T) {
 	if notes := read(first, "RELEASE_NOTES.md"); strings.Contains(notes, "](docs/") {
 		t.Errorf("the notes have links that lead nowhere outside of the repository:\n%s", notes)
 	}
-	for _, name := range []string{"_" + debianArch() + ".deb", "_linux_" + debianArch() + ".tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {
+	for _, name := range []string{"_" + debianArch() + ".deb", "_" + debianArch() + ".apk", "_" + debianArch() + ".rpm", "_linux_" + debianArch() + ".tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {
 		if !strings.Contains(sums, name+"\n") {
 			t.Errorf("no %s in\n%s", name, sums)
 		}

@@ -9,14 +9,15 @@ import (
 
 // check tests the full release in out. Each kind of file must be there for each architecture,
 // and making the release again must give the same bytes. The gate tests one architecture only.
-func check(root, out, version string) error {
+func check(o options) error {
+	out := o.out
 	sums, err := os.ReadFile(filepath.Join(out, "SHA256SUMS"))
 	if err != nil {
 		return err
 	}
-	wanted := []string{"_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"}
+	wanted := []string{"_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md", "_amd64.rpm", "_arm64.rpm"}
 	for _, arch := range []string{"amd64", "arm64", "armhf"} {
-		wanted = append(wanted, "_"+arch+".deb", "_linux_"+arch+".tar.gz")
+		wanted = append(wanted, "_"+arch+".deb", "_"+arch+".apk", "_linux_"+arch+".tar.gz")
 	}
 	for _, name := range wanted {
 		if !strings.Contains(string(sums), name+"\n") {
@@ -29,11 +30,11 @@ func check(root, out, version string) error {
 	}
 	defer os.RemoveAll(dir)
 	fmt.Println("once more, to compare:")
-	second := filepath.Join(dir, "dist")
-	if err := run(root, second, version, ""); err != nil {
+	o.out = filepath.Join(dir, "dist")
+	if err := run(o, (*release).make); err != nil {
 		return err
 	}
-	again, err := os.ReadFile(filepath.Join(second, "SHA256SUMS"))
+	again, err := os.ReadFile(filepath.Join(o.out, "SHA256SUMS"))
 	if err != nil {
 		return err
 	}

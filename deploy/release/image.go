@@ -3,6 +3,7 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"compress/gzip"
 	"encoding/json"
 	"io"
 	"io/fs"
@@ -19,8 +20,14 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// imageName is the name of the image in its registry.
-const imageName = "ghcr.io/serialspan/serialspan"
+// upstreamImage is the image that the files in deploy/ name.
+const upstreamImage = "ghcr.io/serialspan/serialspan"
+
+// nameAnnotation holds the name and tag of an image in an OCI layout.
+const nameAnnotation = "io.containerd.image.name"
+
+// imageName returns the name of the image in this release's registry.
+func (r *release) imageName() string { return r.registry + "/serialspan" }
 
 // imageUser is the default user of the image. It has no name.
 const imageUser = 65532
@@ -47,7 +54,7 @@ func (r *release) image(programs []program) error {
 		if err != nil {
 			return err
 		}
-		entry := loaded{Config: blob(config), RepoTags: []string{imageName + ":" + r.version + "-" + p.debian}}
+		entry := loaded{Config: blob(config), RepoTags: []string{r.imageName() + ":" + r.version + "-" + p.debian}}
 		layers, err := image.Layers()
 		if err != nil {
 			return err
@@ -67,7 +74,7 @@ func (r *release) image(programs []program) error {
 		return err
 	}
 	named := layout.WithAnnotations(map[string]string{
-		"io.containerd.image.name":          imageName + ":" + r.version,
+		nameAnnotation:                      r.imageName() + ":" + r.version,
 		"org.opencontainers.image.ref.name": r.version,
 	})
 	if err := path.AppendIndex(index, named); err != nil {
@@ -126,7 +133,7 @@ func (r *release) imageFor(p program) (v1.Image, error) {
 	}
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(files.Bytes())), nil
-	}, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(9))
+	}, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(gzip.DefaultCompression), tarball.WithCompressedCaching)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +161,7 @@ func (r *release) imageFor(p program) (v1.Image, error) {
 		Labels: map[string]string{
 			"org.opencontainers.image.title":    "SerialSpan",
 			"org.opencontainers.image.version":  r.version,
-			"org.opencontainers.image.source":   "https://github.com/serialspan/serialspan",
+			"org.opencontainers.image.source":   r.homepage(),
 			"org.opencontainers.image.licenses": "Apache-2.0",
 		},
 	}

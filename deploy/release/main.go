@@ -1,11 +1,14 @@
-// Command release builds the files of a release: Debian packages, a container image, a Helm chart, tarballs,
+// Command release builds the files of a release: packages, a container image, a Helm chart, tarballs,
 // release notes, a list of all modules, and checksums. It takes version and date from the newest release in
-// CHANGELOG.md. The same source and the same version of Go always produce the same bytes.
+// CHANGELOG.md. The same source and the same version of Go always produce the same bytes. With -push it
+// uploads the images and the chart of a finished release.
 //
 // It is a module of its own, so that the program doesn't depend on its libraries.
 package main
 
 import (
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"flag"
 	"fmt"
@@ -27,25 +30,42 @@ var targets = []target{
 	{arch: "arm", arm: "6", debian: "armhf"}, // also a Raspberry Pi Zero
 }
 
+// options are the flags.
+type options struct {
+	root       string // of the repository
+	out        string // folder for the finished files
+	version    string
+	only       string // architecture; empty: all
+	repository string // OWNER/NAME on GitHub
+	registry   string // HOST[:PORT][/OWNER]
+	tag        string // of git; empty: none
+}
+
 // release is one version being made.
 type release struct {
-	root    string // of the repository
-	out     string // folder for the finished files
-	work    string // temporary folder
-	version string
-	date    time.Time // of every file
-	notes   string
+	options
+	plain bool      // the registry speaks plain HTTP
+	work  string    // temporary folder
+	date  time.Time // of every file
+	notes string
 }
 
 func main() {
-	root := flag.String("root", "../..", "`folder` of the repository")
-	out := flag.String("out", "../../dist", "`folder` for the files; it must not exist yet")
-	version := flag.String("version", "", "`version` of the release (default: the newest in CHANGELOG.md)")
-	only := flag.String("only", "", "build only for this `architecture`, with Debian's name")
+	var o options
+	flag.StringVar(&o.root, "root", "../..", "`folder` of the repository")
+	flag.StringVar(&o.out, "out", "../../dist", "`folder` for the files; it must not exist yet")
+	flag.StringVar(&o.version, "version", "", "`version` of the release (default: the newest in CHANGELOG.md)")
+	flag.StringVar(&o.only, "only", "", "build only for this `architecture`, with Debian's name")
+	flag.StringVar(&o.repository, "repository", "", "`OWNER/NAME` on GitHub (default: serialspan/serialspan)")
+	flag.StringVar(&o.registry, "registry", "", "`HOST[:PORT][/OWNER]` for images and chart (default: ghcr.io and the repository's owner)")
+	flag.StringVar(&o.tag, "tag", "", "fail unless this git `tag` names the version")
+	push := flag.Bool("push", false, "upload the images and the chart of the release in -out")
 	flag.Parse()
-	err := run(*root, *out, *version, *only)
-	if err == nil && *only == "" {
-		err = check(*root, *out, *version)
+	var err error
+	if *push {
+		err = run(o, func(r *release) error { return r.push(context.Background()) })
+	} else if err = run(o, (*release).make); err == nil && o.only == "" {
+		err = check(o)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
@@ -53,25 +73,41 @@ func main() {
 	}
 }
 
-func run(root, out, version, only string) error {
-	r := release{}
+// run completes the options, and does a job on the release that they describe.
+func run(o options, job func(*release) error) error {
+	r := release{options: o}
+	r.repository = cmp.Or(o.repository, "serialspan/serialspan")
+	owner, _, _ := strings.Cut(strings.ToLower(r.repository), "/")
+	r.registry, r.plain = strings.CutPrefix(strings.TrimPrefix(cmp.Or(o.registry, "ghcr.io/"+owner), "https://"), "http://")
+	r.registry = strings.TrimSuffix(r.registry, "/")
 	var err error
-	if r.root, err = filepath.Abs(root); err != nil {
+	if r.root, err = filepath.Abs(o.root); err != nil {
 		return err
 	}
-	if r.out, err = filepath.Abs(out); err != nil {
+	if r.out, err = filepath.Abs(o.out); err != nil {
 		return err
 	}
 	if err := r.readNotes(); err != nil {
 		return err
 	}
-	if version != "" {
-		r.version = version
+	r.version = cmp.Or(o.version, r.version)
+	if o.tag != "" && o.tag != "v"+r.version {
+		return fmt.Errorf("tag %s: the newest release in CHANGELOG.md is %s; change that file, or tag v%[2]s", o.tag, r.version)
+	}
+	if _, err := r.imageTag("serialspan"); err != nil {
+		return err
 	}
 	if r.work, err = os.MkdirTemp("", "serialspan-release-"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.work)
+	return job(&r)
+}
+
+func (r *release) homepage() string { return "https://github.com/" + r.repository }
+
+// make writes all files of the release.
+func (r *release) make() error {
 	if err := os.Mkdir(r.out, 0o755); err != nil {
 		return err
 	}
@@ -83,7 +119,7 @@ func run(root, out, version, only string) error {
 	}
 	var programs []program
 	for _, t := range targets {
-		if only != "" && t.debian != only {
+		if r.only != "" && t.debian != r.only {
 			continue
 		}
 		p, err := r.build(t)
@@ -91,8 +127,8 @@ func run(root, out, version, only string) error {
 			return err
 		}
 		programs = append(programs, p)
-		if err := r.debian(p); err != nil {
-			return fmt.Errorf("make package for %s: %w", t.debian, err)
+		if err := r.packages(p); err != nil {
+			return fmt.Errorf("make packages for %s: %w", t.debian, err)
 		}
 		if err := r.tarball(p); err != nil {
 			return fmt.Errorf("make tarball for %s: %w", t.debian, err)

@@ -23,11 +23,11 @@ func (r *release) readNotes() error {
 	if err != nil {
 		return err
 	}
-	r.version, r.date, r.notes, err = newest(string(text))
+	r.version, r.date, r.notes, err = newest(string(text), r.homepage())
 	return err
 }
 
-func newest(changelog string) (version string, date time.Time, notes string, err error) {
+func newest(changelog, homepage string) (version string, date time.Time, notes string, err error) {
 	at := heading.FindStringSubmatchIndex(changelog)
 	if at == nil {
 		return "", date, "", errors.New(`CHANGELOG.md has no release: write a heading such as "## [1.2.3] - 2026-12-17"`)
@@ -38,6 +38,6 @@ func newest(changelog string) (version string, date time.Time, notes string, err
 	}
 	notes, _, _ = strings.Cut(changelog[at[1]:], "\n## [")
 	// Elsewhere the links have to say where the repository is.
-	notes = link.ReplaceAllString(notes, "](https://github.com/serialspan/serialspan/blob/v"+version+"/$1)")
+	notes = link.ReplaceAllString(notes, "]("+homepage+"/blob/v"+version+"/$1)")
 	return version, date, "# SerialSpan " + version + "\n\n" + strings.TrimSpace(notes) + "\n", nil
 }

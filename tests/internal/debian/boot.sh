@@ -1,10 +1,10 @@
 #!/bin/sh
-# Becomes systemd, process 1 of a Debian: $1 is its root, which stays as it is; $2 a
-# folder for what it writes. Each further argument, FILE=PATH, shows the file or folder at
+# Becomes process 1 of a Debian: $1 is its root, which stays as it is; $2 a folder for what
+# it writes; $3 systemd or openrc. Each further argument, FILE=PATH, shows the file or folder at
 # that path. Runs in namespaces of its own.
 set -eu
-lower=$1 here=$2
-shift 2
+lower=$1 here=$2 manager=$3
+shift 3
 mkdir -p "$here/upper" "$here/work" "$here/root" "$here/docker"
 mount --make-rprivate /
 mount -t overlay -o "lowerdir=$lower,upperdir=$here/upper,workdir=$here/work" overlay "$here/root"
@@ -33,6 +33,27 @@ for shown in "$@"; do
 done
 mkdir -p var/lib/docker
 mount --bind "$here/docker" var/lib/docker # Docker's own layers need another file system below
+init='/lib/systemd/systemd --log-target=console'
+if [ "$manager" = openrc ]; then
+	init='/usr/bin/busybox init'
+	if [ ! -e etc/inittab ]; then # the first boot
+		cp -a opt/openrc/. .
+		rm -rf usr/bin/systemctl usr/bin/journalctl usr/bin/systemd* etc/init.d/* etc/runlevels
+		mkdir -p etc/insserv.conf.d etc/runlevels/sysinit etc/runlevels/boot etc/runlevels/default
+		ln -sf busybox usr/bin/sh
+		# Debian's BusyBox lacks the addgroup of Alpine's.
+		rm -f usr/sbin/addgroup
+		printf '#!/bin/sh\n[ "$1" = -S ] && exec groupadd --system "$2"\n' >usr/sbin/addgroup
+		chmod +x usr/sbin/addgroup
+		: >etc/insserv.conf
+		for service in localmount bootmisc; do # Alpine's; here they have nothing to do
+			printf '#!/sbin/openrc-run\nstart() { :; }\n' >etc/init.d/$service
+			chmod +x etc/init.d/$service
+		done
+		printf '%s\n' '::sysinit:/sbin/openrc sysinit' '::sysinit:/sbin/openrc boot' '::wait:/sbin/openrc default' '::wait:touch /run/booted' >etc/inittab
+		echo 'rc_sys=lxc' >etc/rc.conf # leave the kernel alone
+	fi
+fi
 mkdir -p old
 pivot_root . old
-exec env -i container=tests PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -c 'umount -l /old && exec /lib/systemd/systemd --log-target=console'
+exec env -i container=tests PATH=/usr/sbin:/usr/bin:/sbin:/bin sh -c "umount -l /old && exec $init"

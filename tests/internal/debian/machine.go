@@ -54,6 +54,7 @@ type Machine struct {
 
 	tb      testing.TB
 	host    *lab.Host
+	manager string   // systemd or openrc
 	boot    []string // the arguments of unshare
 	group   *os.File
 	one     *exec.Cmd // process 1
@@ -65,13 +66,25 @@ type Machine struct {
 // example. It ends with the test.
 func Start(tb testing.TB, host *lab.Host, shown map[string]string) *Machine {
 	tb.Helper()
+	return start(tb, host, "systemd", shown)
+}
+
+// StartOpenRC starts a Debian that is as much like Alpine as it can be: BusyBox is its process 1 and
+// its shell, and OpenRC starts its services. It has no program of systemd.
+func StartOpenRC(tb testing.TB, host *lab.Host) *Machine {
+	tb.Helper()
+	return start(tb, host, "openrc", nil)
+}
+
+func start(tb testing.TB, host *lab.Host, manager string, shown map[string]string) *Machine {
+	tb.Helper()
 	lab.NeedTools(tb, "apt-get", "dpkg-deb", "unshare", "nsenter")
 	lower, err := root()
 	if err != nil {
 		lab.Skip(tb, fmt.Sprintf("needs Debian's packages: %v", err))
 	}
-	m := &Machine{tb: tb, host: host, group: newGroup(tb)}
-	m.boot = []string{"--cgroup", "--mount", "--uts", "--ipc", "/bin/sh", "-c", bootScript, "boot", lower, tb.TempDir()}
+	m := &Machine{tb: tb, host: host, manager: manager, group: newGroup(tb)}
+	m.boot = []string{"--cgroup", "--mount", "--uts", "--ipc", "/bin/sh", "-c", bootScript, "boot", lower, tb.TempDir(), manager}
 	for path, file := range shown {
 		m.boot = append(m.boot, file+"="+path)
 	}
@@ -95,8 +108,8 @@ func (m *Machine) PowerOff() {
 	_ = m.one.Wait()
 }
 
-// PowerOn starts the machine again after PowerOff, and returns when systemd has
-// started all.
+// PowerOn starts the machine again after PowerOff, and returns when it has
+// started all its services.
 func (m *Machine) PowerOn() {
 	m.tb.Helper()
 	m.one = exec.Command("unshare", m.boot...)
@@ -106,7 +119,11 @@ func (m *Machine) PowerOn() {
 		m.tb.Fatalf("start a Debian: %v", err)
 	}
 	m.PID = m.one.Process.Pid
-	lab.WaitFor(m.tb, "systemd on "+m.host.Name, 60*time.Second, func() error {
+	lab.WaitFor(m.tb, m.manager+" on "+m.host.Name, 60*time.Second, func() error {
+		if m.manager == "openrc" {
+			_, err := os.Stat(m.Path("/run/booted"))
+			return err
+		}
 		out, err := m.Run("systemctl", "is-system-running")
 		if strings.TrimSpace(out) != "running" {
 			return cmp.Or(err, fmt.Errorf("it is %s", out))

@@ -1,0 +1,29 @@
+# Runs a make target as root on Debian, where tests can make namespaces, mounts and virtual machines.
+name: make
+on:
+  workflow_call:
+    inputs:
+      target: {type: string, required: true}
+permissions: {contents: read}
+jobs:
+  make:
+    name: make ${{ inputs.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+      volumes: ["/tmp/tests:/tmp"] # overlayfs can't keep a layer in the container's own overlayfs
+    env: # the runner's user owns the checkout
+      GIT_CONFIG_COUNT: 1
+      GIT_CONFIG_KEY_0: safe.directory
+      GIT_CONFIG_VALUE_0: "*"
+    steps:
+      - uses: actions/checkout@v5
+        with: {fetch-depth: 0, persist-credentials: false} # tests build earlier releases
+      - uses: mamba-org/setup-micromamba@v2
+        with: {init-shell: none}
+      - run: make ${{ inputs.target }}
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with: {name: "${{ inputs.target }}", path: "**/testdata/fuzz/**", if-no-files-found: ignore}

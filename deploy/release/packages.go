@@ -1,0 +1,122 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/goreleaser/nfpm/v2"
+	"github.com/goreleaser/nfpm/v2/apk"
+	"github.com/goreleaser/nfpm/v2/deb"
+	"github.com/goreleaser/nfpm/v2/files"
+	"github.com/goreleaser/nfpm/v2/rpm"
+)
+
+// file is a file of a package or tarball.
+type file struct {
+	from, to string
+	mode     os.FileMode
+}
+
+// files returns the files of a package for systemd, without the program.
+func (r *release) files() ([]file, error) {
+	repository := func(name string) string { return filepath.Join(r.root, name) }
+	all := []file{
+		{repository("deploy/systemd/serialspan.service"), "/usr/lib/systemd/system/serialspan.service", 0o644},
+		{repository("deploy/systemd/sysusers.conf"), "/usr/lib/sysusers.d/serialspan.conf", 0o644},
+		{filepath.Join(r.work, "completion.bash"), "/usr/share/bash-completion/completions/serialspan", 0o644},
+		{filepath.Join(r.work, "completion.zsh"), "/usr/share/zsh/vendor-completions/_serialspan", 0o644},
+		{filepath.Join(r.work, "completion.fish"), "/usr/share/fish/vendor_completions.d/serialspan.fish", 0o644},
+		{repository("LICENSE"), "/usr/share/doc/serialspan/copyright", 0o644},
+		{r.licensesFile(), "/usr/share/doc/serialspan/licenses.txt", 0o644},
+		{repository("configs/REFERENCE.md"), "/usr/share/doc/serialspan/REFERENCE.md", 0o644},
+	}
+	for _, folder := range []file{
+		{from: filepath.Join(r.work, "man"), to: "/usr/share/man/man1"},
+		{from: repository("configs/examples"), to: "/usr/share/doc/serialspan/examples"},
+	} {
+		found, err := os.ReadDir(folder.from)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range found {
+			all = append(all, file{filepath.Join(folder.from, f.Name()), filepath.Join(folder.to, f.Name()), 0o644})
+		}
+	}
+	return all, nil
+}
+
+// packages makes the packages of Debian, Alpine and Fedora.
+func (r *release) packages(p program) error {
+	for format, packager := range map[string]nfpm.Packager{"deb": deb.Default, "apk": apk.Default, "rpm": rpm.DefaultRPM} {
+		if format == "rpm" && p.arm != "" {
+			continue // Fedora has no 32-bit ARM
+		}
+		info, err := r.description(p, format)
+		if err != nil {
+			return err
+		}
+		var made bytes.Buffer
+		if err := packager.Package(info, &made); err != nil {
+			return fmt.Errorf("%s: %w", format, err)
+		}
+		if err := os.WriteFile(r.path(p.debian+"."+format), made.Bytes(), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// description returns nfpm's description of the package in a format.
+func (r *release) description(p program, format string) (*nfpm.Info, error) {
+	all, err := r.files()
+	if err != nil {
+		return nil, err
+	}
+	deploy := func(name string) string { return filepath.Join(r.root, "deploy", name) }
+	info := &nfpm.Info{
+		Name: "serialspan", Version: r.version, Arch: p.arch + p.arm, Platform: "linux", MTime: r.date,
+		Section: "net", Priority: "optional",
+		Maintainer: "SerialSpan <serialspan@users.noreply.github.com>",
+		Homepage:   r.homepage(),
+		License:    "Apache-2.0",
+		Description: "serial devices of other machines, by name\n" +
+			"Each machine runs the same agent. It publishes the serial devices that are plugged\n" +
+			"in, such as Z-Wave and Zigbee sticks, and attaches those of other machines.",
+		DisableGlobbing: true,
+	}
+	// Versions of systemd before 246 don't keep the PTYs of applications open during a restart.
+	switch format {
+	case "deb":
+		info.Depends = []string{"systemd (>= 246)"}
+		info.Scripts = nfpm.Scripts{PostInstall: deploy("debian/postinst"), PreRemove: deploy("debian/prerm"), PostRemove: deploy("debian/postrm")}
+		info.Deb = nfpm.Deb{Arch: p.debian}
+	case "rpm":
+		info.Depends = []string{"systemd >= 246"}
+		info.Scripts = nfpm.Scripts{PostInstall: deploy("rpm/post"), PreRemove: deploy("rpm/preun"), PostRemove: deploy("rpm/postun")}
+		info.RPM.BuildHost = "serialspan" // the default is this host's name
+	case "apk":
+		info.Release = "0"
+		info.Description, _, _ = strings.Cut(info.Description, "\n") // apk takes one line
+		info.Scripts = nfpm.Scripts{PreInstall: deploy("alpine/pre-install"), PostInstall: deploy("alpine/post-install"), PreRemove: deploy("alpine/pre-deinstall")}
+		info.APK.Scripts.PostUpgrade = deploy("alpine/post-upgrade")
+		all = slices.DeleteFunc(all, func(f file) bool {
+			return strings.HasPrefix(f.to, "/usr/lib/systemd/") || strings.HasPrefix(f.to, "/usr/lib/sysusers.d/")
+		})
+		all = append(all,
+			file{deploy("alpine/serialspan.initd"), "/etc/init.d/serialspan", 0o755},
+			file{deploy("alpine/serialspan-keeper.initd"), "/etc/init.d/serialspan-keeper", 0o755},
+			file{deploy("alpine/logrotate"), "/etc/logrotate.d/serialspan", 0o644})
+	}
+	info.Contents = files.Contents{{Destination: "/etc/serialspan", Type: files.TypeDir}}
+	for _, f := range append(all, file{p.path, "/usr/bin/serialspan", 0o755}) {
+		if format != "deb" {
+			f.to = strings.Replace(f.to, "/zsh/vendor-completions/", "/zsh/site-functions/", 1)
+		}
+		info.Contents = append(info.Contents, &files.Content{Source: f.from, Destination: f.to, FileInfo: &files.ContentFileInfo{Mode: f.mode, MTime: r.date}})
+	}
+	return nfpm.WithDefaults(info), nil
+}

@@ -1,0 +1,168 @@
+package tests
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/debian"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// copyPackage copies the release's package of a format to the machine, and returns its path there.
+func (m installedMachine) copyPackage(dist, format string) string {
+	m.t.Helper()
+	found, err := filepath.Glob(filepath.Join(dist, "*."+format))
+	if err != nil || len(found) != 1 {
+		m.t.Fatalf("packages are %v, %v", found, err)
+	}
+	m.Copy(found[0], "/root/serialspan."+format)
+	return "/root/serialspan." + format
+}
+
+// joinOwner starts an agent with a stick on a host. The machine joins it as a user would, starts its
+// service, and attaches the stick. An application has it open, and traffic flows.
+func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
+	t := m.t
+	t.Helper()
+	s, secret := &restarted{t: t, device: lab.NewTTY(t), stop: make(chan struct{})}, lab.NewSecret(t)
+	s.edge = lab.StartAgent(t, host, "edge", secret, lab.Settings{"devices": lab.Device("stick", s.device.Path)})
+	m.Copy(secret, "/root/secret")
+	m.MustRun("chmod", "600", "/root/secret")
+	join := []string{"join", host.Addr.String(), "--name", "consumer", "--secret-file", "/root/secret"}
+	if out := m.MustRun("serialspan", join...); !strings.Contains(out, "\n  "+enable+"\n") {
+		t.Errorf("join does not offer %q:\n%s", enable, out)
+	}
+	m.MustRun("rm", "/etc/serialspan/serialspan.yaml")
+	if out := m.MustRun("serialspan", append(join, "--start")...); !strings.Contains(out, "consumer") {
+		t.Errorf("join --start shows no status:\n%s", out)
+	}
+	lab.WaitFor(t, "the device", 30*time.Second, func() error {
+		_, err := m.client().Resolve(t.Context(), "stick")
+		return err
+	})
+	m.MustRun("serialspan", "attach", "stick", "--pty", "/run/serialspan/stick")
+	s.link = m.Path("/run/serialspan/stick")
+	var err error
+	if s.node, err = os.Readlink(s.link); err != nil {
+		t.Fatal(err)
+	}
+	s.app = lab.OpenTTY(t, m.Path(s.node))
+	lab.WaitFor(t, "the application's session", 30*time.Second, func() error {
+		all, err := m.client().Attachments(t.Context())
+		if err != nil || all[0].State != client.AttachmentConnected {
+			return fmt.Errorf("attachments are %+v, %w", all, err)
+		}
+		return nil
+	})
+	s.traffic()
+	return s
+}
+
+// wantUpgraded ends the traffic. The agent that runs must be the new one, and nothing may be lost.
+func (m installedMachine) wantUpgraded(s *restarted) {
+	m.t.Helper()
+	s.finish()
+	for _, f := range []*numbers{s.there, s.back} {
+		if f.missing() != 0 || f.doubled != 0 || f.reordered != 0 || f.torn != 0 {
+			m.t.Errorf("%s: %s, want none", f.way, f)
+		}
+	}
+	if status, err := m.client().StatusAnswer(m.t.Context()); err != nil || status.Version != "99.0.0" || len(status.Problems) > 0 {
+		m.t.Errorf("after the upgrade the agent has version %q and problems %q, %v", status.Version, status.Problems, err)
+	}
+}
+
+// TestAlpinePackage does with the .apk what apk does: it unpacks the files and runs the scripts. The
+// machine has BusyBox as its init and shell, Debian's OpenRC, and no systemd.
+func TestAlpinePackage(t *testing.T) {
+	t.Parallel()
+	network := lab.NewNetwork(t, "edge", "consumer")
+	first, second := releaseHere(t, ""), releaseHere(t, "99.0.0")
+	m := installedMachine{debian.StartOpenRC(t, network.Host("consumer")), t}
+	unpack := func(dist string) {
+		m.MustRun("sh", "-ec", "rm -rf /root/apk; mkdir /root/apk; tar --ignore-zeros --warning=none -C /root/apk -xzf "+m.copyPackage(dist, "apk"))
+	}
+	const copyFiles = "cp -a --remove-destination /root/apk/etc /root/apk/usr /"
+	unpack(first)
+	if info := m.MustRun("cat", "/root/apk/.PKGINFO"); strings.Contains(info, "systemd") || strings.Count(info, "\n") != strings.Count(info, " = ") {
+		t.Errorf("want no systemd, and a key in each line of\n%s", info)
+	}
+	if out := m.MustRun("find", "/root/apk", "-path", "*systemd*", "-o", "-path", "*sysusers*"); out != "" {
+		t.Errorf("the package has\n%s", out)
+	}
+	m.MustRun("sh", "-ec", "/root/apk/.pre-install; "+copyFiles+"; /root/apk/.post-install")
+	for _, command := range [][]string{{"serialspan", "status"}, {"rc-service", "serialspan", "start"}} {
+		if out, err := m.Run(command[0], command[1:]...); err == nil || !strings.Contains(out, `make one with "serialspan init"`) {
+			t.Errorf("without a configuration %v says %s, %v", command, out, err)
+		}
+	}
+
+	s := m.joinOwner(network.Host("edge"), "rc-update add serialspan default && rc-service serialspan start")
+	m.MustRun("useradd", "--groups", "serialspan", "member")
+	m.MustRun("setpriv", "--reuid=member", "--regid=member", "--init-groups", "serialspan", "devices")
+	t.Logf("restart: %v without data", s.restart(func() { m.MustRun("rc-service", "serialspan", "restart") }))
+	s.restart(func() { m.MustRun("rc-service", "serialspan", "reload") })
+	unpack(second)
+	t.Logf("upgrade: %v without data", s.restart(func() { m.MustRun("sh", "-ec", copyFiles+"; /root/apk/.post-upgrade") }))
+	m.wantUpgraded(s)
+
+	_, _ = s.app.SetReadDeadline(time.Time{}), s.device.SetDeadline(time.Time{})
+	s.stop = make(chan struct{})
+	s.traffic()
+	t.Logf("crash: %v without data", s.restart(func() { m.MustRun("sh", "-c", "kill -KILL $(cat /run/openrc/options/serialspan/child_pid)") }))
+	s.finish()
+
+	m.MustRun("rc-service", "serialspan", "stop")
+	_ = s.app.SetReadDeadline(time.Now().Add(20 * time.Second))
+	if n, err := s.app.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
+		t.Errorf("after a stop the application reads %d bytes, %v, want to be hung up", n, err)
+	}
+	if out, err := m.Run("serialspan", "status"); err == nil || !strings.Contains(out, `"rc-service serialspan start"`) || !strings.Contains(out, `"tail /var/log/serialspan.log"`) {
+		t.Errorf("after a stop status says %s, %v", out, err)
+	}
+
+	m.PowerOff()
+	m.PowerOn()
+	m.MustRun("test", "-c", "/run/serialspan/stick")
+	m.MustRun("/root/apk/.pre-deinstall")
+	if out, err := m.Run("pgrep", "--full", "serialspan"); err == nil {
+		t.Errorf("after the removal these run: %s", out)
+	}
+	if out := m.MustRun("rc-update", "show"); strings.Contains(out, "serialspan") {
+		t.Errorf("after the removal the runlevels have\n%s", out)
+	}
+}
+
+// TestRPM installs, upgrades and removes the .rpm with rpm, under Debian's systemd. rpm does not
+// know Debian's packages, so it must ignore the dependency.
+func TestRPM(t *testing.T) {
+	t.Parallel()
+	network := lab.NewNetwork(t, "edge", "consumer")
+	first, second := releaseHere(t, ""), releaseHere(t, "99.0.0")
+	m := installedMachine{debian.Start(t, network.Host("consumer"), nil), t}
+	install := func(dist string) {
+		m.MustRun("rpm", "--upgrade", "--nodeps", m.copyPackage(dist, "rpm"))
+	}
+	install(first)
+	if out := m.MustRun("rpm", "--query", "--requires", "serialspan"); !strings.Contains(out, "systemd >= 246") {
+		t.Errorf("the package requires\n%s", out)
+	}
+	s := m.joinOwner(network.Host("edge"), "systemctl enable --now serialspan")
+	t.Logf("upgrade: %v without data", s.restart(func() { install(second) }))
+	m.wantUpgraded(s)
+	m.MustRun("rpm", "--verify", "--nodeps", "serialspan")
+
+	m.MustRun("rpm", "--erase", "serialspan")
+	if out, err := m.Run("pgrep", "serialspan"); err == nil {
+		t.Errorf("the agent runs without its package: %s", out)
+	}
+	m.MustRun("test", "-f", "/etc/serialspan/cluster.secret")
+	if out := m.MustRun("find", "/etc/systemd", "/usr", "-name", "*serialspan*", "!", "-type", "d"); out != "" {
+		t.Errorf("the removal leaves\n%s", out)
+	}
+}
