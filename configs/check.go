@@ -235,6 +235,7 @@ func (c *Config) checkRule(p *places, i int) {
 	}
 	checkRS485(p, key+".rs485", rule.RS485)
 	checkModbus(p, key, rule)
+	checkSilent(p, key, rule)
 }
 
 // checkName checks an optional word.

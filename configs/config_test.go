@@ -258,6 +258,12 @@ func TestRefused(t *testing.T) {
 			`3: attachments[1].busy: "stay" is not supported; write kick, refuse, wait or share`,
 			"4: attachments[2].busy: several programs may open one pty anyway; remove it",
 		}},
+		{"silent", "devices:\n  rules:\n  - {match: {path: /a}, when_silent: replug}\n  - {match: {path: /b}, kind: printer, expect: 5s, when_silent: replug}\n" +
+			"  - {match: {path: /c}, expect: 5ms}\n  - {match: {path: /d}, expect: 30s, when_silent: replug}\n", []string{
+			"3: devices.rules[0].when_silent: has no effect without expect; add that, such as expect: 30s, or remove this",
+			"4: devices.rules[1].when_silent: the agent never replugs a printer by itself; remove it",
+			"5: devices.rules[2].expect: 5ms is too short; write at least 1s",
+		}},
 		{"clients", "attachments:\n  - {device: a, tcp: '127.0.0.1:1', max_clients: 3}\n  - {device: a, tcp: '127.0.0.1:2', busy: share, max_clients: 0}\n" +
 			"  - {device: a, tcp: '127.0.0.1:3', from: []}\n  - {device: a, tcp: '127.0.0.1:4', from: [10.0.0.0/8, nas]}\n  - {device: a, unix: /a, from: 10.0.0.1}\n" +
 			"  - {device: a, pty: /b, gather: 1s}\n  - {device: a, pty: /c, read_only: true, line: 9600n81}\n" +

@@ -161,7 +161,7 @@ func TestEntities(t *testing.T) {
 		ha.send(11, nil)
 		var ids []string
 		var button []byte
-		for _, number := range []uint64{12, 18, 18, 16, 61} {
+		for _, number := range []uint64{12, 18, 18, 16, 12, 61} {
 			body := ha.receive(number)
 			ids = append(ids, string(body[2:2+body[1]]))
 			button = body[2+body[1]:][:5] // its key, field 2
@@ -171,12 +171,17 @@ func TestEntities(t *testing.T) {
 			t.Errorf("entities %q, want %q", ids, want)
 		}
 		ha.send(20, nil)
-		for _, number := range []uint64{21, 27, 27, 25} {
+		for _, number := range []uint64{21, 27, 27, 25, 21} {
 			ha.receive(number)
 		}
 		h.setState(homeassistant.DeviceState{Connected: true, Link: homeassistant.Relayed, RoundTrip: 1234 * time.Microsecond})
 		if have := string(ha.receive(27)); !strings.HasSuffix(have, "relayed") {
 			t.Errorf("link %q", have)
+		}
+		time.Sleep(time.Second)
+		h.setState(homeassistant.DeviceState{Connected: true, Link: homeassistant.Relayed, RoundTrip: 1234 * time.Microsecond, IsSilent: true})
+		if have := string(ha.receive(21)); !strings.HasSuffix(have, "\x10\x01") { // field 2 is true
+			t.Errorf("silent %q", have)
 		}
 		button[0] = 0x0d // field 1 has the same value
 		ha.send(62, button)

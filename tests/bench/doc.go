@@ -43,6 +43,10 @@
 // Devices has 64 PTYs of one node send at 115,200 bit/s, in pieces of 20 ms, to 4 consumers. It
 // compares every byte. The delay lasts from the write of a piece to the read of its last byte.
 //
+// Readers has ten TCP clients read a meter on another node through one port with busy: share, while an
+// eleventh reads nothing. The meter sends 1 MB at ten times 115,200 bit/s, and every byte is compared.
+// The consumer's RssAnon is sampled every 20 ms, in turns with rounds that lack the eleventh.
+//
 // Events measures, 30 times each, how long an application waits for an answer: from the end of a cut
 // of 1.5 to 3.5 s, while the direct path is cut, while the device's PTY is replaced, and after the
 // start of either agent.

@@ -85,7 +85,9 @@ func (w Want) WhyNoReplug() string {
 func (s *silence) portOpened() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.opened, s.writes = time.Now(), 0
+	if s.opened = time.Now(); s.opened.Sub(s.closed) > redialGrace {
+		s.writes = 0 // it was unplugged, and may answer now
+	}
 	s.heard = s.heard.Add(s.opened.Sub(s.closed))
 	wake(s.changed)
 }
@@ -139,9 +141,10 @@ func (d *Device) NoteReplug() {
 	s := &d.silence
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.replugging {
+	if s.writes = 0; !s.replugging {
 		s.disturbed = time.Now()
 	}
+	wake(s.changed)
 }
 
 // noteSteps calls disturb unless the steps leave all as it is. Many programs set DTR and RTS at each
@@ -182,6 +185,7 @@ func (s *silence) judge() (changed, replug bool, again time.Time) {
 	}
 	switch {
 	case s.opened.IsZero():
+		return false, false, again // a gateway that closes idle connections stays silent
 	case s.expect > 0 && hasCome(s.heard.Add(s.expect)):
 		why = fmt.Sprintf("it has sent nothing for more than %v", s.expect)
 	case s.writes == unansweredWrites && s.answers && hasCome(s.written.Add(answerTimeout)):

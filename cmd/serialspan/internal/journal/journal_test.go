@@ -64,6 +64,13 @@ func TestEvents(t *testing.T) {
 			h.view.Nodes[1].State = client.NodeDead
 			h.view.Devices[0].OwnerAlive, h.view.Devices[0].Device.State = false, registry.StateAway
 		}, []string{"lost: garage does not answer any more, so zwave cannot be used; check that it is on and that its network works"}},
+		{"a stick falls silent", func(h *house) { h.view.Devices[0].Device.Silent = "it has not answered several writes" },
+			[]string{"silent: zwave on garage is silent: it has not answered several writes; check its power and cable, or try: serialspan replug zwave"}},
+		{"a stick sends again", func(h *house) {
+			h.view.Devices[0].Device.Silent = "it has not answered several writes"
+			h.look(time.Second)
+			h.view.Devices[0].Device.Silent = ""
+		}, []string{"back: zwave on garage is not silent any more"}},
 		{"a node says goodbye", func(h *house) { h.view.Nodes[2].State = client.NodeLeft },
 			[]string{"stopped: the agent on attic was stopped; check that it is on and that its network works"}},
 		{"a node is removed", func(h *house) { h.view.Nodes[2].State, h.view.Nodes[2].RemovedBy = client.NodeRemoved, "server" },

@@ -128,7 +128,7 @@ func TestReady(t *testing.T) {
 // TestMetrics: what Prometheus reads, also where a name has bytes that are no text.
 func TestMetrics(t *testing.T) {
 	agent := &controltest.Agent{}
-	agent.AddDevice(client.Device{Device: registry.Device{Name: "zwave", State: client.DeviceInUse}, NodeID: controltest.ID(1)})
+	agent.AddDevice(client.Device{Device: registry.Device{Name: "zwave", State: client.DeviceInUse, Silent: "it hangs"}, NodeID: controltest.ID(1)})
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "elsewhere"}, NodeID: controltest.ID(2)})
 	for range 2 {
 		if _, err := agent.Attach(t.Context(), client.AttachmentSpec{Device: "x", PTY: client.File{Link: "/run/\xff\n\"x"}}); err != nil {
@@ -142,7 +142,8 @@ func TestMetrics(t *testing.T) {
 		t.Fatalf("%d, %v: %s", status, err, body)
 	}
 	for _, want := range []string{
-		`serialspan_device_up{device="zwave"} 1`, `serialspan_device_received_bytes_total{device="zwave"} 3456`, `serialspan_device_gaps_total{device="zwave"} 1`,
+		`serialspan_device_up{device="zwave"} 1`, `serialspan_device_silent{device="zwave"} 1`,
+		`serialspan_device_received_bytes_total{device="zwave"} 3456`, `serialspan_device_gaps_total{device="zwave"} 1`,
 		`serialspan_nodes{state="alive"} 2`, `serialspan_nodes{state="dead"} 0`, `serialspan_paths{path="direct"} 1`, `serialspan_junk_datagrams_total 7`,
 		`serialspan_info{node="server",version="1.2.3"} 1`, `serialspan_problems 0`, `serialspan_attachment_up{attachment="/run/\\xff\\n\"x",device="x"} 1`,
 	} {

@@ -64,7 +64,7 @@ const elapsed = name => parts[name] ? (performance.now() - parts[name].at) / 100
 const keyOf = device => `${device.name}@${device.node_id}`;
 const machineOf = device => value('nodes').find(n => n.id === device.node_id);
 const isThere = machine => machine?.state === 'alive';
-const isWrong = device => device.state === 'away' || device.state === 'fault' || !isThere(machineOf(device));
+const isWrong = device => device.state === 'away' || device.state === 'fault' || device.silent || !isThere(machineOf(device));
 
 function reportOf(device) {
 	return (value('reports')?.[device.node_id] || []).find(r => r.device === device.name);
@@ -75,6 +75,7 @@ function useOf(device, sessions = [], part) {
 	if (!isThere(machineOf(device))) return ['out of reach', ''];
 	if (device.state === 'away') return [device.detail?.split(',')[0] || 'unplugged', ''];
 	if (device.state === 'fault') return [device.detail || 'cannot be used', ''];
+	if (device.silent) return [`silent: ${device.silent}`, ''];
 	const users = sessions.filter(s => !s.read_only);
 	if (users.length) {
 		const longest = Math.max(...users.map(s => s.since_s)) + elapsed(part);

@@ -1,0 +1,190 @@
+package device_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// meter is a World with one device of that name, which notes when it is replugged.
+type meter struct {
+	*bridgetest.World
+	replugs []string // times since the start
+}
+
+func withMeter(t *testing.T, rule profile.Rule, known profile.Profile, test func(*meter)) {
+	synctest.Test(t, func(t *testing.T) {
+		m, began := &meter{}, time.Now()
+		rule.Match, rule.Name, rule.Profile = profile.Match{Path: bridgetest.Pinned.Path}, "meter", "meter"
+		known.Name = "meter"
+		config := publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}, Profiles: []profile.Profile{known}}}
+		config.Ports.Replug = func(string, string) (bool, error) {
+			m.Set(func() { m.replugs = append(m.replugs, time.Since(began).String()) })
+			return true, nil
+		}
+		m.World = bridgetest.NewWorld(t, config, bridgetest.Pinned)
+		defer m.Close()
+		test(m)
+	})
+}
+
+func (m *meter) open() *bridgetest.Peer { return m.DialOwner(session.Open{Device: "meter"}) }
+
+func (m *meter) sends(text string) {
+	_, _ = io.WriteString(m.Port(bridgetest.Pinned.Path).FromDevice, text)
+}
+
+// after checks registry and problems when the time has passed.
+func (m *meter) after(wait time.Duration, silent string) {
+	m.T.Helper()
+	time.Sleep(wait)
+	synctest.Wait()
+	have, problems := m.Device("meter").Silent, strings.Join(m.Publisher.Problems(), "\n")
+	if have != silent || strings.Contains(problems, "device meter: silent: "+silent) != (silent != "") {
+		m.T.Errorf("silent: %q, want %q; problems: %s", have, silent, problems)
+	}
+}
+
+func (m *meter) wasReplugged(want ...string) {
+	m.T.Helper()
+	synctest.Wait()
+	m.Set(func() {
+		if !slices.Equal(m.replugs, want) {
+			m.T.Errorf("replugged at %v, want %v", m.replugs, want)
+		}
+	})
+}
+
+const (
+	sentNothing = "it has sent nothing for more than 30s"
+	noAnswer    = "it has not answered several writes"
+)
+
+var replugRule = profile.Rule{Expect: 30 * time.Second, WhenSilent: profile.Replug}
+
+// TestExpect: the time counts while the port is open. The device gets no probe, and no replug.
+func TestExpect(t *testing.T) {
+	withMeter(t, profile.Rule{Expect: 30 * time.Second}, profile.Profile{}, func(m *meter) {
+		m.after(time.Hour, "")
+		m.open()
+		m.after(29*time.Second, "")
+		m.sends("telegram")
+		m.after(29*time.Second, "")
+		m.after(2*time.Second, sentNothing)
+		m.sends("telegram")
+		m.after(time.Second, "")
+		m.Unplug()
+		m.after(time.Hour, "")
+		m.Plug(bridgetest.Pinned)
+		m.after(20*time.Second, "")
+		m.after(time.Hour, sentNothing)
+		m.wasReplugged()
+		if n := m.Publisher.Totals()["meter"].ToDevice; n != 0 {
+			m.T.Errorf("the device got %d bytes", n)
+		}
+	})
+}
+
+// TestSlowConsumerIsNoSilence: the owner does not read the port while the writer's window is full.
+func TestSlowConsumerIsNoSilence(t *testing.T) {
+	withMeter(t, replugRule, profile.Profile{}, func(m *meter) {
+		m.OpenRaw(m.Consumer(1, 0), "meter", session.TakeNormal) // and never reads
+		port := m.Port(bridgetest.Pinned.Path)
+		m.Running.Go(func() { _, _ = port.FromDevice.Write(make([]byte, 2<<20)) })
+		m.after(5*time.Minute, "")
+		if port.FromDevice.Len() == 0 {
+			m.T.Error("the device is not held up")
+		}
+		m.wasReplugged()
+	})
+}
+
+// TestAlwaysAnswers: several writes without an answer count, but not a quiet hour or a split frame.
+// Without Expect the device is never replugged.
+func TestAlwaysAnswers(t *testing.T) {
+	for _, answers := range []bool{true, false} {
+		withMeter(t, profile.Rule{WhenSilent: profile.Replug}, profile.Profile{AlwaysAnswers: answers}, func(m *meter) {
+			app := m.OpenRaw(m.Consumer(1, 0), "meter", session.TakeNormal)
+			for range 10 {
+				_, _ = io.WriteString(app, "piece")
+				time.Sleep(time.Millisecond)
+			}
+			m.after(time.Hour, "")
+			_, _ = io.WriteString(app, "second")
+			m.after(time.Minute, "")
+			_, _ = io.WriteString(app, "third")
+			m.after(4*time.Second, "")
+			m.after(time.Hour, map[bool]string{true: noAnswer}[answers])
+			m.sends("ack")
+			m.after(time.Second, "")
+			m.wasReplugged()
+		})
+	}
+}
+
+func TestReplugThreeTimesAnHour(t *testing.T) {
+	withMeter(t, replugRule, profile.Profile{}, func(m *meter) {
+		m.open()
+		m.after(time.Hour, sentNothing)
+		if problems := fmt.Sprint(m.Publisher.Problems()); !strings.Contains(problems, "three times within an hour") {
+			m.T.Error(problems)
+		}
+		time.Sleep(40 * time.Minute)
+		m.wasReplugged("30s", "1m0s", "1m30s", "1h0m30s", "1h1m0s", "1h1m30s")
+	})
+}
+
+func TestReplugSparesBootloaders(t *testing.T) {
+	control := func(c session.Control) func(*meter, *bridgetest.Peer) {
+		return func(_ *meter, p *bridgetest.Peer) { p.Control(c) }
+	}
+	known := profile.Profile{Recipes: []profile.Recipe{{Name: "run", Steps: []profile.Step{{RTS: line.DriveOff}, {RTS: line.DriveOn}}}}}
+	for name, c := range map[string]struct {
+		act  func(*meter, *bridgetest.Peer)
+		want []string
+	}{
+		"baud rate": {control(session.Control{Kind: session.KindLine, Line: "1200n81"}), []string{"10m10s"}},
+		"DTR":       {control(session.Control{Kind: session.KindModem, Mask: uint64(line.DTR)}), []string{"10m10s"}},
+		"break":     {control(session.Control{Kind: session.KindBreak, Millis: 1}), []string{"10m10s"}},
+		"reset":     {func(m *meter, _ *bridgetest.Peer) { _ = m.Publisher.Reset(context.Background(), "meter", "run") }, []string{"10m10s"}},
+		"replug":    {func(m *meter, _ *bridgetest.Peer) { _, _ = m.Publisher.Replug("meter") }, []string{"10s", "10m10s"}},
+		"no change": {control(session.Control{Kind: session.KindModem, Mask: uint64(line.DTR), Bits: uint64(line.DTR)}), []string{"30s", "1m0s", "1m30s"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMeter(t, replugRule, known, func(m *meter) {
+				p := m.open()
+				time.Sleep(10 * time.Second)
+				c.act(m, p)
+				m.after(10*time.Minute+time.Second, sentNothing)
+				m.wasReplugged(c.want...)
+			})
+		})
+	}
+}
+
+// TestNoReplugOfBoardsAndPrinters: the kind of the profile counts, also if the rule names another.
+func TestNoReplugOfBoardsAndPrinters(t *testing.T) {
+	for _, kind := range []string{"board", "printer"} {
+		rule := replugRule
+		rule.Kind = "serial"
+		withMeter(t, rule, profile.Profile{Kind: kind}, func(m *meter) {
+			m.open()
+			m.after(time.Hour, sentNothing)
+			m.wasReplugged()
+			if problems := fmt.Sprint(m.Publisher.Problems()); !strings.Contains(problems, "when_silent has no effect, since the agent never replugs a "+kind) {
+				m.T.Error(problems)
+			}
+		})
+	}
+}

@@ -1,0 +1,103 @@
+package bench
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+const (
+	readersAddress = "127.0.0.1:2001"
+	// A meter sends readersBytes, in a piece of readersPiece every saysEvery.
+	readersBytes = 1 << 20
+	readersPiece = 10 * lineRate * int(saysEvery/time.Millisecond) / 1000
+)
+
+// BenchmarkReaders is the part of `make bench` with many clients on one port.
+func BenchmarkReaders(b *testing.B) {
+	lab.NeedRoot(b)
+	tb, s := interruptible(b), newSamples(b)
+	n, meter, secret := lab.NewNetwork(tb, "edge", "consumer"), lab.NewTTY(tb), lab.NewSecret(tb)
+	lab.StartAgent(tb, n.Host("edge"), "edge", secret, quietly(lab.Settings{"devices": lab.Device("meter", meter.Path)}))
+	consumer := lab.StartAgent(tb, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))}))
+	consumer.WaitDevice("meter", 20*time.Second)
+	consumer.MustRun("attach", "meter", "--tcp", readersAddress, "--busy", "share", "--read-only")
+	for round := range *roundsFlag {
+		for i := range 2 {
+			stopped := (i + round) % 2
+			progress("readers, round %d of %d, %d stopped", round+1, *roundsFlag, stopped)
+			s.add([]string{"ten", "ten-and-a-stopped-one"}[stopped], "anon_peak", round, readMeter(tb, consumer, meter, stopped), "B")
+		}
+	}
+	finish(b, s, func(w io.Writer) {
+		fmt.Fprintln(w, "ten readers of one port, bytes exact; the consumer's memory, medians of the rounds")
+		listTable(w, s)
+		ratio, _ := s.ratio("ten-and-a-stopped-one", "ten", "anon_peak")
+		fmt.Fprintf(w, "with the stopped one: %.2f ×\n", ratio)
+	})
+}
+
+// readMeter lets ten clients read the meter, beside so many stopped ones. It returns the greatest
+// RssAnon of the consumer meanwhile.
+func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) (peak float64) {
+	tb.Helper()
+	agent := consumer.Client()
+	status := func() client.Attachment {
+		answer, err := agent.Attachments(tb.Context())
+		if err != nil {
+			tb.Fatal(err)
+		}
+		return answer.Attachments[0]
+	}
+	consumer.WaitAttachment(readersAddress, client.AttachmentReady, 20*time.Second)
+	before, data := status(), payload(readersBytes)
+	var reading sync.WaitGroup
+	for i := range 10 + stopped {
+		var conn net.Conn
+		if err := consumer.Host().Do(func() (err error) {
+			conn, err = net.Dial("tcp", readersAddress)
+			return err
+		}); err != nil {
+			tb.Fatal(err)
+		}
+		defer conn.Close()
+		consumer.WaitAttachment(readersAddress, client.AttachmentConnected, 20*time.Second)
+		if i >= 10 {
+			continue
+		}
+		reading.Go(func() {
+			have := make([]byte, len(data))
+			_ = conn.SetDeadline(time.Now().Add(time.Minute))
+			if n, err := io.ReadFull(conn, have); err != nil || !bytes.Equal(have, data) {
+				tb.Errorf("reader %d: %d of %d bytes, or wrong ones: %v", i, n, len(data), err)
+			}
+		})
+	}
+	tick := time.NewTicker(saysEvery)
+	defer tick.Stop()
+	for status().Clients < 10+stopped {
+		<-tick.C
+	}
+	for piece := range slices.Chunk(data, readersPiece) {
+		<-tick.C
+		if _, err := meter.Write(piece); err != nil {
+			tb.Error(err)
+			break
+		}
+		now, _ := anonymous(tb, []int{consumer.PID})
+		peak = max(peak, now)
+	}
+	reading.Wait()
+	if after := status(); after.ClientsDropped-before.ClientsDropped != stopped || after.Received-before.Received != readersBytes {
+		tb.Errorf("with %d stopped: before %+v, after %+v", stopped, before, after)
+	}
+	return peak
+}
