@@ -51,11 +51,11 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 	tb.Helper()
 	agent := consumer.Client()
 	status := func() client.Attachment {
-		answer, err := agent.Attachments(tb.Context())
+		all, err := agent.Attachments(tb.Context())
 		if err != nil {
 			tb.Fatal(err)
 		}
-		return answer.Attachments[0]
+		return all[0]
 	}
 	consumer.WaitAttachment(readersAddress, client.AttachmentReady, 20*time.Second)
 	before, data := status(), payload(readersBytes)
