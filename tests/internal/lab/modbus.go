@@ -1,0 +1,133 @@
+package lab
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// ModbusWire returns how long a read of n registers takes on a bus at 8N1: request, answer, and
+// after each the standard's silence of 3.5 characters of 11 bits, which is also returned.
+func ModbusWire(baud, n int) (transaction, silence time.Duration) {
+	bit := time.Second / time.Duration(baud)
+	silence = bit * 77 / 2
+	return time.Duration(8+5+2*n)*10*bit + 2*silence, silence
+}
+
+// NewModbusBus returns a tty with a Modbus RTU unit behind it, whose holding registers hold their
+// own address. The unit answers as soon as a wire at this baud rate would let it.
+func NewModbusBus(tb testing.TB, baud int) *TTY {
+	tb.Helper()
+	tty := NewTTY(tb)
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		var free time.Time
+		for from := bufio.NewReader(tty); ; {
+			request, err := from.Peek(8)
+			if err != nil {
+				return
+			}
+			if request[1] != 3 || !bytes.Equal(request, sealed(bytes.Clone(request[:6]))) {
+				_, _ = from.Discard(1)
+				continue
+			}
+			first, n := binary.BigEndian.Uint16(request[2:]), int(request[5])
+			answer := []byte{request[0], 3, byte(2 * n)}
+			for i := range n {
+				answer = binary.BigEndian.AppendUint16(answer, first+uint16(i))
+			}
+			_, _ = from.Discard(8)
+			transaction, silence := ModbusWire(baud, n)
+			free = time.Now().Add(max(time.Until(free), 0) + transaction)
+			waitUntil(free.Add(-silence))
+			if _, err := tty.Write(sealed(answer)); err != nil {
+				return
+			}
+		}
+	})
+	tb.Cleanup(func() {
+		_ = tty.SetDeadline(time.Unix(1, 0))
+		serving.Wait()
+	})
+	return tty
+}
+
+// sealed appends the CRC of Modbus RTU.
+func sealed(p []byte) []byte {
+	sum := uint16(0xffff)
+	for i := range 8 * len(p) {
+		carry := (sum^uint16(p[i/8]>>(i%8)))&1 == 1
+		if sum >>= 1; carry {
+			sum ^= 0xa001
+		}
+	}
+	return binary.LittleEndian.AppendUint16(p, sum)
+}
+
+// ErrWrongValue is the error of an answer that passes all checks of a master, and has the values of
+// other registers.
+var ErrWrongValue = errors.New("wrong value")
+
+// ModbusMaster reads registers from a NewModbusBus, as a careful program does: it drops waiting
+// input before each request, waits 1 s, and checks the unit, function, size and CRC of the answer.
+type ModbusMaster struct {
+	Conn interface {
+		End
+		syscall.Conn
+	}
+	TCP bool // it speaks Modbus TCP, not RTU
+
+	transaction uint16
+}
+
+// Read reads n registers, from address first on.
+func (m *ModbusMaster) Read(first uint16, n int) error {
+	request := append(binary.BigEndian.AppendUint16([]byte{1, 3}, first), 0, byte(n))
+	head, size := []byte{1, 3, byte(2 * n)}, 5+2*n
+	if m.transaction++; m.TCP {
+		id := binary.BigEndian.AppendUint16(nil, m.transaction)
+		request = bytes.Join([][]byte{id, {0, 0, 0, 6}, request}, nil)
+		head, size = bytes.Join([][]byte{id, {0, 0, 0, byte(3 + 2*n)}, head}, nil), 9+2*n
+	} else {
+		request = sealed(request)
+	}
+	answer := make([]byte, size)
+	if raw, err := m.Conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			for got := 1; got > 0; {
+				got, _ = unix.Read(int(fd), answer)
+			}
+		})
+	}
+	_ = m.Conn.SetDeadline(time.Now().Add(time.Second))
+	if _, err := m.Conn.Write(request); err != nil {
+		return err
+	}
+	if _, err := io.ReadFull(m.Conn, answer[:len(head)]); err != nil {
+		return err
+	}
+	if !bytes.HasPrefix(answer, head) {
+		return fmt.Errorf("the answer begins with % x", answer[:len(head)])
+	}
+	if _, err := io.ReadFull(m.Conn, answer[len(head):]); err != nil {
+		return err
+	}
+	if !m.TCP && !bytes.Equal(answer, sealed(bytes.Clone(answer[:size-2]))) {
+		return errors.New("wrong CRC")
+	}
+	for i := range n {
+		if value := binary.BigEndian.Uint16(answer[len(head)+2*i:]); value != first+uint16(i) {
+			return fmt.Errorf("%w: %d in register %d", ErrWrongValue, value, first+uint16(i))
+		}
+	}
+	return nil
+}

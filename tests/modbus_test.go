@@ -1,0 +1,192 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// poller is a master that reads again and again, with its counts.
+type poller struct {
+	lab.ModbusMaster
+	right, wrong, failed atomic.Int64
+}
+
+// poll reads one register after the other, from first on, until ctx is done.
+func (p *poller) poll(ctx context.Context, first uint16) {
+	tick := time.NewTicker(40 * time.Millisecond)
+	defer tick.Stop()
+	for address := first; ctx.Err() == nil; address++ {
+		switch err := p.Read(address, 1); {
+		case err == nil:
+			p.right.Add(1)
+		case errors.Is(err, lab.ErrWrongValue):
+			p.wrong.Add(1)
+		default:
+			p.failed.Add(1)
+		}
+		<-tick.C
+	}
+}
+
+func totalsOf(all []*poller) (right, wrong, failed int64) {
+	for _, p := range all {
+		right, wrong, failed = right+p.right.Load(), wrong+p.wrong.Load(), failed+p.failed.Load()
+	}
+	return right, wrong, failed
+}
+
+// modbusMaster attaches a device as kind, and connects a master to it.
+func modbusMaster(t *testing.T, a *lab.Agent, device, kind string, port int) lab.ModbusMaster {
+	t.Helper()
+	if kind == "pty" {
+		link := filepath.Join(a.Dir, device)
+		a.MustRun("attach", device, "--pty", link)
+		return lab.ModbusMaster{Conn: lab.OpenTTY(t, link)}
+	}
+	address := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}
+	a.MustRun("attach", device, "--"+kind, address.String())
+	var conn *net.TCPConn
+	if err := a.Host().Do(func() (err error) { conn, err = net.DialTCP("tcp", nil, address); return err }); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return lab.ModbusMaster{Conn: conn, TCP: kind == "modbus"}
+}
+
+// TestModbusThroughCuts has three masters on three hosts read registers that hold their own
+// address, while the network is cut. Three more do the same on a device that is only shared; the
+// third of them speaks RTU over TCP too, as Modbus TCP needs the protocol. A soak has a cut of each
+// length from 1 to 20 s, and at least 10,000 answers.
+func TestModbusThroughCuts(t *testing.T) {
+	t.Parallel()
+	random := rand.New(rand.NewPCG(seeds.One(t), 0))
+	seconds, answers := []int{1, 2, 4}, int64(100)
+	if seeds.IsSoak(t) {
+		seconds, answers = random.Perm(20), 10_000
+		for i := range seconds {
+			seconds[i]++
+		}
+	}
+	hosts := []string{"edge", "pty", "tcp", "modbus"}
+	network, secret := lab.NewNetwork(t, hosts...), lab.NewSecret(t)
+	rule := func(name, key, value string) lab.Settings {
+		return lab.Settings{"match": lab.Settings{"path": lab.NewModbusBus(t, 38400).Path}, "name": name, "line": "38400n81", "hold": "2m", key: value}
+	}
+	rules := []lab.Settings{rule("bus", "protocol", "modbus"), rule("shared", "busy", "share")}
+	lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
+	var with, without []*poller
+	for _, kind := range hosts[1:] {
+		a := lab.StartAgent(t, network.Host(kind), kind, secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("edge").Addr.String()}}})
+		lab.WaitFor(t, "both devices on "+kind, 30*time.Second, func() error {
+			_, err := a.Client().Resolve(t.Context(), "bus")
+			_, other := a.Client().Resolve(t.Context(), "shared")
+			return errors.Join(err, other)
+		})
+		with = append(with, &poller{ModbusMaster: modbusMaster(t, a, "bus", kind, 5020)})
+		without = append(without, &poller{ModbusMaster: modbusMaster(t, a, "shared", strings.Replace(kind, "modbus", "tcp", 1), 5021)})
+	}
+	ctx, stop := context.WithCancel(t.Context())
+	var polling sync.WaitGroup
+	defer polling.Wait()
+	defer stop()
+	for i := range with {
+		polling.Go(func() { with[i].poll(ctx, uint16(20_000*i)) })
+		polling.Go(func() { without[i].poll(ctx, uint16(20_000*i)) })
+	}
+	eachGets := func(more int64) {
+		var want []int64
+		for _, p := range with {
+			want = append(want, p.right.Load()+more)
+		}
+		lab.WaitFor(t, "each master to get answers", 2*time.Minute, func() error {
+			for i, p := range with {
+				if have := p.right.Load(); have < want[i] {
+					return fmt.Errorf("the master on %s has %d of %d", hosts[1+i], have, want[i])
+				}
+			}
+			return nil
+		})
+	}
+	share := answers/int64(len(with)*len(seconds)) + 1
+	eachGets(1)
+	for i, s := range seconds {
+		host := "edge" // every other cut hits all masters
+		if i%2 == 1 {
+			host = hosts[1+random.IntN(3)]
+		}
+		network.CutOff(t, network.Host(host), []lab.Cut{lab.Drop, lab.Unplug}[random.IntN(2)], time.Duration(s)*time.Second)
+		eachGets(share)
+	}
+	right, wrong, failed := totalsOf(with)
+	t.Logf("%d cuts; with protocol: modbus: %d right, %d wrong, %d without a value", len(seconds), right, wrong, failed)
+	if wrong > 0 || failed == 0 {
+		t.Error("want no wrong value, and reads that the cuts made fail")
+	}
+	right, wrong, failed = totalsOf(without)
+	t.Logf("with busy: share only: %d right, %d wrong, %d without a value", right, wrong, failed)
+	if wrong == 0 {
+		t.Error("masters that share a device without the protocol got no wrong value, so this test shows nothing")
+	}
+}
+
+// TestModbusWithRelease has the newest release at one end.
+func TestModbusWithRelease(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	network, secret := lab.NewNetwork(t, "new", "old"), lab.NewSecret(t)
+	bus := lab.Device("bus", lab.NewModbusBus(t, 115200).Path)
+	bus["rules"].([]lab.Settings)[0]["protocol"] = "modbus"
+	now := lab.StartAgent(t, network.Host("new"), "new", secret, lab.Settings{"devices": bus})
+	old := lab.StartAgentBy(t, lab.ProgramOf(t, newestRelease), network.Host("old"), "old", secret, lab.Settings{
+		"cluster": lab.Settings{"join": []string{network.Host("new").Addr.String()}}, "devices": lab.Device("plain", lab.NewModbusBus(t, 115200).Path),
+	})
+	old.WaitDevice("bus", 30*time.Second)
+	now.WaitDevice("plain", 30*time.Second)
+	reads := func(m *lab.ModbusMaster, first uint16) {
+		t.Helper()
+		for i := range uint16(5) {
+			lab.WaitFor(t, "a value", 30*time.Second, func() error { return m.Read(first+i, 3) })
+		}
+	}
+	says := func(text string) {
+		t.Helper()
+		if out, _ := now.Run("status"); !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+			t.Errorf("status lacks %q:\n%s", text, out)
+		}
+	}
+
+	older, newer := modbusMaster(t, old, "bus", "pty", 0), modbusMaster(t, now, "bus", "tcp", 5020)
+	reads(&older, 100)
+	reads(&newer, 200)
+	if units := now.MustRun("status", "-v"); !strings.Contains(units, "bus unit 1: requests") {
+		t.Errorf("status -v:\n%s", units)
+	}
+	says("programs on node old can get late Modbus answers")
+
+	holder := modbusMaster(t, now, "plain", "pty", 0)
+	reads(&holder, 300)
+	refused := modbusMaster(t, now, "plain", "modbus", 5021)
+	says("Modbus TCP clients get no answers, since node old does not run plain as a Modbus bus")
+	lab.WaitFor(t, "exception 0A", 30*time.Second, func() error {
+		if err := refused.Read(0, 1); err == nil || !strings.HasSuffix(err.Error(), "01 83 0a") {
+			return fmt.Errorf("the read ends with: %v", err)
+		}
+		return nil
+	})
+	reads(&holder, 400)
+	if log := now.Log(); strings.Contains(log, "another consumer took the device") {
+		t.Errorf("the Modbus TCP client has taken the device from another program:\n%s", log)
+	}
+}
