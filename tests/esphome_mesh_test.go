@@ -91,7 +91,7 @@ func TestESPHomeMesh(t *testing.T) {
 	if err = errors.Join(err, json.Unmarshal(out, &seen)); err != nil {
 		t.Fatalf("%v\n%s\n%s", err, out, &stderr)
 	}
-	if seen.Data != "ping" || !slices.Equal(seen.Ports, []string{"serial"}) || len(seen.Entities) != 4 || seen.Flushed > 1 {
+	if seen.Data != "ping" || !slices.Equal(seen.Ports, []string{"serial"}) || len(seen.Entities) != 5 || seen.Flushed > 1 {
 		t.Errorf("another client sees %+v", seen)
 	}
 	if d, err := server.Client().Resolve(t.Context(), "attic-generator"); err != nil || d.Device.Line != "4800n81" {

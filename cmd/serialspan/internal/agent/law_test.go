@@ -105,6 +105,10 @@ var lawFaults = []lawFault{
 		w.stick.stopped.Store(true)
 		return func() { w.stick.stopped.Store(false) }
 	}},
+	{name: "stick hangs", cause: `device lock: silent: .*the network to shed is fine`, atShed: `device lock: silent: it has not answered`, needsWrites: true, inject: func(w *lawWorld) func() {
+		w.stick.hung.Store(true)
+		return func() { w.stick.hung.Store(false) }
+	}},
 	{name: "another program takes it", cause: `another program has the device, it is (held|taken) by shed`, inject: func(w *lawWorld) func() {
 		return w.run(w.shed, 1001, lawStyles[3], session.TakeForce).stop
 	}},

@@ -95,6 +95,7 @@ type flakyStick struct {
 	port    *stoppablePort
 	changed func()
 	stopped atomic.Bool // it takes no bytes, as after an XOFF
+	hung    atomic.Bool // it takes bytes, and answers nothing
 }
 
 // set changes the stick. An open port is lost, and the kernel reports an event.
@@ -157,6 +158,9 @@ func (p *stoppablePort) TryWrite(b []byte) (int, error) {
 	if p.stick.stopped.Load() {
 		return 0, nil
 	}
+	if p.stick.hung.Load() {
+		return len(b), nil
+	}
 	return p.Port.TryWrite(b)
 }
 
@@ -166,6 +170,9 @@ func (p *stoppablePort) Write(b []byte) (int, error) {
 			return 0, os.ErrDeadlineExceeded
 		}
 		time.Sleep(50 * time.Millisecond)
+	}
+	if p.stick.hung.Load() {
+		return len(b), nil
 	}
 	return p.Port.Write(b)
 }
