@@ -109,6 +109,24 @@ func (d *Device) Redial(ctx context.Context) error {
 	return d.AwaitDial(ctx)
 }
 
+// openDialPatience is how long an OPEN waits for a dial. Its consumer gives up after 2 s, and would
+// blame this node for a gateway that does not answer.
+const openDialPatience = 1500 * time.Millisecond
+
+// openPatience returns how long a request waits for the port. A gateway that is away is refused at
+// once, as an unplugged stick is. The request only brings its next dial forward.
+func (d *Device) openPatience() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch {
+	case !d.want.isGateway():
+		return waitPatience
+	case d.away:
+		return 0
+	}
+	return openDialPatience
+}
+
 // dialPatience bounds AwaitDial: the longest dial, with the negotiation of RFC 2217.
 const dialPatience = 6 * time.Second
 

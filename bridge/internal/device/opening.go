@@ -24,7 +24,7 @@ const inspectAgain = 10 * time.Second
 // requestPort makes Run open the port, unless it is open, and waits for the result. If there
 // is no port, the error is a *session.CloseError that says why.
 func (d *Device) requestPort(ctx context.Context) error {
-	return d.requestPortWithin(ctx, waitPatience)
+	return d.requestPortWithin(ctx, d.openPatience())
 }
 
 func (d *Device) requestPortWithin(ctx context.Context, limit time.Duration) error {

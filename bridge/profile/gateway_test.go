@@ -1,0 +1,53 @@
+package profile_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// gatewayTexts has what people type, and its clean form or a part of its error.
+var gatewayTexts = map[string]string{
+	"tcp://192.168.1.23:23":                      "tcp://192.168.1.23:23",
+	" TCP://SLZB-06.local:06638/":                "tcp://slzb-06.local:6638",
+	"socket://[::ffff:10.0.0.1]:1":               "tcp://10.0.0.1:1",
+	"rfc2217://[FE80::1%eth0]:4001":              "rfc2217://[fe80::1%eth0]:4001",
+	"unix:///run//vm/console":                    "unix:/run/vm/console",
+	"nport:4001":                                 "write tcp://HOST:PORT",
+	"telnet://nport:23":                          "write tcp://HOST:PORT",
+	"tcp://nport":                                "write HOST:PORT",
+	"tcp://fe80::1:23":                           "in brackets",
+	"tcp://:23":                                  "host name or IP address",
+	"tcp://0.0.0.0:23":                           "host name or IP address",
+	"tcp://192.168.1.256:23":                     "host name or IP address",
+	"tcp://nport:65536":                          "port from 1 to 65535",
+	"rfc2217://nport:4001?ign_set_control":       "without user, path or options",
+	"unix:console":                               "absolute path",
+	"unix:/a\x1b":                                "cannot be printed",
+	"tcp://" + strings.Repeat("a.", 70) + "a:23": "longer than 128",
+}
+
+func TestParseGateway(t *testing.T) {
+	for text, want := range gatewayTexts {
+		g, err := profile.ParseGateway(text)
+		if err == nil && g.String() != want || err != nil && (!strings.Contains(err.Error(), want) || profile.IsGateway(want)) {
+			t.Errorf("%q: %v, %v; want %q", text, g, err, want)
+		}
+	}
+}
+
+func FuzzParseGateway(f *testing.F) {
+	for text := range gatewayTexts {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		g, err := profile.ParseGateway(text)
+		if err != nil {
+			return
+		}
+		if again, err := profile.ParseGateway(g.String()); again != g || !profile.IsGateway(g.String()) || len(g.String()) > 128 {
+			t.Errorf("%q became %q, and that %q, %v", text, g, again, err)
+		}
+	})
+}

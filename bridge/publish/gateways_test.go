@@ -1,0 +1,312 @@
+package publish_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/rfc2217"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// fakeGateway is the far end of a Publisher's dials.
+type fakeGateway struct {
+	*bridgetest.World
+	mu     sync.Mutex
+	answer func(ctx context.Context, far net.Conn) error // nil: it accepts
+	conns  []net.Conn
+}
+
+// withGateway runs a test with a device "radio" at the address.
+func withGateway(t *testing.T, address string, rule profile.Rule, answer func(context.Context, net.Conn) error, test func(*testing.T, *fakeGateway)) {
+	synctest.Test(t, func(t *testing.T) {
+		g := &fakeGateway{answer: answer}
+		config := publish.Config{Ports: publish.Ports{Dial: g.dial}}
+		if rule.Match.Path, rule.Name = address, "radio"; address != "" {
+			config.Policy.Rules = []profile.Rule{rule}
+		}
+		g.World = bridgetest.NewWorld(t, config)
+		defer g.Close()
+		g.pass(3 * time.Second)
+		test(t, g)
+	})
+}
+
+func (g *fakeGateway) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	near, far := bridgetest.NewStreams(4096)
+	g.mu.Lock()
+	answer := g.answer
+	g.conns = append(g.conns, far)
+	g.mu.Unlock()
+	if answer != nil {
+		if err := answer(ctx, far); err != nil {
+			return nil, err
+		}
+	}
+	return near, nil
+}
+
+func (g *fakeGateway) pass(d time.Duration) {
+	<-time.After(d)
+	synctest.Wait()
+}
+
+// latest returns the newest connection, and how many dials there were.
+func (g *fakeGateway) latest() (net.Conn, int) {
+	synctest.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.conns[len(g.conns)-1], len(g.conns)
+}
+
+// hangUp closes the connection, and answers later dials so.
+func (g *fakeGateway) hangUp(answer func(context.Context, net.Conn) error) {
+	conn, _ := g.latest()
+	g.setAnswer(answer)
+	_ = conn.Close()
+	synctest.Wait()
+}
+
+func (g *fakeGateway) setAnswer(answer func(context.Context, net.Conn) error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.answer = answer
+}
+
+func (g *fakeGateway) open() *client.Port {
+	return g.OpenRaw(g.Consumer(1, time.Minute), "radio", session.TakeNormal).(*client.Port)
+}
+
+func (g *fakeGateway) problems() string { return strings.Join(g.Publisher.Problems(), "\n") }
+
+func wantRead(t *testing.T, from io.Reader, want string) {
+	t.Helper()
+	if got, err := bridgetest.ReadExactly(from, len(want)); string(got) != want {
+		t.Fatalf("read %.40q, %v; want %.40q", got, err, want)
+	}
+}
+
+func TestGatewayIdleClose(t *testing.T) {
+	withGateway(t, "tcp://esp:23", profile.Rule{}, nil, func(t *testing.T, g *fakeGateway) {
+		app, noise := g.open(), bridgetest.Noise(1, 100_000)
+		first, _ := g.latest()
+		_, _ = app.Write(noise)
+		wantRead(t, first, string(noise)) // and nothing of our own before it
+		_, _ = first.Write([]byte("last"))
+		g.hangUp(nil)
+		_, _ = app.Write([]byte("held"))
+		if d := g.Device("radio"); d.State != registry.StateInUse || app.Status().Err != nil {
+			t.Errorf("during the dial: %+v, %v", d, app.Status().Err)
+		}
+		second, dials := g.latest()
+		began := time.Now()
+		wantRead(t, second, "held")
+		_, _ = second.Write([]byte("next"))
+		wantRead(t, app, "lastnext")
+		if s := g.Only(); dials != 2 || s.Gaps != 1 || time.Since(began) > 100*time.Millisecond || g.problems() != "" {
+			t.Errorf("%d dials, %d gaps, after %v; problems %q", dials, s.Gaps, time.Since(began), g.problems())
+		}
+		if _, err := g.Publisher.Replug("radio"); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := second.Read(make([]byte, 1)); err == nil {
+			t.Error("replug has left the old connection open")
+		}
+		third, _ := g.latest()
+		_, _ = app.Write([]byte("again"))
+		wantRead(t, third, "again")
+	})
+}
+
+func TestGatewayAway(t *testing.T) {
+	full := func(after time.Duration, says string) func(context.Context, net.Conn) error {
+		return func(_ context.Context, far net.Conn) error {
+			_, _ = far.Write([]byte(says))
+			time.AfterFunc(after, func() { _ = far.Close() })
+			return nil
+		}
+	}
+	for cause, answer := range map[string]func(context.Context, net.Conn) error{
+		"the gateway refused the connection": func(context.Context, net.Conn) error { return syscall.ECONNREFUSED },
+		"no route to the gateway":            func(context.Context, net.Conn) error { return syscall.EHOSTUNREACH },
+		"no route to the gateway, or it does not answer": func(ctx context.Context, _ net.Conn) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
+		`the gateway accepted, then closed the connection (it said "Port already in use")`: full(0, "Port already in use\r\n"),
+		"the gateway accepted, then closed the connection":                                 full(300*time.Millisecond, ""),
+	} {
+		t.Run(cause, func(t *testing.T) {
+			withGateway(t, "tcp://esp:23", profile.Rule{Hold: time.Minute}, nil, func(t *testing.T, g *fakeGateway) {
+				app := g.open()
+				g.hangUp(answer)
+				if g.pass(1900 * time.Millisecond); g.Device("radio").State != registry.StateInUse {
+					t.Errorf("within 2 s: %+v", g.Device("radio"))
+				}
+				g.pass(1100 * time.Millisecond)
+				for range 20 {
+					if d := g.Device("radio"); d.State != registry.StateAway || !strings.HasPrefix(g.problems(), "device radio at tcp://esp:23: "+cause+"; ") {
+						t.Fatalf("device %+v, problems %q", d, g.problems())
+					}
+					g.pass(time.Second)
+				}
+				g.setAnswer(nil)
+				g.pass(10 * time.Second)
+				conn, _ := g.latest()
+				_, _ = conn.Write([]byte("back"))
+				wantRead(t, app, "back") // without the excuses of a full gateway
+
+				g.hangUp(answer)
+				if _, err := app.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "gateway") {
+					t.Errorf("after the hold time the program reads %v", err)
+				}
+				_ = app.Close()
+				g.pass(time.Hour)
+				g.setAnswer(nil)
+				if g.pass(10 * time.Second); g.Device("radio").State != registry.StateAvailable || g.problems() != "" {
+					t.Errorf("back after an hour: %+v, problems %q", g.Device("radio"), g.problems())
+				}
+			})
+		})
+	}
+}
+
+func TestRawGatewayHasOnlyBytes(t *testing.T) {
+	withGateway(t, "", profile.Rule{}, nil, func(t *testing.T, g *fakeGateway) {
+		slow, _ := line.Parse("9600n81")
+		if _, err := g.Publisher.Publish(g.Ctx, "tcp://esp:23", profile.Choice{Line: slow}); !errors.Is(err, client.Unsupported) {
+			t.Errorf("publish with line settings: %v", err)
+		}
+		port, err := g.Publisher.Publish(g.Ctx, "socket://ESP:23", profile.Choice{Name: "radio"})
+		if err != nil || port.Device != "radio" || port.Why != "" || port.Rule != `- {connect: "tcp://esp:23", name: "radio"}` {
+			t.Fatalf("publish: %+v, %v", port, err)
+		}
+		app := g.open()
+		if err := app.SetLine(slow); err != nil {
+			t.Errorf("a program's line settings: %v", err)
+		}
+		if d := g.Device("radio"); d.Line != "" || !strings.Contains(d.Detail, "is not told 9600n81") {
+			t.Errorf("device %+v", d)
+		}
+		for _, err := range []error{app.SetDTR(false), g.Publisher.Signal(g.Ctx, "radio", []profile.Step{{Break: line.DriveOn}, {Break: line.DriveOff}})} {
+			if err == nil || !strings.Contains(err.Error(), line.ErrNoSignals.Error()) {
+				t.Errorf("signal: %v", err)
+			}
+		}
+		if _, err := g.Publisher.Unpublish(g.Ctx, "radio"); err != nil || len(g.Published()) > 0 {
+			t.Errorf("unpublish: %v; there are %v", err, g.Published())
+		}
+		conn, _ := g.latest()
+		if got, _ := io.ReadAll(conn); len(got) > 0 {
+			t.Errorf("the gateway got % x", got)
+		}
+		g.setAnswer(func(context.Context, net.Conn) error { return syscall.ECONNREFUSED })
+		if port, err := g.Publisher.Publish(g.Ctx, "tcp://esp:24", profile.Choice{Name: "radio"}); err != nil || port.Device != "radio" || !strings.Contains(port.Why, "refused") {
+			t.Errorf("publish at a wrong port: %+v, %v", port, err)
+		}
+	})
+}
+
+// comPortServer is a gateway with RFC 2217 whose device echoes. It has no mark parity.
+type comPortServer struct {
+	mu      sync.Mutex
+	machine *rfc2217.Machine
+}
+
+func (s *comPortServer) answer(_ context.Context, far net.Conn) error {
+	m := rfc2217.New(rfc2217.Config{State: rfc2217.State{Outputs: line.ModemOutputs}, Modem: line.CTS, Grant: func(now, wanted rfc2217.State) rfc2217.State {
+		if wanted.Line.Parity == line.ParityMark {
+			return now
+		}
+		return wanted
+	}})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.machine = m
+	go func() {
+		for buf := make([]byte, 512); ; {
+			n, err := far.Read(buf)
+			if err != nil {
+				return
+			}
+			var out []byte
+			s.mu.Lock()
+			for p := buf[:n]; len(p) > 0; {
+				request, used := m.Next(p)
+				out, p = m.AppendData(m.Output(out), request.Data), p[used:]
+			}
+			s.mu.Unlock()
+			_, _ = far.Write(out)
+		}
+	}()
+	return nil
+}
+
+func (s *comPortServer) state() rfc2217.State {
+	synctest.Wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.machine.State()
+}
+
+func TestRFC2217Gateway(t *testing.T) {
+	var server comPortServer
+	ruled, _ := line.Parse("9600e71")
+	withGateway(t, "rfc2217://nport:4001", profile.Rule{Line: ruled, RTS: line.DriveOff}, server.answer, func(t *testing.T, g *fakeGateway) {
+		if got := server.state(); got != (rfc2217.State{Line: ruled, Outputs: line.DTR}) {
+			t.Errorf("after the dial the gateway has %+v", got)
+		}
+		app, noise := g.open(), append(bridgetest.Noise(2, 50_000), bytes.Repeat([]byte{0xff}, 9000)...)
+		_, _ = app.Write(noise)
+		wantRead(t, app, string(noise))
+		fast, _ := line.Parse("57600n82")
+		if err := errors.Join(app.SetLine(fast), app.SetDTR(false)); err != nil {
+			t.Fatal(err)
+		}
+		g.hangUp(server.answer)
+		g.pass(time.Second)
+		if _, on := app.Modem(); server.state() != (rfc2217.State{Line: fast}) || on != line.CTS || g.problems() != "" {
+			t.Errorf("after the next dial the gateway has %+v, the program sees %v; problems %q", server.state(), on, g.problems())
+		}
+		mark, _ := line.Parse("57600m82")
+		if err := app.SetLine(mark); err == nil || app.Line() != fast || !strings.Contains(g.problems(), "has set 57600n82 instead of 57600m82") {
+			t.Errorf("mark parity: %v, in force %v; problems %q", err, app.Line(), g.problems())
+		}
+	})
+}
+
+func TestRFC2217GatewayWithoutAnswers(t *testing.T) {
+	for says, want := range map[string]string{
+		"":             "does not answer RFC 2217",
+		"\xff\xfe\x2c": "refuses RFC 2217",
+		"\xff\xfd\x2c": "", // esp-link agrees, and confirms no setting
+	} {
+		answer := func(_ context.Context, far net.Conn) error { _, err := far.Write([]byte(says)); return err }
+		withGateway(t, "rfc2217://esp:23", profile.Rule{}, answer, func(t *testing.T, g *fakeGateway) {
+			app := g.open()
+			conn, dials := g.latest()
+			_, _ = conn.Write([]byte("data"))
+			wantRead(t, app, "data")
+			if got := g.problems(); !strings.Contains(got, want) || (got == "") != (want == "") || dials != 1 {
+				t.Errorf("%q: problems %q after %d dials, want %q", says, got, dials, want)
+			}
+			if d := g.Device("radio"); want == "" && !strings.Contains(d.Detail, "does not confirm") {
+				t.Errorf("device %+v", d)
+			}
+		})
+	}
+}

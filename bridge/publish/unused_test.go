@@ -1,0 +1,98 @@
+package publish_test
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/registry"
+)
+
+func TestCloseUnused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "stick"}
+		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer w.Close()
+		one, two := w.Consumer(1, time.Minute), w.Consumer(2, time.Minute)
+		isOpen := func() bool {
+			_, err := w.Port(bridgetest.Zwave.Path).TryWrite(nil)
+			return err == nil
+		}
+		if _ = w.OpenRaw(one, "stick", session.TakeNormal).Close(); !isOpen() {
+			t.Fatal("the port is closed without close_unused")
+		}
+		rule.CloseUnused = true
+		if w.Update(profile.Policy{Rules: []profile.Rule{rule}}); isOpen() {
+			t.Fatal("the port stays open after the rule has changed")
+		}
+		kicked := w.OpenRaw(one, "stick", session.TakeNormal)
+		app := w.OpenRaw(two, "stick", session.TakeForce)
+		_ = kicked.Close()
+		_, _ = app.Write([]byte("bye"))
+		wantRead(t, w.Port(bridgetest.Zwave.Path).ToDevice, "bye")
+		if w.Cut(); !isOpen() || w.Opens != 2 {
+			t.Errorf("after a change of the consumer and a cut: %d opens, want 2 and an open port", w.Opens)
+		}
+		<-time.After(time.Second)
+		_ = app.Close()
+		<-time.After(time.Minute)
+		if d := w.Device("stick"); isOpen() || w.Opens != 2 || d.State != registry.StateAvailable || w.Publisher.Totals()["stick"].Gaps > 0 {
+			t.Errorf("after the last consumer: open %v, %d opens, %+v, %+v", isOpen(), w.Opens, d, w.Publisher.Totals())
+		}
+	})
+}
+
+func TestCloseUnusedGateway(t *testing.T) {
+	withGateway(t, "tcp://esp:23", profile.Rule{CloseUnused: true}, nil, func(t *testing.T, g *fakeGateway) {
+		for want := 1; want <= 2; want++ {
+			app := g.open()
+			conn, dials := g.latest()
+			_, _ = app.Write([]byte("bye"))
+			_ = app.Close()
+			wantRead(t, conn, "bye")
+			if _, err := conn.Read(make([]byte, 1)); err == nil || dials != want {
+				t.Errorf("use %d: %d dials, then %v", want, dials, err)
+			}
+			g.pass(time.Minute)
+		}
+	})
+}
+
+// TestOneTTYUnderTwoPaths has two links to a PTY. An earlier agent has given a name to each.
+func TestOneTTYUnderTwoPaths(t *testing.T) {
+	master, tty, err := publish.OpenSimulatedPTY()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer master.Close()
+	a, b := filepath.Join(t.TempDir(), "a"), filepath.Join(t.TempDir(), "b")
+	for _, link := range []string{a, b} {
+		if err := os.Symlink(tty, link); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, paths := range [][2]string{{a, b}, {a, tty}, {tty, a}} {
+		synctest.Test(t, func(t *testing.T) {
+			config := publish.Config{Ports: publish.Ports{Exists: func(string) bool { return true }}}
+			for i, name := range []string{"first", "second"} {
+				config.Policy.Rules = append(config.Policy.Rules, profile.Rule{Match: profile.Match{Path: paths[i]}, Name: name})
+				config.Names = append(config.Names, publish.Named{Name: name, Base: name, RulePath: paths[i], Candidate: profile.Candidate{Path: paths[i]}})
+			}
+			w := bridgetest.NewWorld(t, config)
+			defer w.Close()
+			if got, want := w.Published(), []string{"first serial " + paths[0] + " available"}; !slices.Equal(got, want) {
+				t.Errorf("%v: published %q, want %q", paths, got, want)
+			}
+			if _, err := w.Publisher.Publish(w.Ctx, paths[1], profile.Choice{Name: "third"}); err != nil || !slices.Equal(w.Published(), []string{"third serial " + paths[0] + " available"}) {
+				t.Errorf("%v: publish by the other path: %v, %q", paths, err, w.Published())
+			}
+		})
+	}
+}

@@ -1,0 +1,231 @@
+package tests
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/mdns"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// startGateway runs ser2net for a tty, and returns a function that kills it. idle is its timeout in
+// seconds; 0: none.
+func startGateway(t *testing.T, host *lab.Host, accepter, tty string, idle int) (kill func()) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "ser2net.yaml")
+	text := fmt.Sprintf("connection: &one\n  accepter: %s\n  timeout: %d\n  options: {chardelay: false}\n  connector: serialdev(nouucplock),%s,115200n81,local\n", accepter, idle, tty)
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	process := lab.Run(t, host, "ser2net", "-n", "-d", "-c", file)
+	return func() { _ = unix.Kill(process.PID, unix.SIGKILL) }
+}
+
+// waitStatusSays waits until the agent's status has a text.
+func waitStatusSays(t *testing.T, agent *lab.Agent, text string) {
+	t.Helper()
+	lab.WaitFor(t, "status to say "+text, time.Minute, func() error {
+		status, err := agent.Client().Status(t.Context())
+		if all := strings.Join(status.Problems, "\n"); !strings.Contains(all, text) {
+			return fmt.Errorf("it has %q, %v", all, err)
+		}
+		return nil
+	})
+}
+
+// TestZWaveBehindGateway has Z-Wave JS use a stick that only a real ser2net reaches.
+//
+//	zwave_driver.cjs ─ PTY ─ agent consumer ═══ agent edge ─ TCP ─ ser2net ─ PTY ─ zwave_stick.cjs
+func TestZWaveBehindGateway(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "node", "npm", "ser2net")
+	modules, network, secret := nodeModules(t), lab.NewNetwork(t, "gateway", "edge", "consumer"), lab.NewSecret(t)
+	box := network.Host("gateway")
+	stick := startStick(t, box, modules, 5555)
+	kill := startGateway(t, box, "tcp,23", stick.Path, 2)
+	rule := lab.Settings{"connect": fmt.Sprintf("tcp://%s:23", box.Addr), "name": "zwave", "kind": "zwave", "hold": "2m"}
+	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": []lab.Settings{rule}}})
+	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{edge.Host().Addr.String()}}})
+	consumer.WaitDevice("zwave", time.Minute)
+	link := filepath.Join(consumer.Dir, "zwave")
+	consumer.MustRun("attach", "zwave", "--pty", link)
+
+	driver, written := startZWaveDriver(t, consumer.Host(), modules, link, -1), 0
+	write := func(times int) {
+		for range times {
+			written++
+			driver.ask(t, []string{"off", "on"}[written%2])
+		}
+		lab.WaitFor(t, fmt.Sprint(written, " writes"), 2*time.Minute, func() error {
+			if strings.Count(driver.output.String(), "write ") < written {
+				return fmt.Errorf("%w: %s", driver.alive(), driver.output)
+			}
+			return nil
+		})
+	}
+	write(50)
+	before := sessionOf(t, consumer.Client(), "zwave")
+	waitGap := func(what string) {
+		lab.WaitFor(t, what, time.Minute, func() error {
+			if now := sessionOf(t, consumer.Client(), "zwave"); now.Gaps > before.Gaps {
+				before.Gaps = now.Gaps
+				return nil
+			}
+			return errors.New("no gap is counted")
+		})
+	}
+	waitGap("the idle close")
+	write(5)
+
+	kill()
+	waitStatusSays(t, edge, "the gateway refused the connection")
+	before.Gaps = sessionOf(t, consumer.Client(), "zwave").Gaps
+	startGateway(t, box, "tcp,23", stick.Path, 2)
+	waitGap("the dial after the restart")
+	write(5)
+	if after := sessionOf(t, consumer.Client(), "zwave"); after.ID != before.ID {
+		t.Errorf("the session changed from %+v to %+v", before, after)
+	}
+	driver.stop(t)
+	if got := driverResult(t, driver.output.String()); got.InterviewStage != "Complete" || got.Writes != written {
+		t.Errorf("the driver says %+v; want a complete interview and %d writes", got, written)
+	}
+}
+
+// TestGatewayByCommand publishes a real ser2net that speaks RFC 2217, as "ports" suggests it, and
+// has a member of the newest release use it.
+func TestGatewayByCommand(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "ser2net")
+	network, secret, tty := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t), lab.NewTTY(t)
+	host := network.Host("edge")
+	startGateway(t, host, "telnet(rfc2217),tcp,4001", tty.Path, 0)
+	announce(t, host, mdns.Service{Type: "_iostream._tcp", Name: "boiler", Host: "nport", Port: 4001, Text: []string{"gensiostack=telnet(rfc2217),tcp"}})
+	edge := lab.StartAgent(t, host, "edge", secret, lab.Settings{"mesh": lab.Settings{"lan": true}, "devices": lab.Settings{"publish": "listed"}})
+	old := lab.StartAgentBy(t, lab.ProgramOf(t, newestRelease), network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
+
+	const address = "rfc2217://nport.local:4001"
+	lab.WaitFor(t, "the gateway in ports", time.Minute, func() error {
+		if out := edge.MustRun("ports"); !strings.Contains(out, address) {
+			return errors.New(out)
+		}
+		return nil
+	})
+	if devices, err := edge.Client().Devices(t.Context()); len(devices) > 0 || err != nil {
+		t.Errorf("published unasked: %+v, %v", devices, err)
+	}
+	edge.MustRun("publish", address, "--name", "boiler", "--line", "9600n82")
+	edge.Kill()
+	edge.Start()
+	edge.WaitControl()
+	edge.WaitDevice("boiler", time.Minute)
+	old.WaitDevice("boiler", time.Minute)
+	link := filepath.Join(old.Dir, "boiler")
+	old.MustRun("attach", "boiler", "--pty", link, "--line", "19200n82")
+	app := lab.OpenTTY(t, link)
+	old.WaitAttachment(link, client.AttachmentConnected, time.Minute)
+	lab.Exchange(t, app, tty, 64<<10)
+	far, err := os.OpenFile(tty.Path, os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer far.Close()
+	if got, err := unix.IoctlGetTermios(int(far.Fd()), unix.TCGETS2); err != nil || got.Ospeed != 19200 || got.Cflag&unix.CSTOPB == 0 {
+		t.Errorf("the gateway's tty has %+v, %v; want 19200n82", got, err)
+	}
+
+	edge.MustRun("attach", "boiler", "--tcp", ":6639", "--expose")
+	if out, err := edge.Run("publish", fmt.Sprintf("tcp://%s:6639", host.Addr)); err == nil || !strings.Contains(out+err.Error(), "loop") {
+		t.Errorf("publish of an own attachment: %v\n%s", err, out)
+	}
+	edge.MustRun("publish", "tcp://127.0.0.1:4001", "--name", "second") // ser2net takes one client
+	waitStatusSays(t, edge, "device second at tcp://127.0.0.1:4001: the gateway accepted, then closed")
+	edge.MustRun("publish", "tcp://10.91.1.99:23", "--name", "absent") // in the network of edge
+	waitStatusSays(t, edge, "device absent at tcp://10.91.1.99:23: no route")
+}
+
+// TestConsoleSocket publishes a UNIX socket, and sends it a break, which it cannot carry.
+func TestConsoleSocket(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	host, tty := lab.NewNetwork(t, "server").Host("server"), lab.NewTTY(t)
+	agent := lab.StartAgent(t, host, "server", lab.NewSecret(t), lab.Settings{"devices": lab.Device("pty", tty.Path)})
+	path := filepath.Join(agent.Dir, "vm.sock")
+	listener, err := net.Listen("unix", path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	agent.MustRun("publish", "unix:"+path, "--name", "vm")
+	vm, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer vm.Close()
+	link := filepath.Join(agent.Dir, "vm")
+	agent.MustRun("attach", "vm", "--pty", link)
+	app := lab.OpenTTY(t, link)
+	agent.WaitAttachment(link, client.AttachmentConnected, time.Minute)
+	lab.Exchange(t, app, vm, 64<<10)
+
+	// RFC 2217's "break on" is answered with "on". The socket then takes that back, and the PTY does not.
+	const breakOn, askBreak, on, off = "\xff\xfb\x2c\xff\xfa\x2c\x05\x05\xff\xf0", "\xff\xfa\x2c\x05\x04\xff\xf0", "\x2c\x69\x05", "\x2c\x69\x06"
+	for i, device := range []string{"vm", "pty"} {
+		address := fmt.Sprint("127.0.0.1:", 4100+i)
+		agent.MustRun("attach", device, "--rfc2217", address, "--take")
+		var conn net.Conn
+		if err := host.Do(func() (err error) { conn, err = net.Dial("tcp", address); return err }); err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		_ = conn.SetDeadline(time.Now().Add(time.Minute))
+		_, _ = io.WriteString(conn, breakOn)
+		readUntilText(t, conn, on)
+		if device == "vm" {
+			readUntilText(t, conn, off)
+			continue
+		}
+		_, _ = io.WriteString(conn, "behind the break")
+		_ = tty.SetDeadline(time.Now().Add(time.Minute))
+		readUntilText(t, tty, "behind the break")
+		_, _ = io.WriteString(conn, askBreak)
+		readUntilText(t, conn, on)
+	}
+}
+
+// readUntilText reads up to the end of a text.
+func readUntilText(t *testing.T, from io.Reader, text string) {
+	t.Helper()
+	for got, b := "", make([]byte, 1); !strings.HasSuffix(got, text); got += string(b) {
+		if _, err := from.Read(b); err != nil {
+			t.Fatalf("read %q, then %v; want %q", got, err, text)
+		}
+	}
+}
+
+// announce announces a service on the host until the test ends.
+func announce(t *testing.T, host *lab.Host, service mdns.Service) {
+	responder, ended := mdns.New(slog.New(slog.DiscardHandler)), make(chan error)
+	responder.Set([]mdns.Service{service})
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() { ended <- host.Do(func() error { responder.Run(ctx); return nil }) }()
+	t.Cleanup(func() {
+		if cancel(); <-ended != nil {
+			t.Error("the responder did not enter the host's network")
+		}
+	})
+}
