@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // exists reports whether the path of a rule leads to a port. A gateway always counts as plugged
@@ -26,6 +27,11 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 	c := profile.Candidate{Path: g.String()}
 	if s := v.sticks[key(c)]; !publish && (s == nil || !s.isHere() && !s.isPublished) {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists those that it does", "unpublish %s: this machine does not publish that gateway", c.Path)
+	}
+	other := g
+	other.RFC2217 = !g.RFC2217
+	if s := v.sticks[key(profile.Candidate{Path: other.String()})]; publish && other.String() != c.Path && s != nil && s.isHere() && s.isPublished {
+		return c, client.Errorf(client.Exists, "to change its scheme, first run: serialspan unpublish "+naming.ShellWord(s.Path), "publish %s: this gateway is published as %s", c.Path, s.Path)
 	}
 	return c, nil
 }

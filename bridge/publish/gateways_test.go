@@ -195,6 +195,9 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 		if err != nil || port.Device != "radio" || port.Why != "" || port.Rule != `- {connect: "tcp://esp:23", name: "radio"}` {
 			t.Fatalf("publish: %+v, %v", port, err)
 		}
+		if _, err := g.Publisher.Publish(g.Ctx, "rfc2217://esp:23", profile.Choice{}); !errors.Is(err, client.Exists) {
+			t.Errorf("publish under a second scheme: %v", err)
+		}
 		app := g.open()
 		if err := app.SetLine(slow); err != nil {
 			t.Errorf("a program's line settings: %v", err)
