@@ -1,6 +1,7 @@
-// Package rfc2217 is the server side of Telnet (RFC 854, 855, 856, 857, 858, 1143) with
-// the COM-PORT-OPTION (RFC 2217). By this protocol programs use a serial port over TCP,
-// with its settings, modem lines and break.
+// Package rfc2217 is Telnet (RFC 854, 855, 856, 857, 858, 1143) with the COM-PORT-OPTION
+// (RFC 2217). By this protocol programs use a serial port over TCP, with its settings, modem
+// lines and break. Machine is the server side, which this comment describes. Client is the
+// other side.
 //
 // The package only translates bytes: it has no socket, goroutine, clock or log, and knows
 // no device. The caller carries out the requests that it returns, in their order with the
