@@ -51,6 +51,7 @@ func TestPromiseStoredData(t *testing.T) {
 			present = h.shapes()
 			h.wantWhole(newest)
 			h.wantWhole(today)
+			h.wantRestrictionsKept(newest, today)
 			h.wantNothingRevived(newest, today)
 		})
 	})
@@ -272,6 +273,26 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, newest, today releas
 	}
 }
 
+// wantRestrictionsKept makes an attachment with keys that 0.1.0 lacks. 0.1.0 must not start it
+// without them, and must leave it for this tree's program.
+func (h *storingHome) wantRestrictionsKept(newest, today release) {
+	h.t.Helper()
+	const where = "127.0.0.1:4001"
+	home := h.startHome(today)
+	home.MustRun("attach", "meter", "--tcp", where, "--read-only", "--from", "127.0.0.9")
+	home.Stop()
+	home = h.startHome(newest)
+	if out := home.MustRun("attachments"); strings.Contains(out, where) {
+		h.t.Errorf("%s has started it:\n%s", newest.name, out)
+	}
+	home.Stop()
+	home = h.startHome(today)
+	if out := home.MustRun("attachments"); !regexp.MustCompile(where + ` .* read-only`).MatchString(out) {
+		h.t.Errorf("it is not back:\n%s", out)
+	}
+	home.Stop()
+}
+
 // wantNothingRevived has 0.1.0 remove the attachment that is open to the network. Then the file is
 // damaged. Its second copy still has that attachment, so this tree's program must not use it.
 func (h *storingHome) wantNothingRevived(newest, today release) {
@@ -334,6 +355,7 @@ func (h *storingHome) facts(home *lab.Agent) (storedFacts, error) {
 		}
 	}
 	for _, a := range lists.Attachments {
+		a.Where = strings.Replace(a.Where, "0.0.0.0:", "[::]:", 1) // the releases bind 0.0.0.0 for IPv6 too, and show that
 		fact := fmt.Sprintf("%s %s by %s", a.Device, a.Kind, a.Origin)
 		if a.State == "failed" {
 			return nil, fmt.Errorf("attachment %s: %s", a.Where, a.Error)

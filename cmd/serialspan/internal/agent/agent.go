@@ -24,6 +24,7 @@
 //	                  opened.json                names that this machine opened, with stick and node
 //	                  published.json             ports published and unpublished by command
 //	                  attachments.json           attachments made by command
+//	                  attachments-v2.json        those of them that 0.1.0 must not start
 //	                  terminals.json             links of PTYs, and the line settings that they show
 //	                  esphome.json               key and ports of devices in Home Assistant
 //	                  esphome-identities.json    how Home Assistant knows each of them
