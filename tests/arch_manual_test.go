@@ -36,6 +36,7 @@ var blockChecks = map[string]func(t *testing.T, b manualBlock) error{
 	"text":            checkOutput,
 	"go":              checkGo,
 	"python":          checkScriptPage,
+	"nginx":           checkNginx, // and TestZWaveThroughHTTPS
 	"yaml config":     func(t *testing.T, b manualBlock) error { return loadConfig(t, b.text) },
 	"yaml values":     checkValues, // and TestManualByTools
 	"yaml app":        checkAppOptions,
@@ -238,7 +239,7 @@ func checkValues(t *testing.T, b manualBlock) error {
 	var values struct {
 		Agent struct{ Config map[string]any }
 	}
-	if err := errors.Join(hasKeys("agent")(t, b), yaml.Unmarshal([]byte(b.text), &values)); err != nil {
+	if err := errors.Join(hasKeys("agent", "websocket")(t, b), yaml.Unmarshal([]byte(b.text), &values)); err != nil {
 		return err
 	}
 	text, err := yaml.Marshal(values.Agent.Config)

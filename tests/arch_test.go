@@ -30,7 +30,7 @@ var floors = [][]string{
 	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/ftdi", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
-		"mesh/internal/memnet", "mesh/internal/beacon", "bridge/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/vhci", "bridge/handover",
+		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/internal/gateway", "bridge/use"},
 	{"bridge/internal/uart"},
@@ -85,6 +85,7 @@ var libraries = map[string][]string{
 	"golang.zx2c4.com/wireguard/wgctrl": {"mesh/kubespan"},
 	"github.com/mdlayher/netlink":       {"mesh/kubespan"}, // wgctrl stands on it
 	"github.com/quic-go/quic-go":        {"mesh/internal/quicnet"},
+	"github.com/coder/websocket":        {"mesh/internal/websocket"},
 	"github.com/hashicorp/memberlist":   {"mesh/internal/gossip"},
 	// Home Assistant's clients prescribe another pattern of the same protocol.
 	"github.com/flynn/noise":              {"mesh/internal/join", "bridge/esphome"},

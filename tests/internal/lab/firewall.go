@@ -1,0 +1,16 @@
+package lab
+
+import (
+	"fmt"
+	"testing"
+)
+
+// PassOnlyHTTPS makes the router drop all packets of a host but those of its connections to TCP
+// port 443, until end.
+func (n *Network) PassOnlyHTTPS(tb testing.TB, host *Host) (end func()) {
+	tb.Helper()
+	_, end = n.filter(tb,
+		fmt.Sprintf("ip saddr %s tcp dport 443 accept", host.Addr), fmt.Sprintf("ip daddr %s tcp sport 443 accept", host.Addr),
+		fmt.Sprintf("ip saddr %s drop", host.Addr), fmt.Sprintf("ip daddr %s drop", host.Addr))
+	return end
+}

@@ -1,0 +1,143 @@
+package tests
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// TestZWaveThroughHTTPS has Z-Wave JS use a stick whose host is in 2016 and has no UDP. That host
+// joins through the manual's nginx. Then UDP is allowed, while the driver writes.
+//
+//	driver ─ consumer ═ UDP ═ hub ─ nginx :443 ═ TLS ═ edge ─ stick
+//	              old ═ UDP ══╝
+func TestZWaveThroughHTTPS(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "node", "npm", "nginx")
+	modules, secret := nodeModules(t), lab.NewSecret(t)
+	network := lab.NewNetwork(t, "hub", "edge", "consumer", "old")
+	hubHost, edgeHost := network.Host("hub"), network.Host("edge")
+	allowUDP := network.PassOnlyHTTPS(t, edgeHost)
+	url := "wss://" + hubHost.Addr.String() + "/serialspan"
+	hub := lab.StartAgent(t, hubHost, "hub", secret, lab.Settings{"mesh": lab.Settings{"websocket": lab.Settings{"listen": "127.0.0.1:8443", "url": url}}})
+	startNginx(t, hubHost)
+	byUDP := lab.Settings{"cluster": lab.Settings{"secret_file": secret, "join": []string{hubHost.Addr.String()}}}
+	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, byUDP)
+	old := lab.StartAgentBy(t, lab.ProgramOf(t, newestRelease), network.Host("old"), "old", secret, byUDP)
+
+	_, command, _ := strings.Cut(hub.MustRun("invite"), "  serialspan ")
+	command, _, _ = strings.Cut(command, "\n")
+	dir := t.TempDir()
+	if out, err := edgeHost.Command(t.Context(), lab.Program(t), append(strings.Fields(command), "--dir", dir)...).CombinedOutput(); err != nil {
+		t.Fatalf("serialspan %s: %v\n%s", command, err, out)
+	}
+	if config, err := os.ReadFile(filepath.Join(dir, "serialspan.yaml")); err != nil || !strings.Contains(string(config), url) {
+		t.Fatalf("join wrote no URL: %v\n%s", err, config)
+	}
+	stick := startStick(t, edgeHost, modules, 5555)
+	edge := startClocked(t, edgeHost, "edge", filepath.Join(dir, "cluster.secret"), time.Until(time.Date(2016, 6, 1, 0, 0, 0, 0, time.UTC)), lab.Settings{
+		"mesh": lab.Settings{"listen": ":51821"}, "cluster": lab.Settings{"join": []string{url}}, "devices": lab.Device("garage-zwave", stick.Path),
+	})
+	consumer.WaitDevice("garage-zwave", time.Minute)
+	old.WaitDevice("garage-zwave", time.Minute)
+	lab.WaitFor(t, "the member of 0.1.0 to reach the edge", time.Minute, func() error { _, err := old.Run("ping", "edge"); return err })
+
+	link := filepath.Join(consumer.Dir, "zwave")
+	consumer.MustRun("attach", "garage-zwave", "--pty", link)
+	driver := startZWaveDriver(t, consumer.Host(), modules, link, writesAlways)
+	driver.await(t, 10, time.Minute)
+	session := sessionOf(t, consumer.Client(), "garage-zwave")
+	hasPaths := func(want map[string]string) error {
+		nodes, err := edge.Nodes(t.Context())
+		for _, n := range nodes {
+			if n.Name == "hub" && (n.Skew == nil || time.Duration(*n.Skew) < 9*year) {
+				err = errors.Join(err, fmt.Errorf("the hub's clock is %v ahead", n.Skew))
+			}
+			if path, ok := want[n.Name]; ok && n.Path != path {
+				err = errors.Join(err, fmt.Errorf("the path to %s is %q, not %q", n.Name, n.Path, path))
+			}
+		}
+		return err
+	}
+	lab.WaitFor(t, "the way through nginx", time.Minute, func() error { return hasPaths(map[string]string{"hub": "websocket", "consumer": "via hub"}) })
+	if status, err := edge.Status(t.Context()); err != nil || len(status.Problems) > 0 {
+		t.Errorf("the edge has problems: %q, %v", status.Problems, err)
+	}
+
+	allowUDP()
+	took := lab.Poll(t, 100*time.Millisecond, "direct paths", 3*time.Minute, func() error {
+		if path := sessionOf(t, consumer.Client(), "garage-zwave").Path; path != "direct" {
+			return fmt.Errorf("the consumer's path is %q", path)
+		}
+		return hasPaths(map[string]string{"hub": "direct", "consumer": "direct"})
+	})
+	driver.await(t, 5, time.Minute)
+	for _, c := range []*client.Client{consumer.Client(), edge.Client} {
+		s := sessionOf(t, c, "garage-zwave")
+		t.Logf("%s: direct %v after UDP was allowed; %d bytes sent, %d lost", s.Role, took.Round(100*time.Millisecond), s.Sent, s.Lost)
+		if s.ID != session.ID || s.Gaps > 0 || s.Lost > 0 {
+			t.Errorf("the session is %+v; want %s without a gap", s, session.ID)
+		}
+	}
+	driver.stop(t)
+}
+
+// checkNginx allows one block of nginx's configuration: that which startNginx runs.
+func checkNginx(t *testing.T, _ manualBlock) error {
+	if len(manualBlocks(t, "nginx")) > 1 {
+		return errors.New("startNginx runs only the first such block")
+	}
+	return nil
+}
+
+// startNginx runs nginx with the manual's configuration. Nobody has signed its certificate, which is
+// for no name and valid only today.
+func startNginx(t *testing.T, host *lab.Host) {
+	t.Helper()
+	dir := t.TempDir()
+	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	template := &x509.Certificate{NotBefore: time.Now(), NotAfter: time.Now().Add(24 * time.Hour)}
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	if err := errors.Join(err, keyErr); err != nil {
+		t.Fatal(err)
+	}
+	config := "daemon off; master_process off; pid nginx.pid; events {}\nhttp {\naccess_log off;\n"
+	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		config += kind + "_temp_path " + dir + ";\n"
+	}
+	config += strings.ReplaceAll(manualBlocks(t, "nginx")[0].text, "/etc/nginx", dir) + "}\n"
+	for name, text := range map[string][]byte{
+		"nginx.conf": []byte(config),
+		"hub.crt":    pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
+		"hub.key":    pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
+	} {
+		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	lab.Run(t, host, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
+	lab.WaitFor(t, "nginx", 30*time.Second, func() error {
+		return host.Do(func() error {
+			conn, err := net.Dial("tcp", "127.0.0.1:443")
+			if err == nil {
+				conn.Close()
+			}
+			return err
+		})
+	})
+}
