@@ -89,6 +89,8 @@ func nodeText(n client.Node, up time.Duration) string {
 		return "not reached for " + output.Since(time.Duration(*n.Heard))
 	case n.State == client.NodeAlive && strings.HasPrefix(n.Path, "via "):
 		return "online, reached " + n.Path
+	case n.State == client.NodeAlive && n.Path == "websocket":
+		return "online, reached through a WebSocket"
 	case n.State == client.NodeAlive:
 		return "online"
 	case n.Heard == nil:
