@@ -1,0 +1,160 @@
+package attach_test
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// linesBench is a restartBench whose stick has modem lines. The stick is out of reach at first.
+type linesBench struct {
+	*restartBench
+	port *stampedPort
+}
+
+func newLinesBench(t *testing.T, rule profile.Rule) linesBench {
+	r, port := newRestartBenchAt(t, rule)
+	return linesBench{r, port}
+}
+
+// use opens the PTY, and waits until a byte has reached the stick.
+func (b linesBench) use() *os.File {
+	b.t.Helper()
+	app := b.open()
+	b.writes(app)
+	return app
+}
+
+func (b linesBench) writes(app *os.File) {
+	b.t.Helper()
+	arrived := func() (n int) {
+		for _, s := range b.port.all() {
+			n += len(s.bytes)
+		}
+		return n
+	}
+	before := arrived()
+	mustWrite(b.t, app, []byte("x"))
+	b.eventually("the byte arrives", func() bool { return arrived() > before })
+}
+
+// closes closes the PTY, and waits until the session is over.
+func (b linesBench) closes(app *os.File) {
+	b.t.Helper()
+	_ = app.Close()
+	b.becomes(use.Ready)
+	b.eventually("no session", func() bool { return len(b.publisher.Sessions()) == 0 })
+}
+
+// wantLines expects these changes of the outputs since the port's open.
+func (b linesBench) wantLines(when string, want ...string) {
+	b.t.Helper()
+	var have []string
+	for _, happened := range b.port.Happened() {
+		_, what, _ := strings.Cut(happened, " ")
+		have = append(have, what)
+	}
+	if !slices.Equal(have, want) {
+		b.t.Fatalf("%s: the outputs were set to %q, want %q", when, have, want)
+	}
+}
+
+func TestHUPCL(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		rule profile.Rule
+		want []string
+	}{
+		{"board", profile.Rule{Kind: "board"}, []string{"none", "dtr+rts", "none"}},
+		{"by the rule", profile.Rule{HUPCL: line.DriveOn}, []string{"none", "dtr+rts", "none"}},
+		{"board without", profile.Rule{Kind: "board", HUPCL: line.DriveOff}, nil},
+		{"radio", profile.Rule{Kind: "zwave"}, nil},
+		{"RTS fixed", profile.Rule{Kind: "board", RTS: line.DriveOff}, []string{"none", "dtr", "none"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			b := newLinesBench(t, tt.rule)
+			b.reach(true)
+			first, second := b.use(), b.use()
+			_ = first.Close()
+			b.writes(second)
+			b.wantLines("while one application is left")
+			b.closes(second)
+			b.closes(b.use())
+			b.wantLines("after two uses", tt.want...)
+			if problems := b.publisher.Problems(); len(problems) > 0 {
+				t.Errorf("problems: %q", problems)
+			}
+		})
+	}
+}
+
+// TestHUPCLOnlyAtAClose: an outage, a restart, a kill, a hang-up and a detach leave the lines alone.
+func TestHUPCLOnlyAtAClose(t *testing.T) {
+	b := newLinesBench(t, profile.Rule{Kind: "board"})
+	b.reach(true)
+	app := b.use()
+	for name, disturb := range map[string]func(){
+		"an outage": func() { b.reach(false); b.becomes(use.Holding); b.reach(true) },
+		"a restart": b.restart,
+		"a kill":    func() { b.crash(same) },
+	} {
+		disturb()
+		b.writes(app)
+		b.wantLines("after " + name)
+	}
+	b.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeRemoved})
+	if n, err := app.Read(make([]byte, 1)); n != 0 || err == nil {
+		t.Fatalf("the application read %d bytes, %v; want a hang-up", n, err)
+	}
+	b.closes(app)
+	b.restart() // so that the new PTY is there
+	app = b.use()
+	b.wantLines("after a hang-up")
+	if err := b.attacher.Detach(b.status().ID); err != nil {
+		t.Fatal(err)
+	}
+	_ = app.Close()
+	b.eventually("no session", func() bool { return len(b.publisher.Sessions()) == 0 })
+	b.wantLines("after a detach")
+}
+
+// TestHUPCLBeforeTheAnswer: the touch at 1200 baud has closed before the consumer knows the
+// device's capabilities.
+func TestHUPCLBeforeTheAnswer(t *testing.T) {
+	for name, meanwhile := range map[string]func(linesBench){"at once": func(linesBench) {}, "after a restart": linesBench.restart} {
+		t.Run(name, func(t *testing.T) {
+			b := newLinesBench(t, profile.Rule{Kind: "board"})
+			app := b.open()
+			setBaud(t, app, 1200)
+			_ = app.Close()
+			b.becomes(use.Waiting)
+			meanwhile(b)
+			b.reach(true)
+			b.eventually("the lines move", func() bool { return len(b.port.Happened()) > 0 })
+			b.closes(app)
+			b.wantLines("after the touch", "none")
+			if have := b.port.Line().Baud; have != 1200 {
+				t.Errorf("the stick has %d baud", have)
+			}
+		})
+	}
+}
+
+// TestHUPCLOfAnApplication: picocom sets HUPCL itself. That moves no line that the rule fixes.
+func TestHUPCLOfAnApplication(t *testing.T) {
+	b := newLinesBench(t, profile.Rule{DTR: line.DriveOn, RTS: line.DriveOn})
+	b.reach(true)
+	app := b.use()
+	editTTY(t, app, func(s *unix.Termios) { s.Cflag |= unix.HUPCL })
+	b.closes(app)
+	b.wantLines("after the close")
+}

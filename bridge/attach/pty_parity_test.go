@@ -1,0 +1,66 @@
+package attach_test
+
+import (
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/use"
+)
+
+// setsParity makes the application set the bits that are left of parity, and use the device.
+func (c *consumer) setsParity(iflag, cflag uint32) {
+	c.w.t.Helper()
+	editTTY(c.w.t, c.app, func(s *unix.Termios) { s.Iflag, s.Cflag = iflag, s.Cflag&^unix.PARODD|cflag })
+	c.write()
+	c.w.take(1)
+}
+
+func (c *consumer) problems() string { return strings.Join(c.attacher.Problems(), "\n") }
+
+func TestParityProblem(t *testing.T) {
+	for _, tt := range []struct {
+		rule         string
+		iflag, cflag uint32
+		want         string
+	}{
+		{"19200n81", unix.INPCK, 0, "wants even parity, but the device has no parity, and a PTY cannot change that; set line: 19200e81"},
+		{"9600e71", unix.INPCK, unix.PARODD, "wants odd parity, but the device has even parity, and a PTY cannot change that; set line: 9600o71"},
+		{"19200e81", unix.INPCK, 0, ""},
+		{"19200e81", 0, 0, ""},
+		{"19200n81", 0, 0, ""},
+	} {
+		w := newLineWorld(t, profile.Rule{Line: mustParse(t, tt.rule)})
+		c := w.consumer(1, line.Settings{}, false)
+		c.awaitShown(mustParse(t, tt.rule))
+		c.app = openTTY(t, c.spec.PTY.Link)
+		c.setsParity(tt.iflag, tt.cflag)
+		if have := c.problems(); !strings.Contains(have, tt.want) || (have == "") != (tt.want == "") {
+			t.Errorf("%+v: the problems are %q", tt, have)
+		}
+	}
+}
+
+// TestParityProblemOutlivesTheProgram: mbpoll restores the modes and ends, and then a person asks.
+func TestParityProblemOutlivesTheProgram(t *testing.T) {
+	w := newLineWorld(t, profile.Rule{})
+	c := w.consumer(1, line.Settings{}, false)
+	c.app = openTTY(t, c.spec.PTY.Link)
+	c.setsParity(unix.INPCK, 0)
+	c.setsParity(0, 0)
+	c.forget()
+	await(w, "state", use.Ready, func() use.State { return c.status().State })
+	for _, word := range []string{"line: 115200e81", "--usb", "serialspan run lab"} {
+		if have := c.problems(); !strings.Contains(have, word) {
+			t.Errorf("the problems are %q, want %q in them", have, word)
+		}
+	}
+	c.app = openTTY(t, c.spec.PTY.Link)
+	c.setsParity(0, 0)
+	if have := c.problems(); have != "" {
+		t.Errorf("with the next program the problems are %q", have)
+	}
+}

@@ -1,0 +1,106 @@
+package publish_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/configs/profiles"
+)
+
+// closeOfProgram is what a consumer sends at a program's last close.
+var closeOfProgram = session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), AtClose: true}
+
+// megaWorld publishes an Arduino Mega as "lab", with the built-in profiles.
+func megaWorld(t *testing.T, rule profile.Rule) (*bridgetest.World, *bridgetest.Port) {
+	known, err := profiles.Embedded()
+	if err != nil {
+		t.Fatal(err)
+	}
+	mega := bridgetest.USB(bridgetest.Pinned.Path, "2341", "0042", "S1", "2-1")
+	rule.Match, rule.Name = profile.Match{Path: mega.Path}, "lab"
+	w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}, Profiles: known}}, mega)
+	return w, w.Port(mega.Path)
+}
+
+func openPTY(w *bridgetest.World) *bridgetest.Peer {
+	return w.DialOwner(session.Open{Device: "lab", Kind: "pty", HUPCL: true})
+}
+
+// TestSharedHUPCL: only the close of the last program moves the lines, and the next open raises them.
+func TestSharedHUPCL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, port := megaWorld(t, profile.Rule{Busy: profile.BusyShare})
+		defer w.Close()
+		if can := w.Device("lab").Capabilities; !slices.Contains(can, session.CapabilityHUPCL) {
+			t.Errorf("a board has the capabilities %q", can)
+		}
+		first, second := openPTY(w), openPTY(w)
+		for _, step := range []struct {
+			do   func()
+			want []string
+		}{
+			{func() { first.Control(closeOfProgram) }, nil},
+			{func() { second.Control(closeOfProgram) }, []string{"0s none"}},
+			{func() { openPTY(w) }, []string{"0s none", "0s dtr+rts"}}, // before the sessions of the others have ended
+		} {
+			step.do()
+			synctest.Wait()
+			if have := port.Happened(); !slices.Equal(have, step.want) {
+				t.Fatalf("the outputs were set to %q, want %q", have, step.want)
+			}
+		}
+	})
+}
+
+func TestHUPCLOfOldConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := megaWorld(t, profile.Rule{})
+		defer w.Close()
+		w.DialOwner(session.Open{Device: "lab", Kind: "pty"}).Close()
+		synctest.Wait()
+		if have := w.Publisher.Problems(); len(have) != 1 || !strings.Contains(have[0], "does not know hupcl; update it") {
+			t.Errorf("problems: %q", have)
+		}
+		openPTY(w)
+		if have := w.Publisher.Problems(); len(have) != 0 {
+			t.Errorf("problems after the update: %q", have)
+		}
+	})
+}
+
+// TestPrinter: the controller of a printer is a board until a rule says otherwise.
+func TestPrinter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, port := megaWorld(t, profile.Rule{Profile: "printer"})
+		defer w.Close()
+		d := w.Device("lab")
+		if d.Kind != "printer" || slices.Contains(d.Capabilities, session.CapabilityHUPCL) {
+			t.Errorf("the device is %+v", d)
+		}
+		for range 2 {
+			c := openPTY(w)
+			if hold := time.Duration(c.Accept.HoldMillis) * time.Millisecond; hold != 10*time.Minute || c.Accept.StaleMillis != 0 {
+				t.Errorf("ACCEPT is %+v; want a hold of 10 minutes, and no limit of age", c.Accept)
+			}
+			c.Control(closeOfProgram) // the program has set HUPCL itself
+			synctest.Wait()
+			c.Close()
+			synctest.Wait()
+		}
+		if moved := port.Happened(); len(moved) > 0 || port.Spec().DTR != line.DriveOn || w.Opens != 1 {
+			t.Errorf("after %d opens with %+v the outputs were set to %q", w.Opens, port.Spec(), moved)
+		}
+	})
+	known, err := profiles.Embedded()
+	if p, ok := profile.OfKind(known, "printer"); err != nil || !ok || len(p.Matches) > 0 {
+		t.Errorf("the profile is %+v, %v; want one that matches no device", p, err)
+	}
+}
