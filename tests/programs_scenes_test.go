@@ -66,7 +66,8 @@ print(c.read_holding_registers(0, 1, slave=1).registers)`),
 	}, {
 		name: "pyserial", title: "pyserial, 7E1, three times (`line: 9600e71`)", rule: lab.Settings{"line": "9600e71"},
 		device: answeringDevice("9600e71", map[string]string{"?": "1.8.1(00185*kWh)!"}), times: 3, prints: "00185*kWh",
-		command: pythonScene(`import serial
+		command: pythonScene(`import serial, time
+time.sleep(0.2) # a PTY is ready 100 ms after the last close
 s = serial.Serial(sys.argv[1], 9600, 7, "E", timeout=30)
 s.write(b"?")
 print(s.read_until(b"!"))`),
@@ -105,7 +106,7 @@ print(s.read_until(b"!"))`),
 		saw: sawBreak, want: "a break, then a byte",
 		fails: map[way]outcome{wayPTY: {saw: "a byte"}},
 	}, {
-		name: "linemode", title: "line mode, `head -n1`", rule: lab.Settings{"line": "9600n81"},
+		name: "linemode", title: "line mode, `head -n1` (`line: 9600n81`)", rule: lab.Settings{"line": "9600n81"},
 		device: answeringDevice("9600n81", map[string]string{"P": "+0012.50 kg\r"}), prints: "+0012.50 kg\n",
 		command: shellScene(`exec 3<>$0; stty 9600 icanon icrnl -echo <&3; printf P >&3; head -n1 <&3`),
 		saw:     sawBytes, want: "bytes at 9600n81",
