@@ -7,6 +7,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 )
 
+// inheritedTime is how soon a new process has read the bytes that waited for it.
+const inheritedTime = time.Second
+
 // Program is one application of a use. If the device is a Modbus bus, the application has a bus of
 // its own: it gets the answer to its latest request, within Options.AnswerWithin, and no other
 // byte. Use.Send has a Program already; a use that several applications share needs one for each.
@@ -21,6 +24,8 @@ type Program struct {
 	timer    *time.Timer // for the splitter's deadline; nil: not needed so far
 	latest   *request
 	waits    bool // for the answer to latest
+	// inherited: the application ran under the previous process, and has sent nothing to this one.
+	inherited bool
 }
 
 // NewProgram returns a Program. write hands an answer to the application, and must not block.
@@ -53,6 +58,10 @@ func (p *Program) Flush() {
 func (p *Program) split(b []byte) {
 	p.mu.Lock()
 	now := time.Since(p.began)
+	if p.inherited && now < inheritedTime {
+		b = nil // nobody knows how long these requests have waited for an agent
+	}
+	p.inherited = false
 	frames, dropped := p.splitter.Split(now, b)
 	for _, frame := range frames {
 		r := &request{frame: frame}

@@ -20,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
@@ -308,4 +309,30 @@ func TestModbusThroughOutages(t *testing.T) {
 			}
 		})
 	}
+}
+
+// heard is a Sink that counts its bytes.
+type heard struct{ atomic.Int64 }
+
+func (h *heard) Write(p []byte) (int, error)          { return h.TryWrite(p) }
+func (h *heard) TryWrite(p []byte) (int, error)       { h.Add(int64(len(p))); return len(p), nil }
+func (*heard) SetWriteDeadline(time.Time) error       { return nil }
+func (*heard) Apply(context.Context, session.Control) {}
+func (*heard) Purge(uint64)                           {}
+
+// A request that waited in the PTY while no agent ran may be of any age.
+func TestModbusAfterARestart(t *testing.T) {
+	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+		config, program := w.Uses(1, time.Minute), new(heard)
+		u := use.New(&config, w.Logger("consumer"), program, use.NewRight(session.TakeNormal), use.Options{Device: busName})
+		u.Replace(session.ID{1})
+		u.Start(w.Ctx, &w.Running, func(error) {})
+		_ = u.Send(request(6, 1))
+		w.wire()
+		_ = u.Send(request(3, 2))
+		w.wire(request(3, 2))
+		if w.says(value(2)); program.Load() != int64(len(value(2))) {
+			t.Errorf("the program got %d bytes", program.Load())
+		}
+	})
 }

@@ -90,6 +90,7 @@ func (u *Use) Resume(from *Saved) error {
 		u.hold = from.Hold
 	}
 	u.restoreAssist(from.Assist)
+	u.program.inherited = true
 	return nil
 }
 
@@ -101,4 +102,5 @@ func (u *Use) Replace(id session.ID) {
 	}
 	u.gap = session.Control{Kind: session.KindGap, Unknown: true}
 	u.restoreAssist(nil)
+	u.program.inherited = true
 }
