@@ -26,10 +26,14 @@ func checkConnect(p *places, key string, rule Rule, earlier []Rule) {
 	settings, _ := line.Parse(rule.Line) // checkRule reports the error
 	dtr, _ := line.ParseDrive(rule.DTR)
 	rts, _ := line.ParseDrive(rule.RTS)
+	var hupcl line.Drive
+	if rule.HUPCL == "on" || rule.HUPCL == "true" {
+		hupcl = line.DriveOn
+	}
 	for _, one := range []struct {
 		key  string
 		rule profile.Rule
-	}{{"line", profile.Rule{Line: settings, Protocol: profile.Protocol(rule.Protocol)}}, {"dtr", profile.Rule{DTR: dtr}}, {"rts", profile.Rule{RTS: rts}}, {"rs485", profile.Rule{RS485: line.RS485{On: rule.RS485.On}}}} {
+	}{{"line", profile.Rule{Line: settings, Protocol: profile.Protocol(rule.Protocol)}}, {"dtr", profile.Rule{DTR: dtr}}, {"rts", profile.Rule{RTS: rts}}, {"hupcl", profile.Rule{HUPCL: hupcl}}, {"rs485", profile.Rule{RS485: line.RS485{On: rule.RS485.On}}}} {
 		one.rule.Match.Path = g.String()
 		if err := one.rule.CheckGateway(); err != nil {
 			p.report(key+"."+one.key, "%v", err)

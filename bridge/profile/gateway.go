@@ -115,6 +115,8 @@ func (r Rule) CheckGateway() error {
 		return fmt.Errorf("%s carries only bytes and cannot set the line; set it on the gateway itself and remove it here, or use rfc2217:// if the gateway speaks it", g)
 	case r.DTR != line.DriveUnchanged || r.RTS != line.DriveUnchanged:
 		return fmt.Errorf("%s carries only bytes and cannot set dtr or rts; remove them, or use rfc2217:// if the gateway speaks it", g)
+	case r.HUPCL == line.DriveOn:
+		return fmt.Errorf("%s carries only bytes and cannot move DTR or RTS; remove hupcl, or use rfc2217:// if the gateway speaks it", g)
 	}
 	return nil
 }

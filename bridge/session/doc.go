@@ -54,6 +54,12 @@
 // SKIP in their place, and later offsets do not change. The receiver counts a gap. Controls
 // are kept. Bytes written by End.WriteWithin have their own age limit instead.
 //
+// # A program's close
+//
+// If ACCEPT has CapabilityHUPCL, the consumer sends a KindModem with AtClose when a program has
+// closed its PTY. Key 25 of OPEN says that it will. The owner ignores that control while another
+// program shares the device, and switches the lines on again at the start of the next session.
+//
 // # Modbus
 //
 // If the device is a Modbus bus and OPEN has key 18, ACCEPT has key 11. Requests and answers then
