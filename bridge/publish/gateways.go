@@ -50,7 +50,7 @@ func checkGatewayChoice(c profile.Candidate, choice profile.Choice) error {
 // refuseLoop refuses to publish an address at which this agent listens.
 func (p *Publisher) refuseLoop(ctx context.Context, port string) error {
 	g, err := profile.ParseGateway(port)
-	if err == nil && p.config.Ports.isLoop(ctx, g) {
+	if err == nil && (gateway.Network{Own: p.config.OwnAddresses}).IsLoop(ctx, g) {
 		return client.Errorf(client.Refused, "write the gateway's own address", "publish %s: %v", g, gateway.ErrLoop)
 	}
 	return nil

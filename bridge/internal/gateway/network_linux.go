@@ -72,6 +72,9 @@ func (n Network) IsLoop(ctx context.Context, g profile.Gateway) bool {
 	if g.Network == "unix" || err != nil {
 		return n.isOwn(g.Address)
 	}
+	if !slices.ContainsFunc(n.Own(), func(own string) bool { return strings.HasSuffix(own, ":"+port) }) {
+		return false // without a lookup
+	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	ips, _ := net.DefaultResolver.LookupHost(ctx, localHost(ctx, host)) // each dial checks again
