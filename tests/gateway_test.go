@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/net/dns/dnsmessage"
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -118,9 +119,11 @@ func TestGatewayByCommand(t *testing.T) {
 	edge := lab.StartAgent(t, host, "edge", secret, lab.Settings{"mesh": lab.Settings{"lan": true}, "devices": lab.Settings{"publish": "listed"}})
 	old := lab.StartAgentBy(t, lab.ProgramOf(t, newestRelease), network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
 
+	answerToGroup(t, host)
+
 	const address = "rfc2217://nport.local:4001"
 	lab.WaitFor(t, "the gateway in ports", time.Minute, func() error {
-		if out := edge.MustRun("ports"); !strings.Contains(out, address) {
+		if out := edge.MustRun("ports"); !strings.Contains(out, address) || !strings.Contains(out, "tcp://slzb.local:6638") {
 			return errors.New(out)
 		}
 		return nil
@@ -228,4 +231,43 @@ func announce(t *testing.T, host *lab.Host, service mdns.Service) {
 			t.Error("the responder did not enter the host's network")
 		}
 	})
+}
+
+// answerToGroup plays a Zigbee gateway that answers each query to the multicast group, as the responders
+// of Node.js do.
+func answerToGroup(t *testing.T, host *lab.Host) {
+	group := &net.UDPAddr{IP: net.IPv4(224, 0, 0, 251), Port: 5353}
+	var conn *net.UDPConn
+	if err := host.Do(func() error {
+		socket, err := net.ListenPacket("udp4", group.String()) // the agent's own socket joins the group
+		conn, _ = socket.(*net.UDPConn)
+		return err
+	}); err != nil {
+		t.Fatal(err)
+	}
+	record := func(name string, body dnsmessage.ResourceBody) dnsmessage.Resource {
+		return dnsmessage.Resource{Header: dnsmessage.ResourceHeader{Name: dnsmessage.MustNewName(name), Class: dnsmessage.ClassINET, TTL: 120}, Body: body}
+	}
+	answer, err := (&dnsmessage.Message{Header: dnsmessage.Header{Response: true}, Answers: []dnsmessage.Resource{
+		record("_slzb-06._tcp.local.", &dnsmessage.PTRResource{PTR: dnsmessage.MustNewName("radio._slzb-06._tcp.local.")}),
+		record("radio._slzb-06._tcp.local.", &dnsmessage.SRVResource{Port: 6638, Target: dnsmessage.MustNewName("slzb.local.")}),
+		record("slzb.local.", &dnsmessage.AResource{A: host.Addr.As4()}),
+	}}).Pack()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	t.Cleanup(func() { _ = conn.Close(); <-ended })
+	go func() {
+		defer close(ended)
+		for buf := make([]byte, 1500); ; {
+			_, from, err := conn.ReadFromUDP(buf)
+			if err != nil {
+				return
+			}
+			if from.Port != group.Port {
+				_, _ = conn.WriteToUDP(answer, group)
+			}
+		}
+	}()
 }

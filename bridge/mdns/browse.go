@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
@@ -64,30 +65,71 @@ func collect(ctx context.Context, h *heard, missing func() []question) error {
 	if err != nil {
 		return fmt.Errorf("open socket for mDNS: %w", err)
 	}
-	defer func() { _ = socket.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
-	conn, buf := ipv4.NewPacketConn(socket), make([]byte, 9000)
-	for round := 0; round < askRounds && ctx.Err() == nil; round++ {
+	sockets := []*net.UDPConn{socket}
+	// Some responders answer only to the group, and a firewall may drop other answers.
+	if shared, err := joinGroup(ctx, links); err == nil {
+		sockets = append(sockets, shared)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	defer cancel()
+	answers := make(chan []byte)
+	for _, s := range sockets {
+		context.AfterFunc(ctx, func() { _ = s.Close() })
+		readers.Go(func() { readAnswers(ctx, s, links, answers) })
+	}
+	conn := ipv4.NewPacketConn(socket)
+	for range askRounds {
 		for _, q := range missing() {
 			for _, l := range links { // a link that takes no packet has no answers
 				_, _ = conn.WriteTo(q.pack(), &ipv4.ControlMessage{IfIndex: l.index}, &net.UDPAddr{IP: group.AsSlice(), Port: port})
 			}
 		}
-		_ = socket.SetReadDeadline(time.Now().Add(askRound))
-		for {
-			if len(missing()) == 0 {
+		for over := time.After(askRound); over != nil; {
+			select {
+			case message := <-answers:
+				if h.add(message); len(missing()) == 0 {
+					return nil
+				}
+			case <-over:
+				over = nil
+			case <-ctx.Done():
 				return nil
-			}
-			n, from, err := socket.ReadFromUDPAddrPort(buf)
-			if err != nil {
-				break
-			}
-			if from.Port() == port && isOnLink(links, from.Addr().Unmap()) { // RFC 6762, sections 6 and 11
-				h.add(buf[:n])
 			}
 		}
 	}
 	return nil
+}
+
+// joinGroup returns a socket that gets the messages to the multicast group on the links.
+func joinGroup(ctx context.Context, links []link) (*net.UDPConn, error) {
+	conn, err := new(net.ListenConfig).ListenPacket(ctx, "udp4", netip.AddrPortFrom(group, port).String())
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range links {
+		_ = ipv4.NewPacketConn(conn).JoinGroup(&net.Interface{Index: l.index}, &net.UDPAddr{IP: group.AsSlice()}) // the other links still work
+	}
+	return conn.(*net.UDPConn), nil
+}
+
+// readAnswers passes on the messages of responders on the links (RFC 6762, sections 6 and 11), until
+// the socket is closed.
+func readAnswers(ctx context.Context, socket *net.UDPConn, links []link, to chan<- []byte) {
+	buf := make([]byte, 9000)
+	for {
+		n, from, err := socket.ReadFromUDPAddrPort(buf)
+		if err != nil {
+			return
+		}
+		if from.Port() == port && isOnLink(links, from.Addr().Unmap()) {
+			select {
+			case to <- slices.Clone(buf[:n]):
+			case <-ctx.Done():
+			}
+		}
+	}
 }
 
 func isOnLink(links []link, ip netip.Addr) bool {

@@ -16,5 +16,6 @@
 //
 // # Goroutines
 //
-// Responder.Run has one goroutine, which reads the socket. Run joins it before it returns.
+// Responder.Run has one goroutine, which reads the socket. Run joins it before it returns. Browse and
+// Lookup have one for each of their two sockets, and join them too.
 package mdns
