@@ -232,6 +232,9 @@ func (a *Attacher) reaches(ctx context.Context, target use.Target) bool {
 
 // usbProblem returns "cause; what to do" if the device has refused a setting of the application.
 func (t *attachment) usbProblem() string {
+	if !t.isUSB() {
+		return ""
+	}
 	if err := t.uart.Problem(); err != nil {
 		return fmt.Sprintf("a setting of its program is not in force: %v; change the program's settings, or the adapter", err)
 	}

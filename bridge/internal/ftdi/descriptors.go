@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// The constants by which a virtual stick is known. ftdi_sio serves only FTDI's IDs without further
-// setup. The udev rule in deploy/udev has the same values.
-const (
-	Vendor       = "0403"
-	Product      = "6001"
-	Manufacturer = "SerialSpan"
-)
+const manufacturer = "SerialSpan"
+
+// IsVirtual reports whether a USB device is a Chip, by its attributes in sysfs. A Chip has FTDI's IDs,
+// since ftdi_sio serves no others without further setup. The rule in deploy/udev has the same values.
+func IsVirtual(vid, pid, maker, serial string) bool {
+	return vid == "0403" && pid == "6001" && maker == manufacturer && len(serial) == 8 && strings.Trim(serial, "0123456789ABCDEF") == ""
+}
 
 const (
 	packetSize = 64 // of both bulk endpoints
@@ -41,7 +41,7 @@ func NewIdentity(device, place string) Identity {
 }
 
 // EntryPrefix begins the result of Entry.
-const EntryPrefix = "usb-" + Manufacturer + "_"
+const EntryPrefix = "usb-" + manufacturer + "_"
 
 // Entry returns the name that udev gives the stick in /dev/serial/by-id.
 func (i Identity) Entry() string { return EntryPrefix + i.name + "_" + i.serial + "-if00-port0" }
@@ -49,7 +49,7 @@ func (i Identity) Entry() string { return EntryPrefix + i.name + "_" + i.serial 
 // descriptor returns the answer to GET_DESCRIPTOR (USB 2.0, 9.6), nil if there is none.
 func (i Identity) descriptor(kind, index uint8) []byte {
 	const device, configuration, text, usbInterface, endpoint, bulk = 1, 2, 3, 4, 5, 2
-	switch texts := [...]string{1: Manufacturer, 2: i.name, 3: i.serial}; {
+	switch texts := [...]string{1: manufacturer, 2: i.name, 3: i.serial}; {
 	case kind == device: // USB 1.1; release 4.00 means FT232B, which has no GPIO pins to play
 		return []byte{18, device, 0x10, 0x01, 0, 0, 0, 64, 0x03, 0x04, 0x01, 0x60, 0x00, 0x04, 1, 2, 3, 1}
 	case kind == configuration && index == 0:

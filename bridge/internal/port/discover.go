@@ -108,7 +108,7 @@ func candidate(dir, name string) (Candidate, bool) {
 		c.PortPath = filepath.Base(up)
 	}
 	// The controller does not tell: real sticks of other machines are on vhci-hcd too.
-	if c.VID == ftdi.Vendor && c.PID == ftdi.Product && c.Manufacturer == ftdi.Manufacturer {
+	if ftdi.IsVirtual(c.VID, c.PID, c.Manufacturer, c.Serial) {
 		c.Skip = SkipVirtual
 	}
 	// While a stick is pulled out, the kernel removes the interface's attributes before
