@@ -198,7 +198,7 @@ func (d *Device) signal(ctx context.Context, steps []profile.Step, by *lease) er
 		return line.ErrNoSignals
 	}
 	before := open.Line()
-	breaking, baudChanged := false, false
+	breaking, baudChanged := by != nil && by.breaking.Load(), false // a break lasts over a change of the outputs
 	var err error
 	for _, s := range steps {
 		breaking = breaking && s.Break == line.DriveUnchanged || s.Break == line.DriveOn
