@@ -10,7 +10,7 @@
 //	flushes                Purge           KindPurge
 //	reads the inputs       Modem           none: the owner reports each change
 //
-// Each control follows the bytes that the use has sent before. No method but Confirm waits for the
+// Each control follows the bytes that the use has sent before. Only Confirm and Drain wait for the
 // owner. A caller that can fail the program's call uses Confirm; another one shows Problem.
 //
 // # Fixed lines

@@ -302,8 +302,8 @@ func (t *UART) noteFailure(c session.Control) {
 		t.signalErr, t.breaking = err, false
 		t.driven &^= line.ModemLines(c.Mask)
 	} else {
-		if _, acknowledged := t.use.Link().Offsets(); now == t.line || acknowledged < t.lineFrom {
-			return // it is about settings that the program has replaced
+		if _, acknowledged := t.use.Link().Offsets(); isNear(now, t.line) || acknowledged < t.lineFrom {
+			return // the driver has rounded the rate, or the program has replaced these settings
 		}
 		err = fmt.Errorf("%w the line settings %v and has %v", ErrRefused, t.line, now)
 		t.lineErr = err
@@ -311,4 +311,11 @@ func (t *UART) noteFailure(c session.Control) {
 	if t.unconfirmed == nil {
 		t.unconfirmed = err
 	}
+}
+
+// isNear reports whether two settings differ by at most 2 % of the baud rate, which UARTs tolerate.
+func isNear(a, b line.Settings) bool {
+	low, high := min(a.Baud, b.Baud), max(a.Baud, b.Baud)
+	a.Baud = b.Baud
+	return a == b && high-low <= high/50
 }
