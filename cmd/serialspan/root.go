@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/launch"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
 	"github.com/serialspan/serialspan/configs"
@@ -67,6 +68,12 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitDone
 	}
+	if exit, ok := errors.AsType[*launch.Exit](err); ok {
+		if exit.Err != nil {
+			a.note("%v", exit)
+		}
+		return exit.Code
+	}
 	if text, meant, ok := strings.Cut(err.Error(), "\n\nDid you mean this?\n"); ok && !a.ran {
 		err = errors.New(text + "; did you mean " + strings.Join(strings.Fields(meant), " or ") + "?")
 	}
@@ -114,7 +121,7 @@ func (a *app) root() *cobra.Command {
 	groups := []group{
 		{"Set up", []*cobra.Command{a.initCommand(), a.inviteCommand(), a.joinCommand(), a.importCommand(), a.demoCommand()}},
 		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
-		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
+		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
 		{"Maintain", []*cobra.Command{a.doctorCommand(), a.bugreportCommand(), a.secretCommand(), a.separateCommand(), a.agentCommand(), a.keepCommand(), a.versionCommand()}},
 	}

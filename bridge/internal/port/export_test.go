@@ -15,7 +15,6 @@ var (
 	WithOutputs = withOutputs
 	SetOutputs  = setOutputs
 	LinesOf     = linesOf
-	SettingsOf  = settingsOf
 	ProgramOf   = programOf
 )
 

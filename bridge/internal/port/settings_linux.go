@@ -91,7 +91,7 @@ func (p *Port) setRest(s line.Settings) error {
 				return err
 			}
 		}
-		p.line = settingsOf(t)
+		p.line = SettingsOf(t)
 		return nil
 	})
 	if err != nil {
@@ -118,7 +118,8 @@ func setRaw(t *unix.Termios, flow line.Flow) {
 	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
 }
 
-func settingsOf(t *unix.Termios) line.Settings {
+// SettingsOf returns the line settings that a tty has with these modes.
+func SettingsOf(t *unix.Termios) line.Settings {
 	s := line.Settings{Baud: t.Ospeed, DataBits: 5}
 	switch t.Cflag & unix.CSIZE {
 	case unix.CS6:

@@ -1,0 +1,137 @@
+// Package intercept gives a program remote devices as if they were local UARTs, without root and
+// without a kernel module. Each device is a PTY. This process answers the program's ioctls on it by
+// seccomp user notification: parity, data bits, modem lines and break.
+//
+// It is the core of "serialspan run", and no security boundary. setuid has no effect in the programs.
+package intercept
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/ptyuart"
+	"github.com/serialspan/serialspan/bridge/internal/seccomp"
+	"github.com/serialspan/serialspan/bridge/use"
+)
+
+// Device is a device to open.
+type Device struct {
+	Name string // NAME or NAME@NODE
+	Link string // absolute path of a symbolic link to make; empty: none
+	Take client.Take
+}
+
+// Ports are open devices with their PTYs.
+type Ports struct {
+	// Paths are the links, or else the PTYs, in the order of the devices.
+	Paths []string
+
+	note     func(error)
+	listener *seccomp.Listener
+	ports    []*ptyuart.Port
+	leave    []func()
+	serving  sync.WaitGroup
+}
+
+// Open opens the devices. It fails before that if the kernel or a policy does not let it answer
+// ioctls. ctx is for the open only. note gets what a person should know later, such as lost
+// bytes; it must not block. The caller must Close the result.
+func Open(ctx context.Context, agent *client.Client, devices []Device, note func(error)) (*Ports, error) {
+	for _, d := range devices {
+		if err := pty.CheckLink(pty.Link{Path: d.Link}); err != nil {
+			return nil, err
+		}
+	}
+	listener, err := seccomp.Listen(seccomp.Config{Requests: ptyuart.Requests()})
+	if err != nil {
+		next := "use \"serialspan attach\" instead"
+		if errors.Is(err, seccomp.ErrNested) {
+			next = "name all devices in one \"serialspan run\", or " + next
+		}
+		return nil, client.Errorf(client.Failed, next, "answer the program's ioctls: %v", err)
+	}
+	p := &Ports{note: note, listener: listener}
+	for _, d := range devices {
+		if err := p.open(ctx, agent, d); err != nil {
+			p.Close(ctx)
+			return nil, err
+		}
+	}
+	p.serving.Go(p.serve)
+	return p, nil
+}
+
+func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) error {
+	uses, leave := agent.UseConfig(d.Name)
+	p.leave = append(p.leave, leave)
+	port, err := ptyuart.Open(ctx, ptyuart.Config{
+		Uses: uses, Options: use.Options{Device: d.Name, Kind: "run"}, Take: d.Take, Link: pty.Link{Path: d.Link},
+		Note: func(err error) { p.note(fmt.Errorf("%s: %w", d.Name, client.AsError(err))) },
+	})
+	if missing, ok := errors.AsType[*client.NoAgentError](err); ok {
+		return missing
+	}
+	if err != nil {
+		return fmt.Errorf("open %q: %w", d.Name, client.AsError(err))
+	}
+	path := d.Link
+	if path == "" {
+		path = port.Node()
+	}
+	p.ports, p.Paths = append(p.ports, port), append(p.Paths, path)
+	return nil
+}
+
+// Do calls start on a thread whose child processes, and all their descendants, have their ioctls
+// answered. Where Yama is on, this process must stay their ancestor: it has to be a subreaper.
+func (p *Ports) Do(start func()) { p.listener.Do(start) }
+
+// Close delivers what the programs have written, and closes the devices. It gives up when ctx is done.
+// Call it after the last program has ended.
+func (p *Ports) Close(ctx context.Context) {
+	p.listener.Close()
+	p.serving.Wait()
+	var closing sync.WaitGroup
+	for _, port := range p.ports {
+		closing.Go(func() { port.Close(ctx) })
+	}
+	closing.Wait()
+	for _, leave := range p.leave {
+		leave()
+	}
+}
+
+// serve passes each call to its port, or else to the kernel.
+func (p *Ports) serve() {
+	byFile := map[seccomp.File]*ptyuart.Port{}
+	for _, port := range p.ports {
+		byFile[port.File()] = port
+	}
+	var hidden, foreign sync.Once
+	for {
+		call, err := p.listener.Receive()
+		if err != nil {
+			return // the listener was closed
+		}
+		file, err := call.File()
+		switch port := byFile[file]; {
+		case errors.Is(err, fs.ErrPermission):
+			hidden.Do(func() { p.noteUnserved(call, "it has changed its user or is not dumpable, which needs CAP_SYS_PTRACE") })
+		case port != nil && call.IsForeign:
+			foreign.Do(func() { p.noteUnserved(call, "it is built for another architecture than serialspan") })
+		case port != nil:
+			port.Serve(call)
+			continue
+		}
+		call.Continue()
+	}
+}
+
+func (p *Ports) noteUnserved(call *seccomp.Call, why string) {
+	p.note(fmt.Errorf("settings of process %d do not reach the device: %s; \"serialspan attach\" works with any program", call.Thread, why))
+}

@@ -1,0 +1,28 @@
+// Package ptyuart makes a PTY act as the UART of a remote device. A PTY has no parity, no modem
+// lines and no break, so the package answers those ioctls itself. Package seccomp delivers them.
+//
+//	TCGETS, TCSETS and their variants   the PTY keeps the modes; the Port keeps data bits and parity
+//	TIOCMGET, TIOCMSET, -BIS, -BIC      modem lines
+//	TIOCMIWAIT, TIOCGICOUNT             changes of the inputs, as the owner reports them
+//	TCSBRK, TCSBRKP, TIOCSBRK, -CBRK    drain and break
+//	TCFLSH                              the PTY, the session and the device's driver
+//	TIOCGSERIAL, TIOCSSERIAL            accepted: the owner has set low latency already
+//	TIOCEXCL                            accepted: on a PTY it would outlast the last close
+//
+// The kernel carries out all other calls, and the line discipline is the PTY's own.
+//
+// # Order
+//
+// A call that acts first passes on all opens, closes and bytes before it (catchUp). It then waits
+// for the owner, so that a refusal is the call's error. Bytes keep flowing meanwhile.
+//
+// # Signals
+//
+// What a call does is a job, which runs on when a signal interrupts the call. If the same thread
+// then makes the same call, it gets the result of that job.
+//
+// # Goroutines
+//
+// A Port has those of its use, one for the master and one for opens. Each call and each job has a
+// short one. Close joins them all.
+package ptyuart

@@ -1,0 +1,168 @@
+package ptyuart
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/rawio"
+)
+
+// input gives the device's bytes to the PTY. It drops them while no program has the PTY open.
+type input struct {
+	use *use.Use
+
+	mu       sync.Mutex // held during each write system call
+	tty      *pty.Bare  // set before isOpen is first true
+	isOpen   bool
+	flushes  int
+	received uint64
+	// Until the owner has acknowledged offset staleUntil of staleLink, bytes are from before a flush.
+	staleLink  *link.Link
+	staleUntil uint64
+}
+
+func (in *input) setTerminal(tty *pty.Bare) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.tty = tty
+}
+
+// setOpen notes the first open or the last close. The next program gets no unread bytes.
+func (in *input) setOpen(is bool) {
+	in.mu.Lock()
+	in.isOpen = is
+	in.mu.Unlock()
+	if !is {
+		in.flush(false)
+	}
+}
+
+// flush drops the unread bytes. With isPurging it also drops all that arrive before the owner has
+// acknowledged the next control.
+func (in *input) flush(isPurging bool) {
+	l := in.use.Link()
+	l.Discard()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if isPurging {
+		sent, _ := l.Offsets()
+		in.staleLink, in.staleUntil = l, sent+1
+	}
+	in.flushes++
+	_ = in.tty.Slave.Control(func(fd uintptr) { _ = unix.IoctlSetInt(int(fd), unix.TCFLSH, unix.TCIFLUSH) })
+}
+
+// writeLocked is one write that does not block. A closed terminal takes everything.
+func (in *input) writeLocked(b []byte) int {
+	if in.staleLink != nil {
+		if _, acknowledged := in.staleLink.Offsets(); acknowledged < in.staleUntil && in.staleLink == in.use.Link() {
+			return len(b)
+		}
+		in.staleLink = nil
+	}
+	n := len(b)
+	if in.isOpen {
+		_ = in.tty.Master.Control(func(fd uintptr) { n, _ = rawio.Write(fd, b) })
+		in.received += uint64(n)
+	}
+	return n
+}
+
+// TryWrite implements link.Sink.
+func (in *input) TryWrite(b []byte) (int, error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.writeLocked(b), nil
+}
+
+// Write implements link.Sink. A flush drops the rest of b.
+func (in *input) Write(b []byte) (int, error) {
+	in.mu.Lock()
+	tty, flushes, done := in.tty, in.flushes, in.writeLocked(b)
+	in.mu.Unlock()
+	for done < len(b) {
+		err := tty.Master.Write(isWritable)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			return done, err
+		}
+		in.mu.Lock()
+		if err != nil || in.flushes != flushes {
+			done = len(b)
+		}
+		done += in.writeLocked(b[done:])
+		in.mu.Unlock()
+	}
+	return done, nil
+}
+
+// SetWriteDeadline implements link.Sink.
+func (in *input) SetWriteDeadline(t time.Time) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.tty == nil {
+		return nil
+	}
+	return in.tty.Master.SetWriteDeadline(t)
+}
+
+func (in *input) count() uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.received
+}
+
+func isWritable(fd uintptr) bool {
+	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
+	return n > 0 || err != nil
+}
+
+// sink is the Sink of a Port's use.
+type sink struct {
+	*input
+	port *Port
+}
+
+// Purge implements link.Sink. Owners send no purge.
+func (sink) Purge(uint64) {}
+
+// ControlArrived implements link.ArrivalObserver.
+func (s sink) ControlArrived(c session.Control) { s.port.uart.ControlArrived(c) }
+
+// Apply implements link.Sink.
+func (s sink) Apply(_ context.Context, c session.Control) {
+	switch c.Kind {
+	case session.KindGap:
+		s.noteLoss("from", c.Lost, c.Unknown)
+	case session.KindLoss:
+		s.noteLoss("for", c.Lost, c.Unknown)
+	}
+}
+
+// SessionBegins restores the UART's state in a new session.
+func (s sink) SessionBegins(afterGap bool) {
+	s.port.uart.SessionBegins(afterGap)
+	if afterGap {
+		s.noteLoss("from", 0, true)
+	}
+}
+
+// BytesLost reports the bytes that were lost with a session.
+func (s sink) BytesLost(n uint64) { s.noteLoss("for", n, false) }
+
+func (s sink) noteLoss(direction string, n uint64, unknown bool) {
+	if unknown {
+		s.port.note(fmt.Errorf("bytes %s the device may have been lost", direction))
+	} else {
+		s.port.note(fmt.Errorf("up to %d bytes %s the device were lost", n, direction))
+	}
+}

@@ -1,0 +1,153 @@
+package ptyuart
+
+import (
+	"errors"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/internal/uart"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// frameBits are the bits of c_cflag that Linux overrides on a PTY. They are in its first two bytes.
+const frameBits = unix.CSIZE | unix.PARENB
+
+func frameOf(s line.Settings) uint32 {
+	frame := [...]uint32{unix.CS5, unix.CS6, unix.CS7, unix.CS8}[s.DataBits-5]
+	if s.Parity != line.ParityNone {
+		frame |= unix.PARENB
+	}
+	return frame
+}
+
+// cflagOf returns the low half of c_cflag in a termio, termios or termios2.
+func cflagOf(modes []byte) *uint16 {
+	if len(modes) == termioSize {
+		return (*uint16)(unsafe.Pointer(&modes[4]))
+	}
+	return (*uint16)(unsafe.Pointer(&modes[8]))
+}
+
+// exchange makes an ioctl on the PTY with the modes in b.
+func (p *Port) exchange(request uint32, b []byte) error {
+	errno := unix.EIO // if the terminal is hung up
+	_ = p.tty.Master.Control(func(fd uintptr) {
+		_, _, errno = unix.Syscall(unix.SYS_IOCTL, fd, uintptr(request), uintptr(unsafe.Pointer(&b[0])))
+	})
+	if errno != 0 {
+		return errno
+	}
+	return nil
+}
+
+// readModes fills b by a request that gets the modes, with the data bits and the parity of the UART.
+func (p *Port) readModes(request uint32, b []byte) error {
+	err := p.exchange(request, b)
+	*cflagOf(b) = *cflagOf(b)&^frameBits | uint16(p.frame.Load())
+	return err
+}
+
+// writeModes is the reverse of readModes.
+func (p *Port) writeModes(request uint32, b []byte) error {
+	err := p.exchange(request, b)
+	if err == nil {
+		p.frame.Store(uint32(*cflagOf(b) & frameBits))
+	}
+	return err
+}
+
+func (p *Port) modes() (*unix.Termios, error) {
+	t := new(unix.Termios)
+	return t, p.readModes(unix.TCGETS2, bytesOf(t))
+}
+
+func getModes(size int) func(*Port, *request) ([]byte, error) {
+	return func(p *Port, r *request) ([]byte, error) {
+		b := bytesOf(new(unix.Termios))[:size]
+		return b, p.readModes(r.Request, b)
+	}
+}
+
+// moment is when new modes take effect, as the second argument of tcsetattr(3) says.
+type moment int
+
+const (
+	now moment = iota
+	afterDrain
+	afterFlush
+)
+
+// setModes returns the handler of an ioctl that sets modes. plain is its variant that does not wait.
+func setModes(plain uint32, size int, when moment) handler {
+	return handler{reads: size, act: func(p *Port, r *request) ([]byte, error) {
+		p.acting.Lock()
+		defer p.acting.Unlock()
+		if when != now {
+			if err := p.drain(); err != nil {
+				return nil, err
+			}
+		}
+		if when == afterFlush {
+			p.purge(session.PurgeReceive)
+		}
+		return nil, p.changeModes(plain, r.memory[:size])
+	}}
+}
+
+// changeModes gives new modes to the PTY and to the device. If the device refuses them, both keep
+// the earlier ones. acting is held.
+func (p *Port) changeModes(request uint32, b []byte) error {
+	if !p.isJammed() {
+		p.inOrder(nil) // an earlier close acts by the earlier modes
+	}
+	before, err := p.modes()
+	if err == nil {
+		err = p.writeModes(request, b)
+	}
+	if err != nil {
+		return err
+	}
+	after, err := p.modes() // the kernel has worked out the baud rate
+	if err != nil {
+		return err
+	}
+	inForce, _ := p.use.Port()
+	if err = p.applyModes(before, after, inForce); !errors.Is(err, uart.ErrRefused) {
+		return err
+	}
+	p.note(err)
+	_ = p.writeModes(unix.TCSETS2, bytesOf(before))
+	if !inForce.IsZero() {
+		_ = p.ask(func() error { return p.uart.SetLine(inForce) }) // the device may have taken a part
+	}
+	return unix.EINVAL
+}
+
+// applyModes sends what differs between two modes. Baud rate 0 switches DTR and RTS off until the next
+// rate is set (termios(3)).
+func (p *Port) applyModes(before, after *unix.Termios, inForce line.Settings) error {
+	wasOff, isOff := before.Cflag&unix.CBAUD == unix.B0, after.Cflag&unix.CBAUD == unix.B0
+	s := port.SettingsOf(after)
+	if isOff || s.Baud == 0 {
+		s.Baud = inForce.Baud
+	}
+	isNew := s.Baud != 0 && (s != inForce || s != p.uart.Line())
+	if !isNew && wasOff == isOff {
+		return nil
+	}
+	return p.ask(func() error {
+		switch {
+		case isOff && !wasOff && p.hasSignals():
+			_ = p.uart.Drive(line.ModemOutputs, 0)
+		case wasOff && !isOff:
+			defer p.uart.Raise()
+		}
+		if !isNew {
+			return nil
+		}
+		return p.uart.SetLine(s)
+	})
+}

@@ -1,0 +1,105 @@
+package seccomp
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Ioctl has the arguments of ioctl(2).
+type Ioctl struct {
+	FD       int32
+	Request  uint32
+	Argument uintptr // a number, or an address in the program
+}
+
+// Call is an ioctl in which a program waits.
+type Call struct {
+	Ioctl
+	Thread    int
+	IsForeign bool // the program has another ABI than this one
+
+	listener *Listener
+	id       uint64
+}
+
+// File identifies a file.
+type File struct {
+	major, minor uint32
+	inode        uint64
+}
+
+// FileAt returns the identity of the file at path.
+func FileAt(path string) (File, error) {
+	var s unix.Statx_t
+	// DONT_SYNC: a network file system must not make the call wait.
+	err := unix.Statx(unix.AT_FDCWD, path, unix.AT_STATX_DONT_SYNC, unix.STATX_INO, &s)
+	return File{s.Dev_major, s.Dev_minor, s.Ino}, err
+}
+
+// File returns the identity of the file that the call is about.
+func (c *Call) File() (File, error) { return FileAt(fmt.Sprintf("/proc/%d/fd/%d", c.Thread, c.FD)) }
+
+// Read fills b from the address in Argument. EFAULT: the address is wrong.
+func (c *Call) Read(b []byte) error { return c.transfer(unix.ProcessVMReadv, b) }
+
+// Write copies b to the address in Argument, if the program still waits. EFAULT: the address is
+// wrong.
+func (c *Call) Write(b []byte) error {
+	if !c.isWaiting() {
+		return unix.EINTR
+	}
+	return c.transfer(unix.ProcessVMWritev, b)
+}
+
+func (c *Call) transfer(move func(int, []unix.Iovec, []unix.RemoteIovec, uint) (int, error), b []byte) error {
+	local := unix.Iovec{Base: &b[0]}
+	local.SetLen(len(b))
+	n, err := move(c.Thread, []unix.Iovec{local}, []unix.RemoteIovec{{Base: c.Argument, Len: len(b)}}, 0)
+	if err == nil && n < len(b) {
+		return unix.EFAULT
+	}
+	return err
+}
+
+// Answer ends the call with an error, or with success if errno is 0. It reports whether the
+// program was still waiting.
+func (c *Call) Answer(errno unix.Errno) bool { return c.respond(response{errno: -int32(errno)}) == 0 }
+
+// Continue lets the kernel carry out the call.
+func (c *Call) Continue() { c.respond(response{flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}) }
+
+func (c *Call) respond(r response) unix.Errno {
+	r.id = c.id
+	return c.listener.control(unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&r))
+}
+
+func (c *Call) isWaiting() bool {
+	id := c.id
+	return c.listener.control(unix.SECCOMP_IOCTL_NOTIF_ID_VALID, unsafe.Pointer(&id)) != unix.ENOENT
+}
+
+// restart is ERESTARTSYS. On the way to a signal handler, the kernel turns it into EINTR or
+// repeats the call, as SA_RESTART says.
+const restart = unix.Errno(512)
+
+// Yield ends the call if a signal waits for the program, as a driver does. It reports whether the
+// call is over, for that reason or another.
+func (c *Call) Yield() bool {
+	if c.listener.killable && c.isSignalled() {
+		c.Answer(restart)
+		return true
+	}
+	return !c.isWaiting()
+}
+
+// isSignalled reports whether a signal has woken the thread. The kernel begins the wait for the
+// answer in state S, and continues it in state D after a signal (seccomp_do_user_notification).
+// The sets of pending signals would not say which thread the kernel has chosen.
+func (c *Call) isSignalled() bool {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/stat", c.Thread))
+	return bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" D"))
+}

@@ -1,0 +1,110 @@
+package seccomp
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// abi is a calling convention: its number in seccomp_data, and its number of ioctl(2).
+type abi struct {
+	goarch      string
+	arch, ioctl uint32
+}
+
+// abis are all little-endian, and have the same numbers and structures for terminals.
+var abis = []abi{
+	{"amd64", unix.AUDIT_ARCH_X86_64, 16},
+	{"386", unix.AUDIT_ARCH_I386, 54},
+	{"arm64", unix.AUDIT_ARCH_AARCH64, 29},
+	{"arm", unix.AUDIT_ARCH_ARM, 54},
+}
+
+// ownArch returns the number of this program's ABI; 0: the package does not know it.
+func ownArch() uint32 {
+	for _, a := range abis {
+		if a.goarch == runtime.GOARCH {
+			return a.arch
+		}
+	}
+	return 0
+}
+
+// filter returns a BPF program that reports the ioctls with these requests, and allows all other
+// calls. It reports those of other ABIs too, so that they do not go unnoticed.
+func filter(requests []uint32) []unix.SockFilter {
+	const (
+		number  = uint32(unsafe.Offsetof(data{}.number))
+		arch    = uint32(unsafe.Offsetof(data{}.arch))
+		request = uint32(unsafe.Offsetof(data{}.args)) + 8 // the low half of the second argument
+	)
+	var program []unix.SockFilter
+	load := func(offset uint32) {
+		program = append(program, unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: offset})
+	}
+	jump := func(value uint32, equal, other int) { // the targets are indexes in program
+		next := len(program) + 1
+		program = append(program, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: value, Jt: uint8(equal - next), Jf: uint8(other - next)})
+	}
+	finish := func(action uint32) {
+		program = append(program, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: action})
+	}
+	isIoctl := 1 + 3*len(abis) + 1
+	allow := isIoctl + 1 + len(requests)
+	load(arch)
+	for _, a := range abis {
+		jump(a.arch, len(program)+1, len(program)+3)
+		load(number)
+		jump(a.ioctl, isIoctl, allow)
+	}
+	finish(unix.SECCOMP_RET_ALLOW)
+	load(request)
+	for _, r := range requests {
+		jump(r, allow+1, len(program)+1)
+	}
+	finish(unix.SECCOMP_RET_ALLOW)
+	finish(unix.SECCOMP_RET_USER_NOTIF)
+	return program
+}
+
+// install puts the filter on the calling thread, and returns its listener. killable: a signal does
+// not end the wait for an answer to a call that was received.
+func install(requests []uint32, mayKillable bool) (fd int, killable bool, err error) {
+	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
+		return 0, false, fmt.Errorf("a policy forbids no_new_privs: %w", err)
+	}
+	code := filter(requests)
+	program := unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]}
+	// Without SPEC_ALLOW, kernels before 5.16 slow the programs down by a mitigation for sandboxes.
+	flags := uintptr(unix.SECCOMP_FILTER_FLAG_NEW_LISTENER | unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW)
+	set := func(flags uintptr) (int, unix.Errno) {
+		fd, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, flags, uintptr(unsafe.Pointer(&program)))
+		return int(fd), errno
+	}
+	errno := unix.EINVAL
+	if mayKillable {
+		if fd, errno = set(flags | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV); errno == 0 {
+			return fd, true, nil
+		}
+	}
+	if errno == unix.EINVAL {
+		fd, errno = set(flags)
+	}
+	switch errno {
+	case 0:
+		return fd, false, nil
+	case unix.EBUSY:
+		return 0, false, ErrNested
+	case unix.EINVAL, unix.ENOSYS:
+		return 0, false, fmt.Errorf("%w: %w", errOldKernel, errno)
+	}
+	return 0, false, fmt.Errorf("a policy forbids seccomp filters: %w", errno)
+}
+
+// ErrNested says that this process has a filter with a listener already. Linux allows only one.
+var ErrNested = errors.New("another program already answers system calls of this one, and Linux allows only one")
+
+var errOldKernel = errors.New("this kernel lacks seccomp user notification as of Linux 5.5")

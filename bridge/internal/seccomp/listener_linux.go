@@ -1,0 +1,150 @@
+package seccomp
+
+import (
+	"fmt"
+	"runtime"
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/mesh/rawio"
+)
+
+// data, notification and response are struct seccomp_data, seccomp_notif and seccomp_notif_resp.
+type (
+	data struct {
+		number, arch uint32
+		instruction  uint64
+		args         [6]uint64
+	}
+	notification struct {
+		id            uint64
+		thread, flags uint32
+		data          data
+	}
+	response struct {
+		id    uint64
+		value int64
+		errno int32 // negative
+		flags uint32
+	}
+)
+
+// Config says which calls a Listener gets.
+type Config struct {
+	// Requests are the ioctls to report, 1 to 200.
+	Requests []uint32
+	// Interruptible makes signals act as before Linux 5.19.
+	Interruptible bool
+}
+
+// Listener receives the calls of the processes that were started by Do. One goroutine at a time may
+// Receive.
+type Listener struct {
+	file     *rawio.File
+	killable bool
+	work     chan func() // for the thread with the filter
+	thread   sync.WaitGroup
+}
+
+// Listen makes a Listener, and proves with a process of its own that it can answer calls. Its error
+// says what the kernel or a policy does not allow. The caller must Close the Listener.
+func Listen(c Config) (*Listener, error) {
+	if ownArch() == 0 {
+		return nil, fmt.Errorf("it is not made for %s", runtime.GOARCH)
+	}
+	l := &Listener{work: make(chan func())}
+	l.thread.Go(func() {
+		runtime.LockOSThread() // for good: the thread ends with this goroutine, and the filter with it
+		for f := range l.work {
+			f()
+		}
+	})
+	var fd int
+	var err error
+	l.Do(func() { fd, l.killable, err = install(c.Requests, !c.Interruptible) })
+	if err == nil {
+		l.file, err = rawio.NewFile(fd, "seccomp listener")
+	}
+	if err == nil {
+		err = l.probe(c.Requests[0])
+	}
+	if err != nil {
+		l.Close()
+		return nil, err
+	}
+	return l, nil
+}
+
+// Do runs f on the thread with the filter, and returns after it. The thread lives until Close.
+func (l *Listener) Do(f func()) {
+	done := make(chan struct{})
+	l.work <- func() {
+		defer close(done)
+		f()
+	}
+	<-done
+}
+
+// Close ends Receive. The reported ioctls of programs that still run fail with ENOSYS from now on.
+func (l *Listener) Close() {
+	if l.file != nil {
+		_ = l.file.Close()
+	}
+	close(l.work)
+	l.thread.Wait()
+}
+
+// Receive waits for the next call. The caller must end it by Answer or Continue. After Close the
+// error is rawio.ErrClosed.
+func (l *Listener) Receive() (*Call, error) {
+	var n notification
+	var errno unix.Errno
+	err := l.file.Read(func(fd uintptr) bool {
+		for isReadable(fd) { // the ioctl blocks even with O_NONBLOCK
+			n = notification{}
+			if errno = ioctl(fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n)); errno != unix.ENOENT && errno != unix.EINTR {
+				return true // ENOENT: a signal has ended the call meanwhile
+			}
+		}
+		return false
+	})
+	switch {
+	case err != nil:
+		return nil, err
+	case errno != 0:
+		return nil, fmt.Errorf("receive a system call: %w", errno)
+	}
+	return &Call{
+		Thread: int(n.thread), IsForeign: n.data.arch != ownArch(), listener: l, id: n.id,
+		Ioctl: Ioctl{FD: int32(n.data.args[0]), Request: uint32(n.data.args[1]), Argument: uintptr(n.data.args[2])},
+	}, nil
+}
+
+func isReadable(fd uintptr) bool {
+	fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+	for {
+		// POLLERR: a signal came while the kernel waited for the listener's lock.
+		if _, err := unix.Poll(fds, 0); err != unix.EINTR && fds[0].Revents&unix.POLLERR == 0 {
+			return fds[0].Revents&unix.POLLIN != 0
+		}
+	}
+}
+
+func ioctl(fd uintptr, request uint32, argument unsafe.Pointer) unix.Errno {
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, fd, uintptr(request), uintptr(argument))
+	return errno
+}
+
+// control makes an ioctl on the listener. After Close it fails with ENOENT, as for a call that
+// has ended.
+func (l *Listener) control(request uint32, argument unsafe.Pointer) unix.Errno {
+	errno := unix.ENOENT
+	_ = l.file.Control(func(fd uintptr) {
+		for errno = unix.EINTR; errno == unix.EINTR; {
+			errno = ioctl(fd, request, argument)
+		}
+	})
+	return errno
+}
