@@ -42,6 +42,7 @@ const (
 	chainPlain     = "plain"
 	chainWireGuard = "wireguard"
 	chainTunnel    = "tunnel"
+	chainRun       = "run"
 	chainRelay     = "relay"
 	chainKubeSpan  = "kubespan"
 	chainTrusted   = "trusted"
@@ -54,6 +55,7 @@ var chainKinds = []chainKind{
 	{name: chainPlain, title: "ser2net (chardelay off) + socat, plain TCP", open: openPlain},
 	{name: chainWireGuard, title: "the same through wireguard-go (TUN)", open: openWireGuard},
 	{name: chainTunnel, title: "serialspan, own tunnel", ours: true, open: openTunnel},
+	{name: chainRun, title: "serialspan run, own tunnel", ours: true, open: openRun},
 	{name: chainRelay, title: "serialspan, relayed by a third", ours: true, part: 8, open: openRelay},
 	{name: chainKubeSpan, title: "serialspan on a KubeSpan of wireguard-go", ours: true, link: "tun", open: openKubeSpan},
 	{name: chainTrusted, title: "serialspan on a trusted link, no tunnel", ours: true, link: "veth", open: openTrusted},
@@ -93,7 +95,7 @@ func hosts(tb testing.TB, more ...string) *lab.Network {
 
 func TestChooseChains(t *testing.T) {
 	for list, want := range map[string]string{
-		"":           "pty installed plain wireguard tunnel relay kubespan trusted",
+		"":           "pty installed plain wireguard tunnel run relay kubespan trusted",
 		"tunnel,pty": "pty tunnel",
 		"no":         "error",
 		"pty,pty":    "error",

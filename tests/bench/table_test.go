@@ -128,6 +128,7 @@ const programMB = 26
 var targets = []target{
 	{what: "16 B median, own tunnel × plain ser2net", chain: chainTunnel, to: chainPlain, measure: "rt16_p50", bound: 1.3},
 	{what: "16 B median, own tunnel × wireguard-go", chain: chainTunnel, to: chainWireGuard, measure: "rt16_p50", bound: 0.6},
+	{what: "16 B median, run × an attachment's PTY", chain: chainRun, to: chainTunnel, measure: "rt16_p50", bound: 1.3},
 	{what: "paced p99, own tunnel, 5 % lost each way", chain: chainTunnel, measure: "paced_lost5_p99", bound: 0.005},
 	{what: "paced p99, own tunnel, 10 % lost each way", chain: chainTunnel, measure: "paced_lost10_p99", bound: 0.01},
 	{what: "echo, own tunnel × plain ser2net", chain: chainTunnel, to: chainPlain, measure: "echo", bound: 2.5, atLeast: true},
