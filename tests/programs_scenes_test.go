@@ -98,7 +98,7 @@ print(s.read_until(b"!"))`),
 	}, {
 		name: "rigctl", title: "rigctl, PTT by RTS",
 		device: silentDevice, command: []string{"rigctl", "-m", "1", "-P", "RTS", "-p", "{}", "T", "1", "t", "T", "0"}, prints: "1\n",
-		saw: sawOutputs(line.RTS, "RTS on, DTR off"), want: "RTS on, DTR off",
+		saw: sawKeying, want: "RTS on, DTR off",
 		fails: map[way]outcome{wayPTY: {"no change of DTR or RTS", true, noIoctl}},
 	}, {
 		name: "picocom", title: "picocom, a break",
@@ -235,8 +235,7 @@ func sawDTROff(history []lab.UARTEvent) string {
 	return "DTR stays on"
 }
 
-// sawOutputs returns text if a program has switched to exactly these outputs: by switching the
-// other off while both were on (DTR), or by switching one on while both were off (RTS).
+// sawOutputs returns text if a program has switched to exactly these outputs by a change of RTS.
 func sawOutputs(on line.ModemLines, text string) func([]lab.UARTEvent) string {
 	return func(history []lab.UARTEvent) string {
 		changes := slices.DeleteFunc(history, func(e lab.UARTEvent) bool { return e.Changed == 0 })
@@ -248,6 +247,25 @@ func sawOutputs(on line.ModemLines, text string) func([]lab.UARTEvent) string {
 		}
 		return "other changes of DTR or RTS"
 	}
+}
+
+// sawKeying says whether a program has switched both outputs off, later had RTS on alone, and then
+// switched it off. rigctl opens the port again for that, so DTR is on for a moment, as on a cable.
+func sawKeying(history []lab.UARTEvent) string {
+	var states []string
+	for _, e := range history {
+		if e.Changed != 0 {
+			states = append(states, e.Modem.String())
+		}
+	}
+	_, later, _ := strings.Cut(strings.Join(states, " "), "none")
+	switch {
+	case strings.HasSuffix(later, " rts none"):
+		return "RTS on, DTR off"
+	case len(states) <= 1: // the owner's open
+		return "no change of DTR or RTS"
+	}
+	return "other changes of DTR or RTS"
 }
 
 func sawBreak(history []lab.UARTEvent) string {
