@@ -193,7 +193,7 @@ func TestAttachRefused(t *testing.T) {
 		{"setuid", client.AttachmentSpec{Device: "a", PTY: client.File{Link: "/a", Mode: 0o4755}}, client.Invalid},
 		{"no port", client.AttachmentSpec{Device: "a", TCP: "127.0.0.1"}, client.Invalid},
 		{"host name", client.AttachmentSpec{Device: "a", TCP: "garage:1"}, client.Invalid},
-		{"shared", client.AttachmentSpec{Device: "a", TCP: "127.0.0.1:1", Busy: "share"}, client.Invalid},
+		{"shared PTY", client.AttachmentSpec{Device: "a", PTY: client.File{Link: "/a"}, Busy: "share"}, client.Invalid},
 		{"exposed", client.AttachmentSpec{Device: "a", TCP: ":1"}, client.Refused},
 		{"exposed IPv6", client.AttachmentSpec{Device: "a", TCP: "[::]:1"}, client.Refused},
 		{"meant", client.AttachmentSpec{Device: "a", TCP: ":1", Expose: true}, 0},
