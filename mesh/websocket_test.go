@@ -307,6 +307,43 @@ func TestWebSocketAfterRotation(t *testing.T) {
 	})
 }
 
+// A hub may have its own URL among its seeds, as in a configuration that all nodes share.
+func TestOwnURLAsSeed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		w.hub.SetJoin([]string{hubURL})
+		time.Sleep(5 * time.Minute)
+		if dials, open := w.proxy.counts(); dials != 1 || open != 0 || w.hub.Joins()[0].Err != nil {
+			t.Errorf("%d dials, %d connections, joins %+v", dials, open, w.hub.Joins())
+		}
+	})
+}
+
+// The hub's UDP address as a second seed is no fault while the WebSocket works.
+func TestBlockedSeedBesideURL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		stick := w.start("stick", meshtest.Options{JoinAddress: []string{hubURL}, Join: []*meshtest.Node{w.hub}}, w.hub, w.server)
+		time.Sleep(10 * time.Second)
+		for _, j := range stick.Joins() {
+			if j.Err != nil || j.Node != w.hub.Self() {
+				t.Errorf("join %+v", j)
+			}
+		}
+	})
+}
+
+func TestRemovedNodeLosesWebSocket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		stick := w.startBlocked("stick")
+		if _, err := w.hub.Remove(stick.Self(), "stick"); err != nil {
+			t.Fatal(err)
+		}
+		w.WaitFor(20*time.Second, "the WebSocket to be closed", w.proxy.isIdle)
+	})
+}
+
 // A member that loses datagrams gets repeats, but not if a WebSocket is on the way.
 func TestNoRepeatsInWebSocket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -28,6 +28,7 @@ var wallReads = []exception{
 	{"mesh/kubespan/peers.go", []string{"struct field LastHandshakeTime", "Time.UnixNano"}, "has the kernel's value changed; no age is computed from it"},
 	{"mesh/internal/tunnel/tunnel.go", []string{"time.Now as a value"}, "the default of Config.Wall"},
 	{"mesh/internal/tunnel/bind.go", []string{"call of Wall", "Time.Round"}, "did our own clock go back since our last handshake"},
+	{"mesh/internal/websocket/listener.go", []string{"time.Unix", "time.Date", "struct field NotBefore", "struct field NotAfter"}, "fixed dates of a certificate that no member checks"},
 	{"mesh/internal/quicnet/tls.go", []string{"time.Unix", "time.Date", "Time.UTC", "struct field NotBefore", "struct field NotAfter"}, "fixed dates of a certificate that nobody checks, and TLS's clock, which stands still"},
 }
 

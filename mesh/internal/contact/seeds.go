@@ -105,6 +105,9 @@ func (c *Contact) noAnswer(addrs []netip.AddrPort) {
 	alive := c.cfg.Alive()
 	reached := c.seedsBehindWebSockets(alive)
 	c.editSeeds(addrs, func(s *seed) {
+		if c.now() < s.notBefore && len(s.addrs) == 1 {
+			return // it is this node, which does not answer itself
+		}
 		if id, ok := reached[s.Address]; ok {
 			s.Node, s.Err = id, nil
 		} else if !slices.Contains(alive, s.Node) {

@@ -36,7 +36,7 @@ type Config struct {
 	Deliver func(datagram []byte, from netip.AddrPort, proven bool)
 	// OnClose is called when a link has ended that was proven.
 	OnClose func(netip.AddrPort)
-	Logger  *slog.Logger
+	Logger  *slog.Logger // for debug events
 }
 
 // Links are the WebSockets of a node. Make them with New, then call Run once. They are safe for
@@ -162,6 +162,17 @@ func (l *Links) Close(member identity.NodeID) {
 	}
 }
 
+// Expel closes all links that the member has proven.
+func (l *Links) Expel(member identity.NodeID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, k := range l.byAddr {
+		if k.member == member {
+			k.close()
+		}
+	}
+}
+
 // Describe returns the URL of a dialled link, and for an accepted one from where it comes, which
 // may be a proxy. The text is for people.
 func (l *Links) Describe(addr netip.AddrPort) string {
@@ -178,7 +189,7 @@ func (l *Links) Describe(addr netip.AddrPort) string {
 
 // remove forgets a link that has ended.
 func (l *Links) remove(k *link, cause error) {
-	l.cfg.Logger.Debug("WebSocket ended", "endpoint", k.remote, "err", cause)
+	l.cfg.Logger.Debug("websocket ended", "endpoint", k.remote, "err", cause)
 	l.mu.Lock()
 	delete(l.byAddr, k.addr)
 	l.accepted = slices.DeleteFunc(l.accepted, func(o *link) bool { return o == k })

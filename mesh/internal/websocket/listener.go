@@ -9,7 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"io"
-	"log/slog"
+	"log"
 	"net"
 	"net/http"
 	"slices"
@@ -53,7 +53,7 @@ func (l *Links) serve(ctx context.Context) {
 		ReadTimeout: requestWithin, WriteTimeout: requestWithin, MaxHeaderBytes: maxRequest,
 		DisableGeneralOptionsHandler: true,
 		ConnState:                    s.count,
-		ErrorLog:                     slog.NewLogLogger(slog.DiscardHandler, slog.LevelError), // strangers must not fill the log
+		ErrorLog:                     log.New(io.Discard, "", 0), // strangers must not fill the log
 	}
 	s.running.Go(func() {
 		<-ctx.Done()
