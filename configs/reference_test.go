@@ -194,7 +194,7 @@ type meaning struct {
 func meanings(t *testing.T) map[string]meaning {
 	t.Helper()
 	all := map[string]meaning{}
-	for _, name := range []string{"config.go", "../bridge/client/attachment.go", "../bridge/profile/match.go"} {
+	for _, name := range []string{"config.go", "websocket.go", "../bridge/client/attachment.go", "../bridge/profile/match.go"} {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

@@ -69,6 +69,9 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	if err != nil {
 		return err
 	}
+	if mesh.IsURL(address) && os.Getenv("HTTPS_PROXY")+os.Getenv("https_proxy") != "" {
+		j.Note("the agent needs HTTPS_PROXY too; if it runs as a service, set the variable there")
+	}
 	if _, err := os.Lstat(j.configFile()); err == nil {
 		return j.change(ctx, secret, address)
 	}
