@@ -5,7 +5,7 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also Idle, Scale, Agent, Kubernetes, Micro
+//	make bench PARTS=Paced                           also Idle, Modbus, Scale, Agent, Kubernetes, Micro
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
 //	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Micro
 //
@@ -55,6 +55,9 @@
 // Idle watches chains in which nobody sends, all at once, for ten minutes after 90 s of rest. It counts the
 // IP packets from and to the edge, and the processor time of edge and consumer. Both are behind routers,
 // and a third member is not. ser2net and socat run through wireguard-go with a keepalive of 25 s.
+//
+// Modbus has masters read from a unit that answers as late as a wire at 9600 baud would let it, with
+// the silence after each frame. A TUN device in the router delays the packets of the far masters.
 //
 // Scale is TestScale of cmd/serialspan/internal/registrysync: whole meshes in virtual time. Above 100
 // members only the rows "pass-through" run, with mesh/internal/memwg in wireguard-go's place. Above
