@@ -27,6 +27,7 @@ func (r *release) files() ([]file, error) {
 	all := []file{
 		{repository("deploy/systemd/serialspan.service"), "/usr/lib/systemd/system/serialspan.service", 0o644},
 		{repository("deploy/systemd/sysusers.conf"), "/usr/lib/sysusers.d/serialspan.conf", 0o644},
+		{repository("deploy/udev/70-serialspan.rules"), "/usr/lib/udev/rules.d/70-serialspan.rules", 0o644},
 		{filepath.Join(r.work, "completion.bash"), "/usr/share/bash-completion/completions/serialspan", 0o644},
 		{filepath.Join(r.work, "completion.zsh"), "/usr/share/zsh/vendor-completions/_serialspan", 0o644},
 		{filepath.Join(r.work, "completion.fish"), "/usr/share/fish/vendor_completions.d/serialspan.fish", 0o644},
