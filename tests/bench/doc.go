@@ -5,7 +5,7 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also Idle, Modbus, Scale, Agent, Kubernetes, Micro
+//	make bench PARTS=Paced                           also USB, Idle, Modbus, Scale, Agent, Kubernetes, Micro
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
 //	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Micro
 //
@@ -40,6 +40,9 @@
 // Paced sends a request of 16 bytes every 50 ms, on all chains at once, over links that lose packets
 // (pacedLines). It runs with real-time priority: otherwise a compiler on the same machine raises p99
 // of every chain to 60 ms.
+//
+// USB has one agent in an emulated machine with two attachments, a PTY and --usb. Their devices echo, at
+// an agent outside. A round has 1,000 round trips of 16 bytes on each, in turns of 50.
 //
 // Devices has 64 PTYs of one node send at 115,200 bit/s, in pieces of 20 ms, to 4 consumers. It
 // compares every byte. The delay lasts from the write of a piece to the read of its last byte.
