@@ -60,6 +60,14 @@ func IsSoak(tb testing.TB) bool {
 	return times > 1
 }
 
+// IsFresh reports whether the seeds are fresh. That is so in all tests of make soak, while IsSoak is
+// true only in its unit tests.
+func IsFresh(tb testing.TB) bool {
+	tb.Helper()
+	times, _ := number(tb, soakVariable)
+	return times > 0
+}
+
 func choose(tb testing.TB, n uint64) (first, count uint64) {
 	tb.Helper()
 	if seed, set := number(tb, seedVariable); set {

@@ -27,6 +27,9 @@ type Config struct {
 	Files map[string]string
 	// Programs of this machine are copied to /bin, with the libraries they need.
 	Programs []string
+	// Usr gives the guest this machine's /usr, read-only, in the place of Programs. It is for
+	// programs with many files, such as Python.
+	Usr bool
 	// NICs are its network interfaces, eth0 the first.
 	NICs []NIC
 	// Sticks are QEMU's usb-serial devices: FTDI FT232B, 0403:6001.
@@ -123,6 +126,9 @@ func (c Config) modules() []string {
 	if c.USBIP {
 		list = append(list, "vhci-hcd", "cdc-acm", "cp210x", "ftdi_sio")
 	}
+	if c.Usr {
+		list = append(list, "9pnet_virtio", "9p")
+	}
 	if c.Disk != "" {
 		list = append(list, "virtio_blk", "crc32c_generic", "ext4")
 	}
@@ -130,7 +136,7 @@ func (c Config) modules() []string {
 }
 
 func (c Config) boot() wire.Boot {
-	boot := wire.Boot{Hostname: c.Name, Disk: c.Disk != ""}
+	boot := wire.Boot{Hostname: c.Name, Disk: c.Disk != "", Usr: c.Usr}
 	for i, n := range c.NICs {
 		boot.Interfaces = append(boot.Interfaces, wire.Interface{MAC: mac(i, n), Address: n.Address, Gateway: n.Gateway})
 	}

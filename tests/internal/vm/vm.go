@@ -128,6 +128,9 @@ func (v *VM) start() error {
 	if v.config.Disk != "" {
 		args = append(args, "-drive", "if=none,id=disk,format=raw,file="+v.config.Disk, "-device", "virtio-blk-pci,drive=disk")
 	}
+	if v.config.Usr {
+		args = append(args, "-virtfs", "local,path=/usr,mount_tag=usr,security_model=none,readonly=on,multidevs=remap")
+	}
 	var host *lab.Host
 	for i, n := range v.config.NICs {
 		args = append(args, "-netdev", fmt.Sprintf("%s,id=net%d", n.backend, i),

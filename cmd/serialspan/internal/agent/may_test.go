@@ -61,7 +61,9 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 		_, err := ctl.Attach(t.Context(), request)
 		refused("a port of root's", err, "below 1024", "1024 on")
 	}
-	_, err := ctl.Detach(t.Context(), "filed")
+	_, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "x", USB: link("theirs/usb")})
+	refused("a virtual USB stick", err, "only root and the agent's user")
+	_, err = ctl.Detach(t.Context(), "filed")
 	refused("detach what the file has", err, "serialspan.yaml:4: attachments[0]")
 	_, err = ctl.Detach(t.Context(), "roots")
 	refused("detach what root made", err, "made by command of user 0")

@@ -67,6 +67,11 @@ func run() error {
 			return err
 		}
 	}
+	if boot.Usr {
+		if err := mountUsr(); err != nil {
+			return err
+		}
+	}
 	port, err := openPort(wire.Port)
 	if err != nil {
 		return err
@@ -112,6 +117,17 @@ func mountDisk() error {
 	}
 	if err != nil {
 		return fmt.Errorf("mount the disk: %w", err)
+	}
+	return nil
+}
+
+func mountUsr() error {
+	err := errors.Join(os.MkdirAll("/usr", 0o755), os.Symlink("usr/lib", "/lib"), os.Symlink("usr/lib64", "/lib64"))
+	if err == nil {
+		err = unix.Mount("usr", "/usr", "9p", unix.MS_RDONLY, "trans=virtio,version=9p2000.L,cache=loose,msize=262144")
+	}
+	if err != nil {
+		return fmt.Errorf("mount /usr: %w", err)
 	}
 	return nil
 }

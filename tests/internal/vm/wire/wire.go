@@ -31,6 +31,7 @@ type Boot struct {
 	Modules    []Module // in order
 	Interfaces []Interface
 	Disk       bool // there is one: mount it at DiskDir
+	Usr        bool // mount the 9p file system "usr" at /usr
 }
 
 // Module is a kernel module.

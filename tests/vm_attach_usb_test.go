@@ -1,0 +1,250 @@
+package tests
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/usbip"
+	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// usbGuest is a machine with Debian's kernel whose agent makes virtual sticks. "serialspan keep" keeps
+// them over its restarts.
+type usbGuest struct {
+	*vm.VM
+	agent  *guestAgent
+	bounds string // the capabilities of the systemd unit, for setpriv
+}
+
+const guestKeeper = "SERIALSPAN_KEEPER=/run/keeper.sock"
+
+// TestProgramsOnUSB has all checks of --usb that need Linux's drivers, in one machine.
+func TestProgramsOnUSB(t *testing.T) {
+	t.Parallel()
+	secret := lab.NewSecret(t)
+	owner := startSceneOwner(t, secret)
+	join := lab.Settings{"join": []string{"127.0.0.1:" + owner.port}}
+	furnace := lab.NewTTY(t)
+	lab.StartAgent(t, nil, "cellar", secret, lab.Settings{"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "cluster": join, "devices": lab.Settings{
+		"rules": []lab.Settings{{"match": lab.Settings{"path": furnace.Path}, "name": "furnace", "hold": "3m"}},
+	}})
+	g := startUSBGuest(t, secret, owner.port)
+	t.Run("programs", func(t *testing.T) {
+		playScenes(t, owner, wayUSB, func(t *testing.T, device string) sceneRunner {
+			link := g.attach(t, device)
+			return func(args ...string) (string, error) {
+				args = slices.Clone(args)
+				args[slices.Index(args, "{}")] = link
+				p := g.Spawn(append([]string{"timeout", fmt.Sprint(sceneTime.Seconds())}, args...)...)
+				_, err := p.Wait()
+				stdout, stderr := p.Output()
+				return stdout + stderr, err
+			}
+		})
+	})
+	t.Run("tty", func(t *testing.T) { g.checkTTY(t) })
+	t.Run("traffic", func(t *testing.T) {
+		length := 6 * time.Second
+		if seeds.IsFresh(t) {
+			length = 10 * time.Minute
+		}
+		g.checkTraffic(t, furnace, length, seeds.One(t))
+	})
+}
+
+func startUSBGuest(t *testing.T, secret, ownerPort string) *usbGuest {
+	files := guestFiles(t, secret)
+	for _, name := range []string{"/etc/avrdude.conf", "/etc/passwd", "/etc/group"} {
+		files[name] = name
+	}
+	g := &usbGuest{VM: vm.Start(t, vm.Config{Name: "desk", Memory: 512, Files: files, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Usr: true})}
+	config := agentConfig(t, "desk", lab.Settings{
+		"node": lab.Settings{"name": "desk", "state_dir": "/run/state"}, "control": lab.Settings{"socket": guestSocket}, "log": lab.Settings{"level": "info"},
+		"cluster": lab.Settings{"secret_file": guestSecret, "join": []string{"10.0.2.2:" + ownerPort}},
+		"devices": lab.Settings{"rules": []lab.Settings{
+			{"match": lab.Settings{"vid": "0403", "pid": "6001"}, "name": "adapter", "rts": "off"},
+			{"match": lab.Settings{"path": "/dev/ttyUSB0"}, "name": "first"},
+		}},
+		"attachments": []lab.Settings{{"device": "furnace", "usb": true}},
+	})
+	if err := g.WriteFile(guestConfig, config, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	g.Spawn("env", guestKeeper, "serialspan", "keep")
+	lab.WaitFor(t, "the keeper", sceneTime, func() error {
+		_, err := g.Run("test", "-S", "/run/keeper.sock")
+		return err
+	})
+	g.agent = &guestAgent{name: "desk", Client: client.New(client.Config{Socket: g.Forward(guestSocket)})}
+	t.Cleanup(func() {
+		if _, log := g.agent.Output(); t.Failed() {
+			t.Logf("log of agent desk:\n%s", log[max(0, len(log)-16<<10):])
+		}
+	})
+	unit, err := os.ReadFile("../deploy/systemd/serialspan.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := regexp.MustCompile(`(?m)^CapabilityBoundingSet=(.*)`).FindStringSubmatch(string(unit))[1]
+	g.bounds = "-all" + strings.ToLower(strings.ReplaceAll(" "+set, " CAP_", ",+"))
+	g.startAgent()
+	return g
+}
+
+func (g *usbGuest) startAgent() {
+	g.agent.Process = g.Spawn("setpriv", "--no-new-privs", "--bounding-set", g.bounds, "env", guestKeeper, "serialspan", "agent", "--config", guestConfig)
+}
+
+// attach makes a virtual stick for a device, until the test ends. It returns the link.
+func (g *usbGuest) attach(t *testing.T, device string) string {
+	t.Helper()
+	waitDeviceState(t, g.agent.Client, device, client.DeviceAvailable, sceneTime)
+	a, err := g.agent.Client.Attach(t.Context(), client.AttachmentSpec{Device: device, USB: client.File{Link: client.UsualLink}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a.Where
+}
+
+// ttyScript uses what no scene uses. It sends a byte after each step.
+const ttyScript = `import fcntl, serial, struct, sys, termios
+s = serial.Serial(sys.argv[1], 300, 7, "O", 2, timeout=170)
+s.write(b"a"); s.read(1)
+s.bytesize, s.parity, s.stopbits, s.rtscts, s.baudrate = 8, "N", 1, True, 3000000
+s.write(b"b"); s.read(1)
+s.baudrate = 250000
+fcntl.ioctl(s.fd, termios.TIOCSETD, struct.pack("i", 27)); fcntl.ioctl(s.fd, termios.TIOCSETD, struct.pack("i", 0)) # N_NULL
+s.write(b"c")
+fcntl.ioctl(s.fd, termios.TIOCMIWAIT, termios.TIOCM_CTS)
+print("dsr", s.dsr, "cd", s.cd)`
+
+// checkTTY attaches an FTDI adapter that is on vhci-hcd too, and that the guest's own agent publishes.
+func (g *usbGuest) checkTTY(t *testing.T) {
+	adapter := usbip.New(usbip.Config{Kind: usbip.FT232B, Manufacturer: "FTDI", Serial: "A1"})
+	adapter.SetModem(line.DSR)
+	defer g.PlugUSB(adapter)()
+	waitDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable, sceneTime)
+	command := func(args ...string) string {
+		return g.MustRun(append([]string{"serialspan"}, args...)...)
+	}
+	command("attach", "adapter", "--usb=/tmp/tty", "--mode", "0640", "--group", "dialout", "--line", "4800e71")
+	have := g.MustRun("sh", "-c", "readlink /tmp/tty; readlink -f /tmp/tty; stat -Lc '%a %U %G' /tmp/tty")
+	if !regexp.MustCompile(`^/dev/serial/by-id/usb-SerialSpan_adapter_\w{8}-if00-port0\n/dev/ttyUSB\d+\n640 root dialout\n$`).MatchString(have) {
+		t.Errorf("link, tty and access are\n%s", have)
+	}
+	if have := g.MustRun("stty", "-F", "/tmp/tty", "-a"); !regexp.MustCompile(`(?s)speed 4800 .*\sparenb -parodd -cmspar cs7 .* -echo `).MatchString(have) {
+		t.Errorf("a new tty has\n%s", have)
+	}
+	waitDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable, sceneTime)
+	before := len(adapter.History())
+	g.MustRun("stty", "-F", "/tmp/tty")
+	lab.WaitFor(t, "an open and a close to move DTR, and not the fixed RTS", sceneTime/6, func() error {
+		var outputs []line.ModemLines
+		for _, c := range adapter.History()[before-1:] {
+			outputs = append(outputs, c.Modem)
+		}
+		if outputs = slices.Compact(outputs); !slices.Equal(outputs, []line.ModemLines{0, line.DTR, 0}) {
+			return fmt.Errorf("the outputs were %v", outputs)
+		}
+		return nil
+	})
+
+	program := g.Spawn("timeout", "180", scenePython, "-c", ttyScript, "/tmp/tty")
+	_ = adapter.SetDeadline(time.Now().Add(sceneTime))
+	for i, want := range []string{"300o72", "3000000n81/rtscts", "250000n81/rtscts"} {
+		if _, err := adapter.Read(make([]byte, 1)); err != nil || adapter.State().Line.String() != want {
+			t.Errorf("step %d: the adapter has %v, want %s; %v", i, adapter.State().Line, want, err)
+		}
+		_, _ = adapter.Write([]byte("."))
+	}
+	inputs := line.DSR
+	lab.WaitFor(t, "TIOCMIWAIT to end", sceneTime, func() error {
+		if inputs ^= line.CTS; program.Running() {
+			adapter.SetModem(inputs)
+			return errors.New("the program waits")
+		}
+		return nil
+	})
+	if out, err := program.Wait(); err != nil || out != "dsr True cd False\n" {
+		t.Errorf("the program printed %q, %v", out, err)
+	}
+
+	devices, err := g.agent.Client.Devices(t.Context())
+	if devices = slices.DeleteFunc(devices, func(d client.Device) bool { return d.Node != "desk" }); err != nil || len(devices) != 1 {
+		t.Errorf("the guest publishes %+v, %v", devices, err)
+	}
+	if _, err := g.Run("serialspan", "publish", "/tmp/tty"); err == nil || !strings.Contains(err.Error(), "virtual stick") {
+		t.Errorf("publish of a virtual stick: %v", err)
+	}
+	command("detach", "/tmp/tty")
+	if have := g.MustRun("sh", "-c", "ls /tmp /dev/serial/by-id; cat /sys/bus/usb/devices/*/product"); strings.Contains(have, "adapter") || strings.Contains(have, "tty") {
+		t.Errorf("after detach there are\n%s", have)
+	}
+}
+
+// checkTraffic has the device send at 115,200 bit/s, and a program in the guest send it all back. Meanwhile
+// the guest's network is cut again and again, and its agent restarts twice.
+func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Duration, seed uint64) {
+	const link, tick, perTick = "/dev/serialspan/furnace", 100 * time.Millisecond, 1152
+	status := func() (client.Attachment, error) {
+		all, err := g.agent.Client.Attachments(t.Context())
+		if at := slices.IndexFunc(all, func(a client.Attachment) bool { return a.Where == link }); at >= 0 {
+			return all[at], nil
+		}
+		return client.Attachment{}, fmt.Errorf("attachments are %+v, %v", all, err)
+	}
+	await := func(state client.AttachmentState) {
+		lab.WaitFor(t, "the attachment to be "+string(state), sceneTime, func() error {
+			a, err := status()
+			if _, missing := g.Run("test", "-c", link); err == nil && (missing != nil || a.State != state) {
+				err = fmt.Errorf("%+v, %v", a, missing)
+			}
+			return err
+		})
+	}
+	await(client.AttachmentReady)
+	program := g.Spawn("sh", "-c", "exec 3<>$0; exec cat <&3 >&3", link)
+	await(client.AttachmentConnected)
+
+	parts := int(length / tick)
+	stream, released, errs := lab.NewStream("the echo", seed, parts*perTick), make(chan struct{}, parts), make([]error, 2)
+	_ = device.SetDeadline(time.Now().Add(length + sceneTime))
+	var running sync.WaitGroup
+	running.Go(func() { errs[0] = stream.Send(device, parts, released) })
+	running.Go(func() { errs[1] = stream.Receive(device) })
+	random, cuts, cutUntil := rand.New(rand.NewPCG(seed, 0)), 0, 0
+	pace := time.NewTicker(tick)
+	defer pace.Stop()
+	for part := range parts {
+		released <- struct{}{}
+		switch <-pace.C; {
+		case part == parts/3 || part == 2*parts/3:
+			g.agent.stop(t)
+			g.startAgent()
+		case part%200 == 5: // each 20 s, for up to 8 s
+			cuts, cutUntil = cuts+1, part+5+random.IntN(min(75, parts/8))
+			g.SetLink("eth0", false)
+		}
+		if part == cutUntil {
+			g.SetLink("eth0", true)
+		}
+	}
+	running.Wait()
+	a, err := status()
+	t.Logf("%v: %d of %d bytes came back in order; %d cuts, 2 restarts, %d resumes, %d gaps", length, stream.Total(), parts*perTick, cuts, a.Resumed, a.Gaps)
+	if err = errors.Join(append(errs, err)...); err != nil || a.Gaps != 0 || a.Lost != 0 || !program.Running() {
+		t.Errorf("%+v, the program runs: %v; %v", a, program.Running(), err)
+	}
+}
