@@ -57,6 +57,7 @@ func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bo
 	if pod, ok := c.pods.of(d.Name); ok {
 		status.User = pod.Namespace + "/" + pod.Name
 	}
+	status.Conditions = append(status.Conditions, freeOf(status))
 	status.Conditions = append(status.Conditions, c.lacks.condition(d.Name)...)
 	status.Conditions = append(status.Conditions, c.faults.condition()...)
 	status = c.serve(d, status, ports)

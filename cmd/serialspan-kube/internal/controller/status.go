@@ -86,6 +86,17 @@ func statusOf(d serialdevice.SerialDevice, named []client.Device) serialdevice.S
 	return judge(metav1.ConditionTrue, reasonPlugged, message)
 }
 
+// freeOf returns the condition Free for a status that has its user and the condition Ready.
+func freeOf(s serialdevice.Status) metav1.Condition {
+	switch ready := meta.FindStatusCondition(s.Conditions, serialdevice.Ready); {
+	case s.User != "":
+		return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionFalse, Reason: "InUse", Message: "used by " + s.User}
+	case ready.Reason == reasonNotHeard || ready.Reason == reasonSeveral || ready.Reason == reasonOther:
+		return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionUnknown, Reason: ready.Reason, Message: "its stick is not known; see the condition Ready"}
+	}
+	return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionTrue, Reason: "Unused", Message: "nobody uses it"}
+}
+
 // areOneStick reports whether there is one device, or one stick that was moved from node to node.
 func areOneStick(named []client.Device) bool {
 	return len(named) == 1 || len(named) > 1 && len(serialdevice.Plugged(named)) <= 1 &&

@@ -78,6 +78,10 @@ func checkManifest(text string) error {
 		if err != nil {
 			return err
 		}
+		if strings.Contains(document, "kind: SerialDevice") {
+			errs = append(errs, yaml.UnmarshalStrict(data, new(serialdevice.SerialDevice)))
+			continue
+		}
 		object, _, err := decoder.Decode(data, nil, nil)
 		errs = append(errs, err)
 		if template, ok := object.(*resource.ResourceClaimTemplate); ok {

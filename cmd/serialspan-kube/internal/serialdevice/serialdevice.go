@@ -75,6 +75,7 @@ type Status struct {
 // The conditions of a device.
 const (
 	Ready  = "Ready"  // a pod that wants the device gets it
+	Free   = "Free"   // no pod has it, and no program uses it
 	Served = "Served" // its Service works; only there with Spec.Service
 	Limits = "Limits" // pods can ask for it by resources.limits; only there if they cannot
 	// ControllerHealthy is only there, and false, while the controller cannot do a part of its work.
