@@ -260,6 +260,11 @@ func checkAppOptions(t *testing.T, b manualBlock) error {
 		if err != nil || app.Schema[key] == nil {
 			return errors.Join(err, fmt.Errorf("the app has no option %s", key))
 		}
+		if items, ok := app.Schema[key].([]any); ok {
+			if unknown := unknownKeys(value, items[0]); len(unknown) > 0 {
+				return fmt.Errorf("the Supervisor drops %v of %s", unknown, key)
+			}
+		}
 		if key != "secret" {
 			settings = append(settings, configs.Setting{Source: "option " + key, Key: strings.Replace(key, "_", ".", 1), Value: string(text)})
 		}

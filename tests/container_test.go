@@ -1,10 +1,7 @@
 package tests
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
@@ -117,69 +113,6 @@ func TestContainers(t *testing.T) {
 	}
 	_ = stick.SetDeadline(time.Time{})
 	testHomeAssistant(t, host, m, stick, secret)
-}
-
-// testHomeAssistant runs the app as the Supervisor does, with options that a person chose.
-func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY, secret string) {
-	folder := filepath.Join(lab.Root(t), "deploy", "home-assistant", "serialspan")
-	text, err := os.ReadFile(filepath.Join(folder, "config.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	var config struct {
-		Environment     map[string]string
-		Options, Schema map[string]any
-	}
-	if err := yaml.Unmarshal(text, &config); err != nil {
-		t.Fatal(err)
-	}
-	for name := range config.Schema {
-		if _, ok := config.Options[name]; !ok {
-			t.Errorf("option %s has no default", name)
-		}
-	}
-	config.Options["secret"] = secret
-	config.Options["cluster_join"] = []string{"127.0.0.1:51831"}
-	config.Options["attachments"] = []map[string]any{{"device": "garage-zigbee", "tcp": "127.0.0.1:6638"}}
-	options, err := json.Marshal(config.Options)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.MustRun("mkdir", "/root/data", "/root/app")
-	m.Write("/root/data/options.json", string(options))
-	m.Copy(filepath.Join(folder, "Dockerfile"), "/root/app/Dockerfile")
-	m.MustRun("env", "DOCKER_BUILDKIT=0", "docker", "build", "--quiet", "--tag=app", "/root/app")
-	run := []string{"run", "--detach", "--name=app", "--network=host", "--volume=/root/data:/data", "--env=SERIALSPAN_MESH_LISTEN=127.0.0.1:51841"}
-	for key, value := range config.Environment {
-		run = append(run, "--env="+key+"="+value)
-	}
-	m.MustRun("docker", append(run, "app")...)
-	lab.WaitFor(t, "the device in the app", 10*time.Second, func() error {
-		_, err := m.Run("docker", "exec", "app", "/serialspan", "resolve", "garage-zigbee")
-		return err
-	})
-	var conn net.Conn
-	err = host.Do(func() (err error) {
-		conn, err = net.Dial("tcp4", "127.0.0.1:6638")
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	_, _ = conn.SetDeadline(time.Now().Add(20*time.Second)), stick.SetDeadline(time.Now().Add(20*time.Second))
-	for _, way := range []struct {
-		from io.Writer
-		to   io.Reader
-	}{{conn, stick}, {stick, conn}} {
-		const said = "RSTACK"
-		_, _ = io.WriteString(way.from, said)
-		heard := make([]byte, len(said))
-		if _, err := io.ReadFull(way.to, heard); err != nil || string(heard) != said {
-			out, _ := m.Run("docker", "logs", "app")
-			t.Fatalf("the other side heard %q, %v\n%s", heard, err, out)
-		}
-	}
 }
 
 // loadImage starts Docker, gives it the image and returns its name.

@@ -20,15 +20,54 @@ options:
   cluster_join: []
   node_name: homeassistant
   devices_publish: known
+  devices_rules: []
   esphome_devices: []
   attachments: []
+  log_level: info
+# The Supervisor drops a key that is not listed here, and has no optional mapping. So match, rs485
+# and modbus of a rule are strings that hold a mapping.
 schema:
   secret: password
   cluster_join: [str]
   node_name: str
+  mesh_metered: bool?
   devices_publish: list(known|all|listed)
+  devices_rules:
+    - match: str?
+      connect: str?
+      name: str?
+      kind: str?
+      profile: str?
+      line: str?
+      dtr: bool?
+      rts: bool?
+      hupcl: bool?
+      rs485: str?
+      busy: list(kick|refuse|wait|share)?
+      protocol: list(modbus)?
+      modbus: str?
+      hold: str?
+      max_stale: str?
+      expect: str?
+      when_silent: list(replug)?
+      history: str?
+      close_unused: bool?
+      allow: ["str?"]
+      allow_read: ["str?"]
   esphome_devices: [str]
+  esphome_assist: list(zwave)?
   attachments:
     - device: str
-      tcp: str
+      tcp: str?
+      rfc2217: str?
+      modbus: str?
       expose: bool?
+      line: str?
+      busy: list(kick|refuse|wait|share)?
+      max_clients: int?
+      read_only: bool?
+      from: ["str?"]
+      gather: str?
+      answer_within: str?
+      assist: list(zwave)?
+  log_level: list(debug|info|warn|error)
