@@ -22,7 +22,7 @@ import (
 // otherPrograms are those that a page may show besides serialspan and make. The shell parses their
 // command lines, and no test runs them as they stand.
 var otherPrograms = []string{
-	"addgroup", "adduser", "apk", "apt", "cp", "dnf", "docker", "firewall-cmd", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir",
+	"addgroup", "adduser", "apk", "apt", "cp", "crane", "dnf", "docker", "firewall-cmd", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir",
 	"systemctl", "talosctl", "tar", "usermod",
 }
 

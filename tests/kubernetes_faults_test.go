@@ -16,7 +16,7 @@ import (
 // failover takes the power from the node of an application. The next pod starts elsewhere,
 // and has the device although nobody said that the first one is gone.
 func (w *kubeWorld) failover(t *testing.T) {
-	if out, err := w.Helm("upgrade", "serialspan", w.chart, "--namespace=serialspan", "--reuse-values", "--set=failover.after=10s", "--wait"); err != nil {
+	if out, err := w.Helm("upgrade", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--reuse-values", "--set=failover.after=10s", "--wait"); err != nil {
 		t.Fatal(out, err)
 	}
 	w.MustKubectl("cordon", "n1")

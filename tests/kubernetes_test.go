@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
@@ -46,27 +47,27 @@ type kubeWorld struct {
 	*kube.Cluster
 	t       testing.TB
 	network *lab.Network
-	chart   string
+	n1      *debian.Machine
 	modules string     // of tests/clients
 	garage  *lab.Agent // outside
 	sticks  map[string]*lab.TTY
 }
 
-// newKubeWorld starts a Kubernetes whose nodes have the image. The chart is not installed yet.
+// newKubeWorld starts a Kubernetes whose nodes find the release in a registry. The chart is not installed yet.
 func newKubeWorld(t testing.TB) *kubeWorld {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	w := &kubeWorld{
 		t: t, modules: nodeModules(t), sticks: map[string]*lab.TTY{},
-		network: lab.NewNetwork(t, "control", "n1", "n2", "garage", "barn", "shed", "attic"),
+		network: lab.NewNetwork(t, "control", "n1", "n2", "garage", "barn", "shed", "attic", "workshop"),
 	}
 	for _, name := range []string{"garage-zwave", "attic-meter"} {
 		w.sticks[name] = lab.NewTTY(t)
 	}
 	w.Cluster = kube.Start(t, w.network, "control")
-	w.AddNode("n1", map[string]string{"/dev/ttyS9": w.sticks["attic-meter"].Path})
+	w.n1 = w.AddNode("n1", map[string]string{"/dev/ttyS9": w.sticks["attic-meter"].Path})
 	w.AddNode("n2", map[string]string{"/opt/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/opt/node_modules": w.modules})
-	w.loadRelease()
+	w.pushRelease()
 	return w
 }
 
@@ -82,7 +83,8 @@ func TestKubernetes(t *testing.T) {
 		name string
 		do   func(*testing.T)
 	}{
-		{"updates", w.updates}, {"who may", w.whoMay}, {"by TCP", w.byTCP}, {"Z-Wave JS", w.zwave},
+		{"updates", w.updates}, {"who may", w.whoMay}, {"extension of Talos", w.extension}, {"by TCP", w.byTCP},
+		{"Z-Wave JS", w.zwave}, {"OctoPrint", w.octoprint},
 		{"reinstall", w.reinstall}, {"many devices", w.many}, {"failover", w.failover}, {"uninstall", w.uninstall},
 		// These two come last: after an outage of the API server, Kubernetes is slow for minutes.
 		{"older versions", w.older}, {"API server away", w.outage},
@@ -93,17 +95,35 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// loadRelease gives the nodes the image, and finds the chart.
-func (w *kubeWorld) loadRelease() {
+// kubeRegistry is where the nodes find the image, and Helm the chart.
+const kubeRegistry = "127.0.0.1:5000"
+
+const kubeChart = "oci://" + kubeRegistry + "/charts/serialspan"
+
+// pushRelease gives each host of the cluster a registry on its loopback, and pushes the release there.
+func (w *kubeWorld) pushRelease() {
 	w.t.Helper()
-	dist := releaseHere(w.t, "")
-	images, _ := filepath.Glob(filepath.Join(dist, "*_image.tar"))
-	charts, _ := filepath.Glob(filepath.Join(dist, "serialspan-*.tgz"))
-	if len(images) != 1 || len(charts) != 1 {
-		w.t.Fatalf("the release has the images %v and the charts %v", images, charts)
+	dist := w.t.TempDir()
+	if err := os.CopyFS(dist, os.DirFS(releaseHere(w.t, ""))); err != nil {
+		w.t.Fatal(err)
 	}
-	w.LoadImage(images[0])
-	w.chart = charts[0]
+	for _, name := range []string{"control", "n1", "n2"} {
+		host := w.network.Host(name)
+		lab.Run(w.t, host, registryProgram(w.t), kubeRegistry)
+		lab.WaitFor(w.t, "the registry", patience, func() error {
+			return host.Do(func() error {
+				conn, err := net.Dial("tcp4", kubeRegistry)
+				if err == nil {
+					err = conn.Close()
+				}
+				return err
+			})
+		})
+		push := pushCommand(w.t, dist, kubeRegistry)
+		if out, err := host.Command(w.t.Context(), push.Path, push.Args[1:]...).CombinedOutput(); err != nil {
+			w.t.Fatalf("push on %s: %v\n%s", name, err, out)
+		}
+	}
 }
 
 // explain says how everything is, if the test has failed.
@@ -137,7 +157,7 @@ func (w *kubeWorld) firstHour() {
 
 func (w *kubeWorld) install() {
 	w.t.Helper()
-	if out, err := w.Helm("install", "serialspan", w.chart, "--namespace=serialspan", "--create-namespace", "--set=service.enabled=true",
+	if out, err := w.Helm("install", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--create-namespace", "--set=service.enabled=true",
 		`--set-json=agent.config={"devices": {"rules": [{"match": {"path": "/dev/ttyS9"}, "name": "attic-meter"}]}}`); err != nil {
 		w.t.Fatal(out, err)
 	}
@@ -400,6 +420,7 @@ spec:
     metadata: {labels: {app: caller}}
     spec:
       terminationGracePeriodSeconds: 1
+      nodeSelector: {kubernetes.io/hostname: n1}
       containers:
       - name: app
         image: tests/pause:1

@@ -78,7 +78,7 @@ func TestPush(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, repository := range []string{"serialspan", "charts/serialspan"} {
+	for _, repository := range []string{"serialspan", "serialspan-talos", "charts/serialspan"} {
 		answer, err := http.Get(fmt.Sprintf("http://ci:password@%s/v2/fork/%s/manifests/%s", address, repository, version))
 		if err != nil {
 			t.Fatal(err)

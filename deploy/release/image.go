@@ -32,9 +32,9 @@ func (r *release) imageName() string { return r.registry + "/serialspan" }
 // imageUser is the default user of the image. It has no name.
 const imageUser = 65532
 
-// image makes one archive with an image for each architecture. It is an OCI layout, for registries and
+// image makes the archive at file, with an image for each architecture. It is an OCI layout, for registries and
 // containerd. It also has a manifest.json for "docker load", where each image has its own tag.
-func (r *release) image(programs []program) error {
+func (r *release) image(name, file string, programs []program, imageFor func(program) (v1.Image, error)) error {
 	type loaded struct { // an entry of manifest.json
 		Config   string
 		RepoTags []string
@@ -43,7 +43,7 @@ func (r *release) image(programs []program) error {
 	var manifest []loaded
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	for _, p := range programs {
-		image, err := r.imageFor(p)
+		image, err := imageFor(p)
 		if err != nil {
 			return err
 		}
@@ -54,7 +54,7 @@ func (r *release) image(programs []program) error {
 		if err != nil {
 			return err
 		}
-		entry := loaded{Config: blob(config), RepoTags: []string{r.imageName() + ":" + r.version + "-" + p.debian}}
+		entry := loaded{Config: blob(config), RepoTags: []string{name + ":" + r.version + "-" + p.debian}}
 		layers, err := image.Layers()
 		if err != nil {
 			return err
@@ -68,13 +68,13 @@ func (r *release) image(programs []program) error {
 		}
 		manifest = append(manifest, entry)
 	}
-	dir := filepath.Join(r.work, "image")
+	dir := filepath.Join(r.work, file)
 	path, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return err
 	}
 	named := layout.WithAnnotations(map[string]string{
-		nameAnnotation:                      r.imageName() + ":" + r.version,
+		nameAnnotation:                      name + ":" + r.version,
 		"org.opencontainers.image.ref.name": r.version,
 	})
 	if err := path.AppendIndex(index, named); err != nil {
@@ -87,7 +87,7 @@ func (r *release) image(programs []program) error {
 	if err := os.WriteFile(filepath.Join(dir, "manifest.json"), text, 0o644); err != nil {
 		return err
 	}
-	return r.archive(dir, r.path("image.tar"))
+	return r.archive(dir, r.path(file))
 }
 
 func blob(digest v1.Hash) string { return "blobs/" + digest.Algorithm + "/" + digest.Hex }
@@ -131,8 +131,22 @@ func (r *release) imageFor(p program) (v1.Image, error) {
 	if err := writer.Close(); err != nil {
 		return nil, err
 	}
+	return r.imageOf(p, files.Bytes(), v1.Config{
+		Entrypoint: []string{"/serialspan"}, Cmd: []string{"agent"},
+		User: strconv.Itoa(imageUser),
+		Env: []string{
+			"PATH=/",
+			"SERIALSPAN_CONTROL_SOCKET=/run/serialspan/agent.sock",
+			"SERIALSPAN_NODE_STATE_DIR=/var/lib/serialspan",
+			"SERIALSPAN_CLUSTER_SECRET_FILE=/var/lib/serialspan/cluster.secret",
+		},
+	})
+}
+
+// imageOf makes an image of one layer. files is a tar archive.
+func (r *release) imageOf(p program, files []byte, run v1.Config) (v1.Image, error) {
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) {
-		return io.NopCloser(bytes.NewReader(files.Bytes())), nil
+		return io.NopCloser(bytes.NewReader(files)), nil
 	}, tarball.WithMediaType(types.OCILayer), tarball.WithCompressionLevel(gzip.DefaultCompression), tarball.WithCompressedCaching)
 	if err != nil {
 		return nil, err
@@ -149,21 +163,12 @@ func (r *release) imageFor(p program) (v1.Image, error) {
 	config = config.DeepCopy()
 	config.OS, config.Architecture, config.Variant = "linux", p.arch, p.variant()
 	config.Created = v1.Time{Time: r.date}
-	config.Config = v1.Config{
-		Entrypoint: []string{"/serialspan"}, Cmd: []string{"agent"},
-		User: strconv.Itoa(imageUser),
-		Env: []string{
-			"PATH=/",
-			"SERIALSPAN_CONTROL_SOCKET=/run/serialspan/agent.sock",
-			"SERIALSPAN_NODE_STATE_DIR=/var/lib/serialspan",
-			"SERIALSPAN_CLUSTER_SECRET_FILE=/var/lib/serialspan/cluster.secret",
-		},
-		Labels: map[string]string{
-			"org.opencontainers.image.title":    "SerialSpan",
-			"org.opencontainers.image.version":  r.version,
-			"org.opencontainers.image.source":   r.homepage(),
-			"org.opencontainers.image.licenses": "Apache-2.0",
-		},
+	config.Config = run
+	config.Config.Labels = map[string]string{
+		"org.opencontainers.image.title":    "SerialSpan",
+		"org.opencontainers.image.version":  r.version,
+		"org.opencontainers.image.source":   r.homepage(),
+		"org.opencontainers.image.licenses": "Apache-2.0",
 	}
 	return mutate.ConfigFile(image, config)
 }

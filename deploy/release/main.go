@@ -1,7 +1,7 @@
-// Command release builds the files of a release: packages, a container image, a Helm chart, tarballs,
-// release notes, a list of all modules, and checksums. It takes version and date from the newest release in
-// CHANGELOG.md. The same source and the same version of Go always produce the same bytes. With -push it
-// uploads the images and the chart of a finished release.
+// Command release builds the files of a release: packages, tarballs, a container image, a Helm chart, an extension
+// of Talos, an app of Home Assistant, release notes, a list of all modules, and checksums. It takes version and date
+// from the newest release in CHANGELOG.md. The same source and the same version of Go always produce the same bytes.
+// With -push it uploads the images and the chart of a finished release.
 //
 // It is a module of its own, so that the program doesn't depend on its libraries.
 package main
@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -134,8 +135,17 @@ func (r *release) make() error {
 			return fmt.Errorf("make tarball for %s: %w", t.debian, err)
 		}
 	}
-	if err := r.image(programs); err != nil {
+	if err := r.image(r.imageName(), "image.tar", programs, r.imageFor); err != nil {
 		return fmt.Errorf("make image: %w", err)
+	}
+	// Talos and Home Assistant have no 32-bit ARM.
+	if wide := slices.DeleteFunc(slices.Clone(programs), func(p program) bool { return p.arm != "" }); len(wide) > 0 {
+		if err := r.image(r.imageName()+"-talos", "talos.tar", wide, r.extensionFor); err != nil {
+			return fmt.Errorf("make extension of Talos: %w", err)
+		}
+		if err := r.app(wide); err != nil {
+			return fmt.Errorf("make app of Home Assistant: %w", err)
+		}
 	}
 	if err := r.chart(); err != nil {
 		return fmt.Errorf("pack chart: %w", err)

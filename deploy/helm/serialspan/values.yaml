@@ -19,6 +19,11 @@ agent:
   # Name of an existing Secret in this namespace, with the cluster secret of SerialSpan in the key "secret". Empty: the
   # controller makes one at the first installation, and updates it after "serialspan secret rotate".
   secretName: ""
+  # Keeps these agents off nodes that have one already. Talos gives this label to nodes with SerialSpan's system extension.
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms: [{matchExpressions: [{key: extensions.talos.dev/serialspan, operator: DoesNotExist}]}]
   resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 128Mi}}
 
 # Lets machines whose network passes only HTTPS reach the agent of one node, and all members through it.

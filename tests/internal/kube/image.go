@@ -26,6 +26,9 @@ func (c *Cluster) AddImage(name string, programs ...string) {
 	c.LoadImage(file.Name())
 }
 
+// AddPause gives all nodes an image whose program only waits, as a stand-in for an application.
+func (c *Cluster) AddPause(name string) { c.AddImage(name, filepath.Join(c.programs, "pause")) }
+
 // LoadImage gives all nodes the image of an archive, such as a release has.
 func (c *Cluster) LoadImage(archive string) {
 	c.tb.Helper()

@@ -1,0 +1,119 @@
+// Command talos checks files with the validators of Talos itself. It is a module of its own, so that
+// the program doesn't depend on them.
+//
+//	talos extension FOLDER   an unpacked system extension, with its services
+//	talos patch FILE         a patch of the machine configuration
+package main
+
+import (
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"path/filepath"
+
+	"github.com/blang/semver/v4"
+	"github.com/siderolabs/talos/pkg/machinery/config"
+	"github.com/siderolabs/talos/pkg/machinery/config/configpatcher"
+	"github.com/siderolabs/talos/pkg/machinery/config/generate"
+	"github.com/siderolabs/talos/pkg/machinery/config/machine"
+	"github.com/siderolabs/talos/pkg/machinery/constants"
+	"github.com/siderolabs/talos/pkg/machinery/extensions"
+	"github.com/siderolabs/talos/pkg/machinery/extensions/services"
+	"go.yaml.in/yaml/v4"
+)
+
+// versions are those of Talos that the manual names.
+var versions = []*config.VersionContract{config.TalosVersion1_13, config.TalosVersion1_14}
+
+func main() {
+	log.SetFlags(0)
+	checks := map[string]func(string) error{"extension": checkExtension, "patch": checkPatch}
+	if len(os.Args) != 3 || checks[os.Args[1]] == nil {
+		log.Fatal("usage: talos extension FOLDER | talos patch FILE")
+	}
+	if err := checks[os.Args[1]](os.Args[2]); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// checkExtension prints the name and version of a valid extension.
+func checkExtension(dir string) error {
+	extension, err := extensions.Load(dir)
+	if err != nil {
+		return err
+	}
+	for _, v := range versions {
+		version := semver.Version{Major: uint64(v.Major), Minor: uint64(v.Minor)}
+		if err := extension.Validate(extensions.WithValidateConstraints(), extensions.WithValidateContents(), extensions.WithTalosVersion(&version)); err != nil {
+			return err
+		}
+	}
+	about := extension.Manifest.Metadata
+	file, err := os.Open(filepath.Join(extension.RootfsPath(), constants.ExtensionServiceConfigPath, about.Name+".yaml"))
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	var spec services.Spec
+	decoder := yaml.NewDecoder(file)
+	decoder.KnownFields(true)
+	if err := errors.Join(decoder.Decode(&spec), spec.Validate()); err != nil {
+		return err
+	}
+	if _, err := os.Stat(filepath.Join(extension.RootfsPath(), constants.ExtensionServiceRootfsPath, spec.Name, spec.Container.Entrypoint)); err != nil {
+		return err
+	}
+	fmt.Println(about.Name, about.Version)
+	return nil
+}
+
+// checkPatch applies a patch to the configuration that each version generates. It prints the versions
+// for which the result is valid, and fails if there is none.
+func checkPatch(file string) error {
+	patches, err := configpatcher.LoadPatches([]string{"@" + file})
+	if err != nil {
+		return err
+	}
+	var refusals []error
+	for _, version := range versions {
+		if err := apply(version, patches); err != nil {
+			refusals = append(refusals, fmt.Errorf("%s: %w", version, err))
+		} else {
+			fmt.Println(version)
+		}
+	}
+	if len(refusals) < len(versions) {
+		return nil
+	}
+	return errors.Join(refusals...)
+}
+
+func apply(version *config.VersionContract, patches []configpatcher.Patch) error {
+	input, err := generate.NewInput("home", "https://192.0.2.1:6443", constants.DefaultKubernetesVersion,
+		generate.WithVersionContract(version), generate.WithInstallDisk("/dev/sda"), generate.WithClusterDiscovery(true))
+	if err != nil {
+		return err
+	}
+	generated, err := input.Config(machine.TypeControlPlane)
+	if err != nil {
+		return err
+	}
+	output, err := configpatcher.Apply(configpatcher.WithConfig(generated), patches)
+	if err != nil {
+		return err
+	}
+	patched, err := output.Config()
+	if err != nil {
+		return err
+	}
+	_, err = patched.ValidateAsClient(metal{})
+	return err
+}
+
+// metal is the mode of a Talos on hardware.
+type metal struct{}
+
+func (metal) String() string        { return "metal" }
+func (metal) RequiresInstall() bool { return true }
+func (metal) InContainer() bool     { return false }

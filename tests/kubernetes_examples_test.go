@@ -1,0 +1,81 @@
+package tests
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/registry/naming"
+	"github.com/serialspan/serialspan/tests/internal/kube"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// extension gives n1 the system extension of Talos in place of the chart's agent, and the label that
+// Talos then sets. It stays so: later steps use the plugin and the Services there.
+func (w *kubeWorld) extension(t *testing.T) {
+	e := unpackExtension(t)
+	w.MustKubectl("label", "node", "n1", "extensions.talos.dev/serialspan="+newestVersion(t))
+	kube.WaitFor(t, "the chart's agent to leave n1", patience, func() error {
+		out, err := w.Kubectl("get", "pods", "--namespace=serialspan", "--selector=serialspan.io/part=agent", "--output=jsonpath={.items[*].spec.nodeName}")
+		if err == nil && out != "n2" {
+			err = errors.New("agents are on " + out)
+		}
+		return err
+	})
+	const root = "/opt/extension"
+	w.n1.MustRun("mkdir", root)
+	w.n1.Copy(filepath.Join(e.dir, talosServiceRoot, e.Container.Entrypoint), filepath.Join(root, e.Container.Entrypoint))
+	w.n1.MustRun("chmod", "755", filepath.Join(root, e.Container.Entrypoint))
+	words := append([]string{"exec", "env", "-i"}, e.Container.Environment...)
+	for _, variable := range manualEnvironment(t, w.secretFile(), w.network.Host("n2").Addr.String()) {
+		words = append(words, naming.ShellWord(strings.Replace(variable, "garage-zwave", "attic-meter", 1)))
+	}
+	words = append(append(words, "/usr/sbin/chroot", root, e.Container.Entrypoint), e.Container.Args...)
+	w.n1.Write("/opt/extension.sh", e.rootScript(root, "")+strings.Join(words, " ")+"\n")
+	w.n1.MustRun("systemd-run", "--unit=ext-serialspan", "unshare", "--mount", "--propagation=private", "sh", "/opt/extension.sh")
+	app := w.open("meter", "default", "attic-meter", "kubernetes.io/hostname: n1")
+	w.talk(app, w.sticks["attic-meter"])
+	_ = app.Close()
+	w.MustKubectl("delete", "deployment", "meter", "--cascade=foreground")
+}
+
+// octoprintVolume stands in for the cluster's storage.
+const octoprintVolume = `{apiVersion: v1, kind: PersistentVolume, metadata: {name: octoprint},
+ spec: {capacity: {storage: 2Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /var/lib/octoprint, type: DirectoryOrCreate}}}`
+
+// octoprint applies the manual's manifest before its printer was ever seen. The pod, with a stand-in
+// image, starts when the printer is plugged in and ends when it is pulled.
+func (w *kubeWorld) octoprint(t *testing.T) {
+	w.AddPause("docker.io/octoprint/octoprint:1.11")
+	w.Apply(octoprintVolume)
+	w.MustKubectl("apply", "--filename=../deploy/kubernetes/examples/octoprint.yaml")
+	plug, printer := filepath.Join(t.TempDir(), "ttyPrinter"), lab.NewTTY(t)
+	workshop := w.joinAs("workshop", lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": plug}, "name": "workshop-printer", "profile": "printer"}}})
+	pods := func(phase, free string) {
+		t.Helper()
+		kube.WaitFor(t, "OctoPrint to be "+phase, patience, func() error {
+			out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=octoprint", "--output=jsonpath={.items[*].status.phase}")
+			if err == nil && out != phase {
+				err = fmt.Errorf("the pods are %q", out)
+			}
+			return err
+		})
+		w.WaitFor("Free to be "+free, patience, "wait", "--for=condition=Free="+free, "serialdevice/workshop-printer", "--timeout=1s")
+	}
+	pods("Pending", "Unknown")
+	for range 2 {
+		if err := os.Symlink(printer.Path, plug); err != nil {
+			t.Fatal(err)
+		}
+		pods("Running", "False")
+		if err := os.Remove(plug); err != nil {
+			t.Fatal(err)
+		}
+		pods("Pending", "True")
+	}
+	w.MustKubectl("delete", "--filename=../deploy/kubernetes/examples/octoprint.yaml")
+	workshop.Stop()
+}

@@ -1,0 +1,206 @@
+package tests
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/clock"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// talosService is the part of an extension's service that says how Talos runs it.
+type talosService struct {
+	Depends []struct {
+		Service string
+		Time    bool
+	}
+	Container struct {
+		Entrypoint        string
+		Args, Environment []string
+		Mounts            []struct {
+			Source, Destination string
+			Options             []string
+		}
+	}
+}
+
+// talosExtension is the release's system extension, unpacked.
+type talosExtension struct {
+	talosService
+	dir string
+}
+
+const talosServiceRoot = "rootfs/usr/local/lib/containers/serialspan"
+
+// unpackExtension follows the image's index to its layer, and unpacks that.
+func unpackExtension(tb testing.TB) talosExtension {
+	tb.Helper()
+	layout, e := tb.TempDir(), talosExtension{dir: tb.TempDir()}
+	untar := func(file, dir string) {
+		if out, err := exec.Command("tar", "-xf", file, "-C", dir).CombinedOutput(); err != nil {
+			tb.Fatalf("unpack %s: %v: %s", file, err, out)
+		}
+	}
+	untar(filepath.Join(releaseHere(tb, ""), "serialspan_"+newestVersion(tb)+"_talos.tar"), layout)
+	file := filepath.Join(layout, "index.json")
+	for range 3 { // the layout's index, that of the architectures, the manifest
+		var list struct{ Manifests, Layers []struct{ Digest string } }
+		text, err := os.ReadFile(file)
+		if err := errors.Join(err, json.Unmarshal(text, &list)); err != nil {
+			tb.Fatal(err)
+		}
+		file = filepath.Join(layout, "blobs", strings.Replace(append(list.Manifests, list.Layers...)[0].Digest, ":", "/", 1))
+	}
+	untar(file, e.dir)
+	text, err := os.ReadFile(filepath.Join(e.dir, "rootfs/usr/local/etc/containers/serialspan.yaml"))
+	if err := errors.Join(err, yaml.Unmarshal(text, &e.talosService)); err != nil {
+		tb.Fatal(err)
+	}
+	return e
+}
+
+// rootScript returns a shell script that makes the service's root at root, as Talos does: read-only,
+// with the mounts of the spec. The node's files are below node, but for /dev. It needs a mount namespace.
+func (s talosService) rootScript(root, node string) string {
+	script := fmt.Sprintf("set -e\nmount --bind %[1]s %[1]s\nmkdir -p %[1]s/proc %[1]s/sys\nmount -t proc proc %[1]s/proc\nmount -t sysfs -o ro sysfs %[1]s/sys\n", root)
+	for _, m := range s.Container.Mounts {
+		source, target := node+m.Source, root+m.Destination
+		if m.Source == "/dev" {
+			source = m.Source
+		}
+		script += fmt.Sprintf("[ -e %[1]s ] || (umask 077; mkdir -p %[1]s)\nmkdir -p $(dirname %[2]s)\nif [ -d %[1]s ]; then mkdir -p %[2]s; else touch %[2]s; fi\nmount -o %[3]s %[1]s %[2]s\n",
+			source, target, strings.Join(m.Options, ","))
+	}
+	return script + "mount -o remount,bind,ro " + root + "\n"
+}
+
+// manualEnvironment returns the environment that the manual's ExtensionServiceConfig gives the service.
+func manualEnvironment(t *testing.T, secretFile string, join string) []string {
+	t.Helper()
+	secret, err := os.ReadFile(secretFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	blocks := manualBlocks(t, "yaml talos")
+	block := blocks[slices.IndexFunc(blocks, func(b manualBlock) bool { return strings.Contains(b.text, "ExtensionServiceConfig") })]
+	var config struct{ Environment []string }
+	text := strings.NewReplacer("CLUSTER-SECRET", strings.TrimSpace(string(secret)), "192.168.1.10", join, "serial: A1B2C3D4", "path: /dev/ttyS9").Replace(block.text)
+	if err := yaml.Unmarshal([]byte(text), &config); err != nil {
+		t.Fatal(err)
+	}
+	return config.Environment
+}
+
+// TestTalosValidators has Talos's own code check the extension, and each patch of the manual.
+func TestTalosValidators(t *testing.T) {
+	t.Parallel()
+	program := lab.Built(t, "talos", func(path string) *exec.Cmd { return lab.Go(t, "-C", "tests/internal/talos", "build", "-o", path, ".") })
+	check := func(kind, path string) (string, error) {
+		out, err := exec.Command(program, kind, path).CombinedOutput()
+		return strings.Join(strings.Fields(string(out)), " "), err
+	}
+	if out, err := check("extension", unpackExtension(t).dir); err != nil || out != "serialspan "+newestVersion(t) {
+		t.Errorf("the extension: %s, %v", out, err)
+	}
+	for _, b := range manualBlocks(t, "yaml talos") {
+		out, err := check("patch", writeTemp(t, b.text))
+		if t.Logf("%s: %s", b.where, out); err != nil {
+			t.Errorf("%s: %v", b.where, err)
+		}
+	}
+	for _, wrong := range []string{"machine: {network: {kubespan: {on: true}}}", "{apiVersion: v1alpha1, kind: NetworkRuleConfig, name: web}"} {
+		if out, err := check("patch", writeTemp(t, wrong)); err == nil {
+			t.Errorf("%s passes for %s", wrong, out)
+		}
+	}
+}
+
+// TestTalosExtension runs the service's program in a root made as its spec says, with the manual's
+// configuration and the clock in 2016. Another host uses its stick.
+func TestTalosExtension(t *testing.T) {
+	t.Parallel()
+	network, e, secret := lab.NewNetwork(t, "talos", "server"), unpackExtension(t), lab.NewSecret(t)
+	for _, d := range e.Depends {
+		if d.Time || d.Service != "" && d.Service != "cri" {
+			t.Errorf("the service waits for %+v", d)
+		}
+	}
+	server, stick := lab.StartAgent(t, network.Host("server"), "server", secret, nil), lab.NewTTY(t)
+	node, err := os.MkdirTemp("", "ssptalos") // short: a socket is in it
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(node) })
+	root := filepath.Join(e.dir, talosServiceRoot)
+	holder := network.Host("talos").Command(t.Context(), "unshare", "--mount", "--propagation=private", "sh", "-c",
+		fmt.Sprintf("mkdir %[1]s/run %[1]s/etc; echo 0123456789abcdef0123456789abcdef >%[1]s/etc/machine-id\n", node)+e.rootScript(root, node)+"echo made; exec sleep infinity")
+	said, err := holder.StdoutPipe()
+	holder.Stderr = holder.Stdout
+	if err := errors.Join(err, holder.Start()); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = holder.Wait() })
+	if line, err := bufio.NewReader(said).ReadString('\n'); line != "made\n" {
+		t.Fatalf("make the service's root: %s, %v", line, err)
+	}
+
+	environment := manualEnvironment(t, secret, network.Host("server").Addr.String())
+	for i := range environment {
+		environment[i] = strings.Replace(environment[i], "/dev/ttyS9", stick.Path, 1)
+	}
+	log := &lockedBuffer{}
+	service := &exec.Cmd{
+		Path: e.Container.Entrypoint, Args: append([]string{e.Container.Entrypoint}, e.Container.Args...), Dir: "/",
+		Env: append(e.Container.Environment, environment...), Stdout: log, Stderr: log,
+		SysProcAttr: &syscall.SysProcAttr{Chroot: fmt.Sprintf("/proc/%d/root%s", holder.Process.Pid, root)},
+	}
+	err = network.Host("talos").Do(func() error {
+		_, err := clock.Start(service, time.Until(time.Date(2016, time.March, 1, 0, 0, 0, 0, time.UTC)))
+		return err
+	})
+	if errors.Is(err, errors.ErrUnsupported) {
+		lab.Skip(t, "a clock of its own for a process on "+runtime.GOARCH)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = service.Process.Signal(syscall.SIGTERM)
+		if err := service.Wait(); err != nil || t.Failed() {
+			t.Errorf("the service ended with %v:\n%s", err, log.String())
+		}
+	})
+
+	server.WaitDevice("garage-zwave", 30*time.Second)
+	link := filepath.Join(server.Dir, "tty")
+	server.MustRun("attach", "garage-zwave", "--pty", link)
+	app := lab.OpenTTY(t, link)
+	server.WaitAttachment(link, client.AttachmentConnected, 30*time.Second)
+	talk(t, app, stick, 100*time.Millisecond)
+	if !strings.Contains(log.String(), "time=2016-") {
+		t.Error("the service's clock is not in 2016")
+	}
+	if _, err := os.Stat(node + "/var/lib/serialspan/secret/cluster.secret"); err != nil {
+		t.Errorf("the chart's controller would not find the secret: %v", err)
+	}
+	// The user of the chart's Services, with that container's view of the socket.
+	user := exec.Command("/serialspan", "devices", "--socket=/run/serialspan/agent.sock")
+	user.Dir, user.SysProcAttr = "/", &syscall.SysProcAttr{Chroot: service.SysProcAttr.Chroot, Credential: &syscall.Credential{Uid: 65532}}
+	if out, err := user.CombinedOutput(); err != nil || !strings.Contains(string(out), "garage-zwave") {
+		t.Errorf("user 65532 lists %s, %v", out, err)
+	}
+}
