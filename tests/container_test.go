@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )

@@ -174,7 +174,13 @@ func (m *Manager) command(ctx context.Context, program string, args ...string) *
 // StartManagedAgent is StartAgent where the test runs, by a service manager.
 func StartManagedAgent(tb testing.TB, m *Manager, name, secretFile string, more Settings) *Agent {
 	tb.Helper()
-	return startAgent(tb, &Agent{Name: name, tb: tb, manager: m, Program: Program(tb)}, secretFile, more)
+	return m.StartAgentBy(tb, Program(tb), nil, name, secretFile, more)
+}
+
+// StartAgentBy is the function of that name, by this service manager.
+func (m *Manager) StartAgentBy(tb testing.TB, program string, host *Host, name, secretFile string, more Settings) *Agent {
+	tb.Helper()
+	return startAgent(tb, &Agent{Name: name, tb: tb, host: host, manager: m, Program: program}, secretFile, more)
 }
 
 // Restart stops the agent as `systemctl restart` does and starts it again; it
@@ -193,7 +199,8 @@ func (a *Agent) KillAndRestart() {
 func (m *Manager) start(a *Agent) {
 	m.tb.Helper()
 	ready := m.Heard("READY=1")
-	a.run(m.command(context.Background(), a.Program, a.arguments()...))
+	onHost := command(context.Background(), a.host, a.Program, a.arguments()...)
+	a.run(m.command(context.Background(), onHost.Path, onHost.Args[1:]...))
 	WaitFor(m.tb, a.Name+" to be ready", 10*time.Second, func() error {
 		if a.Exited() {
 			m.tb.Fatalf("agent %s ended: %v", a.Name, a.err)

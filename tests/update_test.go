@@ -1,0 +1,102 @@
+package tests
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// TestUpdateUnderTraffic updates a cluster from the newest release, one host after another, while an
+// application uses a stick through the only relay. Only the update of the stick's host may cost bytes.
+func TestUpdateUnderTraffic(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	before, now := lab.ProgramOf(t, newestRelease), lab.Program(t)
+	for _, order := range [][]string{{"relay", "consumer", "edge"}, {"edge", "consumer", "relay"}} {
+		t.Run(strings.Join(order, ", "), func(t *testing.T) { testUpdate(t, before, now, order) })
+	}
+}
+
+func testUpdate(t *testing.T, before, now string, order []string) {
+	network, secret := lab.NewNetwork(t, "relay", "edge", "consumer"), lab.NewSecretBy(t, before)
+	network.Block(t, network.Host("edge").Addr, network.Host("consumer").Addr)
+	s := &restarted{t: t, device: lab.NewTTY(t)}
+	join := lab.Settings{"join": []string{network.Host("relay").Addr.String()}}
+	agents := map[string]*lab.Agent{}
+	for _, name := range []string{"relay", "edge", "consumer"} {
+		settings := map[string]lab.Settings{
+			"relay": {"mesh": lab.Settings{"relay": "on"}}, "consumer": {"cluster": join},
+			"edge": {"cluster": join, "devices": lab.Device("stick", s.device.Path)},
+		}[name]
+		agents[name] = lab.NewManager(t).StartAgentBy(t, before, network.Host(name), name, secret, settings)
+	}
+	s.edge, s.consumer = agents["edge"], agents["consumer"]
+	s.consumer.WaitDevice("stick", 30*time.Second)
+	s.open()
+	waitPath(t, s.consumer, "edge", "via relay", 30*time.Second)
+	state := map[string][]string{}
+	for name, a := range agents {
+		lab.WaitFor(t, "all of the cluster on "+name, 30*time.Second, func() error {
+			if state[name] = updatedState(t, a); len(state[name]) < 4 {
+				return fmt.Errorf("it has %q", state[name])
+			}
+			return nil
+		})
+	}
+
+	for _, name := range order {
+		_, _ = s.app.SetReadDeadline(time.Time{}), s.device.SetDeadline(time.Time{})
+		s.stop = make(chan struct{})
+		gaps := s.attachment().Gaps
+		there, back := s.traffic() // fails if the application is hung up
+		agents[name].Program = now
+		silent := s.restart(agents[name].Restart)
+		s.finish()
+		gaps = s.attachment().Gaps - gaps
+		t.Logf("update of %s: %v without data, %d gaps; %s: %s; %s: %s", name, silent, gaps, there.way, there, back.way, back)
+		if (name == "edge") != (gaps > 0) {
+			t.Errorf("update of %s: %d gaps", name, gaps)
+		}
+		for _, f := range []*numbers{there, back} {
+			if f.doubled+f.reordered != 0 || name != "edge" && f.missing()+f.torn != 0 {
+				t.Errorf("update of %s: %s: %s", name, f.way, f)
+			}
+		}
+	}
+	for name, a := range agents {
+		lab.WaitFor(t, "the state of "+name, 30*time.Second, func() error {
+			if have := updatedState(t, a); !slices.Equal(have, state[name]) {
+				return fmt.Errorf("it is %q, and was %q", have, state[name])
+			}
+			status, err := a.Client().StatusAnswer(t.Context())
+			if err == nil && len(status.Problems) > 0 {
+				err = fmt.Errorf("problems: %q", status.Problems)
+			}
+			return err
+		})
+	}
+}
+
+// updatedState lists the members, devices and attachments that an agent knows. TestPromiseStoredData compares the rest.
+func updatedState(t *testing.T, a *lab.Agent) (state []string) {
+	t.Helper()
+	status, err := a.Client().StatusAnswer(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range status.Nodes {
+		state = append(state, fmt.Sprint("member ", n.Name, " ", n.ID))
+	}
+	for _, d := range status.Devices {
+		state = append(state, fmt.Sprint("device ", d.Name, " ", d.NodeID))
+	}
+	for _, at := range status.Attachments {
+		state = append(state, fmt.Sprint("attachment ", at.Device, " ", at.Where()))
+	}
+	slices.Sort(state)
+	return state
+}
