@@ -105,17 +105,22 @@ func (t *attachment) serveStick(ctx context.Context) (kept bool, err error) {
 		<-serving.Done()
 		s.interrupt()
 	})
-	if !isNew {
-		workers.Go(func() { s.forward(serving, &workers) })
-	}
-	path, err := t.attacher.usb.prepare(serving, s.port, vhci.TTY{Entry: t.identity().Entry(), Mode: t.spec.USB.Mode.Perm(), UID: uid, GID: gid})
-	if err == nil && isNew {
-		if err = s.preset(serving, path); err == nil {
+	tty := vhci.TTY{Entry: t.identity().Entry(), Mode: t.spec.USB.Mode.Perm(), UID: uid, GID: gid}
+	if isNew {
+		first := cmp.Or(t.firstLine(serving), line.Default())
+		tty.Found = func(path string) error {
+			if err := s.preset(serving, path, first); err != nil {
+				return err
+			}
 			s.change(s.chip.Begin)
 			t.keepStick(s)
 			workers.Go(func() { s.forward(serving, &workers) })
+			return nil
 		}
+	} else {
+		workers.Go(func() { s.forward(serving, &workers) })
 	}
+	path, err := t.attacher.usb.prepare(serving, s.port, tty)
 	if err == nil {
 		err = t.linkStick()
 	}
@@ -129,11 +134,14 @@ func (t *attachment) serveStick(ctx context.Context) (kept bool, err error) {
 	return t.leaveStick(context.Cause(serving), s), context.Cause(serving)
 }
 
-// preset gives a new tty the line settings with which a session begins.
-func (s *usbStick) preset(ctx context.Context, path string) error {
-	t := s.attachment
+// preset gives a new tty the line settings with which a session begins, unless an application was faster.
+func (s *usbStick) preset(ctx context.Context, path string, first line.Settings) error {
+	var isOpen bool
+	if s.change(func() { isOpen = s.chip.IsOpen() }); isOpen {
+		return nil
+	}
 	defer context.AfterFunc(ctx, func() { _ = s.socket.Close() })() // else the kernel waits for ever for a reply
-	return t.attacher.usb.preset(path, cmp.Or(t.firstLine(ctx), line.Default()))
+	return s.attachment.attacher.usb.preset(path, first)
 }
 
 // linkStick makes the attachment's link, and remembers it for the process after a kill.
@@ -240,6 +248,3 @@ func (t *attachment) usbProblem() string {
 	}
 	return ""
 }
-
-// isHangUp reports whether a use has ended against its application's will.
-func isHangUp(err error) bool { return err != use.ErrLocalClosed && !errors.Is(err, context.Canceled) }

@@ -23,7 +23,12 @@ func (a *Attacher) PlayKernel(plug func() (USBSocket, error), preset func(line.S
 		socket, err := plug()
 		return socket, 0, err
 	}
-	a.usb.prepare = func(context.Context, int, vhci.TTY) (string, error) { return "/dev/ttyUSB0", nil }
+	a.usb.prepare = func(_ context.Context, _ int, tty vhci.TTY) (path string, err error) {
+		if path = "/dev/ttyUSB0"; tty.Found != nil {
+			err = tty.Found(path)
+		}
+		return path, err
+	}
 	a.usb.preset = func(_ string, s line.Settings) error { preset(s); return nil }
 	a.usb.unplug = func(socket usbSocket, _ string) { _ = socket.Close() }
 	a.usb.removeStale = func() {}

@@ -160,8 +160,8 @@ func (s *usbStick) begin(ctx context.Context, workers *sync.WaitGroup) {
 		_ = t.uart.SetLine(wanted) // without a use it only notes them
 	}
 	u := t.startUse(ctx, s, t.sessionLine().String(), workers, func(err error) {
-		if isHangUp(err) {
-			s.end(fmt.Errorf("%w: %w", errHungUp, err))
+		if err != use.ErrLocalClosed {
+			s.end(fmt.Errorf("%w: %w", errHungUp, err)) // without effect if ctx has ended the use
 		}
 	})
 	s.mu.Lock()

@@ -182,6 +182,9 @@ func (c *Chip) open(now time.Duration) {
 
 func (c *Chip) close() {
 	s := &c.state
+	if s.Step == stepNoFlow { // the kernel would have sent MODEM too
+		c.settle()
+	}
 	c.push(Event{Kind: Closed})
 	s.IsOpen, s.IsBreak, s.Step, s.SettleAt, s.Changes = false, false, stepNone, 0, nil
 	c.SetInputs(s.Inputs)

@@ -126,6 +126,15 @@ func TestLateReadIsNoOpen(t *testing.T) {
 	}
 }
 
+// "stty -ixon" on a tty without HUPCL.
+func TestFlowBeforeAQuietCloseIsThePrograms(t *testing.T) {
+	c := openChip(t)
+	input(t, c, request(2, 0x1311, 0x0400), request(2, 0, 0), unlink(3, 1))
+	if all := events(c); len(all) != 3 || all[0].Line.Flow != line.FlowXONXOFF || all[1].Line.String() != "9600n81" {
+		t.Errorf("events are %+v", all)
+	}
+}
+
 func TestBounds(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"a huge transfer": message(nil, 1, 1, 1, 0, 2, 0, 1<<31), "a reply": message(nil, 3), "no direction": message(nil, 1, 1, 1, 2),

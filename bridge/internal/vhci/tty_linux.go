@@ -30,6 +30,8 @@ type TTY struct {
 	Entry    string      // its name in EntryDir
 	Mode     fs.FileMode // 0: 0600, with a group 0660
 	UID, GID int
+	// Found is called as soon as the tty exists, before programs can find it by its entry. It may be nil.
+	Found func(path string) error
 }
 
 // Prepare waits for the tty of the stick in a port, and returns its path. The tty then has its entry,
@@ -50,6 +52,11 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 		return "", fmt.Errorf("the kernel has made %s, but the agent does not see it; in a container mount /dev of the host", node)
 	case err != nil:
 		return "", fmt.Errorf(`the kernel has made no tty within %v; "dmesg" may say why, for example that the USB device is not authorized`, ttyTimeout)
+	}
+	if tty.Found != nil {
+		if err := tty.Found(c.path(node)); err != nil {
+			return "", err
+		}
 	}
 	if c.exists("run/udev/control") {
 		// udev sets group and mode, and makes the entry after that. Ours must come later.
