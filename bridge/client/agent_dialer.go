@@ -129,6 +129,7 @@ func (w *agentDialer) ask(ctx context.Context, query url.Values) (*request, Devi
 		time.AfterFunc(agentPause, w.changed)
 		return nil, device, w.client.failure(err)
 	}
+	conn = quickConn(conn)
 	r := &request{conn, bufio.NewReader(conn)}
 	post, err := http.NewRequest(http.MethodPost, "http://agent/v1/sessions?"+query.Encode(), nil)
 	if err == nil {

@@ -2,10 +2,13 @@ package client
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
 // shortSocketPath names the socket by a descriptor of its folder.
@@ -16,3 +19,6 @@ func shortSocketPath(path string) (short string, done func(), err error) {
 	}
 	return fmt.Sprintf("/proc/self/fd/%d/%s", dir, filepath.Base(path)), func() { _ = unix.Close(dir) }, nil
 }
+
+// quickConn returns the connection in the form that costs a session the least time.
+func quickConn(conn net.Conn) net.Conn { return rawio.Conn(conn) }

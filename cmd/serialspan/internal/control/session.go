@@ -2,12 +2,14 @@ package control
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -19,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/rawio"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -155,7 +158,7 @@ func (p *programStream) reach(w http.ResponseWriter, r *http.Request) (err error
 }
 
 // hijack switches protocols. The reader may have bytes that came with the request.
-func hijack(w http.ResponseWriter) (net.Conn, *bufio.Reader, error) {
+func hijack(w http.ResponseWriter) (net.Conn, io.Reader, error) {
 	conn, buffered, err := http.NewResponseController(w).Hijack()
 	if err != nil {
 		refuse(w, err)
@@ -166,7 +169,9 @@ func hijack(w http.ResponseWriter) (net.Conn, *bufio.Reader, error) {
 		conn.Close()
 		return nil, nil, err
 	}
-	return conn, buffered.Reader, nil
+	early, _ := buffered.Peek(buffered.Reader.Buffered())
+	conn = rawio.Conn(conn)
+	return conn, io.MultiReader(bytes.NewReader(early), conn), nil
 }
 
 // serve copies frames in both directions until one side ends. It starts one goroutine, for the

@@ -1,0 +1,121 @@
+package rawio
+
+import (
+	"io"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Conn returns a connection that reads and writes a UNIX stream socket as a File does, and closes
+// c. The reader of a net.UnixConn is also woken whenever its peer has read. Conn returns c itself
+// if that is another kind of connection, or if there are no descriptors to spare.
+func Conn(c net.Conn) net.Conn {
+	socket, ok := c.(*net.UnixConn)
+	if !ok {
+		return c
+	}
+	fd := -1
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(old uintptr) { fd, _ = unix.FcntlInt(old, unix.F_DUPFD_CLOEXEC, 0) })
+	}
+	if fd < 0 {
+		return c
+	}
+	file, err := NewFile(fd, "socket")
+	if err != nil {
+		return c
+	}
+	defer c.Close()
+	n := &conn{file: file, local: c.LocalAddr(), remote: c.RemoteAddr()}
+	n.in.try, n.out.try = n.in.attempt(Read), n.out.attempt(Write)
+	return n
+}
+
+// conn is a net.Conn on a File.
+type conn struct {
+	file          *File
+	local, remote net.Addr
+	in, out       direction
+	writeDue      atomic.Pointer[time.Time] // File ignores it while there is room
+}
+
+// direction has the arguments and results of try, which is made once so that a call allocates nothing.
+type direction struct {
+	mu    sync.Mutex
+	try   func(fd uintptr) bool
+	bytes []byte
+	n     int
+	err   error
+}
+
+func (d *direction) attempt(call func(uintptr, []byte) (int, error)) func(uintptr) bool {
+	return func(fd uintptr) bool {
+		d.n, d.err = call(fd, d.bytes)
+		return d.err != unix.EAGAIN
+	}
+}
+
+// transfer moves some of b, after wait has found that possible. mu is held.
+func (d *direction) transfer(name string, wait func(func(uintptr) bool) error, b []byte) (int, error) {
+	d.bytes = b
+	err := wait(d.try)
+	if d.bytes = nil; err != nil {
+		return 0, err
+	}
+	return d.n, os.NewSyscallError(name, d.err)
+}
+
+// Read implements net.Conn.
+func (c *conn) Read(b []byte) (int, error) {
+	c.in.mu.Lock()
+	defer c.in.mu.Unlock()
+	n, err := c.in.transfer("read", c.file.Read, b)
+	if n == 0 && err == nil && len(b) > 0 {
+		err = io.EOF
+	}
+	return n, err
+}
+
+// Write implements net.Conn.
+func (c *conn) Write(b []byte) (done int, err error) {
+	c.out.mu.Lock()
+	defer c.out.mu.Unlock()
+	if due := c.writeDue.Load(); due != nil && !due.IsZero() && time.Until(*due) <= 0 {
+		return 0, os.ErrDeadlineExceeded
+	}
+	for n := 0; done < len(b) && err == nil; done += n {
+		n, err = c.out.transfer("write", c.file.Write, b[done:])
+	}
+	return done, err
+}
+
+// Close implements net.Conn.
+func (c *conn) Close() error { return c.file.Close() }
+
+// LocalAddr implements net.Conn.
+func (c *conn) LocalAddr() net.Addr { return c.local }
+
+// RemoteAddr implements net.Conn.
+func (c *conn) RemoteAddr() net.Addr { return c.remote }
+
+// SetReadDeadline implements net.Conn.
+func (c *conn) SetReadDeadline(t time.Time) error { return c.file.SetReadDeadline(t) }
+
+// SetWriteDeadline implements net.Conn.
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	c.writeDue.Store(&t)
+	return c.file.SetWriteDeadline(t)
+}
+
+// SetDeadline implements net.Conn.
+func (c *conn) SetDeadline(t time.Time) error {
+	if err := c.SetReadDeadline(t); err != nil {
+		return err
+	}
+	return c.SetWriteDeadline(t)
+}

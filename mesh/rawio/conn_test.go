@@ -1,0 +1,77 @@
+package rawio_test
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/mesh/rawio"
+)
+
+func connPair(t *testing.T) (ends [2]net.Conn) {
+	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, fd := range fds {
+		file := os.NewFile(uintptr(fd), "socket")
+		defer file.Close()
+		plain, err := net.FileConn(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ends[i] = rawio.Conn(plain); ends[i] == plain {
+			t.Fatal("the socket stays a net.UnixConn")
+		}
+		t.Cleanup(func() { ends[i].Close() })
+	}
+	return ends
+}
+
+func TestConnCarriesAllBytesAndThenEnds(t *testing.T) {
+	ends := connPair(t)
+	sent := bytes.Repeat([]byte("more than a socket holds"), 100_000)
+	go func() {
+		defer ends[0].Close()
+		_, _ = ends[0].Write(sent)
+	}()
+	if got, err := io.ReadAll(ends[1]); err != nil || !bytes.Equal(got, sent) {
+		t.Errorf("%d of %d bytes arrive: %v", len(got), len(sent), err)
+	}
+	if _, err := ends[1].Write(sent); !errors.Is(err, unix.EPIPE) {
+		t.Errorf("a write to the closed peer: %v", err)
+	}
+}
+
+func TestConnDeadlinesAndClose(t *testing.T) {
+	c, b := connPair(t)[0], make([]byte, 1<<24)
+	calls := map[string]func([]byte) (int, error){"read": c.Read, "write": c.Write}
+	for _, ahead := range []time.Duration{-time.Hour, 10 * time.Millisecond} {
+		for name, call := range calls {
+			_ = c.SetDeadline(time.Now().Add(ahead))
+			if n, err := call(b); !errors.Is(err, os.ErrDeadlineExceeded) || ahead < 0 && n > 0 {
+				t.Errorf("%s with a deadline in %v: %d, %v", name, ahead, n, err)
+			}
+		}
+	}
+	_ = c.SetDeadline(time.Time{})
+	results := make(chan error)
+	for _, call := range calls {
+		go func() {
+			_, err := call(make([]byte, 1<<20))
+			results <- err
+		}()
+	}
+	c.Close()
+	for range calls {
+		if err := <-results; !errors.Is(err, net.ErrClosed) {
+			t.Errorf("a call ends with %v at Close", err)
+		}
+	}
+}
