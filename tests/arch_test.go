@@ -30,13 +30,13 @@ var floors = [][]string{
 	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/ftdi", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
-		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/vhci", "bridge/handover",
+		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/internal/gateway", "bridge/use"},
 	{"bridge/internal/uart"},
-	{"bridge/internal/device", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
+	{"bridge/internal/device", "bridge/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members"},
-	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/homeassistant", "configs/profiles", "configs/ser2net"}, // assemblies
+	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"}, // assemblies
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest"},
 	{"cmd/serialspan/internal/statefile"},
@@ -46,7 +46,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/agent", "cmd/serialspan/internal/control/..."},
 	{"cmd/serialspan/internal/output", "cmd/serialspan/internal/poll"},
 	{"cmd/serialspan/internal/logging", "cmd/serialspan/internal/view"},
-	{"cmd/serialspan/internal/console", "cmd/serialspan/internal/demo", "cmd/serialspan/internal/doctor", "cmd/serialspan/internal/setup"},
+	{"cmd/serialspan/internal/console", "cmd/serialspan/internal/demo", "cmd/serialspan/internal/doctor", "cmd/serialspan/internal/launch", "cmd/serialspan/internal/setup"},
 	{"cmd/serialspan"},
 	{"tests/internal/..."},
 	{"tests", "tests/bench"},
@@ -114,7 +114,7 @@ var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal
 var impure = []string{"net", "os", "os/exec", "syscall", "log", "log/slog", "golang.org/x/sys/unix"}
 
 // ttyPackages are the only ones that make ioctls on terminals.
-var ttyPackages = []string{"bridge/internal/port", "bridge/internal/pty", "cmd/serialspan/internal/...", "tests/internal/..."}
+var ttyPackages = []string{"bridge/internal/port", "bridge/internal/pty", "bridge/internal/ptyuart", "cmd/serialspan/internal/...", "tests/internal/..."}
 
 // listed is what `go list -json` says of a package.
 type listed struct {
