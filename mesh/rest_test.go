@@ -216,3 +216,29 @@ func TestRelayGetsNewAddress(t *testing.T) {
 		})
 	}
 }
+
+// A lossy line gets repeats and reports of its loss, but not at rest, and not if it is metered.
+func TestLossCostsOnlyWhileBusy(t *testing.T) {
+	const probe, data = 8, 4 // first bytes of datagrams
+	for _, metered := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: metered})
+			conn := echoStream(t, s.consumer, s.edge)
+			rest(t, conn, 10*time.Second, 30*time.Second)
+			s.SetLink(s.consumer, s.edge, meshtest.Link{Delay: wan.Delay, Loss: 0.05})
+			const requests = 600
+			before := s.consumer.Sent()
+			for range requests {
+				roundTrip(t, conn, 20)
+			}
+			busy := s.consumer.Sent()
+			if each := float64(busy[data].Datagrams-before[data].Datagrams) / requests; each > 2.2 == metered {
+				t.Errorf("metered %v: %.1f datagrams for a request", metered, each)
+			}
+			rest(t, conn, 10*time.Second, 100*time.Second)
+			if n := s.consumer.Sent()[probe].Datagrams - busy[probe].Datagrams; n > 50 {
+				t.Errorf("metered %v: %d probes in 100 s of rest", metered, n)
+			}
+		})
+	}
+}

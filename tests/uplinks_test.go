@@ -127,6 +127,22 @@ func TestSmallMTU(t *testing.T) {
 	}
 }
 
+// TestSameLink: members on one link send long datagrams whole, until that link gets narrow.
+func TestSameLink(t *testing.T) {
+	t.Parallel()
+	network := lab.NewLink(t, "cloud", "edge", "consumer")
+	f := openFarStick(t, network, farOptions{})
+	f.wantPath(t, "direct")
+	for _, c := range []struct{ mtu, longest int }{{1500, 1296}, {1280, 1120}} {
+		network.Host("edge").IP(fmt.Sprintf("link set eth0 mtu %d", c.mtu))
+		f.carries(t, 64<<10)
+		sizes, err := f.consumer.Client().PathSizes(t.Context())
+		if err != nil || !slices.ContainsFunc(sizes, func(s client.PathSize) bool { return s.Node == "edge" && s.Data == c.longest }) {
+			t.Errorf("at an MTU of %d the sizes are %+v, %v; want %d to the edge", c.mtu, sizes, err, c.longest)
+		}
+	}
+}
+
 // TestOldSeedOnSmallMTU: a member of 0.1.0 can't join halves, so no stream with it works. status
 // says so.
 func TestOldSeedOnSmallMTU(t *testing.T) {

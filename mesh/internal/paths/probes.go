@@ -37,7 +37,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		return true
 	}
 	p.plane.SetNumbered(id, opened.Numbers)
-	p.takeAbilities(id, opened)
+	p.takeAbilities(id, d.route, opened)
 	p.classify(id, &d.route)
 	switch {
 	case p.takeTrial(id, d, opened):
@@ -113,7 +113,7 @@ func (p *Paths) sendProbe(id identity.NodeID, r peering.Route, pr probe.Probe, s
 	if r.KubeSpan {
 		size = max(size, kubeSpanProbe)
 	}
-	pr.Numbers, pr.Halves, pr.Rests = true, true, true
+	pr.Numbers, pr.Halves, pr.Rests, pr.Near = true, true, true, p.isNear(r)
 	if lost, _ := p.plane.Loss(id); p.mayRepeat(id) {
 		pr.Lost = uint8(min(255, math.Round(256*lost)))
 	}

@@ -9,8 +9,9 @@ import (
 )
 
 // takeAbilities notes what a member announces in a probe; mu is held.
-func (p *Paths) takeAbilities(id identity.NodeID, opened probe.Probe) {
+func (p *Paths) takeAbilities(id identity.NodeID, by peering.Route, opened probe.Probe) {
 	member := p.peers[id]
+	member.noteNear(by, opened.Near)
 	member.probed, member.joinsHalves, member.rests = p.now(), opened.Halves, opened.Rests
 	p.setPace(id)
 	if r := p.peering.Status(id).Route; !r.IsZero() {

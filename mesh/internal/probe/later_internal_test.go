@@ -30,7 +30,7 @@ func TestLaterFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	body[1] = 0xff
-	want := Probe{Kind: Request, Token: 3, Initiate: true, SameSize: true, Numbers: true, Halves: true, Rests: true, Unheard: true}
+	want := Probe{Kind: Request, Token: 3, Initiate: true, SameSize: true, Numbers: true, Halves: true, Rests: true, Unheard: true, Near: true}
 	if got, err := to.Open(from.seal.Seal(header, nonce(header[9:]), body, header)); err != nil || got != want {
 		t.Errorf("opened %+v, %v; want %+v", got, err, want)
 	}

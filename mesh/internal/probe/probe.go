@@ -17,7 +17,8 @@
 //	       4 = the sender reads numbered datagrams (package plane),
 //	       8 = the sender joins halves (package tunnel),
 //	       16 = the sender does not probe a session at rest, and understands flag 32,
-//	       32 = a session waits, and the sender gets no answers on its path
+//	       32 = a session waits, and the sender gets no answers on its path,
+//	       64 = this probe goes to an address on a link of the sender that carries long datagrams
 //	 2  8  token: chosen by the requester, returned in the answer
 //	10 16  address that the sender saw the receiver's request come from, in
 //	       IPv6 form; all zero in a request. In ff00::/16 if the request came to
@@ -68,6 +69,7 @@ const (
 	flagHalves   = 8
 	flagRests    = 16
 	flagUnheard  = 32
+	flagNear     = 64
 )
 
 // Errors of Open. After ErrForged nobody knows who has sent the datagram.
@@ -112,6 +114,7 @@ type Probe struct {
 	Halves   bool           // I join halves, see package tunnel
 	Rests    bool           // I do not probe a session at rest, and understand Unheard
 	Unheard  bool           // request: a session waits, and I get no answers on my path
+	Near     bool           // this probe goes to an address on a link of mine that carries long datagrams
 	Token    uint64         // chosen by the requester
 	Seen     netip.AddrPort // answer: where your request came from
 	Wall     int64          // answer: my wall clock, ns since 1970
@@ -188,6 +191,9 @@ func (p *Pair) Seal(pr Probe) []byte {
 	if pr.Unheard {
 		body[1] |= flagUnheard
 	}
+	if pr.Near {
+		body[1] |= flagNear
+	}
 	binary.BigEndian.PutUint64(body[2:10], pr.Token)
 	if pr.Seen.IsValid() {
 		a := pr.Seen.Addr().As16()
@@ -223,6 +229,7 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 		Halves:   body[1]&flagHalves != 0,
 		Rests:    body[1]&flagRests != 0,
 		Unheard:  body[1]&flagUnheard != 0,
+		Near:     body[1]&flagNear != 0,
 		Token:    binary.BigEndian.Uint64(body[2:10]),
 	}
 	if pr.Kind == Request {

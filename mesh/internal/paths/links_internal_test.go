@@ -1,0 +1,32 @@
+package paths
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/peering"
+)
+
+func TestWhoGetsHalves(t *testing.T) {
+	updated, old := identity.NodeID{1}, identity.NodeID{2}
+	p := &Paths{
+		start: time.Now(), peers: map[identity.NodeID]*peer{updated: {joinsHalves: true}, old: {}},
+		cfg: Config{Links: func() []netip.Prefix {
+			return []netip.Prefix{netip.MustParsePrefix("192.168.1.7/24"), netip.MustParsePrefix("fe80::7/64")}
+		}},
+	}
+	at := func(addr string) peering.Route { return peering.Route{Remote: netip.MustParseAddrPort(addr)} }
+	for _, addr := range []string{"192.168.1.8:1", "[fe80::8%eth0]:1", "192.168.2.8:1", "192.168.1.9:1"} {
+		p.peers[updated].noteNear(at(addr), true)
+	}
+	p.peers[updated].noteNear(at("192.168.1.9:1"), false) // its router
+	for route, want := range map[peering.Route]bool{
+		at("192.168.1.8:1"): false, at("[fe80::8%eth0]:1"): false, at("192.168.2.8:1"): true, at("192.168.1.9:1"): true, {Via: old}: true,
+	} {
+		if p.cuts(updated, route) != want || p.cuts(old, route) {
+			t.Errorf("on %v: cut for an updated member %v, for an old one %v", route, p.cuts(updated, route), p.cuts(old, route))
+		}
+	}
+}
