@@ -11,7 +11,7 @@ import (
 func TestGatewayRules(t *testing.T) {
 	const raw, telnet = "tcp://esp:23", "rfc2217://nport:4001"
 	for want, rules := range map[string][]configs.Rule{
-		"":                                           {{Connect: raw, Line: "9600n81", Protocol: "modbus"}, {Connect: telnet, Line: "9600e71", DTR: "off", CloseUnused: true}},
+		"": {{Connect: raw, Line: "9600n81", Protocol: "modbus"}, {Connect: telnet, Line: "9600e71", DTR: "off", CloseUnused: true}},
 		"rules[0].connect: \"esp:23\" is no address": {{Connect: "esp:23"}},
 		"either connect or match":                    {{Connect: raw, Match: profile.Match{VID: "0658"}}},
 		"rules[1].connect: the same gateway":         {{Connect: raw}, {Connect: "rfc2217://ESP:23"}},

@@ -35,3 +35,13 @@ func TestWebSocket(t *testing.T) {
 		}
 	}
 }
+
+// The chart sets both keys by the environment.
+func TestWebSocketByEnvironment(t *testing.T) {
+	want := configs.WebSocket{Listen: ":8443", URL: "wss://hub.example.net/serialspan"}
+	t.Setenv("SERIALSPAN_MESH_WEBSOCKET_LISTEN", want.Listen)
+	t.Setenv("SERIALSPAN_MESH_WEBSOCKET_URL", want.URL)
+	if config, err := load(t, ""); err != nil || config.Mesh.WebSocket != want {
+		t.Errorf("got %+v, %v", config.Mesh.WebSocket, err)
+	}
+}
