@@ -196,8 +196,8 @@ func TestWebSocketThenDirect(t *testing.T) {
 
 		pause := pump(t, stick, w.server, func() {
 			w.Heal([]*meshtest.Node{stick}, []*meshtest.Node{w.hub, w.server})
-			w.waitPath(65*time.Second, stick, w.hub, "direct")
-			w.waitPath(65*time.Second, stick, w.server, "direct")
+			w.waitPath(11*time.Second, stick, w.hub, "direct")
+			w.waitPath(time.Second, stick, w.server, "direct")
 			w.WaitFor(10*time.Second, "the WebSocket to be closed", w.proxy.isIdle)
 		})
 		if pause > 100*time.Millisecond {

@@ -12,6 +12,9 @@ import (
 // record has one and no UDP datagram comes from one.
 var webSockets = netip.MustParsePrefix("ff00::/16")
 
+// maxWebSocketGap replaces maxUpgradeGap for a WebSocket to a home relay, or one with a session.
+const maxWebSocketGap = 10 * time.Second
+
 // IsWebSocket reports whether r leads through a WebSocket with the member. Remote then only stands
 // for that WebSocket.
 func (r Route) IsWebSocket() bool { return webSockets.Contains(r.Remote.Addr()) }
@@ -69,4 +72,15 @@ func (m *Machine) RemoveAddress(now time.Duration, addr netip.AddrPort) (effects
 		m.touched[id] = struct{}{}
 	}
 	return effects
+}
+
+// upgradeVia tries better routes to all members behind a relay, at the next Tick. UDP reaches the
+// relay again, so it may reach them too.
+func (m *Machine) upgradeVia(now time.Duration, relay identity.NodeID) {
+	for id, p := range m.peers {
+		if p.path.Via == relay {
+			p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now
+			m.touched[id] = struct{}{}
+		}
+	}
 }
