@@ -41,17 +41,9 @@ func (a *app) attachCommand() *cobra.Command {
 	var file client.File
 	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the group of serial ports, such as dialout)")
 	flags.StringVar(&file.Group, "group", "", "group of PATH, `name` or number")
-	flags.BoolVar(&spec.Expose, "expose", false, "allow an address that other hosts can reach")
-	flags.TextVar(&spec.Line, "line", line.Settings{}, "line `settings` at the start, such as 9600e71; the data bits and parity of a PTY stay as set here")
-	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client; kick: it replaces the first client (default); refuse: it is disconnected; wait: it waits until the first one leaves; share: all clients use the device together")
-	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("with --busy share or --modbus: the greatest `number` of clients (default: %d)", client.DefaultMaxClients))
-	flags.BoolVar(&spec.ReadOnly, "read-only", false, "discard what applications write and set, and take the device from nobody")
+	optionFlags(c, &spec)
 	from := flags.StringSlice("from", nil, "only these IP `addresses` and prefixes may connect, such as 192.168.1.0/24,10.0.0.7 (default: all)")
-	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "hand a reply over in one piece, after this `time` of silence, such as 5ms")
-	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0), "for a Modbus bus: drop an answer after this `time`, a little below the program's timeout (default: 900ms)")
-	flags.StringVar((*string)(&spec.Assist), "assist", "", "`zwave`: confirm the commands of a Z-Wave program on this host, so that short outages lose none")
 	take := flags.Bool("take", false, "take the device from whoever uses it now")
-	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		spec.Device, spec.Take = args[0], takeOf(*take)
@@ -96,6 +88,20 @@ func (a *app) attachCommand() *cobra.Command {
 		return nil
 	}
 	return a.complete(c, deviceNames)
+}
+
+// optionFlags adds the flags that each set one field of spec.
+func optionFlags(c *cobra.Command, spec *client.AttachmentSpec) {
+	flags := c.Flags()
+	flags.BoolVar(&spec.Expose, "expose", false, "allow an address that other hosts can reach")
+	flags.TextVar(&spec.Line, "line", line.Settings{}, "line `settings` at the start, such as 9600e71; the data bits and parity of a PTY stay as set here")
+	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client; kick: it replaces the first client (default); refuse: it is disconnected; wait: it waits until the first one leaves; share: all clients use the device together")
+	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("with --busy share or --modbus: the greatest `number` of clients (default: %d)", client.DefaultMaxClients))
+	flags.BoolVar(&spec.ReadOnly, "read-only", false, "discard what applications write and set, and take the device from nobody")
+	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "hand a reply over in one piece, after this `time` of silence, such as 5ms")
+	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0), "for a Modbus bus: drop an answer after this `time`, a little below the program's timeout (default: 900ms)")
+	flags.StringVar((*string)(&spec.Assist), "assist", "", "`zwave`: confirm the commands of a Z-Wave program on this host, so that short outages lose none")
+	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 }
 
 func takeOf(force bool) client.Take {
