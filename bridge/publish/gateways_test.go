@@ -175,10 +175,10 @@ func TestGatewayAway(t *testing.T) {
 					t.Errorf("after the hold time the program reads %v", err)
 				}
 				_ = app.Close()
-				g.pass(time.Hour)
+				g.pass(10 * time.Minute)
 				g.setAnswer(nil)
 				if g.pass(10 * time.Second); g.Device("radio").State != registry.StateAvailable || g.problems() != "" {
-					t.Errorf("back after an hour: %+v, problems %q", g.Device("radio"), g.problems())
+					t.Errorf("back after ten minutes: %+v, problems %q", g.Device("radio"), g.problems())
 				}
 			})
 		})
