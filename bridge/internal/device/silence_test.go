@@ -76,7 +76,7 @@ var replugRule = profile.Rule{Expect: 30 * time.Second, WhenSilent: profile.Repl
 // TestExpect: the time counts while the port is open. The device gets no probe, and no replug.
 func TestExpect(t *testing.T) {
 	withMeter(t, profile.Rule{Expect: 30 * time.Second}, profile.Profile{}, func(m *meter) {
-		m.after(time.Hour, "")
+		m.after(3*time.Minute, "")
 		m.open()
 		m.after(29*time.Second, "")
 		m.sends("telegram")
@@ -85,10 +85,10 @@ func TestExpect(t *testing.T) {
 		m.sends("telegram")
 		m.after(time.Second, "")
 		m.Unplug()
-		m.after(time.Hour, "")
+		m.after(3*time.Minute, "")
 		m.Plug(bridgetest.Pinned)
 		m.after(20*time.Second, "")
-		m.after(time.Hour, sentNothing)
+		m.after(3*time.Minute, sentNothing)
 		m.wasReplugged()
 		if n := m.Publisher.Totals()["meter"].ToDevice; n != 0 {
 			m.T.Errorf("the device got %d bytes", n)
@@ -110,7 +110,7 @@ func TestSlowConsumerIsNoSilence(t *testing.T) {
 	})
 }
 
-// TestAlwaysAnswers: several writes without an answer count, but not a quiet hour or a split frame.
+// TestAlwaysAnswers: several writes without an answer count, but not a quiet time or a split frame.
 // Without Expect the device is never replugged.
 func TestAlwaysAnswers(t *testing.T) {
 	for _, answers := range []bool{true, false} {
@@ -120,12 +120,12 @@ func TestAlwaysAnswers(t *testing.T) {
 				_, _ = io.WriteString(app, "piece")
 				time.Sleep(time.Millisecond)
 			}
-			m.after(time.Hour, "")
+			m.after(3*time.Minute, "")
 			_, _ = io.WriteString(app, "second")
 			m.after(time.Minute, "")
 			_, _ = io.WriteString(app, "third")
 			m.after(4*time.Second, "")
-			m.after(time.Hour, map[bool]string{true: noAnswer}[answers])
+			m.after(3*time.Minute, map[bool]string{true: noAnswer}[answers])
 			m.sends("ack")
 			m.after(time.Second, "")
 			m.wasReplugged()
@@ -140,7 +140,7 @@ func TestReplugThreeTimesAnHour(t *testing.T) {
 		if problems := fmt.Sprint(m.Publisher.Problems()); !strings.Contains(problems, "three times within an hour") {
 			m.T.Error(problems)
 		}
-		time.Sleep(40 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		m.wasReplugged("30s", "1m0s", "1m30s", "1h0m30s", "1h1m0s", "1h1m30s")
 	})
 }
@@ -180,7 +180,7 @@ func TestNoReplugOfBoardsAndPrinters(t *testing.T) {
 		rule.Kind = "serial"
 		withMeter(t, rule, profile.Profile{Kind: kind}, func(m *meter) {
 			m.open()
-			m.after(time.Hour, sentNothing)
+			m.after(3*time.Minute, sentNothing)
 			m.wasReplugged()
 			if problems := fmt.Sprint(m.Publisher.Problems()); !strings.Contains(problems, "when_silent has no effect, since the agent never replugs a "+kind) {
 				m.T.Error(problems)
