@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -85,7 +86,8 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 func updatedState(t *testing.T, a *lab.Agent) (state []string) {
 	t.Helper()
 	status, err := a.Client().StatusAnswer(t.Context())
-	if err != nil {
+	attachments, listErr := a.Client().Attachments(t.Context())
+	if err := errors.Join(err, listErr); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range status.Nodes {
@@ -94,8 +96,8 @@ func updatedState(t *testing.T, a *lab.Agent) (state []string) {
 	for _, d := range status.Devices {
 		state = append(state, fmt.Sprint("device ", d.Name, " ", d.NodeID))
 	}
-	for _, at := range status.Attachments {
-		state = append(state, fmt.Sprint("attachment ", at.Device, " ", at.Where()))
+	for _, at := range attachments {
+		state = append(state, fmt.Sprint("attachment ", at.Device, " ", at.Where))
 	}
 	slices.Sort(state)
 	return state
