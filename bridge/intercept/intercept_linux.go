@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"sync"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -91,7 +92,7 @@ func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) error 
 // answered. Where Yama is on, this process must stay their ancestor: it has to be a subreaper.
 func (p *Ports) Do(start func()) { p.listener.Do(start) }
 
-// Close delivers what the programs have written, and closes the devices. It gives up when ctx is done.
+// Close delivers what the programs have written, and closes the devices. It drops the rest when ctx is done.
 // Call it after the last program has ended.
 func (p *Ports) Close(ctx context.Context) {
 	p.listener.Close()
@@ -116,7 +117,10 @@ func (p *Ports) serve() {
 	for {
 		call, err := p.listener.Receive()
 		if err != nil {
-			return // the listener was closed
+			if !errors.Is(err, net.ErrClosed) {
+				p.note(err)
+			}
+			return
 		}
 		file, err := call.File()
 		switch port := byFile[file]; {

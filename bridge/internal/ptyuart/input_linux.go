@@ -62,7 +62,7 @@ func (in *input) flush(isPurging bool) {
 	_ = in.tty.Slave.Control(func(fd uintptr) { _ = unix.IoctlSetInt(int(fd), unix.TCFLSH, unix.TCIFLUSH) })
 }
 
-// writeLocked is one write that does not block. A closed terminal takes everything.
+// writeLocked is one write that does not block. A closed or failed terminal takes everything.
 func (in *input) writeLocked(b []byte) int {
 	if in.staleLink != nil {
 		if _, acknowledged := in.staleLink.Offsets(); acknowledged < in.staleUntil && in.staleLink == in.use.Link() {
@@ -72,7 +72,11 @@ func (in *input) writeLocked(b []byte) int {
 	}
 	n := len(b)
 	if in.isOpen {
-		_ = in.tty.Master.Control(func(fd uintptr) { n, _ = rawio.Write(fd, b) })
+		_ = in.tty.Master.Control(func(fd uintptr) {
+			if taken, err := rawio.Write(fd, b); err == nil || err == unix.EAGAIN {
+				n = taken
+			}
+		})
 		in.received += uint64(n)
 	}
 	return n

@@ -187,10 +187,13 @@ func (p *Port) getLines(*request) ([]byte, error) {
 	if !p.isJammed() {
 		p.inOrder(nil) // the program's open raises DTR and RTS
 	}
+	m := p.uart.Modem()
+	if !m.Known {
+		return nil, unix.EIO
+	}
 	var bits uint32
-	on := p.uart.Modem().On
 	for l, bit := range modemBits {
-		if on.Has(l) {
+		if m.On.Has(l) {
 			bits |= bit
 		}
 	}

@@ -154,10 +154,10 @@ func (p *Port) hangUpAtEnd() {
 	_ = p.opens.file.Close()
 }
 
-// Close delivers what programs have written, and ends the session. It gives up when ctx is done, or
-// when the device takes nothing for the hold time. No call of Serve may follow or run.
+// Close delivers what programs have written, and ends the session. It drops the rest when ctx is done,
+// or when the device takes nothing for the hold time. No call of Serve may follow or run.
 func (p *Port) Close(ctx context.Context) {
-	defer context.AfterFunc(ctx, func() { p.use.Cancel(use.ErrLocalClosed) })()
+	p.workers.Go(func() { p.giveUpAfter(ctx) })
 	caughtUp := make(chan struct{})
 	p.workers.Go(func() {
 		defer close(caughtUp)
@@ -173,6 +173,24 @@ func (p *Port) Close(ctx context.Context) {
 	}
 	p.use.Cancel(use.ErrLocalClosed)
 	p.workers.Wait()
+}
+
+// lastTime is how long the controls of the last close may take after the bytes were dropped.
+const lastTime = 2 * time.Second
+
+// giveUpAfter drops the output when ctx is done, so that the last close still reaches DTR and RTS.
+func (p *Port) giveUpAfter(ctx context.Context) {
+	select {
+	case <-p.ctx.Done():
+		return
+	case <-ctx.Done():
+	}
+	defer time.AfterFunc(lastTime, func() { p.use.Cancel(use.ErrLocalClosed) }).Stop()
+	if sent, acknowledged := p.use.Link().Offsets(); sent != acknowledged {
+		p.note(errors.New("bytes that the device has not taken yet are dropped"))
+		p.purge(session.PurgeTransmit)
+	}
+	<-p.ctx.Done()
 }
 
 // awaitProgress waits for done. It returns false if the owner acknowledges nothing for the hold time.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/internal/ptyuart"
 	"github.com/serialspan/serialspan/bridge/internal/seccomp"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -43,7 +45,7 @@ type owner struct {
 	saw     []string // bytes in quotes, and controls
 	line    string
 	stalled bool // it takes no bytes and carries out no controls
-	purges  int
+	late    bool // the write deadline has passed
 }
 
 func (o *owner) note(text string) {
@@ -56,10 +58,11 @@ func (o *owner) TryWrite([]byte) (int, error) { return 0, nil }
 func (o *owner) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for purges := o.purges; o.stalled; o.changed.Wait() {
-		if o.purges != purges {
-			return 0, os.ErrDeadlineExceeded
-		}
+	for o.stalled && !o.late {
+		o.changed.Wait()
+	}
+	if o.late {
+		return 0, os.ErrDeadlineExceeded
 	}
 	if last := len(o.saw) - 1; last >= 0 && strings.HasPrefix(o.saw[last], "'") {
 		o.saw[last] += string(b)
@@ -70,12 +73,17 @@ func (o *owner) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (o *owner) SetWriteDeadline(time.Time) error { return nil }
+func (o *owner) SetWriteDeadline(t time.Time) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.late = !t.IsZero()
+	o.changed.Broadcast()
+	return nil
+}
 
 func (o *owner) Purge(bits uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.purges++
 	o.note(fmt.Sprint("purge ", bits))
 }
 
@@ -166,7 +174,11 @@ func newRig(t *testing.T, can ...string) *rig {
 		Hold: longTime, Window: session.DefaultWindow,
 	}
 	var err error
-	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{Uses: uses, Options: use.Options{Device: "dev"}, Note: func(err error) { r.notes <- err.Error() }})
+	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{
+		Uses: uses, Options: use.Options{Device: "dev"}, Note: func(err error) { r.notes <- err.Error() },
+		// With a link the PTY gets a high number. Agents of other tests try to open the low ones that they have lost.
+		Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -226,7 +238,7 @@ func (r *rig) want(events ...string) {
 		r.changed.Wait()
 	}
 	if !slices.Equal(r.saw, events) {
-		r.Fatalf("the owner saw %.200q, want %.200q", r.saw, events)
+		r.Fatalf("the owner saw %.24q, want %.24q", r.saw, events)
 	}
 	r.saw = nil
 }
@@ -408,16 +420,14 @@ func TestWrongCalls(t *testing.T) {
 
 func TestBytesLeaveBeforeAnIoctlActs(t *testing.T) {
 	r := newRig(t, session.CapabilityModem)
-	var want []string
 	for i := range 100 {
 		text := strings.Repeat("x", 1+i*i)
 		r.write(text)
 		r.must(r.drive(unix.TIOCMBIC, unix.TIOCM_RTS))
 		r.write("y")
 		r.must(r.main.try(unix.TCSBRKP, 3))
-		want = append(want, "'"+text, "none of rts", "'y", "break 0 300ms")
+		r.want("'"+text, "none of rts", "'y", "break 0 300ms")
 	}
-	r.want(want...)
 }
 
 func TestOpenAndClose(t *testing.T) {
@@ -539,5 +549,22 @@ func TestLostDeviceHangsUp(t *testing.T) {
 		if n, err := unix.Poll(fds, int(longTime.Milliseconds())); n == 0 && err == nil {
 			t.Fatal("the terminal is not hung up")
 		}
+	}
+}
+
+func TestCloseThatGivesUpStillDropsTheLines(t *testing.T) {
+	r := newRig(t, session.CapabilityModem)
+	r.stall(true)
+	r.write("x")
+	r.lines() // the byte has left
+	late, cancel := context.WithCancel(t.Context())
+	cancel()
+	var closing sync.WaitGroup
+	defer closing.Wait()
+	closing.Go(func() { r.port.Close(late) })
+	r.want("purge 2", "close")
+	r.stall(false)
+	if note := <-r.notes; !strings.Contains(note, "dropped") {
+		t.Errorf("the note is %q", note)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"os/signal"
 	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -43,6 +44,10 @@ const (
 	exitSignal    = 128 // plus the signal's number
 )
 
+// killedTime is how long the output of a killed program may take. At 9600 bit/s, what a session holds
+// takes minutes.
+const killedTime = 2 * time.Second
+
 // Run runs the program, and returns when it and all its descendants have ended. ctx ends only the open
 // of the devices. If a signal has killed the program, Run kills this process with the same one.
 func Run(ctx context.Context, agent *client.Client, c Command, note func(error)) error {
@@ -66,6 +71,9 @@ func Run(ctx context.Context, agent *client.Client, c Command, note func(error))
 	}
 	closing, stop := signal.NotifyContext(context.WithoutCancel(ctx), unix.SIGINT, unix.SIGTERM)
 	defer stop()
+	if f.status.Signaled() {
+		defer time.AfterFunc(killedTime, stop).Stop()
+	}
 	ports.Close(closing)
 	switch {
 	case err != nil:
