@@ -34,7 +34,7 @@ func (c *Config) checkNodes(p *places) {
 	for _, name := range slices.Sorted(maps.Keys(c.Cluster.Nodes)) {
 		key := "cluster.nodes." + name
 		if !naming.Valid(name) {
-			p.report(key, "%q is no name; write 1 to 63 letters, digits, '.', '_' or '-'", name)
+			p.report(key, "%s", noName(name))
 		}
 		if _, err := identity.ParseNodeID(c.Cluster.Nodes[name]); err != nil {
 			p.report(key, "%q is no NodeID; write the 26 characters that \"serialspan status -v\" shows as id on that node", c.Cluster.Nodes[name])
@@ -70,6 +70,9 @@ func (c *Config) checkAdmission(p *places) {
 // checkAllow checks the list at key.
 func (c *Config) checkAllow(p *places, key string, allow []string) {
 	for i, word := range allow {
+		if p.isFull() {
+			return
+		}
 		if _, named := c.Cluster.Nodes[word]; named {
 			continue // checkNodes reports a wrong NodeID
 		}

@@ -3,6 +3,8 @@ package configs
 import (
 	"fmt"
 	"time"
+
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 // Age is how old something may be: a duration, or off for any age. Zero means that the
@@ -31,13 +33,13 @@ func (a Age) MarshalText() ([]byte, error) { return []byte(a.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (a *Age) UnmarshalText(text []byte) error {
-	if string(text) == "off" {
+	if spelling.OnOff(string(text)) == "off" && string(text) != "0" { // 0 could also mean that nothing may wait
 		*a = AgeOff
 		return nil
 	}
-	d, err := time.ParseDuration(string(text))
-	if err != nil || d <= 0 || d > maxAge {
-		return fmt.Errorf("%q is neither off nor a duration between 0 and 24h; write for example 1500ms", text)
+	d, ok := spelling.Duration(string(text))
+	if !ok || d <= 0 || d > maxAge {
+		return fmt.Errorf("%q is neither off nor a duration between 0 and 24h; %s", text, spelling.DurationAdvice(string(text), "1500ms"))
 	}
 	*a = Age(d)
 	return nil

@@ -10,24 +10,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// usb reads the key usb of an attachment: true, false, a path, or a mapping whose link is optional.
+// usb reads the mapping at the key usb of an attachment. Its link is optional.
 func (w *walker) usb(n *yaml.Node, t reflect.Type, key string) any {
-	switch {
-	case n.Kind != yaml.ScalarNode:
-		file, ok := w.mapping(n, t, key).(map[string]any)
-		if !ok {
-			return nil
-		}
-		if file["link"] == nil {
-			file["link"] = client.UsualLink
-		}
-		return file
-	case n.Value == "true":
-		return map[string]any{"link": client.UsualLink}
-	case n.Value == "false":
+	file, ok := w.mapping(n, t, key).(map[string]any)
+	if !ok {
 		return nil
 	}
-	return map[string]any{"link": n.Value}
+	if file["link"] == nil {
+		file["link"] = client.UsualLink
+	}
+	return file
 }
 
 func (c *Config) checkAttachments(p *places) {

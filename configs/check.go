@@ -6,10 +6,10 @@ import (
 	"net/netip"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -31,8 +31,7 @@ func (c Config) Validate() error {
 	return where.err()
 }
 
-// fill sets what depends on other keys: defaults inside lists, ports, and
-// paths relative to the file.
+// fill sets defaults, and paths relative to the file.
 func (c *Config) fill() {
 	dir := DefaultDir()
 	if c.File != "" {
@@ -49,17 +48,6 @@ func (c *Config) fill() {
 	c.Control.Socket = under(dir, c.Control.Socket)
 	c.HTTP.TokenFile = under(dir, c.HTTP.TokenFile)
 	c.Devices.ProfilesDir = under(dir, c.Devices.ProfilesDir)
-	for i, host := range c.Cluster.Join {
-		if withPort, err := JoinAddress(host); err == nil {
-			c.Cluster.Join[i] = withPort
-		}
-	}
-	for i := range c.Devices.Rules {
-		r := &c.Devices.Rules[i]
-		for _, hex := range []*string{&r.Match.VID, &r.Match.PID, &r.Match.Interface} {
-			*hex = strings.ToLower(*hex)
-		}
-	}
 }
 
 func under(dir, path string) string {
@@ -73,6 +61,7 @@ func under(dir, path string) string {
 // a WebSocket.
 func JoinAddress(s string) (string, error) {
 	if strings.Contains(s, "://") {
+		s = lowerScheme(s)
 		if err := checkURL(s, maxJoinURL); err != nil {
 			return "", fmt.Errorf("parse address: %w", err)
 		}
@@ -99,7 +88,7 @@ func JoinAddress(s string) (string, error) {
 
 func (c *Config) check(p *places) {
 	if !naming.Valid(c.Node.Name) {
-		p.report("node.name", "%q is no name; write 1 to 63 letters, digits, '.', '_' or '-'", c.Node.Name)
+		p.report("node.name", "%s", noName(c.Node.Name))
 	}
 	for key, value := range c.Node.Labels {
 		if !labelPattern.MatchString(key) {
@@ -119,8 +108,9 @@ func (c *Config) check(p *places) {
 	c.checkWebSocket(p)
 	c.checkNodes(p)
 	c.checkAdmission(p)
-	for i := range c.Devices.Rules {
-		c.checkRule(p, i)
+	first := firstRules{}
+	for i := 0; i < len(c.Devices.Rules) && !p.isFull(); i++ {
+		c.checkRule(p, i, first)
 	}
 	c.checkAttachments(p)
 	c.checkESPHome(p)
@@ -182,14 +172,26 @@ var (
 	usbPortPath  = regexp.MustCompile(`^[0-9]+-[0-9]+(\.[0-9]+)*$`)
 )
 
-func (c *Config) checkRule(p *places, i int) {
+// firstRules has the index of the first rule for each profile.Match and each address of a gateway.
+type firstRules map[any]int
+
+// earlier returns the index of an earlier rule for what. If there is none, it notes the rule i.
+func (f firstRules) earlier(what any, i int) (j int, ok bool) {
+	if j, ok = f[what]; !ok {
+		f[what] = i
+	}
+	return j, ok
+}
+
+// checkRule checks a rule. first has the rules before it.
+func (c *Config) checkRule(p *places, i int, first firstRules) {
 	rule := c.Devices.Rules[i]
 	key := fmt.Sprintf("devices.rules[%d]", i)
 	if rule.Connect != "" {
-		checkConnect(p, key, rule, c.Devices.Rules[:i])
+		checkConnect(p, key, rule, i, first)
 	} else if rule.Match == (profile.Match{}) {
 		p.report(key+".match", "matches nothing; write at least one of vid, pid, product, manufacturer, interface, driver, serial, port, path")
-	} else if j := slices.IndexFunc(c.Devices.Rules[:i], func(r Rule) bool { return r.Match == rule.Match }); j >= 0 {
+	} else if j, ok := first.earlier(rule.Match, i); ok {
 		p.report(key+".match", "the same as in devices.rules[%d], which is tried first; remove one", j)
 	}
 	for _, field := range []struct {
@@ -215,11 +217,11 @@ func (c *Config) checkRule(p *places, i int) {
 		if device, err := naming.Expand(rule.Name, c.Node.Name, "serial"); err != nil {
 			p.report(key+".name", "%v; write for example \"{{.Node}}-zwave\"", err)
 		} else if !naming.Valid(device) && naming.Valid(c.Node.Name) {
-			p.report(key+".name", "%q is no name; write 1 to 63 letters, digits, '.', '_' or '-'", device)
+			p.report(key+".name", "%s", noName(device))
 		}
 	}
 	if rule.Line != "" {
-		if _, err := line.Parse(rule.Line); err != nil {
+		if err := new(line.Settings).UnmarshalText([]byte(rule.Line)); err != nil {
 			p.report(key+".line", "%v", err)
 		}
 	}
@@ -238,10 +240,19 @@ func (c *Config) checkRule(p *places, i int) {
 	checkSilent(p, key, rule)
 }
 
+// noName says what is wrong with a word that is no valid name.
+func noName(word string) string {
+	text := fmt.Sprintf("%q is no name; write 1 to 63 letters, digits, '.', '_' or '-'", word)
+	if strings.ContainsFunc(word, func(r rune) bool { return r > unicode.MaxASCII }) {
+		text += "; only a-z and A-Z count as letters"
+	}
+	return text
+}
+
 // checkName checks an optional word.
 func checkName(p *places, key, word string) {
 	if word != "" && !naming.Valid(word) {
-		p.report(key, "%q is no name; write 1 to 63 letters, digits, '.', '_' or '-'", word)
+		p.report(key, "%s", noName(word))
 	}
 }
 

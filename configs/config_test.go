@@ -184,8 +184,8 @@ func TestRefused(t *testing.T) {
 		{"tab", "# ok\nnode:\n\tname: x\n", []string{`3: not valid YAML: the line begins with a tab; write spaces instead`}},
 		{"list for word", "node: {name: [a]}", []string{"1: node.name: want one value, have a list"}},
 		{"empty item", "cluster:\n  join:\n    -\n", []string{"3: cluster.join[0]: is empty; remove it"}},
-		{"no truth", "attachments: [{device: a, tcp: ':1', expose: 1}]", []string{
-			`1: attachments[0].expose: "1" is neither true nor false`,
+		{"no truth", "attachments: [{device: a, tcp: ':1', expose: 2}]", []string{
+			`1: attachments[0].expose: "2" is neither true nor false`,
 			`1: attachments[0].tcp: :1 can be reached from other machines, without a password; write a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)`,
 		}},
 		{"allowlist of nobody", "cluster: {admission: allowlist}", []string{`1: cluster.allow: is empty, so no other node could be a member; list NodeIDs or names of cluster.nodes`}},
@@ -203,10 +203,10 @@ func TestRefused(t *testing.T) {
 			`7: devices.rules[0].rs485.before_send: 1.5ms: write whole milliseconds, at most 100ms`,
 			`7: devices.rules[0].rs485.after_send: 1s: write whole milliseconds, at most 100ms`,
 		}},
-		{"rfc2217", "attachments:\n  - {device: a, rfc2217: '0.0.0.0:1'}\n  - {device: a, rfc2217: '127.0.0.1:2', tcp: '127.0.0.1:3'}\n  - {device: a, rfc2217: x, line: 1}\n  - {device: a, rfc2217: '127.0.0.1:4'}\n  - {device: b, tcp: '127.0.0.1:4'}", []string{
+		{"rfc2217", "attachments:\n  - {device: a, rfc2217: '0.0.0.0:1'}\n  - {device: a, rfc2217: '127.0.0.1:2', tcp: '127.0.0.1:3'}\n  - {device: a, rfc2217: x, line: x}\n  - {device: a, rfc2217: '127.0.0.1:4'}\n  - {device: b, tcp: '127.0.0.1:4'}", []string{
 			`2: attachments[0].rfc2217: 0.0.0.0:1 can be reached from other machines, without a password; write a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)`,
 			`3: attachments[1]: ` + onePlace,
-			`4: attachments[2].line: parse line settings "1": not line settings: want a form like "115200n81"`,
+			`4: attachments[2].line: parse line settings "x": not line settings: want a form like "115200n81", "9600 8N1" or "9600e71/rtscts"`,
 			`4: attachments[2].rfc2217: "x" is no address to listen on; write IP:PORT such as 127.0.0.1:6639`,
 			`6: attachments[4].tcp: 127.0.0.1:4 is also the place of attachments[3]; remove one`,
 		}},
@@ -227,12 +227,12 @@ func TestRefused(t *testing.T) {
 			"1: mesh.advertise[1]: 192.0.2.1:0 cannot be reached; write the IP:PORT that others send to",
 		}},
 		{"advertise text", "mesh: {advertise: [garage.lan, '192.0.2.1:0']}", []string{`1: mesh.advertise[0]: "garage.lan" is no IP:PORT; write for example 203.0.113.7:51821`}},
-		{"hold", "devices: {rules: [{match: {path: /dev/a}, hold: 15}]}", []string{`1: devices.rules[0].hold: "15" is no duration between 0 and 24h; write for example 15s or 500ms`}},
-		{"match", "devices:\n  rules:\n    - name: a\n    - match: {vid: 12345, pid: xyz0, interface: 1, port: a, path: b}\n", []string{
+		{"hold", "devices: {rules: [{match: {path: /dev/a}, hold: 15}]}", []string{`1: devices.rules[0].hold: "15" is no duration between 0 and 24h; it has no unit, so write 15s or 15ms`}},
+		{"match", "devices:\n  rules:\n    - name: a\n    - match: {vid: 12345, pid: xyz0, interface: 100, port: a, path: b}\n", []string{
 			"3: devices.rules[0].match: matches nothing; write at least one of vid, pid, product, manufacturer, interface, driver, serial, port, path",
 			`4: devices.rules[1].match.vid: "12345": write 4 hexadecimal digits such as "0658"`,
 			`4: devices.rules[1].match.pid: "xyz0": write 4 hexadecimal digits such as "0200"`,
-			`4: devices.rules[1].match.interface: "1": write 2 hexadecimal digits such as "00"`,
+			`4: devices.rules[1].match.interface: "100": write 2 hexadecimal digits such as "00"`,
 			`4: devices.rules[1].match.port: "a": write a USB port path such as "1-1.2"`,
 			`4: devices.rules[1].match.path: "b" must be an absolute path such as /dev/ttyS1`,
 		}},
@@ -276,10 +276,10 @@ func TestRefused(t *testing.T) {
 			"7: attachments[5].gather: 1s is not supported; write up to 100ms, such as 5ms",
 			"8: attachments[6].read_only: the attachment cannot set the line to 9600n81; write line in the device's rule instead",
 		}},
-		{"esphome", "esphome:\n  devices: [a, b c, a, d@e]\n  listen: '6060'\n  key: abc\n", []string{
+		{"esphome", "esphome:\n  devices: [a, b c, a, d@e]\n  listen: 'nas:6060'\n  key: abc\n", []string{
 			`2: esphome.devices[1]: "b c" is no device; write NAME or NAME@NODE`,
 			`2: esphome.devices[2]: "a" is there twice; remove one`,
-			`3: esphome.listen: "6060" is no TCP address; write ":6060" or "IP:PORT"`,
+			`3: esphome.listen: "nas:6060" is no TCP address; write ":6060" or "IP:PORT"`,
 			`4: esphome.key: it is no key; write the 44 characters that "serialspan esphome" shows on the other agent, or remove it and the agent makes one`,
 		}},
 		{"labels", "attachments: [{device: 'zone=a,kind=zwave', tcp: '127.0.0.1:1'}, {device: 'zone=a,', tcp: '127.0.0.1:2'}]", []string{`1: attachments[1].device: "zone=a," is no device; write NAME, NAME@NODE or LABEL=VALUE,...`}},
@@ -304,7 +304,7 @@ func TestRefused(t *testing.T) {
 		{"link dirs", "control: {link_dirs: [dev]}", []string{`1: control.link_dirs[0]: "dev" must be an absolute path`}},
 		{"label characters", "node: {labels: {'a b': c}}", []string{"1: node.labels.a b: write the key with lower-case letters, digits and . _ / - only, at most 63"}},
 		{"label", "node: {labels: {Zone: a}}", []string{"1: node.labels.Zone: write the key in lower case"}},
-		{"not YAML", "node: {\n", []string{"1: not valid YAML: did not find expected node content"}},
+		{"not YAML", "node: {\n", []string{"1: not valid YAML: did not find expected node content; add the value or the closing bracket"}},
 		{"two documents", "node: {}\n---\nnode: {}\n", []string{"2: a second document begins here; keep one"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -364,7 +364,7 @@ func TestEnvironmentRefused(t *testing.T) {
 		`environment SERIALSPAN_ATTACHMENTS:1: attachments[0].devise: unknown key; did you mean "device"?`,
 		`environment SERIALSPAN_ATTACHMENTS:1: attachments[0].device: "" is no device; write NAME, NAME@NODE or LABEL=VALUE,...`,
 		`environment SERIALSPAN_ATTACHMENTS:1: attachments[0]: ` + onePlace,
-		`environment SERIALSPAN_DEVICES_RULES: devices.rules: not valid YAML; write it in one line: [ … ] or { … }`,
+		`environment SERIALSPAN_DEVICES_RULES: devices.rules: not valid YAML: did not find expected node content; add the value or the closing bracket; write it in one line: [ … ] or { … }`,
 		`environment SERIALSPAN_LOG_LEVEL: log.level: "loud" is not supported; write debug or info or warn or error`,
 		`environment SERIALSPAN_MESH_LISTEN: mesh.listen: port 51820 is KubeSpan's; write another, ":51821" is the default`,
 	}

@@ -18,8 +18,8 @@
 // with file, line, key and what to write instead (Problem). It takes scalars as
 // they are written: vid: 0658 is the text 0658 and no number, mode: 0660 is octal.
 //
-// REFERENCE.md lists all keys. TestReference makes it from the structs and their
-// comments, and fails when the page is outdated.
+// REFERENCE.md lists all keys, the other forms of values, and the limits. TestReference makes
+// it and serialspan.schema.json from the structs and their comments, and fails when one is outdated.
 //
 // The package opens no socket or device, starts no goroutine and does not watch the
 // file. Only cmd/serialspan imports it; the libraries have Config structs of their

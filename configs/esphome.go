@@ -60,5 +60,8 @@ func (c *Config) checkESPHome(p *places) {
 		case i == mostOffered:
 			p.report(key, "an agent offers at most %d devices; remove this one", mostOffered)
 		}
+		if i >= mostOffered {
+			return
+		}
 	}
 }

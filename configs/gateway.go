@@ -1,14 +1,12 @@
 package configs
 
 import (
-	"slices"
-
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// checkConnect checks a rule with the key connect. earlier are the rules before it.
-func checkConnect(p *places, key string, rule Rule, earlier []Rule) {
+// checkConnect checks the rule i, which has the key connect. first has the rules before it.
+func checkConnect(p *places, key string, rule Rule, i int, first firstRules) {
 	if rule.Match != (profile.Match{}) {
 		p.report(key+".connect", "a rule has either connect or match; remove one, or write two rules")
 	}
@@ -17,17 +15,14 @@ func checkConnect(p *places, key string, rule Rule, earlier []Rule) {
 		p.report(key+".connect", "%v", err)
 		return
 	}
-	if j := slices.IndexFunc(earlier, func(r Rule) bool {
-		other, err := profile.ParseGateway(r.Connect)
-		return err == nil && other.Address == g.Address
-	}); j >= 0 {
+	if j, ok := first.earlier(g.Address, i); ok {
 		p.report(key+".connect", "the same gateway as in devices.rules[%d]; remove one", j)
 	}
 	settings, _ := line.Parse(rule.Line) // checkRule reports the error
 	dtr, _ := line.ParseDrive(rule.DTR)
 	rts, _ := line.ParseDrive(rule.RTS)
 	var hupcl line.Drive
-	if rule.HUPCL == "on" || rule.HUPCL == "true" {
+	if rule.HUPCL == "on" {
 		hupcl = line.DriveOn
 	}
 	for _, one := range []struct {

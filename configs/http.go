@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/serialspan/serialspan/internal/spelling"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -50,7 +51,7 @@ func (h HTTP) Token() (string, error) {
 		data = []byte(rand.Text() + "\n")
 		err = identity.ReplaceFile(h.TokenFile, data) // a full disk must not leave an empty file
 	}
-	token := strings.TrimSpace(string(data))
+	token := strings.TrimSpace(string(spelling.Text(data)))
 	if err == nil && len(token) < shortestToken {
 		err = fmt.Errorf("read token in %s: it has %d characters; write at least %d, or remove the file for a new one", h.TokenFile, len(token), shortestToken)
 	}

@@ -26,7 +26,7 @@ func Insert(file string, all ...Items) error {
 	if err != nil {
 		return fmt.Errorf("change configuration: %w", err)
 	}
-	data, err := readBounded(file)
+	data, restore, err := readToEdit(file)
 	if err != nil {
 		return fmt.Errorf("change configuration: %w", err)
 	}
@@ -38,7 +38,7 @@ func Insert(file string, all ...Items) error {
 	if _, err := merge(data, file, nil); err != nil {
 		return fmt.Errorf("change configuration %q: it would have mistakes, so nothing was changed: %w", file, err)
 	}
-	if err := identity.ReplaceFile(file, data); err != nil {
+	if err := identity.ReplaceFile(file, restore(data)); err != nil {
 		return fmt.Errorf("change configuration: %w", err)
 	}
 	return nil
@@ -72,6 +72,9 @@ func insert(data []byte, items Items) ([]byte, error) {
 			break
 		}
 		key, value := node.Content[i], node.Content[i+1]
+		if value.Line > len(lines)+1 || key.Line > len(lines) { // YAML knows more line breaks than "\n"
+			return nil, fmt.Errorf("the file has unusual line breaks; add %s by hand", items.Key)
+		}
 		at, indent = key.Line, key.Column+1
 		words = words[1:]
 		switch {

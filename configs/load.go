@@ -9,8 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 
 	"github.com/go-viper/mapstructure/v2"
@@ -18,6 +17,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs/internal/yamlfile"
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 const (
@@ -31,8 +32,6 @@ const (
 	SecretFileVariable = "SERIALSPAN_CLUSTER_SECRET_FILE"
 
 	systemDir = "/etc/serialspan"
-	// maxFile is the greatest size of a configuration file, in bytes.
-	maxFile = 1 << 20
 )
 
 // ErrNoConfig is wrapped by the error of Find and Load where there is no
@@ -42,35 +41,54 @@ var ErrNoConfig = errors.New("no configuration")
 // Find returns the configuration file to use: path if it is not empty, else
 // what $SERIALSPAN_CONFIG names, else the first that exists of
 // ./serialspan.yaml, DefaultDir()/serialspan.yaml and
-// /etc/serialspan/serialspan.yaml. A ./serialspan.yaml of another user is
-// refused, since everybody who can write to the current directory could put it there.
+// /etc/serialspan/serialspan.yaml, else the first serialspan.yml in these folders. A file of
+// another user in the current directory is refused, since
+// everybody who can write there could have made it.
 func Find(path string) (string, error) {
 	if path == "" {
 		path = os.Getenv(FileVariable)
 	}
 	if path != "" {
-		return path, nil
+		return OrYML(path), nil
 	}
 	candidates := []string{FileName, filepath.Join(DefaultDir(), FileName)}
 	if DefaultDir() != systemDir {
 		candidates = append(candidates, filepath.Join(systemDir, FileName))
 	}
-	for i, candidate := range candidates {
+	all := slices.Clone(candidates)
+	for _, candidate := range candidates {
+		all = append(all, asYML(candidate))
+	}
+	for _, candidate := range all {
 		info, err := os.Stat(candidate)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && i > 0 {
+		isHere := filepath.Dir(candidate) == "."
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && !isHere {
 			continue
 		}
 		if err != nil {
 			return "", fmt.Errorf("find configuration: %w", err)
 		}
-		if i == 0 && !trusted(info) {
-			return "", fmt.Errorf("find configuration: ./%s belongs to another user; if you trust it, name it with --config", FileName)
+		if isHere && !trusted(info) {
+			return "", fmt.Errorf("find configuration: ./%s belongs to another user; if you trust it, name it with --config", candidate)
 		}
 		return candidate, nil
 	}
 	return "", fmt.Errorf("find configuration: %w at %s; make one with \"serialspan init\" or \"serialspan join\", or name one with --config",
 		ErrNoConfig, strings.Join(candidates, ", "))
 }
+
+// OrYML returns the path with the ending .yml if it ends in .yaml and only that other file exists.
+// Otherwise it returns path.
+func OrYML(path string) string {
+	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) && strings.HasSuffix(path, ".yaml") {
+		if _, err := os.Stat(asYML(path)); err == nil {
+			return asYML(path)
+		}
+	}
+	return path
+}
+
+func asYML(path string) string { return strings.TrimSuffix(path, ".yaml") + ".yml" }
 
 // Setting is a value that is stronger than file and environment, from a flag.
 type Setting struct {
@@ -109,7 +127,7 @@ func Load(path string, settings ...Setting) (Config, error) {
 // file, so that commands can still ask the agent, which then reports them.
 func SocketIn(path string) string {
 	file, err := Find(path)
-	if socket := os.Getenv(client.SocketVariable); socket != "" {
+	if socket := strings.TrimRight(os.Getenv(client.SocketVariable), "\r\n"); socket != "" {
 		if err != nil {
 			return under(DefaultDir(), socket)
 		}
@@ -122,15 +140,14 @@ func SocketIn(path string) string {
 	if err != nil {
 		return ""
 	}
-	var partial struct {
-		Control struct {
-			Socket string `yaml:"socket"`
-		} `yaml:"control"`
+	root, _ := parse(data, file) // nil after an error
+	w := newWalker(newPlaces(), file)
+	var socket string
+	if control := valueOf(root, "control"); control != nil {
+		keys, _ := w.value(control, reflect.TypeFor[Control](), "control", "").(map[string]any)
+		socket, _ = keys["socket"].(string)
 	}
-	if yaml.Unmarshal(data, &partial) != nil || partial.Control.Socket == "" {
-		return ""
-	}
-	return under(filepath.Dir(file), partial.Control.Socket)
+	return under(filepath.Dir(file), socket)
 }
 
 func readBounded(file string) ([]byte, error) {
@@ -141,7 +158,7 @@ func readBounded(file string) ([]byte, error) {
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(data) > maxFile {
-		err = fmt.Errorf("%s: longer than %d bytes", file, maxFile)
+		err = fmt.Errorf("%s: longer than %d bytes; make it shorter", file, maxFile)
 	}
 	return data, err
 }
@@ -164,7 +181,7 @@ func merge(data []byte, file string, settings []Setting) (Config, error) {
 		return Config{}, err
 	}
 	if root != nil {
-		w := &walker{places: where, source: file}
+		w := newWalker(where, file)
 		if values, ok := w.value(root, reflect.TypeFor[Config](), "", "").(map[string]any); ok {
 			if err := v.MergeConfigMap(values); err != nil {
 				return Config{}, fmt.Errorf("read configuration %q: %w", file, err)
@@ -172,7 +189,7 @@ func merge(data []byte, file string, settings []Setting) (Config, error) {
 		}
 	}
 	for _, l := range leaves(Config{}) {
-		if text := os.Getenv(l.variable()); text != "" {
+		if text := variableText(l); text != "" {
 			if value := fromText(where, l, "environment "+l.variable(), text); value != nil {
 				v.Set(viperKey(l.key), value)
 			}
@@ -187,12 +204,16 @@ func merge(data []byte, file string, settings []Setting) (Config, error) {
 			v.Set(viperKey(l.key), value)
 		}
 	}
+	if where.isFull() {
+		return Config{}, where.err()
+	}
 	var config Config
 	if err := v.UnmarshalExact(&config, viper.DecodeHook(mapstructure.TextUnmarshallerHookFunc())); err != nil {
 		return Config{}, fmt.Errorf("read configuration %q: %w", file, err)
 	}
 	config.File = file
 	config.At = where.texts()
+	config.respell()
 	config.fill()
 	config.check(where)
 	if err := where.err(); err != nil {
@@ -216,58 +237,67 @@ func leafOf(where *places, s Setting) (leaf, bool) {
 	return leaf{}, false
 }
 
+// variableText returns the text of a leaf's variable. An env file of Docker leaves quotes in it, and
+// one from Windows a carriage return. Quotes around a path stay, since a path may have them.
+func variableText(l leaf) string {
+	text := strings.TrimRight(os.Getenv(l.variable()), "\r\n")
+	if strings.HasSuffix(l.key, "_dir") || strings.HasSuffix(l.key, "_file") || l.key == "control.socket" {
+		return text
+	}
+	return spelling.Unquote(text)
+}
+
 // fromText reads the text of a variable or flag as the value of a leaf.
 func fromText(where *places, l leaf, source, text string) any {
-	w := &walker{places: where, source: source}
 	node := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
-	isList := l.field.Type.Kind() == reflect.Slice
-	switch {
-	case isList && !strings.HasPrefix(strings.TrimSpace(text), "[") && !strings.HasPrefix(strings.TrimSpace(text), "-"):
-		node = &yaml.Node{Kind: yaml.SequenceNode}
-		for word := range strings.SplitSeq(text, ",") {
-			node.Content = append(node.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.TrimSpace(word)})
+	kind, trimmed := l.field.Type.Kind(), strings.TrimSpace(text)
+	isYAML := strings.IndexAny(trimmed, "[{-") == 0
+	switch _, notHost := JoinAddress(commaList(text, 0).Content[0].Value); {
+	case kind == reflect.Slice && (!isYAML || notHost == nil && strings.Contains(trimmed, "]:")): // [2001:db8::1]:51821
+		node = commaList(text, 0)
+	case kind == reflect.Map && !isYAML && strings.Contains(text, "=") && !strings.Contains(text, ":"):
+		node = &yaml.Node{Kind: yaml.MappingNode}
+		for _, pair := range commaList(text, 0).Content {
+			key, value, ok := strings.Cut(pair.Value, "=")
+			if !ok {
+				where.add(place{source: source}, l.key, "%q has no value; write KEY=VALUE,KEY=VALUE", key)
+			}
+			for _, word := range []string{key, value} {
+				node.Content = append(node.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.TrimSpace(word)})
+			}
 		}
-	case isList || l.field.Type.Kind() == reflect.Map:
-		parsed, err := parse([]byte(text), w.source)
+	case kind == reflect.Slice || kind == reflect.Map:
+		parsed, err := yamlfile.Parse([]byte(text))
 		if err != nil || parsed == nil {
-			where.add(place{source: w.source}, l.key, "not valid YAML; write it in one line: [ … ] or { … }")
+			why := "not valid YAML"
+			if wrong, ok := errors.AsType[*yamlfile.Error](err); ok {
+				why = wrong.Text
+			}
+			where.add(place{source: source}, l.key, "%s; write it in one line: [ … ] or { … }", why)
 			return nil
 		}
 		node = parsed
 	}
-	return w.value(node, l.field.Type, l.key, l.field.Tag.Get("oneof"))
+	return newWalker(where, source).value(node, l.field.Type, l.key, l.field.Tag.Get("oneof"))
 }
-
-// yamlLine matches the errors of the YAML library that name a line.
-var yamlLine = regexp.MustCompile(`^yaml: line (\d+): (.*)$`)
 
 // parse reads at most one YAML document; nil if there is none.
 func parse(data []byte, source string) (*yaml.Node, error) {
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	var document yaml.Node
-	err := decoder.Decode(&document)
-	if errors.Is(err, io.EOF) {
-		return nil, nil
+	root, err := yamlfile.Parse(data)
+	if wrong, ok := errors.AsType[*yamlfile.Error](err); ok {
+		return nil, &Problem{Source: source, Line: wrong.Line, Text: wrong.Text}
 	}
-	if err == nil {
-		var second yaml.Node
-		if err = decoder.Decode(&second); errors.Is(err, io.EOF) {
-			return document.Content[0], nil
+	return root, err
+}
+
+// readToEdit returns the text of a file to which the lines of parse refer. restore gives an edited
+// text the line ends of the file.
+func readToEdit(file string) (text []byte, restore func([]byte) []byte, err error) {
+	data, err := readBounded(file)
+	return yamlfile.Clean(data), func(edited []byte) []byte {
+		if !bytes.Contains(data, []byte("\r\n")) {
+			return edited
 		}
-		if err == nil {
-			return nil, &Problem{Source: source, Line: second.Line, Text: "a second document begins here; keep one"}
-		}
-	}
-	problem := &Problem{Source: source, Text: "not valid YAML: " + strings.TrimPrefix(err.Error(), "yaml: ")}
-	if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
-		problem.Line, _ = strconv.Atoi(m[1])
-		problem.Text = "not valid YAML: " + m[2]
-	}
-	for i, line := range bytes.Split(data, []byte("\n")) {
-		if bytes.ContainsRune(line[:len(line)-len(bytes.TrimLeft(line, " \t"))], '\t') {
-			problem.Line, problem.Text = i+1, "not valid YAML: the line begins with a tab; write spaces instead"
-			break
-		}
-	}
-	return nil, problem
+		return bytes.ReplaceAll(edited, []byte("\n"), []byte("\r\n"))
+	}, err
 }

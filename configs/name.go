@@ -15,7 +15,7 @@ import (
 // comments too. If the name would not be in effect afterwards, SetNodeName changes nothing and
 // returns an error.
 func SetNodeName(file, name string) error {
-	data, err := readBounded(file)
+	data, restore, err := readToEdit(file)
 	if err != nil {
 		return fmt.Errorf("set node.name: %w", err)
 	}
@@ -31,7 +31,7 @@ func SetNodeName(file, name string) error {
 	if config.Node.Name != name {
 		return fmt.Errorf("set node.name in %q: %s has priority", file, config.Place("node.name"))
 	}
-	if err := identity.ReplaceFile(file, data); err != nil {
+	if err := identity.ReplaceFile(file, restore(data)); err != nil {
 		return fmt.Errorf("set node.name: %w", err)
 	}
 	return nil

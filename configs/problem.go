@@ -59,7 +59,20 @@ func (p place) String() string {
 func newPlaces() *places { return &places{at: map[string]place{}} }
 
 func (p *places) add(where place, key, format string, args ...any) {
-	p.problems = append(p.problems, &Problem{Source: where.source, Line: where.line, Key: key, Text: fmt.Sprintf(format, args...)})
+	if !p.isFull() {
+		p.problems = append(p.problems, &Problem{Source: where.source, Line: where.line, Key: shortened(key), Text: shortened(fmt.Sprintf(format, args...))})
+	}
+}
+
+// isFull reports whether further problems are dropped. Then nobody needs to look for them.
+func (p *places) isFull() bool { return len(p.problems) >= maxProblems }
+
+// shortened leaves out the middle of a long text, where it quotes a value.
+func shortened(text string) string {
+	if len(text) <= maxProblemText {
+		return text
+	}
+	return strings.ToValidUTF8(text[:maxProblemText/2]+"…"+text[len(text)-maxProblemText/2:], "")
 }
 
 // report adds a problem at the place of key, or of the nearest key around it
@@ -96,6 +109,9 @@ func (p *places) err() error {
 	for _, problem := range p.problems {
 		all = append(all, problem)
 	}
+	if p.isFull() {
+		all = append(all, &Problem{Source: p.at[""].source, Text: fmt.Sprintf("the check stops after %d mistakes; correct them, and check again", maxProblems)})
+	}
 	return errors.Join(all...)
 }
 
@@ -104,6 +120,9 @@ func (p *places) err() error {
 func nearest(word string, candidates []string) string {
 	best, bestDistance := "", max(2, len(word)/3)+1
 	for _, c := range candidates {
+		if len(word) > 2*naming.MaxLen || len(c) > naming.MaxLen {
+			continue // no key or name, and the distance would take long
+		}
 		if d := distance(strings.ToLower(word), c); d < bestDistance {
 			best, bestDistance = c, d
 		}

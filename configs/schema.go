@@ -13,6 +13,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs/internal/yamlfile"
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 var (
@@ -69,6 +71,11 @@ func leavesOf(v reflect.Value, prefix string) []leaf {
 type walker struct {
 	*places
 	source string
+	keys   map[reflect.Type]keys
+}
+
+func newWalker(where *places, source string) *walker {
+	return &walker{places: where, source: source, keys: map[reflect.Type]keys{}}
 }
 
 func (w *walker) place(n *yaml.Node) place { return place{w.source, n.Line} }
@@ -76,11 +83,9 @@ func (w *walker) place(n *yaml.Node) place { return place{w.source, n.Line} }
 // value reads n as a t. It returns nil for a null and for a wrong value, and adds a
 // problem for the latter.
 func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
-	if n.Kind == yaml.AliasNode {
-		n = n.Alias
-	}
+	n = resolved(n)
 	w.at[key] = w.place(n)
-	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
+	if yamlfile.IsNull(n) {
 		return nil
 	}
 	if t == reflect.TypeFor[client.Sources]() {
@@ -89,11 +94,11 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	if t != durationType && !isText(t) {
 		switch t.Kind() {
 		case reflect.Struct:
-			if strings.HasSuffix(key, "]."+string(client.KindUSB)) {
-				return w.usb(n, t, key)
+			if value, ok := shortForm(n, t, key); ok {
+				return value
 			}
-			if n.Kind == yaml.ScalarNode && t == reflect.TypeFor[client.File]() {
-				return map[string]any{"link": n.Value}
+			if isUSB(key) {
+				return w.usb(n, t, key)
 			}
 			return w.mapping(n, t, key)
 		case reflect.Map:
@@ -102,41 +107,64 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 			return w.list(n, t.Elem(), key, oneof)
 		}
 	}
-	if n.Kind != yaml.ScalarNode {
+	switch {
+	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Kind == yaml.MappingNode:
+		w.add(w.place(n), key, "YAML takes the brackets of a template for its own; put it in quotes, such as \"{{.Node}}\"")
+		return nil
+	case n.Kind != yaml.ScalarNode:
 		w.add(w.place(n), key, "want one value, have %s", kindName(n))
 		return nil
 	}
 	return w.scalar(n, t, key, oneof)
 }
 
-func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
-	if n.Kind != yaml.MappingNode {
-		w.add(w.place(n), key, "want keys with values, have %s", kindName(n))
-		return nil
+// keys are the keys of a struct, in their order, and its fields by key.
+type keys struct {
+	known  []string
+	fields map[string]reflect.StructField
+}
+
+func (w *walker) keysOf(t reflect.Type) keys {
+	k, ok := w.keys[t]
+	if ok {
+		return k
 	}
-	fields := map[string]reflect.StructField{}
-	var known []string
+	k.fields = map[string]reflect.StructField{}
 	for i := range t.NumField() {
-		if k := fieldKey(t.Field(i)); k != "" {
-			fields[k] = t.Field(i)
-			known = append(known, k)
+		if key := fieldKey(t.Field(i)); key != "" {
+			k.fields[key] = t.Field(i)
+			k.known = append(k.known, key)
 		}
 	}
+	w.keys[t] = k
+	return k
+}
+
+func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
+	if n = w.asMapping(n, key); n == nil {
+		return nil
+	}
+	k, all := w.keysOf(t), pairs(n)
 	out := map[string]any{}
 	seen := map[string]int{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		name, value := n.Content[i], n.Content[i+1]
-		full := joinKey(key, name.Value)
-		field, ok := fields[name.Value]
+	for i := 0; i+1 < len(all) && !w.isFull(); i += 2 {
+		name, value := all[i], all[i+1]
+		word := name.Value
+		if word == "true" && t == reflect.TypeFor[RS485]() {
+			word = "on" // a program that follows YAML 1.1 has rewritten the key
+		}
+		full := joinKey(key, word)
+		field, ok := k.fields[word]
+		first, twice := seen[word]
 		switch {
 		case !ok:
-			w.add(w.place(name), full, "unknown key; %s", elsewhere(key, name.Value, suggestion(name.Value, known)))
-		case seen[name.Value] > 0:
-			w.add(w.place(name), full, "written twice, first in line %d; keep one", seen[name.Value])
+			w.add(w.place(name), full, "unknown key; %s", unknownKey(key, name, value, k.known))
+		case twice:
+			w.add(w.place(name), full, "written twice, first in line %d; keep one", first)
 		default:
-			seen[name.Value] = name.Line
+			seen[word] = name.Line
 			if v := w.value(value, field.Type, full, field.Tag.Get("oneof")); v != nil {
-				out[name.Value] = v
+				out[word] = v
 			}
 		}
 	}
@@ -163,13 +191,17 @@ func elsewhere(section, word, otherwise string) string {
 
 // words reads a mapping of free keys to strings (labels).
 func (w *walker) words(n *yaml.Node, key string) any {
-	if n.Kind != yaml.MappingNode {
-		w.add(w.place(n), key, "want keys with values, have %s", kindName(n))
+	if n = w.asMapping(n, key); n == nil {
+		return nil
+	}
+	all := pairs(n)
+	if len(all) > 2*maxItems {
+		w.add(w.place(n), key, "has %d keys; write at most %d", len(all)/2, maxItems)
 		return nil
 	}
 	out := map[string]any{}
-	for i := 0; i+1 < len(n.Content); i += 2 {
-		name, value := n.Content[i], n.Content[i+1]
+	for i := 0; i+1 < len(all); i += 2 {
+		name, value := all[i], all[i+1]
 		full := joinKey(key, name.Value)
 		if _, twice := out[name.Value]; twice {
 			w.add(w.place(name), full, "written twice; keep one")
@@ -190,18 +222,28 @@ func (w *walker) words(n *yaml.Node, key string) any {
 // list reads a list. A single item may stand without a list around it: join: server, or
 // attachments: {device: garage-zwave, …}.
 func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
-	if hasKeys := elem.Kind() == reflect.Struct && !isText(elem); n.Kind == yaml.MappingNode && hasKeys || n.Kind == yaml.ScalarNode && !hasKeys {
+	switch hasKeys, isWord := elem.Kind() == reflect.Struct && !isText(elem), n.Kind == yaml.ScalarNode; {
+	case isWord && !hasKeys && n.Value != "" && key != "control.link_dirs": // only a path may have a comma
+		n = commaList(n.Value, n.Line)
+	case isWord && !hasKeys, hasKeys && (n.Kind == yaml.MappingNode || strings.HasPrefix(strings.TrimSpace(n.Value), "{")):
 		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{n}}
 	}
 	if n.Kind != yaml.SequenceNode {
 		w.add(w.place(n), key, "want a list, have %s; write [ … ] or lines that begin with \"- \"", kindName(n))
 		return nil
 	}
+	if len(n.Content) > mostItems(key) {
+		w.add(w.place(n), key, "has %d items; write at most %d", len(n.Content), mostItems(key))
+		return nil
+	}
 	out := []any{}
 	for i, item := range n.Content {
+		if w.isFull() {
+			return nil
+		}
 		at := fmt.Sprintf("%s[%d]", key, i)
 		v := w.value(item, elem, at, oneof)
-		if v == nil && item.Kind == yaml.ScalarNode && item.ShortTag() == "!!null" {
+		if item := resolved(item); v == nil && (yamlfile.IsNull(item) || item.Kind == yaml.ScalarNode && item.Value == "") {
 			w.add(w.place(item), at, "is empty; remove it")
 		}
 		out = append(out, v)
@@ -234,17 +276,16 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	switch {
 	case oneof != "":
 		words := strings.Fields(oneof)
-		for _, word := range words {
-			if text == word {
-				return text
-			}
+		if word := oneOf(text, words); word != "" {
+			return word
 		}
 		w.add(w.place(n), key, "%q is not supported; write %s", text, strings.Join(words, " or "))
 		return nil
 	case t == durationType:
-		d, err := time.ParseDuration(text)
-		if err != nil || d <= 0 || d > maxAge {
-			w.add(w.place(n), key, "%q is no duration between 0 and 24h; write for example 15s or 500ms", text)
+		d, ok := spelling.Duration(text)
+		mayBeZero := strings.Contains(key, ".rs485.") // elsewhere zero would stand for the default
+		if !ok || d < 0 || d == 0 && !mayBeZero || d > maxAge {
+			w.add(w.place(n), key, "%q is no duration between 0 and 24h; %s", text, spelling.DurationAdvice(text, "15s or 500ms"))
 			return nil
 		}
 		return d
@@ -262,13 +303,14 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 		}
 		return text
 	case t.Kind() == reflect.Bool:
-		if text != "true" && text != "false" {
+		on, ok := spelling.Bool(text)
+		if !ok {
 			w.add(w.place(n), key, "%q is neither true nor false", text)
 			return nil
 		}
-		return text == "true"
+		return on
 	case t.Kind() == reflect.Int:
-		number, err := strconv.Atoi(text)
+		number, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil || number <= 0 {
 			w.add(w.place(n), key, "%q is no whole number above 0", text)
 			return nil

@@ -3,7 +3,8 @@ package configs
 import (
 	"fmt"
 	"strconv"
-	"strings"
+
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 // Size is a number of bytes, written as 64kB or 1MB. Zero means that the key is not set.
@@ -34,16 +35,10 @@ func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (s *Size) UnmarshalText(text []byte) error {
-	number, factor := strings.ToLower(string(text)), 1
-	for suffix, f := range map[string]int{"kb": 1e3, "mb": 1e6} {
-		if rest, ok := strings.CutSuffix(number, suffix); ok {
-			number, factor = strings.TrimSpace(rest), f
-		}
-	}
-	n, err := strconv.Atoi(number)
-	if err != nil || n < 0 || n > maxSize || n*factor < minSize || n*factor > maxSize {
+	n, ok := spelling.Size(string(text))
+	if !ok || n < minSize || n > maxSize {
 		return fmt.Errorf("%q is no size from 4kB to 64MB; write for example 1MB", text)
 	}
-	*s = Size(n * factor)
+	*s = Size(n)
 	return nil
 }

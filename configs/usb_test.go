@@ -21,7 +21,7 @@ func TestUSBForms(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"usb: yes":                               `"yes" is no absolute path`,
+		"usb: tty":                               `"tty" is no absolute path`,
 		"usb: false":                             "want exactly one place",
 		"usb: true, pty: /a":                     "want exactly one place",
 		"usb: [a]":                               "want keys with values",

@@ -25,8 +25,8 @@ const module = "github.com/serialspan/serialspan"
 // where it belongs, and into docs/development/architecture.md. An entry that
 // ends in "/..." covers all below it.
 var floors = [][]string{
-	{"mesh/sorting", "tests/seeds"},
-	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/canonical", "mesh/internal/quota"}, // values
+	{"mesh/sorting", "tests/seeds", "internal/spelling"},
+	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/canonical", "mesh/internal/quota", "configs/internal/yamlfile"},                                                                                                                                    // values
 	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/ftdi", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
@@ -97,8 +97,9 @@ var libraries = map[string][]string{
 	"go.bug.st/serial":                    {"bridge/internal/port", "bridge/client"},
 	"github.com/spf13/viper":              {"configs"},
 	"github.com/go-viper/mapstructure/v2": {"configs"},
-	"go.yaml.in/yaml/v3":                  {"configs", "configs/profiles", "configs/ser2net"},
+	"go.yaml.in/yaml/v3":                  {"configs", "configs/profiles", "configs/ser2net", "configs/internal/yamlfile"},
 	"github.com/spf13/cobra":              {"cmd/serialspan"},
+	"github.com/spf13/pflag":              {"cmd/serialspan"}, // cobra's flags
 	"github.com/fxamacker/cbor/v2":        {"*"},
 	"golang.org/x/crypto":                 {"*"},
 	"golang.org/x/net":                    {"bridge/mdns", "mesh/internal/beacon"},

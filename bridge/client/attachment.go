@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/internal/spelling"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -264,6 +265,8 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	}
 	if kind.file == nil {
 		switch reach, err := reachOf(where); {
+		case err != nil && s.Expose && spelling.IsPort(where):
+			wrong(Invalid, key, fmt.Sprintf("write :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
 		case err != nil:
 			wrong(Invalid, key, "write IP:PORT such as 127.0.0.1:6639", "%q is no address to listen on", where)
 		case reach && !s.Expose:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 // Limits of the options of an AttachmentSpec.
@@ -37,9 +38,9 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(text []byte) error {
-	parsed, err := time.ParseDuration(string(text))
-	if len(text) > 0 && (err != nil || parsed <= 0) {
-		return fmt.Errorf("%q is no duration above 0; write a number with a unit, such as 50ms", text)
+	parsed, ok := spelling.Duration(string(text))
+	if len(text) > 0 && (!ok || parsed <= 0) {
+		return fmt.Errorf("%q is no duration above 0; %s", text, spelling.DurationAdvice(string(text), "50ms"))
 	}
 	*d = Duration(parsed)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"strconv"
+	"strings"
 )
 
 // FileMode is a file's permission bits, written in octal. Zero: not set.
@@ -33,9 +34,9 @@ func (m FileMode) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (m FileMode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler. It also reads 0o660, the octal form of YAML 1.2.
 func (m *FileMode) UnmarshalText(text []byte) error {
-	parsed, err := ParseFileMode(string(text))
+	parsed, err := ParseFileMode(strings.TrimPrefix(string(text), "0o"))
 	if err != nil {
 		return err
 	}

@@ -10,4 +10,7 @@
 //	57600n81/rtscts      with flow control: rtscts or xonxoff
 //
 // Parity letters are n (none), o (odd), e (even), m (mark) and s (space).
+//
+// For people, Settings.UnmarshalText also reads 9600 (which is 9600n81), "9600 8N1",
+// "9600,8,N,1", "115200-8-N-1", "115.2k 7 even 1 RTS/CTS" and the like.
 package line

@@ -175,13 +175,14 @@ func (s Settings) MarshalText() ([]byte, error) {
 	return []byte(s.String()), nil
 }
 
-// UnmarshalText is Parse, but an empty text gives the zero value.
+// UnmarshalText is Parse, but it also reads the other spellings that the package comment lists. An
+// empty text gives the zero value.
 func (s *Settings) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
 		*s = Settings{}
 		return nil
 	}
-	parsed, err := Parse(string(text))
+	parsed, err := parseSpelling(string(text))
 	if err != nil {
 		return err
 	}

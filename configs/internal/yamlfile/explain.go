@@ -1,0 +1,165 @@
+package yamlfile
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// checkCharacters finds the characters that YAML forbids. The library names no line for them.
+func checkCharacters(data []byte) error {
+	line := 1
+	for len(data) > 0 {
+		r, size := utf8.DecodeRune(data)
+		switch {
+		case r == '\n':
+			line++
+		case r == utf8.RuneError && size == 1:
+			return &Error{Line: line, Text: fmt.Sprintf("the byte %#x is not UTF-8; save the file as UTF-8", data[0])}
+		case r < ' ' && r != '\t', r >= 0x7f && r < 0xa0 && r != 0x85:
+			return &Error{Line: line, Text: fmt.Sprintf("%U is a control character; remove it, and save the file as plain text in UTF-8", r)}
+		}
+		data = data[size:]
+	}
+	return nil
+}
+
+// lineReader returns at most one line for each Read, and so learns how far the library has come.
+type lineReader struct {
+	rest    []byte
+	lines   int // that are read, also in part
+	midLine bool
+}
+
+// Read implements io.Reader.
+func (r *lineReader) Read(p []byte) (int, error) {
+	if len(r.rest) == 0 {
+		return 0, io.EOF
+	}
+	piece := r.rest[:min(len(p), len(r.rest))]
+	end := bytes.IndexByte(piece, '\n')
+	if end >= 0 {
+		piece = piece[:end+1]
+	}
+	if !r.midLine {
+		r.lines++
+	}
+	r.rest, r.midLine = r.rest[len(piece):], end < 0
+	return copy(p, piece), nil
+}
+
+// libraryError matches an error of the library. Its line is often where the enclosing block begins.
+var libraryError = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)$`)
+
+// searchBytes is how much text explain may parse again to find a line.
+const searchBytes = 1 << 20
+
+// explain turns an error of the library into an Error. The library had read so many lines. The line
+// of the mistake is the first one after which the text gives the same error.
+func explain(data []byte, read int, err error) error {
+	m := libraryError.FindStringSubmatch(err.Error())
+	named, _ := strconv.Atoi(m[1])
+	low, high := max(1, min(named, read)-1), max(1, read)
+	for budget := searchBytes; low < high; {
+		middle := (low + high) / 2
+		start := firstLines(data, middle)
+		if budget -= len(start); budget < 0 {
+			break
+		}
+		if _, again := decode(bytes.NewReader(start)); again != nil && again.Error() == err.Error() {
+			high = middle
+		} else {
+			low = middle + 1
+		}
+	}
+	before := firstLines(data, high-1)
+	line := string(firstLines(data[len(before):], 1))
+	return &Error{Line: high, Text: "not valid YAML: " + cause(before, line, m[2])}
+}
+
+// firstLines returns the first n lines of data.
+func firstLines(data []byte, n int) []byte {
+	end := 0
+	for line := range bytes.Lines(data) {
+		if n--; n < 0 {
+			break
+		}
+		end += len(line)
+	}
+	return data[:end]
+}
+
+var (
+	bareTemplate = regexp.MustCompile(`:\s+([^\s"',{]*\{\{[^}"']*\}\}(?:\{\{[^}"']*\}\}|[\w.-])*)`)
+	bareAddress  = regexp.MustCompile(`[:,-]\s+(\[[0-9a-fA-F:]*\]:\d+)`)
+	emptyList    = regexp.MustCompile(`^\s*(\w+: *\[ *\])`)
+)
+
+// cause returns the likely cause of an error in line, and what to do. before is the text before
+// the line, and problem is what the library says.
+func cause(before []byte, line, problem string) string {
+	content := strings.TrimLeft(line, " \t")
+	if strings.Contains(line[:len(line)-len(content)], "\t") {
+		return "the line begins with a tab; write spaces instead"
+	}
+	for _, bare := range []*regexp.Regexp{bareTemplate, bareAddress} {
+		if m := bare.FindStringSubmatch(line); m != nil {
+			return fmt.Sprintf("YAML takes the brackets in %.80s for its own; put it in quotes: %.80[1]q", m[1])
+		}
+	}
+	if number, last := lastContent(before); strings.HasPrefix(content, "-") {
+		if m := emptyList.FindSubmatch(last); m != nil {
+			return fmt.Sprintf("%.80q in line %d says that the list is empty; remove the [] there", m[1], number)
+		}
+	}
+	for _, known := range [][2]string{
+		{"escape", "put a text with a backslash in single quotes"},
+		{"hexdecimal", "put a text with a backslash in single quotes"},
+		{"end of stream", "add the closing quote"},
+		{"mapping values", "indent the line like its neighbours, or put a value that has \": \" in quotes"},
+		{"expected ':'", "write a colon and a space after the key"},
+		{"expected ','", "add the comma or the closing bracket"},
+		{"node content", "add the value or the closing bracket"},
+		{"cannot start any token", "put a value that begins with @, % or ` in quotes"},
+		{"alphabetic or numeric", "put a value that begins with * or & in quotes"},
+		{"unknown anchor", "put a value that begins with * in quotes, or write the anchor before it"},
+		{"max depth", "nest fewer lists and mappings"},
+	} {
+		if strings.Contains(problem, known[0]) {
+			return fmt.Sprintf("%.200s; %s", problem, known[1])
+		}
+	}
+	return problem + "; indent the line like its neighbours, and check the quotes here and above"
+}
+
+// lastContent returns the last line that is neither empty nor a comment, and its number.
+func lastContent(data []byte) (number int, last []byte) {
+	n := 0
+	for line := range bytes.Lines(data) {
+		n++
+		if text := bytes.TrimSpace(line); len(text) > 0 && text[0] != '#' {
+			number, last = n, line
+		}
+	}
+	return number, last
+}
+
+// LineAdvice says what to write instead of a key that other programs have for a part of the line
+// settings, such as baud. For any other key it returns "".
+func LineAdvice(key, value string) string {
+	rate := "9600"
+	switch strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(key)) {
+	case "baud", "baudrate", "speed", "bitrate":
+		if _, err := strconv.ParseUint(value, 10, 32); err == nil {
+			rate = value
+		}
+	case "parity", "databits", "bytesize", "stopbits", "flow", "flowcontrol", "rtscts", "xonxoff":
+	default:
+		return ""
+	}
+	return "write baud rate, parity, data bits and stop bits in one key, such as line: " + rate + "n81"
+}

@@ -1,0 +1,190 @@
+// Package yamlfile parses YAML that people wrote, in bounded time and memory. An error names the
+// line of the mistake and its likely cause.
+//
+// A tree that Parse returns has no cycle, and at most MaxNodes nodes if each alias counts as a copy.
+// So callers may follow aliases freely. The package opens no file.
+package yamlfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/internal/spelling"
+)
+
+const (
+	// MaxSize is the greatest size of a file, in bytes.
+	MaxSize = 2 << 20
+	// MaxNodes is the greatest number of keys, values, lists and mappings. The library needs about
+	// 200 bytes for each.
+	MaxNodes = 300_000
+	// nodeBytes is how many bytes of a long value count as one more node.
+	nodeBytes = 64
+)
+
+// Error is a mistake in a file.
+type Error struct {
+	Line int    // from 1; 0: the file as a whole
+	Text string // the cause, and what to do
+}
+
+func (e *Error) Error() string {
+	if e.Line == 0 {
+		return e.Text
+	}
+	return fmt.Sprintf("line %d: %s", e.Line, e.Text)
+}
+
+// Parse returns the root of the one document in data, nil if there is none. data may be as
+// spelling.Text reads it. The error is an *Error.
+func Parse(data []byte) (*yaml.Node, error) {
+	if len(data) > MaxSize {
+		return nil, &Error{Text: fmt.Sprintf("longer than %d bytes; make it shorter", MaxSize)}
+	}
+	data = Clean(data)
+	if err := checkCharacters(data); err != nil {
+		return nil, err
+	}
+	if estimate(data) > MaxNodes {
+		return nil, tooMany(0)
+	}
+	in := &lineReader{rest: data}
+	root, err := decode(in)
+	if _, ours := errors.AsType[*Error](err); err != nil && !ours {
+		err = explain(data, in.lines, err)
+	}
+	if err != nil || root == nil {
+		return nil, err
+	}
+	if _, err := (counter{}).count(root); err != nil {
+		return nil, err
+	}
+	return root, nil
+}
+
+// pastedIndent matches an indentation with no-break spaces, as web pages have them.
+var pastedIndent = regexp.MustCompile(`(?m)^ *\x{a0}[ \x{a0}]*`)
+
+// Clean returns the text to which the lines and columns of Parse refer.
+func Clean(data []byte) []byte {
+	data = spelling.Text(data)
+	if !bytes.Contains(data, []byte("\u00a0")) {
+		return data
+	}
+	return pastedIndent.ReplaceAllFunc(data, func(indent []byte) []byte { return bytes.ReplaceAll(indent, []byte("\u00a0"), []byte(" ")) })
+}
+
+// decode returns the first document. Only an empty one may follow it.
+func decode(in io.Reader) (*yaml.Node, error) {
+	decoder := yaml.NewDecoder(in)
+	var root *yaml.Node
+	for {
+		var document yaml.Node
+		switch err := decoder.Decode(&document); {
+		case errors.Is(err, io.EOF):
+			return root, nil
+		case err != nil:
+			return nil, err
+		case root == nil:
+			root = document.Content[0]
+		case !IsNull(document.Content[0]):
+			return nil, &Error{Line: document.Line, Text: "a second document begins here; keep one"}
+		}
+	}
+}
+
+// IsNull reports whether n is an empty value, ~ or null.
+func IsNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
+
+// Mapping returns the mapping that a string holds in flow form, such as "{serial: A1B2}". Its nodes
+// have the line of the string. For any other node it returns n. The error is an *Error.
+func Mapping(n *yaml.Node) (*yaml.Node, error) {
+	if !holdsMapping(n) {
+		return n, nil
+	}
+	inner, err := decode(strings.NewReader(n.Value))
+	if err != nil || inner.Kind != yaml.MappingNode || !moveTo(inner, n.Line) {
+		return nil, &Error{Line: n.Line, Text: fmt.Sprintf("%.80q is no mapping; write it as {key: value, key: value}, without aliases", n.Value)}
+	}
+	return inner, nil
+}
+
+func holdsMapping(n *yaml.Node) bool {
+	return n.Kind == yaml.ScalarNode && strings.HasPrefix(strings.TrimSpace(n.Value), "{")
+}
+
+// moveTo gives all nodes one line. It returns false if there is an alias, which Parse has not counted.
+func moveTo(n *yaml.Node, line int) bool {
+	n.Line = line
+	for _, child := range n.Content {
+		if !moveTo(child, line) {
+			return false
+		}
+	}
+	return n.Kind != yaml.AliasNode
+}
+
+func tooMany(line int) error {
+	return &Error{Line: line, Text: fmt.Sprintf("more than %d keys and values, where an alias counts as a copy; make the file smaller", MaxNodes)}
+}
+
+// estimate returns about how many nodes a text has, from its punctuation. The library has no limit
+// of its own, and builds the whole tree before it can be counted.
+func estimate(data []byte) (nodes int) {
+	for line := range bytes.Lines(data) {
+		if bytes.HasPrefix(bytes.TrimLeft(line, " \t"), []byte("#")) {
+			continue
+		}
+		keyed := false // the item since the last comma is counted
+		for i, c := range line {
+			isAlone := i+1 == len(line) || line[i+1] <= ' '
+			switch {
+			case c == ':' && isAlone, c == '?' && isAlone:
+				nodes, keyed = nodes+2, true
+			case c == ',' && !keyed:
+				nodes += 2 // in a mapping, "a," is a key and its empty value
+			case c == ',':
+				keyed = false
+			case c == '[', c == '-' && isAlone:
+				nodes++
+			}
+		}
+	}
+	return nodes
+}
+
+// counter has the number of nodes of each anchor that is counted to its end.
+type counter map[*yaml.Node]int
+
+// count returns the number of nodes of n with all aliases expanded.
+func (c counter) count(n *yaml.Node) (int, error) {
+	if n.Kind == yaml.AliasNode {
+		if c[n.Alias] == 0 {
+			return 0, &Error{Line: n.Line, Text: fmt.Sprintf("the alias *%.40s is inside its own anchor; write the value here", n.Value)}
+		}
+		return c[n.Alias], nil
+	}
+	total := 1 + len(n.Value)/nodeBytes
+	if holdsMapping(n) {
+		total += estimate(bytes.ReplaceAll([]byte(n.Value), []byte("#"), nil))
+	}
+	for _, child := range n.Content {
+		nodes, err := c.count(child)
+		if err != nil {
+			return 0, err
+		}
+		if total += nodes; total > MaxNodes {
+			return 0, tooMany(child.Line)
+		}
+	}
+	if n.Anchor != "" {
+		c[n] = total
+	}
+	return total, nil
+}
