@@ -103,7 +103,9 @@ func TestArchPromisedSource(t *testing.T) {
 
 // newPublicPackages are the packages that other modules may import since the newest release.
 // Each is a promise for good.
-var newPublicPackages []string
+var newPublicPackages = []string{
+	"bridge/intercept", // "serialspan run" can't import bridge/internal
+}
 
 func TestArchPublicPackages(t *testing.T) {
 	t.Parallel()
