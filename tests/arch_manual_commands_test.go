@@ -31,6 +31,7 @@ var notRun = map[string]string{
 	"init":    "changes the host; TestReadme runs it",
 	"join":    "changes the host; TestReadme runs it",
 	"publish": "needs a USB serial port; scripts/ports.txtar simulates one",
+	"run":     "needs a UART with the example's device; TestProgramsUnderRun simulates those",
 	"signal":  "needs modem lines",
 }
 
