@@ -193,6 +193,13 @@ spec:
       terminationGracePeriodSeconds: 10
       nodeSelector:
         {}
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: extensions.talos.dev/serialspan
+                operator: DoesNotExist
       tolerations:
         - operator: Exists
       containers:

@@ -158,7 +158,7 @@ func (m *Manager) Heard(what string) (n int) {
 func (m *Manager) command(ctx context.Context, program string, args ...string) *exec.Cmd {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	cmd := exec.CommandContext(ctx, "/bin/sh", append([]string{"-c", `LISTEN_PID=$$ exec "$0" "$@"`, program}, args...)...)
+	cmd := exec.CommandContext(ctx, "/bin/sh", append([]string{"-c", `[ -z "$LISTEN_FDS" ] || export LISTEN_PID=$$; exec "$0" "$@"`, program}, args...)...)
 	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+m.path, "SERIALSPAN_CONFIG=")
 	var names []string
 	for _, k := range m.kept {
