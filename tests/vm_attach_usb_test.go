@@ -37,10 +37,14 @@ func TestProgramsOnUSB(t *testing.T) {
 	owner := startSceneOwner(t, secret)
 	join := lab.Settings{"join": []string{"127.0.0.1:" + owner.port}}
 	furnace := lab.NewTTY(t)
-	lab.StartAgent(t, nil, "cellar", secret, lab.Settings{"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "cluster": join, "devices": lab.Settings{
+	cellar := lab.StartAgent(t, nil, "cellar", secret, lab.Settings{"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "cluster": join, "devices": lab.Settings{
 		"rules": []lab.Settings{{"match": lab.Settings{"path": furnace.Path}, "name": "furnace", "hold": "3m"}},
 	}})
-	g := startUSBGuest(t, secret, owner.port)
+	status, err := cellar.Client().Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	g := startUSBGuest(t, secret, "10.0.2.2:"+owner.port, strings.Replace(status.Listen, "127.0.0.1", "10.0.2.2", 1))
 	t.Run("programs", func(t *testing.T) {
 		playScenes(t, owner, wayUSB, func(t *testing.T, device string) sceneRunner {
 			link := g.attach(t, device)
@@ -64,7 +68,7 @@ func TestProgramsOnUSB(t *testing.T) {
 	})
 }
 
-func startUSBGuest(t *testing.T, secret, ownerPort string) *usbGuest {
+func startUSBGuest(t *testing.T, secret string, join ...string) *usbGuest {
 	files := guestFiles(t, secret)
 	for _, name := range []string{"/etc/avrdude.conf", "/etc/passwd", "/etc/group"} {
 		files[name] = name
@@ -72,7 +76,7 @@ func startUSBGuest(t *testing.T, secret, ownerPort string) *usbGuest {
 	g := &usbGuest{VM: vm.Start(t, vm.Config{Name: "desk", Memory: 512, Files: files, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Usr: true})}
 	config := agentConfig(t, "desk", lab.Settings{
 		"node": lab.Settings{"name": "desk", "state_dir": "/run/state"}, "control": lab.Settings{"socket": guestSocket}, "log": lab.Settings{"level": "info"},
-		"cluster": lab.Settings{"secret_file": guestSecret, "join": []string{"10.0.2.2:" + ownerPort}},
+		"cluster": lab.Settings{"secret_file": guestSecret, "join": join},
 		"devices": lab.Settings{"rules": []lab.Settings{
 			{"match": lab.Settings{"vid": "0403", "pid": "6001"}, "name": "adapter", "rts": "off"},
 			{"match": lab.Settings{"path": "/dev/ttyUSB0"}, "name": "first"},
