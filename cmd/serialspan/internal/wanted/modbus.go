@@ -6,29 +6,47 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// modbusProblems lists the attachments that need a Modbus bus, and whose device is none.
+// modbusProblems lists the attachments that need a Modbus bus and have none, or whose line a bus ignores.
 func (s *Set) modbusProblems() (all []string) {
 	var specs []client.AttachmentSpec
 	s.mu.Lock()
 	for _, w := range s.all {
-		if !w.off && (w.spec.Kind() == client.KindModbus || w.spec.AnswerWithin != 0) {
+		if !w.off && (w.spec.Kind() == client.KindModbus || w.spec.AnswerWithin != 0 || !w.spec.Line.IsZero()) {
 			specs = append(specs, w.spec)
 		}
 	}
 	s.mu.Unlock()
 	for _, spec := range specs {
-		found, err := s.resolve(spec.Device)
-		if err != nil || slices.Contains(found.Device.Capabilities, session.CapabilityModbus) {
-			continue
+		if found, err := s.resolve(spec.Device); err == nil {
+			if text := modbusProblem(spec, found.Device, found.OwnerName); text != "" {
+				all = append(all, "attachment "+spec.Where()+": "+text)
+			}
 		}
-		effect := "answer_within has no effect"
-		if spec.Kind() == client.KindModbus {
-			effect = "Modbus TCP clients get no answers"
-		}
-		all = append(all, fmt.Sprintf("attachment %s: %s, since node %s does not run %s as a Modbus bus; write \"protocol: modbus\" in the device's rule there, which needs a SerialSpan newer than 0.1.0",
-			spec.Where(), effect, found.OwnerName, found.Device.Name))
 	}
 	return all
+}
+
+// modbusProblem returns "cause; what to do" if an option of the attachment has no effect on its device.
+func modbusProblem(spec client.AttachmentSpec, device registry.Device, owner string) string {
+	effect := ""
+	switch {
+	case slices.Contains(device.Capabilities, session.CapabilityModbus):
+		if spec.Line.IsZero() || device.RuleLine == "" || spec.Line.String() == device.RuleLine {
+			return ""
+		}
+		return fmt.Sprintf("line %v has no effect, since the Modbus bus %s keeps %s; remove it, or write it in the device's rule on node %s",
+			spec.Line, device.Name, naming.Printable(device.RuleLine), owner)
+	case spec.Kind() == client.KindModbus:
+		effect = "Modbus TCP clients get no answers"
+	case spec.AnswerWithin != 0:
+		effect = "answer_within has no effect"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("%s, since node %s does not run %s as a Modbus bus; write \"protocol: modbus\" in the device's rule there, which needs a SerialSpan newer than 0.1.0",
+		effect, owner, device.Name)
 }
