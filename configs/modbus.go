@@ -32,6 +32,9 @@ func checkModbus(p *places, key string, r Rule) {
 	if share := string(profile.BusyShare); cmp.Or(r.Busy, share) != share {
 		p.report(key+".busy", "%s is not possible with protocol: modbus, which shares the device; remove one of them", r.Busy)
 	}
+	if r.HUPCL == "on" || r.HUPCL == "true" {
+		p.report(key+".hupcl", "is not possible with protocol: modbus, where no program moves DTR and RTS; remove one of them")
+	}
 	if r.Modbus.Timeout > maxModbusWait {
 		p.report(key+".modbus.timeout", "%v would stop the bus for too long; write at most %v", r.Modbus.Timeout, maxModbusWait)
 	}

@@ -14,6 +14,7 @@ func TestModbusRules(t *testing.T) {
 		"":               {Protocol: "modbus", Busy: "share", Modbus: configs.Modbus{Timeout: time.Second, Echo: true}},
 		"modbus":         {Modbus: configs.Modbus{Echo: true}},
 		"busy":           {Protocol: "modbus", Busy: "kick"},
+		"hupcl":          {Protocol: "modbus", HUPCL: "on"},
 		"modbus.timeout": {Protocol: "modbus", Modbus: configs.Modbus{Timeout: time.Hour}},
 		"modbus.pause":   {Protocol: "modbus", Modbus: configs.Modbus{Pause: time.Hour}},
 	} {

@@ -76,6 +76,25 @@ func TestHUPCLOfOldConsumer(t *testing.T) {
 	})
 }
 
+// A board that becomes a Modbus unit gets its lines back, and keeps them.
+func TestNoHUPCLOnAModbusBus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, port := megaWorld(t, profile.Rule{})
+		defer w.Close()
+		openPTY(w).Control(closeOfProgram)
+		synctest.Wait()
+		w.Update(profile.Policy{Rules: []profile.Rule{{
+			Match: profile.Match{Path: bridgetest.Pinned.Path}, Name: "lab", Kind: "board", Protocol: profile.ProtocolModbus,
+			Line: port.Line(), // another line would open the port again
+		}}})
+		synctest.Wait()
+		c := openPTY(w)
+		if have := port.Happened(); !slices.Equal(have, []string{"0s none", "0s dtr+rts"}) || slices.Contains(c.Accept.Capabilities, session.CapabilityHUPCL) {
+			t.Errorf("the outputs were set to %q, and the capabilities are %q", have, c.Accept.Capabilities)
+		}
+	})
+}
+
 // TestPrinter: the controller of a printer is a board until a rule says otherwise.
 func TestPrinter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

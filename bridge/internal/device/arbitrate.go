@@ -210,6 +210,9 @@ func (d *Device) begin(open session.Open, peer identity.NodeID) (*lease, error) 
 	d.mu.Unlock()
 	if l.master != nil {
 		d.prepareLine(session.Open{}, log) // the rule's settings win, and the port's input may be another consumer's answer
+		if !l.readOnly {
+			d.restoreOutputs(log) // a program may have dropped them before the rule named the protocol
+		}
 	} else if alone {
 		d.prepare(open, log)
 	} else {

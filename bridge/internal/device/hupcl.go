@@ -14,10 +14,11 @@ import (
 // restoreOutputs, which switches them on.
 
 // hasHUPCLLocked reports whether the device has session.CapabilityHUPCL. That needs a line that
-// may move. A port that was never open may have modem lines. mu is held.
+// may move, and no program moves those of a Modbus bus. A port that was never open may have modem
+// lines. mu is held.
 func (d *Device) hasHUPCLLocked() bool {
 	rule := d.want.Rule
-	return rule.HUPCL == line.DriveOn && (rule.DTR == line.DriveUnchanged || rule.RTS == line.DriveUnchanged) &&
+	return rule.HUPCL == line.DriveOn && !d.want.isModbus() && (rule.DTR == line.DriveUnchanged || rule.RTS == line.DriveUnchanged) &&
 		(d.opens == 0 || slices.Contains(d.capabilities, session.CapabilityModem))
 }
 
