@@ -5,7 +5,6 @@ import (
 	"net"
 	"os"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -41,7 +40,6 @@ type conn struct {
 	file          *File
 	local, remote net.Addr
 	in, out       direction
-	writeDue      atomic.Pointer[time.Time] // File ignores it while there is room
 }
 
 // direction has the arguments and results of try, which is made once so that a call allocates nothing.
@@ -85,7 +83,10 @@ func (c *conn) Read(b []byte) (int, error) {
 func (c *conn) Write(b []byte) (done int, err error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	if due := c.writeDue.Load(); due != nil && !due.IsZero() && time.Until(*due) <= 0 {
+	c.file.mu.Lock()
+	due := c.file.due // File ignores it while there is room
+	c.file.mu.Unlock()
+	if !due.IsZero() && time.Until(due) <= 0 {
 		return 0, os.ErrDeadlineExceeded
 	}
 	for n := 0; done < len(b) && err == nil; done += n {
@@ -107,10 +108,7 @@ func (c *conn) RemoteAddr() net.Addr { return c.remote }
 func (c *conn) SetReadDeadline(t time.Time) error { return c.file.SetReadDeadline(t) }
 
 // SetWriteDeadline implements net.Conn.
-func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.writeDue.Store(&t)
-	return c.file.SetWriteDeadline(t)
-}
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.file.SetWriteDeadline(t) }
 
 // SetDeadline implements net.Conn.
 func (c *conn) SetDeadline(t time.Time) error {
