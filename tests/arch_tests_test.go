@@ -23,7 +23,6 @@ var unleaked = []exception{
 // unfuzzed are packages that decode bytes and have no fuzz target, and why.
 var unfuzzed = []exception{
 	{"mesh/internal/underlay", []string{"fuzz"}, "control messages of our own kernel, parsed by x/sys"},
-	{"mesh/internal/tunnel", []string{"fuzz"}, "two indices at fixed places of messages whose length was checked; wireguard-go opens them"},
 	{"mesh/internal/memwg", []string{"fuzz"}, "a length with a limit, in messages of simulations; package tunnel has checked theirs"},
 	{"cmd/serialspan/internal/registrysync", []string{"fuzz"}, "a length with a limit, before messages that the registry's targets decode"},
 	{"bridge/client", []string{"fuzz"}, "encoding/json reads the local agent's answers"},

@@ -3,8 +3,8 @@ package agent
 import (
 	"fmt"
 	"slices"
+	"strings"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/mesh"
 )
 
@@ -23,5 +23,9 @@ func (a *Agent) meteredProblems() []string {
 		return nil
 	}
 	slices.Sort(old)
-	return []string{fmt.Sprintf("mesh.metered: an older version runs on %s, and sends as much as on any line; update SerialSpan there", output.Few(old))}
+	const most = 5
+	if len(old) > most {
+		old = append(old[:most], fmt.Sprintf("%d more", len(old)-most))
+	}
+	return []string{fmt.Sprintf("mesh.metered: an older version runs on %s, and sends as much as on any line; update SerialSpan there", strings.Join(old, ", "))}
 }
