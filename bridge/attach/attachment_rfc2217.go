@@ -43,6 +43,9 @@ func (t *attachment) serveRFC2217(ctx context.Context, conn *clientConn, workers
 	if err != io.EOF {
 		c.close()
 	}
+	if c.breaking && c.seat.member != nil { // the owner ends a break only with the session
+		_ = c.seat.inTurn(func() error { return c.do(rfc2217.Request{Kind: rfc2217.KindBreak}) })
+	}
 	c.seat.leave(err)
 	c.close()
 }
@@ -50,9 +53,10 @@ func (t *attachment) serveRFC2217(ctx context.Context, conn *clientConn, workers
 // rfcClient is a client's connection with its RFC 2217 machine. It is the Sink of the session.
 // One goroutine reads the connection, another writes to it.
 type rfcClient struct {
-	conn net.Conn
-	seat seat
-	use  *use.Use // of seat
+	conn     net.Conn
+	seat     seat
+	use      *use.Use // of seat
+	breaking bool     // it has begun a break and not ended it; only read uses it
 
 	mu             sync.Mutex
 	changed        *sync.Cond       // signals changes of the fields below
@@ -157,11 +161,13 @@ func (c *rfcClient) read(early []byte) error {
 
 // next decodes the next request of p, and queues its answer.
 func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
+	others := c.seat.takeOthersLine()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for len(c.answers) > rfcAnswers && !c.over {
 		c.changed.Wait()
 	}
+	c.machine.SetLine(others) // the machine makes no request for settings that it takes to be in force
 	request, n := c.machine.Next(p)
 	c.set |= request.Mask
 	if request.Kind == rfc2217.KindPurge && request.Purge&rfc2217.PurgeReceive != 0 {
@@ -178,12 +184,12 @@ func (c *rfcClient) do(r rfc2217.Request) error {
 	case rfc2217.KindData:
 		return c.seat.send(r.Data)
 	case rfc2217.KindLine:
-		c.use.SetLine(r.State.Line)
+		c.seat.setLine(r.State.Line)
 	case rfc2217.KindOutputs:
 		c.use.Drive(r.Mask, r.State.Outputs)
 	case rfc2217.KindBreak:
 		on := uint64(0)
-		if r.State.Break {
+		if c.breaking = r.State.Break; c.breaking {
 			on = 1
 		}
 		c.use.Control(session.Control{Kind: session.KindBreak, Bits: on})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
@@ -58,6 +59,8 @@ type member struct {
 	size     int // of backlog, and of the piece that drain writes
 	draining bool
 	deaf     bool // it gets nothing any more
+
+	othersLine line.Settings // see seat.takeOthersLine
 }
 
 // piece is bytes, or a control if there are none.
@@ -178,8 +181,17 @@ func (g *group) put(p piece) {
 	if p.control.Kind == session.KindModem {
 		g.modem = p.control
 	}
+	if p.control.Kind == session.KindFailed && p.control.Line != "" {
+		g.noteLineLocked(line.Settings{}) // the control has the settings in force
+	}
 	for _, m := range g.members {
 		m.putLocked(p)
+	}
+}
+
+func (g *group) noteLineLocked(s line.Settings) {
+	for _, m := range g.members {
+		m.othersLine = s
 	}
 }
 

@@ -116,3 +116,11 @@ func (m *Machine) Outputs(mask, on line.ModemLines) {
 	mask &= line.ModemOutputs
 	m.state.Outputs = m.state.Outputs&^mask | on&mask
 }
+
+// SetLine sets the line settings that somebody else has put in force. Like Outputs it does not notify
+// the client. Zero settings change nothing.
+func (m *Machine) SetLine(s line.Settings) {
+	if !s.IsZero() {
+		m.state.Line = s
+	}
+}
