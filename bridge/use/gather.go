@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -21,15 +22,16 @@ type gatherer struct {
 	link.Sink
 	silence time.Duration
 
-	mu     sync.Mutex // also held during each call of Sink, but for Apply
+	mu     sync.Mutex // also held during each TryWrite of Sink
 	held   []byte
 	oldest time.Time // when the first held byte came
 	timer  *time.Timer
-	failed error // of a write by the timer
+	retry  backoff.Backoff // a virtual stick takes 500 bytes at a time, and has room again at once
+	failed error           // of a write by the timer
 }
 
 func newGatherer(to link.Sink, silence time.Duration) *gatherer {
-	g := &gatherer{Sink: to, silence: silence}
+	g := &gatherer{Sink: to, silence: silence, retry: backoff.Backoff{First: time.Millisecond, Most: gatherAge}}
 	g.timer = time.AfterFunc(time.Hour, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -55,12 +57,23 @@ func (g *gatherer) Write(p []byte) (n int, err error) {
 	defer g.mu.Unlock()
 	for err = g.failed; n < len(p) && err == nil; {
 		if n += g.holdLocked(p[n:]); len(g.held) == gatherSize {
-			var written int
-			written, err = g.Sink.Write(g.held)
-			g.releaseLocked(written)
+			err = g.writeLocked()
 		}
 	}
 	return n, err
+}
+
+// writeLocked waits until the application has taken the held bytes. It unlocks mu meanwhile: an
+// application may flush its input before it reads again.
+func (g *gatherer) writeLocked() error {
+	all := g.held
+	g.held = nil
+	g.mu.Unlock()
+	n, err := g.Sink.Write(all)
+	g.mu.Lock()
+	g.held = all
+	g.releaseLocked(n)
+	return err
 }
 
 // holdLocked keeps the part of p that there is room for, and returns its length.
@@ -83,8 +96,11 @@ func (g *gatherer) flushLocked() {
 	}
 	n, err := g.Sink.TryWrite(g.held)
 	g.releaseLocked(n)
+	if n > 0 {
+		g.retry.Reset()
+	}
 	if g.failed = err; len(g.held) > 0 {
-		g.timer.Reset(gatherAge)
+		g.timer.Reset(g.retry.Next())
 	}
 }
 

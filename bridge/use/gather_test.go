@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -37,7 +38,7 @@ func (s *pieces) SetWriteDeadline(time.Time) error       { return nil }
 func (s *pieces) Apply(context.Context, session.Control) {}
 func (s *pieces) Purge(uint64)                           {}
 
-func startUse(w *bridgetest.World, to *pieces, right *use.Right, o use.Options) *use.Use {
+func startUse(w *bridgetest.World, to link.Sink, right *use.Right, o use.Options) *use.Use {
 	synctest.Wait()
 	config := w.Uses(1, time.Minute)
 	o.Device = "garage-zwave"
@@ -80,6 +81,33 @@ func TestGather(t *testing.T) {
 			})
 		})
 	}
+}
+
+// stalled is a Sink that takes nothing until resume is closed.
+type stalled struct {
+	pieces
+	resume chan struct{}
+}
+
+func (s *stalled) TryWrite([]byte) (int, error) { return 0, nil }
+
+func (s *stalled) Write(p []byte) (int, error) {
+	<-s.resume
+	return len(p), nil
+}
+
+// TestGatherFlushOfStalledApplication: an RFC 2217 client may suspend the flow, purge, and resume.
+func TestGatherFlushOfStalledApplication(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
+		defer w.Close()
+		to := &stalled{resume: make(chan struct{})}
+		defer close(to.resume)
+		u := startUse(w, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
+		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10_000))
+		synctest.Wait()
+		u.Purge(session.PurgeReceive) // must return
+	})
 }
 
 // TestListenerYields: a use that only waits for a reply is in no other consumer's way, whatever the

@@ -119,9 +119,6 @@ func (u *Use) Purge(bits uint64) {
 		return
 	}
 	u.withLink(func(l *link.Link) error { return l.Drop(bits) })
-	if bits&session.PurgeReceive != 0 {
-		u.gather.discard()
-	}
 }
 
 // Drive sets the modem outputs in mask: those in on are switched on, the others off.

@@ -110,4 +110,7 @@ func (u *Use) noteNoRequest(n uint64) {
 }
 
 // PurgeAsked implements link.PurgeObserver.
-func (s consumerSink) PurgeAsked() { s.use.program.Flush() }
+func (s consumerSink) PurgeAsked() {
+	s.use.program.Flush()
+	s.use.gather.discard()
+}
