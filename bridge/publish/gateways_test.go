@@ -289,6 +289,9 @@ func TestRFC2217Gateway(t *testing.T) {
 		if err := app.SetLine(mark); err == nil || app.Line() != fast || !strings.Contains(g.problems(), "has set 57600n82 instead of 57600m82") {
 			t.Errorf("mark parity: %v, in force %v; problems %q", err, app.Line(), g.problems())
 		}
+		if _ = app.Close(); g.Device("radio").State != registry.StateAvailable || g.problems() != "" {
+			t.Errorf("after the program has ended: %+v, problems %q", g.Device("radio"), g.problems())
+		}
 	})
 }
 

@@ -127,6 +127,13 @@ func (d *Device) openPatience() time.Duration {
 	return openDialPatience
 }
 
+// awaitRedial waits while a gateway is dialled again, as long as an OPEN does.
+func (d *Device) awaitRedial() {
+	if d.slot.Current() == nil && d.IsGateway() {
+		_ = d.requestPort(context.Background()) // the caller finds no port then
+	}
+}
+
 // dialPatience bounds AwaitDial: the longest dial, with the negotiation of RFC 2217.
 const dialPatience = 6 * time.Second
 
@@ -140,7 +147,10 @@ func (d *Device) GatewayProblem() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if c, ok := port.(*gateway.ComPort); ok {
-		return c.Problem()
+		if writers, _ := split(d.leases); len(writers) > 0 {
+			return c.Problem(d.lineLocked(nil))
+		}
+		return c.Problem(d.ruleLineLocked())
 	}
 	if away := d.dialling.away; port == nil && d.away && away != nil && d.want.Present {
 		return away.Cause + "; " + away.Next

@@ -42,6 +42,7 @@ func (s *portSink) Write(p []byte) (int, error) {
 	}
 	out, n := p, 0
 	if s.lease.assist != nil {
+		s.device.awaitRedial() // without a port the assistant makes the program's command fail
 		out = s.lease.assist.fromConsumer(p)
 	}
 	var err error

@@ -45,7 +45,7 @@ func (d *Device) View() registry.Device {
 			v.Detail = fmt.Sprintf("shared by %d", len(writers))
 		}
 	}
-	if (port != nil || d.want.isGateway()) && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {
+	if isOpen := port != nil || d.want.isGateway() && !d.isUnusedLocked(); isOpen && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {
 		v.Silent = d.silence.whySilent()
 	}
 	if len(readers) > 0 && v.Detail == "" {

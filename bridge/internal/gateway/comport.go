@@ -79,7 +79,11 @@ func (c *ComPort) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
 		return err
 	}
-	if err := c.command(func(t *rfc2217.Client) { c.line = s; t.SetLine(s) }); err != nil {
+	if err := c.command(func(t *rfc2217.Client) {
+		_, confirmed := t.Line()
+		c.line, c.isMute = s, c.isMute && !confirmed // its last answers may only have been late
+		t.SetLine(s)
+	}); err != nil {
 		return err
 	}
 	c.mu.Lock()
@@ -105,8 +109,9 @@ func (c *ComPort) Line() line.Settings {
 	return c.line
 }
 
-// Problem returns "cause; next step" if the gateway does not carry out settings, else "".
-func (c *ComPort) Problem() string {
+// Problem returns "cause; next step" if the gateway does not carry out settings, else "". Line settings
+// that it has refused count only if they are still wanted.
+func (c *ComPort) Problem(wanted line.Settings) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	answered, agreed := c.telnet.ComPort()
@@ -117,7 +122,7 @@ func (c *ComPort) Problem() string {
 		return "the gateway does not answer RFC 2217, so bytes 0xFF may be damaged; switch it to RFC 2217, or use tcp:// if it passes raw bytes"
 	case !agreed:
 		return "the gateway speaks Telnet but refuses RFC 2217, so line settings and modem lines do not reach it; turn RFC 2217 on there"
-	case now != c.line:
+	case now != c.line && c.line == wanted:
 		return fmt.Sprintf("the gateway has set %v instead of %v; use line settings that it supports", now, c.line)
 	case refused != 0:
 		return fmt.Sprintf("the gateway does not set %v as asked; check whether its port has modem lines", refused)
