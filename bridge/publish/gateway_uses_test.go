@@ -149,3 +149,25 @@ func TestRFC2217GatewayThatWasLate(t *testing.T) {
 		}
 	})
 }
+
+// TestUnsteadyGateway: a gateway that keeps closing busy connections is a problem until one lasts.
+// Idle closes are none.
+func TestUnsteadyGateway(t *testing.T) {
+	withGateway(t, "tcp://esp:23", profile.Rule{}, nil, func(t *testing.T, g *fakeGateway) {
+		for _, idle := range []time.Duration{time.Second, 0} {
+			for range 5 {
+				g.pass(2 * time.Second)
+				conn, _ := g.latest()
+				_, _ = io.WriteString(conn, "telegram")
+				g.pass(idle)
+				g.hangUp(nil)
+			}
+			if got := g.problems(); strings.Contains(got, "keeps closing the connection") != (idle == 0) {
+				t.Errorf("closed after %v of silence: problems %q", idle, got)
+			}
+		}
+		if g.pass(2 * time.Minute); g.problems() != "" {
+			t.Errorf("after a connection has lasted: problems %q", g.problems())
+		}
+	})
+}

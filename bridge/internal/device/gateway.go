@@ -37,6 +37,7 @@ type dialling struct {
 
 	// Guarded by Device.mu.
 	away       *gateway.AwayError // why the last dial failed; nil: it did not
+	unsteady   time.Time          // when a dial last found the gateway unsteady; zero: never
 	lineLogged bool               // the log says that a raw gateway gets no line settings
 }
 
@@ -72,6 +73,9 @@ func (d *Device) open(ctx context.Context, spec PortSpec) (slot.Port, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.dialling.away, _ = errors.AsType[*gateway.AwayError](err)
+	if err == nil && d.dialling.dialer.IsUnsteady() {
+		d.dialling.unsteady = time.Now()
+	}
 	return port, err
 }
 
@@ -140,20 +144,23 @@ const dialPatience = 6 * time.Second
 // AwaitDial dials the gateway unless it is connected, and waits for the result. Errors: see Redial.
 func (d *Device) AwaitDial(ctx context.Context) error { return d.requestPortWithin(ctx, dialPatience) }
 
-// GatewayProblem returns "cause; next step" while a gateway is away or does not carry out
-// settings, else "".
+// GatewayProblem returns "cause; next step" while a gateway is away, is unsteady or does not carry
+// out settings, else "".
 func (d *Device) GatewayProblem() string {
 	port := d.slot.Current()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if away := d.dialling.away; port == nil && d.away && away != nil && d.want.Present {
+		return away.Cause + "; " + away.Next
+	}
+	if at := d.dialling.unsteady; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
+		return "the gateway keeps closing the connection, so bytes are lost; end its other client, and check its log"
+	}
 	if c, ok := port.(*gateway.ComPort); ok {
 		if writers, _ := split(d.leases); len(writers) > 0 {
 			return c.Problem(d.lineLocked(nil))
 		}
 		return c.Problem(d.ruleLineLocked())
-	}
-	if away := d.dialling.away; port == nil && d.away && away != nil && d.want.Present {
-		return away.Cause + "; " + away.Next
 	}
 	return ""
 }

@@ -20,7 +20,14 @@ const (
 	probation = 100 * time.Millisecond
 	// longProbation replaces probation after a connection that ended sooner than this.
 	longProbation = 500 * time.Millisecond
+	// leastIdle is less than the shortest idle timeout of a gateway, which is 1 s for ser2net.
+	leastIdle = 750 * time.Millisecond
+	// unsteadyCuts is how many connections in a row an unsteady gateway has cut.
+	unsteadyCuts = 3
 )
+
+// SteadyTime is how long a connection must last to show that its gateway is steady.
+const SteadyTime = time.Minute
 
 // Spec says which gateway to open, and with which settings.
 type Spec struct {
@@ -35,7 +42,12 @@ type Dialer struct {
 	// Dial connects, as Network.Dial does. It is required.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	last *Port
+	cuts int // connections in a row before last that the gateway has cut
 }
+
+// IsUnsteady reports whether the gateway has cut the last few connections soon, although they were
+// not idle. A gateway does so if it lets two clients replace each other.
+func (d *Dialer) IsUnsteady() bool { return d.cuts >= unsteadyCuts }
 
 // Open returns a *Port, or a *ComPort for RFC 2217. The error is an *AwayError, or wraps ErrLoop.
 func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
@@ -46,8 +58,14 @@ func (d *Dialer) Open(ctx context.Context, spec Spec) (slot.Port, error) {
 		return nil, dialError(err)
 	}
 	wait := probation
-	if d.last != nil && d.last.wasBrief() {
-		wait = longProbation
+	if d.last != nil {
+		isBrief, isCut := d.last.howEnded()
+		if isBrief {
+			wait = longProbation
+		}
+		if d.cuts++; isBrief || !isCut { // Open reports a gateway whose connections are all brief
+			d.cuts = 0
+		}
 	}
 	spec.Line = cmp.Or(spec.Line, line.Default())
 	p := newPort(conn, spec)

@@ -43,10 +43,12 @@ type Port struct {
 	deadline time.Time       // of Write
 	err      error           // why the connection has ended
 	isBrief  bool            // the gateway ended it within longProbation
+	active   time.Time       // when bytes last passed, or began
+	isCut    bool            // the gateway ended it within SteadyTime, and not for being idle
 }
 
 func newPort(conn net.Conn, spec Spec) *Port {
-	p := &Port{conn: conn, began: time.Now(), line: spec.Line}
+	p := &Port{conn: conn, began: time.Now(), active: time.Now(), line: spec.Line}
 	p.changed = sync.NewCond(&p.mu)
 	if spec.Gateway.RFC2217 {
 		p.telnet = rfc2217.NewClient()
@@ -63,6 +65,9 @@ func (p *Port) receive() error {
 	for {
 		n, err := p.conn.Read(buf)
 		p.mu.Lock()
+		if n > 0 {
+			p.active = time.Now()
+		}
 		if p.telnet == nil {
 			p.in = append(p.in, buf[:n]...)
 		} else {
@@ -105,7 +110,7 @@ func (p *Port) send() {
 			return
 		}
 		p.mu.Lock()
-		p.writing, p.sent = 0, p.sent+uint64(n)
+		p.writing, p.sent, p.active = 0, p.sent+uint64(n), time.Now()
 		p.changed.Broadcast()
 		p.mu.Unlock()
 	}
@@ -129,16 +134,17 @@ func (p *Port) end(why error) {
 	p.mu.Lock()
 	if p.err == nil {
 		p.err, p.isBrief = why, why != port.ErrClosed && time.Since(p.began) < longProbation
+		p.isCut = why != port.ErrClosed && time.Since(p.began) < SteadyTime && time.Since(p.active) < leastIdle
 	}
 	p.changed.Broadcast()
 	p.mu.Unlock()
 	_ = p.conn.Close()
 }
 
-func (p *Port) wasBrief() bool {
+func (p *Port) howEnded() (isBrief, isCut bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isBrief
+	return p.isBrief, p.isCut
 }
 
 func (p *Port) wake() {
