@@ -357,3 +357,28 @@ func TestTelnetSynch(t *testing.T) {
 		b.says(conn, "abc")
 	}
 }
+
+// TestGatherOfEachKind: a reply waits for the silence.
+func TestGatherOfEachKind(t *testing.T) {
+	for _, kind := range append([]client.Kind{client.KindPTY}, listeners...) {
+		t.Run(string(kind), func(t *testing.T) {
+			t.Parallel()
+			b, spec := newBench(t, 0), client.AttachmentSpec{Gather: client.Duration(client.MaxGather)}
+			var app io.ReadWriteCloser
+			if kind == client.KindPTY {
+				spec.PTY.Link = filepath.Join(t.TempDir(), "pty")
+				where, _ := b.place(kind, spec)
+				app = openTTY(t, where)
+			} else {
+				_, dial := b.place(kind, spec)
+				app = dial()
+			}
+			defer app.Close()
+			b.says(app, "ask")
+			began := time.Now()
+			if b.hears("reply", app); time.Since(began) < client.MaxGather {
+				t.Errorf("the reply came after %v", time.Since(began))
+			}
+		})
+	}
+}
