@@ -34,7 +34,7 @@ type body struct {
 }
 
 // lastKnownKey is the largest key of body.
-const lastKnownKey = 14
+const lastKnownKey = 16
 
 var (
 	encoder = canonical.Encoder()

@@ -266,6 +266,8 @@ func TestParseRefuses(t *testing.T) {
 		"half a hint":         with(11, make([]byte, 3)),
 		"nine endpoints":      with(8, slices.Repeat([][]byte{{1, 2, 3, 4, 0, 1}}, 9)),
 		"empty version":       with(9, ""),
+		"empty URL":           with(15, ""),
+		"not metered":         with(16, false),
 		"text key":            canonical(t, map[any]any{"name": "garage"}),
 		"trailing byte":       append(slices.Clone(sound), 0),
 		"cut short":           sound[:len(sound)-1],
