@@ -191,6 +191,22 @@ func TestMeteredNode(t *testing.T) {
 	})
 }
 
+// A member that is switched off costs a metered node few handshakes, and is still found when it is back.
+func TestMeteredNodeSparesDeadMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const joinFirst = 5 // first byte of the datagram
+		s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: true})
+		s.consumer.Crash()
+		time.Sleep(6 * time.Minute)
+		before := s.edge.Sent()[joinFirst].Datagrams
+		time.Sleep(16 * time.Minute)
+		if n := s.edge.Sent()[joinFirst].Datagrams - before; n < 1 || n > 4 {
+			t.Errorf("%d join handshakes in 16 minutes, want one for each of its addresses", n)
+		}
+		s.WaitFor(30*time.Second, "the member to be back", allAlive(s.hub, s.edge, s.consumer.Restart()))
+	})
+}
+
 func TestRelayGetsNewAddress(t *testing.T) {
 	for _, lag := range []time.Duration{0, 6 * time.Second} { // of the name
 		t.Run(lag.String(), func(t *testing.T) {

@@ -89,3 +89,11 @@ func (p *Paths) takeUnanswered() {
 		}
 	}
 }
+
+// LeavesSearchToRelay reports whether this node is metered and has a path to a home relay. That relay
+// looks for missing members too, and gossip tells of those that it finds.
+func (p *Paths) LeavesSearchToRelay() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.cfg.Metered && len(p.own.homeRelays) > 0
+}
