@@ -3,6 +3,7 @@ package tests
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -22,22 +23,14 @@ func TestManifestWebSocket(t *testing.T) {
 		return exec.Command("helm", "template", "serialspan", filepath.Join(lab.Root(t), "deploy", "helm", "serialspan"), "--set", values).CombinedOutput()
 	}
 	const on = "websocket.node=cloud,websocket.host=hub.example.net"
-	out, err := render(on + ",websocket.port=9443,websocket.ingress.className=nginx")
-	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	specs := map[string]string{} // as fmt prints them, which sorts the keys
-	for d := yaml.NewDecoder(bytes.NewReader(out)); ; {
-		var object struct {
-			Kind     string
-			Metadata struct{ Name string }
-			Spec     any
+	specsOf := func(values string) map[string]string {
+		out, err := render(values)
+		if err != nil {
+			t.Fatalf("%v\n%s", err, out)
 		}
-		if d.Decode(&object) != nil {
-			break
-		}
-		specs[object.Kind+"/"+object.Metadata.Name] = fmt.Sprint(object.Spec)
+		return printedSpecs(t, out)
 	}
+	specs := specsOf(on + ",websocket.port=9443,websocket.ingress.className=nginx")
 	const labels = "map[serialspan.io/part:agent serialspan.io/websocket:true]"
 	for object, wanted := range map[string][]string{
 		"Ingress/serialspan-websocket": {"host:hub.example.net", "path:/serialspan", "name:serialspan-websocket port:map[name:websocket]", "ingressClassName:nginx"},
@@ -58,6 +51,21 @@ func TestManifestWebSocket(t *testing.T) {
 		t.Errorf("the agents of other nodes know of the WebSocket: %s", others)
 	}
 
+	const terms = ",agent.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms"
+	for values, want := range map[string]string{
+		"":                     "Terms:[map[matchExpressions:[map[key:extensions.talos.dev/serialspan operator:DoesNotExist]] matchFields:[NODE]]]",
+		",agent.affinity=null": "Terms:[map[matchFields:[NODE]]]",
+		terms + "[0].matchExpressions[0].key=a" + terms + "[1].matchFields[0].key=b,agent.affinity.podAffinity.c=d": "Terms:[map[matchExpressions:[map[key:a]] matchFields:[NODE]] map[matchFields:[map[key:b] NODE]]]]] podAffinity:map[c:d]",
+	} {
+		specs := specsOf(on + values)
+		for object, operator := range map[string]string{"DaemonSet/agent": "NotIn", "DaemonSet/agent-websocket": "In"} {
+			want := strings.ReplaceAll(want, "NODE", "map[key:metadata.name operator:"+operator+" values:[cloud]]")
+			if !strings.Contains(specs[object], want) {
+				t.Errorf("with %q %s lacks %q: %s", values, object, want, specs[object])
+			}
+		}
+	}
+
 	for values, want := range map[string]string{
 		"websocket.node=cloud":                             "needs websocket.host",
 		"websocket.host=hub.example.net":                   "needs websocket.node",
@@ -67,5 +75,23 @@ func TestManifestWebSocket(t *testing.T) {
 		if out, err := render(values); err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("%s: %v, want an error with %q", values, err, want)
 		}
+	}
+}
+
+// printedSpecs returns the spec of each object by "KIND/NAME", as fmt prints it, which sorts the keys.
+func printedSpecs(t *testing.T, manifest []byte) map[string]string {
+	specs := map[string]string{}
+	for d := yaml.NewDecoder(bytes.NewReader(manifest)); ; {
+		var object struct {
+			Kind     string
+			Metadata struct{ Name string }
+			Spec     any
+		}
+		if err := d.Decode(&object); err == io.EOF {
+			return specs
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		specs[object.Kind+"/"+object.Metadata.Name] = fmt.Sprint(object.Spec)
 	}
 }

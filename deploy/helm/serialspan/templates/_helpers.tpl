@@ -7,6 +7,24 @@ imagePullPolicy: {{ .Values.image.pullPolicy }}
 wss://{{ .Values.websocket.host }}{{ .Values.websocket.path }}
 {{- end }}
 
+{{- /*
+agent.affinity, narrowed to websocket.node for the hub, and to the other nodes otherwise. A node needs to match only one
+of the terms, so each term gets the condition.
+*/ -}}
+{{- define "serialspan.affinity" -}}
+{{- $affinity := deepCopy (.Values.agent.affinity | default dict) }}
+{{- with .Values.websocket.node }}
+{{- $name := dict "key" "metadata.name" "operator" (ternary "In" "NotIn" $.isHub) "values" (list .) }}
+{{- $nodes := $affinity.nodeAffinity | default dict }}
+{{- $terms := ($nodes.requiredDuringSchedulingIgnoredDuringExecution | default dict).nodeSelectorTerms | default (list dict) }}
+{{- range $terms }}
+{{- $_ := set . "matchFields" (append (.matchFields | default list) $name) }}
+{{- end }}
+{{- $_ := set $affinity "nodeAffinity" (set $nodes "requiredDuringSchedulingIgnoredDuringExecution" (dict "nodeSelectorTerms" $terms)) }}
+{{- end }}
+{{- toYaml $affinity }}
+{{- end }}
+
 {{- define "serialspan.secret" -}}
 {{ .Values.agent.secretName | default "serialspan" }}
 {{- end }}

@@ -48,13 +48,7 @@ spec:
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 10
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      {{- with .Values.websocket.node }}
-      affinity:
-        nodeAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            nodeSelectorTerms: [{matchFields: [{key: metadata.name, operator: {{ ternary "In" "NotIn" $isHub }}, values: [{{ quote . }}]}]}]
-      {{- end }}
-      {{- with .Values.agent.affinity }}
+      {{- with include "serialspan.affinity" (dict "Values" .Values "isHub" $isHub) | fromYaml }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
