@@ -174,6 +174,9 @@ func TestWebSocketThenDirect(t *testing.T) {
 		if m, _ := stick.Member(w.hub); m.Endpoint != hubURL || m.WebSocket != hubURL || stick.Joins()[0].Err != nil {
 			t.Errorf("the hub is %+v, the join %+v", m, stick.Joins())
 		}
+		if m, _ := w.hub.Member(stick); m.Endpoint != "" {
+			t.Errorf("the hub shows the stick at %q, which is the proxy", m.Endpoint)
+		}
 
 		echo, sent := echoing(t, w.server, stick), make([]byte, 200<<10)
 		rand.Read(sent)
@@ -330,6 +333,32 @@ func TestBlockedSeedBesideURL(t *testing.T) {
 				t.Errorf("join %+v", j)
 			}
 		}
+	})
+}
+
+// A node without seeds can tell a member that does not answer from one that it has not tried yet,
+// and from one that has stopped.
+func TestUnansweredMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := meshtest.New(t, lan)
+		stick := n.Start("stick", meshtest.Options{})
+		hub, gone := n.Start("hub", meshtest.Options{Join: []*meshtest.Node{stick}}), n.Start("gone", meshtest.Options{Join: []*meshtest.Node{stick}})
+		n.WaitFor(10*time.Second, "all to join", allAlive(stick, hub, gone))
+		gone.Stop()
+		time.Sleep(5 * time.Second)
+		stick.Stop()
+		n.CutAddrs(stick.Addr, hub.Addr)
+		stick = stick.Restart()
+		unanswered := func(other *meshtest.Node) []netip.AddrPort { m, _ := stick.Member(other); return m.Unanswered }
+		if addrs := unanswered(hub); len(addrs) > 0 {
+			t.Errorf("unanswered at the start: %v", addrs)
+		}
+		time.Sleep(10 * time.Second)
+		if !slices.Equal(unanswered(hub), []netip.AddrPort{hub.Addr}) || len(unanswered(gone)) > 0 {
+			t.Errorf("unanswered are %v of the blocked member, and %v of the stopped one", unanswered(hub), unanswered(gone))
+		}
+		n.Heal([]*meshtest.Node{stick}, []*meshtest.Node{hub})
+		n.WaitFor(10*time.Second, "the hub to answer", func() bool { return len(unanswered(hub)) == 0 })
 	})
 }
 

@@ -88,7 +88,7 @@ type Node struct {
 	ID       identity.NodeID `json:"id"`
 	State    NodeState       `json:"state"`
 	Path     string          `json:"path,omitempty"`     // "kubespan", "direct", "websocket", "via NAME", "self"; "": no path now
-	Endpoint string          `json:"endpoint,omitempty"` // UDP address in use, IP:PORT
+	Endpoint string          `json:"endpoint,omitempty"` // UDP address in use, IP:PORT, or the URL of a WebSocket
 	Class    string          `json:"class,omitempty"`    // of that address: kubespan, public, private, shared, link-local, loopback
 	KubeSpan netip.Addr      `json:"kubespan,omitzero"`  // its address in a KubeSpan, as it reports it
 	RTT      float64         `json:"rtt_ms,omitempty"`   // round trip in ms; 0: not measured

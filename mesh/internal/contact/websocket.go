@@ -20,6 +20,13 @@ func (c *Contact) DialKeys() [][32]byte { return c.join.OwnKeys() }
 // AcceptKeys returns the keys with which others may ask this node for a WebSocket.
 func (c *Contact) AcceptKeys() [][32]byte { return c.join.KnownKeys(c.now()) }
 
+// Unanswered returns those of the addresses at which the last handshake got no answer.
+func (c *Contact) Unanswered(addrs []netip.AddrPort) []netip.AddrPort {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return c.unanswered[a] == 0 })
+}
+
 // seedsBehindWebSockets returns the members behind the seeds that are UDP addresses of a member
 // with a WebSocket as its path. Such a seed does not answer, but it has done its work.
 func (c *Contact) seedsBehindWebSockets(alive []identity.NodeID) map[string]identity.NodeID {

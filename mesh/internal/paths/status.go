@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
@@ -13,7 +14,7 @@ import (
 type Status struct {
 	Route     peering.Route // zero: there is no path
 	Path      string        // "kubespan", "direct", "websocket", "via NAME", or empty: no path
-	Endpoint  string        // where datagrams go, for people; empty: no path, or a relay
+	Endpoint  string        // where datagrams go, for people; empty: no path, a relay, or a WebSocket that it has dialled
 	RoundTrip time.Duration // smoothed; 0: not measured
 	Heard     time.Duration // since data last came from it; negative: never
 	Lost      Loss
@@ -49,7 +50,10 @@ func (p *Paths) status(id identity.NodeID) Status {
 	case s.Route.KubeSpan:
 		s.Path, s.Endpoint = "kubespan", s.Route.String()
 	case s.Route.IsWebSocket():
-		s.Path, s.Endpoint = "websocket", p.Describe(s.Route.Remote)
+		s.Path = "websocket"
+		if websocket.IsDialled(s.Route.Remote) { // the source of an accepted one is mostly a proxy
+			s.Endpoint = p.Describe(s.Route.Remote)
+		}
 	case !s.Route.IsZero():
 		s.Path, s.Endpoint = "direct", s.Route.String()
 	}

@@ -198,7 +198,7 @@ func checkNodes(p facts) []Finding {
 			})
 		case n.Path == "websocket":
 			all = append(all, Finding{
-				What: what, Evidence: "reached through a WebSocket (" + n.Endpoint + "), since UDP does not get through",
+				What: what, Evidence: "reached through a WebSocket, since UDP does not get through",
 				Do: "nothing; for less delay on a lossy line allow UDP between the two machines", Hint: true,
 			})
 		case strings.HasPrefix(n.Path, "via "):

@@ -28,13 +28,16 @@ func JoinProblems(joins []mesh.JoinStatus, members []mesh.Member, alive []identi
 		text := naming.Printable(j.Err.Error())
 		switch {
 		case !mesh.IsURL(j.Address) && (errors.Is(j.Err, mesh.ErrNoAnswer) || errors.Is(j.Err, os.ErrPermission)):
-			if text += openUDP; seemsBlocked(j, joins, members, alive) {
+			if text += openUDP; seemsBlocked(j.Address, joins, members, alive) {
 				text += noWebSocket
 			}
 		case !strings.Contains(text, "; "):
 			text += "; check cluster.join, and run `serialspan status` on that machine"
 		}
 		all = append(all, text)
+	}
+	if !slices.ContainsFunc(all, func(text string) bool { return strings.Contains(text, openUDP) }) {
+		all = append(all, blockedMember(joins, members, alive)...)
 	}
 	for _, m := range members {
 		// If this node reaches others, a member that is not alive is most likely switched off.
@@ -48,16 +51,46 @@ func JoinProblems(joins []mesh.JoinStatus, members []mesh.Member, alive []identi
 	return all
 }
 
-// seemsBlocked reports whether a silent seed may be behind a firewall that blocks UDP, while no
+// seemsBlocked reports whether a silent address may be behind a firewall that blocks UDP, while no
 // WebSocket is known. It is not if UDP reaches a member that is as far away.
-func seemsBlocked(silent mesh.JoinStatus, joins []mesh.JoinStatus, members []mesh.Member, alive []identity.NodeID) bool {
+func seemsBlocked(silent string, joins []mesh.JoinStatus, members []mesh.Member, alive []identity.NodeID) bool {
 	if slices.ContainsFunc(joins, func(j mesh.JoinStatus) bool { return mesh.IsURL(j.Address) }) {
 		return false
 	}
-	seed, err := netip.ParseAddrPort(silent.Address)
-	isFar := err != nil || mesh.IsPublic(seed.Addr())
+	addr, err := netip.ParseAddrPort(silent)
+	isNear := err == nil && !isFar(addr, members)
 	return !slices.ContainsFunc(members, func(m mesh.Member) bool {
 		at, _ := netip.ParseAddrPort(m.Endpoint)
-		return !m.Self && m.WebSocket != "" || slices.Contains(alive, m.ID) && (!isFar || mesh.IsPublic(at.Addr()))
+		return !m.Self && m.WebSocket != "" || slices.Contains(alive, m.ID) && (isNear || isFar(at, members))
+	})
+}
+
+// blockedMember returns the problem of the first member that is far away and silent, if UDP seems
+// blocked. A node that knows its members from its state may have no join address to fail.
+func blockedMember(joins []mesh.JoinStatus, members []mesh.Member, alive []identity.NodeID) []string {
+	for _, m := range members {
+		for _, addr := range m.Unanswered {
+			if !isFar(addr, members) {
+				continue
+			}
+			if !seemsBlocked(addr.String(), joins, members, alive) {
+				return nil // the same holds for each far address
+			}
+			return []string{"node " + m.Name + ": no answer from " + addr.String() + openUDP + noWebSocket}
+		}
+	}
+	return nil
+}
+
+// isFar reports whether an address is public, and in no network of this node. Hosts of one home have
+// public IPv6 addresses in one /64, and share their router's IPv4 address.
+func isFar(addr netip.AddrPort, members []mesh.Member) bool {
+	bits := 32
+	if addr.Addr().Is6() {
+		bits = 64
+	}
+	network := netip.PrefixFrom(addr.Addr(), bits)
+	return mesh.IsPublic(addr.Addr()) && !slices.ContainsFunc(members, func(m mesh.Member) bool {
+		return m.Self && slices.ContainsFunc(m.Endpoints, func(own netip.AddrPort) bool { return network.Contains(own.Addr()) })
 	})
 }

@@ -3,6 +3,7 @@ package silence_test
 import (
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 
@@ -36,6 +37,40 @@ func TestJoinProblems(t *testing.T) {
 		got := silence.JoinProblems(c.joins, []mesh.Member{c.member}, alive)
 		if len(got) != c.problems || strings.Contains(got[0], blocked) != c.isBlocked {
 			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
+
+// A node without join addresses knows its members from its state.
+func TestBlockedWithoutJoinAddress(t *testing.T) {
+	at := func(addr string) []netip.AddrPort { return []netip.AddrPort{netip.MustParseAddrPort(addr)} }
+	self := mesh.Member{Self: true, Endpoints: append(at("[2001:db8::1]:51821"), at("198.51.100.1:51821")...)}
+	const far = "192.0.2.1:51821"
+	for name, c := range map[string]struct {
+		silent, url, reached string
+		isBlocked            bool
+	}{
+		"alone":                  {silent: far, isBlocked: true},
+		"only a neighbour":       {silent: far, reached: "[2001:db8::3]:51821", isBlocked: true},
+		"UDP gets out":           {silent: far, reached: "203.0.113.1:51821"},
+		"it has a URL":           {silent: far, url: "wss://hub.example.net"},
+		"a neighbour is off":     {silent: "192.168.1.2:51821"},
+		"one with IPv6":          {silent: "[2001:db8::2]:51821"},
+		"one behind this router": {silent: "198.51.100.1:1024"},
+	} {
+		members := []mesh.Member{self, {ID: identity.NodeID{1}, Name: "hub", Unanswered: at(c.silent), WebSocket: c.url}}
+		var alive []identity.NodeID
+		if c.reached != "" {
+			alive = []identity.NodeID{{2}}
+			members = append(members, mesh.Member{ID: alive[0], Endpoint: c.reached})
+		}
+		got := strings.Join(silence.JoinProblems(nil, members, alive), "\n")
+		if (got != "") != c.isBlocked || c.isBlocked && !(strings.HasPrefix(got, "node hub: no answer from "+far) && strings.Contains(got, "UDP may be blocked")) {
+			t.Errorf("%s: %q", name, got)
+		}
+		seed := []mesh.JoinStatus{{Address: "hub.example.net", Err: mesh.ErrNoAnswer}}
+		if got := silence.JoinProblems(seed, members, alive); len(got) != 1 {
+			t.Errorf("%s, with a silent join address: %q", name, got)
 		}
 	}
 }
