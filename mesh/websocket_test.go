@@ -242,6 +242,23 @@ func TestLearnedURL(t *testing.T) {
 	})
 }
 
+// A node at rest notices the loss of UDP only with its next ping, so little is left of hold.
+func TestUDPEndsInSession(t *testing.T) {
+	for _, offset := range []time.Duration{0, 3 * time.Second, 7 * time.Second} { // against gossip's pings
+		synctest.Test(t, func(t *testing.T) {
+			w := newWebWorld(t)
+			stick := w.start("stick", meshtest.Options{Join: []*meshtest.Node{w.hub}})
+			w.WaitFor(10*time.Second, "the stick to join", allAlive(w.hub, w.server, stick))
+			conn := echoStream(t, stick, w.server)
+			rest(t, conn, 10*time.Second, 90*time.Second)
+			time.Sleep(offset)
+			w.Cut([]*meshtest.Node{stick}, []*meshtest.Node{w.hub, w.server})
+			_, _ = conn.Write([]byte("ping"))
+			t.Log(w.waitPath(6*time.Second, stick, w.server, "via hub"))
+		})
+	}
+}
+
 // Two blocked nodes of one site relay for each other, but each needs a WebSocket of its own.
 func TestWebSocketsOfNeighbours(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

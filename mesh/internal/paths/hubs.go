@@ -116,7 +116,12 @@ func (p *Paths) needsAsRelay(id identity.NodeID) bool {
 func (p *Paths) lookAtHubs() {
 	now, open := p.now(), 0
 	var verified, others []identity.NodeID // to dial, in random order
+	waiting := len(p.hubs.byID) > 0 && p.peering.IsWaiting(now)
 	for id, h := range p.hubs.byID {
+		isVerified := p.peers[id] != nil && p.peers[id].verified
+		if waiting && isVerified && p.urlOf(h) != "" && p.peering.Status(id).Route.IsZero() {
+			p.notes.wantPath(id) // the hub may be the only way to the session's other end
+		}
 		if needed := p.needsWebSocket(id, h); needed != h.needed {
 			h.needed, h.since = needed, now
 		}
@@ -136,7 +141,7 @@ func (p *Paths) lookAtHubs() {
 				p.apply(p.peering.ProbeRelays(now, id))
 			}
 		case now-h.since < dialAfter || p.urlOf(h) == "":
-		case p.peers[id] != nil && p.peers[id].verified:
+		case isVerified:
 			verified = append(verified, id)
 		default:
 			others = append(others, id)
