@@ -27,8 +27,9 @@ const (
 	maxUnprovenDatagrams = 64
 
 	// A side that has received nothing for so long sends a ping: proxies close a connection
-	// after 60 s of silence. The side that has dialled is first, so usually only it pings.
-	dialledPingAfter, acceptedPingAfter = 25 * time.Second, 35 * time.Second
+	// after 60 s of silence. The side that has dialled is first, so usually only it pings. The
+	// answers to the mesh's own pings, every 25 s on a metered line, come before that.
+	dialledPingAfter, acceptedPingAfter = 28 * time.Second, 35 * time.Second
 	pongWithin                          = 15 * time.Second
 )
 

@@ -334,6 +334,44 @@ func TestIdleLinkPings(t *testing.T) {
 	})
 }
 
+// A metered node sends a datagram 25 s after the last answer. That needs no ping beside it.
+func TestMeteredLinkNeedsNoPings(t *testing.T) {
+	inBubble(t, func(t *testing.T, h bubbleHub) {
+		const url, rounds = "ws://hub.test", 10
+		var writes atomic.Int32
+		node, _ := run(t, Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			conn, err := h.pipes.dial(ctx, "", "")
+			return counted{conn, &writes}, err
+		}})
+		node.Dial(url)
+		node.Send([]byte{5}, AddrOf(url))
+		addr := next(t, h.arrivals).from
+		h.Prove(addr, identity.NodeID{1})
+		node.Prove(AddrOf(url), identity.NodeID{2})
+		writes.Store(0)
+		for range rounds {
+			time.Sleep(25 * time.Second)
+			node.Send([]byte{5}, AddrOf(url))
+			time.Sleep(time.Second)
+			h.Send([]byte{5}, addr)
+		}
+		if n := writes.Load() - rounds; n != 0 || !h.has(addr) {
+			t.Errorf("%d pings, link open: %v", n, h.has(addr))
+		}
+	})
+}
+
+// counted is a connection that counts its writes.
+type counted struct {
+	net.Conn
+	writes *atomic.Int32
+}
+
+func (c counted) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(b)
+}
+
 // impatient is a connection with the read timeout of a proxy.
 type impatient struct{ net.Conn }
 
