@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// sendAgain is how soon a request is tried again that the port did not take.
-const sendAgain = 10 * time.Millisecond
+// portPoll is how often the bus asks a port that takes no request, or that still holds one.
+const portPoll = 10 * time.Millisecond
 
 // bus runs the modbus.Bus of a device whose rule says "protocol: modbus". It has no goroutine: the
 // port's reader, the readers of the streams and a timer call it, and it never blocks. Its lock
@@ -30,6 +30,7 @@ type bus struct {
 	queue   modbus.Bus[*master] // a request from nil is of a session that has ended
 	timer   *time.Timer
 	units   map[byte]UnitTotals
+	leaving bool // the port may still hold bytes of the last request
 	stopped bool
 }
 
@@ -89,10 +90,15 @@ func (b *bus) step(change func(now time.Duration)) {
 	watched := d.want.Rule.History > 0 || slices.ContainsFunc(d.leases, (*lease).isMonitor)
 	d.mu.Unlock()
 	change(now)
+	// A request can wait in the socket of a gateway for longer than the timeout. Its answer would
+	// then pass for that of the next request.
+	if b.leaving = b.leaving && queued(d.slot.Current()) > 0; b.leaving {
+		b.queue.Delay(now)
+	}
 	var sent *modbus.Request[*master]
 	ended, wake := b.queue.Step(now, func(r modbus.Request[*master]) bool {
 		if b.write(r.Frame) {
-			sent = &r
+			sent, b.leaving = &r, true
 		}
 		return sent != nil
 	})
@@ -112,11 +118,14 @@ func (b *bus) step(change func(now time.Duration)) {
 		}
 		d.record(capture.Event{Kind: capture.Note, Text: who + " asks " + modbus.DescribeRequest(sent.Frame)})
 	}
+	if b.leaving {
+		wake = min(wake, now+portPoll)
+	}
 	switch {
 	case wake == modbus.Never:
 		b.timer.Stop()
 	case wake <= now:
-		b.timer.Reset(sendAgain)
+		b.timer.Reset(portPoll)
 	default:
 		b.timer.Reset(wake - time.Since(b.began))
 	}

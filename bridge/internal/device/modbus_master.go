@@ -96,14 +96,19 @@ func (m *master) split(p []byte) {
 			return
 		}
 		requests, dropped := m.splitter.Split(now, p)
-		for _, frame := range requests {
-			m.add(modbus.Request[*master]{From: m, Frame: frame, Until: now + plainLife})
-		}
+		m.addPlain(now, requests)
 		if at, ok := m.splitter.Deadline(); ok {
 			m.timer.Reset(at - now)
 		}
 		m.tellLost(dropped)
 	})
+}
+
+// addPlain queues requests of an older consumer. bus.mu is held.
+func (m *master) addPlain(now time.Duration, requests [][]byte) {
+	for _, frame := range requests {
+		m.add(modbus.Request[*master]{From: m, Frame: frame, Until: now + plainLife})
+	}
 }
 
 func (m *master) tellLost(n int) {
@@ -206,9 +211,11 @@ func (m *master) stop(why session.Code) {
 	if m == nil {
 		return
 	}
-	m.bus.step(func(time.Duration) {
+	m.bus.step(func(now time.Duration) {
 		m.stopped = true
 		m.timer.Stop()
+		last, _ := m.splitter.End()
+		m.addPlain(now, last)
 		var writes []modbus.Request[*master]
 		m.bus.queue.Remove(func(r modbus.Request[*master]) bool {
 			if r.From == m && why == session.CodeNormal && !modbus.IsRead(r.Frame) {

@@ -85,6 +85,7 @@ type Bus[C comparable] struct {
 
 	current  Request[C] // on the wire; its Frame is nil if there is none
 	sent     time.Duration
+	left     time.Duration // when the port last held bytes of it
 	heard    []byte        // since sent
 	lastByte time.Duration // when the bus was last busy
 	quiet    time.Duration // how much silence the next request needs after lastByte
@@ -125,6 +126,9 @@ func (b *Bus[C]) Receive(now time.Duration, p []byte) {
 	b.search(now)
 }
 
+// Delay says that the port has not passed the last request on yet. Its timeout begins again.
+func (b *Bus[C]) Delay(now time.Duration) { b.left = now }
+
 // Step ends the requests whose time is over, and sends the next one if the bus is free. send
 // writes a frame in one piece; it returns false if it has written nothing. Step returns the
 // requests that have ended since its last call, and when to call it again. That time may be Never,
@@ -162,7 +166,7 @@ func (b *Bus[C]) Step(now time.Duration, send func(Request[C]) bool) (ended []Re
 
 // begin notes that the first request was sent. Its consumer's turn is over.
 func (b *Bus[C]) begin(now time.Duration) {
-	b.current, b.sent, b.heard = b.queues[0][0], now, b.heard[:0]
+	b.current, b.sent, b.left, b.heard = b.queues[0][0], now, now, b.heard[:0]
 	if b.queues[0] = b.queues[0][1:]; len(b.queues[0]) == 0 {
 		b.queues = b.queues[1:]
 	}
@@ -187,7 +191,7 @@ func (b *Bus[C]) end(now time.Duration, outcome Outcome, answer []byte) {
 
 // timeoutAt is later by the time that the bytes so far took: an answer that has begun may end.
 func (b *Bus[C]) timeoutAt() time.Duration {
-	return b.sent + cmp.Or(b.Config.Timeout, defaultTimeout) + b.Config.wire(len(b.current.Frame)+len(b.heard))
+	return b.left + cmp.Or(b.Config.Timeout, defaultTimeout) + b.Config.wire(len(b.current.Frame)+len(b.heard))
 }
 
 func (b *Bus[C]) timeOut(now time.Duration) {

@@ -159,6 +159,10 @@ func TestEachFunctionInAnyPieces(t *testing.T) {
 
 func TestSplitterFindsItsWayBack(t *testing.T) {
 	read, own := frame("01 03 0000 0001"), frame("01 41 07")
+	zero := read
+	for address := byte(1); zero[7] != 0; address++ {
+		zero = modbus.Seal([]byte{1, 3, 0, address, 0, 1})
+	}
 	for name, c := range map[string]struct {
 		pieces, want [][]byte
 		dropped      int
@@ -167,6 +171,7 @@ func TestSplitterFindsItsWayBack(t *testing.T) {
 		"noise in front":        {[][]byte{slices.Concat(raw("00 10"), read)}, [][]byte{read}, 2},
 		"half a request before": {[][]byte{read[:5], own, read}, [][]byte{own, read}, 5},
 		"a slow writer":         {[][]byte{read[:5], read[5:]}, [][]byte{read}, 0},
+		"a last byte of 0":      {[][]byte{zero[:7], zero[7:]}, [][]byte{zero}, 0},
 		"wrong CRC":             {[][]byte{raw("01 03 0000 0001 0000")}, nil, 8},
 		"text":                  {[][]byte{bytes.Repeat([]byte("hello"), 1000), read}, [][]byte{read}, 5000},
 	} {

@@ -51,10 +51,16 @@ func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, droppe
 	return requests, dropped + surplus
 }
 
+// End is Split after the program's last byte: it does not wait for silence.
+func (s *Splitter) End() (requests [][]byte, dropped int) { return s.Split(s.last+staleAfter, nil) }
+
 // lastRequest returns where in rest a request begins that ends with it; -1: nowhere.
 func (s *Splitter) lastRequest() int {
 	for at := range s.rest {
-		if p := s.rest[at:]; (at == 0 || at == s.burst || requestSize(p) == len(p)) && IsFrame(p) {
+		p := s.rest[at:]
+		size := requestSize(p)
+		// A frame that ends with the byte 0 has a right CRC without that byte too.
+		if (at == 0 || at == s.burst || size == len(p)) && size != len(p)+1 && IsFrame(p) {
 			return at
 		}
 	}
