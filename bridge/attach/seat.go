@@ -109,6 +109,7 @@ func (s seat) leave(readErr error) {
 	listens := readErr == io.EOF && s.conn.spoke.Load()
 	switch {
 	case s.member != nil:
+		s.program.End()
 		s.member.stopSending()
 		if listens {
 			s.awaitReply()

@@ -24,6 +24,7 @@ type usbStick struct {
 	port       int
 	began      time.Time               // of the chip's clock
 	end        context.CancelCauseFunc // ends read and forward
+	pause      readPause               // during the last close; only forward uses it
 
 	mu       sync.Mutex
 	changed  *sync.Cond // signals changes of chip, and the fields below
@@ -164,6 +165,7 @@ func (s *usbStick) begin(ctx context.Context, workers *sync.WaitGroup) {
 			s.end(fmt.Errorf("%w: %w", errHungUp, err)) // without effect if ctx has ended the use
 		}
 	})
+	s.pause.tell(u)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.use = u
@@ -172,6 +174,7 @@ func (s *usbStick) begin(ctx context.Context, workers *sync.WaitGroup) {
 // finish ends the use of an application that has closed the tty, after its bytes are delivered. It
 // returns false if the use is suspended.
 func (s *usbStick) finish() bool {
+	defer s.pause.endsNow(time.Now())
 	next := make(chan struct{})
 	s.change(func() { s.reopened = next })
 	s.use.Finish(s.use.HoldTime(), next)

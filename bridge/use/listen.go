@@ -28,6 +28,7 @@ func (u *Use) FinishListening(limit time.Duration, next <-chan struct{}, wait fu
 		u.Finish(limit, next)
 		return
 	}
+	u.program.End()
 	if u.Link().Finish(limit, next) {
 		u.SetListening(true)
 		wait()

@@ -93,10 +93,13 @@ func (u *Use) send(p []byte, patience time.Duration) error {
 	return nil
 }
 
-// Control sends c, after everything sent before it.
+// Control sends c, after everything sent before it. On a Modbus bus only the rule sets the modem lines.
 func (u *Use) Control(c session.Control) {
 	if u.ReadOnly && (c.Kind == session.KindModem || c.Kind == session.KindBreak || c.Kind == session.KindReset) {
 		return
+	}
+	if c.Kind == session.KindModem && u.IsModbus() {
+		return // some programs switch RTS for each request, and in an outage those controls would jam
 	}
 	u.withLink(func(l *link.Link) error { return l.Control(c) })
 }
@@ -144,6 +147,7 @@ func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
 	if u.zwave != nil {
 		limit = min(limit, maxFinish)
 	}
+	u.program.End()
 	u.Link().Finish(limit, next)
 	u.Cancel(ErrLocalClosed)
 	u.Wait()

@@ -46,6 +46,7 @@ type requests struct {
 type request struct {
 	frame    []byte
 	replaces uint64
+	age      time.Duration // how long it may have waited before it was read
 	// done is called once, unless the request is replaced; no lock is held. answer is nil if there
 	// is none in time. reached: the owner has received the request.
 	done func(answer []byte, reached bool)
@@ -89,7 +90,7 @@ func (u *Use) ask(r *request) {
 		q.number = rand.Uint64() >> 33 // a resumed session may bring answers for the previous process
 	}
 	q.number++
-	within := cmp.Or(u.AnswerWithin, defaultAnswerWithin)
+	within := cmp.Or(u.AnswerWithin, defaultAnswerWithin) - r.age
 	r.number, r.until = q.number, time.Now().Add(within)
 	q.waiting = slices.DeleteFunc(q.waiting, func(old *request) bool {
 		return old.number == r.replaces && modbus.IsRead(old.frame) && old.timer.Stop()

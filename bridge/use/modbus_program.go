@@ -7,8 +7,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 )
 
-// inheritedTime is how soon a new process has read the bytes that waited for it.
-const inheritedTime = time.Second
+// Bytes that waited for their reader begin to come within backlogBegin, and come within backlogTime.
+const (
+	backlogBegin = time.Second
+	backlogTime  = 50 * time.Millisecond
+)
 
 // Program is one application of a use. If the device is a Modbus bus, the application has a bus of
 // its own: it gets the answer to its latest request, within Options.AnswerWithin, and no other
@@ -24,8 +27,8 @@ type Program struct {
 	timer    *time.Timer // for the splitter's deadline; nil: not needed so far
 	latest   *request
 	waits    bool // for the answer to latest
-	// inherited: the application ran under the previous process, and has sent nothing to this one.
-	inherited bool
+	// Requests that come before backlogEnd may have waited for backlogAge.
+	backlogAge, backlogEnd time.Duration
 }
 
 // NewProgram returns a Program. write hands an answer to the application, and must not block.
@@ -54,17 +57,40 @@ func (p *Program) Flush() {
 	p.waits = false
 }
 
+// End says that the application sends no more. Its last request then waits for no silence.
+func (p *Program) End() {
+	p.take(func(time.Duration) ([][]byte, int) { return p.splitter.End() })
+}
+
+// NoteUnread says that nobody has read the application for this time, until now. The Modbus requests
+// that waited meanwhile count as that old. Call it before Send.
+func (u *Use) NoteUnread(d time.Duration) {
+	p := u.program
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.backlogAge, p.backlogEnd = max(p.backlogAge, d), time.Since(p.began)+backlogBegin
+}
+
 // split sends the requests in b. b is empty for a call of the timer.
 func (p *Program) split(b []byte) {
+	p.take(func(now time.Duration) ([][]byte, int) {
+		if len(b) > 0 {
+			p.backlogEnd = min(p.backlogEnd, now+backlogTime)
+		}
+		return p.splitter.Split(now, b)
+	})
+}
+
+// take calls find with mu held, and sends the requests that it returns.
+func (p *Program) take(find func(now time.Duration) (frames [][]byte, dropped int)) {
 	p.mu.Lock()
 	now := time.Since(p.began)
-	if p.inherited && now < inheritedTime {
-		b = nil // nobody knows how long these requests have waited for an agent
-	}
-	p.inherited = false
-	frames, dropped := p.splitter.Split(now, b)
+	frames, dropped := find(now)
 	for _, frame := range frames {
 		r := &request{frame: frame}
+		if now < p.backlogEnd {
+			r.age = p.backlogAge
+		}
 		r.done = func(answer []byte, _ bool) { p.answer(r, answer) }
 		if p.latest != nil {
 			r.replaces = p.latest.number

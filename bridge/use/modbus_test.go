@@ -194,6 +194,23 @@ func TestModbusAnswersOnlyWhoWaits(t *testing.T) {
 			w.says(value(1))
 			w.wire(request(6, 2))
 		},
+		"an unknown function before a close": func(w *busWorld, p *client.Port) {
+			_, _ = p.Write(request(0x41, 2))
+			_ = p.Close()
+			w.says(value(1))
+			w.wire(request(0x41, 2))
+		},
+		"a request that waits in the port": func(w *busWorld, p *client.Port) {
+			w.says(value(1))
+			_, _ = p.Write(request(3, 2))
+			time.Sleep(3 * time.Second)
+			_, _ = p.Write(request(3, 3))
+			w.wire(request(3, 2))
+			time.Sleep(200 * time.Millisecond)
+			w.says(value(2))
+			w.gets(p, value(1))
+			w.wire(request(3, 3))
+		},
 		"settings": func(w *busWorld, p *client.Port) {
 			if err := p.SetLine(line.Settings{Baud: 300, DataBits: 8}.WithFrameOf(line.Default())); err == nil || w.port.Line() != line.Default() {
 				w.T.Errorf("the port has %v, %v", w.port.Line(), err)
@@ -228,6 +245,16 @@ func TestModbusOlderConsumerThatMayOnlyRead(t *testing.T) {
 		if got := old.Got(); got != string(want) || len(w.Publisher.Problems()) != 1 {
 			t.Errorf("got % x, problems %q", got, w.Publisher.Problems())
 		}
+	})
+}
+
+func TestModbusLastRequestOfAnOlderConsumer(t *testing.T) {
+	onBus(t, busRule(), func(_ *testing.T, w *busWorld) {
+		old := w.DialOwner(session.Open{Device: busName})
+		old.Write(request(0x41, 1))
+		synctest.Wait()
+		old.Close()
+		w.wire(request(0x41, 1))
 	})
 }
 
@@ -328,6 +355,8 @@ func TestModbusAfterARestart(t *testing.T) {
 		u.Replace(session.ID{1})
 		u.Start(w.Ctx, &w.Running, func(error) {})
 		_ = u.Send(request(6, 1))
+		_ = u.Send(request(6, 2))
+		time.Sleep(100 * time.Millisecond)
 		w.wire()
 		_ = u.Send(request(3, 2))
 		w.wire(request(3, 2))

@@ -15,6 +15,9 @@ import (
 // can go on in the next process is then suspended, not closed.
 var ErrShutdown = fmt.Errorf("this process ends: %w", context.Canceled)
 
+// unknownPause stands for the time in which no process has read the application. No request outlives it.
+const unknownPause = session.MaxAnswerWithin
+
 // Saved is a suspended use, for the next process.
 type Saved struct {
 	// Session is the present session, or the prepared next one if Owner is zero. End is its
@@ -90,7 +93,7 @@ func (u *Use) Resume(from *Saved) error {
 		u.hold = from.Hold
 	}
 	u.restoreAssist(from.Assist)
-	u.program.inherited = true
+	u.NoteUnread(unknownPause)
 	return nil
 }
 
@@ -102,5 +105,5 @@ func (u *Use) Replace(id session.ID) {
 	}
 	u.gap = session.Control{Kind: session.KindGap, Unknown: true}
 	u.restoreAssist(nil)
-	u.program.inherited = true
+	u.NoteUnread(unknownPause)
 }
