@@ -317,6 +317,9 @@ func (c *rfcClient) Apply(ctx context.Context, control session.Control) {
 		if c.machine == nil {
 			return
 		}
+		if control.Line != "" && c.use.IsModbus() {
+			return // the rule's line wins, and clients give up when a server corrects theirs
+		}
 		really := c.machine.State()
 		if s, err := line.Parse(control.Line); err == nil {
 			really.Line = s

@@ -108,6 +108,28 @@ func TestModbusOnASharedPort(t *testing.T) {
 	b.passes(io.Discard, nil, one, valueOf(1))
 }
 
+// pyserial gives up if the server names another baud rate than it has set.
+func TestModbusOverRFC2217(t *testing.T) {
+	b := newModbusBench(t, 9*time.Second)
+	conn := b.dial(b.patient(client.AttachmentSpec{RFC2217: anyPort}))
+	offer, setBaud := []byte{255, 251, 44}, []byte{255, 250, 44, 1, 0, 0, 0x25, 0x80, 255, 240}
+	b.passes(conn, slices.Concat(offer, setBaud, readOf(1)), b.stick, readOf(1))
+	var got []byte
+	for address := byte(1); address <= 2; address++ { // the owner's refusal comes before the second answer
+		b.passes(b.stick, valueOf(address), nil, nil)
+		for !bytes.Contains(got, valueOf(address)) {
+			more, err := bridgetest.ReadExactly(conn, 1)
+			if got = append(got, more...); err != nil {
+				t.Fatalf("% x, %v", got, err)
+			}
+		}
+		b.passes(conn, readOf(address+1), b.stick, readOf(address+1))
+	}
+	if baud := []byte{255, 250, 44, 101}; bytes.Count(got, baud) != 1 || !bytes.Contains(got, append(baud, setBaud[4:]...)) {
+		t.Errorf("the client got % x, want one report of 9600 baud", got)
+	}
+}
+
 func TestModbusOptionsRefused(t *testing.T) {
 	for key, spec := range map[string]client.AttachmentSpec{
 		"busy": {Busy: profile.BusyWait}, "gather": {Gather: 1}, "assist": {Assist: client.AssistZWave}, "answer_within": {AnswerWithin: 1},

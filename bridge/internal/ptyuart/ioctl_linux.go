@@ -149,10 +149,16 @@ func (p *Port) flush(r *request) ([]byte, error) {
 // purge drops waiting bytes everywhere. It does not wait for the owner, and not for jammed output.
 func (p *Port) purge(bits uint64) {
 	send := func(isInOrder bool) {
-		if bits&session.PurgeReceive != 0 {
-			p.input.flush(isInOrder)
+		isBus := p.use.IsModbus() // its use drops the answer itself, and sends no control
+		if isBus {
+			p.uart.Purge(bits)
 		}
-		p.uart.Purge(bits)
+		if bits&session.PurgeReceive != 0 {
+			p.input.flush(isInOrder && !isBus)
+		}
+		if !isBus {
+			p.uart.Purge(bits)
+		}
 	}
 	if !p.isJammed() {
 		p.inOrder(func() { send(true) })

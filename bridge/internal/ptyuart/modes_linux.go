@@ -115,7 +115,11 @@ func (p *Port) changeModes(request uint32, b []byte) error {
 		return err
 	}
 	inForce, _ := p.use.Port()
+	earlier := p.uart.Line()
 	if err = p.applyModes(before, after, inForce); !errors.Is(err, uart.ErrRefused) {
+		if problem := p.uart.Problem(); problem != nil && p.use.IsModbus() && p.uart.Line() != earlier {
+			p.note(problem)
+		}
 		return err
 	}
 	p.note(err)

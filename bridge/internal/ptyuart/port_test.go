@@ -101,6 +101,9 @@ func (o *owner) Apply(_ context.Context, c session.Control) {
 		o.note("close")
 	case c.Kind == session.KindModem && c.Mask != 0:
 		o.note(fmt.Sprintf("%v of %v", line.ModemLines(c.Bits), line.ModemLines(c.Mask)))
+	case c.Kind == session.KindRequest: // the unit repeats it
+		o.link.OfferControl(session.Control{Kind: session.KindAnswer, Number: c.Number, Frame: c.Frame})
+		o.link.Flush()
 	case c.Kind == session.KindBreak:
 		o.note(fmt.Sprintf("break %d %dms", c.Bits, c.Millis))
 	}
@@ -128,7 +131,10 @@ func (o *owner) serve(conn net.Conn, can []string, ready chan<- struct{}) {
 	}
 	open, _ := session.ParseOpen(f.Payload)
 	o.link = link.New(open.ID, 0, o, slog.New(slog.DiscardHandler))
-	accept, _ := session.AppendAccept(nil, session.Accept{Protocol: session.Protocol, ID: open.ID, Window: session.DefaultWindow, Line: o.line, Capabilities: can})
+	accept, _ := session.AppendAccept(nil, session.Accept{
+		Protocol: session.Protocol, ID: open.ID, Window: session.DefaultWindow, Line: o.line, Capabilities: can,
+		Modbus: slices.Contains(can, session.CapabilityModbus),
+	})
 	_, _ = conn.Write(accept)
 	_ = o.link.Connect(conn, 0, open.Window)
 	if can != nil {
@@ -175,7 +181,7 @@ func newRig(t *testing.T, can ...string) *rig {
 	}
 	var err error
 	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{
-		Uses: uses, Options: use.Options{Device: "dev"}, Note: func(err error) { r.notes <- err.Error() },
+		Uses: uses, Options: use.Options{Device: "dev", AnswerWithin: longTime}, Note: func(err error) { r.notes <- err.Error() },
 		// With a link the PTY gets a high number. Agents of other tests try to open the low ones that they have lost.
 		Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")},
 	})

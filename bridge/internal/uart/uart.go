@@ -293,7 +293,7 @@ func (t *UART) noteModem(on line.ModemLines) {
 func (t *UART) noteFailure(c session.Control) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.use == nil || strings.HasPrefix(c.Text, "set by ") {
+	if t.use == nil || strings.HasPrefix(c.Text, "set by ") || c.Mask != 0 && t.use.IsModbus() {
 		return
 	}
 	var err error
@@ -304,6 +304,10 @@ func (t *UART) noteFailure(c session.Control) {
 	} else {
 		if _, acknowledged := t.use.Link().Offsets(); isNear(now, t.line) || acknowledged < t.lineFrom {
 			return // the driver has rounded the rate, or the program has replaced these settings
+		}
+		if t.use.IsModbus() { // the program works with the rule's line, so its call must not fail
+			t.lineErr = fmt.Errorf("the program has set %v, but the Modbus bus keeps %v, as its rule says", t.line, now)
+			return
 		}
 		err = fmt.Errorf("%w the line settings %v and has %v", ErrRefused, t.line, now)
 		t.lineErr = err
