@@ -52,6 +52,7 @@ func TestModbusPrograms(t *testing.T) {
 	first, second := filepath.Join(consumer.Dir, "first"), filepath.Join(consumer.Dir, "second")
 	for _, args := range [][]string{
 		{"python", "--modbus", "127.0.0.1:5020"}, {"python", "--tcp", "127.0.0.1:5021", "--busy", "share"}, {"python", "--pty", first},
+		{"python", "--rfc2217", "127.0.0.1:5023"},
 		{"node", "--modbus", "127.0.0.1:5022"}, {"node", "--pty", second},
 	} {
 		consumer.MustRun(append([]string{"attach", "--answer-within", "25s"}, args...)...)
@@ -74,10 +75,13 @@ func TestModbusPrograms(t *testing.T) {
 		"all right": {
 			host.Command(ctx, scenePython, "clients/modbus.py", "rtu", "5021"),
 			host.Command(ctx, scenePython, "clients/modbus.py", "tcp", "5020"),
+			host.Command(ctx, scenePython, "clients/modbus.py", "rfc2217", "5023"),
 			node(ctx, host, modules, "modbus.cjs", "master", first),
 		},
 		"[42]: \t42": {host.Command(ctx, "mbpoll", "-m", "rtu", "-b", "115200", "-P", "none", "-0", "-1", "-o", "10", "-r", "42", second)},
 		"[43]: \t43": {host.Command(ctx, "mbpoll", "-m", "tcp", "-p", "5022", "-0", "-1", "-o", "10", "-r", "43", "127.0.0.1")},
+		// mbpoll sets 19200e81, which the bus lacks.
+		"[44]: \t44": {host.Command(ctx, lab.Program(t), "--socket", consumer.Socket(), "run", "python", "--answer-within", "25s", "--", "mbpoll", "-m", "rtu", "-0", "-1", "-o", "10", "-r", "44", "{}")},
 	} {
 		for _, cmd := range commands {
 			running.Go(func() {

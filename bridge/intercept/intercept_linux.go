@@ -12,11 +12,13 @@ import (
 	"io/fs"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/internal/ptyuart"
 	"github.com/serialspan/serialspan/bridge/internal/seccomp"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -25,6 +27,8 @@ type Device struct {
 	Name string // NAME or NAME@NODE
 	Link string // absolute path of a symbolic link to make; empty: none
 	Take client.Take
+	// AnswerWithin is as in client.AttachmentSpec.
+	AnswerWithin time.Duration
 }
 
 // Ports are open devices with their PTYs.
@@ -44,6 +48,10 @@ type Ports struct {
 // bytes; it must not block. The caller must Close the result.
 func Open(ctx context.Context, agent *client.Client, devices []Device, note func(error)) (*Ports, error) {
 	for _, d := range devices {
+		if d.AnswerWithin < 0 || d.AnswerWithin > session.MaxAnswerWithin {
+			next := fmt.Sprintf("give at most %v, a little less than the program's timeout", session.MaxAnswerWithin)
+			return nil, client.Errorf(client.Invalid, next, "open %q: an answer within %v is not supported", d.Name, d.AnswerWithin)
+		}
 		if err := pty.CheckLink(pty.Link{Path: d.Link}); err != nil {
 			return nil, err
 		}
@@ -71,7 +79,8 @@ func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) error 
 	uses, leave := agent.UseConfig(d.Name)
 	p.leave = append(p.leave, leave)
 	port, err := ptyuart.Open(ctx, ptyuart.Config{
-		Uses: uses, Options: use.Options{Device: d.Name, Kind: "run"}, Take: d.Take, Link: pty.Link{Path: d.Link},
+		Uses: uses, Options: use.Options{Device: d.Name, Kind: "run", AnswerWithin: d.AnswerWithin},
+		Take: d.Take, Link: pty.Link{Path: d.Link},
 		Note: func(err error) { p.note(fmt.Errorf("%s: %w", d.Name, client.AsError(err))) },
 	})
 	if missing, ok := errors.AsType[*client.NoAgentError](err); ok {
@@ -83,6 +92,9 @@ func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) error 
 	path := d.Link
 	if path == "" {
 		path = port.Node()
+	}
+	if d.AnswerWithin != 0 && !port.IsModbus() {
+		p.note(fmt.Errorf("%s: --answer-within has no effect, since the device is no Modbus bus; write protocol: modbus in its rule", d.Name))
 	}
 	p.ports, p.Paths = append(p.ports, port), append(p.Paths, path)
 	return nil

@@ -16,13 +16,14 @@ func (a *app) runCommand() *cobra.Command {
 		Short: "Run a program with parity, modem lines and break; no root",
 		Long: "run opens a device, makes a PTY for it and starts the program. It answers the program's ioctls on that PTY, " +
 			"so parity, data bits, modem lines and break reach the device:\n\n" +
-			"  serialspan run boiler -- mbpoll -a 1 -r 100 {}\n\n" +
+			"  serialspan run boiler -- mbpoll -m rtu -a 1 -r 100 {}\n\n" +
 			"{} in the arguments and $" + launch.PortVariable + " are the path of the PTY. With several devices write {NAME}. " +
 			"Signals, the terminal and the exit code pass through, and run stays as long as a daemon that the program has started. " +
 			"It needs Linux 5.5. It is no security boundary, and setuid has no effect under it.",
 	}
 	links := c.Flags().StringArray("link", nil, "also make a link at `PATH`; with several devices NAME=PATH")
 	force := c.Flags().Bool("take", false, "take the device from whoever uses it now")
+	within := c.Flags().Duration("answer-within", 0, "for a Modbus bus: drop an answer after this `time`, a little below the program's timeout (default: 900ms)")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		take, dash := client.TakeNormal, max(c.ArgsLenAtDash(), 0)
 		if *force {
@@ -31,6 +32,9 @@ func (a *app) runCommand() *cobra.Command {
 		command, err := launch.NewCommand(args[:dash], *links, args[dash:], take)
 		if err != nil {
 			return err
+		}
+		for i := range command.Devices {
+			command.Devices[i].AnswerWithin = *within
 		}
 		governing, stop := context.WithCancel(context.Background())
 		defer stop()

@@ -2,10 +2,11 @@
 
     modbus.py unit PORT      unit 1, by RTU over TCP; register N holds N
     modbus.py rtu|tcp PORT   a master, by RTU over TCP or by Modbus TCP
+    modbus.py rfc2217 PORT   a master on a serial port, which reads once
 """
 import sys
 
-from pymodbus.client import ModbusTcpClient
+from pymodbus.client import ModbusSerialClient, ModbusTcpClient
 from pymodbus.datastore import ModbusSequentialDataBlock, ModbusServerContext, ModbusSlaveContext
 from pymodbus.mei_message import ReadDeviceInformationRequest
 from pymodbus.device import ModbusDeviceIdentification
@@ -22,6 +23,15 @@ if role == "unit":
         framer=ModbusRtuFramer,
         address=("127.0.0.1", port),
     )
+
+if role == "rfc2217":
+    import serial
+
+    master = ModbusSerialClient("", baudrate=9600, timeout=30)
+    master.socket = serial.serial_for_url(f"rfc2217://127.0.0.1:{port}?timeout=30", baudrate=9600, parity="E", timeout=30)
+    assert master.read_holding_registers(45, 1, slave=1).registers == [45]
+    print("all right")
+    sys.exit()
 
 first = {"rtu": 500, "tcp": 600}[role]
 master = ModbusTcpClient("127.0.0.1", port, framer={"rtu": ModbusRtuFramer, "tcp": ModbusSocketFramer}[role], timeout=30)

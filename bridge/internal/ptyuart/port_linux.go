@@ -113,9 +113,11 @@ func (p *Port) awaitModem() {
 }
 
 // hasSignals reports whether the device has modem lines and can send a break.
-func (p *Port) hasSignals() bool {
+func (p *Port) hasSignals() bool { return slices.Contains(p.capabilities(), session.CapabilityModem) }
+
+func (p *Port) capabilities() []string {
 	_, can := p.use.Port()
-	return slices.Contains(can, session.CapabilityModem)
+	return can
 }
 
 func (p *Port) openTerminal(link pty.Link) (err error) {
@@ -138,6 +140,9 @@ func (p *Port) openTerminal(link pty.Link) (err error) {
 
 // Node returns the path of the PTY.
 func (p *Port) Node() string { return p.tty.Node }
+
+// IsModbus reports whether the device is a Modbus bus.
+func (p *Port) IsModbus() bool { return slices.Contains(p.capabilities(), session.CapabilityModbus) }
 
 // File returns the identity of the PTY.
 func (p *Port) File() seccomp.File { return p.file }
