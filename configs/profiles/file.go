@@ -1,9 +1,6 @@
 package profiles
 
 import (
-	"bytes"
-	"errors"
-	"io"
 	"regexp"
 	"strconv"
 	"strings"
@@ -13,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 // text is a scalar as the file has it, with its line. So vid: 0658 stays a text, and is no
@@ -84,52 +82,8 @@ type stepEntry struct {
 	Wait  text `yaml:"wait"`
 }
 
-// The errors of the YAML library that name a line, and those about an unknown key.
-var (
-	yamlLine   = regexp.MustCompile(`^(?:yaml: )?line (\d+): (.*)$`)
-	unknownKey = regexp.MustCompile(`^field (.*) not found in type `)
-)
-
-// decode reads one YAML document strictly.
-func decode(source string, data []byte) (file, error) {
-	f := file{source: source}
-	if len(data) > maxFile {
-		return f, &Problem{Source: source, Text: "longer than " + strconv.Itoa(maxFile) + " bytes"}
-	}
-	decoder := yaml.NewDecoder(bytes.NewReader(data))
-	decoder.KnownFields(true)
-	err := decoder.Decode(&f)
-	if errors.Is(err, io.EOF) {
-		return f, nil
-	}
-	if err == nil {
-		var second yaml.Node
-		if err = decoder.Decode(&second); errors.Is(err, io.EOF) {
-			return f, nil
-		}
-		if err == nil {
-			return f, &Problem{Source: source, Line: second.Line, Text: "a second document begins here; keep one"}
-		}
-	}
-	messages := []string{err.Error()}
-	var several *yaml.TypeError
-	if errors.As(err, &several) {
-		messages = several.Errors
-	}
-	var problems []*Problem
-	for _, message := range messages {
-		p := &Problem{Source: source, Text: oneLine(message)}
-		if m := yamlLine.FindStringSubmatch(p.Text); m != nil {
-			p.Line, _ = strconv.Atoi(m[1])
-			p.Text = m[2]
-		}
-		if m := unknownKey.FindStringSubmatch(p.Text); m != nil {
-			p.Text = "unknown key " + strconv.Quote(m[1])
-		}
-		problems = append(problems, p)
-	}
-	return f, joined(problems)
-}
+// yamlLine matches the errors of the YAML library that name a line.
+var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): (.*)$`)
 
 // reader turns texts into values and collects what is wrong.
 type reader struct {
@@ -140,12 +94,14 @@ type reader struct {
 // wrong adds each line of text as a problem of its own.
 func (r *reader) wrong(line int, text string) {
 	for part := range strings.Lines(text) {
-		r.problems = append(r.problems, &Problem{Source: r.source, Line: line, Text: oneLine(part)})
+		if len(r.problems) < maxProblems {
+			r.problems = append(r.problems, &Problem{Source: r.source, Line: line, Text: oneLine(part)})
+		}
 	}
 }
 
 func (r *reader) drive(t text) line.Drive {
-	drive, err := line.ParseDrive(t.value)
+	drive, err := line.ParseDrive(spelling.OnOff(t.value))
 	if err != nil {
 		r.wrong(t.line, err.Error())
 	}
@@ -156,11 +112,19 @@ func (r *reader) duration(t text) time.Duration {
 	if t.value == "" {
 		return 0
 	}
-	d, err := time.ParseDuration(t.value)
-	if err != nil {
-		r.wrong(t.line, strconv.Quote(t.value)+" is no duration; write one like 1500ms or 15s")
+	d, ok := spelling.Duration(t.value)
+	if !ok {
+		r.wrong(t.line, strconv.Quote(t.value)+" is no duration; "+spelling.DurationAdvice(t.value, "1500ms or 15s"))
 	}
 	return d
+}
+
+// age reads a duration, or off for zero.
+func (r *reader) age(t text) time.Duration {
+	if spelling.OnOff(t.value) == "off" {
+		return 0
+	}
+	return r.duration(t)
 }
 
 func (r *reader) baud(t text) uint32 {
@@ -246,15 +210,15 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 	var all []profile.Profile
 	for _, e := range f.Profiles {
 		p := profile.Profile{
-			Name: e.Name.value, Title: e.Title.value, Disabled: e.Disabled, Kind: e.Kind.value, Generic: e.Generic,
+			Name: spelling.Word(e.Name.value), Title: e.Title.value, Disabled: e.Disabled, Kind: spelling.Word(e.Kind.value), Generic: e.Generic,
 			Line: r.settings(e.Line), DTR: r.drive(e.DTR), RTS: r.drive(e.RTS), Pulse: e.Pulse.value,
-			MaxStale: r.duration(e.MaxStale), Busy: profile.Busy(e.Busy.value), Radio: e.Radio.value, Hold: r.duration(e.Hold),
+			MaxStale: r.age(e.MaxStale), Busy: profile.Busy(spelling.Word(e.Busy.value)), Radio: spelling.Word(e.Radio.value), Hold: r.duration(e.Hold),
 			Sources: r.texts(e.Sources), Notes: e.Notes.value, AlwaysAnswers: e.AlwaysAnswers,
 		}
 		for _, m := range e.Match {
 			p.Matches = append(p.Matches, profile.Match{
-				VID: m.VID.value, PID: m.PID.value, Product: m.Product.value, Manufacturer: m.Manufacturer.value,
-				Interface: m.Interface.value, Driver: m.Driver.value,
+				VID: spelling.Hex(m.VID.value, 4), PID: spelling.Hex(m.PID.value, 4), Product: m.Product.value, Manufacturer: m.Manufacturer.value,
+				Interface: spelling.Hex(m.Interface.value, 2), Driver: m.Driver.value,
 			})
 		}
 		for _, name := range sortedNames(e.Recipes) {

@@ -29,6 +29,7 @@
 //	    steps:
 //	      - {dtr: off, rts: on, break: off, baud: 1200, wait: 100ms}
 //
+// Values have the forms that configs/REFERENCE.md lists, and a single item needs no list.
 // An unknown key is an error that names file and line. TABLE.md lists all built-in
 // profiles; its test writes it with -args -update.
 //

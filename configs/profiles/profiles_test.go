@@ -249,7 +249,7 @@ func TestParseRefuses(t *testing.T) {
 		{"unknown key in a match", valid + "    dtr: on\n  - match: [{vid: 0658, serial: x}]\n", `f.yaml:8: unknown key "serial"`},
 		{"unknown key at the top", "profile: []\n", `f.yaml:1: unknown key "profile"`},
 		{"unknown key in a step", "recipes:\n  a:\n    steps: [{dtr: on, sleep: 1s}]\n", `f.yaml:3: unknown key "sleep"`},
-		{"not YAML", "profiles: [\n", "f.yaml:1: did not find"},
+		{"not YAML", "profiles: [\n", "f.yaml:1: not valid YAML: did not find"},
 		{"two documents", "profiles: []\n---\nprofiles: []\n", "f.yaml:2: a second document"},
 		{"list for a word", "profiles:\n  - name: [a]\n", "f.yaml:2: want one word"},
 		{"same key twice", "profiles: []\nprofiles: []\n", "f.yaml:2: "},
