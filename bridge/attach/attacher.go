@@ -134,14 +134,16 @@ type Attacher struct {
 	// Both are nil while Run does not run.
 	newContext  func() (context.Context, context.CancelFunc)
 	workers     *sync.WaitGroup
-	attachments map[string]*attachment
+	attachments map[string]*attachment // by ID
+	byPlace     map[string]*attachment // by the path or address of the spec
+	lastID      map[string]int         // the number in the newest ID of an address with a free port, until a Detach frees one
 	staleLinks  []staleLink
 }
 
 // New returns an Attacher that does nothing until Run.
 func New(config Config) *Attacher {
 	config = config.withDefaults()
-	return &Attacher{config: config, memory: recall(config), usb: realKernel(), attachments: map[string]*attachment{}, started: make(chan struct{})}
+	return &Attacher{config: config, memory: recall(config), usb: realKernel(), attachments: map[string]*attachment{}, byPlace: map[string]*attachment{}, lastID: map[string]int{}, started: make(chan struct{})}
 }
 
 // useConfig returns the configuration for one use of a device. Call leave after the use.
@@ -214,19 +216,16 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 		return use.Status{}, err
 	}
 	a.mu.Lock()
-	for id, other := range a.attachments {
-		if other.spec.Where() != s.Where() || s.HasFreePort() {
-			continue
-		}
+	if other := a.byPlace[s.Where()]; other != nil && !s.HasFreePort() {
 		a.mu.Unlock()
 		if other.spec.Device == s.Device {
 			return other.status(), nil
 		}
-		return use.Status{}, fmt.Errorf("attach %q at %s: %w: %s", s.Device, s.Where(), ErrPlaceTaken, id)
+		return use.Status{}, fmt.Errorf("attach %q at %s: %w: %s", s.Device, s.Where(), ErrPlaceTaken, other.id)
 	}
 	id := a.freeID(s.Where())
 	t := newAttachment(a, id, s, by)
-	a.attachments[id] = t
+	a.attachments[id], a.byPlace[s.Where()] = t, t
 	running := a.newContext != nil
 	if running {
 		a.startLocked(t)
@@ -250,8 +249,8 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 // freeID makes an ID from an attachment's path or address. mu is held.
 func (a *Attacher) freeID(where string) string {
 	id := where
-	for n := 2; a.attachments[id] != nil; n++ {
-		id = fmt.Sprintf("%s-%d", where, n)
+	for n := max(2, a.lastID[where]); a.attachments[id] != nil; n++ {
+		id, a.lastID[where] = fmt.Sprintf("%s-%d", where, n), n
 	}
 	return id
 }
@@ -266,6 +265,8 @@ func (a *Attacher) Detach(id string) error {
 		a.mu.Unlock()
 		return fmt.Errorf("detach %q: %w", id, ErrNoAttachment)
 	}
+	delete(a.byPlace, t.spec.Where())
+	delete(a.lastID, t.spec.Where())
 	cancel, stopped := t.cancel, t.stopped
 	a.mu.Unlock()
 	if cancel != nil {
@@ -279,6 +280,17 @@ func (a *Attacher) Detach(id string) error {
 // Browsers returns how many connections were closed because they came from a browser: web
 // pages must not reach a device.
 func (a *Attacher) Browsers() uint64 { return a.browsers.Load() }
+
+// Status returns the attachment with this ID; false: there is none.
+func (a *Attacher) Status(id string) (use.Status, bool) {
+	a.mu.Lock()
+	t := a.attachments[id]
+	a.mu.Unlock()
+	if t == nil {
+		return use.Status{}, false
+	}
+	return t.status(), true
+}
 
 // Statuses returns all attachments, sorted by ID.
 func (a *Attacher) Statuses() []use.Status {

@@ -44,14 +44,13 @@ func (s *Set) List() []client.Attachment {
 
 // status returns the status of one attachment.
 func (s *Set) status(w *wanted) client.Attachment {
-	for _, status := range s.attacher.Statuses() {
-		if status.ID == w.id {
-			a := attachment(status)
-			a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
-			return a
-		}
+	status, ok := s.attacher.Status(w.id)
+	if !ok {
+		return w.failed()
 	}
-	return w.failed()
+	a := attachment(status)
+	a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
+	return a
 }
 
 func attachment(s use.Status) client.Attachment {

@@ -55,13 +55,15 @@ type Set struct {
 
 	mu  sync.Mutex
 	all []*wanted // in the order of their making
+	// made has those that are made, by path or address. Those with a free port are not in it.
+	made map[string]*wanted
 }
 
 // Open makes the attachments of the configuration file, and then those that were made by command.
 // The section control of file stays in force.
 func Open(config Config, file *configs.Config) *Set {
 	s := &Set{
-		attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
+		made: map[string]*wanted{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
 		kept:   statefile.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
 		keptV2: statefile.Open[keptV2](config.Dir, keptV2File, "attachments made by command are lost", config.Logger),
 	}
@@ -86,9 +88,12 @@ type wanted struct {
 }
 
 // same reports whether two specs make the same attachment.
-func same(a, b client.AttachmentSpec) bool {
-	b.Expose, b.Take, b.Ephemeral = a.Expose, a.Take, a.Ephemeral
-	return a == b
+func same(a, b client.AttachmentSpec) bool { return essence(a) == essence(b) }
+
+// essence returns spec without the fields that do not change the attachment.
+func essence(spec client.AttachmentSpec) client.AttachmentSpec {
+	spec.Expose, spec.Take, spec.Ephemeral = false, client.TakeNormal, false
+	return spec
 }
 
 // isSamePlace reports whether two specs have the same device at the same place.
@@ -101,31 +106,34 @@ func (s *Set) SetFile(config *configs.Config) {
 	who := control.Caller{User: config.Owner()}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var left []*wanted // of the file before
+	var before []*wanted
+	unchanged := map[client.AttachmentSpec][]*wanted{} // several may have a free port
 	s.all = slices.DeleteFunc(s.all, func(w *wanted) bool {
-		if w.origin == client.OriginFile {
-			left = append(left, w)
-			return true
+		if w.origin != client.OriginFile {
+			return false
 		}
-		return false
+		if before = append(before, w); w.who.User == who.User {
+			unchanged[essence(w.spec)] = append(unchanged[essence(w.spec)], w)
+		}
+		return true
 	})
 	var next []*wanted
+	stays := map[*wanted]bool{}
 	for i, a := range config.Attachments {
 		key := fmt.Sprintf("attachments[%d]", i)
 		a = s.withLink(a)
-		j := slices.IndexFunc(left, func(w *wanted) bool {
-			return same(w.spec, a) && w.who.User == who.User
-		})
 		w := &wanted{spec: a, who: who, origin: client.OriginFile}
-		if j >= 0 {
-			w = left[j]
-			left = slices.Delete(left, j, j+1)
+		if old := unchanged[essence(a)]; len(old) > 0 {
+			w, unchanged[essence(a)] = old[0], old[1:]
+			stays[w] = true
 		}
 		w.key, w.place = key, config.Place(key)
 		next = append(next, w)
 	}
-	for _, gone := range left {
-		s.unmake(gone)
+	for _, w := range before {
+		if !stays[w] {
+			s.unmake(w)
+		}
 	}
 	s.all = append(next, s.all...)
 	s.makeMissing()
@@ -168,6 +176,7 @@ func (s *Set) make(w *wanted) error {
 		return err
 	}
 	w.id, w.err = status.ID, nil
+	s.place(w)
 	return nil
 }
 
@@ -176,12 +185,17 @@ func (s *Set) at(w *wanted) *wanted {
 	if w.spec.HasFreePort() {
 		return nil
 	}
-	for _, other := range s.all {
-		if other != w && other.id != "" && other.spec.Where() == w.spec.Where() {
-			return other
-		}
+	if other := s.made[w.spec.Where()]; other != w {
+		return other
 	}
 	return nil
+}
+
+// place notes the path or address of w, which is made. mu is held.
+func (s *Set) place(w *wanted) {
+	if !w.spec.HasFreePort() {
+		s.made[w.spec.Where()] = w
+	}
 }
 
 // source says where an attachment comes from, for errors.
@@ -201,6 +215,7 @@ func (s *Set) unmake(w *wanted) {
 		s.log.Warn("attachment cannot be removed", "attachment", w.id, "err", err)
 	}
 	w.id = ""
+	delete(s.made, w.spec.Where())
 }
 
 // Attach makes an attachment by command, or changes its options. It returns an error if the
@@ -248,6 +263,7 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 	if fresh {
 		if spec.HasFreePort() {
 			w.spec.SetWhere(status.Where) // the same port after a restart
+			s.place(w)
 		}
 		s.all = append(s.all, w)
 	}
