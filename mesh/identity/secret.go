@@ -13,6 +13,8 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 const (
@@ -106,9 +108,11 @@ func (s Secret) Fingerprint() string {
 	return digits[0:4] + "-" + digits[4:8] + "-" + digits[8:12] + "-" + digits[12:16]
 }
 
-// ParseSecret reads the text form; white space around it is ignored.
+// ParseSecret reads the text form, also in UTF-16. It ignores white space, a byte order mark, and
+// quotes around it.
 func ParseSecret(text string) (Secret, error) {
-	text = strings.ToLower(strings.TrimSpace(text))
+	// Editors, terminals and mail add these. The checksum shows whether the rest is whole.
+	text = strings.ToLower(strings.Join(strings.Fields(spelling.Unquote(string(spelling.Text([]byte(text))))), ""))
 	encoded, ok := strings.CutPrefix(text, secretPrefix)
 	if !ok {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: %w", ErrSecret, wrongPrefix(text, secretPrefix))
@@ -117,7 +121,7 @@ func ParseSecret(text string) (Secret, error) {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: want %d characters after %q, have %d", ErrSecret, want, secretPrefix, len(encoded))
 	}
 	raw, err := lowerBase32.DecodeString(encoded)
-	if err != nil || len(raw) != secretBodyLen+secretCheckLen { // shorter if there are line breaks in it
+	if err != nil || len(raw) != secretBodyLen+secretCheckLen {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: only the letters a-z and digits 2-7 occur", ErrSecret)
 	}
 	body := raw[:secretBodyLen]

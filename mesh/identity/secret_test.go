@@ -165,7 +165,24 @@ func TestNeverPrinted(t *testing.T) {
 	}
 }
 
-// FuzzParseSecret: what parses has one text form, and no input panics.
+func TestParseSecretAsSaved(t *testing.T) {
+	want := newSecret(t)
+	text := want.Text()
+	for name, saved := range map[string]string{
+		"Notepad":       "\ufeff" + text + "\r\n",
+		"echo of cmd":   `"` + text + `" ` + "\r\n",
+		"single quotes": "'" + text + "'",
+		"curly quotes":  "“" + text + "”",
+		"wrapped":       text[:76] + "\r\n  " + text[76:] + "\n",
+		"PowerShell":    "\xff\xfe" + strings.Join(strings.Split(text+"\r\n", ""), "\x00") + "\x00",
+	} {
+		if have, err := identity.ParseSecret(saved); err != nil || have != want {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// FuzzParseSecret: what parses has the letters and digits of one text form, and no input panics.
 func FuzzParseSecret(f *testing.F) {
 	s := identity.SecretOf(identity.ClusterID{1, 2}, 3, [32]byte{4})
 	f.Add(s.Text())
@@ -179,7 +196,13 @@ func FuzzParseSecret(f *testing.F) {
 			}
 			return
 		}
-		if s.Text() != strings.ToLower(strings.TrimSpace(text)) {
+		letters := strings.Map(func(r rune) rune {
+			if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
+				return r
+			}
+			return -1
+		}, strings.ToLower(text))
+		if s.Text() != letters {
 			t.Fatalf("%q is another text form of a secret", text)
 		}
 	})
