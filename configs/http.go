@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"net"
 	"net/netip"
-	"os"
 	"strings"
 
 	"github.com/serialspan/serialspan/internal/spelling"
@@ -46,11 +45,27 @@ func (h HTTP) Token() (string, error) {
 	if h.TokenFile == "" {
 		return "", nil
 	}
-	data, err := os.ReadFile(h.TokenFile)
+	token, err := h.readToken()
 	if errors.Is(err, fs.ErrNotExist) {
-		data = []byte(rand.Text() + "\n")
-		err = identity.ReplaceFile(h.TokenFile, data) // a full disk must not leave an empty file
+		token = rand.Text()
+		err = identity.ReplaceFile(h.TokenFile, []byte(token+"\n")) // a full disk must not leave an empty file
 	}
+	return token, err
+}
+
+// CheckToken returns the error of Token for a file that exists. It makes no file.
+func (h HTTP) CheckToken() error {
+	if h.TokenFile == "" || !h.IsOn() {
+		return nil
+	}
+	if _, err := h.readToken(); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (h HTTP) readToken() (string, error) {
+	data, err := readBounded(h.TokenFile)
 	token := strings.TrimSpace(string(spelling.Text(data)))
 	if err == nil && len(token) < shortestToken {
 		err = fmt.Errorf("read token in %s: it has %d characters; write at least %d, or remove the file for a new one", h.TokenFile, len(token), shortestToken)

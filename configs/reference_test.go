@@ -23,26 +23,57 @@ import (
 
 var update = flag.Bool("update", false, "write REFERENCE.md")
 
-// TestReference compares REFERENCE.md with the schema: keys, types and defaults come
-// from the structs, the meaning from the comments of their fields.
+// TestReference compares REFERENCE.md and serialspan.schema.json with the schema: keys, types and
+// defaults come from the structs, the meaning from the comments of their fields.
 func TestReference(t *testing.T) {
-	have, err := os.ReadFile("REFERENCE.md")
-	if err != nil && !*update {
-		t.Fatal(err)
-	}
 	t.Setenv("XDG_STATE_HOME", "") // nothing of this machine gets into the page
 	r := reference{meanings: meanings(t)}
 	r.page()
-	if bytes.Equal(have, r.out.Bytes()) {
-		return
-	}
-	if !*update {
-		t.Fatal("REFERENCE.md is not that of the schema: run go test ./configs -run TestReference -update")
-	}
-	if err := os.WriteFile("REFERENCE.md", r.out.Bytes(), 0o644); err != nil {
-		t.Fatal(err)
+	for file, want := range map[string][]byte{"REFERENCE.md": r.out.Bytes(), "serialspan.schema.json": jsonSchema(t, r.meanings)} {
+		if have, _ := os.ReadFile(file); bytes.Equal(have, want) {
+			continue
+		}
+		if !*update {
+			t.Errorf("%s is not that of the schema: run go test ./configs -run TestReference -update", file)
+		} else if err := os.WriteFile(file, want, 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
+
+// formsAndLimits ends the page. TestForms and TestLimits check what it says; ´ stands for a backquote.
+const formsAndLimits = `
+## Forms
+
+The file, the environment, flags and profiles take the same forms. A form with two meanings, such as ´hold: 15´, is an error.
+
+| value | forms |
+|---|---|
+| line settings | ´9600n81´, ´9600´, ´9600 8N1´, ´9600,8,N,1´, ´115200-8-N-1´, ´9600e71/rtscts´, ´9600 7E1 XON/XOFF´ |
+| ´true´ and ´false´, ´on´ and ´off´ | either pair, ´yes´ and ´no´, ´y´ and ´n´, ´1´ and ´0´ |
+| a word of a list | any case. Names, and a rule's ´kind´, keep their case; keys are in lower case |
+| USB ID | ´0658´, ´0x0658´, ´0x658´ |
+| duration | ´90s´, ´90 s´, ´1.5 min´, ´1 min 30 sec´, ´1 day´ |
+| size | ´64kB´, ´64k´, ´1.5 MB´, ´1MiB´; k is 1000, Ki is 1024 |
+| address to listen on | ´IP:PORT´, ´tcp://IP:PORT´, or a port. That means 127.0.0.1 for an attachment and for ´http´, else all addresses |
+| list | also one item without a list, and words with commas |
+| mapping | also a string that holds one: ´match: "{serial: A1B2}"´ |
+| file | UTF-8 or UTF-16, any line ends; ´.yml´ where there is no ´.yaml´. A secret may have quotes and line breaks |
+
+## Limits
+
+A configuration beyond a limit is refused as a whole.
+
+| what | at most |
+|---|---|
+| the file | 2 MiB |
+| keys and values in a file; an alias counts as a copy, and 64 bytes of a long text as one more | 300,000 |
+| rules, and items of any other list | 20,000 |
+| attachments in the configuration | 10,000 |
+| a file of profiles | 256 KiB, and 1,000 recipes |
+
+A file cannot include another. A node publishes at most 256 devices, however many its rules match.
+`
 
 type reference struct {
 	meanings map[string]meaning // by "Type.Field"
@@ -63,6 +94,10 @@ of a list with commas, and write a list of mappings as YAML in one line.
 **Changes.** The agent watches the file. Changes of ` + "`devices`, `attachments`, `esphome`, `cluster.join`, `cluster.nodes`, `cluster.admins`, `node.labels`" + `
 and ` + "`log.level`" + ` count at once, and so do new items in ` + "`cluster.allow`" + `. For other keys ` + "`serialspan status`" + ` says that the agent has to be restarted.
 If the file has a mistake, the agent keeps its last valid configuration, and ` + "`serialspan status`" + ` shows the mistake.
+
+**Checking.** ` + "`serialspan config check`" + ` finds mistakes without an agent, and ` + "`serialspan config show`" + ` prints the result with its defaults. Editors
+complete and check the file with its [JSON Schema](serialspan.schema.json), which the packages install as ` + "`/usr/share/serialspan/serialspan.schema.json`" + `.
+Values have several [forms](#forms), and a file has [limits](#limits).
 `)
 	defaults := configs.Default()
 	v := reflect.ValueOf(defaults)
@@ -71,6 +106,7 @@ If the file has a mistake, the agent keeps its last valid configuration, and ` +
 			r.section(v.Type().Field(i), v.Field(i), key)
 		}
 	}
+	r.out.WriteString(strings.ReplaceAll(formsAndLimits, "´", "`"))
 }
 
 func (r *reference) section(field reflect.StructField, v reflect.Value, key string) {
@@ -143,6 +179,8 @@ func typeName(f reflect.StructField) string {
 		return "path, or mapping"
 	case reflect.TypeFor[line.Settings]():
 		return "text"
+	case reflect.TypeFor[configs.Size]():
+		return "size: `64kB`, `1MB`"
 	case reflect.TypeFor[configs.Age]():
 		return "duration, or `off`"
 	case reflect.TypeFor[client.FileMode]():
@@ -194,7 +232,7 @@ type meaning struct {
 func meanings(t *testing.T) map[string]meaning {
 	t.Helper()
 	all := map[string]meaning{}
-	for _, name := range []string{"config.go", "websocket.go", "../bridge/client/attachment.go", "../bridge/profile/match.go"} {
+	for _, name := range []string{"config.go", "modbus.go", "websocket.go", "../bridge/client/attachment.go", "../bridge/profile/match.go"} {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

@@ -47,6 +47,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/output", "cmd/serialspan/internal/poll"},
 	{"cmd/serialspan/internal/logging", "cmd/serialspan/internal/view"},
 	{"cmd/serialspan/internal/console", "cmd/serialspan/internal/demo", "cmd/serialspan/internal/doctor", "cmd/serialspan/internal/launch", "cmd/serialspan/internal/setup"},
+	{"cmd/serialspan/internal/startup"},
 	{"cmd/serialspan"},
 	{"tests/internal/..."},
 	{"tests", "tests/bench"},

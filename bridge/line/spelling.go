@@ -12,7 +12,8 @@ const (
 	dataPattern   = `(?P<data>\d)`
 	parityPattern = `(?P<parity>none|odd|even|mark|space|[noems])`
 	stopPattern   = `(?P<stop>1\.5|\d)`
-	flowPattern   = `(?:` + gapPattern + `+(?:(?P<hard>c?rts[/_-]?cts|hardware)|(?P<soft>xon[/_-]?xoff|software)|none))?`
+	// In stty's -rtscts the dash means off, so one after a space is no gap.
+	flowPattern = `(?:(?:[\s\x{a0},;:/_]+|-)(?:(?P<hard>c?rts[/_-]?cts|hardware)|(?P<soft>xon[/_-]?xoff|software)|none))?`
 	// framePattern is 8N1, 8-N-1, N81, N,8,1 or 8,1,N.
 	framePattern = `(?:` + dataPattern + gapPattern + `*` + parityPattern + gapPattern + `*` + stopPattern +
 		`|` + parityPattern + gapPattern + `*` + dataPattern + gapPattern + `*` + stopPattern +

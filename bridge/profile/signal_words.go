@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/internal/spelling"
 )
 
 // ParseSignal parses the arguments of "serialspan signal": words such as "dtr=off",
@@ -22,21 +23,21 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 	fresh := true // the next dtr or rts begins a new step
 	for _, word := range words {
 		name, value, _ := strings.Cut(word, "=")
-		switch name {
+		switch name = spelling.Word(name); name {
 		case "reset":
 			if len(words) > 1 || value == "" {
 				return wrong(word, "reset needs the name of a recipe, and nothing else may follow")
 			}
 			return nil, value, nil
 		case "break":
-			length, err := time.ParseDuration(value)
-			if err != nil || length < time.Millisecond || length > MaxRun {
+			length, ok := spelling.Duration(value)
+			if !ok || length < time.Millisecond || length > MaxRun {
 				return wrong(word, "want a time from 1ms to 10s, such as break=250ms")
 			}
 			steps = append(steps, Step{Break: line.DriveOn, Wait: length}, Step{Break: line.DriveOff})
 			fresh = true
 		case "dtr", "rts":
-			to, err := line.ParseDrive(value)
+			to, err := line.ParseDrive(spelling.OnOff(value))
 			if err != nil || to == line.DriveUnchanged {
 				return wrong(word, "want on or off")
 			}

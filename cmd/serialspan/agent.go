@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -24,10 +22,9 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/startup"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
 	"github.com/serialspan/serialspan/configs"
-	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 func (a *app) agentCommand() *cobra.Command {
@@ -39,16 +36,16 @@ func (a *app) agentCommand() *cobra.Command {
 			"that runs as a service also reads the file when it gets SIGHUP.",
 		Args: cobra.NoArgs,
 	}
-	set := c.Flags().StringArray("set", nil, "set a key of the configuration, over the file and the environment: `KEY=VALUE`; may be repeated")
+	set := setFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := readOptions(os.Getenv(optionsVariable)); err != nil {
+		if err := startup.ReadOptions(); err != nil {
 			return err
 		}
 		settings, err := a.settings(*set)
 		if err != nil {
 			return err
 		}
-		if err := keepSecret(os.Getenv(setup.SecretVariable), os.Getenv(configs.SecretFileVariable)); err != nil {
+		if err := startup.KeepSecret(); err != nil {
 			return err
 		}
 		config, err := configs.Load(a.configPath, settings...)
@@ -81,60 +78,10 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		a.mustCleanUp.Store(true)
 		return govern(c.Context(), agent.Run)
 	}
 	return c
-}
-
-// optionsVariable has the path of a file with the options from the page of the Home Assistant
-// app.
-const optionsVariable = "SERIALSPAN_OPTIONS"
-
-// readOptions sets a variable of the environment for each option of a JSON file: cluster_join
-// becomes SERIALSPAN_CLUSTER_JOIN.
-func readOptions(file string) error {
-	if file == "" {
-		return nil
-	}
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return fmt.Errorf("read options: %w", err)
-	}
-	var options map[string]json.RawMessage
-	if err := json.Unmarshal(text, &options); err != nil {
-		return fmt.Errorf("read options %q: %w", file, err)
-	}
-	for name, value := range options {
-		text := string(value) // a list in JSON is also one in YAML
-		if word := ""; json.Unmarshal(value, &word) == nil {
-			text = word
-		}
-		if err := os.Setenv("SERIALSPAN_"+strings.ToUpper(name), text); err != nil {
-			return fmt.Errorf("read options %q: %q: %w", file, name, err)
-		}
-	}
-	return nil
-}
-
-// keepSecret writes the secret from the environment of a container to the file that the
-// environment names, if there is no such file yet. From then on the file counts, since it
-// gets the new secret after a rotation.
-func keepSecret(text, file string) error {
-	if text == "" || file == "" {
-		return nil
-	}
-	secret, err := identity.ParseSecret(text)
-	if err != nil {
-		return fmt.Errorf("read $%s: %w", setup.SecretVariable, err)
-	}
-	kept, err := identity.ReadSecretFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return identity.WriteSecretFile(file, secret)
-	}
-	if err == nil && kept.Cluster != secret.Cluster {
-		return client.Errorf(client.Exists, "remove that file if this machine is to change its cluster", "%s is of another cluster than $%s", file, setup.SecretVariable)
-	}
-	return err
 }
 
 // hangups returns the signals SIGHUP, with which a service is told to read its configuration

@@ -46,6 +46,7 @@ func (a *app) attachCommand() *cobra.Command {
 	take := flags.Bool("take", false, "take the device from whoever uses it now")
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
+		spec = spec.Canonical()
 		spec.Device, spec.Take = args[0], takeOf(*take)
 		if spec.From = client.Sources(strings.Join(*from, ",")); spec.From == "" && flags.Changed("from") {
 			return wrongUsage("attach %q: --from is empty; name the addresses that may connect, or leave it out to allow all", args[0])

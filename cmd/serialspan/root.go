@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/launch"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -31,6 +33,10 @@ type app struct {
 	configPath string // --config
 	socket     string // --socket
 	ran        bool   // arguments and flags were right
+
+	// mustCleanUp is set while the command has something to undo or another program to wait for. Then
+	// it takes its time after a signal.
+	mustCleanUp atomic.Bool
 }
 
 // runner is an agent that runs until its context ends.
@@ -63,6 +69,7 @@ const (
 // run executes the command line and returns the exit code.
 func (a *app) run(ctx context.Context, args []string) int {
 	root := a.root()
+	acceptSpellings(root)
 	root.SetArgs(args)
 	command, err := root.ExecuteContextC(ctx)
 	if err == nil {
@@ -111,7 +118,7 @@ func (a *app) root() *cobra.Command {
 		Version:          versionText(),
 		SilenceErrors:    true,
 		SilenceUsage:     true,
-		PersistentPreRun: func(*cobra.Command, []string) { a.ran = true },
+		PersistentPreRun: a.begin,
 	}
 	root.SetIn(a.in)
 	root.SetOut(a.out)
@@ -123,7 +130,7 @@ func (a *app) root() *cobra.Command {
 		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
 		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
-		{"Maintain", []*cobra.Command{a.doctorCommand(), a.bugreportCommand(), a.secretCommand(), a.separateCommand(), a.agentCommand(), a.keepCommand(), a.versionCommand()}},
+		{"Maintain", []*cobra.Command{a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.separateCommand(), a.agentCommand(), a.keepCommand(), a.versionCommand()}},
 	}
 	for _, g := range groups {
 		root.AddCommand(g.commands...)
@@ -132,11 +139,23 @@ func (a *app) root() *cobra.Command {
 	return root
 }
 
+// begin runs before each command whose arguments and flags are right.
+func (a *app) begin(c *cobra.Command, _ []string) {
+	a.ran = true
+	switch c.Name() {
+	case "run", "keep", "demo", "init", "join":
+		a.mustCleanUp.Store(true)
+	case "console":
+		a.mustCleanUp.Store(terminal.Is(a.in))
+	}
+}
+
 // client returns a client of the agent that --socket, the environment or the
 // configuration names.
 func (a *app) client() *client.Client {
 	socket := a.socket
 	if socket == "" {
+		defer a.mustCleanUp.Store(a.mustCleanUp.Swap(false)) // the file may be a named pipe
 		socket = configs.SocketIn(a.configPath)
 	}
 	return client.New(client.Config{Socket: socket})

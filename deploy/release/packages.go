@@ -34,6 +34,7 @@ func (r *release) files() ([]file, error) {
 		{repository("LICENSE"), "/usr/share/doc/serialspan/copyright", 0o644},
 		{r.licensesFile(), "/usr/share/doc/serialspan/licenses.txt", 0o644},
 		{repository("configs/REFERENCE.md"), "/usr/share/doc/serialspan/REFERENCE.md", 0o644},
+		{repository("configs/serialspan.schema.json"), "/usr/share/serialspan/serialspan.schema.json", 0o644},
 	}
 	for _, folder := range []file{
 		{from: filepath.Join(r.work, "man"), to: "/usr/share/man/man1"},

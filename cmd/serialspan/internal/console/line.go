@@ -16,7 +16,11 @@ var consoleBauds = []uint32{300, 600, 1200, 2400, 4800, 9600, 19200, 38400, 5760
 func lineOf(text string, now line.Settings) (line.Settings, error) {
 	baud, err := strconv.ParseUint(text, 10, 32)
 	if err != nil {
-		return line.Parse(text)
+		var s line.Settings
+		if err := s.UnmarshalText([]byte(text)); err != nil {
+			return s, err
+		}
+		return s, s.Check()
 	}
 	if now.IsZero() {
 		now = line.Default()

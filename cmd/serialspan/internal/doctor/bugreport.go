@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/internal/spelling"
 	"github.com/serialspan/serialspan/mesh"
 )
 
@@ -57,7 +58,7 @@ func report(ctx context.Context, c Config) []part {
 		if err != nil {
 			return []byte(err.Error() + "\n")
 		}
-		return data
+		return spelling.Text(data) // in UTF-16 no secret would be found
 	}
 	system := append([]byte("serialspan "+c.Version+"\n"), file("/proc/version", nil)...)
 	all := []part{

@@ -2,11 +2,14 @@ package settings
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/serialspan/serialspan/configs"
 )
 
 // FollowProfiles reads the configuration again if a file in devices.profiles_dir has changed.
@@ -32,7 +35,7 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 	entries, err := os.ReadDir(dir)
 	fmt.Fprintln(hash, err)
 	for _, entry := range entries {
-		if !isProfileFile(entry.Name()) {
+		if !isProfileFile(dir, entry.Name()) {
 			continue
 		}
 		path := filepath.Join(dir, entry.Name())
@@ -49,22 +52,43 @@ func profilesSum(dir string) (sum [sha256.Size]byte) {
 	return sum
 }
 
-func isProfileFile(name string) bool {
-	return strings.HasSuffix(name, ".yaml") && !strings.HasPrefix(name, ".")
+// isProfileFile reports whether a file in dir is read as profiles.
+func isProfileFile(dir, name string) bool {
+	return !strings.HasPrefix(name, ".") && (strings.HasSuffix(name, ".yaml") || strings.HasSuffix(name, ".yml") && !hasTwin(dir, name))
+}
+
+// hasTwin reports whether name is NAME.yml and dir has NAME.yaml too. Then only that one is read.
+func hasTwin(dir, name string) bool {
+	base, ok := strings.CutSuffix(name, ".yml")
+	if !ok || strings.HasPrefix(name, ".") {
+		return false
+	}
+	_, err := os.Lstat(filepath.Join(dir, base+".yaml"))
+	return err == nil
 }
 
 // ProfilesProblems lists the files in devices.profiles_dir that look like profiles and are not read.
-func (s *Settings) ProfilesProblems() []string {
-	config := s.Current()
+func (s *Settings) ProfilesProblems() []string { return unreadProfiles(s.Current()) }
+
+func unreadProfiles(config configs.Config) []string {
 	if config.Devices.ProfilesDir == "" {
 		return nil
 	}
 	var all []string
-	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // the next reload reports an error
+	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // loadProfiles reports an error
 	for _, entry := range entries {
-		if name := entry.Name(); strings.HasSuffix(name, ".yml") && !strings.HasPrefix(name, ".") {
-			all = append(all, fmt.Sprintf("%s: %q is not read; rename it, so that it ends in .yaml", config.Place("devices.profiles_dir"), name))
+		if name := entry.Name(); hasTwin(config.Devices.ProfilesDir, name) {
+			all = append(all, fmt.Sprintf("%s: %q is not read, since a file of that name ends in .yaml; remove or rename one", config.Place("devices.profiles_dir"), name))
 		}
 	}
 	return all
+}
+
+// Check returns the mistakes of a configuration that only its profiles show. It reads them.
+func Check(config configs.Config) error {
+	_, err := bridgePolicy(config)
+	for _, problem := range unreadProfiles(config) {
+		err = errors.Join(err, errors.New(problem))
+	}
+	return err
 }

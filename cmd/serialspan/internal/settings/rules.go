@@ -50,7 +50,7 @@ func bridgeRules(config configs.Config, known []profile.Profile) ([]profile.Rule
 }
 
 func bridgeRule(config configs.Config, r configs.Rule, known []profile.Profile) (profile.Rule, error) {
-	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff, "true": line.DriveOn, "false": line.DriveOff}
+	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff}
 	result := profile.Rule{
 		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
 		Busy: profile.Busy(r.Busy), CloseUnused: r.CloseUnused, Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
@@ -97,7 +97,7 @@ func profileNames(all []profile.Profile) string {
 }
 
 // maxProfileFile is the greatest size of a file in devices.profiles_dir, in bytes.
-const maxProfileFile = 1 << 20
+const maxProfileFile = 256 << 10
 
 // loadProfiles returns the built-in profiles and those of devices.profiles_dir, which count
 // first. The error names every mistake with file and line.
@@ -113,7 +113,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 	var own []profile.Profile
 	var wrong []error
 	for _, entry := range entries {
-		if !isProfileFile(entry.Name()) {
+		if !isProfileFile(config.Devices.ProfilesDir, entry.Name()) {
 			continue
 		}
 		file := filepath.Join(config.Devices.ProfilesDir, entry.Name())

@@ -41,7 +41,7 @@ func wrongUsage(format string, args ...any) error {
 	return client.Errorf(client.Invalid, "", format, args...)
 }
 
-func (s *setup) configFile() string { return filepath.Join(s.Dir, configs.FileName) }
+func (s *setup) configFile() string { return configs.OrYML(filepath.Join(s.Dir, configs.FileName)) }
 func (s *setup) secretFile() string { return filepath.Join(s.Dir, configs.SecretFileName) }
 
 // check makes the directory absolute, and refuses an invalid name. If the agent is a service

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/startup"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+func (a *app) configCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "config",
+		Short: "Check or show the configuration",
+		Args:  cobra.ArbitraryArgs,
+		RunE: func(*cobra.Command, []string) error {
+			return wrongUsage("config: write \"config check\" or \"config show\"")
+		},
+	}
+	c.AddCommand(a.configCheckCommand(), a.configShowCommand())
+	return c
+}
+
+func (a *app) configCheckCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "check",
+		Short: "Check the configuration with its profiles and secret",
+		Long: "check reads the file, the environment, the profiles and the cluster secret as the agent does, and lists the mistakes. " +
+			"It needs no agent, writes nothing, and exits with 0 or 1. It does not look for devices or free ports.",
+		Args: cobra.NoArgs,
+	}
+	load := a.configLoader(c)
+	c.RunE = func(*cobra.Command, []string) error {
+		config, err := load()
+		if err == nil {
+			err = startup.Check(config)
+		}
+		if err != nil {
+			return errors.New(err.Error()) // without a client.Code, which would choose another exit code
+		}
+		_, err = fmt.Fprintf(a.out, "%s is valid\n", naming.Printable(cmp.Or(config.File, "the configuration in the environment")))
+		return err
+	}
+	return c
+}
+
+func (a *app) configShowCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "show",
+		Short: "Print the configuration with its defaults, without secrets",
+		Long: "show prints what the defaults, the file and the environment give together, in canonical form and in the shape of " +
+			"the file. It hides esphome.key. It needs no agent. \"serialspan status\" says if a running agent has not applied it yet, and " +
+			"\"serialspan ports\" and \"serialspan attachments\" list what was made by command.",
+		Args: cobra.NoArgs,
+	}
+	load := a.configLoader(c)
+	asJSON := c.Flags().Bool("json", false, "print JSON, in the shape of the file")
+	c.RunE = func(*cobra.Command, []string) error {
+		config, err := load()
+		if err != nil {
+			return err
+		}
+		show := config.ShowYAML
+		if *asJSON {
+			show = config.ShowJSON
+		}
+		text, err := show()
+		if err == nil {
+			_, err = a.out.Write(text)
+		}
+		return err
+	}
+	return c
+}
+
+// configLoader adds --set to c, and returns a function that loads the configuration with it.
+func (a *app) configLoader(c *cobra.Command) func() (configs.Config, error) {
+	set := setFlag(c)
+	return func() (configs.Config, error) {
+		settings, err := a.settings(*set)
+		if err != nil {
+			return configs.Config{}, err
+		}
+		return startup.Load(a.configPath, settings)
+	}
+}
+
+// setFlag adds --set.
+func setFlag(c *cobra.Command) *[]string {
+	return c.Flags().StringArray("set", nil, "set a key of the configuration, over the file and the environment: `KEY=VALUE`; may be repeated")
+}

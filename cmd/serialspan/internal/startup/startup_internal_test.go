@@ -1,0 +1,20 @@
+package startup
+
+import (
+	"strings"
+	"testing"
+)
+
+// FuzzOptions: a file of options sets only variables of SerialSpan. tests/scripts/config_check.txtar
+// has the commands.
+func FuzzOptions(f *testing.F) {
+	f.Add([]byte("\ufeff{\"cluster_join\": [\"a\"],\r\n\"node_name\": \"b\", \"mesh_lan\": false}"))
+	f.Fuzz(func(t *testing.T, text []byte) {
+		variables, _ := variablesOf(text)
+		for name := range variables {
+			if !strings.HasPrefix(name, "SERIALSPAN_") {
+				t.Errorf("sets %q", name)
+			}
+		}
+	})
+}

@@ -1,0 +1,118 @@
+package configs_test
+
+import (
+	"cmp"
+	"encoding"
+	"encoding/json"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/configs"
+)
+
+// object is a JSON Schema.
+type object = map[string]any
+
+// jsonSchema returns serialspan.schema.json. It accepts the structure and the words that Load
+// accepts. It leaves the checks of texts, and those between keys, to Load.
+func jsonSchema(t *testing.T, meanings map[string]meaning) []byte {
+	t.Helper()
+	root := schemaMaker(meanings).mapping(reflect.TypeFor[configs.Config]())
+	root["$schema"] = "http://json-schema.org/draft-07/schema#"
+	root["title"] = "serialspan.yaml"
+	root["$comment"] = `Made by "go test ./configs -run TestReference -update"; do not edit.`
+	text, err := json.MarshalIndent(root, "", " ")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return append(text, '\n')
+}
+
+type schemaMaker map[string]meaning
+
+// mapping returns the schema of a struct. A pattern applies only to strings, and properties only to objects.
+func (m schemaMaker) mapping(t reflect.Type) object {
+	properties := object{}
+	for i := range t.NumField() {
+		field := t.Field(i)
+		key := field.Tag.Get("mapstructure")
+		if key == "-" {
+			continue
+		}
+		schema, about := m.value(field.Type, strings.Fields(field.Tag.Get("oneof"))), m[t.Name()+"."+field.Name]
+		if about.initial != "" {
+			about.text += " Default: " + about.initial + "."
+		}
+		schema["description"] = cmp.Or(about.text, "The keys that a device must have.")
+		properties[key] = schema
+	}
+	schema := object{"type": []string{"object", "string", "null"}, "pattern": `^\s*(\{|$)`, "properties": properties, "additionalProperties": false}
+	switch t {
+	case reflect.TypeFor[client.File](), reflect.TypeFor[configs.RS485]():
+		schema["type"] = []string{"object", "string", "boolean", "null"}
+		delete(schema, "pattern")
+	case reflect.TypeFor[client.AttachmentSpec]():
+		schema["required"] = []string{"device"}
+	}
+	return schema
+}
+
+func (m schemaMaker) value(t reflect.Type, words []string) object {
+	scalar := []string{"string", "number", "boolean", "null"} // Load takes 007 and yes as texts
+	switch t {
+	case reflect.TypeFor[profile.Busy]():
+		words = []string{"kick", "refuse", "wait", "share"}
+	case reflect.TypeFor[client.Assist]():
+		words = []string{string(client.AssistZWave)}
+	case reflect.TypeFor[client.Sources](), reflect.TypeFor[[]netip.AddrPort]():
+		t = reflect.TypeFor[[]string]()
+	}
+	switch {
+	case len(words) > 0:
+		return wordSchema(words)
+	case t.Kind() == reflect.Bool:
+		schema := wordSchema([]string{"on", "off"})
+		schema["anyOf"].([]object)[0] = object{"type": "boolean"}
+		return schema
+	case t.Kind() == reflect.Int64: // a duration, which needs a unit
+		return object{"type": []string{"string", "boolean", "null"}, "pattern": `^[^\d]*$|\d\s*[^\d\s.,]`, "examples": []string{"15s", "500ms"}}
+	case reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.TextUnmarshaler]()):
+	case t.Kind() == reflect.Struct:
+		return m.mapping(t)
+	case t.Kind() == reflect.Map:
+		return object{"type": []string{"object", "string", "null"}, "additionalProperties": object{"type": scalar}}
+	case t.Kind() == reflect.Slice:
+		item := m.value(t.Elem(), nil)
+		return object{"anyOf": []object{{"type": "array", "items": item}, item}}
+	}
+	return object{"type": scalar}
+}
+
+// wordSchema offers the words for completion, and accepts their other spellings.
+func wordSchema(words []string) object {
+	all, others := slices.Clone(words), []any{nil}
+	if slices.Contains(words, "on") {
+		all, others = append(all, "true", "yes", "y", "1"), append(others, true, 1)
+	}
+	if slices.Contains(words, "off") {
+		all, others = append(all, "false", "no", "n", "0"), append(others, false, 0)
+	}
+	if slices.Contains(words, "warn") {
+		all = append(all, "warning")
+	}
+	var pattern strings.Builder // the patterns of JSON Schema have no flag for any case
+	for _, r := range strings.Join(all, "|") {
+		if unicode.IsLetter(r) {
+			pattern.WriteString("[" + string(r) + string(unicode.ToUpper(r)) + "]")
+		} else {
+			pattern.WriteRune(r)
+		}
+	}
+	return object{"anyOf": []object{{"enum": words}, {"type": "string", "pattern": "^(" + pattern.String() + ")$"}, {"enum": others, "doNotSuggest": true}}}
+}

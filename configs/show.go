@@ -1,0 +1,139 @@
+package configs
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/bridge/client"
+)
+
+// hiddenKey stands for esphome.key. Load refuses it, so a copy never runs with another key.
+const hiddenKey = "(hidden)"
+
+// ShowYAML returns the configuration as a file, in canonical form and without esphome.key. Sections
+// have their defaults too. Rules and attachments have only the keys that are set.
+func (c Config) ShowYAML() ([]byte, error) {
+	var out bytes.Buffer
+	encoder := yaml.NewEncoder(&out)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(c.shown()); err != nil {
+		return nil, fmt.Errorf("write configuration: %w", err)
+	}
+	if err := encoder.Close(); err != nil {
+		return nil, fmt.Errorf("write configuration: %w", err)
+	}
+	return out.Bytes(), nil
+}
+
+// ShowJSON is ShowYAML in JSON, which Load reads too.
+func (c Config) ShowJSON() ([]byte, error) {
+	var out bytes.Buffer
+	if err := json.Indent(&out, append(appendJSON(nil, c.shown()), '\n'), "", "  "); err != nil {
+		return nil, fmt.Errorf("write configuration: %w", err)
+	}
+	return out.Bytes(), nil
+}
+
+func (c Config) shown() *yaml.Node {
+	if c.ESPHome.Key != "" && c.ESPHome.Key != NoKey {
+		c.ESPHome.Key = hiddenKey
+	}
+	return nodeOf(reflect.ValueOf(c), "")
+}
+
+// nodeOf returns the value at key as YAML.
+func nodeOf(v reflect.Value, key string) *yaml.Node {
+	switch value := v.Interface().(type) {
+	case bool:
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!bool", Value: fmt.Sprint(value)}
+	case int:
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!int", Value: fmt.Sprint(value)}
+	case time.Duration, client.Duration, Age:
+		return textNode(shortDuration(fmt.Sprint(value)))
+	case client.Sources:
+		return nodeOf(reflect.ValueOf(strings.Split(strings.ReplaceAll(string(value), " ", ""), ",")), key)
+	case client.File:
+		if value == (client.File{Link: client.UsualLink}) {
+			return nodeOf(reflect.ValueOf(true), key)
+		}
+	case map[string]string:
+		n := &yaml.Node{Kind: yaml.MappingNode}
+		for _, name := range slices.Sorted(maps.Keys(value)) {
+			n.Content = append(n.Content, textNode(name), textNode(value[name]))
+		}
+		return n
+	}
+	switch {
+	case v.Kind() == reflect.Slice:
+		n := &yaml.Node{Kind: yaml.SequenceNode}
+		for i := range v.Len() {
+			n.Content = append(n.Content, nodeOf(v.Index(i), key+"[]"))
+		}
+		return n
+	case v.Kind() != reflect.Struct || isText(v.Type()):
+		return textNode(fmt.Sprint(v.Interface()))
+	}
+	n := &yaml.Node{Kind: yaml.MappingNode}
+	for i := range v.NumField() {
+		field := v.Field(i)
+		// An empty text is no value of a key, but false and an empty list may replace a default.
+		if field.IsZero() && (strings.Contains(key, "[]") || field.Kind() == reflect.String || field.Kind() == reflect.Struct) {
+			continue
+		}
+		if name := fieldKey(v.Type().Field(i)); name != "" {
+			n.Content = append(n.Content, textNode(name), nodeOf(field, joinKey(key, name)))
+		}
+	}
+	return n
+}
+
+// textNode returns a text that every YAML reader takes for one, also a reader of YAML 1.1.
+func textNode(text string) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: text}
+	if slices.Contains([]string{"on", "off", "yes", "no", "y", "n"}, strings.ToLower(text)) || strings.Trim(text, "0123456789:._") == "" {
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	return n
+}
+
+// shortDuration leaves out the zeros at the end of 1h0m0s.
+func shortDuration(text string) string {
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
+
+// appendJSON appends a node of nodeOf as JSON, with the keys in their order.
+func appendJSON(out []byte, n *yaml.Node) []byte {
+	if n.Kind == yaml.ScalarNode {
+		if n.Tag != "!!str" {
+			return append(out, n.Value...)
+		}
+		text, _ := json.Marshal(n.Value) // never fails for a string
+		return append(out, text...)
+	}
+	brackets, between := "[]", ",,"
+	if n.Kind == yaml.MappingNode {
+		brackets, between = "{}", ",:"
+	}
+	out = append(out, brackets[0])
+	for i, child := range n.Content {
+		if i > 0 {
+			out = append(out, between[i%2])
+		}
+		out = appendJSON(out, child)
+	}
+	return append(out, brackets[1])
+}
