@@ -66,16 +66,11 @@ func (d *Device) arbitrate(ctx context.Context, open session.Open, peer identity
 	d.mu.Lock()
 	leases, under, closed := d.leases, d.want.Rule, d.closeReason
 	d.mu.Unlock()
-	switch {
-	case closed.Code != 0:
+	if closed.Code != 0 {
 		return nil, false, &closed
-	case !under.Allows(peer) && !(open.ReadOnly && under.AllowsRead(peer)):
-		verb, key := "opened", "allow"
-		if open.ReadOnly {
-			verb, key = "read", "allow_read"
-		}
-		text := fmt.Sprintf("%q may not be %s by node %s; add it to %s of the device's rule", d.name, verb, peer, key)
-		return nil, false, &session.CloseError{Code: session.CodeRefused, Text: text}
+	}
+	if why := d.refusal(under, peer, open.ReadOnly); why != nil {
+		return nil, false, why
 	}
 	if err := d.refuseModbus(open); err != nil {
 		return nil, false, err
@@ -115,6 +110,33 @@ func (d *Device) arbitrate(ctx context.Context, open session.Open, peer identity
 	}
 	l, err := d.begin(open, peer)
 	return l, false, err
+}
+
+// refusal returns why the rule does not let the peer open the device; nil if it does.
+func (d *Device) refusal(under profile.Rule, peer identity.NodeID, readOnly bool) *session.CloseError {
+	if under.Allows(peer) || readOnly && under.AllowsRead(peer) {
+		return nil
+	}
+	verb, key := "opened", "allow"
+	if readOnly {
+		verb, key = "read", "allow_read"
+	}
+	text := fmt.Sprintf("%q may not be %s by node %s; add it to %s of the device's rule", d.name, verb, peer, key)
+	return &session.CloseError{Code: session.CodeRefused, Text: text}
+}
+
+// endRefused ends the sessions that a changed rule no longer allows.
+func (d *Device) endRefused() {
+	d.gate <- struct{}{} // an open that has read the old rule comes first
+	defer func() { <-d.gate }()
+	d.mu.Lock()
+	leases, under := d.leases, d.want.Rule
+	d.mu.Unlock()
+	for _, l := range leases {
+		if why := d.refusal(under, l.peer, l.readOnly); why != nil {
+			d.end(l, *why)
+		}
+	}
 }
 
 // leaseOf returns the lease of the peer's session; nil if there is none.

@@ -165,6 +165,9 @@ func (d *Device) Update(w Want, eventful bool) {
 	d.history.resize(w.Rule.History)
 	if !slices.Equal(old.Rule.Allow, w.Rule.Allow) || !slices.Equal(old.Rule.AllowRead, w.Rule.AllowRead) {
 		d.refusalLogged = nil
+		if d.closeReason.Code == 0 {
+			d.workers.Go(d.endRefused)
+		}
 	}
 	if old.Openable() == w.Openable() && old.port() == w.port() {
 		if eventful && d.release == nil {
