@@ -260,6 +260,9 @@ func checkAppOptions(t *testing.T, b manualBlock) error {
 		if err != nil || app.Schema[key] == nil {
 			return errors.Join(err, fmt.Errorf("the app has no option %s", key))
 		}
+		if word, ok := value.(string); ok {
+			text = []byte(word)
+		}
 		if items, ok := app.Schema[key].([]any); ok {
 			if unknown := unknownKeys(value, items[0]); len(unknown) > 0 {
 				return fmt.Errorf("the Supervisor drops %v of %s", unknown, key)

@@ -28,10 +28,10 @@ const modemTimeout = 2 * time.Second
 
 // Config describes a Port.
 type Config struct {
-	Uses    use.Config
-	Options use.Options
-	Take    session.Take
-	Link    pty.Link
+	Uses    use.Config   // how to reach the device; required
+	Options use.Options  // of the session; the zero value works
+	Take    session.Take // what happens to another user of the device; default: the device's rule decides
+	Link    pty.Link     // to the PTY; required
 	// Note gets what a person should know: lost bytes, refused settings, the loss of the device.
 	// It must not block.
 	Note func(error)
