@@ -56,7 +56,7 @@ type Rule struct {
 	// AllowRead lists more nodes, which may only read.
 	AllowRead []identity.NodeID
 	// HUPCL says whether a program's last close of a PTY switches DTR and RTS off. Unchanged: on
-	// for the kind "board" only.
+	// for the kind "board" only. DriveOff also overrides the flag HUPCL of a program's terminal.
 	HUPCL line.Drive
 }
 

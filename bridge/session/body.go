@@ -254,8 +254,8 @@ type Control struct {
 	Unknown bool   `cbor:"7,keyasint,omitempty"`
 	// Text is for people, or a name; at most MaxText bytes.
 	Text string `cbor:"8,keyasint,omitempty"`
-	// AtClose marks a KindModem that a program's close has caused. The owner then leaves alone
-	// the outputs that the device's rule or profile fixes.
+	// AtClose marks a KindModem that a program's close has caused. The owner then switches off the
+	// outputs that the device's rule and profile let it. Only an owner of 0.1.0 follows Mask.
 	AtClose bool `cbor:"9,keyasint,omitempty"`
 	// These belong to KindRequest and KindAnswer.
 	Number      uint64      `cbor:"10,keyasint,omitempty"`

@@ -130,7 +130,7 @@ func (d *Device) stepsOf(c session.Control) ([]profile.Step, error) {
 	switch c.Kind {
 	case session.KindModem:
 		if c.AtClose {
-			c.Mask &^= uint64(d.fixedOutputs())
+			c.Mask, c.Bits = uint64(d.outputsAtClose()), 0
 		}
 		var s profile.Step
 		s.DTR = drive(c, line.DTR)
@@ -151,12 +151,16 @@ func (d *Device) stepsOf(c session.Control) ([]profile.Step, error) {
 	return nil, nil
 }
 
-// fixedOutputs returns the outputs that the rule or the profile sets.
-func (d *Device) fixedOutputs() line.ModemLines {
+// outputsAtClose returns the outputs that a program's last close switches off: none with hupcl: off,
+// and else those that neither the rule nor the profile sets.
+func (d *Device) outputsAtClose() line.ModemLines {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.want.Rule.HUPCL == line.DriveOff {
+		return 0
+	}
 	fixed, _ := outputs(profile.Step{DTR: d.want.Rule.DTR, RTS: d.want.Rule.RTS})
-	return fixed
+	return line.ModemOutputs &^ fixed
 }
 
 func drive(c session.Control, output line.ModemLines) line.Drive {

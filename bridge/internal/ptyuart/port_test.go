@@ -97,7 +97,7 @@ func (o *owner) Apply(_ context.Context, c session.Control) {
 	case c.Kind == session.KindLine:
 		o.line = c.Line
 		o.note(c.Line)
-	case c.Kind == session.KindModem && c.AtClose:
+	case c.Kind == session.KindModem && c.AtClose && c.Mask == 0: // an owner of 0.1.0 would drop the lines in Mask
 		o.note("close")
 	case c.Kind == session.KindModem && c.Mask != 0:
 		o.note(fmt.Sprintf("%v of %v", line.ModemLines(c.Bits), line.ModemLines(c.Mask)))

@@ -15,9 +15,9 @@
 //
 // # Fixed lines
 //
-// An open and a close do not move a line that the device's rule or profile fixes. The owner ignores
-// such a line in a control with AtClose. It also sets the lines at the start of each session, so
-// Raise only has to restore that state.
+// An open and a close do not move a line that the device's rule or profile fixes. The owner chooses
+// the lines for a control with AtClose, and none with hupcl: off. It also sets the lines at the start
+// of each session, so Raise only has to restore that state.
 //
 // The package starts no goroutine.
 package uart

@@ -79,6 +79,19 @@ func TestFixedLinesIgnoreOpenAndClose(t *testing.T) {
 	}
 }
 
+func TestCloseMovesNoLineWithHUPCLOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bridgetest.NewWorld(t, configWith(profile.Rule{HUPCL: line.DriveOff}), bridgetest.Pinned)
+		defer w.Close()
+		local, _ := begin(w)
+		local.Drop()
+		_ = local.Drive(line.RTS, line.RTS)
+		if got, want := happened(w), "rts"; got != want {
+			t.Errorf("the outputs were %q, want %q", got, want)
+		}
+	})
+}
+
 func TestStateReachesARestartedOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, configWith(profile.Rule{}), bridgetest.Pinned)

@@ -121,10 +121,10 @@ func (t *UART) Raise() {
 	}
 }
 
-// Drop sets the outputs as the last close does if HUPCL is set.
+// Drop sets the outputs as the last close does if HUPCL is set. The control names no output, since an
+// owner of 0.1.0 would drop fixed lines too.
 func (t *UART) Drop() {
-	c := modemControl(line.ModemOutputs, 0)
-	c.AtClose = true
+	c := session.Control{Kind: session.KindModem, AtClose: true}
 	_ = t.signal(c, func() { t.driven, t.dropped = 0, true }) // a device without modem lines has none to drop
 }
 
