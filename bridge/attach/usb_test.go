@@ -229,6 +229,21 @@ func TestUSBRefusalIsAProblem(t *testing.T) {
 	})
 }
 
+// The program has closed before the owner has said that the device has no modem lines.
+func TestUSBCloseIsNoProblem(t *testing.T) {
+	inUSBWorld(t, profile.Rule{}, bridgetest.Zwave, func(t *testing.T, w *usbWorld) {
+		w.Set(func() { w.Down = true })
+		w.tty().open()
+		w.tty().close()
+		synctest.Wait()
+		w.Set(func() { w.Down = false })
+		<-time.After(5 * time.Second)
+		if all := w.attacher.Problems(); len(all) != 0 || !strings.Contains(w.Logs(), "session begins") {
+			t.Errorf("no session, or the problems %q", all)
+		}
+	})
+}
+
 func TestUSBLivesThroughAnOutage(t *testing.T) {
 	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
 		tty, data := w.tty(), bridgetest.Noise(2, session.DefaultWindow+50_000)

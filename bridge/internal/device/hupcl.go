@@ -14,12 +14,16 @@ import (
 // restoreOutputs, which switches them on.
 
 // hasHUPCLLocked reports whether the device has session.CapabilityHUPCL. That needs a line that
-// may move, and no program moves those of a Modbus bus. A port that was never open may have modem
-// lines. mu is held.
+// may move, and no program moves those of a Modbus bus. mu is held.
 func (d *Device) hasHUPCLLocked() bool {
 	rule := d.want.Rule
 	return rule.HUPCL == line.DriveOn && !d.want.isModbus() && (rule.DTR == line.DriveUnchanged || rule.RTS == line.DriveUnchanged) &&
-		(d.opens == 0 || slices.Contains(d.capabilities, session.CapabilityModem))
+		d.mayHaveModemLinesLocked()
+}
+
+// mayHaveModemLinesLocked reports whether the port has modem lines, or was never open. mu is held.
+func (d *Device) mayHaveModemLinesLocked() bool {
+	return d.opens == 0 || slices.Contains(d.capabilities, session.CapabilityModem)
 }
 
 // hasOpenWriter reports whether a program that writes still has the device open.

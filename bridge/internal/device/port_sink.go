@@ -128,6 +128,9 @@ func (s *portSink) Apply(ctx context.Context, c session.Control) {
 			}
 			err = d.signal(ctx, steps, s.lease)
 		}
+		if c.AtClose && (errors.Is(err, line.ErrNoSignals) || errors.Is(err, session.CodeGone)) {
+			return // there is no line to drop
+		}
 		if err != nil {
 			d.log.Warn("signal failed", "node", s.lease.peer, "err", err)
 			d.readModem()

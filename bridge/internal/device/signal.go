@@ -156,7 +156,7 @@ func (d *Device) stepsOf(c session.Control) ([]profile.Step, error) {
 func (d *Device) outputsAtClose() line.ModemLines {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.want.Rule.HUPCL == line.DriveOff {
+	if d.want.Rule.HUPCL == line.DriveOff || !d.mayHaveModemLinesLocked() {
 		return 0
 	}
 	fixed, _ := outputs(profile.Step{DTR: d.want.Rule.DTR, RTS: d.want.Rule.RTS})
