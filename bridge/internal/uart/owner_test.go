@@ -92,6 +92,23 @@ func TestCloseMovesNoLineWithHUPCLOff(t *testing.T) {
 	})
 }
 
+// Raise restores the outputs of a session's first report, so that must not be older than the session.
+func TestOpenRaisesAfterTheCloseOfAnEarlierSession(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bridgetest.NewWorld(t, configWith(profile.Rule{Busy: profile.BusyShare}), bridgetest.Pinned)
+		defer w.Close()
+		first, _ := begin(w)
+		first.Drop()
+		second, _ := begin(w)
+		synctest.Wait()
+		second.Drop()
+		second.Raise()
+		if got, want := happened(w), "none, dtr+rts, none, dtr+rts"; got != want {
+			t.Errorf("the outputs were %q, want %q", got, want)
+		}
+	})
+}
+
 func TestStateReachesARestartedOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, configWith(profile.Rule{}), bridgetest.Pinned)
