@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/ftdi"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/internal/vhci"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -26,6 +27,7 @@ const keptStickPrefix = keptPrefix + "usb-"
 type savedStick struct {
 	Port int
 	Chip []byte
+	UART uart.Saved
 }
 
 // keepStick puts a new stick into the store, if there is one.
@@ -106,6 +108,7 @@ func (t *attachment) restoreStick(k *storedPTY, socket usbSocket) (*usbStick, er
 		r.Wanted = line.Settings{}
 	}
 	t.restoreRecord(k, r, nil)
+	t.uart.Restore(r.Left.Stick.UART)
 	t.mu.Lock()
 	t.continued = r.InUse
 	t.mu.Unlock()
@@ -129,13 +132,14 @@ func (t *attachment) leaveStick(why error, s *usbStick) (kept bool) {
 	s.over = true
 	s.stopTimerLocked()
 	s.mu.Unlock()
+	saved := &savedStick{Port: s.port, UART: t.uart.Save()}
 	t.uart.Attach(nil)
 	t.mu.Lock()
 	k, final := t.stored, t.recordLocked()
-	final.Left = &finalState{Totals: t.totals, Stick: &savedStick{Port: s.port}}
+	final.Left = &finalState{Totals: t.totals, Stick: saved}
 	t.mu.Unlock()
 	var err error
-	final.Left.Stick.Chip, err = s.chip.Save()
+	saved.Chip, err = s.chip.Save()
 	if k == nil || err != nil || !errors.Is(why, use.ErrShutdown) || s.use != nil && !s.use.IsSuspended() {
 		k.drop()
 		t.attacher.usb.unplug(s.socket, t.identity().Entry())

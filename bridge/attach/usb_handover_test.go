@@ -12,12 +12,20 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/vhci"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
 
 // newUSBRestartBench returns a bench with a virtual stick, and a function for the latest stick's driver.
 func newUSBRestartBench(t *testing.T) (*restartBench, func() *usbDriver) {
+	return withStick(t, func() *restartBench { return newRestartBench(t) })
+}
+
+// withStick replaces the PTY of a new bench by a virtual stick.
+func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func() *usbDriver) {
 	var mu sync.Mutex
 	var drivers []*usbDriver
 	t.Cleanup(func() {
@@ -47,7 +55,7 @@ func newUSBRestartBench(t *testing.T) (*restartBench, func() *usbDriver) {
 		drivers = append(drivers, newUSBDriver(kernel))
 		return vhci.NewSocket(pair[0])
 	}
-	r := newRestartBench(t)
+	r := newBench()
 	r.spec.PTY, r.spec.USB = client.File{}, r.spec.PTY
 	r.prepare = func(a *attach.Attacher) { a.PlayKernel(plug, func(s line.Settings) { latest().preset(s) }) }
 	r.restart()
@@ -110,6 +118,26 @@ func TestUSBRestartAfterClose(t *testing.T) {
 	writing.Wait()
 	tty.close()
 	r.await(registry.StateAvailable)
+}
+
+// A UPS takes RTS for the order to switch off, so its program keeps that line off.
+func TestUSBOutputsOutliveARestartAndALostSession(t *testing.T) {
+	var b linesBench
+	r, latest := withStick(t, func() *restartBench {
+		b = newLinesBench(t, profile.Rule{})
+		b.reach(true)
+		return b.restartBench
+	})
+	tty := latest()
+	tty.open()
+	tty.request(1, 0x0301, 0)
+	r.eventually("the program has set the lines", func() bool { return len(b.port.Happened()) == 1 })
+	r.eventually("the owner has reported the lines", func() bool { return tty.inputs() != 0 })
+	r.restart()
+	r.becomes(use.Connected)
+	r.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeGone})
+	r.eventually("the next session sets them again", func() bool { return len(b.port.Happened()) == 3 })
+	b.wantLines("in the next session", "dtr", "dtr+rts", "dtr")
 }
 
 func TestUSBIsReplacedAfterAKill(t *testing.T) {

@@ -54,16 +54,17 @@ type UART struct {
 // changed; changed must not block.
 func New(changed func()) *UART { return &UART{changed: changed} }
 
-// Attach makes u the use that gets the controls; nil: none. Call it before the use starts. Without a
-// use the UART keeps only the line settings.
+// Attach makes u the use that gets the controls; nil: none. Call it before the use starts, and
+// with nil after its end. That forgets all but the line settings.
 func (t *UART) Attach(u *use.Use) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.use, t.lineFrom, t.lineTo = u, 0, 0
-	t.started, t.dropped, t.breaking, t.driven, t.unconfirmed = false, false, false, 0, nil
-	t.modem.Known = false
+	t.modem.Known, t.unconfirmed = false, nil
 	if u != nil {
 		t.lineErr, t.signalErr = nil, nil
+	} else {
+		t.started, t.dropped, t.breaking, t.driven = false, false, false, 0
 	}
 }
 
