@@ -126,6 +126,23 @@ func TestLateReadIsNoOpen(t *testing.T) {
 	}
 }
 
+func TestFiveDataBits(t *testing.T) {
+	c := openChip(t)
+	input(t, c, request(4, 2<<11, 0), request(2, 0, 0))
+	if all := events(c); len(all) != 1 || all[0].Line.String() != "9600n51.5" {
+		t.Errorf("events are %+v", all)
+	}
+}
+
+// avrdude begins its reset pulse with tcsetattr, TIOCMGET and TIOCMSET.
+func TestOutputsAfterALookAtTheInputsAreThePrograms(t *testing.T) {
+	c := openChip(t)
+	input(t, c, request(2, 0, 0), message([]byte{0xc0, 5, 0, 0, 0, 0, 2, 0}, 1, 3, 1, 1, 0, 0, 2), request(1, 0x0300, 0))
+	if all := events(c); len(all) != 2 || all[1].Kind != ftdi.Driven {
+		t.Errorf("events are %+v", all)
+	}
+}
+
 // "stty -ixon" on a tty without HUPCL.
 func TestFlowBeforeAQuietCloseIsThePrograms(t *testing.T) {
 	c := openChip(t)

@@ -69,6 +69,9 @@ func (c *Chip) control(now time.Duration, cmd command) {
 	case kind == vendorIn && r.request == requestGetLatency:
 		data = []byte{s.Latency}
 	case kind == vendorIn && r.request == requestStatus:
+		if s.SettleAt != 0 { // no close reads the inputs between its steps
+			c.endSteps()
+		}
 		if s.InputsBy != 0 && len(s.Polls) < maxPending {
 			s.Polls = append(s.Polls, cmd.urb)
 			return
@@ -171,6 +174,9 @@ func (c *Chip) setData(value uint16) bool {
 	s := &c.state
 	next := s.Line
 	next.DataBits, next.Parity, next.StopBits = uint8(value), line.Parity(value>>8&7), line.StopBits(value>>11&3) // both have FTDI's order
+	if next.DataBits == 0 { // the driver's code for CS5
+		next.DataBits = 5
+	}
 	if next.DataBits == 5 && next.StopBits == line.StopTwo {
 		next.StopBits = line.StopOneAndHalf // as termios means it
 	}
