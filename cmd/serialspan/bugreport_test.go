@@ -56,6 +56,7 @@ func TestBugreport(t *testing.T) {
 	}
 	dir := t.TempDir()
 	config := "# my secret is " + strings.ToUpper(secret.Text()) + "\n# serialspan join " + invitation.Text() + "\n" +
+		"esphome: {key: " + strings.Repeat("k3y+", 10) + "AAA=}\n" +
 		"node: {labels: {password: hunter2, wifi_psk: \"open sesame\"}}\n" +
 		"cluster: {secret_file: kept.secret, join: [\"8.8.4.4:51821\", \"[2a00:1450::5]:51821\", \"192.168.1.5\"]}\n# again 8.8.4.4\n"
 	if err := os.WriteFile(filepath.Join(dir, "c.yaml"), []byte(config), 0o600); err != nil {
@@ -84,7 +85,7 @@ func TestBugreport(t *testing.T) {
 	}
 	for name, text := range files {
 		text = strings.ToLower(text)
-		for _, hidden := range []string{secret.Text()[4:20], secret.Text()[60:80], invitation.Text()[4:20], "hunter2", "sesame", "8.8.4.4", "2a00:1450"} {
+		for _, hidden := range []string{secret.Text()[4:20], secret.Text()[60:80], invitation.Text()[4:20], "hunter2", "sesame", "k3y+", "8.8.4.4", "2a00:1450"} {
 			if strings.Contains(text, hidden) {
 				t.Errorf("%s has %q:\n%s", name, hidden, text)
 			}

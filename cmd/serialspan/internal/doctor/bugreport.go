@@ -111,6 +111,8 @@ var (
 	// passwords matches values of keys with names like password, in YAML, JSON and logs. It
 	// doesn't match secret_file, which is a path.
 	passwords = regexp.MustCompile(`(?i)((?:password|passwd|passphrase|token|psk|secret|private_?key)"?\s*[:=]\s*)("[^"\n]*"|'[^'\n]*'|[^\s,}]+)`)
+	// keys matches the value of esphome.key: 32 bytes in base64.
+	keys = regexp.MustCompile(`[A-Za-z0-9+/]{43}=`)
 	// addresses matches everything that could be an IP address.
 	addresses = regexp.MustCompile(`[0-9]{1,3}(?:\.[0-9]{1,3}){3}|[0-9a-fA-F]*:[0-9a-fA-F:]*:[0-9a-fA-F:.]*`)
 )
@@ -121,6 +123,7 @@ type redactor struct{ addresses map[netip.Addr]string }
 
 func (r redactor) redact(data []byte) []byte {
 	data = codes.ReplaceAll(data, []byte("(secret)"))
+	data = keys.ReplaceAll(data, []byte("(secret)"))
 	data = passwords.ReplaceAll(data, []byte("${1}(secret)"))
 	return addresses.ReplaceAllFunc(data, func(text []byte) []byte {
 		address, err := netip.ParseAddr(string(text))
