@@ -145,6 +145,7 @@ func TestAdvice(t *testing.T) {
 		{"devices:\n  rules:\n    - %s\n", "{match: {path: /a}, line: 9600,8,N,1}", "3", "put it in quotes"},
 		{"devices:\n  rules:\n    - %s\n", "match: {vid: 658}", "3", `"0658"`},
 		{"devices:\n  publish: all\n  rules: []\n  # mine\n  %s\n", "- match: {path: /a}", "5", `"rules: []" in line 3`},
+		{"%s\n", "```yaml\nnode: {}\n```", "1", "Markdown"},
 		{"node: %s\n", "&a {name: *a}", "1", "inside its own anchor"},
 	} {
 		_, err := load(t, fmt.Sprintf(test.around, test.text))
@@ -171,7 +172,7 @@ func TestAsEditorsSave(t *testing.T) {
 	for name, text := range map[string]string{
 		"BOM": "\ufeff" + clean, "CRLF": windows, "CR": strings.ReplaceAll(clean, "\n", "\r"), "Ctrl-Z": windows + "\x1a",
 		"UTF-16LE": inUTF16("\ufeff"+windows, 1), "UTF-16BE": inUTF16("\ufeff"+windows, 0), "UTF-16 without BOM": inUTF16(clean, 1),
-		"from a web page": strings.ReplaceAll(clean, "  ", "\u00a0 "), "an empty second document": clean + "---\n",
+		"from a web page": strings.NewReplacer("  ", "\u00a0 ", ": ", ":\u00a0").Replace(clean), "an empty second document": clean + "---\n",
 	} {
 		file := filepath.Join(t.TempDir(), "serialspan.yaml")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -57,8 +57,13 @@ func (m schemaMaker) mapping(t reflect.Type) object {
 	case reflect.TypeFor[client.File](), reflect.TypeFor[configs.RS485]():
 		schema["type"] = []string{"object", "string", "boolean", "null"}
 		delete(schema, "pattern")
+	case reflect.TypeFor[profile.Match]():
+		return object{"anyOf": []object{schema, {"type": "array", "items": schema, "maxItems": 1}}}
 	case reflect.TypeFor[client.AttachmentSpec]():
 		schema["required"] = []string{"device"}
+	}
+	if on, ok := properties["on"]; ok {
+		schema["patternProperties"] = object{"^true$": on} // as YAML 1.1 reads the key
 	}
 	return schema
 }

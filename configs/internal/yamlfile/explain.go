@@ -106,6 +106,9 @@ func cause(before []byte, line, problem string) string {
 	if strings.Contains(line[:len(line)-len(content)], "\t") {
 		return "the line begins with a tab; write spaces instead"
 	}
+	if strings.HasPrefix(content, "```") {
+		return "the line is from Markdown; remove it"
+	}
 	for _, bare := range []*regexp.Regexp{bareTemplate, bareAddress} {
 		if m := bare.FindStringSubmatch(line); m != nil {
 			return fmt.Sprintf("YAML takes the brackets in %.80s for its own; put it in quotes: %.80[1]q", m[1])

@@ -68,8 +68,8 @@ func Parse(data []byte) (*yaml.Node, error) {
 	return root, nil
 }
 
-// pastedIndent matches an indentation with no-break spaces, as web pages have them.
-var pastedIndent = regexp.MustCompile(`(?m)^ *\x{a0}[ \x{a0}]*`)
+// pastedIndent matches the indentation and the space after a key, where web pages have no-break spaces.
+var pastedIndent = regexp.MustCompile(`(?m)^[ \x{a0}-]*(?:\w+:\x{a0}[ \x{a0}]*)?`)
 
 // Clean returns the text to which the lines and columns of Parse refer.
 func Clean(data []byte) []byte {
@@ -151,7 +151,7 @@ func estimate(data []byte) (nodes int) {
 				nodes += 2 // in a mapping, "a," is a key and its empty value
 			case c == ',':
 				keyed = false
-			case c == '[', c == '-' && isAlone:
+			case c == '[', c == '{', c == '-' && isAlone:
 				nodes++
 			}
 		}
