@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -29,8 +30,8 @@ func BenchmarkConfiguration(b *testing.B) {
 				if what == "attachments" && n > 0 {
 					lab.Poll(tb, time.Second, "the last attachment", time.Minute, func() error {
 						all, err := agent.Client().Attachments(tb.Context())
-						if err == nil && (len(all) != n || all[n-1].Error != "") {
-							err = fmt.Errorf("%d attachments", len(all))
+						if err == nil && (len(all) != n || all[n-1].State == client.AttachmentFailed) {
+							err = fmt.Errorf("%d attachments, the last is %+v", len(all), all[max(0, len(all)-1):])
 						}
 						return err
 					})

@@ -5,7 +5,7 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also USB, Idle, Modbus, Scale, Agent, Kubernetes, Micro
+//	make bench PARTS=Paced                           also USB, Idle, Modbus, Configuration, Scale, Agent, Kubernetes, Micro
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
 //	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Micro
 //
@@ -61,6 +61,9 @@
 //
 // Modbus has masters read from a unit that answers as late as a wire at 9600 baud would let it, with
 // the silence after each frame. A TUN device in the router delays the packets of the far masters.
+//
+// Configuration starts an agent with up to 10,000 rules or TCP attachments. It reads the agent's processor
+// time and RssAnon after the list of attachments is whole and the first status has been answered.
 //
 // Scale is TestScale of cmd/serialspan/internal/registrysync: whole meshes in virtual time. Above 100
 // members only the rows "pass-through" run, with mesh/internal/memwg in wireguard-go's place. Above
