@@ -108,8 +108,8 @@ func TestFormsInEnvironment(t *testing.T) {
 		{"CLUSTER_JOIN", "[2001:db8::1]:7,a,", "cluster: {join: ['[2001:db8::1]:7', a]}"},
 		{"CLUSTER_JOIN", `["[2001:db8::1]:7", a]`, "cluster: {join: ['[2001:db8::1]:7', a]}"},
 		{"ATTACHMENTS", "{device: a, tcp: 6639}", "attachments: [{device: a, tcp: '127.0.0.1:6639'}]"},
-		{"DEVICES_RULES", `[{"match":"{serial: A1B2}","dtr":false,"rts":true,"hupcl":true,"protocol":"modbus","modbus":"{timeout: 2s}"}]`,
-			"devices: {rules: [{match: {serial: A1B2}, dtr: 'off', rts: 'on', hupcl: 'on', protocol: modbus, modbus: {timeout: 2s}}]}"},
+		{"DEVICES_RULES", `[{"match":"{serial: A1B2}","dtr":false,"rts":true,"hupcl":true},{"match":"{serial: C3}","protocol":"modbus","modbus":"{timeout: 2s}"}]`,
+			"devices: {rules: [{match: {serial: A1B2}, dtr: 'off', rts: 'on', hupcl: 'on'}, {match: {serial: C3}, protocol: modbus, modbus: {timeout: 2s}}]}"},
 	} {
 		t.Run(test.variable, func(t *testing.T) {
 			want := shown(t, test.file)
