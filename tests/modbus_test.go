@@ -73,7 +73,7 @@ func TestModbusThroughCuts(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(seeds.One(t), 0))
 	seconds, answers := []int{1, 2, 4}, int64(100)
-	if seeds.IsSoak(t) {
+	if seeds.IsFresh(t) {
 		seconds, answers = random.Perm(20), 10_000
 		for i := range seconds {
 			seconds[i]++

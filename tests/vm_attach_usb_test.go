@@ -31,8 +31,8 @@ type usbGuest struct {
 const guestKeeper = "SERIALSPAN_KEEPER=/run/keeper.sock"
 
 // TestProgramsOnUSB has all checks of --usb that need Linux's drivers, in one machine.
+// It runs alone: avrdude and stm32flash have short timeouts, and the guest is emulated.
 func TestProgramsOnUSB(t *testing.T) {
-	t.Parallel()
 	secret := lab.NewSecret(t)
 	owner := startSceneOwner(t, secret)
 	join := lab.Settings{"join": []string{"127.0.0.1:" + owner.port}}

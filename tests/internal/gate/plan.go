@@ -31,6 +31,10 @@ var building = []string{"TestBuildIsReproducible", "TestRelease", "TestGoldenByt
 // longest are the tests of ./tests that start first, so that none of them ends a phase alone.
 var longest = []string{"TestKubernetes", "TestNATForgets", "TestZWaveLate", "TestClocks"}
 
+// enduring are the tests of ./tests that wait for about ten minutes in a soak. They have a queue of their
+// own, so that they end before the soak does.
+var enduring = []string{"TestProgramsOnUSB", "TestModbusThroughCuts"}
+
 // gate is one run.
 type gate struct {
 	report  *report
@@ -120,20 +124,22 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 	g.env = []string{"RAPID_NOFAILFILE=true", "SERIALSPAN_SOAK=1"}
 	long := []string{fmt.Sprint("SERIALSPAN_SOAK=", soakFactor), fmt.Sprint("RAPID_CHECKS=", 100*soakFactor)}
 	for round := 1; ctx.Err() == nil; round++ {
-		var jobs []job
+		var jobs, lasting []job
 		for _, name := range g.units {
 			many := goTest("long", []string{name}, "-count=1", "-shuffle=on")
 			many.env, many.private = long, true
 			jobs = append(jobs, many, g.raced([]string{name}))
 		}
 		for _, t := range tests {
-			if t.seeded {
+			if slices.Contains(enduring, t.name) {
+				lasting = append(lasting, g.whole(t.name))
+			} else if t.seeded {
 				jobs = append(jobs, g.whole(t.name))
 			}
 		}
 		rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
 		jobs = slices.Insert(jobs, 0, g.withRace(kubeTests()))
-		g.phase(ctx, fmt.Sprint("round ", round), queue{jobs: jobs, atOnce: 2})
+		g.phase(ctx, fmt.Sprint("round ", round), queue{jobs: jobs, atOnce: 2}, queue{jobs: lasting})
 	}
 }
 
