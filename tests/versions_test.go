@@ -86,7 +86,8 @@ func testMixed(t *testing.T, before, now string, programs map[string]string) {
 		a.WaitControl()
 	}
 	consumer.WaitDevice("garage-stick", 15*time.Second)
-	app = lab.OpenTTY(t, link) // what was attached before the update is so after it
+	consumer.WaitAttachment(link, client.AttachmentReady, 10*time.Second) // what was attached before the update is so after it
+	app = lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
 	lab.Exchange(t, app, device, 64<<10)
 }

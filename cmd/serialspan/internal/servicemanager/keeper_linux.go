@@ -30,6 +30,8 @@ const (
 	maxRights = 253
 	// endOfFiles is the message after the last file that an agent gets at its start.
 	endOfFiles = "\n"
+	// readySuffix makes the name of a file beside the socket. It exists while the agent has its attachments.
+	readySuffix = ".ready"
 )
 
 // kept is an open file and its name.
@@ -50,6 +52,7 @@ func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Lo
 		return fmt.Errorf("make keeper's socket: %w", err)
 	}
 	defer listener.Close()
+	_ = os.Remove(path + readySuffix) // of a keeper that was killed
 	if err := os.Chmod(path, 0o600); err != nil {
 		return fmt.Errorf("make keeper's socket: %w", err)
 	}
@@ -70,7 +73,7 @@ func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Lo
 		case err != nil:
 			return fmt.Errorf("wait for an agent: %w", err)
 		}
-		files, err = serve(ctx, conn, files)
+		files, err = serve(ctx, conn, files, path+readySuffix)
 		if err != nil {
 			log.Warn("agent is not understood", "err", err)
 		}
@@ -86,7 +89,8 @@ func closeAll(files []kept) {
 
 // serve gives an agent the kept files, and then handles its messages until it ends. It returns the
 // files to keep for the next agent.
-func serve(ctx context.Context, conn *net.UnixConn, files []kept) ([]kept, error) {
+func serve(ctx context.Context, conn *net.UnixConn, files []kept, readyFile string) ([]kept, error) {
+	defer os.Remove(readyFile)
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	for _, k := range files {
@@ -109,6 +113,9 @@ func serve(ctx context.Context, conn *net.UnixConn, files []kept) ([]kept, error
 		for line := range strings.Lines(text) {
 			key, value, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "=")
 			values[key] = value
+		}
+		if values["READY"] == "1" {
+			_ = os.WriteFile(readyFile, nil, 0o600) // without it an init script only waits longer
 		}
 		name := values["FDNAME"]
 		for _, f := range received {

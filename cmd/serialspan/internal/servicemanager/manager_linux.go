@@ -21,6 +21,9 @@
 //	keeper ── name + file ─▶ agent     for each
 //	keeper ── "\n" ────────▶ agent     the end
 //
+// OpenRC has no such manager either. Its init script waits for the file SOCKET.ready, which the keeper
+// makes at READY=1.
+//
 // A keeper that was restarted has no files until the agent restarts too.
 //
 // The package starts no goroutines. References: sd_notify(3), sd_listen_fds(3),
