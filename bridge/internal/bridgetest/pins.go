@@ -13,7 +13,8 @@ import (
 
 // memPins are the modem lines and the break of a Port. The zero value has none.
 type memPins struct {
-	there   bool // the port has modem lines
+	there   bool          // the port has modem lines
+	delay   time.Duration // of the result of Modem
 	on      line.ModemLines
 	history []string  // see Happened
 	began   time.Time // when the port was opened
@@ -76,11 +77,22 @@ func (p *Port) SetBreak(to line.Drive) error {
 // Modem returns the modem lines that are on.
 func (p *Port) Modem() (line.ModemLines, error) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if !p.pins.there {
+	there, on, delay := p.pins.there, p.pins.on, p.pins.delay
+	p.mu.Unlock()
+	if !there {
 		return 0, ErrNoPins
 	}
-	return p.pins.on, nil
+	if delay > 0 {
+		<-time.After(delay)
+	}
+	return on, nil
+}
+
+// DelayModem makes the result of Modem late, as that of a USB adapter is.
+func (p *Port) DelayModem(by time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pins.delay = by
 }
 
 // Drive makes the device switch a modem input on or off.

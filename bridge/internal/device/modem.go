@@ -117,6 +117,9 @@ func (d *Device) tellModem() bool {
 		if !known || l.toldModem == int(on)+1 {
 			continue
 		}
+		if l.toldModem == 0 && len(d.outputsChanged) > 0 {
+			continue // on may be older than the session, and the caller reads the lines again next
+		}
 		if l.link.OfferControl(modemControl(on)) {
 			l.toldModem = int(on) + 1
 		} else {

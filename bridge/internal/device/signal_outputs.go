@@ -63,10 +63,6 @@ func (d *Device) restoreOutputs(log *slog.Logger) {
 	}
 	if err := to.SetModem(mask, on); err != nil {
 		log.Warn("modem lines not set as at an open", "err", err)
-	} else {
-		d.mu.Lock()
-		d.modem = d.modem&^mask | on // the session's first report may leave before the lines are read again
-		d.mu.Unlock()
 	}
 	wake(d.outputsChanged)
 }
