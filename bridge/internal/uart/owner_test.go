@@ -98,13 +98,40 @@ func TestOpenRaisesAfterTheCloseOfAnEarlierSession(t *testing.T) {
 		w := bridgetest.NewWorld(t, configWith(profile.Rule{Busy: profile.BusyShare}), bridgetest.Pinned)
 		defer w.Close()
 		first, _ := begin(w)
+		w.Port(bridgetest.Pinned.Path).DelayModem(time.Millisecond)
 		first.Drop()
 		second, _ := begin(w)
-		synctest.Wait()
+		<-time.After(time.Second)
 		second.Drop()
 		second.Raise()
 		if got, want := happened(w), "none, dtr+rts, none, dtr+rts"; got != want {
 			t.Errorf("the outputs were %q, want %q", got, want)
+		}
+	})
+}
+
+// A board leaves the bus after the touch at 1200 baud, and its program opens the port meanwhile.
+func TestOpenFailsNoLaterCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bridgetest.NewWorld(t, configWith(profile.Rule{}), bridgetest.Pinned)
+		defer w.Close()
+		earlier, u := begin(w)
+		earlier.Drop() // the simulated port has its outputs on only from the second session on
+		u.Finish(time.Second, nil)
+		local, _ := begin(w)
+		synctest.Wait()
+		local.Drop()
+		synctest.Wait()
+		w.Unplug()
+		synctest.Wait()
+		local.Raise()
+		_ = local.SetLine(line.Settings{Baud: 57600, DataBits: 8})
+		if err := local.Confirm(t.Context()); err != nil {
+			t.Errorf("the settings after the open: %v", err)
+		}
+		_ = local.Break(time.Second)
+		if err := local.Confirm(t.Context()); !errors.Is(err, uart.ErrRefused) {
+			t.Errorf("a break without the device: %v", err)
 		}
 	})
 }

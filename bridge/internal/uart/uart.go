@@ -38,6 +38,7 @@ type UART struct {
 	line     line.Settings // the latest of SetLine
 	lineFrom uint64        // offset in the session after the control for the settings before
 	lineTo   uint64        // offset after the control for line
+	raisedTo uint64        // offset after the control of the latest Raise
 	modem    Modem         // as the owner has reported it
 	atStart  line.ModemLines
 	started  bool            // atStart has the outputs that were on when the session began
@@ -59,7 +60,7 @@ func New(changed func()) *UART { return &UART{changed: changed} }
 func (t *UART) Attach(u *use.Use) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.use, t.lineFrom, t.lineTo = u, 0, 0
+	t.use, t.lineFrom, t.lineTo, t.raisedTo = u, 0, 0, 0
 	t.modem.Known, t.unconfirmed = false, nil
 	if u != nil {
 		t.lineErr, t.signalErr = nil, nil
@@ -115,6 +116,10 @@ func (t *UART) Raise() {
 	}
 	if t.dropped = false; !t.started {
 		mask = 0
+	}
+	if mask != 0 && t.use != nil {
+		sent, _ := t.use.Link().Offsets()
+		t.raisedTo = sent + 1 // before the control leaves: its failure may come at once
 	}
 	t.mu.Unlock()
 	if mask != 0 {
@@ -264,7 +269,7 @@ func (t *UART) SessionBegins(bool) {
 	if t.use == nil || !t.started {
 		return // the first session has all controls
 	}
-	t.lineFrom, t.lineTo = 0, 0
+	t.lineFrom, t.lineTo, t.raisedTo = 0, 0, 0
 	l := t.use.Link()
 	if t.driven != 0 {
 		l.OfferControl(modemControl(t.driven, t.levels))
@@ -298,12 +303,16 @@ func (t *UART) noteFailure(c session.Control) {
 		return
 	}
 	var err error
+	_, acknowledged := t.use.Link().Offsets()
 	if now, parseErr := line.Parse(c.Line); parseErr != nil {
+		if acknowledged < t.raisedTo {
+			return // an open has caused it, and must not fail the program's next call
+		}
 		err = fmt.Errorf("%w a modem line or a break: %s", ErrRefused, naming.Printable(c.Text))
 		t.signalErr, t.breaking = err, false
 		t.driven &^= line.ModemLines(c.Mask)
 	} else {
-		if _, acknowledged := t.use.Link().Offsets(); isNear(now, t.line) || acknowledged < t.lineFrom {
+		if isNear(now, t.line) || acknowledged < t.lineFrom {
 			return // the driver has rounded the rate, or the program has replaced these settings
 		}
 		if t.use.IsModbus() { // the program works with the rule's line, so its call must not fail
