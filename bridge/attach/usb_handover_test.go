@@ -140,6 +140,18 @@ func TestUSBOutputsOutliveARestartAndALostSession(t *testing.T) {
 	b.wantLines("in the next session", "dtr", "dtr+rts", "dtr")
 }
 
+func TestUSBProblemOutlivesARestart(t *testing.T) {
+	r, latest := newUSBRestartBench(t)
+	latest().open()
+	latest().request(1, 0x0100, 0) // the device has no modem lines
+	r.eventually("a problem", func() bool { return len(r.attacher.Problems()) == 1 })
+	r.restart()
+	r.becomes(use.Connected)
+	if all := r.attacher.Problems(); len(all) != 1 {
+		t.Errorf("problems are %q", all)
+	}
+}
+
 func TestUSBIsReplacedAfterAKill(t *testing.T) {
 	r, latest := newUSBRestartBench(t)
 	old := latest()

@@ -1,24 +1,44 @@
 package uart
 
-import "github.com/serialspan/serialspan/bridge/line"
+import (
+	"cmp"
+	"errors"
 
-// Saved is what a program has done to the outputs, for the next process. That one restates it if the
-// owner loses the session. The names of the fields are keys in a record.
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// Saved is the state of a UART, for the next process. That one restates the outputs if the owner loses
+// the session. The names of the fields are keys in a record.
 type Saved struct {
-	Started, Dropped, Breaking bool
-	AtStart, Driven, Levels    line.ModemLines
+	HasUse, Started, Dropped, Breaking bool
+	AtStart, Driven, Levels            line.ModemLines
+	LineProblem, SignalProblem         string
 }
 
-// Save returns the outputs of the present use.
+// Save returns the state without the line settings, which the use keeps.
 func (t *UART) Save() Saved {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return Saved{Started: t.started, Dropped: t.dropped, Breaking: t.breaking, AtStart: t.atStart, Driven: t.driven, Levels: t.levels}
+	none := errors.New("")
+	return Saved{
+		HasUse: t.use != nil, Started: t.started, Dropped: t.dropped, Breaking: t.breaking,
+		AtStart: t.atStart, Driven: t.driven, Levels: t.levels,
+		LineProblem: cmp.Or(t.lineErr, none).Error(), SignalProblem: cmp.Or(t.signalErr, none).Error(),
+	}
 }
 
-// Restore sets the outputs of the next use, which goes on with a saved one. It sends no control.
+// Restore sets the state before the first Attach. It sends no control.
 func (t *UART) Restore(s Saved) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.started, t.dropped, t.breaking, t.atStart, t.driven, t.levels = s.Started, s.Dropped, s.Breaking, s.AtStart, s.Driven, s.Levels
+	t.resumes, t.started, t.dropped, t.breaking = s.HasUse, s.Started, s.Dropped, s.Breaking
+	t.atStart, t.driven, t.levels = s.AtStart, s.Driven, s.Levels
+	t.lineErr, t.signalErr = errorOf(s.LineProblem), errorOf(s.SignalProblem)
+}
+
+func errorOf(text string) error {
+	if text == "" {
+		return nil
+	}
+	return errors.New(text)
 }

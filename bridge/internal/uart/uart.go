@@ -46,6 +46,7 @@ type UART struct {
 	levels   line.ModemLines // those of driven that are on
 	dropped  bool            // Drop has switched the outputs off
 	breaking bool
+	resumes  bool // the next use goes on with a saved one
 
 	lineErr, signalErr error // why the latest setting of each kind is not in force
 	unconfirmed        error // the first refusal since Confirm
@@ -55,17 +56,20 @@ type UART struct {
 // changed; changed must not block.
 func New(changed func()) *UART { return &UART{changed: changed} }
 
-// Attach makes u the use that gets the controls; nil: none. Call it before the use starts, and
-// with nil after its end. That forgets all but the line settings.
+// Attach makes u the use that gets the controls; nil: none. Call it before the use starts. Without a
+// use the UART keeps only the line settings.
 func (t *UART) Attach(u *use.Use) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.use, t.lineFrom, t.lineTo, t.raisedTo = u, 0, 0, 0
 	t.modem.Known, t.unconfirmed = false, nil
+	if t.resumes && u != nil {
+		t.resumes = false
+		return
+	}
+	t.resumes, t.started, t.dropped, t.breaking, t.driven = false, false, false, false, 0
 	if u != nil {
 		t.lineErr, t.signalErr = nil, nil
-	} else {
-		t.started, t.dropped, t.breaking, t.driven = false, false, false, 0
 	}
 }
 
@@ -81,7 +85,10 @@ func (t *UART) SetLine(s line.Settings) error {
 	err := s.Check()
 	t.mu.Lock()
 	u := t.use
-	if t.lineErr = err; err == nil && s != t.line {
+	if !t.resumes {
+		t.lineErr = err
+	}
+	if err == nil && s != t.line {
 		t.line, t.lineFrom = s, t.lineTo
 	}
 	t.mu.Unlock()
