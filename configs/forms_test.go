@@ -140,6 +140,7 @@ func TestAdvice(t *testing.T) {
 		{inRule, `modbus: "{timeout: 2s"`, "4", "is no mapping"},
 		{inRule, `modbus: "{timeuot: 2s}"`, "4", `did you mean "timeout"`},
 		{inRule, `modbus: "{pause: &a 2s, timeout: *a}"`, "4", "without aliases"},
+		{inPort, "from:\n    # - 10.0.0.7", "4", "name the addresses that may connect"},
 		{inAttachment, "tcp: [::1]:6639", "3", `put it in quotes: "[::1]:6639"`},
 		{inAttachment, "tcp: 6639\n    expose: true", "3", "write :6639 for all addresses"},
 		{"devices:\n  rules:\n    - %s\n", "{match: {path: /a}, line: 9600,8,N,1}", "3", "put it in quotes"},

@@ -85,11 +85,11 @@ func (w *walker) place(n *yaml.Node) place { return place{w.source, n.Line} }
 func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	n = resolved(n)
 	w.at[key] = w.place(n)
-	if yamlfile.IsNull(n) {
-		return nil
-	}
 	if t == reflect.TypeFor[client.Sources]() {
 		return w.sources(n, key)
+	}
+	if yamlfile.IsNull(n) {
+		return nil
 	}
 	if t != durationType && !isText(t) {
 		switch t.Kind() {
@@ -256,6 +256,9 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 
 // sources reads a list of addresses as the text of a client.Sources.
 func (w *walker) sources(n *yaml.Node, key string) any {
+	if yamlfile.IsNull(n) { // a list whose items are commented out must not let everybody in
+		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line}
+	}
 	items, ok := w.list(n, reflect.TypeFor[string](), key, "").([]any)
 	if !ok {
 		return nil
