@@ -362,7 +362,7 @@ func TestArchManualBite(t *testing.T) {
 		"in a list":         "1. Write:\n\n   ```yaml config\n   log: {level: loud}\n   ```\n",
 		"unknown key":       "```yaml config\nhttp: {port: 1}\n```\n",
 		"values":            "```yaml values\nagent: {config: {device: {}}}\n```\n",
-		"app":               "```yaml app\nlog_level: info\n```\n",
+		"app":               "```yaml app\nlog_format: json\n```\n",
 		"another label":     "```yaml talos\nlog: {level: loud}\n```\n",
 		"command as text":   "```text\nserialspan status\n```\n",
 		"YAML as text":      "```text\nlog: {level: loud}\n```\n",
