@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/serialspan/serialspan/internal/spelling"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // Age is how old something may be: a duration, or off for any age. Zero means that the

@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/serialspan/serialspan/internal/spelling"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // shortestToken is the least length of a token, in characters. Shorter ones could be guessed.

@@ -18,7 +18,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs/internal/yamlfile"
-	"github.com/serialspan/serialspan/internal/spelling"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 const (

@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -83,5 +84,19 @@ func TestArchMap(t *testing.T) {
 func TestArchDocumentsBite(t *testing.T) {
 	if got := gone("..", "`mesh/mesh.go`, `mesh/internal/join`, `mesh/nothing.go`, `garage-zwave`, `bin/serialspan` and `chat/1`"); len(got) != 2 || got[0] != "mesh/nothing.go" || got[1] != "chat/1" {
 		t.Errorf("not there are %q", got)
+	}
+}
+
+// TestArchTopLevel: the repository's top level is fixed.
+func TestArchTopLevel(t *testing.T) {
+	fixed := strings.Fields("bridge cmd configs deploy docs mesh registry tests bin dist")
+	entries, err := os.ReadDir("..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, e := range entries {
+		if code, _ := filepath.Glob(filepath.Join("..", e.Name(), "*", "*.go")); len(code) > 0 && e.Name()[0] != '.' && !slices.Contains(fixed, e.Name()) {
+			t.Errorf("%s is a new folder at the top; move its packages into one of %v", e.Name(), fixed)
+		}
 	}
 }

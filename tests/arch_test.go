@@ -25,7 +25,7 @@ const module = "github.com/serialspan/serialspan"
 // where it belongs, and into docs/development/architecture.md. An entry that
 // ends in "/..." covers all below it.
 var floors = [][]string{
-	{"mesh/sorting", "tests/seeds", "internal/spelling"},
+	{"mesh/sorting", "tests/seeds", "mesh/spelling"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/canonical", "mesh/internal/quota", "configs/internal/yamlfile"},                                                                                                                                    // values
 	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/ftdi", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile"},
@@ -62,7 +62,7 @@ var walls = []struct {
 	{from: "mesh", to: "bridge"},
 	{from: "mesh", to: "registry"},
 	{from: "mesh", to: "configs"},
-	{from: "bridge", to: "mesh", except: []string{"mesh/identity", "mesh/rawio", "mesh/canonical"}},
+	{from: "bridge", to: "mesh", except: []string{"mesh/identity", "mesh/rawio", "mesh/canonical", "mesh/spelling"}},
 	{from: "bridge", to: "configs"},
 	// The owner's side and the consumer's meet on the wire only.
 	{from: "bridge/publish", to: "bridge/use"},

@@ -105,6 +105,7 @@ func TestArchPromisedSource(t *testing.T) {
 // Each is a promise for good.
 var newPublicPackages = []string{
 	"bridge/intercept", // "serialspan run" can't import bridge/internal
+	"mesh/spelling",    // mesh, bridge, configs and cmd all import it
 }
 
 func TestArchPublicPackages(t *testing.T) {

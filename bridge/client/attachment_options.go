@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/internal/spelling"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // Limits of the options of an AttachmentSpec.

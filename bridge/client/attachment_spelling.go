@@ -2,7 +2,7 @@ package client
 
 import (
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/internal/spelling"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // Canonical returns s with its words and its address in the form that Check accepts. It takes

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/internal/spelling"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // ParseSignal parses the arguments of "serialspan signal": words such as "dtr=off",

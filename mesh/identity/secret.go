@@ -14,7 +14,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"github.com/serialspan/serialspan/internal/spelling"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 const (

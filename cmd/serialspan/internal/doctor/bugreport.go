@@ -17,8 +17,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
-	"github.com/serialspan/serialspan/internal/spelling"
 	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // logLines is how many lines of the log are in a report.

@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
 	"github.com/serialspan/serialspan/configs"
-	"github.com/serialspan/serialspan/internal/spelling"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // optionsVariable has the path of a file with the options from the page of the Home Assistant

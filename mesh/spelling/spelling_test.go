@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/internal/spelling"
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 func TestDuration(t *testing.T) {
