@@ -65,7 +65,7 @@ func (a *Agent) deviceProblems() []string {
 	}
 	self := a.mesh.Self()
 	devices := a.Devices()
-	all = append(all, a.wanted.SilentProblems(devices, self)...)
+	all = append(all, a.wanted.SilentProblems(devices, self, a.waits.Used())...)
 	for _, d := range devices {
 		if d.NodeID == self && d.State == client.DeviceFault {
 			all = append(all, fmt.Sprintf("device %s: %s", d.Name, withNextStep(d.Detail, "check the device and its cable, and read the kernel's log")))

@@ -123,6 +123,9 @@ func (s *stream) end(since time.Time, cause error) {
 	if r == nil {
 		return
 	}
+	if !s.accepted.IsZero() {
+		s.tracker.closedLocked(Device{s.owner, s.open.Device})
+	}
 	if cause != nil {
 		s.tracker.waitLocked(r, since, cause)
 	} else if s.isAway(r) {

@@ -85,6 +85,8 @@ type Tracker struct {
 
 	mu      sync.Mutex // also guards all streams
 	records map[Key]*record
+	closed  map[Device]time.Time // when the last accepted stream ended
+	swept   time.Time            // when old entries last left closed
 }
 
 // record is what is known of one Key.
@@ -102,7 +104,7 @@ type record struct {
 
 // New returns a Tracker without waits.
 func New() *Tracker {
-	return &Tracker{began: make(chan struct{}, 1), records: map[Key]*record{}}
+	return &Tracker{began: make(chan struct{}, 1), records: map[Key]*record{}, closed: map[Device]time.Time{}}
 }
 
 // Began returns a channel that gets a signal when a wait begins or goes on.

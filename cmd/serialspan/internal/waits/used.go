@@ -1,0 +1,45 @@
+package waits
+
+import (
+	"maps"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// Device is a device by its owner and its name there.
+type Device struct {
+	Owner identity.NodeID
+	Name  string
+}
+
+// Used returns the devices that consumers have open, or had open within the last minute. A program
+// whose device does not answer closes it and starts again, and is still its user in between.
+func (t *Tracker) Used() map[Device]bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	used := map[Device]bool{}
+	for device, at := range t.closed {
+		if time.Since(at) <= linger {
+			used[device] = true
+		}
+	}
+	for _, r := range t.records {
+		for s := range r.streams {
+			if !s.accepted.IsZero() {
+				used[Device{s.owner, s.open.Device}] = true
+			}
+		}
+	}
+	return used
+}
+
+// closedLocked notes the end of an accepted stream. mu is held.
+func (t *Tracker) closedLocked(device Device) {
+	now := time.Now()
+	if now.Sub(t.swept) > linger {
+		maps.DeleteFunc(t.closed, func(_ Device, at time.Time) bool { return now.Sub(at) > linger })
+		t.swept = now
+	}
+	t.closed[device] = now
+}
