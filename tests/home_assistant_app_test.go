@@ -121,7 +121,7 @@ func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *l
 		}
 		m.MustRun("docker", append(run, "app")...)
 		useApp(t, host, m, stick)
-		shown := m.MustRun("docker", "exec", "app", "/serialspan", "config", "show")
+		shown := strings.ReplaceAll(m.MustRun("docker", "exec", "app", "/serialspan", "config", "show"), `"`, "")
 		for _, want := range []string{"connect: tcp://127.0.0.1:6999", "timeout: 2s", "serial: A1B2C3D4", "line: 9600e71", "assist: zwave", "level: debug", "modbus: 127.0.0.1:5020"} {
 			if !strings.Contains(shown, want) {
 				t.Errorf("the app of %s lacks %q in\n%s", folder, want, shown)
