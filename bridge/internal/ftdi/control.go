@@ -174,7 +174,8 @@ func (c *Chip) setData(value uint16) bool {
 	s := &c.state
 	next := s.Line
 	next.DataBits, next.Parity, next.StopBits = uint8(value), line.Parity(value>>8&7), line.StopBits(value>>11&3) // both have FTDI's order
-	if next.DataBits == 0 {                                                                                       // the driver's code for CS5
+	// The driver sends 0 for CS5.
+	if next.DataBits == 0 {
 		next.DataBits = 5
 	}
 	if next.DataBits == 5 && next.StopBits == line.StopTwo {
