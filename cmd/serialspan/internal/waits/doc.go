@@ -14,7 +14,9 @@
 // An ACCEPT alone does not end a wait. On a path that drops large datagrams, a session resumes
 // again and again, and no byte gets through. Each stream begins with a PING, and its PONG
 // follows the bytes that the owner had kept. So that PONG shows that the owner's bytes arrive,
-// and an ACK shows it for the consumer's.
+// and an ACK shows it for the consumer's. Stuck bytes are dropped when they are stale, and the next
+// stream then has nothing to send. Such a stream ends the wait only after a pause, and the wait
+// goes on if the stream's first bytes get stuck too.
 //
 // A wait belongs to a Key and not to a session. So it goes on when the program is hung up and
 // starts again. While the program does not try, only the caller can find out that the cause is

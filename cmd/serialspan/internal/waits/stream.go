@@ -39,6 +39,10 @@ type stream struct {
 	slack    time.Duration // how much longer than session.PingAfter the stream may rest
 	advanced bool          // an ACK has covered new bytes
 	proven   bool          // bytes flow in both directions
+	// owedSince is the begin of a wait in which bytes got stuck, until the owner acknowledges DATA of
+	// this stream. Zero: there was none.
+	owedSince time.Time
+	firstData uint64 // offset after the first byte of DATA; 0: none yet
 
 	sent, acked uint64    // offsets after the last DATA, and of the last ACK
 	unacked     time.Time // since when acked stands still behind sent
@@ -127,7 +131,12 @@ func (s *stream) end(since time.Time, cause error) {
 		s.tracker.closedLocked(Device{s.owner, s.open.Device})
 	}
 	if cause != nil {
+		isLost := cause == ErrBroken && s.sent > s.acked
+		if isLost && !s.owedSince.IsZero() && time.Since(s.accepted) < Limit {
+			since = s.owedSince // the wait only seemed to be over
+		}
 		s.tracker.waitLocked(r, since, cause)
+		r.isOwed = r.isOwed || isLost
 	} else if s.isAway(r) {
 		r.last = time.Now()
 	}
@@ -166,6 +175,7 @@ func (s *stream) fromConsumer(f session.Frame) {
 		if s.sent <= s.acked {
 			s.unacked = time.Now()
 		}
+		s.firstData = cmp.Or(s.firstData, binary.BigEndian.Uint64(f.Payload)+1)
 		s.sent = binary.BigEndian.Uint64(f.Payload) + uint64(len(f.Payload)-offsetSize)
 	case session.TypeControl:
 		if _, c, err := session.ParseControl(f.Payload); err == nil && c.Kind == session.KindLine {
@@ -199,6 +209,9 @@ func (s *stream) fromOwner(f session.Frame) {
 		if offset := binary.BigEndian.Uint64(f.Payload); offset > s.acked {
 			s.acked, s.advanced, s.unacked = offset, true, s.heard
 		}
+		if s.firstData > 0 && s.acked >= s.firstData {
+			s.owedSince = time.Time{}
+		}
 	case session.TypeControl:
 		if _, c, err := session.ParseControl(f.Payload); err == nil {
 			s.control(c)
@@ -211,6 +224,11 @@ func (s *stream) fromOwner(f session.Frame) {
 		}
 		return
 	}
+	s.prove()
+}
+
+// prove ends the wait when the stream has first shown that bytes flow.
+func (s *stream) prove() {
 	if !s.proven && s.flows() {
 		s.proven, s.record.since = true, time.Time{}
 	}
@@ -226,12 +244,18 @@ func (s *stream) flows() bool {
 	if r := s.record; !r.since.IsZero() && r.cause == ErrStuck && !hasLasted {
 		return s.advanced // the program may not have written yet
 	}
+	if !s.owedSince.IsZero() && (s.sent > s.acked || time.Since(s.accepted) < session.PingAfter) {
+		return false // the stuck bytes may have been dropped as stale, and the next ones may get stuck too
+	}
 	return (!s.ponged.IsZero() || hasLasted) && (s.advanced || s.sent <= s.acked)
 }
 
 func (s *stream) accept(a session.Accept) {
 	s.accepted, s.sent, s.acked, s.baud = s.heard, a.Next, a.Next, baudOf(a.Line)
 	s.slack = max(0, session.AgreedPing(a.PingMillis, session.MeteredPing)-session.PingAfter)
+	if r := s.record; r.isOwed && !r.dismissed {
+		s.owedSince = r.since
+	}
 	if r := s.record; s.isAway(r) && a.Resumed {
 		s.tracker.waitLocked(r, s.heard, r.away.cause)
 	} else if s.isAway(r) {

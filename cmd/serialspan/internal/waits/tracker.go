@@ -98,6 +98,7 @@ type record struct {
 	cause       error
 	dismissed   bool // Checked has found the cause gone
 	isHidden    bool // Checked was wrong about a program that has the port open
+	isOwed      bool // in this wait a stream broke with bytes that were not acknowledged
 	away        awayState
 	streams     map[*stream]struct{}
 }
@@ -161,11 +162,11 @@ func (t *Tracker) failed(key Key, owner identity.NodeID, since time.Time, cause 
 func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	switch {
 	case r.since.IsZero():
-		r.since, r.isHidden = since, false
+		r.since, r.isHidden, r.isOwed = since, false, false
 	case r.dismissed && errors.Is(r.cause, session.CodeOccupied) && errors.Is(cause, session.CodeOccupied):
 		r.isHidden = true // the other program runs in a container, and only an open shows it
 	case r.dismissed:
-		r.since, r.isHidden = since, false
+		r.since, r.isHidden, r.isOwed = since, false, false
 	case cause == errAbandoned:
 		cause = r.cause
 	}
@@ -239,6 +240,9 @@ func (r *record) wait(now time.Time) Wait {
 	for s := range r.streams {
 		if since, cause := s.fault(now); cause != nil {
 			return Wait{For: now.Sub(since), Cause: cause, IsProblem: true}
+		}
+		if !s.owedSince.IsZero() {
+			s.prove() // a stream at rest may carry no frame for long
 		}
 		if !s.proven {
 			r.tried = now

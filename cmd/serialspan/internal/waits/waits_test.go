@@ -198,3 +198,31 @@ func FuzzStream(f *testing.F) {
 		}
 	})
 }
+
+// On a narrow path each new stream answers a PING, and has no bytes at first: the old ones were stale.
+func TestDroppedBytesEndNoWait(t *testing.T) {
+	for _, pause := range []time.Duration{100 * time.Millisecond, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			tracker := waits.New()
+			for began := time.Now(); time.Since(began) < waits.Limit+pause; {
+				o, _, _ := begin(t, tracker, "", "115200n81")
+				time.Sleep(pause)
+				if all := tracker.Waits(); pause > session.PingAfter && len(all) > 0 {
+					t.Errorf("on a stream at rest: %+v", all)
+				}
+				o.Write(oneByte)
+				time.Sleep(session.UnackedDeadAfter)
+				o.Close()
+			}
+			if all := tracker.Waits(); len(all) != 1 || !all[0].IsProblem {
+				t.Errorf("with a pause of %v: %+v", pause, all)
+			}
+			o, _, _ := begin(t, tracker, "", "115200n81")
+			o.Write(oneByte)
+			o.fromOwner(ackOfOne)
+			if all := tracker.Waits(); len(all) > 0 {
+				t.Errorf("after an ACK: %+v", all)
+			}
+		})
+	}
+}
