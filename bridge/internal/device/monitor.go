@@ -24,7 +24,7 @@ func (d *Device) sendToMonitors(e capture.Event) {
 func (d *Device) recordWritten(p []byte) {
 	if len(p) > 0 {
 		d.toPort.Add(uint64(len(p)))
-		d.silence.noteWrite()
+		d.silence.noteWrite(p)
 		d.record(capture.Event{Kind: capture.ToDevice, Data: p})
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // A device that always answers is silent after unansweredWrites writes and answerTimeout without a
-// byte. Fewer writes say nothing: a host's acknowledgement gets no answer. Bytes within writeGap are
+// byte. Fewer writes say nothing: a frame may be damaged, or need no answer. Bytes within writeGap are
 // one write, because the network may split a frame.
 const (
 	unansweredWrites = 3
@@ -117,10 +117,10 @@ func (s *silence) delivered() {
 	}
 }
 
-func (s *silence) noteWrite() {
+func (s *silence) noteWrite(p []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.answers || s.delivering || s.writes == unansweredWrites || s.writes > 0 && time.Since(s.written) < writeGap {
+	if !s.answers || s.delivering || s.writes == unansweredWrites || s.writes > 0 && time.Since(s.written) < writeGap || onlyAcknowledges(p) {
 		return
 	}
 	if s.writes, s.written = s.writes+1, time.Now(); s.writes == unansweredWrites {

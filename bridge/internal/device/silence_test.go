@@ -133,6 +133,28 @@ func TestAlwaysAnswers(t *testing.T) {
 	}
 }
 
+// TestAcknowledgementsNeedNoAnswer: those of Z-Wave and ASH do not count, unless a command follows.
+func TestAcknowledgementsNeedNoAnswer(t *testing.T) {
+	for write, want := range map[string]string{
+		"\x06": "", "\x15": "", "\x18\x06": "",
+		"\x81\x60\x59\x7e": "", "\xa6\x34\xdc\x7e": "", "\x83\x40\x1b\x7e\x84\x30\xfc\x7e": "", "\xa0\x54\x7d\x3a\x7e": "",
+		"\x06\x01\x03\x00\x15\xe9":     noAnswer, // an ACK and a request
+		"\x1a\xc0\x38\xbc\x7e":         noAnswer, // ASH's reset
+		"\x06\x42\x21\xa8\x56\x8d\x7e": noAnswer, // ASH's DATA may begin like an ACK of Z-Wave
+	} {
+		t.Run(fmt.Sprintf("%x", write), func(t *testing.T) {
+			withMeter(t, profile.Rule{}, profile.Profile{AlwaysAnswers: true}, func(m *meter) {
+				app := m.OpenRaw(m.Consumer(1, 0), "meter", session.TakeNormal)
+				for range 4 {
+					_, _ = io.WriteString(app, write)
+					time.Sleep(time.Second)
+				}
+				m.after(10*time.Second, want)
+			})
+		})
+	}
+}
+
 func TestReplugThreeTimesAnHour(t *testing.T) {
 	withMeter(t, replugRule, profile.Profile{}, func(m *meter) {
 		m.open()
