@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -22,16 +24,15 @@ import (
 // ser2netFiles are the paths of ser2net's configuration, newest release first.
 var ser2netFiles = []string{"/etc/ser2net/ser2net.yaml", "/etc/ser2net.yaml", "/etc/ser2net.conf"}
 
-// maxImport is the greatest size of a configuration of ser2net, in bytes.
-const maxImport = 1 << 20
-
 func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [FILE]",
 		Short: "Take over the configuration of ser2net on this host",
 		Long: "import translates a configuration of ser2net (default: " + ser2netFiles[1] + ") into rules and " +
 			"attachments of SerialSpan, and prints them. Clients connect to the same ports as before, and every " +
-			"host of the cluster can attach the devices by name. Comments name options without an equivalent.\n\n" +
+			"host of the cluster can attach the devices by name. Comments name each difference of meaning.\n\n" +
+			"import leaves a connection out if it cannot carry out a line setting or an access rule. It then prints the " +
+			"reason, translates the others, and exits with 1.\n\n" +
 			"With --write, import adds the rules and attachments to the configuration of this host. A running agent " +
 			"applies them at once.",
 		Args: func(_ *cobra.Command, args []string) error {
@@ -42,8 +43,8 @@ func (a *app) importCommand() *cobra.Command {
 		},
 	}
 	write := c.Flags().Bool("write", false, "add it to the configuration of this host")
-	c.RunE = func(_ *cobra.Command, args []string) error {
-		path, data, err := readSer2net(args)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		path, err := findSer2net(args)
 		if err != nil {
 			return err
 		}
@@ -53,31 +54,33 @@ func (a *app) importCommand() *cobra.Command {
 		} else if *write {
 			return err
 		}
-		imported, err := ser2net.Read(data, node, matchOf)
+		imported, err := readSer2net(c.Context(), path, node)
 		if err != nil {
 			return fmt.Errorf("import %q: %w", path, err)
 		}
 		if !*write {
 			fmt.Fprint(a.out, imported.Document())
+		}
+		switch {
+		case !imported.HasAttachments():
+			a.note("the file has no connection that can be added")
+		case *write:
+			err = a.writeImport(imported)
+		default:
 			fmt.Fprintf(a.err, "to add this to the configuration of this machine: serialspan import --write %s\n", naming.ShellWord(path))
-			return nil
 		}
-		file, err := configs.Find(a.configPath)
-		if err != nil {
-			return err
+		problems := []error{err}
+		for _, text := range imported.LeftOut {
+			problems = append(problems, errors.New("left out: "+text))
 		}
-		if err := configs.Insert(file, configs.Items{Key: "attachments", Text: imported.Attachments}, configs.Items{Key: "devices.rules", Text: imported.Rules}); err != nil {
-			return err
-		}
-		return a.printImport(imported, file)
+		return errors.Join(problems...)
 	}
 	return c
 }
 
 // matchOf returns the match of a rule for the hardware at a path. If there is none, the match
 // has the path itself.
-func matchOf(path string) string {
-	ports, _ := publish.LocalPorts() // after an error the list has the ports found before it
+func matchOf(ports []client.SerialPort, path string) string {
 	target, err := filepath.EvalSymlinks(path)
 	for _, p := range ports {
 		if err == nil && p.Path == target {
@@ -87,46 +90,63 @@ func matchOf(path string) string {
 	return profile.Match{Path: path}.YAML()
 }
 
-func readSer2net(args []string) (path string, data []byte, err error) {
-	candidates := args
-	if len(args) == 0 {
-		candidates = ser2netFiles
+func findSer2net(args []string) (string, error) {
+	if len(args) > 0 {
+		return args[0], nil
 	}
-	for _, path := range candidates {
-		f, err := os.Open(path)
-		if errors.Is(err, fs.ErrNotExist) && len(args) == 0 {
-			continue
+	for _, path := range ser2netFiles {
+		if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+			return path, nil
 		}
-		if err != nil {
-			return "", nil, fmt.Errorf("import: %w", err)
-		}
-		defer f.Close()
-		data, err := io.ReadAll(io.LimitReader(f, maxImport+1))
-		if err == nil && len(data) > maxImport {
-			err = fmt.Errorf("%s is longer than %d bytes", path, maxImport)
-		}
-		if err != nil {
-			return "", nil, fmt.Errorf("import: %w", err)
-		}
-		return path, data, nil
 	}
-	return "", nil, client.Errorf(client.NotFound, "give the path of its configuration file", "import: ser2net has no configuration at %s", ser2netFiles[1])
+	return "", client.Errorf(client.NotFound, "give the path of its configuration file", "import: ser2net has no configuration at %s", ser2netFiles[1])
 }
 
-// printImport shows the old and the new names side by side.
-func (a *app) printImport(imported ser2net.Import, to string) error {
+// readSer2net returns when ctx ends, also while the file is a pipe or a terminal that blocks.
+func readSer2net(ctx context.Context, path, node string) (ser2net.Import, error) {
+	var imported ser2net.Import
+	done := make(chan error, 1)
+	go func() {
+		ports, _ := publish.LocalPorts() // after an error the list has the ports found before it
+		var err error
+		imported, err = ser2net.ReadFile(ctx, path, node, func(tty string) string { return matchOf(ports, tty) })
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return imported, cmp.Or(err, ctx.Err())
+	case <-ctx.Done():
+		return ser2net.Import{}, context.Cause(ctx)
+	}
+}
+
+// writeImport changes the configuration. It shows the old and the new names side by side, and each difference.
+func (a *app) writeImport(imported ser2net.Import) error {
+	file, err := configs.Find(a.configPath)
+	if err != nil {
+		return err
+	}
+	if err := configs.Insert(file, configs.Items{Key: "attachments", Text: imported.Attachments}, configs.Items{Key: "devices.rules", Text: imported.Rules}); err != nil {
+		return err
+	}
 	t := output.Table{Header: []string{"SER2NET", "ITS PORT", "DEVICE", "NOW AT"}}
 	for _, m := range imported.Moves {
 		t.Add(m.Was, m.Port, output.Dash(m.Device), output.Dash(m.Now))
 	}
 	p := output.NewPage(a.out)
 	t.Write(p)
-	fmt.Fprintf(&p.Out, "\nadded to %s, with a comment for what has no equivalent\n", naming.Printable(to))
-	if imported.HasAttachments() {
-		stop := "systemctl disable --now ser2net"
-		if service, _ := client.FindService(client.FindSocket()); service.Manager == "OpenRC" {
-			stop = "rc-service ser2net stop && rc-update del ser2net default"
-		}
+	fmt.Fprintln(&p.Out, "\ndifferences from ser2net:")
+	for _, text := range slices.Concat(imported.Differences, imported.Notes) {
+		fmt.Fprintln(&p.Out, "  "+naming.Printable(text))
+	}
+	stop := "systemctl disable --now ser2net"
+	if service, _ := client.FindService(client.FindSocket()); service.Manager == "OpenRC" {
+		stop = "rc-service ser2net stop && rc-update del ser2net default"
+	}
+	fmt.Fprintf(&p.Out, "\nadded to %s\n", naming.Printable(file))
+	if len(imported.LeftOut) > 0 {
+		fmt.Fprintln(&p.Out, "ser2net still uses the devices and the ports; remove the imported connections from its file and restart it")
+	} else {
 		fmt.Fprintln(&p.Out, "ser2net still uses the devices and the ports; stop it for good:\n  "+stop)
 	}
 	return p.Write(a.out, a.err)

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -78,9 +77,22 @@ func TestNothingToRead(t *testing.T) {
 	}
 }
 
-// FuzzRead: whatever a file holds, the translation is a configuration that can be read.
+// FuzzRead has the YAML form.
 func FuzzRead(f *testing.F) {
-	files, err := filepath.Glob("testdata/*.[yc]*")
+	f.Add([]byte("connections: {\"a\\nb\": {accepter: \"tcp,1\", connector: \"sdev,/dev/x\\\"y\"}}"))
+	f.Add([]byte("default: {name: speed, value: 300e71}\nconnection: &a {accepter: 'tcp,::,1', connector: 'tcp,h,2', options: {remaddr: '::1,0', chardelay-min: 9}}"))
+	fuzz(f, "testdata/*.yaml")
+}
+
+// FuzzReadConf has the form of ser2net.conf.
+func FuzzReadConf(f *testing.F) {
+	f.Add([]byte("DEFAULT:parity:odd\nDEVICE:d:/dev/x\nRS485CONF:r:0:1:1:0\n1:raw:0:d:300,NONE rs485=r remaddr=10.0.0.0/8,0 max-connections=2\n"))
+	fuzz(f, "testdata/*.conf")
+}
+
+// fuzz checks that the translation of any file is a configuration without a mistake.
+func fuzz(f *testing.F, pattern string) {
+	files, err := filepath.Glob(pattern)
 	if err != nil || len(files) == 0 {
 		f.Fatal(files, err)
 	}
@@ -91,19 +103,13 @@ func FuzzRead(f *testing.F) {
 		}
 		f.Add(data)
 	}
-	f.Add([]byte("connections: {\"a\\nb\": {accepter: \"tcp,1\", connector: \"sdev,/dev/x\\\"y\"}}"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		imported, err := ser2net.Read(data, "garage", byPath)
-		if err != nil {
+		text := imported.Document()
+		if err != nil || len(text) > 1<<20 { // a configuration has limits of its own
 			return
 		}
-		text := imported.Document()
-		if len(text) > 1<<20 {
-			t.Skip("longer than a configuration may be")
-		}
-		// What ser2net itself would refuse may stay wrong, as a path that is none. It
-		// must be told, and nothing else may become of it.
-		if _, err := load(t, text); err != nil && (strings.Contains(err.Error(), "YAML") || strings.Contains(err.Error(), "unknown key")) {
+		if _, err := load(t, text); err != nil {
 			t.Fatalf("%v\n%s", err, text)
 		}
 	})

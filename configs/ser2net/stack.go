@@ -1,12 +1,12 @@
 package ser2net
 
 import (
-	"net/netip"
+	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/serialspan/serialspan/bridge/line"
+	"unicode"
 )
 
 // layer is a gensio in a stack of them: its type, and the words in its parentheses.
@@ -16,137 +16,146 @@ type layer struct {
 }
 
 // ends are the gensios that end a stack. An address follows them.
-var ends = []string{"tcp", "udp", "sctp", "unix", "stdio", "pty", "serialdev", "sdev", "dev", "file", "ipmisol", "echo", "dummy", "conacc", "mdns"}
+var ends = strings.Fields("tcp udp sctp unix unixdgram unixseq stdio pty serialdev sdev dev file ipmisol echo dummy conacc mdns sound cm108gpio")
 
 // filters are the gensios that need another one below them.
-var filters = []string{"telnet", "ssl", "certauth", "mux", "msgdelim", "relpkt", "ratelimit", "chardelay", "trace", "perf", "xlt", "keepopen", "script", "kiss", "ax25"}
+var filters = strings.Fields("telnet ssl certauth mux msgdelim relpkt ratelimit chardelay trace perf xlt keepopen script kiss ax25 afskmdm")
 
-// split takes a stack apart: "telnet(rfc2217),tcp(nodelay),localhost,2000" has the layers
-// telnet and tcp, and the rest localhost and 2000. A stack without an end is a TCP address.
-func split(text string) (layers []layer, rest []string) {
-	words := splitWords(text)
-	for i, word := range words {
-		kind, args, _ := strings.Cut(word, "(")
-		kind = strings.ToLower(strings.TrimSpace(kind))
-		isEnd := slices.Contains(ends, kind)
-		if !isEnd && !slices.Contains(filters, kind) {
-			return append(layers, layer{kind: "tcp"}), words[i:]
+// split takes a stack apart: "telnet(rfc2217),tcp(nodelay),localhost,2000" has the layers telnet and
+// tcp, and the rest "localhost,2000". Without an end, a path is a serialdev, and all else is TCP.
+func split(text string) (layers []layer, rest string, err error) {
+	for {
+		text = strings.TrimLeftFunc(text, unicode.IsSpace)
+		n := strings.IndexAny(text+",", "(,")
+		l := layer{kind: text[:n]}
+		if family, after, _ := strings.Cut(text, ",tcp,"); family == "ipv4" || family == "ipv6" {
+			return append(layers, layer{kind: "tcp"}), family + "," + after, nil
 		}
-		layers = append(layers, layer{kind, splitWords(strings.TrimSuffix(args, ")"))})
-		if isEnd {
-			return layers, words[i+1:]
-		}
-	}
-	return layers, nil
-}
-
-// splitWords splits at commas that are not inside of parentheses.
-func splitWords(text string) (words []string) {
-	depth, start := 0, 0
-	for i, c := range text {
 		switch {
-		case c == '(':
-			depth++
-		case c == ')' && depth > 0:
-			depth--
-		case c == ',' && depth == 0:
-			words = append(words, strings.TrimSpace(text[start:i]))
-			start = i + 1
+		case strings.HasPrefix(text, "/"):
+			return append(layers, layer{kind: "serialdev"}), text, nil
+		case !slices.Contains(ends, l.kind) && !slices.Contains(filters, l.kind):
+			return append(layers, layer{kind: "tcp"}), text, nil
+		}
+		if text = text[n:]; strings.HasPrefix(text, "(") {
+			args, after, closed := strings.Cut(text[1:], ")")
+			if l.args, err = fields(args, ","); err != nil || !closed || after != "" && after[0] != ',' {
+				return nil, "", fmt.Errorf("the parentheses of %s are not understood; write %[1]s(OPTION,OPTION) and a comma", l.kind)
+			}
+			text = after
+		}
+		layers, text = append(layers, l), strings.TrimPrefix(text, ",")
+		if slices.Contains(ends, l.kind) {
+			return layers, strings.TrimLeftFunc(text, unicode.IsSpace), nil
 		}
 	}
-	if last := strings.TrimSpace(text[start:]); last != "" || len(words) > 0 {
-		words = append(words, last)
-	}
-	return words
 }
 
-// listen returns the address of an accepter that ends in TCP. If the host is a name other
-// than localhost, it returns a loopback address and the name.
-func listen(words []string) (address netip.AddrPort, host string, ok bool) {
-	for len(words) > 1 && (words[0] == "ipv4" || words[0] == "ipv6" || words[0] == "tcp") {
-		words = words[1:]
-	}
-	if len(words) == 0 || len(words) > 2 {
-		return address, "", false
-	}
-	port, err := strconv.ParseUint(words[len(words)-1], 10, 16)
-	if err != nil || port == 0 {
-		return address, "", false
-	}
-	ip := netip.IPv6Unspecified()
-	if len(words) == 2 {
-		switch ip, err = netip.ParseAddr(words[0]); {
-		case words[0] == "localhost":
-			ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
-		case err != nil:
-			ip, host = netip.AddrFrom4([4]byte{127, 0, 0, 1}), words[0]
+// fields splits text at white space and at the separators. Quotes keep a word together.
+func fields(text, separators string) (words []string, err error) {
+	var word strings.Builder
+	var quote rune
+	for _, c := range text + " " {
+		switch {
+		case c == quote && quote != 0:
+			quote = 0
+		case quote != 0:
+			word.WriteRune(c)
+		case c == '"' || c == '\'':
+			quote = c
+		case !unicode.IsSpace(c) && !strings.ContainsRune(separators, c):
+			word.WriteRune(c)
+		case word.Len() > 0:
+			words = append(words, word.String())
+			word.Reset()
 		}
 	}
-	return netip.AddrPortFrom(ip, uint16(port)), host, true
+	if quote != 0 {
+		return nil, errors.New("a quote is not closed")
+	}
+	return words, nil
 }
 
-// tty is a serial port, as a connector describes it.
-type tty struct {
-	path     string
-	settings line.Settings
-	dtr, rts string // "on", "off"
-	rs485    []string
-	notes    []string
+// setting is a word NAME or NAME=VALUE.
+type setting struct {
+	word        string
+	name, value string // the name in lower case
+	hasValue    bool
 }
 
-// serialDefault are the line settings of gensio if the connector has none.
-var serialDefault = line.Settings{Baud: 9600, DataBits: 8}
+func settingOf(word string) setting {
+	name, value, hasValue := strings.Cut(word, "=")
+	return setting{word, strings.ToLower(name), value, hasValue}
+}
 
-// ttyOf reads a connector. ok is false if it is no serial port.
-func ttyOf(connector string) (t tty, ok bool) {
-	layers, words := split(connector)
-	if len(layers) == 0 || len(words) == 0 || !strings.HasPrefix(words[0], "/") {
-		return tty{}, false
+// bool reads a boolean as gensio does. The name alone means true.
+func (s setting) bool() (bool, error) {
+	switch {
+	case !s.hasValue, slices.Contains([]string{"true", "1", "yes", "on"}, s.value):
+		return true, nil
+	case slices.Contains([]string{"false", "0", "no", "off"}, s.value):
+		return false, nil
 	}
-	last := layers[len(layers)-1]
-	if last.kind != "serialdev" && last.kind != "sdev" {
-		return tty{}, false
+	return false, fmt.Errorf("%s is %.40q; write true or false", s.name, s.value)
+}
+
+// number reads a number as C does: 0x10 and 020 are 16.
+func (s setting) number() (int, error) {
+	n, err := strconv.ParseUint(s.value, 0, 31)
+	if err != nil || strings.ContainsAny(s.value, "_oO") {
+		return 0, fmt.Errorf("%s is %.40q; write a number", s.name, s.value)
 	}
-	t = tty{path: words[0], settings: serialDefault}
-	local := false
-	for _, word := range append(last.args, words[1:]...) {
-		name, value, _ := strings.Cut(word, "=")
-		switch name = strings.ToLower(name); name {
-		case "", "custspeed", "nobreak", "uucplock", "flock", "drain_time", "char_drain_wait", "hangup-when-done=false":
-		case "local":
-			local = value != "false"
-		case "rtscts":
-			t.settings.Flow = line.FlowRTSCTS
-		case "xonxoff":
-			t.settings.Flow = line.FlowXONXOFF
-		case "dtr":
-			t.dtr = value
-		case "rts":
-			t.rts = value
-		case "rs485":
-			t.rs485 = strings.Split(value, ":")
-		case "speed":
-			t.speed(value)
-		default:
-			t.speed(word)
+	return int(n), nil
+}
+
+// check returns an error for the first argument that is not one of the names. It does not print
+// values, which may be passwords.
+func (l layer) check(names string) error {
+	for _, arg := range l.args {
+		if name := settingOf(arg).name; !slices.Contains(strings.Fields(names), name) {
+			return fmt.Errorf("the option %.40q of %s is unknown or has no equivalent", name, l.kind)
 		}
 	}
-	if !local {
-		t.notes = append(t.notes, "without \"local\" ser2net watched the carrier (DCD); here a port never waits for it")
-	}
-	return t, true
+	return nil
 }
 
-// speed reads "9600n81", or "9600" alone.
-func (t *tty) speed(text string) {
-	if strings.Trim(text, "0123456789") == "" {
-		text += "n81"
+// arg returns the last argument of that name.
+func (l layer) arg(name string) (s setting, found bool) {
+	for _, arg := range slices.Backward(l.args) {
+		if s = settingOf(arg); s.name == name {
+			return s, true
+		}
 	}
-	s, err := line.Parse(text)
-	if err != nil {
-		t.notes = append(t.notes, text+": has no equivalent")
-		return
+	return setting{}, false
+}
+
+// hasRFC2217 reports whether a layer telnet speaks RFC 2217.
+func (l layer) hasRFC2217(defaults map[string]string) (bool, error) {
+	if err := l.check("rfc2217 winsize readbuf writebuf"); err != nil {
+		return false, err
 	}
-	s.Flow = t.settings.Flow
-	t.settings = s
+	if s, found := l.arg("rfc2217"); found {
+		return s.bool()
+	}
+	return defaults["rfc2217"] == "true", nil
+}
+
+// endpoint is an item of a list of addresses: [FAMILY,][HOST,]PORT.
+type endpoint struct{ family, host, port string }
+
+// endpoints reads such a list. Only its last item can be without a host.
+func endpoints(text string) (all []endpoint) {
+	words := strings.FieldsFunc(text, func(c rune) bool { return c == ',' })
+	for len(words) > 0 {
+		var e endpoint
+		if first := strings.TrimSpace(words[0]); len(words) > 1 && (first == "ipv4" || first == "ipv6" || first == "ipv6n4") {
+			e.family, words = first, words[1:]
+		}
+		if len(words) > 1 {
+			e.host, words = strings.TrimSpace(words[0]), words[1:]
+		}
+		e.port, words = strings.TrimSpace(words[0]), words[1:]
+		all = append(all, e)
+	}
+	return all
 }

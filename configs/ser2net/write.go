@@ -1,73 +1,134 @@
 package ser2net
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"net/netip"
 	"path"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// Import is a configuration of ser2net, translated for serialspan.yaml.
-type Import struct {
-	Rules       string // items of devices.rules
-	Attachments string // items of attachments
-	Moves       []Move
-	Notes       []string // about the whole file
-}
+// maxAttachments is the number of attachments that a configuration of SerialSpan may have.
+const maxAttachments = 10_000
 
-// Move says where a connection of ser2net is now.
-type Move struct {
-	Was    string // "con0096"
-	Port   string // its network port as ser2net had it
-	Path   string // of its tty
-	Device string
-	Now    string // to which clients connect now; empty: it was not translated, and a comment says why
-}
-
-// Read translates a configuration of ser2net for the machine called node. match returns the
-// match of a rule for a tty. It can name the stick there, so that the rule still fits when
-// the stick gets another tty.
-func Read(data []byte, node string, match func(path string) string) (Import, error) {
-	f, err := read(data)
-	if err != nil {
-		return Import{}, err
-	}
-	w := writer{node: node, rules: map[string]*rule{}}
-	for _, c := range f.connections {
-		w.connection(c)
-	}
-	for _, path := range w.order {
-		w.rules[path].write(&w.out, match(path))
-	}
-	for _, other := range f.others {
-		reason := "has no equivalent"
-		if strings.HasPrefix(other, "include ") {
-			reason = "import those files too"
-		}
-		w.out.Notes = append(w.out.Notes, oneLine(other)+": "+reason)
-	}
-	return w.out, nil
-}
+// maxPlaces is the number of listeners that may have one port number.
+const maxPlaces = 1024
 
 type writer struct {
-	out   Import
-	node  string
-	rules map[string]*rule // by path of the tty
-	order []string
+	out    Import
+	node   string
+	match  func(path string) string
+	rules  map[string]*rule // by rule.target
+	order  []*rule
+	names  map[string]int     // of devices, with the last number that was appended to each
+	known  map[string]bool    // names of connections
+	places map[string][]place // by listener.key
+
+	attachments, sources int
 }
 
-// rule is the rule for a tty, which may have several connections.
+// place is a listener that a connection has.
+type place struct {
+	listener
+	owner string
+}
+
+// key is the same for listeners that may overlap.
+func (l listener) key() string { return cmp.Or(l.socket, strconv.Itoa(int(l.address.Port()))) }
+
+// rule is the rule for a device, which may have several connections.
 type rule struct {
-	tty
-	name   string
-	refuse bool // no connection has kickolduser
-	share  bool // a connection allows several clients
+	target    string // "match: …" or "connect: …"
+	name      string
+	ports     []*port
+	settings  line.Settings
+	hasReader bool // a connection is read-only, and so depends on settings
+	isMixed   bool // its connections have different line settings
+}
+
+var errDisabled = errors.New("was disabled in ser2net")
+
+// secret matches the value of an option that holds a password.
+var secret = regexp.MustCompile(`(?i)((?:password|2fa)=).*`)
+
+// shown returns the accepter as it may be printed.
+func (c connection) shown() string {
+	return oneLine(secret.ReplaceAllString(fmt.Sprintf("%.200s", oneLine(c.accepter)), "$1…"))
+}
+
+// label names the connection in a message.
+func (c connection) label() string {
+	return cmp.Or(oneLine(fmt.Sprintf("%.80s", c.name)), c.shown(), "a connection without a name")
+}
+
+// admit translates a connection, and returns its rule if it fits to the connections before it.
+func (w *writer) admit(p *port, h *host) (*rule, error) {
+	name := cmp.Or(p.name, p.accepter)
+	isTwice := w.known[name]
+	w.known[name] = true
+	switch {
+	case p.disabled:
+		return nil, errDisabled
+	case isTwice:
+		return nil, errors.New("an earlier connection has the same name or port, and ser2net takes only that")
+	}
+	if err := p.translate(h); err != nil {
+		return nil, err
+	}
+	for _, l := range p.listeners {
+		if len(w.places[l.key()]) >= maxPlaces {
+			return nil, fmt.Errorf("more than %d addresses have the port %s", maxPlaces, l.key())
+		}
+		for _, other := range w.places[l.key()] {
+			if l.overlaps(other.listener) {
+				return nil, fmt.Errorf("%v overlaps with %v of %s; give it another port", l, other.listener, other.owner)
+			}
+		}
+	}
+	r, err := w.join(p)
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range p.listeners {
+		w.places[l.key()] = append(w.places[l.key()], place{l, p.label()})
+		w.attachments, w.sources = w.attachments+1, w.sources+len(l.from)
+	}
+	return r, nil
+}
+
+// join adds the port to the rule of its device. It makes the rule for the device's first port.
+func (w *writer) join(p *port) (*rule, error) {
+	d := p.device
+	target := "connect: " + strconv.Quote(d.path)
+	if !d.isGateway {
+		target = "match: " + w.match(d.path)
+	}
+	r := w.rules[target]
+	switch {
+	case r == nil:
+		r = &rule{target: target, name: w.newName(p), settings: d.settings}
+		w.rules[target], w.order = r, append(w.order, r)
+	case d.wiring != r.ports[0].device.wiring:
+		return nil, fmt.Errorf("dtr, rts or rs485 differ from those of %s, and a device has them once; make them equal", r.ports[0].label())
+	case p.readOnly && r.hasReader && d.settings != r.settings:
+		return nil, fmt.Errorf("another read-only port of the device has the line %v, and such ports share one; make them equal", r.settings)
+	}
+	r.isMixed = r.isMixed || d.settings != r.settings
+	if p.readOnly { // a read-only attachment cannot set the line
+		r.settings, r.hasReader = d.settings, true
+	}
+	if !d.isGateway && !strings.Contains(target, "path:") {
+		p.note("the rule names the hardware that is at %s now, not that path", d.path)
+	}
+	r.ports = append(r.ports, p)
+	return r, nil
 }
 
 // numbered matches names of connections that say nothing about the device, such as con0096.
@@ -76,216 +137,126 @@ var numbered = regexp.MustCompile(`^(con|conn|connection|port)?[-_]?[0-9]*$`)
 // unfit matches characters that a device's name can't have.
 var unfit = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
 
-// ruleOf returns the rule for a tty. It makes the rule for the first connection of the tty.
-func (w *writer) ruleOf(t tty, connection string) *rule {
-	if r := w.rules[t.path]; r != nil {
-		return r
-	}
-	word := connection
+// newName returns a device name that no other rule has.
+func (w *writer) newName(p *port) string {
+	word := p.name
 	if numbered.MatchString(strings.ToLower(word)) {
-		word = strings.TrimPrefix(path.Base(t.path), "usb-")
+		word = strings.TrimPrefix(path.Base(p.device.path), "usb-")
 	}
-	name := strings.Trim(unfit.ReplaceAllString(w.node+"-"+word, "-"), "-._")
-	name = strings.Trim(name[:min(len(name), 60)], "-._")
-	for i := 2; !naming.Valid(name) || w.hasName(name); i++ {
-		name = fmt.Sprintf("%s-%d", w.node, i)
+	cut := func(name string, length int) string { return strings.TrimRight(name[:min(len(name), length)], "-._") }
+	base := cmp.Or(cut(strings.TrimLeft(unfit.ReplaceAllString(w.node+"-"+word, "-"), "-._"), 60), "serial")
+	name := base
+	for w.names[name] > 0 {
+		w.names[base]++
+		number := "-" + strconv.Itoa(w.names[base])
+		name = cut(base, naming.MaxLen-len(number)) + number
 	}
-	r := &rule{tty: t, name: name, refuse: true}
-	w.rules[t.path], w.order = r, append(w.order, t.path)
-	return r
+	w.names[name] = 1
+	return name
 }
 
-func (w *writer) hasName(name string) bool {
-	for _, r := range w.rules {
-		if r.name == name {
-			return true
-		}
-	}
-	return false
-}
-
-func (r *rule) write(out *Import, match string) {
-	var b strings.Builder
-	for _, note := range r.notes {
-		b.WriteString("# " + oneLine(note) + "\n")
-	}
-	fmt.Fprintf(&b, "- match: %s\n  name: %s\n  line: %s\n", match, r.name, r.settings)
-	for _, l := range []struct{ key, value string }{{"dtr", r.dtr}, {"rts", r.rts}} {
-		if l.value == "on" || l.value == "off" {
-			fmt.Fprintf(&b, "  %s: %q\n", l.key, l.value)
-		}
-	}
-	if text := r.rs485Text(); text != "" {
-		b.WriteString("  rs485: " + text + "\n")
-	}
+// busy returns the policy for a second client of the port.
+func (p *port) busy() string {
 	switch {
-	case r.share:
-		b.WriteString("  busy: share\n")
-	case r.refuse:
-		b.WriteString("  busy: refuse\n")
+	case p.maxClients > 1:
+		return "share"
+	case p.kick:
+		return "kick"
 	}
-	out.Rules += b.String()
+	return "refuse"
 }
 
-// rs485Text translates BEFORE:AFTER[:ON_SEND:AFTER_SEND:RX_DURING:TERMINATE].
-func (r *rule) rs485Text() string {
-	if len(r.rs485) == 0 || r.rs485[0] == "off" {
-		return ""
+func (r *rule) write(b *strings.Builder) {
+	busy, wiring := r.ports[0].busy(), r.ports[0].device.wiring
+	if len(r.ports) > 1 {
+		busy = "refuse" // ser2net serves one port of a device at a time
 	}
-	keys := []string{"before_send", "after_send", "rts_on_send", "rts_after_send", "receive_during_send", "terminate"}
-	text := "{on: true"
-	for i, value := range r.rs485 {
-		n, err := strconv.ParseUint(value, 10, 12)
-		if err != nil || i >= len(keys) {
-			continue
-		}
-		switch {
-		case i < 2 && n > 0:
-			text += fmt.Sprintf(", %s: %dms", keys[i], n)
-		case i == 2 || i == 3:
-			text += fmt.Sprintf(", %s: %q", keys[i], map[bool]string{true: "on", false: "off"}[n != 0])
-		case i > 3:
-			text += fmt.Sprintf(", %s: %t", keys[i], n != 0)
+	fmt.Fprintf(b, "- %s\n  name: %s\n", r.target, yamlWord(r.name))
+	for _, key := range [][2]string{
+		{"line", r.settings.String()}, {"dtr", wiring.dtr}, {"rts", wiring.rts}, {"rs485", wiring.rs485}, {"busy", busy}, {"close_unused", "true"},
+	} {
+		if key[1] != "" {
+			fmt.Fprintf(b, "  %s: %s\n", key[0], key[1])
 		}
 	}
-	return text + "}"
 }
 
-func (w *writer) connection(c connection) {
-	t, isSerial := ttyOf(c.connector)
-	move := Move{Was: oneLine(c.name), Port: oneLine(c.accepter), Path: oneLine(c.connector)}
-	var b strings.Builder
+// writePort writes the comments and the attachments of a connection. r is nil if it is left out.
+func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
+	move := Move{Was: oneLine(fmt.Sprintf("%.80s", p.name)), Port: p.shown(), Path: p.device.path}
+	defer func() { w.out.Moves = append(w.out.Moves, move) }()
 	b.WriteString("# " + strings.TrimSpace("ser2net "+move.Was) + ": " + move.Port + "\n")
-	note := func(format string, args ...any) { b.WriteString("#   " + oneLine(fmt.Sprintf(format, args...)) + "\n") }
 	switch {
-	case c.disabled:
-		note("was disabled in ser2net")
-	case !isSerial:
-		move.Path, _, _ = strings.Cut(move.Path, ",") // the rest may hold a password
-		note("%s is no serial port", move.Path)
-	default:
-		r := w.ruleOf(t, c.name)
-		move.Path, move.Device = t.path, r.name
-		busy := w.options(c, r, note)
-		move.Now = w.attachment(&b, c, r, t, busy, note)
+	case errors.Is(p.err, errDisabled):
+		fmt.Fprintf(b, "#   %v\n", p.err)
+		return
+	case p.err != nil:
+		b.WriteString("#   left out: " + oneLine(p.err.Error()) + "\n")
+		w.out.LeftOut = append(w.out.LeftOut, p.label()+": "+oneLine(p.err.Error()))
+		return
 	}
-	w.out.Moves = append(w.out.Moves, move)
-	w.out.Attachments += b.String()
+	if len(r.ports) > 1 && p.readOnly {
+		p.note("no-acc-to-con: this port also reads while another port has the device, and keeps no other port out")
+	}
+	if !p.readOnly && (len(r.ports) > 1 || len(p.listeners) > 1 && p.busy() == "refuse") {
+		p.note("a client waits while another port or address has the device, and its bytes follow then; ser2net closed it")
+	}
+	if len(p.listeners) > 1 && (p.maxClients > 1 || p.readOnly || p.kick && len(r.ports) > 1) {
+		p.note("max-connections and kickolduser count for each of its addresses alone")
+	}
+	for _, note := range p.notes {
+		b.WriteString("#   " + note + "\n")
+		w.out.Differences = append(w.out.Differences, p.label()+": "+note)
+	}
+	var places []string
+	for _, l := range p.listeners {
+		writeAttachment(b, p, r, l)
+		places = append(places, l.String())
+	}
+	move.Device, move.Now = r.name, p.kind+" "+strings.Join(places, " ")
 }
 
-// options notes the options that have no equivalent. It returns the busy of the attachment.
-func (w *writer) options(c connection, r *rule, note func(string, ...any)) (busy string) {
-	busy = "refuse"
-	for _, o := range c.options {
-		reason, known := equals[o.name]
-		switch {
-		case o.name == "kickolduser":
-			if o.value == "true" || o.value == "on" || o.value == "yes" {
-				busy, r.refuse = "kick", false
-			}
-		case o.name == "max-connections" && o.value != "1":
-			r.share = true
-			note("max-connections: one client at a time has this port; others attach the device on their own machine")
-		case !known:
-			if prefix, _, ok := strings.Cut(o.name, "-"); ok {
-				reason, known = equals[prefix+"-*"]
-			}
-			if !known {
-				reason = "has no equivalent"
-			}
-			note("%s: %s", o.name, reason)
-		case reason != "":
-			note("%s: %s", o.name, reason)
+func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
+	keys := strconv.Quote(l.String())
+	if l.socket != "" {
+		keys = "{link: " + keys + l.rights + "}"
+	} else if !l.address.Addr().IsLoopback() {
+		keys += ", expose: true"
+		if len(p.sources) == 0 {
+			b.WriteString("#   everybody who reaches this port can use the device, as before. Safer, on the application's machine:\n")
+			fmt.Fprintf(b, "#   serialspan attach %s --%s %s\n", r.name, p.kind, netip.AddrPortFrom(loopback4, l.address.Port()))
 		}
 	}
-	return busy
+	if len(l.from) > 0 {
+		var items []string
+		for _, prefix := range l.from {
+			items = append(items, strconv.Quote(strings.TrimSuffix(prefix.String(), "/"+strconv.Itoa(prefix.Addr().BitLen()))))
+		}
+		keys += ", from: [" + strings.Join(items, ", ") + "]"
+	}
+	if p.readOnly {
+		keys += ", read_only: true"
+	} else if r.isMixed {
+		keys += ", line: " + p.device.settings.String()
+	}
+	if p.busy() != "kick" {
+		keys += ", busy: " + p.busy()
+	}
+	if p.maxClients > 1 {
+		keys += ", max_clients: " + strconv.Itoa(p.maxClients)
+	}
+	if p.gather > 0 {
+		keys += ", gather: " + strings.Replace(p.gather.String(), "µ", "u", 1)
+	}
+	fmt.Fprintf(b, "- {device: %s, %s: %s}\n", yamlWord(r.name), p.kind, keys)
 }
 
-const onlyBytes = "has no equivalent; only the device's bytes go to clients"
-
-// equals says what replaces an option of ser2net. An empty text means that no note is
-// needed, since SerialSpan always does what the option is for.
-var equals = map[string]string{
-	"kickolduser": "", "max-connections": "", "telnet-brk-on-sync": "", "accepter-retry-time": "", "connector-retry-time": "",
-	"chardelay": "", "chardelay-scale": "", "chardelay-min": "", "chardelay-max": "",
-	"net-to-dev-bufsize": "", "dev-to-net-bufsize": "",
-	"banner": onlyBytes, "openstr": onlyBytes, "closestr": onlyBytes, "signature": onlyBytes,
-	"timeout":       "a silent client stays connected; a client that is gone is closed within 30 s",
-	"remaddr":       "limit by a firewall who reaches the port, or by \"allow\" in the rule which machines attach the device",
-	"authdir":       "attach the device on the application's machine instead: members are authenticated",
-	"pamauth":       "attach the device on the application's machine instead: members are authenticated",
-	"allowed-users": "attach the device on the application's machine instead: members are authenticated",
-	"trace-*":       "\"serialspan monitor --capture FILE\" records what passes",
-	"mdns":          "members know the device by its name",
-	"mdns-*":        "members know the device by its name",
-}
-
-// attachment writes the item and returns where clients connect.
-func (w *writer) attachment(b *strings.Builder, c connection, r *rule, t tty, busy string, note func(string, ...any)) string {
-	layers, words := split(c.accepter)
-	if len(layers) == 0 {
-		note("has no accepter")
-		return ""
+// yamlWord returns a device name as a value of YAML. Without a hyphen it may be null or a number.
+func yamlWord(name string) string {
+	if strings.Contains(name, "-") && unicode.IsLetter(rune(name[0])) {
+		return name
 	}
-	kind, sealed := "tcp", false
-	for _, l := range layers[:len(layers)-1] {
-		switch l.kind {
-		case "telnet":
-			kind = "rfc2217"
-		case "ssl", "certauth":
-			sealed = true
-		case "mux", "relpkt", "msgdelim", "xlt", "kiss", "ax25", "script":
-			note("%s has no equivalent", l.kind)
-			return ""
-		}
-	}
-	if sealed {
-		note("connections to a port are not encrypted, those between members are: attach the device on the application's machine")
-	}
-	where, key := "", kind
-	extra := ""
-	switch end := layers[len(layers)-1]; end.kind {
-	case "tcp":
-		address, host, ok := listen(words)
-		if !ok {
-			note("%q is no port number", strings.Join(words, ","))
-			return ""
-		}
-		if host != "" {
-			note("listened on %s; write its address and \"expose: true\" if other machines connect", host)
-		}
-		if sealed && !address.Addr().IsLoopback() {
-			address = loopbackOf(address)
-		}
-		if !address.Addr().IsLoopback() {
-			extra = ", expose: true"
-			note("everybody who reaches this port can use the device, as before. Safer, on the application's machine:")
-			note("  serialspan attach %s --%s %s", r.name, kind, loopbackOf(address))
-		}
-		where = address.String()
-	case "unix":
-		if len(words) == 0 || !strings.HasPrefix(words[0], "/") || kind != "tcp" {
-			note("has no equivalent")
-			return ""
-		}
-		where, key = words[0], "unix"
-	default:
-		note("%s has no equivalent", end.kind)
-		return ""
-	}
-	if t.settings != r.settings {
-		extra += ", line: " + t.settings.String()
-	}
-	if busy != "kick" {
-		extra += ", busy: " + busy
-	}
-	fmt.Fprintf(b, "- {device: %s, %s: %s%s}\n", r.name, key, strconv.Quote(where), extra)
-	return kind + " " + where
-}
-
-// loopbackOf returns the same port, which only this machine can reach.
-func loopbackOf(a netip.AddrPort) netip.AddrPort {
-	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), a.Port())
+	return strconv.Quote(name)
 }
 
 // oneLine makes text fit for a comment.
@@ -297,29 +268,4 @@ func oneLine(text string) string {
 		return c
 	}, text)
 	return strings.Join(strings.Fields(text), " ")
-}
-
-// Document returns the whole as a file's text.
-func (i Import) Document() string {
-	var b strings.Builder
-	for _, note := range i.Notes {
-		b.WriteString("# " + note + "\n")
-	}
-	indented := func(key, items, indent string) {
-		if items == "" {
-			return
-		}
-		b.WriteString(key)
-		for line := range strings.Lines(items) {
-			b.WriteString(indent + line)
-		}
-	}
-	indented("devices:\n  rules:\n", i.Rules, "    ")
-	indented("attachments:\n", i.Attachments, "  ")
-	return b.String()
-}
-
-// HasAttachments reports whether Attachments has more than comments.
-func (i Import) HasAttachments() bool {
-	return slices.ContainsFunc(i.Moves, func(m Move) bool { return m.Now != "" })
 }

@@ -22,10 +22,10 @@ connection: &con01
 
 connection: &con02
     accepter: tcp,127.0.0.1,2001
-    connector: serialdev,/dev/ttyS1,19200N81,local
+    connector: serialdev,/dev/ttyS1,19200N81,local,rts=off,dtr=off
 
 connection: &radio
-    accepter: tcp,gateway.lan,2002
+    accepter: tcp,192.0.2.1,2002
     options:
       max-connections: 4
       mdns: true
@@ -40,8 +40,8 @@ connection: &old
     connector: serialdev,/dev/ttyS2,9600n81
 
 connection: &meter
-    accepter: certauth(),ssl(key=/etc/k,cert=/etc/c),tcp,2004
-    connector: serialdev,/dev/ttyS3,2400e71,rs485=1:0:1:0
+    accepter: tcp,2004
+    connector: serialdev,/dev/ttyS3,2400e71,rs485=1:0:rts_on_send
 
 connection: &bmc
     accepter: telnet,tcp,2005

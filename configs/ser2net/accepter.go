@@ -1,0 +1,251 @@
+package ser2net
+
+import (
+	"errors"
+	"fmt"
+	"net/netip"
+	"path"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+)
+
+// listener is a place at which clients connect: a TCP address, or a UNIX socket.
+type listener struct {
+	address netip.AddrPort
+	only6   bool           // ser2net took no IPv4 clients at [::], and an attachment does
+	from    []netip.Prefix // empty: all
+	socket  string
+	rights  string // further keys of the socket
+}
+
+func (l listener) String() string {
+	if l.socket != "" {
+		return l.socket
+	}
+	return l.address.String()
+}
+
+// overlaps reports whether two listeners of one port number cannot both be open.
+func (l listener) overlaps(other listener) bool {
+	covers := func(a, b netip.Addr) bool { return a == b || a.IsUnspecified() && (a.Is6() || b.Is4()) }
+	return covers(l.address.Addr(), other.address.Addr()) || covers(other.address.Addr(), l.address.Addr())
+}
+
+// maxAddresses is the number of addresses that one accepter may have.
+const maxAddresses = 16
+
+var loopback4 = netip.AddrFrom4([4]byte{127, 0, 0, 1})
+
+// readAccepter sets p.kind and p.listeners. h may be nil.
+func (p *port) readAccepter(h *host) error {
+	layers, rest, err := split(p.accepter)
+	if err != nil {
+		return err
+	}
+	end := layers[len(layers)-1]
+	p.kind = "tcp"
+	for _, l := range layers[:len(layers)-1] {
+		switch {
+		case l.kind == "ssl", l.kind == "certauth":
+			return fmt.Errorf("%s: a port has no encryption or login here; publish the device, and attach it on the application's host", l.kind)
+		case l.kind != "telnet" || end.kind != "tcp" || p.kind != "tcp":
+			return fmt.Errorf("%s over %s has no equivalent", l.kind, end.kind)
+		}
+		has, err := l.hasRFC2217(p.defaults)
+		if err != nil {
+			return err
+		}
+		if p.kind = "rfc2217"; !has {
+			p.note("telnet: the port offers RFC 2217 too, so clients can change line settings and modem lines")
+		}
+	}
+	switch end.kind {
+	case "unix":
+		return p.readSocket(end, rest)
+	case "tcp":
+		if err := end.check("nodelay readbuf reuseaddr drain_timeout tcpd"); err != nil {
+			return err
+		}
+		if s, found := end.arg("tcpd"); h != nil && h.wrapper != "" && s.value != "off" && (found || p.defaults["tcpd"] != "off") {
+			return fmt.Errorf("%s limits who reaches ser2net; write those clients in remaddr, and tcp(tcpd=off) in the accepter", h.wrapper)
+		}
+		return p.readAddresses(rest)
+	}
+	return fmt.Errorf("the accepter %s has no equivalent", end.kind)
+}
+
+func (p *port) readAddresses(text string) error {
+	all := endpoints(text)
+	if len(all) == 0 || len(all) > maxAddresses {
+		return fmt.Errorf("the accepter needs 1 to %d addresses, such as tcp,3333", maxAddresses)
+	}
+	for _, e := range all {
+		number, err := strconv.ParseUint(e.port, 10, 16)
+		if err != nil || number == 0 {
+			return fmt.Errorf("%.40q is no port number; write [HOST,]PORT", e.port)
+		}
+		ips, err := p.addresses(e)
+		if err != nil {
+			return err
+		}
+		for _, ip := range ips {
+			only6 := ip == netip.IPv6Unspecified() && e.family != "ipv6n4" && (e.host != "" || e.family == "ipv6")
+			p.addListener(listener{address: netip.AddrPortFrom(ip, uint16(number)), only6: only6})
+		}
+	}
+	for i, l := range p.listeners {
+		for _, other := range p.listeners[:i] {
+			if l.address.Port() == other.address.Port() && l.overlaps(other) {
+				return fmt.Errorf("%v and %v overlap; remove one", other, l)
+			}
+		}
+	}
+	return nil
+}
+
+// addListener appends l. It joins the wildcard addresses of both families, which one socket serves.
+func (p *port) addListener(l listener) {
+	for i, other := range p.listeners {
+		switch a, b := l.address, other.address; {
+		case a == b && l.only6 == other.only6:
+			return
+		case a.Port() == b.Port() && a.Addr().IsUnspecified() && b.Addr().IsUnspecified():
+			p.listeners[i] = listener{address: netip.AddrPortFrom(netip.IPv6Unspecified(), a.Port())}
+			return
+		}
+	}
+	p.listeners = append(p.listeners, l)
+}
+
+// addresses returns the IP addresses of the host. It looks up no name: the answer may change.
+func (p *port) addresses(e endpoint) ([]netip.Addr, error) {
+	switch {
+	case e.host == "" && e.family == "ipv4":
+		return []netip.Addr{netip.IPv4Unspecified()}, nil
+	case e.host == "":
+		return []netip.Addr{netip.IPv6Unspecified()}, nil
+	case e.host == "localhost" && e.family == "ipv4":
+		return []netip.Addr{loopback4}, nil
+	case e.host == "localhost" && e.family != "":
+		return []netip.Addr{netip.IPv6Loopback()}, nil
+	case e.host == "localhost" && p.localhost6:
+		return []netip.Addr{loopback4, netip.IPv6Loopback()}, nil
+	case e.host == "localhost":
+		p.note("localhost: it is 127.0.0.1 here, and not ::1")
+		return []netip.Addr{loopback4}, nil
+	}
+	ip, err := netip.ParseAddr(e.host)
+	switch {
+	case err != nil || ip.Zone() != "":
+		return nil, fmt.Errorf("%.80q is no plain IP address; write the address instead", e.host)
+	case e.family == "ipv4" && !ip.Is4(), e.family == "ipv6" && ip.Is4():
+		return nil, fmt.Errorf("%v is no address of %s", ip, e.family)
+	}
+	return []netip.Addr{ip.Unmap()}, nil
+}
+
+var (
+	permissions = regexp.MustCompile(`^0?[0-7]{3}$`)
+	accountName = regexp.MustCompile(`^[\w.-]{1,32}$`)
+)
+
+func (p *port) readSocket(l layer, name string) error {
+	if err := l.check("delsock readbuf perm owner group"); err != nil {
+		return err
+	}
+	spec := client.AttachmentSpec{Device: "any"}
+	if spec.Unix.Link = name; !isPlainPath(name) || len(spec.Check()) > 0 {
+		return fmt.Errorf("%.120q is no path for a socket; write a short absolute path", name)
+	}
+	mode, rights := "600", ""
+	if s, found := l.arg("perm"); !found {
+		p.note("unix: only the socket's owner can connect; \"mode\" changes that")
+	} else if mode = s.value; !permissions.MatchString(mode) {
+		return fmt.Errorf("perm is %.40q; write three octal digits", mode)
+	}
+	for _, key := range []string{"owner", "group"} {
+		if s, found := l.arg(key); found {
+			if !accountName.MatchString(s.value) {
+				return fmt.Errorf("%s is %.40q; write a name", key, s.value)
+			}
+			rights += fmt.Sprintf(", %s: %q", key, s.value)
+		}
+	}
+	p.kind = "unix"
+	p.listeners = []listener{{socket: path.Clean(name), rights: fmt.Sprintf(", mode: \"0%s\"%s", mode[len(mode)-3:], rights)}}
+	return nil
+}
+
+// maxSources is the number of addresses that remaddr may have for one connection.
+const maxSources = 256
+
+// addSources reads a value of remaddr: lists of HOST,PORT, with semicolons between them.
+func (p *port) addSources(text string) error {
+	for item := range strings.SplitSeq(text, ";") {
+		if item = strings.TrimSpace(item); strings.HasPrefix(item, "!") {
+			return errConnectBack
+		}
+		item = strings.Replace(strings.TrimPrefix(item, "tcp,"), ",tcp,", ",", 1)
+		for _, e := range endpoints(item) {
+			prefixes, err := p.prefixes(e)
+			if err != nil {
+				return fmt.Errorf("remaddr: %w", err)
+			}
+			if p.sources = append(p.sources, prefixes...); len(p.sources) > maxSources {
+				return fmt.Errorf("remaddr has more than %d addresses; write prefixes", maxSources)
+			}
+		}
+	}
+	return nil
+}
+
+var errConnectBack = errors.New("connecting back to a client has no equivalent")
+
+func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
+	switch {
+	case e.host == "":
+		return nil, fmt.Errorf("%.80q is not ADDRESS,0", e.port)
+	case !isNumber(e.port) || strings.Trim(e.port, "0") != "":
+		return nil, fmt.Errorf("a client's port (%.40s) cannot be checked here; write 0 for any port", e.port)
+	}
+	whole := e.host
+	host, length, hasLength := strings.Cut(whole, "/")
+	e.host = host
+	ips, err := p.addresses(e)
+	if err != nil {
+		return nil, err
+	}
+	for _, ip := range ips {
+		prefix := netip.PrefixFrom(ip, ip.BitLen())
+		if hasLength { // for gensio, /0 is the one address
+			if prefix, err = netip.ParsePrefix(host + "/" + length); err != nil || prefix.Bits() == 0 || prefix.Addr() != ip {
+				return nil, fmt.Errorf("%.80q is no prefix such as 192.168.1.0/24", whole)
+			}
+		}
+		prefixes = append(prefixes, prefix.Masked())
+	}
+	return prefixes, nil
+}
+
+// limitListeners gives each listener the clients that may connect to it.
+func (p *port) limitListeners() error {
+	for i := range p.listeners {
+		l := &p.listeners[i]
+		l.from = p.sources
+		switch {
+		case l.socket != "" && len(p.sources) > 0:
+			return errors.New("remaddr on a UNIX socket has no equivalent")
+		case l.only6 && len(p.sources) == 0:
+			l.from = []netip.Prefix{netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
+		case l.only6:
+			if l.from = slices.DeleteFunc(slices.Clone(p.sources), func(s netip.Prefix) bool { return s.Addr().Is4() }); len(l.from) == 0 {
+				return errors.New("it listens on IPv6 only, and remaddr has only IPv4 addresses")
+			}
+		}
+	}
+	return nil
+}

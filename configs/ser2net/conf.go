@@ -1,0 +1,201 @@
+package ser2net
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// conf reads ser2net.conf. It takes the words of both ser2net 3 and 4, and makes connections of ser2net 4.
+type conf struct {
+	*reader
+	named map[string]namedText // banners, devices and the like
+	rs485 map[string]string
+	frame map[string]string // the defaults databits, parity and stopbits, as words of a connector
+}
+
+type namedText struct{ kind, text string }
+
+// portLine is PORT:STATE:TIMEOUT:DEVICE:OPTIONS. PORT may have the colons of an IPv6 address.
+var portLine = regexp.MustCompile(`^(.*?):(raw|rawlp|telnet|on|off):([^:]*):([^:]+)(?::(.*))?$`)
+
+func (r *reader) readConf(text string) error {
+	c := conf{reader: r, named: map[string]namedText{}, rs485: map[string]string{}, frame: map[string]string{}}
+	var joined strings.Builder
+	number := 0
+	for line := range strings.Lines(text + "\n\n") { // the empty line ends a continued one
+		number++
+		if joined.Len() == 0 && strings.HasPrefix(strings.TrimSpace(line), "#") {
+			continue
+		}
+		part, continues := strings.CutSuffix(strings.TrimSuffix(line, "\n"), `\`)
+		if joined.WriteString(part); continues {
+			continue
+		}
+		if whole := strings.TrimSpace(joined.String()); whole != "" && !c.readLine(whole) {
+			r.leftOut = append(r.leftOut, fmt.Sprintf("line %d: it is neither PORT:STATE:TIMEOUT:DEVICE:OPTIONS nor another statement of ser2net", number))
+		}
+		joined.Reset()
+		if err := r.checkLimits(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readLine returns false if the line is not understood.
+func (c conf) readLine(line string) bool {
+	keyword, rest, _ := strings.Cut(line, ":")
+	name, value, _ := strings.Cut(rest, ":")
+	switch keyword {
+	case "BANNER", "SIGNATURE", "OPENSTR", "CLOSESTR", "CLOSEON", "DEVICE":
+		c.named[name] = namedText{strings.ToLower(keyword), value}
+	case "RS485CONF":
+		c.rs485[name] = value
+	case "TRACEFILE", "LED": // the connections that use them get a note
+	case "CONTROLPORT":
+		c.addAdmin()
+	case "ROTATOR":
+		c.addRotator(name)
+	case "DEFAULT":
+		c.setDefault(name, value)
+	case "DELDEFAULT":
+		if value != "" && value != "ser2net" && value != "default" {
+			c.defaults.remove(value, name)
+		}
+	default:
+		m := portLine.FindStringSubmatch(line)
+		if m == nil {
+			return false
+		}
+		c.readPort(m[1], m[2], m[3], m[4], m[5])
+	}
+	return true
+}
+
+// renamed has the names of ser2net 3 that are others in ser2net 4.
+var renamed = map[string]string{
+	"hangup_when_done": "hangup-when-done", "telnet_brk_on_sync": "telnet-brk-on-sync",
+	"dev-to-tcp-bufsize": "dev-to-net-bufsize", "tcp-to-dev-bufsize": "net-to-dev-bufsize",
+	"deassert_CTS_DCD_DSR_on_connect": "deassert-CTS-DCD-DSR-on-connect",
+	"tr":                              "trace-read", "tw": "trace-write", "tb": "trace-both",
+}
+
+// setDefault reads VALUE[:CLASS].
+func (c conf) setDefault(name, text string) {
+	value, class, _ := strings.Cut(text, ":")
+	if name == "remaddr" && strings.Contains(class, ",") { // the colon is one of an IPv6 address
+		value, class = text, ""
+	}
+	switch name {
+	case "databits":
+		c.frame[name] = value + "DATABITS"
+	case "stopbits":
+		c.frame[name] = strings.Replace(value+"STOPBITS", "1STOPBITS", "1STOPBIT", 1)
+	case "parity":
+		c.frame[name] = strings.ToUpper(value)
+	case "remctl":
+		c.defaults.set("telnet", "rfc2217", value)
+	default:
+		c.defaults.set(class, cmp.Or(renamed[name], name), value)
+		return
+	}
+	c.notes = append(c.notes, fmt.Sprintf("DEFAULT:%s: it counts as in ser2net 3; ser2net 4 ignores it", name))
+}
+
+// deviceWords are the options of a line that belong to the connector. A word that begins with a digit does too.
+var deviceWords = strings.Fields(`NONE EVEN ODD MARK SPACE XONXOFF -XONXOFF RTSCTS -RTSCTS LOCAL -LOCAL
+	HANGUP_WHEN_DONE -HANGUP_WHEN_DONE NOBREAK -NOBREAK`)
+
+// traceFormat matches the words for the format of a trace file.
+var traceFormat = regexp.MustCompile(`^-?(t[rwb]-)?(hexdump|timestamp)$`)
+
+func (c conf) readPort(port, state, timeout, device, options string) {
+	conn := connection{accepter: port, timeout: timeout, disabled: state == "off"}
+	if n := c.named[device]; n.kind == "device" {
+		device = n.text
+	}
+	if state == "rawlp" {
+		conn.refuse(errors.New("rawlp has no equivalent: a printer port is no serial device"))
+	}
+	words, err := fields(options, "")
+	conn.refuse(err)
+	path, inDevice, _ := strings.Cut(device, ",")
+	settings := []string{device}
+	if strings.HasPrefix(path, "/") {
+		settings = slices.Concat([]string{path}, slices.Sorted(maps.Values(c.frame)), []string{inDevice})
+	}
+	telnet := "telnet,"
+	for _, word := range splitAtCommas(words) {
+		c.nodes++
+		name, value, hasValue := strings.Cut(word, "=")
+		switch {
+		case word[0] >= '0' && word[0] <= '9', slices.Contains(deviceWords, word):
+			settings = append(settings, word)
+		case slices.Contains([]string{"none", "even", "odd", "mark", "space"}, word):
+			settings = append(settings, strings.ToUpper(word))
+		case word == "remctl", word == "-remctl":
+			telnet = fmt.Sprintf("telnet(rfc2217=%t),", word == "remctl")
+		case name == "rs485" && hasValue:
+			text, ok := c.rs485[value]
+			if !ok {
+				conn.refuse(fmt.Errorf("no RS485CONF is named %.40q", value))
+			}
+			settings = append(settings, "rs485="+rs485Words(text))
+			c.expanded += len(text)
+		case traceFormat.MatchString(word):
+		case c.named[word].kind != "" && c.named[word].kind != "device":
+			conn.options = append(conn.options, c.named[word].kind+"="+word)
+		case word == "-kickolduser", word == "-chardelay", word == "-telnet_brk_on_sync":
+			conn.options = append(conn.options, cmp.Or(renamed[word[1:]], word[1:])+"=false")
+		default:
+			conn.options = append(conn.options, cmp.Or(renamed[name], name)+word[len(name):])
+		}
+		if c.checkLimits() != nil {
+			return // the caller reports it
+		}
+	}
+	if state == "telnet" {
+		conn.accepter = telnet + port
+	}
+	conn.connector = strings.Join(slices.DeleteFunc(settings, func(s string) bool { return s == "" }), ",")
+	c.expanded += len(conn.connector)
+	c.add(conn)
+}
+
+// splitAtCommas splits words such as "9600,NONE". In a value, as of remaddr, a comma is no separator.
+func splitAtCommas(words []string) (split []string) {
+	for _, word := range words {
+		if name, _, hasValue := strings.Cut(word, "="); hasValue && !strings.Contains(name, ",") {
+			split = append(split, word)
+		} else if word != "" && word[0] >= '0' && word[0] <= '9' && hasValue {
+			split = append(split, word) // all of it belongs to the connector
+		} else {
+			split = append(split, strings.FieldsFunc(word, func(c rune) bool { return c == ',' })...)
+		}
+	}
+	return split
+}
+
+// rs485Numbers is BEFORE:AFTER:RTS_ON_SEND:RX_DURING_TX of ser2net 3.
+var rs485Numbers = regexp.MustCompile(`^(\d+:\d+):([01]):([01])$`)
+
+// rs485Words returns the text of a RS485CONF as gensio writes it.
+func rs485Words(text string) string {
+	m := rs485Numbers.FindStringSubmatch(text)
+	if m == nil {
+		return text
+	}
+	text = m[1] + ":rts_after_send"
+	if m[2] == "1" {
+		text = m[1] + ":rts_on_send"
+	}
+	if m[3] == "1" {
+		text += ":rx_during_tx"
+	}
+	return text
+}

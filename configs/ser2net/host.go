@@ -1,0 +1,145 @@
+package ser2net
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// host is the machine that ser2net runs on.
+type host struct {
+	cancelled  func() error
+	localhost6 bool   // localhost is ::1 too
+	wrapper    string // a file of TCP wrappers that keeps clients from ser2net
+}
+
+var (
+	localhost6Line = regexp.MustCompile(`(?m)^\s*::1([ \t][^#\n]*)?[ \t]localhost(\s|$)`)
+	// wrapperLine matches a rule for ser2net in hosts_access(5). Its last group is the clients and options.
+	wrapperLine = regexp.MustCompile(`(?mi)^([^#:\n]*[ \t,])?(ALL|ser2net)([ \t,@][^:\n]*)?:(.*)$`)
+)
+
+// inspect reads the files in etc that change what a configuration means.
+func inspect(ctx context.Context, etc string) *host {
+	h := &host{cancelled: ctx.Err}
+	hosts, _ := readLimited(filepath.Join(etc, "hosts")) // a missing file names nothing
+	addresses, _ := net.InterfaceAddrs()
+	h.localhost6 = localhost6Line.Match(hosts) && slices.ContainsFunc(addresses, func(a net.Addr) bool { return a.String() == "::1/128" })
+	for _, name := range []string{"hosts.allow", "hosts.deny"} {
+		data, _ := readLimited(filepath.Join(etc, name))
+		for _, m := range wrapperLine.FindAllStringSubmatch(strings.ReplaceAll(string(data), "\\\n", ""), -1) {
+			if name == "hosts.deny" || strings.Contains(strings.ToLower(m[4]), "deny") {
+				h.wrapper = filepath.Join(etc, name)
+			}
+		}
+	}
+	return h
+}
+
+// readLimited reads at most one byte more than maxSize.
+func readLimited(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, maxSize+1))
+}
+
+// maxWildcards is the number of names in a pattern that may have wildcards. Each multiplies the search.
+const maxWildcards = 2
+
+// include reads the files that match the patterns, which ser2net expands as a shell does. A file that
+// cannot be read is an error: it may set defaults that limit access.
+func (r *reader) include(patterns string) error {
+	if r.host == nil {
+		r.leftOut = append(r.leftOut, fmt.Sprintf("include %.200s: import those files too", patterns))
+		return nil
+	}
+	if r.depth++; r.depth > maxDepth {
+		return errCircle
+	}
+	defer func() { r.depth, r.isAfterInclude = r.depth-1, true }()
+	isLate := r.isAfterInclude
+	words, err := fields(patterns, "")
+	if err != nil || strings.ContainsAny(patterns, "$~`") {
+		return fmt.Errorf("include %.200q: it depends on ser2net's environment; write plain absolute paths", patterns)
+	}
+	for _, pattern := range words {
+		paths, err := glob(pattern)
+		if err != nil {
+			return fmt.Errorf("include %.200q: %w", pattern, err)
+		}
+		if r.includes += max(1, len(paths)); r.includes > maxIncludes {
+			return tooMuch(maxIncludes, "includes")
+		}
+		if len(paths) == 0 {
+			r.notes = append(r.notes, fmt.Sprintf("include %.200s: no file matches", pattern))
+		}
+		for _, path := range paths {
+			r.isAfterInclude = isLate
+			if err := r.includeFile(path); errors.Is(err, errCircle) {
+				return errCircle
+			} else if err != nil {
+				return fmt.Errorf("include %.200q: %w", path, err)
+			}
+		}
+	}
+	return nil
+}
+
+var errCircle = fmt.Errorf("includes are nested more than %d deep; remove the include by which a file reads itself", maxDepth)
+
+func (r *reader) includeFile(path string) error {
+	if err := r.host.cancelled(); err != nil {
+		return err
+	}
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return errors.New("it is no regular file")
+	}
+	data, err := readLimited(path)
+	if err != nil {
+		return err
+	}
+	text, err := r.decode(data)
+	if err != nil {
+		return err
+	}
+	return r.readYAML(text)
+}
+
+// glob returns the paths that a shell makes of a pattern. An absolute one may match nothing. A
+// relative one starts at the working directory, and must match: ser2net may have had another.
+func glob(pattern string) ([]string, error) {
+	wild := slices.DeleteFunc(strings.Split(pattern, "/"), func(name string) bool { return !strings.ContainsAny(name, "*?[") })
+	if len(wild) > maxWildcards {
+		return nil, fmt.Errorf("more than %d of its names have wildcards; write the folders", maxWildcards)
+	}
+	paths, err := filepath.Glob(strings.ReplaceAll(pattern, "[!", "[^"))
+	if err != nil {
+		return nil, err
+	}
+	if !strings.HasPrefix(filepath.Base(pattern), ".") {
+		paths = slices.DeleteFunc(paths, func(path string) bool { return strings.HasPrefix(filepath.Base(path), ".") })
+	}
+	if len(paths) > 0 {
+		return paths, nil
+	}
+	if !filepath.IsAbs(pattern) {
+		return nil, errors.New("no file matches; run import in ser2net's working directory, or write an absolute path")
+	}
+	if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, os.ErrPermission) { // Glob hides it
+		return nil, err
+	}
+	if len(wild) == 0 {
+		return nil, errors.New("the file does not exist; remove the include")
+	}
+	return nil, nil
+}

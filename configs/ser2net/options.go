@@ -1,0 +1,201 @@
+package ser2net
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// port is a connection that is understood.
+type port struct {
+	connection
+	device     device
+	kind       string // of its attachments
+	listeners  []listener
+	sources    []netip.Prefix
+	kick       bool
+	readOnly   bool
+	maxClients int
+	gather     time.Duration
+	localhost6 bool // localhost is ::1 too
+}
+
+// note records a difference of meaning.
+func (p *port) note(format string, args ...any) {
+	if text := oneLine(fmt.Sprintf(format, args...)); !slices.Contains(p.notes, text) {
+		p.notes = append(p.notes, text)
+	}
+}
+
+// translate reads the texts of the connection. An error leaves it out.
+func (p *port) translate(h *host) error {
+	switch {
+	case p.err != nil:
+		return p.err
+	case strings.TrimSpace(p.accepter) == "" || strings.TrimSpace(p.connector) == "":
+		return errors.New("it needs an accepter and a connector")
+	}
+	p.localhost6 = h != nil && h.localhost6
+	if err := p.readConnector(); err != nil {
+		return err
+	}
+	if err := p.readAccepter(h); err != nil {
+		return err
+	}
+	if err := p.readOptions(); err != nil {
+		return err
+	}
+	return p.limitListeners()
+}
+
+const (
+	onlyBytes    = "has no equivalent; only the device's bytes go to clients"
+	onlyClients  = "has no equivalent; only the clients' bytes go to the device"
+	traceAdvice  = "has no equivalent; \"serialspan monitor --capture FILE\" records what passes"
+	noLogin      = "has no effect without certauth, in ser2net and here"
+	noEquivalent = "has no equivalent"
+)
+
+// unsupported has the notes for options that take a text, and are not carried out.
+var unsupported = map[string]string{
+	"banner": onlyBytes, "signature": noEquivalent, "openstr": onlyClients, "closestr": onlyClients,
+	"closeon": "has no equivalent; the client stays connected", "sendon": "has no equivalent; \"gather\" waits for a pause instead",
+	"trace-read": traceAdvice, "trace-write": traceAdvice, "trace-both": traceAdvice,
+	"led-rx": noEquivalent, "led-tx": noEquivalent, "led-conn": noEquivalent,
+	"authdir": noLogin, "pamauth": noLogin, "allowed-users": noLogin,
+}
+
+// idleOption matches the options that tune ser2net itself, or an option that has a note.
+var idleOption = regexp.MustCompile(`^((dev-to-net|net-to-dev)-bufsize|(accepter|connector)-retry-time|timeout-on-os-queue|connback-timeout|` +
+	`trace-((read|write|both)-)?(hexdump|timestamp)|mdns-(sysattrs|port|interface|nettype|name|type|domain|host|txt))$`)
+
+// options are the values of a connection's options, by name. The last one counts.
+type options struct {
+	flags   map[string]bool
+	numbers map[string]int
+	texts   map[string]string
+}
+
+func (p *port) readOptions() error {
+	var words []string
+	for _, name := range slices.Sorted(maps.Keys(p.defaults)) {
+		if defaultClasses[name] == "ser2net" && name != "remaddr" && p.defaults[name] != "" {
+			words = append(words, name+"="+p.defaults[name])
+		}
+	}
+	o := options{map[string]bool{}, map[string]int{}, map[string]string{}}
+	for _, word := range append(words, p.options...) {
+		if err := p.setOption(o, settingOf(word)); err != nil {
+			return err
+		}
+	}
+	if len(p.sources) == 0 {
+		if err := p.addSources(p.defaults["remaddr"]); err != nil {
+			return err
+		}
+	}
+	if o.flags["no-con-to-acc"] {
+		return errors.New("no-con-to-acc has no equivalent: every client gets the device's bytes")
+	}
+	p.kick, p.readOnly, p.maxClients = o.flags["kickolduser"], o.flags["no-acc-to-con"], max(1, o.numbers["max-connections"])
+	p.setGather(o)
+	p.noteOptions(o)
+	if p.timeout == "" {
+		return nil
+	}
+	seconds, err := setting{name: "timeout", value: p.timeout}.number()
+	if seconds > 0 {
+		p.note("timeout: a silent client stays connected; a client that is gone is closed within 30 s")
+	}
+	return err
+}
+
+func (p *port) setOption(o options, s setting) (err error) {
+	switch s.name {
+	case "kickolduser", "no-acc-to-con", "no-con-to-acc", "chardelay", "telnet-brk-on-sync", "mdns":
+		o.flags[s.name], err = s.bool()
+	case "max-connections", "chardelay-scale", "chardelay-min", "chardelay-max":
+		o.numbers[s.name], err = s.number()
+	case "remaddr":
+		if !s.hasValue || len(s.value) > maxText {
+			return fmt.Errorf("remaddr needs a value of at most %d bytes, such as 192.168.1.7,0", maxText)
+		}
+		return p.addSources(s.value)
+	case "connback":
+		return errConnectBack
+	default:
+		if unsupported[s.name] != "" {
+			o.texts[s.name] = s.value
+		} else if !idleOption.MatchString(s.name) {
+			return fmt.Errorf("%.40q is no option of ser2net; correct or remove it", s.word[:min(len(s.name), len(s.word))])
+		}
+	}
+	return err
+}
+
+// greatestMaxClients is the limit of the key max_clients.
+const greatestMaxClients = 256
+
+func (p *port) noteOptions(o options) {
+	for _, name := range slices.Sorted(maps.Keys(o.texts)) {
+		if o.texts[name] != "" {
+			p.note("%s: %s", name, unsupported[name])
+		}
+	}
+	if o.flags["mdns"] {
+		p.note("mdns: the port is not announced; members know the device by its name")
+	}
+	if o.flags["telnet-brk-on-sync"] && p.kind == "rfc2217" {
+		p.note("telnet-brk-on-sync: a Telnet Synch sends no break")
+	}
+	if p.readOnly && p.kind == "rfc2217" {
+		p.note("no-acc-to-con: clients cannot change line settings either")
+	}
+	if p.maxClients > greatestMaxClients {
+		p.maxClients = greatestMaxClients
+		p.note("max-connections: at most %d clients", greatestMaxClients)
+	}
+	if p.maxClients > 1 && p.kick {
+		p.note("kickolduser: when %d clients are connected, a new one is closed and replaces none", p.maxClients)
+	}
+}
+
+// setGather translates chardelay if the configuration names it. ser2net waits for a pause of
+// chardelay-scale tenths of a character, at least chardelay-min, and in all at most chardelay-max.
+func (p *port) setGather(o options) {
+	on, named := o.flags["chardelay"]
+	if named && !on {
+		return
+	}
+	value := func(name string, preset int) time.Duration {
+		if n, ok := o.numbers[name]; ok {
+			named, preset = true, n
+		}
+		return time.Duration(preset)
+	}
+	scale, pause, most := value("chardelay-scale", 20), value("chardelay-min", 1000)*time.Microsecond, value("chardelay-max", 20000)*time.Microsecond
+	if !named {
+		return
+	}
+	if s := p.device.settings; !s.IsZero() {
+		bits := 2 + time.Duration(s.DataBits) // with a start and a stop bit
+		if s.Parity != line.ParityNone {
+			bits++
+		}
+		if s.StopBits != line.StopOne {
+			bits++
+		}
+		pause = max(pause, scale*bits*100_000/time.Duration(s.Baud)*time.Microsecond)
+	}
+	if p.gather = min(pause, most, client.MaxGather); p.gather > 0 && most != client.MaxGather {
+		p.note("chardelay-max: bytes wait for a pause for at most %v, not %v", client.MaxGather, most)
+	}
+}

@@ -1,0 +1,307 @@
+package ser2net
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/configs/internal/yamlfile"
+)
+
+// define is a named text, or the reason why it is not known.
+type define struct {
+	text string
+	err  error
+}
+
+// errExternal is the error of a text that ser2net takes from another file. Such files hold passwords,
+// and the translation is printed.
+var errExternal = errors.New("a value comes from another file, which import does not read; write it in the configuration")
+
+// documentNodes is what a document counts towards maxNodes, for the parser that it needs.
+const documentNodes = 10
+
+var (
+	documentMark = regexp.MustCompile(`^(---|\.\.\.)(\s|$)`)
+	aliasName    = regexp.MustCompile(`\*([0-9A-Za-z_-]+)`)
+)
+
+// readYAML reads the documents of a file one by one.
+func (r *reader) readYAML(text string) error {
+	var document strings.Builder
+	first, number := 1, 0
+	for line := range strings.Lines(text) {
+		number++
+		if documentMark.MatchString(line) {
+			if err := r.readDocument(document.String(), first); err != nil {
+				return err
+			}
+			document.Reset()
+			first, line = number, line[3:]
+		}
+		if strings.HasPrefix(line, "%YAML") {
+			line = "\n"
+		}
+		document.WriteString(" " + line)
+	}
+	return r.readDocument(document.String(), first)
+}
+
+// readDocument reads a document whose lines are indented by one space. It begins in line first.
+func (r *reader) readDocument(text string, first int) error {
+	if strings.TrimSpace(text) == "" {
+		return nil
+	}
+	// For ser2net an alias may name an anchor of another document or file. So the document becomes
+	// the second item of a list, whose first item has an anchor for each alias.
+	var anchors strings.Builder
+	seen := map[string]bool{}
+	for _, alias := range aliasName.FindAllString(text, maxNodes) {
+		if !seen[alias] {
+			seen[alias] = true
+			anchors.WriteString("&" + alias[1:] + " x,")
+		}
+	}
+	offset := first - 3
+	root, err := yamlfile.Parse([]byte("- [" + anchors.String() + "]\n-\n" + text))
+	if e, ok := errors.AsType[*yamlfile.Error](err); ok && e.Line > 0 {
+		e.Line = max(first, e.Line+offset)
+	}
+	if err != nil {
+		return err
+	}
+	r.nodes += documentNodes + count(root)
+	if err := r.checkLimits(); err != nil {
+		return err
+	}
+	top := root.Content[len(root.Content)-1]
+	if top.Kind != yaml.MappingNode && !yamlfile.IsNull(top) {
+		return errNone
+	}
+	for key, value := range pairs(top) {
+		if err := r.readStatement(strings.ToLower(key.Value), value); err != nil {
+			return fmt.Errorf("line %d: %w", key.Line+offset, err)
+		}
+		if err := r.checkLimits(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func count(n *yaml.Node) int {
+	total := 1
+	for _, child := range n.Content {
+		total += count(child)
+	}
+	return total
+}
+
+// pairs yields the keys and values of a mapping. The same key may come many times, as "connection"
+// does in version 1.
+func pairs(n *yaml.Node) iter.Seq2[*yaml.Node, *yaml.Node] {
+	return func(yield func(key, value *yaml.Node) bool) {
+		for i := 0; n.Kind == yaml.MappingNode && i+1 < len(n.Content); i += 2 {
+			if !yield(n.Content[i], n.Content[i+1]) {
+				return
+			}
+		}
+	}
+}
+
+// readStatement reads a key of the top level. Version 1 has one item in each, named by its anchor.
+// Version 2 has the plural, with a mapping of items.
+func (r *reader) readStatement(key string, value *yaml.Node) error {
+	kind, isPlural := strings.CutSuffix(key, "s")
+	switch kind {
+	case "include":
+		pattern, err := r.scalar(value)
+		if err != nil {
+			return fmt.Errorf("include: %w", err)
+		}
+		return r.include(pattern)
+	case "define", "default", "delete_default", "connection", "rotator", "admin", "led":
+	default:
+		return fmt.Errorf("%.40q is no key of ser2net; check its spelling and its indentation", key)
+	}
+	if !isPlural {
+		if kind == "connection" && value.Kind != yaml.MappingNode {
+			return errors.New("the connection has no keys; indent its accepter and connector below it")
+		}
+		r.marker = '*'
+		r.readItem(kind, value.Anchor, value)
+		return nil
+	}
+	r.marker = '='
+	if value.Kind != yaml.MappingNode && !yamlfile.IsNull(value) {
+		return fmt.Errorf("%s is no mapping; write NAME: before each item", key)
+	}
+	for name, item := range pairs(value) {
+		r.readItem(kind, name.Value, item)
+	}
+	return nil
+}
+
+func (r *reader) readItem(kind, name string, n *yaml.Node) {
+	switch kind {
+	case "define":
+		text, err := r.scalar(n)
+		r.defines[name], r.defines[n.Anchor] = define{text, err}, define{text, err}
+	case "default", "delete_default":
+		r.hasLateDefault = r.hasLateDefault || r.isAfterInclude
+		r.readDefault(kind, name, n)
+	case "connection":
+		r.readConnection(name, n)
+	case "rotator":
+		r.addRotator(name)
+	case "admin":
+		r.addAdmin()
+	}
+	if n.Kind == yaml.MappingNode && n.Anchor != "" {
+		r.defines[n.Anchor] = define{text: n.Anchor}
+	}
+}
+
+func (r *reader) readDefault(kind, name string, n *yaml.Node) {
+	fields := map[string]string{"name": name}
+	var problem error
+	for key, value := range pairs(n) {
+		field := strings.ToLower(key.Value)
+		text, err := r.scalar(value)
+		if field != "name" && field != "value" && field != "class" {
+			err = fmt.Errorf("%.40q is not name, value or class", key.Value)
+		}
+		if fields[field] = text; err != nil {
+			problem = err
+		}
+	}
+	name = fields["name"]
+	switch {
+	case errors.Is(problem, errExternal) && name != "" && defaultClasses[name] == "": // such as password
+		r.defaults.set(fields["class"], name, "")
+	case problem != nil:
+		r.defaults.refuse(fmt.Errorf("the default %.40q: %w", name, problem))
+	case kind == "default" && n.Kind != yaml.MappingNode:
+		r.defaults.refuse(fmt.Errorf("the default %.40q has no key \"value\"", name))
+	case kind == "default":
+		r.defaults.set(fields["class"], name, fields["value"])
+	case n.Kind == yaml.SequenceNode:
+		for _, class := range n.Content {
+			r.defaults.remove(class.Value, name)
+		}
+	case fields["class"] != "":
+		r.defaults.remove(fields["class"], name)
+	}
+}
+
+func (r *reader) readConnection(name string, n *yaml.Node) {
+	c, seen := connection{name: name}, map[string]bool{}
+	for key, value := range pairs(n) {
+		field := strings.ToLower(key.Value)
+		if field == "options" && (value.Kind == yaml.MappingNode || yamlfile.IsNull(value)) {
+			r.readOptions(&c, value)
+			continue
+		}
+		text, err := r.scalar(value)
+		if err != nil {
+			c.refuse(fmt.Errorf("%.40s: %w", field, err))
+		}
+		switch field {
+		case "accepter":
+			c.accepter = text
+		case "connector":
+			c.connector = text
+		case "timeout":
+			c.timeout = text
+		case "enable":
+			if c.disabled = strings.EqualFold(text, "off"); !c.disabled && !strings.EqualFold(text, "on") {
+				c.refuse(fmt.Errorf("enable is %.40q; write on or off", text))
+			}
+		default:
+			c.refuse(fmt.Errorf("%.40q is no key of a connection; check its spelling and its indentation", key.Value))
+		}
+		if seen[field] && (field == "accepter" || field == "connector") {
+			c.refuse(fmt.Errorf("it has %s twice; remove one", field))
+		}
+		seen[field] = true
+	}
+	r.add(c)
+}
+
+func (r *reader) readOptions(c *connection, n *yaml.Node) {
+	for key, value := range pairs(n) {
+		text, err := r.scalar(value)
+		if errors.Is(err, errExternal) && unsupported[strings.ToLower(key.Value)] != "" {
+			text, err = "the file's content", nil // the note does not depend on it
+		}
+		if err != nil {
+			c.refuse(fmt.Errorf("%.40s: %w", key.Value, err))
+		}
+		if text != "" {
+			text = "=" + text
+		}
+		c.options = append(c.options, key.Value+text)
+	}
+}
+
+// scalar returns the text of a value or an alias, with its references filled in.
+func (r *reader) scalar(n *yaml.Node) (string, error) {
+	switch n.Kind {
+	case yaml.AliasNode:
+		return r.lookUp(n.Value)
+	case yaml.ScalarNode:
+		return r.fill(n.Value)
+	}
+	return "", errors.New("it is a list or a mapping; write one value")
+}
+
+func (r *reader) lookUp(name string) (string, error) {
+	d, ok := r.defines[name]
+	if !ok || name == "" {
+		return "", fmt.Errorf("%.40q is not defined; import the file that defines it and includes this one", name)
+	}
+	if r.expanded += len(d.text); r.expanded > maxExpanded {
+		return "", r.checkLimits()
+	}
+	return d.text, d.err
+}
+
+// fill replaces *(NAME) by the defined text, ** by *, *(* by *( and *{* by *{. Version 2 has = for *.
+func (r *reader) fill(text string) (string, error) {
+	marker := "="
+	if r.marker == '*' {
+		marker = "*"
+	}
+	var b strings.Builder
+	for {
+		before, after, found := strings.Cut(text, marker)
+		b.WriteString(before)
+		switch {
+		case !found:
+			return b.String(), nil
+		case strings.HasPrefix(after, "("+marker), strings.HasPrefix(after, "{"+marker):
+			b.WriteString(marker + after[:1])
+			text = after[2:]
+		case strings.HasPrefix(after, "{"):
+			return "", errExternal
+		case strings.HasPrefix(after, "("):
+			name, rest, closed := strings.Cut(after[1:], ")")
+			if !closed {
+				return "", fmt.Errorf("%s( has no closing parenthesis", marker)
+			}
+			value, err := r.lookUp(name)
+			if err != nil {
+				return "", err
+			}
+			b.WriteString(value)
+			text = rest
+		default:
+			b.WriteString(marker)
+			text = strings.TrimPrefix(after, marker)
+		}
+	}
+}
