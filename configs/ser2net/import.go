@@ -69,6 +69,9 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 		w.writePort(&attachmentItems, &ports[i], rules[i])
 	}
 	w.out.Rules, w.out.Attachments = ruleItems.String(), attachmentItems.String()
+	if len(w.order) > maxPublished {
+		r.notes = append(r.notes, fmt.Sprintf("there are %d devices, and a node publishes at most %d at a time", len(w.order), maxPublished))
+	}
 	for _, text := range r.leftOut {
 		w.out.LeftOut = append(w.out.LeftOut, oneLine(text))
 	}
@@ -77,6 +80,9 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 	}
 	return w.out, nil
 }
+
+// maxPublished is the number of devices that the registry takes from one node.
+const maxPublished = 256
 
 // commonNotes returns the differences that no word of the configuration causes.
 func commonNotes(ports []port) (notes []string) {
