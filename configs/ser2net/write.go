@@ -224,7 +224,7 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 		keys += ", expose: true"
 		if len(p.sources) == 0 {
 			b.WriteString("#   everybody who reaches this port can use the device, as before. Safer, on the application's machine:\n")
-			fmt.Fprintf(b, "#   serialspan attach %s --%s %s\n", r.name, p.kind, netip.AddrPortFrom(loopback4, l.address.Port()))
+			fmt.Fprintf(b, "#   serialspan attach %s --%s %s\n", naming.ShellWord(r.name), p.kind, netip.AddrPortFrom(loopback4, l.address.Port()))
 		}
 	}
 	if len(l.from) > 0 {

@@ -5,7 +5,7 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also USB, Idle, Modbus, Configuration, Scale, Agent, Kubernetes, Micro
+//	make bench PARTS=Paced                           also USB, Idle, Modbus, Configuration, Import, Scale, Agent, Kubernetes, Micro
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
 //	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Micro
 //
@@ -64,6 +64,9 @@
 //
 // Configuration starts an agent with up to 10,000 rules or TCP attachments. It reads the agent's processor
 // time and RssAnon after the list of attachments is whole and the first status has been answered.
+//
+// Import runs "import --write" on files of ser2net with up to 1,000 connections. It reads processor time
+// and peak RSS from the process's rusage.
 //
 // Scale is TestScale of cmd/serialspan/internal/registrysync: whole meshes in virtual time. Above 100
 // members only the rows "pass-through" run, with mesh/internal/memwg in wireguard-go's place. Above
