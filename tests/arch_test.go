@@ -73,7 +73,7 @@ var walls = []struct {
 	{from: "bridge/client", to: "bridge/internal/slot"},
 	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical"}},
 	{from: "registry", to: "bridge"},
-	{from: "configs", to: "mesh", except: []string{"mesh/identity"}},
+	{from: "configs", to: "mesh", except: []string{"mesh/identity", "mesh/spelling"}},
 	{from: "configs", to: "registry", except: []string{"registry/naming"}},
 	{from: "cmd", to: "mesh/meshtest"},
 	{from: "cmd", to: "tests"},

@@ -5,7 +5,7 @@
 #   SERIALSPAN_NODE_NAME=nas
 services:
   serialspan:
-    image: ghcr.io/serialspan/serialspan:0.1.0
+    image: ghcr.io/serialspan/serialspan:0.2.0
     restart: unless-stopped
     network_mode: host # UDP port 51821
     read_only: true
@@ -28,7 +28,7 @@ services:
   # Keeps the terminals open while the container above is restarted or upgraded. Leave
   # its version as it is when you upgrade the other.
   terminals:
-    image: ghcr.io/serialspan/serialspan:0.1.0
+    image: ghcr.io/serialspan/serialspan:0.2.0
     command: [keep]
     restart: unless-stopped
     network_mode: none
