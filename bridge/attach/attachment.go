@@ -195,6 +195,11 @@ func (t *attachment) status() use.Status {
 	if t.spec.Assist != "" {
 		s.Assist = use.AssistOn // at the next open
 	}
+	select {
+	case <-t.ready:
+	default:
+		s.State = use.Waiting // its link or its listener is not there yet
+	}
 	switch u := t.use; {
 	case t.failed != nil:
 		s.State, s.Err = use.Failed, t.failed

@@ -204,7 +204,7 @@ spec:
         - operator: Exists
       containers:
       - name: agent
-        image: ghcr.io/serialspan/serialspan:0.1.0
+        image: ghcr.io/serialspan/serialspan:0.2.0
         imagePullPolicy: IfNotPresent
         env:
         - {name: SERIALSPAN_CONFIG, value: /etc/serialspan/serialspan.yaml}
@@ -255,7 +255,7 @@ spec:
         - operator: Exists
       containers:
       - name: plugin
-        image: ghcr.io/serialspan/serialspan:0.1.0
+        image: ghcr.io/serialspan/serialspan:0.2.0
         imagePullPolicy: IfNotPresent
         command: [/serialspan-kube, plugin, --kubelet=/var/lib/kubelet, --cdi=/run/cdi]
         env: [{name: SERIALSPAN_CONTROL_SOCKET, value: /host/run/serialspan/agent.sock}]
@@ -302,7 +302,7 @@ spec:
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
       containers:
       - name: controller
-        image: ghcr.io/serialspan/serialspan:0.1.0
+        image: ghcr.io/serialspan/serialspan:0.2.0
         imagePullPolicy: IfNotPresent
         command:
         - /serialspan-kube
