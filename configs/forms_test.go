@@ -232,6 +232,7 @@ func TestStarterExamples(t *testing.T) {
 // TestShowLoadsAgain: both outputs are files with the same meaning.
 func TestShowLoadsAgain(t *testing.T) {
 	texts := []string{"control: {link_dirs: []}\nnode: {name: '007', labels: {a: 'null', b: ''}}", fmt.Sprintf(inPort, "from: [10.0.0.0/8, '::1']"), "mesh: {advertise: '192.0.2.1:1'}"}
+	texts = append(texts, `devices: {rules: [{match: {product: "ä\n\x7f\u0085"}}]}`)
 	for _, form := range forms {
 		texts = append(texts, fmt.Sprintf(form.around, form.key+": "+form.values[0]))
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -122,7 +124,14 @@ func appendJSON(out []byte, n *yaml.Node) []byte {
 			return append(out, n.Value...)
 		}
 		text, _ := json.Marshal(n.Value) // never fails for a string
-		return append(out, text...)
+		for _, r := range string(text) {
+			if unicode.IsControl(r) { // JSON allows those from U+007F on, but YAML does not
+				out = fmt.Appendf(out, `\u%04x`, r)
+			} else {
+				out = utf8.AppendRune(out, r)
+			}
+		}
+		return out
 	}
 	brackets, between := "[]", ",,"
 	if n.Kind == yaml.MappingNode {
