@@ -237,7 +237,10 @@ func (s *portServer) observeSibling(p ser2netPort, own, other portRoute, facts p
 	second := s.dial(other, p.sibling)
 	defer second.Close()
 	_, _ = second.Write([]byte("\xff\xfb\x2c"))
-	keeps := s.getsData(c, p) && s.getsData(c, p) && s.getsData(c, p)
+	keeps := true
+	for range 3 {
+		keeps = keeps && s.getsData(c, p)
+	}
 	_ = second.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
 	got, err := io.ReadAll(second)
 	facts["another port takes the device"] = fmt.Sprint(!keeps)
