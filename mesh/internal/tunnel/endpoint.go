@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"runtime"
 	"sync"
 	"sync/atomic"
 
@@ -30,12 +29,6 @@ const (
 	sendQueue = 256
 )
 
-// After every yieldEvery packets of a burst, the reading goroutine yields, so that
-// wireguard-go can encrypt and send, or decrypt and deliver. wireguard-go takes a buffer
-// of 64 KiB for each packet. Without the pause, a burst fills its queues with hundreds of
-// them, and the process keeps that memory.
-const yieldEvery = 8
-
 // WireSize returns the length of the WireGuard message for a payload of Send (white
 // paper, section 5.4.6). 1200 bytes become 1296: 49 for the headers inside, 15 to the
 // next multiple of 16, 32 for WireGuard's header and tag.
@@ -56,23 +49,27 @@ type endpoint struct {
 	deliver func(from [8]byte, kind byte, payload []byte)
 	stats   *Stats
 
+	// Messages in wireguard-go: from the socket to Write, and from Read to the socket.
+	inbound, outbound *backlog
+
 	out    chan *packet
 	events chan tun.Event
 	closed chan struct{}
 	once   sync.Once
-	reads  uint // calls of Read, which has one caller
 	pool   sync.Pool
 }
 
 func newEndpoint(self netip.Addr, stats *Stats, deliver func(from [8]byte, kind byte, payload []byte)) *endpoint {
 	return &endpoint{
-		self:    self,
-		deliver: deliver,
-		stats:   stats,
-		out:     make(chan *packet, sendQueue),
-		events:  make(chan tun.Event, 1),
-		closed:  make(chan struct{}),
-		pool:    sync.Pool{New: func() any { return new(packet) }},
+		self:     self,
+		deliver:  deliver,
+		stats:    stats,
+		out:      make(chan *packet, sendQueue),
+		inbound:  newBacklog(),
+		outbound: newBacklog(),
+		events:   make(chan tun.Event, 1),
+		closed:   make(chan struct{}),
+		pool:     sync.Pool{New: func() any { return new(packet) }},
 	}
 }
 
@@ -120,11 +117,9 @@ func (e *endpoint) trySend(p *packet) {
 
 // Read implements tun.Device.
 func (e *endpoint) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
-	if e.reads++; e.reads%yieldEvery == 0 && len(e.out) > 0 {
-		runtime.Gosched()
-	}
 	select {
 	case p := <-e.out:
+		e.outbound.add()
 		sizes[0] = copy(bufs[0][offset:], p.buf[:p.n])
 		e.pool.Put(p)
 		return 1, nil
@@ -137,6 +132,7 @@ func (e *endpoint) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
 // checked that each source address belongs to the sender (allowed IPs).
 func (e *endpoint) Write(bufs [][]byte, offset int) (int, error) {
 	for _, buf := range bufs {
+		e.inbound.done()
 		b := buf[offset:]
 		if !e.valid(b) {
 			e.stats.MalformedInside.Add(1)

@@ -1,0 +1,52 @@
+package tunnel
+
+import "time"
+
+const (
+	// maxBacklog is how many messages of one direction may be inside wireguard-go.
+	maxBacklog = 16
+	// backlogPatience is how long the next message waits for one of them to come out. None does if
+	// wireguard-go refuses them, or holds them until a handshake.
+	backlogPatience = 5 * time.Millisecond
+	// unbounded is how many messages pass without a wait after a wait in vain. So a flood of
+	// forged messages can't slow the socket's reader down.
+	unbounded = 4096
+)
+
+// backlog keeps a burst out of wireguard-go's queues. There each message takes a buffer of 64 KiB,
+// and the process would keep that memory. One goroutine calls add; any may call done.
+type backlog struct {
+	messages chan struct{} // an element for each
+	passing  int           // messages left of unbounded
+}
+
+func newBacklog() *backlog { return &backlog{messages: make(chan struct{}, maxBacklog)} }
+
+// add counts a message for wireguard-go, and waits while that has too many.
+func (b *backlog) add() {
+	select {
+	case b.messages <- struct{}{}:
+		return
+	default:
+	}
+	if b.passing > 0 {
+		b.passing--
+		return
+	}
+	select {
+	case b.messages <- struct{}{}:
+	case <-time.After(backlogPatience):
+		b.passing = unbounded
+		for range maxBacklog {
+			b.done()
+		}
+	}
+}
+
+// done counts a message that has left wireguard-go. It never blocks.
+func (b *backlog) done() {
+	select {
+	case <-b.messages:
+	default:
+	}
+}
