@@ -25,7 +25,7 @@ const (
 	Kicked
 	// Failed: the symbolic link or the listener cannot be made.
 	Failed
-	// Waiting: an application has it open, but there is no session yet.
+	// Waiting: an application has it open, but there is no session yet. Or the attachment is not set up yet.
 	Waiting
 )
 
