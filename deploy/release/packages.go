@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -103,8 +104,17 @@ func (r *release) description(p program, format string) (*nfpm.Info, error) {
 	case "apk":
 		info.Release = "0"
 		info.Description, _, _ = strings.Cut(info.Description, "\n") // apk takes one line
-		info.Scripts = nfpm.Scripts{PreInstall: deploy("alpine/pre-install"), PostInstall: deploy("alpine/post-install"), PreRemove: deploy("alpine/pre-deinstall")}
-		info.APK.Scripts.PostUpgrade = deploy("alpine/post-upgrade")
+		// nfpm takes the time of these scripts from their files.
+		for name, script := range map[string]*string{
+			"pre-install": &info.Scripts.PreInstall, "post-install": &info.Scripts.PostInstall,
+			"post-upgrade": &info.APK.Scripts.PostUpgrade, "pre-deinstall": &info.Scripts.PreRemove,
+		} {
+			*script = filepath.Join(r.work, name)
+			text, err := r.deployed("alpine/" + name)
+			if err := errors.Join(err, os.WriteFile(*script, text, 0o755), os.Chtimes(*script, r.date, r.date)); err != nil {
+				return nil, err
+			}
+		}
 		all = slices.DeleteFunc(all, func(f file) bool {
 			return strings.HasPrefix(f.to, "/usr/lib/systemd/") || strings.HasPrefix(f.to, "/usr/lib/sysusers.d/")
 		})
