@@ -192,7 +192,7 @@ func TestAttachRequests(t *testing.T) {
 
 func TestExitCodes(t *testing.T) {
 	agent := newAgentWithDevices()
-	agent.Refuse = client.Errorf(client.Busy, "take it with --take", "in use by attic")
+	agent.Refuse(client.Errorf(client.Busy, "take it with --take", "in use by attic"))
 	socket := serve(t, agent)
 	none := filepath.Join(t.TempDir(), "none.sock")
 	for _, test := range []struct {

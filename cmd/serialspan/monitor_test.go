@@ -17,14 +17,14 @@ func TestMonitorCapture(t *testing.T) {
 	agent := newAgentWithDevices()
 	socket := serve(t, agent)
 	file := filepath.Join(t.TempDir(), "stick.pcap")
-	agent.Refuse = client.Errorf(client.NotFound, "", "no such device")
+	agent.Refuse(client.Errorf(client.NotFound, "", "no such device"))
 	if r := command(t, "", "monitor", "nothing", "--capture", file, "--socket", socket); r.code != 3 {
 		t.Errorf("no such device: %+v", r)
 	}
 	if _, err := os.Lstat(file); err == nil {
 		t.Error("an empty capture is left")
 	}
-	agent.Refuse = nil
+	agent.Refuse(nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	shown, out := io.Pipe()
 	ended := make(chan int, 1)

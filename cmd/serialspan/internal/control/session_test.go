@@ -168,7 +168,7 @@ func TestSessionRefused(t *testing.T) {
 			t.Errorf("%s: %v, %v", test.name, closed, err)
 		}
 	}
-	agent.Refuse = client.Errorf(client.Busy, "say --take", "in use by attic")
+	agent.Refuse(client.Errorf(client.Busy, "say --take", "in use by attic"))
 	began := time.Now()
 	if _, err := client.New(client.Config{Socket: socket}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{}); !errors.Is(err, client.Busy) || err.Error() != `open "garage-zwave": in use by attic; say --take` {
 		t.Errorf("%v", err)

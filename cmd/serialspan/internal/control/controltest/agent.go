@@ -32,11 +32,10 @@ type Agent struct {
 	History int
 	// NotReady is why the agent cannot be used yet.
 	NotReady error
-	// Refuse is why no program may open the device; nil: all may.
-	Refuse error
 
 	mu          sync.Mutex // guards the fields below
 	owner       *owner     // nil: no program has opened the device
+	refusal     error
 	ports       []*Port
 	devices     []client.Device
 	attachments []client.Attachment

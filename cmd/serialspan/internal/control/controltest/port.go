@@ -259,6 +259,13 @@ func (a *Agent) newOwner() *owner {
 	return o
 }
 
+// Refuse says why no program may open the device from now on; nil: all may.
+func (a *Agent) Refuse(why error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.refusal = why
+}
+
 // Uses lead every name to the one device, whose port Open makes.
 func (a *Agent) Uses() use.Config {
 	a.mu.Lock()
@@ -269,8 +276,10 @@ func (a *Agent) Uses() use.Config {
 	o := a.owner
 	return use.Config{
 		Resolve: func(_ context.Context, query string) (use.Target, error) {
-			if a.Refuse != nil {
-				return use.Target{}, a.Refuse
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			if a.refusal != nil {
+				return use.Target{}, a.refusal
 			}
 			return use.Target{Owner: ID(2), Node: "garage", Device: deviceName}, nil
 		},
