@@ -70,7 +70,7 @@ func TestAttach(t *testing.T) {
 	}
 }
 
-// TestAttachBeforeRun: Run sets up the attachments that were made before it. Until then they are not ready.
+// TestAttachBeforeRun: Run sets up the attachments that were made before it.
 func TestAttachBeforeRun(t *testing.T) {
 	a := attach.New(attach.Config{})
 	link := filepath.Join(t.TempDir(), "tty")
@@ -78,7 +78,7 @@ func TestAttachBeforeRun(t *testing.T) {
 		{Device: "lab", PTY: client.File{Link: link}},
 		{Device: "lab", PTY: client.File{Link: link + "/impossible"}},
 	} {
-		if s, err := a.Attach(s, attach.Requester{}); err != nil || s.State != use.Waiting {
+		if s, err := a.Attach(s, attach.Requester{}); err != nil || s.State != use.Ready || !s.IsStarting {
 			t.Fatalf("%+v, %v", s, err)
 		}
 	}
@@ -88,7 +88,7 @@ func TestAttachBeforeRun(t *testing.T) {
 	b := &bench{t: t, states: make(chan registry.State)}
 	b.eventually("link stands, and the other has failed", func() bool {
 		_, err := os.Lstat(link)
-		return err == nil && a.Statuses()[0].State == use.Ready && a.Statuses()[1].State == use.Failed
+		return err == nil && !a.Statuses()[0].IsStarting && a.Statuses()[1].State == use.Failed
 	})
 	cancel()
 	if err := <-done; err != nil {

@@ -198,7 +198,7 @@ func (t *attachment) status() use.Status {
 	select {
 	case <-t.ready:
 	default:
-		s.State = use.Waiting // its link or its listener is not there yet
+		s.IsStarting = true
 	}
 	switch u := t.use; {
 	case t.failed != nil:

@@ -25,7 +25,7 @@ const (
 	Kicked
 	// Failed: the symbolic link or the listener cannot be made.
 	Failed
-	// Waiting: an application has it open, but there is no session yet. Or the attachment is not set up yet.
+	// Waiting: an application has it open, but there is no session yet.
 	Waiting
 )
 
@@ -59,6 +59,8 @@ type Status struct {
 	// Clients is how many are connected to an attachment with busy "share". ClientsDropped is how
 	// many it has closed because they fell behind.
 	Clients, ClientsDropped int
+	// IsStarting says that the attachment has not tried to make its link or its listener yet.
+	IsStarting bool
 }
 
 // current returns the present session and its owner, or zero values.
