@@ -8,7 +8,8 @@ import (
 )
 
 // little is the memory that the Go runtime may take in any case, in bytes. An agent in normal use stays below.
-const little = 40 << 20
+// The program's own pages add about 20 MB to the resident memory.
+const little = 32 << 20
 
 // MemoryLimit returns how much memory the runtime may take before it collects garbage. Without a limit
 // it waits until there is as much garbage as memory in use. heap is the size of the objects in use.
