@@ -142,7 +142,7 @@ func (p *Port) Drain() error {
 func (p *Port) ResetInputBuffer() error {
 	p.discard()
 	err := p.purge(session.PurgeReceive)
-	p.use.Link().Discard()
+	p.use.Link().DiscardUntil(0)
 	p.discard()
 	return err
 }

@@ -42,3 +42,32 @@ func TestAckNow(t *testing.T) {
 		t.Errorf("%d places are not acknowledged, %v", a.end.Unacknowledged(), err)
 	}
 }
+
+// TestAckAfterWritten: the ACK stands between the bytes from before the call and those after it.
+func TestAckAfterWritten(t *testing.T) {
+	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
+	for _, p := range []*peer{a, b} {
+		if err := p.end.Connect(0, 0, session.DefaultWindow); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.end.Write(0, []byte("?"))
+	a.flush(0)
+	if err := b.arrive(0, a, len(a.wire)); err != nil {
+		t.Fatal(err)
+	}
+	const old = 3 * session.MaxFrame
+	b.end.Write(0, make([]byte, old))
+	b.end.AckAfterWritten()
+	b.end.Delivered(0, 1)
+	b.end.Write(0, []byte("new"))
+	b.flush(0)
+	for a.end.Unacknowledged() > 0 && len(b.wire) > 0 {
+		if err := a.arrive(0, b, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if a.end.Unacknowledged() > 0 || a.end.Next() != old {
+		t.Errorf("the ACK follows %d bytes, want %d", a.end.Next(), old)
+	}
+}

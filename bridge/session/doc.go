@@ -44,7 +44,9 @@
 // more. The last 16 places are reserved for controls that can end a jam, such as a purge.
 //
 // The ACK of bytes may wait 200 ms, to travel with data. The ACK of a CONTROL is sent at
-// once, because the sender may wait for its effect.
+// once, because the sender may wait for its effect. The ACK of a purge of received bytes
+// follows all bytes from before the purge, and precedes all later ones. An owner of 0.1.0 may
+// send it earlier.
 //
 // # Stale bytes
 //

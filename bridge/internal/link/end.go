@@ -211,32 +211,6 @@ func (l *Link) waitAcknowledged(ctx context.Context, until uint64) error {
 	}
 }
 
-// PurgeObserver is a Sink that learns when this side drops its input by Drop or Purge.
-type PurgeObserver interface{ PurgeAsked() }
-
-// Drop drops waiting bytes at both ends. bits are session.PurgeReceive and PurgeTransmit.
-func (l *Link) Drop(bits uint64) error { return l.Control(l.drop(bits)) }
-
-// Purge is Drop, but blocks until the peer has dropped its bytes, as Ask does.
-func (l *Link) Purge(ctx context.Context, bits uint64) error { return l.Ask(ctx, l.drop(bits)) }
-
-// drop drops waiting bytes here, and returns the control that makes the peer do the same.
-func (l *Link) drop(bits uint64) session.Control {
-	if bits&session.PurgeReceive != 0 {
-		l.Discard()
-		if to, ok := l.out.to.(PurgeObserver); ok {
-			to.PurgeAsked()
-		}
-	}
-	if bits&session.PurgeTransmit != 0 {
-		l.mu.Lock()
-		l.purges++ // a Send that waits for room drops its bytes
-		l.changed.Broadcast()
-		l.mu.Unlock()
-	}
-	return session.Control{Kind: session.KindPurge, Bits: bits}
-}
-
 // Resumes counts one more resume and returns their number.
 func (l *Link) Resumes() int {
 	l.mu.Lock()

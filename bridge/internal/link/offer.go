@@ -57,7 +57,3 @@ func (l *Link) Waiting() int { return l.out.waiting() }
 // IsWhole reports whether the bytes given to the local side end where a write of the peer
 // ends.
 func (l *Link) IsWhole() bool { return l.out.isWhole() }
-
-// Discard drops the bytes that wait for the local side, and returns how many. The peer gets
-// an ACK for them.
-func (l *Link) Discard() int { return l.out.discard() }

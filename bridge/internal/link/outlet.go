@@ -51,6 +51,8 @@ type outlet struct {
 	// applied replaces delivered when the peer waits for the ACK. That is so after a control, and
 	// after a purge has interrupted a write.
 	applied func(n int)
+	// receivePurged is called when the local side has dropped its input for the peer. mu is not held.
+	receivePurged func()
 
 	mu           sync.Mutex
 	bytes        []byte // queue; the first head bytes are delivered already
@@ -70,6 +72,8 @@ type outlet struct {
 	suspended    bool // no more bytes are delivered, see suspend
 	failed       bool // the local side accepts nothing any more
 	drained      sync.WaitGroup
+	written      sync.Cond // signals that purged is false again
+	staleUntil   uint64    // see discardUntil
 
 	interrupt context.CancelFunc // ends an Apply of the drainer
 }
@@ -89,11 +93,17 @@ const maxQueued = 16 * session.MaxControls
 // errFlood ends a session whose peer sends more controls than the protocol allows.
 var errFlood = fmt.Errorf("%w: more than %d controls that were not confirmed", session.ErrProtocol, session.MaxControls)
 
-// deliver delivers p, the data of one frame, or queues a copy. It never blocks.
-func (o *outlet) deliver(p []byte) {
+// deliver delivers p, the data of one frame, or queues a copy. It never blocks. The peer had
+// acknowledged everything before offset acknowledged when it sent p.
+func (o *outlet) deliver(p []byte, acknowledged uint64) {
 	o.mu.Lock()
 	if o.stopped || o.failed {
 		o.mu.Unlock()
+		return
+	}
+	if acknowledged < o.staleUntil {
+		o.push(p)
+		o.discardAndUnlock()
 		return
 	}
 	n := 0
@@ -159,15 +169,38 @@ func (o *outlet) purge(c session.Control) {
 		o.discard()
 	}
 	o.mu.Lock()
-	if o.writing && !o.stopped && c.Bits&session.PurgeTransmit != 0 {
-		o.purged = true
-		_ = o.to.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+	if c.Bits&session.PurgeTransmit != 0 {
+		o.dropWrite()
 	}
 	if !o.stopped {
 		o.to.Purge(c.Bits)
 	}
 	o.mu.Unlock()
+	if c.Bits&session.PurgeReceive != 0 {
+		o.receivePurged()
+	}
 	o.applied(1)
+}
+
+// dropWrite makes the drainer drop the rest of the bytes that it writes. mu is held.
+func (o *outlet) dropWrite() {
+	if o.writing && !o.stopped {
+		o.purged = true
+		_ = o.to.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+	}
+}
+
+// discardUntil is Link.DiscardUntil.
+func (o *outlet) discardUntil(offset uint64) {
+	o.mu.Lock()
+	o.staleUntil = max(o.staleUntil, offset)
+	o.dropWrite()
+	o.discardAndUnlock()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.purged {
+		o.written.Wait()
+	}
 }
 
 // discard drops the queued bytes and returns how many. They count as delivered. Dropped bytes
@@ -176,6 +209,10 @@ func (o *outlet) purge(c session.Control) {
 // more controls than may wait here.
 func (o *outlet) discard() int {
 	o.mu.Lock()
+	return o.discardAndUnlock()
+}
+
+func (o *outlet) discardAndUnlock() int {
 	waiting := len(o.bytes) - o.head
 	last := o.pushed // end of the bytes that belong to no control yet
 	start := last - uint64(waiting)
@@ -260,6 +297,7 @@ func (o *outlet) run(ctx context.Context) {
 		count := o.delivered
 		if o.purged {
 			o.purged = false
+			o.written.Broadcast()
 			count = o.applied // the peer waits for the purge's ACK, which also covers these bytes
 			if !o.stopped && !o.suspended {
 				_ = o.to.SetWriteDeadline(time.Time{})

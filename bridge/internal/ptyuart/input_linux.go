@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -26,9 +25,6 @@ type input struct {
 	isOpen   bool
 	flushes  int
 	received uint64
-	// Until the owner has acknowledged offset staleUntil of staleLink, bytes are from before a flush.
-	staleLink  *link.Link
-	staleUntil uint64
 }
 
 func (in *input) setTerminal(tty *pty.Bare) {
@@ -51,25 +47,20 @@ func (in *input) setOpen(is bool) {
 // acknowledged the next control.
 func (in *input) flush(isPurging bool) {
 	l := in.use.Link()
-	l.Discard()
-	in.mu.Lock()
-	defer in.mu.Unlock()
+	var until uint64
 	if isPurging {
 		sent, _ := l.Offsets()
-		in.staleLink, in.staleUntil = l, sent+1
+		until = sent + 1
 	}
+	in.mu.Lock()
 	in.flushes++
+	in.mu.Unlock()
+	l.DiscardUntil(until)
 	_ = in.tty.Slave.Control(func(fd uintptr) { _ = unix.IoctlSetInt(int(fd), unix.TCFLSH, unix.TCIFLUSH) })
 }
 
 // writeLocked is one write that does not block. A closed or failed terminal takes everything.
 func (in *input) writeLocked(b []byte) int {
-	if in.staleLink != nil {
-		if _, acknowledged := in.staleLink.Offsets(); acknowledged < in.staleUntil && in.staleLink == in.use.Link() {
-			return len(b)
-		}
-		in.staleLink = nil
-	}
 	n := len(b)
 	if in.isOpen {
 		_ = in.tty.Master.Control(func(fd uintptr) {
@@ -96,10 +87,11 @@ func (in *input) Write(b []byte) (int, error) {
 	in.mu.Unlock()
 	for done < len(b) {
 		err := tty.Master.Write(isWritable)
-		if errors.Is(err, os.ErrDeadlineExceeded) {
+		in.mu.Lock()
+		if errors.Is(err, os.ErrDeadlineExceeded) && in.flushes == flushes {
+			in.mu.Unlock()
 			return done, err
 		}
-		in.mu.Lock()
 		if err != nil || in.flushes != flushes {
 			done = len(b)
 		}
