@@ -75,3 +75,16 @@ func TestConnDeadlinesAndClose(t *testing.T) {
 		}
 	}
 }
+
+// TestConnOrdersMemory fails under the race detector if that can't see that a write precedes its read.
+func TestConnOrdersMemory(t *testing.T) {
+	ends := connPair(t)
+	said := ""
+	go func() {
+		said = "before the byte"
+		_, _ = ends[0].Write([]byte{1})
+	}()
+	if _, err := ends[1].Read(make([]byte, 1)); err != nil || said != "before the byte" {
+		t.Errorf("after the byte the reader sees %q, %v", said, err)
+	}
+}

@@ -14,8 +14,6 @@
 package rawio
 
 import (
-	"syscall"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -33,10 +31,10 @@ func call(trap, fd uintptr, b []byte) (int, error) {
 		return 0, nil
 	}
 	for {
-		n, _, errno := syscall.RawSyscall(trap, fd, uintptr(unsafe.Pointer(&b[0])), uintptr(len(b)))
+		n, errno := transfer(trap, fd, b)
 		switch errno {
 		case 0:
-			return int(n), nil
+			return n, nil
 		case unix.EINTR:
 		case unix.EAGAIN:
 			return 0, unix.EAGAIN // the constant: no allocation
