@@ -226,6 +226,8 @@ func TestAgentRestarts(t *testing.T) {
 				t.Fatal(err)
 			}
 			stop = run(t, config)
+			// The port may have the next quarter in its buffers already.
+			until(t, "the session is resumed", func() bool { return port.Status().Resumed == i })
 		}
 		quarter := have[i*len(have)/4 : (i+1)*len(have)/4]
 		if _, err := io.ReadFull(port, quarter); err != nil {
