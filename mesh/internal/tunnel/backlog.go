@@ -1,6 +1,9 @@
 package tunnel
 
-import "time"
+import (
+	"runtime"
+	"time"
+)
 
 const (
 	// maxBacklog is how many messages of one direction may be inside wireguard-go.
@@ -31,6 +34,7 @@ func (b *backlog) add() {
 	}
 	if b.passing > 0 {
 		b.passing--
+		runtime.Gosched() // on one processor, wireguard-go would not run before the burst has ended
 		return
 	}
 	select {
