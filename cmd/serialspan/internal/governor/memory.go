@@ -14,8 +14,9 @@ const little = 32 << 20
 // MemoryLimit returns how much memory the runtime may take before it collects garbage. Without a limit
 // it waits until there is as much garbage as memory in use. heap is the size of the objects in use.
 // other is the rest that the runtime needs, such as stacks. Both are in bytes. The limit is always above
-// their sum: else the runtime would do nothing but collect.
-func MemoryLimit(heap, other uint64) int64 { return int64(max(little, other+heap+heap/2)) }
+// their sum: else the runtime would do nothing but collect. A quarter is enough room, since under load heap
+// also counts the garbage that was made during the last collection.
+func MemoryLimit(heap, other uint64) int64 { return int64(max(little, other+heap+heap/4)) }
 
 // setMemoryLimit sets the limit, unless the user has set GOMEMLIMIT.
 func setMemoryLimit(limit int64) {

@@ -43,7 +43,7 @@ func metric(name string) uint64 {
 }
 
 func TestMemoryLimit(t *testing.T) {
-	for _, mb := range []struct{ heap, other, want uint64 }{{0, 0, 32}, {14, 8, 32}, {26, 15, 54}, {200, 30, 330}} {
+	for _, mb := range []struct{ heap, other, want uint64 }{{0, 0, 32}, {14, 8, 32}, {28, 15, 50}, {200, 30, 280}} {
 		if got := governor.MemoryLimit(mb.heap<<20, mb.other<<20) >> 20; uint64(got) != mb.want {
 			t.Errorf("%+v: the limit is %d MB", mb, got)
 		}
