@@ -1,6 +1,7 @@
 package ser2net
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -70,10 +71,18 @@ func (p *port) readAccepter(h *host) error {
 		if err := end.check("nodelay readbuf reuseaddr drain_timeout tcpd"); err != nil {
 			return err
 		}
-		if s, found := end.arg("tcpd"); h != nil && h.wrapper != "" && s.value != "off" && (found || p.defaults["tcpd"] != "off") {
-			return fmt.Errorf("%s limits who reaches ser2net; write those clients in remaddr, and tcp(tcpd=off) in the accepter", h.wrapper)
+		if err := p.readAddresses(rest); err != nil {
+			return err
 		}
-		return p.readAddresses(rest)
+		if s, found := end.arg("tcpd"); h == nil || s.value == "off" || !found && p.defaults["tcpd"] == "off" {
+			return nil
+		}
+		for _, l := range p.listeners {
+			if limit := cmp.Or(h.wrappers[l.address.Port()], h.wrappers[0]); limit != "" {
+				return fmt.Errorf("%s who reaches ser2net; write those clients in remaddr, and tcp(tcpd=off) in the accepter", limit)
+			}
+		}
+		return nil
 	}
 	return fmt.Errorf("the accepter %s has no equivalent", end.kind)
 }

@@ -10,37 +10,57 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
 // host is the machine that ser2net runs on.
 type host struct {
 	cancelled  func() error
-	localhost6 bool   // localhost is ::1 too
-	wrapper    string // a file of TCP wrappers that keeps clients from ser2net
+	localhost6 bool // localhost is ::1 too
+	// wrappers says how TCP wrappers keep clients from ser2net, by port number. 0 is every port.
+	wrappers map[uint16]string
 }
 
 var (
 	localhost6Line = regexp.MustCompile(`(?m)^\s*::1([ \t][^#\n]*)?[ \t]localhost(\s|$)`)
-	// wrapperLine matches a rule for ser2net in hosts_access(5). Its last group is the clients and options.
-	wrapperLine = regexp.MustCompile(`(?mi)^([^#:\n]*[ \t,])?(ALL|ser2net)([ \t,@][^:\n]*)?:(.*)$`)
+	// wrapperLine matches a rule of hosts_access(5). Its groups are the daemons, and the clients with the options.
+	wrapperLine = regexp.MustCompile(`(?m)^([^#:\n]*):(.*)$`)
+	// refusing matches the options of hosts_options(5) by which a rule in hosts.allow can refuse a client.
+	refusing = regexp.MustCompile(`deny|twist|aclexec`)
 )
 
 // inspect reads the files in etc that change what a configuration means.
 func inspect(ctx context.Context, etc string) *host {
-	h := &host{cancelled: ctx.Err}
+	h := &host{cancelled: ctx.Err, wrappers: map[uint16]string{}}
 	hosts, _ := readLimited(filepath.Join(etc, "hosts")) // a missing file names nothing
 	addresses, _ := net.InterfaceAddrs()
 	h.localhost6 = localhost6Line.Match(hosts) && slices.ContainsFunc(addresses, func(a net.Addr) bool { return a.String() == "::1/128" })
 	for _, name := range []string{"hosts.allow", "hosts.deny"} {
-		data, _ := readLimited(filepath.Join(etc, name))
-		for _, m := range wrapperLine.FindAllStringSubmatch(strings.ReplaceAll(string(data), "\\\n", ""), -1) {
-			if name == "hosts.deny" || strings.Contains(strings.ToLower(m[4]), "deny") {
-				h.wrapper = filepath.Join(etc, name)
+		file := filepath.Join(etc, name)
+		data, err := readLimited(file)
+		if err != nil && !errors.Is(err, os.ErrNotExist) || len(data) > maxSize {
+			h.wrappers[0] = file + " cannot be read, and may limit"
+		}
+		for _, m := range wrapperLine.FindAllStringSubmatch(strings.ToLower(strings.ReplaceAll(string(data), "\\\n", "")), -1) {
+			if name == "hosts.deny" || refusing.MatchString(m[2]) {
+				h.addWrapper(file, m[1])
 			}
 		}
 	}
 	return h
+}
+
+// addWrapper records a rule that refuses clients. A daemon is a name, a pattern or a port number.
+func (h *host) addWrapper(file, daemons string) {
+	for word := range strings.FieldsSeq(strings.ReplaceAll(daemons, ",", " ")) {
+		daemon, _, _ := strings.Cut(word, "@")
+		if number, err := strconv.ParseUint(daemon, 10, 16); err == nil {
+			h.wrappers[uint16(number)] = file + " limits"
+		} else if fits, _ := filepath.Match(daemon, "ser2net"); fits || daemon == "all" || daemon == "known" {
+			h.wrappers[0] = file + " limits"
+		}
+	}
 }
 
 // readLimited reads at most one byte more than maxSize.

@@ -170,12 +170,21 @@ func TestHost(t *testing.T) {
 	}{
 		{"hosts.deny", "# ALL: PARANOID\nsshd: ALL\n", false}, {"hosts.deny", "ALL: ALL\n", true}, {"hosts.deny", "sshd, ser2net : 10.\n", true},
 		{"hosts.allow", "ser2net: 10.\n", false}, {"hosts.allow", "ser2net: ALL: DENY\n", true},
+		{"hosts.deny", "1: ALL\n", true}, {"hosts.deny", "22, sshd*: ALL\n", false}, {"hosts.deny", "ser2*@10.0.0.1: ALL\n", true}, {"hosts.deny", "KNOWN: ALL\n", true},
+		{"hosts.allow", "ALL: 10.: twist /bin/echo no\n", true}, {"hosts.allow", "ser2net: ALL: aclexec /bin/check %a\n", true},
 	} {
 		r := reader{host: inspect(t.Context(), folder(t, map[string]string{row.file: row.text}))}
 		imported, err := r.translate([]byte(portWith()+"connection: &b {accepter: 'tcp(tcpd=off),2', connector: /dev/y}"), "n", matchPath)
 		if err != nil || (imported.Moves[0].Now == "") != row.limits || imported.Moves[1].Now == "" {
 			t.Errorf("%+v: %v\n%s", row, err, imported.Document())
 		}
+	}
+	unreadable := t.TempDir()
+	if err := os.Mkdir(filepath.Join(unreadable, "hosts.deny"), 0o700); err != nil { // root can read every file
+		t.Fatal(err)
+	}
+	if imported, err := (&reader{host: inspect(t.Context(), unreadable)}).translate([]byte(portWith()), "n", matchPath); err != nil || imported.HasAttachments() {
+		t.Errorf("hosts.deny cannot be read: %v\n%s", err, imported.Document())
 	}
 	if !localhost6Line.MatchString("::1\tlocalhost ip6-localhost\n") || localhost6Line.MatchString("::1 ip6-localhost\n127.0.0.1 localhost\n") {
 		t.Error("/etc/hosts is misread")
