@@ -194,6 +194,7 @@ const maxSources = 256
 
 // addSources reads a value of remaddr: lists of HOST,PORT, with semicolons between them.
 func (p *port) addSources(text string) error {
+	before := len(p.sources)
 	for item := range strings.SplitSeq(text, ";") {
 		if item = strings.TrimSpace(item); strings.HasPrefix(item, "!") {
 			return errConnectBack
@@ -208,6 +209,9 @@ func (p *port) addSources(text string) error {
 				return fmt.Errorf("remaddr has more than %d addresses; write prefixes", maxSources)
 			}
 		}
+	}
+	if text != "" && len(p.sources) == before {
+		return fmt.Errorf("remaddr: %.80q has no address; write ADDRESS,0", text)
 	}
 	return nil
 }

@@ -85,11 +85,17 @@ var renamed = map[string]string{
 	"tr":                              "trace-read", "tw": "trace-write", "tb": "trace-both",
 }
 
+// className matches the class of a default, or none.
+var className = regexp.MustCompile(`^([a-z][a-z0-9]*)?$`)
+
 // setDefault reads VALUE[:CLASS].
 func (c conf) setDefault(name, text string) {
 	value, class, _ := strings.Cut(text, ":")
 	if name == "remaddr" && strings.Contains(class, ",") { // the colon is one of an IPv6 address
 		value, class = text, ""
+	}
+	if isCarriedOut(name) && !className.MatchString(class) {
+		c.defaults.refuse(fmt.Errorf("the default %s is %.80q, and %.40q is no class; write DEFAULT:%[1]s:VALUE without a further colon", name, text, class))
 	}
 	switch name {
 	case "databits":

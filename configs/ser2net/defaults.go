@@ -33,6 +33,9 @@ var defaultClasses = func() map[string]string {
 	return classes
 }()
 
+// isCarriedOut reports whether the value of a default changes the translation, beyond a note.
+func isCarriedOut(name string) bool { return defaultClasses[name] != "" && unsupported[name] == "" }
+
 // boolDefaults take true, false or a number.
 var boolDefaults = strings.Fields("xonxoff rtscts local hangup-when-done rfc2217 kickolduser chardelay telnet-brk-on-sync mdns")
 

@@ -95,6 +95,11 @@ func TestLeftOut(t *testing.T) {
 		{portWith("no-con-to-acc: true"), "no-con-to-acc"},
 		{one("tcp,ipv6,1", "/dev/x", `remaddr: "10.0.0.7,0"`), "IPv6 only"},
 		{"default: {name: remadr, value: x}\n" + portWith(), `"remadr" is unknown`},
+		{portWith(`remaddr: " "`), "has no address"},
+		{portWith(`remaddr: ","`), "has no address"},
+		{"default: {name: remaddr, value: '10.0.0.7,0'}\ndefault: {name: remaddr}\n" + portWith(), "has no value"},
+		{"DEFAULT:remaddr:10.0.0.7:0\n1:raw:0:/dev/x", `"0" is no class`},
+		{"DEFAULT:speed::115200\n1:raw:0:/dev/x", "is no class"},
 		{"1:rawlp:0:/dev/lp0", "rawlp"},
 		{"1:raw:0:/dev/x:9600 # the boiler", `"#" is no option`},
 	} {

@@ -187,6 +187,8 @@ func (r *reader) readDefault(kind, name string, n *yaml.Node) {
 		r.defaults.refuse(fmt.Errorf("the default %.40q: %w", name, problem))
 	case kind == "default" && n.Kind != yaml.MappingNode:
 		r.defaults.refuse(fmt.Errorf("the default %.40q has no key \"value\"", name))
+	case kind == "default" && fields["value"] == "" && isCarriedOut(name):
+		r.defaults.refuse(fmt.Errorf("the default %s has no value; write one, or remove the default", name))
 	case kind == "default":
 		r.defaults.set(fields["class"], name, fields["value"])
 	case n.Kind == yaml.SequenceNode:
