@@ -71,7 +71,7 @@ func (p *port) readAccepter(h *host) error {
 		if err := end.check("nodelay readbuf reuseaddr drain_timeout tcpd"); err != nil {
 			return err
 		}
-		if err := p.readAddresses(rest); err != nil {
+		if err := p.readAddresses(rest, end.family); err != nil {
 			return err
 		}
 		if s, found := end.arg("tcpd"); h == nil || s.value == "off" || !found && p.defaults["tcpd"] == "off" {
@@ -87,7 +87,7 @@ func (p *port) readAccepter(h *host) error {
 	return fmt.Errorf("the accepter %s has no equivalent", end.kind)
 }
 
-func (p *port) readAddresses(text string) error {
+func (p *port) readAddresses(text, family string) error {
 	all := endpoints(text)
 	if len(all) == 0 || len(all) > maxAddresses {
 		return fmt.Errorf("the accepter needs 1 to %d addresses, such as tcp,3333", maxAddresses)
@@ -97,6 +97,7 @@ func (p *port) readAddresses(text string) error {
 		if err != nil || number == 0 {
 			return fmt.Errorf("%.40q is no port number; write [HOST,]PORT", e.port)
 		}
+		e.family = cmp.Or(e.family, family)
 		ips, err := p.addresses(e)
 		if err != nil {
 			return err
@@ -199,8 +200,10 @@ func (p *port) addSources(text string) error {
 		if item = strings.TrimSpace(item); strings.HasPrefix(item, "!") {
 			return errConnectBack
 		}
+		family := leadingFamily(item)
 		item = strings.Replace(strings.TrimPrefix(item, "tcp,"), ",tcp,", ",", 1)
 		for _, e := range endpoints(item) {
+			e.family = cmp.Or(e.family, family)
 			prefixes, err := p.prefixes(e)
 			if err != nil {
 				return fmt.Errorf("remaddr: %w", err)

@@ -11,8 +11,9 @@ import (
 
 // layer is a gensio in a stack of them: its type, and the words in its parentheses.
 type layer struct {
-	kind string
-	args []string
+	kind   string
+	args   []string
+	family string // of all its addresses; see leadingFamily
 }
 
 // ends are the gensios that end a stack. An address follows them.
@@ -29,13 +30,13 @@ func split(text string) (layers []layer, rest string, err error) {
 		n := strings.IndexAny(text+",", "(,")
 		l := layer{kind: text[:n]}
 		if family, after, _ := strings.Cut(text, ",tcp,"); family == "ipv4" || family == "ipv6" {
-			return append(layers, layer{kind: "tcp"}), family + "," + after, nil
+			return append(layers, layer{kind: "tcp", family: family}), family + "," + after, nil
 		}
 		switch {
 		case strings.HasPrefix(text, "/"):
 			return append(layers, layer{kind: "serialdev"}), text, nil
 		case !slices.Contains(ends, l.kind) && !slices.Contains(filters, l.kind):
-			return append(layers, layer{kind: "tcp"}), text, nil
+			return append(layers, layer{kind: "tcp", family: leadingFamily(text)}), text, nil
 		}
 		if text = text[n:]; strings.HasPrefix(text, "(") {
 			args, after, closed := strings.Cut(text[1:], ")")
@@ -49,6 +50,15 @@ func split(text string) (layers []layer, rest string, err error) {
 			return layers, strings.TrimLeftFunc(text, unicode.IsSpace), nil
 		}
 	}
+}
+
+// leadingFamily returns the family that begins a list of addresses. It holds for the whole
+// list, unless the list follows "tcp,".
+func leadingFamily(text string) string {
+	if family, _, _ := strings.Cut(text, ","); family == "ipv4" || family == "ipv6" {
+		return family
+	}
+	return ""
 }
 
 // fields splits text at white space and at the separators. Quotes keep a word together.
