@@ -176,6 +176,8 @@ func (p *port) readSocket(l layer, name string) error {
 		p.note("unix: only the socket's owner can connect; \"mode\" changes that")
 	} else if mode = s.value; !permissions.MatchString(mode) {
 		return fmt.Errorf("perm is %.40q; write three octal digits", mode)
+	} else if strings.Trim(mode, "0") == "" {
+		return errors.New("perm=000 has no equivalent; write one such as 600")
 	}
 	for _, key := range []string{"owner", "group"} {
 		if s, found := l.arg(key); found {

@@ -42,6 +42,7 @@ func TestMeaning(t *testing.T) {
 		{one("ipv6,tcp,::1,1,2", "/dev/x"), `"[::]:2", expose: true, from: ["::/0"]`},
 		{one("tcp,ipv4,127.0.0.1,1,2", "/dev/x"), `"[::]:2", expose: true, busy`},
 		{portWith(`remaddr: "ipv6,fd00::1,0,localhost,0"`), `from: ["fd00::1", "::1"]`},
+		{"BANNER:b:\\\n------\n1:raw:0:/dev/x:b", "banner: has no equivalent"},
 		{one("unix(perm=660,group=dialout),/run/x", "/dev/x"), `unix: {link: "/run/x", mode: "0660", group: "dialout"}`},
 		{one("tcp,1", "keepopen,tcp,nport,4001"), `connect: "tcp://nport:4001"`},
 		{one("tcp,1", "telnet(rfc2217),tcp,::1,4001"), `connect: "rfc2217://[::1]:4001"`},
@@ -104,6 +105,7 @@ func TestLeftOut(t *testing.T) {
 		{"default: {name: remaddr, value: '10.0.0.7,0'}\ndefault: {name: remaddr}\n" + portWith(), "has no value"},
 		{"DEFAULT:remaddr:10.0.0.7:0\n1:raw:0:/dev/x", `"0" is no class`},
 		{"DEFAULT:speed::115200\n1:raw:0:/dev/x", "is no class"},
+		{one("unix(perm=000),/run/x", "/dev/x"), "perm=000"},
 		{"1:rawlp:0:/dev/lp0", "rawlp"},
 		{"1:raw:0:/dev/x:9600 # the boiler", `"#" is no option`},
 	} {

@@ -58,7 +58,7 @@ type reader struct {
 }
 
 var (
-	yamlLine = regexp.MustCompile(`(?m)^(%YAML|---|\s*(connection|define|default|include)s?:(\s|$))`)
+	yamlLine = regexp.MustCompile(`(?m)^(%YAML|---(\s|$)|\s*(connection|define|default|include)s?:(\s|$))`)
 	confLine = regexp.MustCompile(`(?m)^[^#\n]*:(raw|rawlp|telnet|on|off):`)
 )
 
