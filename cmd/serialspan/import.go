@@ -78,16 +78,32 @@ func (a *app) importCommand() *cobra.Command {
 	return c
 }
 
-// matchOf returns the match of a rule for the hardware at a path. If there is none, the match
-// has the path itself.
-func matchOf(ports []client.SerialPort, path string) string {
-	target, err := filepath.EvalSymlinks(path)
-	for _, p := range ports {
-		if err == nil && p.Path == target {
-			return profile.MatchOf(p.Candidate, !p.Hardware.HasOwnSerial()).YAML()
-		}
+// portAt returns the port that a path leads to. If discovery does not list it, it has only a Path.
+func portAt(ports []client.SerialPort, path string) profile.Candidate {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
 	}
-	return profile.Match{Path: path}.YAML()
+	if i := slices.IndexFunc(ports, func(p client.SerialPort) bool { return p.Path == path }); i >= 0 {
+		return ports[i].Candidate
+	}
+	return profile.Candidate{Path: path}
+}
+
+// matcher returns a function that gives the match of a rule for the tty at a path. The match names
+// the USB hardware if that selects no other port, else the path. All paths of one tty get one match.
+func matcher(ports []client.SerialPort) func(path string) string {
+	known := map[string]string{}
+	return func(path string) string {
+		c, match := portAt(ports, path), profile.Match{Path: path}
+		for _, byPort := range []bool{true, !c.Hardware.HasOwnSerial()} { // the serial number wins
+			m := profile.MatchOf(c, byPort)
+			if m.VID != "" && !slices.ContainsFunc(ports, func(p client.SerialPort) bool { return p.Path != c.Path && m.Matches(p.Candidate) }) {
+				match = m
+			}
+		}
+		known[c.Path] = cmp.Or(known[c.Path], match.YAML())
+		return known[c.Path]
+	}
 }
 
 func findSer2net(args []string) (string, error) {
@@ -109,7 +125,7 @@ func readSer2net(ctx context.Context, path, node string) (ser2net.Import, error)
 	go func() {
 		ports, _ := publish.LocalPorts() // after an error the list has the ports found before it
 		var err error
-		imported, err = ser2net.ReadFile(ctx, path, node, func(tty string) string { return matchOf(ports, tty) })
+		imported, err = ser2net.ReadFile(ctx, path, node, matcher(ports))
 		done <- err
 	}()
 	select {

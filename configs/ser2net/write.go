@@ -124,7 +124,7 @@ func (w *writer) join(p *port) (*rule, error) {
 	if p.readOnly { // a read-only attachment cannot set the line
 		r.settings, r.hasReader = d.settings, true
 	}
-	if !d.isGateway && !strings.Contains(target, "path:") {
+	if !d.isGateway && !strings.Contains(target, "path: "+strconv.Quote(d.path)) {
 		p.note("the rule names the hardware that is at %s now, not that path", d.path)
 	}
 	r.ports = append(r.ports, p)

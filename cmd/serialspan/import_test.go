@@ -1,0 +1,40 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/registry"
+)
+
+func usbPort(path, serial, port string) client.SerialPort {
+	return client.SerialPort{Candidate: profile.Candidate{Path: path, Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Port: port}}}
+}
+
+func TestImportGivesEachTTYItsOwnMatch(t *testing.T) {
+	link := filepath.Join(t.TempDir(), "serial0")
+	if err := os.Symlink(os.DevNull, link); err != nil {
+		t.Fatal(err)
+	}
+	match := matcher([]client.SerialPort{
+		usbPort("/dev/alone", "AB0KX7Q1", "1-1"),
+		usbPort("/dev/twin0", "AB0KX7Q2", "1-2"), usbPort("/dev/twin1", "AB0KX7Q2", "1-3"),
+		usbPort("/dev/dual0", "AB0KX7Q3", "1-4"), usbPort("/dev/dual1", "AB0KX7Q3", "1-4"),
+		{Candidate: profile.Candidate{Path: os.DevNull}},
+	})
+	for _, row := range [][2]string{
+		{"/dev/alone", `{vid: "0403", pid: "6001", serial: "AB0KX7Q1"}`},
+		{"/dev/twin1", `{vid: "0403", pid: "6001", port: "1-3"}`},
+		{"/dev/dual1", `{path: "/dev/dual1"}`},
+		{link, "{path: " + strconv.Quote(link) + "}"},
+		{os.DevNull, "{path: " + strconv.Quote(link) + "}"},
+	} {
+		if have := match(row[0]); have != row[1] {
+			t.Errorf("%s: have %s, want %s", row[0], have, row[1])
+		}
+	}
+}
