@@ -48,13 +48,13 @@ func (a *app) importCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		node := configs.Default().Node.Name
-		if config, err := configs.Load(a.configPath); err == nil {
-			node = config.Node.Name
-		} else if *write {
+		config, err := configs.Load(a.configPath)
+		if err != nil && *write {
 			return err
+		} else if err != nil {
+			config = configs.Default()
 		}
-		imported, err := readSer2net(c.Context(), path, node)
+		imported, err := readSer2net(c.Context(), path, config.Node.Name)
 		if err != nil {
 			return fmt.Errorf("import %q: %w", path, err)
 		}
@@ -65,7 +65,10 @@ func (a *app) importCommand() *cobra.Command {
 		case !imported.HasAttachments():
 			a.note("the file has no connection that can be added")
 		case *write:
-			err = a.writeImport(imported)
+			ports, _ := publish.LocalPorts() // after an error the list has the ports found before it
+			if err = checkOldRules(config, ports, &imported); err == nil {
+				err = a.writeImport(imported)
+			}
 		default:
 			fmt.Fprintf(a.err, "to add this to the configuration of this machine: serialspan import --write %s\n", naming.ShellWord(path))
 		}
@@ -134,6 +137,37 @@ func readSer2net(ctx context.Context, path, node string) (ser2net.Import, error)
 	case <-ctx.Done():
 		return ser2net.Import{}, context.Cause(ctx)
 	}
+}
+
+// checkOldRules returns an error if an imported rule would take the tty or the name of a rule of the
+// configuration: the first rule counts, so the old one's name and "allow" would be lost. It adds a
+// difference where it cannot tell.
+func checkOldRules(config configs.Config, ports []client.SerialPort, imported *ser2net.Import) error {
+	rules, names := config.Devices.Rules, map[string]int{}
+	for i, r := range rules {
+		if name, err := (profile.Rule{Name: r.Name}).Expand(config.Node.Name, r.Kind); err == nil && r.Name+r.Kind != "" {
+			names[name] = i
+		}
+	}
+	hasLimit := slices.ContainsFunc(rules, func(r configs.Rule) bool { return len(r.Allow) > 0 && r.Connect == "" })
+	for _, m := range imported.Moves {
+		if m.Now == "" {
+			continue
+		}
+		c := portAt(ports, m.Path)
+		_, err := os.Stat(m.Path)
+		isAbsent := err != nil && !profile.IsGateway(m.Path)
+		if i := slices.IndexFunc(rules, func(r configs.Rule) bool { return r.Match.Path == m.Path || !isAbsent && r.Match.Matches(c) }); i >= 0 {
+			return fmt.Errorf("import: devices.rules[%d] matches %q already, so nothing was changed; remove that rule, or merge the output of import by hand", i, m.Path)
+		}
+		if i, ok := names[m.Device]; ok {
+			return fmt.Errorf("import: devices.rules[%d] has the name %q already, so nothing was changed; rename that device or the connection", i, m.Device)
+		}
+		if isAbsent && hasLimit {
+			imported.Differences = append(imported.Differences, m.Device+": nothing is at "+m.Path+` now; if an older rule limits that device with "allow", copy the limit to the new rule`)
+		}
+	}
+	return nil
 }
 
 // writeImport changes the configuration. It shows the old and the new names side by side, and each difference.

@@ -8,6 +8,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/configs/ser2net"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -35,6 +37,31 @@ func TestImportGivesEachTTYItsOwnMatch(t *testing.T) {
 	} {
 		if have := match(row[0]); have != row[1] {
 			t.Errorf("%s: have %s, want %s", row[0], have, row[1])
+		}
+	}
+}
+
+func TestImportKeepsOldRulesInForce(t *testing.T) {
+	ports := []client.SerialPort{usbPort(os.DevNull, "AB0KX7Q1", "1-1")}
+	lock := configs.Rule{Match: profile.Match{VID: "0403"}, Allow: []string{"server"}}
+	other := profile.Match{Path: "/dev/other"}
+	for name, row := range map[string]struct {
+		rule        configs.Rule
+		path        string
+		refused     bool
+		differences int
+	}{
+		"same hardware": {lock, os.DevNull, true, 0},
+		"unplugged":     {lock, "/dev/absent", false, 1},
+		"same name":     {configs.Rule{Match: other, Name: "{{.Node}}-door"}, os.DevNull, true, 0},
+		"same kind":     {configs.Rule{Match: other, Kind: "door"}, os.DevNull, true, 0},
+		"unrelated":     {configs.Rule{Match: other, Name: "meter", Allow: lock.Allow}, os.DevNull, false, 0},
+	} {
+		var config configs.Config
+		config.Node.Name, config.Devices.Rules = "garage", []configs.Rule{row.rule}
+		imported := ser2net.Import{Moves: []ser2net.Move{{Path: row.path, Device: "garage-door", Now: "tcp [::]:1"}}}
+		if err := checkOldRules(config, ports, &imported); (err != nil) != row.refused || len(imported.Differences) != row.differences {
+			t.Errorf("%s: %v, %q", name, err, imported.Differences)
 		}
 	}
 }
