@@ -165,17 +165,19 @@ func (o *outlet) queue(c queuedControl) error {
 
 // purge drops bytes at once, without waiting for its turn. Other controls stay in the queue.
 func (o *outlet) purge(c session.Control) {
-	if c.Bits&session.PurgeTransmit != 0 {
-		o.discard()
-	}
-	o.mu.Lock()
-	if c.Bits&session.PurgeTransmit != 0 {
+	drops := c.Bits&session.PurgeTransmit != 0
+	o.mu.Lock() // until all is dropped, so that no queued control is applied in between
+	if drops {
 		o.dropWrite()
 	}
 	if !o.stopped {
 		o.to.Purge(c.Bits)
 	}
-	o.mu.Unlock()
+	if drops {
+		o.discardAndUnlock()
+	} else {
+		o.mu.Unlock()
+	}
 	if c.Bits&session.PurgeReceive != 0 {
 		o.receivePurged()
 	}
