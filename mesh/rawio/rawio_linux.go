@@ -13,10 +13,7 @@
 // docs/performance.md has the figures.
 package rawio
 
-import (
-
-	"golang.org/x/sys/unix"
-)
+import "golang.org/x/sys/unix"
 
 // Read is read(2) on a descriptor with O_NONBLOCK set. It returns EAGAIN if there is
 // nothing to read, and never EINTR.
