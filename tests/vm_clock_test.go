@@ -25,7 +25,6 @@ const backTime = 5 * time.Second
 // does not notice but for the wait. At last the network is cut and the clock
 // goes back while the agent lives.
 func TestPowerFailureIn2016(t *testing.T) {
-	t.Parallel()
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	machine := vm.Config{
 		Name: "edge", Time: time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC), Disk: vm.NewDisk(t), Files: guestFiles(t, secret),

@@ -112,7 +112,7 @@ func TestFindWholeTests(t *testing.T) {
 func TestMain(m *testing.M) {}
 func TestArchImports(t *testing.T) {}
 func TestTimed(t *testing.T) { seed := seeds.One(t); t.Run("part", func(t *testing.T) { t.Parallel() }) }
-func TestKubernetes(t *testing.T) { t.Parallel() }
+func TestZWaveLate(t *testing.T) { t.Parallel() }
 func FuzzInput(f *testing.F) {}
 func (w *world) TestNothing() {}
 `
@@ -120,7 +120,7 @@ func (w *world) TestNothing() {}
 		t.Fatal(err)
 	}
 	got, err := findWholeTests(dir)
-	want := []wholeTest{{name: "TestKubernetes", parallel: true}, {name: "TestTimed", seeded: true}, {name: "FuzzInput"}}
+	want := []wholeTest{{name: "TestZWaveLate", parallel: true}, {name: "TestTimed", seeded: true}, {name: "FuzzInput"}}
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("found %v, %v; want %v", got, err, want)
 	}

@@ -28,8 +28,12 @@ const (
 // building are the tests of ./tests that mostly compile. They get a low priority.
 var building = []string{"TestBuildIsReproducible", "TestRelease", "TestGoldenBytesAreChecked"}
 
+// clusterTest has no neighbours but builds. It runs Kubernetes and two virtual machines at once, and
+// Z-Wave JS gives up on a stick whose machine gets no processor for seconds.
+const clusterTest = "TestKubernetes"
+
 // longest are the tests of ./tests that start first, so that none of them ends a phase alone.
-var longest = []string{"TestKubernetes", "TestNATForgets", "TestZWaveLate", "TestClocks"}
+var longest = []string{"TestNATForgets", "TestZWaveLate", "TestClocks"}
 
 // enduring are the tests of ./tests that wait for about ten minutes in a soak. They have a queue of their
 // own, so that they end before the soak does.
@@ -81,14 +85,16 @@ func (g *gate) rest(ctx context.Context) {
 	if !ok {
 		return
 	}
-	long := []job{goTest("", []string{"./tests/internal/kube"}, "-count=1")}
-	working := []job{crossBuild("arm64"), crossBuild("arm")}
+	cluster := []job{goTest("", []string{"./tests/internal/kube"}, "-count=1")}
+	builds := []job{crossBuild("arm64"), crossBuild("arm")}
 	var waiting, alone []job
 	for _, t := range tests {
 		switch j := g.whole(t.name); {
 		case slices.Contains(building, t.name):
 			j.nice = lowest
-			working = append(working, j)
+			builds = append(builds, j)
+		case t.name == clusterTest:
+			cluster = append(cluster, j)
 		case t.parallel:
 			waiting = append(waiting, j)
 		default:
@@ -102,10 +108,11 @@ func (g *gate) rest(ctx context.Context) {
 			waiting = append(waiting, j)
 		}
 	}
-	// Unit tests with real timeouts come after the builds, when most of the waiting tests have ended.
+	g.phase(ctx, "Kubernetes, and builds", queue{jobs: cluster}, queue{jobs: builds})
+	g.phase(ctx, "side by side", queue{jobs: waiting, atOnce: waitingAtOnce})
+	// Some unit tests have real timeouts, so they don't run beside virtual machines.
 	others := slices.DeleteFunc(slices.Clone(g.units), func(name string) bool { return name == "./mesh" })
-	working = append(working, g.raced(others), g.narrow(ctx), kubeTests())
-	g.phase(ctx, "side by side", queue{jobs: long}, queue{jobs: working}, queue{jobs: waiting, atOnce: waitingAtOnce})
+	g.phase(ctx, "race detector, 32 bits", queue{jobs: []job{g.raced(others), g.narrow(ctx), kubeTests()}})
 	// The tests of mesh take one processor for minutes. They run in virtual time, so they can take
 	// only what the tests that bound a time leave idle.
 	simulation := g.raced([]string{"./mesh"})
