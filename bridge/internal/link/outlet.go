@@ -51,7 +51,7 @@ type outlet struct {
 	// applied replaces delivered when the peer waits for the ACK. That is so after a control, and
 	// after a purge has interrupted a write.
 	applied func(n int)
-	// receivePurged is called when the local side has dropped its input for the peer. mu is not held.
+	// purge calls receivePurged after the local side has dropped its input. mu is not held.
 	receivePurged func()
 
 	mu           sync.Mutex
@@ -73,7 +73,7 @@ type outlet struct {
 	failed       bool // the local side accepts nothing any more
 	drained      sync.WaitGroup
 	written      sync.Cond // signals that purged is false again
-	staleUntil   uint64    // see discardUntil
+	staleUntil   uint64    // deliver drops bytes until the peer has acknowledged this offset
 
 	interrupt context.CancelFunc // ends an Apply of the drainer
 }
@@ -214,6 +214,7 @@ func (o *outlet) discard() int {
 	return o.discardAndUnlock()
 }
 
+// discardAndUnlock is discard for a caller that holds mu. It unlocks mu before it calls delivered.
 func (o *outlet) discardAndUnlock() int {
 	waiting := len(o.bytes) - o.head
 	last := o.pushed // end of the bytes that belong to no control yet
