@@ -27,6 +27,7 @@ type pacing struct {
 	conn      pacedConn // nil: the stream knows nothing
 	metered   bool
 	askAt     time.Duration
+	roundTrip time.Duration // 0: the stream does not know it
 	slowUntil time.Duration
 	onStale   func(n uint64)
 }
@@ -62,10 +63,14 @@ func (l *Link) beginPacing(conn net.Conn) {
 	l.askPace(l.now())
 }
 
-// askPace tells the session what the stream knows of its line. mu is held.
+// askPace asks the stream what it knows of its line, and tells the session the pace. mu is held.
 func (l *Link) askPace(now time.Duration) {
-	if p := &l.pacing; p.conn != nil && now >= p.askAt {
-		p.askAt = now + paceEvery
+	p := &l.pacing
+	if now < p.askAt {
+		return
+	}
+	p.askAt, p.roundTrip = now+paceEvery, RoundTripOf(l.conn)
+	if p.conn != nil {
 		l.end.SetPace(session.Pace{Gap: p.conn.Gap(), Metered: p.metered})
 	}
 }

@@ -26,9 +26,10 @@ func (l *Link) SetRoundTrip(d time.Duration) {
 	l.end.SetRoundTrip(d)
 }
 
-// followRoundTrip gives the session the round trip of its stream. mu is held.
-func (l *Link) followRoundTrip() {
-	if d := RoundTripOf(l.conn); d > 0 {
+// followRoundTrip gives the session the round trip of its stream, as it was at most paceEvery ago. mu is held.
+func (l *Link) followRoundTrip(now time.Duration) {
+	l.askPace(now)
+	if d := l.pacing.roundTrip; d > 0 {
 		l.end.SetRoundTrip(d)
 	}
 }
