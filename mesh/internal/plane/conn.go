@@ -19,6 +19,7 @@ const (
 )
 
 type datagram struct {
+	next *datagram
 	from identity.NodeID
 	n    int
 	buf  [maxDatagram]byte
@@ -30,78 +31,74 @@ type Conn struct {
 	kind  Kind
 	wait  bool // writers wait for room
 
-	queue   chan *datagram
 	pool    sync.Pool
-	closed  chan struct{}
-	once    sync.Once
+	closed  atomic.Bool
 	dropped atomic.Uint64
 
-	mu             sync.Mutex // guards what follows
-	deadlinePassed chan struct{}
-	timer          *time.Timer
+	// A condition costs each datagram less than a select on three channels does.
+	mu          sync.Mutex // guards what follows
+	changed     sync.Cond  // signals a datagram, the deadline, and the end
+	first, last *datagram  // the queue
+	queued      int
+	sender      net.Addr // of the last datagram that was read; kept, so that the next one allocates nothing
+	timer       *time.Timer
+	isExpired   bool
 }
 
 var _ net.PacketConn = (*Conn)(nil)
 
 func newConn(p *Plane, kind Kind, wait bool) *Conn {
-	return &Conn{
-		plane:          p,
-		kind:           kind,
-		wait:           wait,
-		queue:          make(chan *datagram, receiveQueue),
-		pool:           sync.Pool{New: func() any { return new(datagram) }},
-		closed:         make(chan struct{}),
-		deadlinePassed: make(chan struct{}),
-	}
+	c := &Conn{plane: p, kind: kind, wait: wait, pool: sync.Pool{New: func() any { return new(datagram) }}}
+	c.changed.L = &c.mu
+	return c
 }
 
 func (c *Conn) deliver(from identity.NodeID, payload []byte) {
-	if len(payload) > maxDatagram {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(payload) > maxDatagram || c.queued == receiveQueue {
 		c.dropped.Add(1)
 		return
 	}
 	d := c.pool.Get().(*datagram)
-	d.from = from
-	d.n = copy(d.buf[:], payload)
-	select {
-	case c.queue <- d:
-	default:
-		c.pool.Put(d)
-		c.dropped.Add(1)
+	d.from, d.next, d.n = from, nil, copy(d.buf[:], payload)
+	if c.queued++; c.first == nil {
+		c.first = d
+	} else {
+		c.last.next = d
 	}
+	c.last = d
+	c.changed.Signal()
 }
 
 // ReadFrom waits for a datagram. It cuts one that is longer than p. It fails with
 // net.ErrClosed or os.ErrDeadlineExceeded.
 func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 	c.mu.Lock()
-	expired := c.deadlinePassed
-	c.mu.Unlock()
-	select {
-	case <-c.closed:
-		return 0, nil, net.ErrClosed
-	case <-expired:
-		return 0, nil, os.ErrDeadlineExceeded
-	default:
-	}
-	select {
-	case d := <-c.queue:
-		n, from := copy(p, d.buf[:d.n]), d.from
-		c.pool.Put(d)
-		return n, Addr{from}, nil
-	case <-c.closed:
-		return 0, nil, net.ErrClosed
-	case <-expired:
-		return 0, nil, os.ErrDeadlineExceeded
+	defer c.mu.Unlock()
+	for {
+		switch d := c.first; {
+		case c.closed.Load():
+			return 0, nil, net.ErrClosed
+		case c.isExpired:
+			return 0, nil, os.ErrDeadlineExceeded
+		case d != nil:
+			c.first, c.queued = d.next, c.queued-1
+			if id, ok := NodeOf(c.sender); !ok || id != d.from {
+				c.sender = Addr{d.from}
+			}
+			n := copy(p, d.buf[:d.n])
+			c.pool.Put(d)
+			return n, c.sender, nil
+		}
+		c.changed.Wait()
 	}
 }
 
 // WriteTo sends a datagram to a member, whose address must be an Addr.
 func (c *Conn) WriteTo(p []byte, to net.Addr) (int, error) {
-	select {
-	case <-c.closed:
+	if c.closed.Load() {
 		return 0, net.ErrClosed
-	default:
 	}
 	id, ok := NodeOf(to)
 	if !ok {
@@ -115,7 +112,7 @@ func (c *Conn) WriteTo(p []byte, to net.Addr) (int, error) {
 
 // Close makes readers and writers fail with net.ErrClosed.
 func (c *Conn) Close() error {
-	c.once.Do(func() { close(c.closed) })
+	c.closed.Store(true)
 	return c.SetReadDeadline(time.Time{})
 }
 
@@ -137,30 +134,18 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 		c.timer.Stop()
 		c.timer = nil
 	}
-	select {
-	case <-c.deadlinePassed:
-		c.deadlinePassed = make(chan struct{})
-	default:
-	}
-	if t.IsZero() {
-		return nil
-	}
-	expired := c.deadlinePassed
 	wait := time.Until(t)
-	if wait <= 0 {
-		close(expired)
-		return nil
+	c.isExpired = !t.IsZero() && wait <= 0
+	if !t.IsZero() && wait > 0 {
+		var timer *time.Timer
+		timer = time.AfterFunc(wait, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.isExpired = c.isExpired || c.timer == timer
+			c.changed.Broadcast()
+		})
+		c.timer = timer
 	}
-	c.timer = time.AfterFunc(wait, func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		select {
-		case <-expired:
-		default:
-			if expired == c.deadlinePassed {
-				close(expired)
-			}
-		}
-	})
+	c.changed.Broadcast()
 	return nil
 }

@@ -58,7 +58,22 @@ type Addr struct{ ID identity.NodeID }
 func (Addr) Network() string { return "serialspan" }
 
 // String implements net.Addr: the NodeID's text.
-func (a Addr) String() string { return a.ID.String() }
+func (a Addr) String() string {
+	last := lastText.Load()
+	if last == nil || last.addr != a {
+		last = &addrText{a, a.ID.String()}
+		lastText.Store(last)
+	}
+	return last.text
+}
+
+// lastText is the last result of String. quic-go asks for it twice with each packet, to compare addresses.
+var lastText atomic.Pointer[addrText]
+
+type addrText struct {
+	addr Addr
+	text string
+}
 
 // NodeOf returns the member of an address of the plane.
 func NodeOf(a net.Addr) (identity.NodeID, bool) {
