@@ -41,6 +41,27 @@ type bare struct {
 
 	mu      sync.Mutex // held by those who change members
 	members atomic.Pointer[map[netip.AddrPort]identity.NodeID]
+
+	last bareSender // only the socket's reader uses it
+}
+
+// bareSender is an entry of a map of members.
+type bareSender struct {
+	members *map[netip.AddrPort]identity.NodeID
+	at      netip.AddrPort
+	id      identity.NodeID
+}
+
+// sender returns the member at an address. It is mostly the last one again, and a look into the map takes longer.
+func (b *bare) sender(at netip.AddrPort) (identity.NodeID, bool) {
+	if members := b.members.Load(); b.last.members != members || b.last.at != at {
+		id, known := (*members)[at]
+		if !known {
+			return id, false
+		}
+		b.last = bareSender{members, at, id}
+	}
+	return b.last.id, true
 }
 
 func (b *bare) init() {
@@ -139,7 +160,7 @@ func (t *Tunnel) receiveBare(p []byte, from netip.AddrPort, local netip.Addr, li
 		t.stats.BareRefused.Add(1)
 		return
 	}
-	id, known := (*t.bare.members.Load())[from]
+	id, known := t.bare.sender(from)
 	if !known {
 		t.stats.BareUnknown.Add(1)
 		return
