@@ -9,6 +9,9 @@
 // one by one, and then each hop pays for this. A call on a descriptor in
 // non-blocking mode returns within microseconds, so the scheduler need not know.
 //
+// A reader that knows when it has taken everything can also save the system call that finds nothing; see
+// File.Dedicate.
+//
 // A net.UDPConn in its place costs delay, processor time and throughput;
 // docs/performance.md has the figures. Other systems than Linux have only Conn.
 package rawio

@@ -28,9 +28,10 @@ var ErrClosed = fmt.Errorf("descriptor closed: %w", net.ErrClosed)
 // It is a syscall.RawConn. One goroutine at a time may Read, and one may Write; any may
 // call Control. The caller of NewFile closes it.
 type File struct {
-	fd   uintptr
-	name string
-	in   *waiter
+	fd    uintptr
+	name  string
+	in    *waiter
+	turns turns // see Dedicate
 
 	life   sync.RWMutex // read-locked during system calls on fd, so that Close waits for them
 	closed bool
@@ -68,9 +69,12 @@ func (f *File) Control(do func(fd uintptr)) error {
 	return nil
 }
 
-// Read calls try at once, and again whenever there is something to read, until try
+// Read calls try at once (but see Drained), and again whenever there is something to read, until try
 // returns true. Errors: ErrClosed, os.ErrDeadlineExceeded.
 func (f *File) Read(try func(fd uintptr) bool) error {
+	if f.turns.isUsed.Load() {
+		return f.readInTurns(try)
+	}
 	// If the last Read had to wait, the first try of this one most likely finds nothing. So the goroutines that
 	// pass the last bytes on go first. With several processors they do not wait for this one anyway.
 	if f.in.tries > 1 && runtime.GOMAXPROCS(0) == 1 {
@@ -142,9 +146,15 @@ func (f *File) wait(w *waiter, try func(fd uintptr) bool) error {
 	err := w.raw.Read(w.attempt)
 	closed := w.closed
 	w.file, w.try = nil, nil
-	switch {
-	case closed:
+	if closed {
 		return ErrClosed
+	}
+	return waitError(err)
+}
+
+// waitError translates an error of the runtime's poller.
+func waitError(err error) error {
+	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return os.ErrDeadlineExceeded
 	case err != nil:
@@ -190,7 +200,7 @@ func (f *File) Close() error {
 	err := unix.Close(int(f.fd))
 	f.life.Unlock()
 
-	f.in.close()
+	f.turns.end(f.in.close)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.out != nil {
