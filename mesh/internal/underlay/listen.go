@@ -6,7 +6,7 @@
 // the same one. Otherwise a node with several addresses might answer from another
 // one, which the other side or a firewall does not expect.
 //
-// The package starts no goroutines. It does not know what a datagram means.
+// The package does not know what a datagram means.
 package underlay
 
 import (

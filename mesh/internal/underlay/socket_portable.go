@@ -58,6 +58,12 @@ func (s *Socket) Close() error {
 // SetReadDeadline makes ReadFrom fail with os.ErrDeadlineExceeded from t on.
 func (s *Socket) SetReadDeadline(t time.Time) error { return s.conn.SetReadDeadline(t) }
 
+// Dedicate does nothing; on Linux it saves system calls.
+func (*Socket) Dedicate() {}
+
+// Release takes Dedicate back.
+func (*Socket) Release() {}
+
 // ReadFrom waits for one datagram; see pktinfo.Conn.Receive.
 func (s *Socket) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error) {
 	s.reading.Lock()
