@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -402,6 +403,41 @@ func TestReadOutlivesVMIN0(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-done
+}
+
+// After stty by another program, a short read may leave bytes in the tty. They do not wait for further ones.
+func TestShortReadsLeaveNothingBehind(t *testing.T) {
+	for name, test := range map[string]struct {
+		stty  func(*unix.Termios)
+		burst string
+	}{
+		"icanon":       {func(s *unix.Termios) { s.Lflag |= unix.ICANON }, "a\nb\nc\nd\n"},
+		"icanon eol ;": {func(s *unix.Termios) { s.Lflag |= unix.ICANON; s.Cc[unix.VEOL] = ';' }, "a;b;c;d;"},
+		"min 100":      {func(s *unix.Termios) { s.Cc[unix.VMIN] = 100 }, strings.Repeat("a", 1000)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			device, path := stick(t)
+			p := open(t, port.Config{Path: path})
+			limit := time.AfterFunc(30*time.Second, func() { _ = p.Close() })
+			defer limit.Stop()
+			changed := termios(t, device)
+			test.stty(changed)
+			raw, err := device.SyscallConn()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if controlErr := raw.Control(func(fd uintptr) { err = unix.IoctlSetTermios(int(fd), unix.TCSETS2, changed) }); controlErr != nil || err != nil {
+				t.Fatal(controlErr, err)
+			}
+			if _, err := device.WriteString(test.burst); err != nil {
+				t.Fatal(err)
+			}
+			buf := make([]byte, 4096)
+			if n, err := io.ReadAtLeast(p, buf, len(test.burst)); string(buf[:n]) != test.burst || err != nil {
+				t.Errorf("got %d of %d bytes, %v", n, len(test.burst), err)
+			}
+		})
+	}
 }
 
 // TestConfigFields fails for a new field of Config until it has a test. Modem lines, and a
