@@ -148,9 +148,18 @@ func (r *recorder) take() (c calls) {
 	return c
 }
 
-// forgetWrites empties the inotify instance, which wakes nobody for an event that it has already.
-func (r *recorder) forgetWrites() {
-	_, _ = rawio.Read(uintptr(r.inotify), r.writes[:])
+// forgetWrites empties the inotify instance, which wakes nobody for an event that it has already. It
+// reports whether there was a write.
+func (r *recorder) forgetWrites() bool {
+	n, _ := rawio.Read(uintptr(r.inotify), r.writes[:])
+	return n > 0
+}
+
+// isQuiet reports whether no call is recorded and the master has nothing to read. Like take, a poll of the
+// epoll instance takes the entry of forgotten writes off the list.
+func (r *recorder) isQuiet(master int) bool {
+	fds := [2]unix.PollFd{{Fd: int32(r.epoll), Events: unix.POLLIN}, {Fd: int32(master), Events: unix.POLLIN | unix.POLLPRI}}
+	return countReady(fds[:]) == 0
 }
 
 // awaitWrite reports whether a write ends within the time, or goes on with more bytes.

@@ -67,7 +67,7 @@ func TestExclusiveWithoutAdmin(t *testing.T) {
 		}
 	}
 	for _, isKilled := range []bool{false, true} {
-		l := openLate(t)
+		l := openLocked(t)
 		l.begin()
 		claim(t, l.app)
 		master := another(t, l.PTY)
@@ -90,7 +90,7 @@ func TestExclusiveWithoutAdmin(t *testing.T) {
 		next.until(pty.Closed)
 		wantEnd(next)
 	}
-	unnoticed := openLate(t)
+	unnoticed := openLocked(t)
 	f := app(t, unnoticed.Path())
 	claim(t, f)
 	_ = f.Close()

@@ -82,25 +82,34 @@ func (o *order) take(master int) {
 	}
 }
 
-// afterBytes forgets the calls whose bytes Read has just taken.
-func (o *order) afterBytes(master int) {
+// afterBytes forgets the calls whose bytes Read has just taken. It reports whether it has seen that the
+// master has nothing more to read: no bytes, no report and no hang-up.
+func (o *order) afterBytes(master int) (isDrained bool) {
 	if o.recorder == nil {
-		return
+		return false
+	}
+	if isHeld, closes := o.slave.state(); isHeld && o.recorder.forgetWrites() {
+		if o.recorder.isQuiet(master) { // the usual case, with one system call less
+			o.closes, o.unseen, o.since = closes, false, history{}
+			return true
+		}
+		o.since.calls.add(calls{callWrite: 1})
 	}
 	o.take(master)
-	waiting := pollNow(master)&unix.POLLIN != 0
+	ready := pollNow(master)
 	switch {
 	case o.since.calls[callWrite] != 0:
 		o.unseen = false
-	case waiting || o.since.hasBytes || o.unseen:
+	case ready&unix.POLLIN != 0 || o.since.hasBytes || o.unseen:
 	case o.recorder.awaitWrite(master, writeEndTimeout):
 		// The app was interrupted within its write. That callWrite must not count for later bytes.
 		o.take(master)
-		waiting = pollNow(master)&unix.POLLIN != 0
+		ready = pollNow(master)
 	default:
 		o.unseen = true
 	}
-	o.since = history{hasBytes: waiting}
+	o.since = history{hasBytes: ready&unix.POLLIN != 0}
+	return ready == 0
 }
 
 // settle forgets the calls that Read has dealt with. known are the modes that it has read last.
@@ -157,15 +166,20 @@ func (p *PTY) OrderDoubt() error {
 
 // pollNow is poll by a raw system call. If it fails, it says that bytes wait.
 func pollNow(master int) int16 {
-	fd := unix.PollFd{Fd: int32(master), Events: unix.POLLIN | unix.POLLPRI}
+	fds := [1]unix.PollFd{{Fd: int32(master), Events: unix.POLLIN | unix.POLLPRI}}
+	if countReady(fds[:]) < 0 {
+		return unix.POLLIN
+	}
+	return fds[0].Revents
+}
+
+// countReady polls without waiting. It returns -1 if that fails.
+func countReady(fds []unix.PollFd) int {
 	for {
 		var now unix.Timespec
-		switch _, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fd)), 1, uintptr(unsafe.Pointer(&now)), 0, 0, 0); errno {
-		case 0:
-			return fd.Revents
-		case unix.EINTR:
-		default:
-			return unix.POLLIN
+		n, _, errno := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fds[0])), uintptr(len(fds)), uintptr(unsafe.Pointer(&now)), 0, 0, 0)
+		if errno != unix.EINTR {
+			return int(n)
 		}
 	}
 }

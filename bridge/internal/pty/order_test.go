@@ -24,6 +24,14 @@ type late struct {
 
 func openLate(t *testing.T) *late {
 	t.Helper()
+	l := openLocked(t)
+	l.Dedicate()
+	return l
+}
+
+// openLocked is openLate for a goroutine that is locked to its thread.
+func openLocked(t *testing.T) *late {
+	t.Helper()
 	p, err := pty.Open(pty.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -289,4 +297,19 @@ func BenchmarkOrder(b *testing.B) {
 	for i, kind := range kinds {
 		b.ReportMetric(float64(spent[i])/float64(b.N*turn), "cpu-ns/"+kind)
 	}
+}
+
+// One wake-up may stand for bytes and for what the app has done after them.
+func TestNothingWaitsBehindBytes(t *testing.T) {
+	l := openLate(t)
+	l.begin()
+	l.awaitSlave()
+	write(t, l.app, make([]byte, 3*64))
+	for range 3 {
+		l.until(0)
+	}
+	write(t, l.app, []byte{1})
+	_ = l.app.Close()
+	l.until(0)
+	l.until(pty.Closed)
 }

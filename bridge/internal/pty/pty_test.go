@@ -50,6 +50,7 @@ func open(t *testing.T, c pty.Config) *reader {
 // follow reads p until it is closed.
 func follow(t *testing.T, p *pty.PTY) *reader {
 	t.Helper()
+	p.Dedicate()
 	r := &reader{t: t, pty: p, c: make(chan got, 4096), done: make(chan struct{})}
 	go func() {
 		defer close(r.done)

@@ -42,9 +42,14 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 	}
 }
 
+// Dedicate saves Read a system call each time. From then on, no goroutine that is locked to its thread
+// may call Read.
+func (p *PTY) Dedicate() { p.master.Dedicate() }
+
 // readMaster waits until the master has something to read.
 func (p *PTY) readMaster(b []byte) (int, error) {
 	p.readBytes = b
+	p.isReading.Store(false)
 	err := p.master.Read(p.readPark)
 	p.readBytes = nil
 	switch {
@@ -73,7 +78,9 @@ func (p *PTY) readOnce(fd uintptr, b []byte) (int, error) {
 	switch {
 	case err != nil || n == 0:
 	case b[0] == unix.TIOCPKT_DATA:
-		p.order.afterBytes(int(fd))
+		if p.order.afterBytes(int(fd)) {
+			p.master.Drained()
+		}
 	case purges(b[0]) != 0:
 		p.order.since.flushed = true
 		if b[0]&unix.TIOCPKT_IOCTL == 0 { // else checkSettings needs the calls

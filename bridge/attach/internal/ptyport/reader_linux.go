@@ -40,6 +40,7 @@ func (r *reader) run(ctx context.Context) {
 		r.use.Wait()
 	}()
 	r.resume(ctx)
+	r.master.Dedicate()
 	buf := make([]byte, 4096) // pty.Read returns no more
 	for {
 		n, event, err := r.master.Read(buf)
