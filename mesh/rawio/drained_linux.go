@@ -9,9 +9,11 @@ import (
 
 // Dedicate makes Drained take effect, until Release. Meanwhile Read switches to a coroutine, so no goroutine
 // that is locked to its thread may call it: the runtime would end the program.
-func (f *File) Dedicate() { f.turns.isUsed.Store(true) }
+func (f *File) Dedicate() {
+	_ = f.Control(func(uintptr) { f.turns.isUsed.Store(true) }) // once Close has begun, nobody would end the coroutine
+}
 
-// Release takes Dedicate back. It waits for a Read that runs.
+// Release takes Dedicate back. It blocks for as long as a Read waits, so end that first.
 func (f *File) Release() { f.turns.end(func() {}) }
 
 // Drained says that the descriptor had nothing more to read when the last Read tried it. After Dedicate, the
@@ -64,7 +66,7 @@ func (t *turns) await(raw syscall.RawConn) (isUsed bool, err error) {
 		t.next, t.stop = iter.Pull(func(yield func(error) bool) { t.run(raw, yield) })
 	}
 	if err, _ = t.next(); err != nil {
-		t.stopLocked() // the File may be closed, and then end is not called again
+		t.stopLocked() // the next await begins anew
 	}
 	t.isDrained = false
 	return true, err

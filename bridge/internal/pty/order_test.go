@@ -304,9 +304,12 @@ func TestNothingWaitsBehindBytes(t *testing.T) {
 	l := openLate(t)
 	l.begin()
 	l.awaitSlave()
-	write(t, l.app, make([]byte, 3*64))
-	for range 3 {
-		l.until(0)
+	write(t, l.app, make([]byte, 200))
+	for got := 0; got < 200; {
+		n, _, err := l.Read(make([]byte, 64))
+		if got += n; err != nil {
+			t.Fatalf("after %d bytes: %v", got, err)
+		}
 	}
 	write(t, l.app, []byte{1})
 	_ = l.app.Close()

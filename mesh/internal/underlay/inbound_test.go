@@ -1,15 +1,22 @@
 package underlay_test
 
 import (
+	"maps"
 	"net/netip"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
 )
 
-// Each datagram of a burst keeps its place, its length and its addresses.
+// Each datagram of a burst keeps its length and its addresses.
 func TestDedicatedSocketReadsBursts(t *testing.T) {
+	type datagram struct {
+		text  string
+		from  netip.AddrPort
+		local netip.Addr
+	}
 	server := open(t, ":0")
 	server.Dedicate()
 	clients := []*underlay.Socket{open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0")}
@@ -23,12 +30,20 @@ func TestDedicatedSocketReadsBursts(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		if err := server.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		want, got := make(map[datagram]bool), make(map[datagram]bool)
 		for i := range burst {
-			want := text(i)[:min(3*i, len(buf))]
+			want[datagram{text(i)[:min(3*i, len(buf))], clients[i%2].LocalAddr(), targets[i%2]}] = true
 			n, from, local, _, err := server.ReadFrom(buf)
-			if err != nil || string(buf[:n]) != want || from != clients[i%2].LocalAddr() || local != targets[i%2] {
-				t.Fatalf("datagram %d of %d: %q from %v at %v, %v", i+1, burst, buf[:n], from, local, err)
+			if err != nil {
+				t.Fatalf("datagram %d of %d: %v", i+1, burst, err)
 			}
+			got[datagram{string(buf[:n]), from, local}] = true
+		}
+		if !maps.Equal(got, want) {
+			t.Fatalf("got %v, want %v", got, want)
 		}
 	}
 }
