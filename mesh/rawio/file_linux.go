@@ -31,7 +31,7 @@ type File struct {
 	fd    uintptr
 	name  string
 	in    *waiter
-	turns turns // see Dedicate
+	turns *turns // see Dedicate
 
 	life   sync.RWMutex // read-locked during system calls on fd, so that Close waits for them
 	closed bool
@@ -55,7 +55,7 @@ func NewFile(fd int, name string) (*File, error) {
 		_ = unix.Close(fd)
 		return nil, fmt.Errorf("watch %s: %w", name, err)
 	}
-	return &File{fd: uintptr(fd), name: name, in: in}, nil
+	return &File{fd: uintptr(fd), name: name, in: in, turns: &turns{}}, nil
 }
 
 // Control runs do with the descriptor. Close waits until do returns. Errors: ErrClosed.
