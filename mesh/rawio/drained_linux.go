@@ -8,7 +8,7 @@ import (
 )
 
 // Dedicate makes Drained take effect, until Release. Meanwhile Read switches to a coroutine, so no goroutine
-// that is locked to its thread may call it: the runtime would end the program.
+// that is locked to its thread may call Read: the runtime would end the program.
 func (f *File) Dedicate() {
 	_ = f.Control(func(uintptr) { f.turns.isUsed.Store(true) }) // once Close has begun, nobody would end the coroutine
 }
@@ -43,9 +43,9 @@ func (f *File) readInTurns(try func(fd uintptr) bool) error {
 
 // turns tells a reader when to try its descriptor.
 //
-// Each call of RawConn.Read forgets what the runtime's poller has reported before, so it has to begin with
-// a try. Here a coroutine stays inside one such call while the reader deals with its bytes. A report that
-// comes meanwhile is kept, and ends the next wait.
+// The runtime's poller is edge-triggered, and each call of RawConn.Read clears its readiness flag. So each
+// such call has to begin with a try. Here a coroutine stays inside one call while the reader handles its
+// bytes. The poller keeps an edge that comes meanwhile, and that edge ends the next wait.
 type turns struct {
 	isUsed    atomic.Bool
 	isDrained bool // only the reader uses it

@@ -35,7 +35,7 @@ type Conn struct {
 	closed  atomic.Bool
 	dropped atomic.Uint64
 
-	// A condition costs each datagram less than a select on three channels does.
+	// A condition variable is cheaper for each datagram than a select on three channels.
 	mu          sync.Mutex // guards what follows
 	changed     sync.Cond  // signals a datagram, the deadline, and the end
 	first, last *datagram  // the queue

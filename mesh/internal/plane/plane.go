@@ -67,7 +67,7 @@ func (a Addr) String() string {
 	return last.text
 }
 
-// lastText is the last result of String. quic-go asks for it twice with each packet, to compare addresses.
+// lastText caches the last result of String. quic-go calls String twice for each packet, to compare addresses.
 var lastText atomic.Pointer[addrText]
 
 type addrText struct {

@@ -45,14 +45,14 @@ type bare struct {
 	last bareSender // only the socket's reader uses it
 }
 
-// bareSender is an entry of a map of members.
+// bareSender caches the last lookup in members. It is valid until that map is replaced.
 type bareSender struct {
 	members *map[netip.AddrPort]identity.NodeID
 	at      netip.AddrPort
 	id      identity.NodeID
 }
 
-// sender returns the member at an address. It is mostly the last one again, and a look into the map takes longer.
+// sender returns the member at an address. Most datagrams come from the same member as the one before.
 func (b *bare) sender(at netip.AddrPort) (identity.NodeID, bool) {
 	if members := b.members.Load(); b.last.members != members || b.last.at != at {
 		id, known := (*members)[at]
