@@ -45,7 +45,9 @@ func (s *session) Gap() time.Duration {
 	if !ok {
 		return 0
 	}
-	gap, limits, found := s.mesh.gauges.observe(s.with, stream.Sample())
+	sample := stream.Sample()
+	sample.Passed, sample.Dropped = s.mesh.paths.Spread(s.with)
+	gap, limits, found := s.mesh.gauges.observe(s.with, sample)
 	s.mesh.paths.SetLimits(s.with, limits)
 	switch found {
 	case congestion.Full:

@@ -76,6 +76,9 @@ type Sample struct {
 	Shortest             time.Duration // round trip of the connection
 	Sent, Lost, Received uint64        // packets
 	SentBytes            uint64
+
+	// Limits.Rate has let so many bytes pass, and dropped so many packets, of all connections to the member.
+	Passed, Dropped uint64
 }
 
 // Finding is what a Gauge has just found out.
@@ -90,13 +93,14 @@ const (
 
 // Gauge judges the line to one member. The zero value is a free line. It is not safe for concurrent use.
 type Gauge struct {
-	gap    time.Duration
-	queue  time.Duration // of the last round
-	base   base
-	round  round
-	trial  trial
-	losses losses
-	rate   lineRate
+	gap     time.Duration
+	queue   time.Duration // of the last round
+	base    base
+	round   round
+	trial   trial
+	losses  losses
+	counter counter
+	rate    lineRate
 
 	last    Sample // the latest that has counted
 	lastAt  time.Duration
@@ -155,10 +159,12 @@ func (t *trial) isLevel(now, roundTrip time.Duration) bool {
 
 // losses counts lost packets.
 type losses struct {
-	since    time.Duration
-	from     Sample        // at since
-	shortest time.Duration // round trip since then; 0: none
-	heavy    int           // counts in a row with heavyLoss
+	since     time.Duration
+	from      Sample        // at since
+	lineLost  uint64        // tally.lost at since
+	shortest  time.Duration // round trip since then; 0: none
+	heavy     int           // counts in a row with heavyLoss
+	fastUntil time.Duration // see fastFor
 }
 
 // Moved says that packets take another path, which has its own round trip. While there is a gap, the
@@ -181,7 +187,7 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 	}
 	if !g.started || s.Connection != g.last.Connection {
 		g.started, g.last, g.lastAt = true, s, now
-		g.losses, g.round.sent = losses{since: now, from: s}, s.Sent
+		g.losses, g.round.sent = losses{since: now, from: s, lineLost: g.counter.lost, fastUntil: g.losses.fastUntil}, s.Sent
 	}
 	isNew := s.RoundTrip != g.last.RoundTrip || s.Received != g.last.Received && now-g.lastAt >= sameAfter
 	if isNew && s.RoundTrip > 0 {
@@ -189,9 +195,11 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 		g.losses.shortest = min(cmp.Or(g.losses.shortest, s.RoundTrip), s.RoundTrip)
 		found = g.measure(now, s.RoundTrip)
 	}
+	g.counter.add(now, s)
 	if g.countLosses(now, s) {
 		found = Full
 	}
+	g.rate.look(now, s.RoundTrip, g.base.value(), g.counter.tally)
 	g.rate.age(now, g.gap)
 	return g.gap, found
 }
@@ -279,7 +287,10 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 	}
 	lost := float64(s.Lost) - float64(l.from.Lost) // QUIC takes back losses that were none
 	counted := *l
-	l.since, l.from, l.shortest = now, s, 0
+	l.since, l.from, l.lineLost, l.shortest = now, s, g.counter.lost, 0
+	if counted.carried(now, s) > maxRate {
+		l.fastUntil = now + fastFor
+	}
 	if lost < heavyLoss*float64(sent) {
 		l.heavy = 0
 		return false
@@ -289,7 +300,8 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 		g.gap = min(max(2*g.gap, firstLossGap), MaxGap)
 	}
 	isShort := g.rate.bytes > 0 || s.RoundTrip-g.base.value() < longQueue
-	if isShort && counted.shortest-g.base.value() >= shortQueue {
+	isOverflow := float64(l.lineLost-counted.lineLost) >= heavyLoss*float64(sent) && g.isThin() && now >= l.fastUntil
+	if isOverflow && isShort && counted.shortest-g.base.value() >= shortQueue {
 		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
 	}
 	return l.heavy == lossesForFull

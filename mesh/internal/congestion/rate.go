@@ -21,6 +21,10 @@ const (
 	rateDown, rateUp = 0.8, 1.15
 	backlog          = time.Second
 	settleTrips      = 2
+
+	// A line that has carried more than maxRate gets no rate for fastFor. On such a line a short outage
+	// looks like an overflow: many packets are lost, and the few others are late.
+	fastFor = 10 * time.Second
 )
 
 // lineRate is the rate of a line with a short queue.
@@ -28,6 +32,7 @@ type lineRate struct {
 	bytes   float64       // per second; 0: the line has none
 	settled time.Duration // when the last change shows
 	needed  time.Duration // when there last was a gap
+	climb   climb
 }
 
 // overflowed is called when the queue has overflowed. carried is what got through meanwhile, bytes/s.
@@ -47,12 +52,21 @@ func (r *lineRate) waited(now, roundTrip, queue time.Duration) {
 	}
 }
 
+// look is called with each sample. base is the round trip of the free line.
+func (r *lineRate) look(now, roundTrip, base time.Duration, t tally) {
+	if r.bytes == 0 {
+		r.climb = climb{since: now, from: t}
+	} else if bytes := r.climb.look(now, base, r.bytes, t); bytes != r.bytes {
+		r.set(now, roundTrip, bytes)
+	}
+}
+
 func (r *lineRate) set(now, roundTrip time.Duration, bytes float64) {
 	if bytes > maxRate {
 		*r = lineRate{}
 		return
 	}
-	*r = lineRate{bytes: max(bytes, minRate), settled: now + settleTrips*roundTrip, needed: now}
+	r.bytes, r.settled, r.needed = max(bytes, minRate), now+settleTrips*roundTrip, now
 }
 
 // age forgets the rate when the line has been free for forgetAfter.

@@ -47,6 +47,9 @@ func (p *Paths) SetLimits(id identity.NodeID, limits congestion.Limits) {
 	p.jam.note(p.now())
 }
 
+// Spread returns what the rate of SetLimits has done to the datagrams to a member; see congestion.Sample.
+func (p *Paths) Spread(id identity.NodeID) (passed, dropped uint64) { return p.tunnel.Spread(id) }
+
 // A jam begins with a long queue on any line, and lasts for jamFor. The next one can begin when no line has had
 // such a queue for jamFor, so what waits for its end does not wait for ever.
 const jamFor = time.Minute

@@ -36,3 +36,39 @@ func TestLongPacketsAreSpread(t *testing.T) {
 		}
 	})
 }
+
+// Ten packets of 800 bytes take more than 4 s at 2000 bytes/s, so only the first five are kept.
+func TestPacketsThatWaitFollowTheRate(t *testing.T) {
+	for rate, within := range map[int]time.Duration{0: 0, 20000: 700 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLab(t)
+			a, b := l.node(1), l.node(2)
+			l.peer(a, b)
+			l.routes(a, b)
+			send := func(size int) {
+				if err := a.Send(b.id, 1, make([]byte, size)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Second)
+			send(1) // the handshake
+			<-b.got
+			a.SetRate(b.id, 2000)
+			sent := time.Since(l.start)
+			for range 10 {
+				send(800)
+			}
+			a.SetRate(b.id, rate)
+			time.Sleep(time.Minute)
+			passed, dropped := a.Spread(b.id)
+			if dropped != 5 || len(b.got) != 5 || passed < 5*800 || passed > 5*950 {
+				t.Fatalf("rate %d: %d packets have arrived, %d bytes have passed, and %d packets are dropped", rate, len(b.got), passed, dropped)
+			}
+			for range 5 {
+				if took := (<-b.got).at - sent - oneWay; took > within {
+					t.Errorf("rate %d: a packet has waited for %v", rate, took)
+				}
+			}
+		})
+	}
+}

@@ -46,6 +46,26 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 	}
 }
 
+// A device at 115200 baud is throttled for a while, on a line whose queue holds no two full packets.
+func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const throttled, settled, lasts = 8 * time.Second, 30 * time.Second, 40 * time.Second
+		s := thinScene{path: thinDirect, rate: 64000, queue: 200 * time.Millisecond, roundTrip: 200 * time.Millisecond, piece: 184}
+		w := newThinWorld(t, s, 1)
+		w.throttle()
+		got := w.stream(lasts)
+		time.Sleep(throttled)
+		w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
+		time.Sleep(lasts - throttled + time.Second)
+		if n, isWhole := got.count(); n != int(lasts/pieceEvery) || !isWhole {
+			t.Fatalf("%d pieces have arrived, whole: %v; %v", n, isWhole, got.hungUp())
+		}
+		if delay := slices.Max(got.delays(settled, lasts)); delay > s.roundTrip {
+			t.Errorf("%v after the line is free, bytes take %v", settled-throttled, delay)
+		}
+	})
+}
+
 func TestLongerRouteIsNoFullLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const step, lasts, delay = time.Second, 12 * time.Second, 250 * time.Millisecond

@@ -1,0 +1,112 @@
+package congestion_test
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/internal/congestion"
+)
+
+// ratedLine returns a line whose short queue has just overflowed.
+func ratedLine(t *testing.T) *line {
+	t.Helper()
+	l := newLine()
+	if l.run(5*time.Second, 350*ms, ms, 0.7); l.Limits().Rate == 0 {
+		t.Fatal("the line has no rate")
+	}
+	return l
+}
+
+// bulk sends packets of 1000 bytes at the gauge's rate, on a line that carries so many bytes/s. They have
+// waited for that rate for 0.9 s. With each one, so many others are dropped before the line. bulk ends
+// early if the rate does, and returns the highest rate and the share that the line has lost.
+func (l *line) bulk(d time.Duration, carries int, dropped uint64) (highest int, loss float64) {
+	var sent, lost, room float64
+	for until := l.now + d; l.now < until && l.Limits().Rate > 0; sent++ {
+		rate := l.Limits().Rate
+		highest = max(highest, rate)
+		l.now += 1000 * time.Second / time.Duration(rate)
+		l.sample.Sent += 1 + dropped
+		l.sample.SentBytes += (1 + dropped) * 876
+		l.sample.Passed += 1000
+		l.sample.Dropped += dropped
+		l.sample.Lost += dropped
+		if room = min(room+float64(carries)/float64(rate), 2); room < 1 {
+			l.sample.Lost++
+			lost++
+		} else {
+			room--
+			l.sample.Received++
+			l.sample.RoundTrip = 1100*ms + time.Duration(l.random.Int64N(int64(ms)))
+		}
+		l.gap, _ = l.Observe(l.now, l.sample)
+	}
+	return highest, lost / sent
+}
+
+func TestRateEndsWhenTheLineIsFast(t *testing.T) {
+	for _, dropped := range []uint64{0, 3} {
+		l := ratedLine(t)
+		if l.bulk(10*time.Second, 1e9, dropped); l.Limits().Rate > 0 {
+			t.Errorf("with %d of its own drops for each packet, the rate is still %d", dropped, l.Limits().Rate)
+		}
+	}
+}
+
+func TestRateStaysNearThatOfTheLine(t *testing.T) {
+	for _, carries := range []int{2500, 4000, 9000, 20000} {
+		l := ratedLine(t)
+		highest, loss := l.bulk(5*time.Minute, carries, 0)
+		if rate := l.Limits().Rate; rate < carries/2 || highest > 3*carries || loss > 0.3 {
+			t.Errorf("on a line of %d bytes/s the rate is %d, was up to %d, and %.0f %% are lost", carries, rate, highest, 100*loss)
+		}
+		if l.bulk(25*time.Second, 1e9, 0); l.Limits().Rate > 0 {
+			t.Errorf("a line of %d bytes/s has become fast, and the rate is still %d", carries, l.Limits().Rate)
+		}
+	}
+}
+
+// QUIC counts no loss while nothing is acknowledged.
+func TestRateDoesNotClimbOnADeadLine(t *testing.T) {
+	l := ratedLine(t)
+	l.bulk(ms, 1e9, 0)
+	wait := func(d time.Duration) int {
+		for until := l.now + d; l.now < until; l.now += 100 * ms {
+			l.sample.Passed += uint64(l.Limits().Rate / 10)
+			l.Observe(l.now, l.sample)
+		}
+		return l.Limits().Rate
+	}
+	if before, after := wait(3*time.Second), wait(20*time.Second); after != before {
+		t.Errorf("the rate has gone from %d to %d", before, after)
+	}
+}
+
+// After a short outage, a busy host sees many losses and few round trips, all of them late.
+func TestOutageIsNoShortQueue(t *testing.T) {
+	for name, test := range map[string]struct {
+		packets uint64 // that the line has carried in each of the seconds before
+		outages int
+	}{"one": {20, 1}, "several on a fast line": {1000, 4}} {
+		l := &line{sample: congestion.Sample{Shortest: ms}, random: rand.New(rand.NewPCG(1, 2))}
+		count := func(d, roundTrip time.Duration, sent, lost, received uint64) {
+			l.now += d
+			l.sample.Sent += sent
+			l.sample.SentBytes += sent * 1200
+			l.sample.Lost += lost
+			l.sample.Received += received
+			l.sample.RoundTrip = roundTrip + time.Duration(l.random.Int64N(int64(ms)))
+			l.Observe(l.now, l.sample)
+		}
+		for range 3 {
+			count(time.Second, ms, test.packets, 0, test.packets/2)
+		}
+		for range test.outages {
+			count(600*ms, 95*ms, 26, 19, 1)
+		}
+		if rate := l.Limits().Rate; rate > 0 {
+			t.Errorf("%s: a rate of %d bytes/s", name, rate)
+		}
+	}
+}
