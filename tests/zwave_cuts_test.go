@@ -21,12 +21,15 @@ import (
 // TestZWaveCuts cuts the stick's host off while the driver of TestZWave writes
 // without a pause. What is counted is what the stick got.
 //
-// The driver waits 1.6 s for an ACK and sends a command three times. So a cut
-// of which it may see nothing is one that is over, with its resume, in 1.6 s.
-// After 4.8 s it takes the stick for hung and resets it, and if there is no
-// answer to that either, it opens the port again. The device has the profile of
-// a Z-Wave stick: bytes older than 1.5 s are not sent any more, since by then
-// the driver is about to repeat them, and so is the stick.
+// The driver waits 1.6 s for an ACK and sends a command three times. After
+// 4.8 s it takes the stick for hung and resets it, and if there is no answer to
+// that either, it opens the port again. The device has the profile of a Z-Wave
+// stick: bytes older than 1.5 s are not sent any more, since by then the driver
+// is about to repeat them, and so is the stick.
+//
+// So the driver sees nothing of a cut that is over, with its resume, in 1.5 s.
+// One of 1.4 s ends on either side of that, because the next probe of the path
+// can be 125 ms away. If the driver notices it, a gap must have been reported.
 //
 // Two things are logged only, because they hang on the moment of the cut. A
 // read fails if its report is late by more than 1 s, the driver's patience with
@@ -58,10 +61,12 @@ func TestZWaveCuts(t *testing.T) {
 		length time.Duration
 		times  int
 		unseen bool // the driver must not notice
+		edge   bool // the driver may notice, but only a gap
 		resets bool // the driver may reset the stick
 	}{
 		{length: 500 * time.Millisecond, times: 6, unseen: true},
-		{length: 1400 * time.Millisecond, times: 8, unseen: true},
+		{length: 1100 * time.Millisecond, times: 6, unseen: true},
+		{length: 1400 * time.Millisecond, times: 6, edge: true},
 		{length: 4 * time.Second, times: 3},
 		{length: 12 * time.Second, times: 1, resets: true},
 	} {
@@ -70,11 +75,15 @@ func TestZWaveCuts(t *testing.T) {
 				driver.await(t, 2, 10*time.Second)
 				// A write takes about as long: the cut comes at any point of one.
 				lab.Pass(t, time.Duration(random.IntN(250))*time.Millisecond)
-				missed := driver.callbacksMissed()
+				missed, gaps := driver.callbacksMissed(), gapsAt(t, c.consumer, link)
 				got := cutZWave(t, c.network, driver, stick, row.length)
-				t.Log(got)
-				if row.unseen && got.repeated != 0 {
-					t.Error("the driver noticed the cut")
+				gaps = gapsAt(t, c.consumer, link) - gaps
+				t.Logf("%v; %d gaps", got, gaps)
+				if row.unseen && (got.repeated != 0 || gaps != 0) {
+					t.Error("the cut was not bridged")
+				}
+				if row.edge && got.repeated != 0 && gaps == 0 {
+					t.Error("the driver noticed a cut in which nothing was lost")
 				}
 				if lost := driver.callbacksMissed(); !row.resets && got.resets > lost-missed {
 					t.Errorf("the stick was reset %d times, %d for a lost callback", got.resets, lost-missed)
@@ -88,6 +97,16 @@ func TestZWaveCuts(t *testing.T) {
 	}
 	c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
 	driver.stop(t)
+}
+
+// gapsAt returns how often the agent's attachment at link has lost bytes.
+func gapsAt(t *testing.T, agent *lab.Agent, link string) int {
+	t.Helper()
+	all, err := agent.Client().Attachments(t.Context())
+	if err != nil || len(all) != 1 || all[0].Where != link {
+		t.Fatalf("attachments are %+v, want one at %s: %v", all, link, err)
+	}
+	return all[0].Gaps
 }
 
 // zwaveCut is what was seen of one cut.
