@@ -31,15 +31,17 @@ func (c *climb) look(now, base time.Duration, rate float64, t tally) float64 {
 		return rate
 	}
 	c.since, c.from = now, t
-	passed := float64(t.passed - from.passed)
+	passed, heard := float64(t.passed-from.passed), float64(t.heard-from.heard)
 	loss := float64(t.lost-from.lost) / max(passed/longPacket, lookPackets)
+	// QUIC knows of a loss only through a later acknowledgement.
+	isAnswered := heard >= min(passed/longPacket/2, lookPackets)
 	switch {
-	case t.heard == from.heard: // without an acknowledgement, QUIC knows of no loss
+	case heard == 0:
 	case loss >= 2*lightLoss && c.before > 0:
 		rate, c.before = min(rate, c.before), 0
 		c.rest = min(max(2*c.rest, minRest), maxRest)
 		c.restUntil = now + c.rest
-	case loss <= lightLoss && passed >= usedShare*allowed && now >= c.restUntil:
+	case loss <= lightLoss && isAnswered && passed >= usedShare*allowed && now >= c.restUntil:
 		rate, c.before = rate*rateStep, rate
 	}
 	return rate

@@ -99,6 +99,7 @@ type Gauge struct {
 	round   round
 	trial   trial
 	losses  losses
+	stall   stall
 	counter counter
 	rate    lineRate
 
@@ -196,7 +197,7 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 		found = g.measure(now, s.RoundTrip)
 	}
 	g.counter.add(now, s)
-	if g.countLosses(now, s) {
+	if g.countLosses(now, s) || g.isStalled(now, s) {
 		found = Full
 	}
 	g.rate.look(now, s.RoundTrip, g.base.value(), g.counter.tally)
@@ -305,6 +306,19 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
 	}
 	return l.heavy == lossesForFull
+}
+
+// isStalled reports whether a short queue has stalled the line, and then gives it the lowest rate. On a LAN the
+// cause is rather an outage.
+func (g *Gauge) isStalled(now time.Duration, s Sample) bool {
+	base := g.base.value()
+	queue := s.RoundTrip - base
+	if !g.stall.look(now, base, s) || base < nearTrip || queue < shortQueue || queue >= longQueue && g.rate.bytes == 0 {
+		return false
+	}
+	g.gap, g.trial = max(g.gap, firstLossGap), trial{}
+	g.rate.set(now, s.RoundTrip, minRate)
+	return true
 }
 
 // carried returns what the line has carried, bytes/s. On a thin line, the peer acknowledges each packet by itself.

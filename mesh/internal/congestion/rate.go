@@ -24,7 +24,7 @@ const (
 
 	// A line that has carried more than maxRate gets no rate for fastFor. On such a line a short outage
 	// looks like an overflow: many packets are lost, and the few others are late.
-	fastFor = 10 * time.Second
+	fastFor = 3 * time.Second
 )
 
 // lineRate is the rate of a line with a short queue.

@@ -110,3 +110,28 @@ func TestOutageIsNoShortQueue(t *testing.T) {
 		}
 	}
 }
+
+// QUIC reports no loss if the queue lets none of its long packets pass.
+func TestStalledLineGetsTheLowestRate(t *testing.T) {
+	for name, test := range map[string]struct {
+		base, last     time.Duration // round trips
+		size, received uint64        // of a packet; answers to every two
+		want           int
+	}{
+		"short queue":          {40 * ms, 220 * ms, 1200, 0, 2000},
+		"outage of a LAN":      {ms, 220 * ms, 1200, 0, 0},
+		"outage without queue": {40 * ms, 45 * ms, 1200, 0, 0},
+		"short packets":        {40 * ms, 220 * ms, 60, 0, 0},
+		"level round trip":     {40 * ms, 130 * ms, 1200, 1, 0},
+	} {
+		var g congestion.Gauge
+		s := congestion.Sample{Shortest: test.base, RoundTrip: test.last}
+		for now := 100 * ms; now < 3*time.Second; now += 100 * ms {
+			s.Sent, s.SentBytes, s.Received = s.Sent+2, s.SentBytes+2*test.size, s.Received+test.received
+			g.Observe(now, s)
+		}
+		if rate := g.Limits().Rate; rate != test.want {
+			t.Errorf("%s: a rate of %d bytes/s, want %d", name, rate, test.want)
+		}
+	}
+}

@@ -23,7 +23,10 @@ type counter struct {
 
 func (c *counter) add(now time.Duration, s Sample) {
 	last := c.last
-	c.last, c.passed = s, s.Passed
+	c.last = s
+	if s.Passed > last.Passed { // it begins anew with a new peer of the tunnel
+		c.passed += s.Passed - last.Passed
+	}
 	if s.Dropped > last.Dropped {
 		c.unmissed, c.dropAt = c.unmissed+s.Dropped-last.Dropped, now
 	}
