@@ -154,7 +154,7 @@ func (p listed) ours() bool { return p.Module != nil && p.Module.Path == module 
 
 // list asks go for the house, once.
 var list = sync.OnceValues(func() (map[string]listed, error) {
-	cmd := exec.Command("go", "list", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", "./...")
+	cmd := exec.Command("go", "list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", "./...")
 	cmd.Dir = ".."
 	out, err := cmd.Output()
 	if err != nil {

@@ -196,7 +196,7 @@ func loadTree(t *testing.T, dir string) *sourceTree {
 	t.Helper()
 	names := strings.Fields(string(goIn(t, dir, nil, "list", "./...")))
 	names = slices.DeleteFunc(names, func(path string) bool { return below(module+"/tests", path) })
-	out := goIn(t, dir, nil, append([]string{"list", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module"}, names...)...)
+	out := goIn(t, dir, nil, append([]string{"list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module"}, names...)...)
 	packages := map[string]listed{}
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 		var p listed

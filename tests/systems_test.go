@@ -63,7 +63,7 @@ func TestTypesOfOtherSystems(t *testing.T) {
 	for _, target := range []string{"darwin/arm64", "darwin/amd64", "freebsd/amd64", "windows/arm64"} {
 		t.Run(target, func(t *testing.T) {
 			system, arch, _ := strings.Cut(target, "/")
-			list := lab.Go(t, "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/serialspan", "./bridge/client")
+			list := lab.Go(t, "list", "-pgo=off", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/serialspan", "./bridge/client")
 			list.Env, list.Stderr = append(list.Env, "GOOS="+system, "GOARCH="+arch), t.Output()
 			out, err := list.Output()
 			if err != nil {

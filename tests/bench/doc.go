@@ -5,7 +5,7 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Configuration, Import, Scale, Agent, Kubernetes, Micro
+//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Configuration, Import, Scale, Agent, Kubernetes, Micro, Profile
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
 //	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Wire, Thin, Micro
 //
@@ -86,6 +86,10 @@
 //
 // Agent measures the real program among 99 members with 396 devices, in real time. It waits seven
 // minutes, until the WireGuard peers of the start are gone.
+//
+// Profile measures nothing. It makes round trips on tunnel and trusted for a minute each, and writes the agents'
+// processor profile to cmd/serialspan/default.pgo, by which go build optimizes the program. Run it again when
+// the code on the way of the bytes has changed much; an old profile only gains less.
 //
 // Micro runs the Go benchmarks of sessions, ttys, PTYs, tunnel and registry through benchstat. Tests
 // check that sessions, ttys, PTYs, the Bind and the endpoint's receiving half allocate nothing. For each
