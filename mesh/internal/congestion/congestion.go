@@ -308,16 +308,18 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 	return l.heavy == lossesForFull
 }
 
-// isStalled reports whether a short queue has stalled the line, and then gives it the lowest rate. On a LAN the
-// cause is rather an outage.
+// isStalled reports whether a short queue has stalled the line, and then gives it the lowest rate. On a LAN, or a
+// line that has just been fast, the cause is rather an outage.
 func (g *Gauge) isStalled(now time.Duration, s Sample) bool {
 	base := g.base.value()
 	queue := s.RoundTrip - base
-	if !g.stall.look(now, base, s) || base < nearTrip || queue < shortQueue || queue >= longQueue && g.rate.bytes == 0 {
+	isShort := queue >= shortQueue && (queue < longQueue || g.rate.bytes > 0)
+	if !g.stall.look(now, base, s) || !isShort || base < nearTrip || now < g.losses.fastUntil {
 		return false
 	}
 	g.gap, g.trial = max(g.gap, firstLossGap), trial{}
 	g.rate.set(now, s.RoundTrip, minRate)
+	g.rate.climb.restart(now, g.counter.tally)
 	return true
 }
 

@@ -135,3 +135,49 @@ func TestStalledLineGetsTheLowestRate(t *testing.T) {
 		}
 	}
 }
+
+// The last answer before the pause was late, as on a line with jitter.
+func TestBurstAfterAPauseIsNoStall(t *testing.T) {
+	for _, pause := range []time.Duration{950 * ms, 5 * time.Second} {
+		var g congestion.Gauge
+		s := congestion.Sample{Shortest: 40 * ms, RoundTrip: 140 * ms}
+		g.Observe(0, s)
+		for now := pause; now < pause+140*ms; now += 20 * ms {
+			s.Sent, s.SentBytes = s.Sent+2, s.SentBytes+2400
+			g.Observe(now, s)
+		}
+		if rate := g.Limits().Rate; rate > 0 {
+			t.Errorf("after %v: a rate of %d bytes/s", pause, rate)
+		}
+	}
+}
+
+func TestCutOfAFastLineIsNoStall(t *testing.T) {
+	var g congestion.Gauge
+	s := congestion.Sample{Shortest: 40 * ms}
+	for now := 100 * ms; now < 4*time.Second; now += 100 * ms {
+		s.Sent, s.SentBytes = s.Sent+50, s.SentBytes+50*1200
+		if now <= 2*time.Second {
+			s.Received, s.RoundTrip = s.Received+25, 140*ms+now/1000
+		}
+		g.Observe(now, s)
+	}
+	if rate := g.Limits().Rate; rate > 0 {
+		t.Errorf("a rate of %d bytes/s", rate)
+	}
+}
+
+// Each burst waits for the rate, which looks like a queue.
+func TestRateEndsUnderBursts(t *testing.T) {
+	l := ratedLine(t)
+	for until := l.now + 2*time.Minute; l.now < until && l.Limits().Rate > 0; l.now += 4 * time.Second {
+		for range 3 {
+			l.bulk(1, 1e9, 0)
+		}
+		l.sample.RoundTrip = 300 * ms
+		l.Observe(l.now, l.sample)
+	}
+	if rate := l.Limits().Rate; rate > 0 {
+		t.Errorf("the rate is still %d", rate)
+	}
+}
