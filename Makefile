@@ -8,7 +8,7 @@ FUZZ    ?= 30s
 SOAK    ?= 30m
 RELEASE  = $(GO) -C deploy/release run . -repository '$(GITHUB_REPOSITORY)' -registry '$(REGISTRY)' -tag '$(TAG)'
 
-# One set of flags for the program, the tests and the linters: Go compiles each package once.
+# One set of flags for the program, the tests and the linters, so that they share compiled packages.
 export CGO_ENABLED := 0
 export GOFLAGS     += -trimpath -buildvcs=false
 
