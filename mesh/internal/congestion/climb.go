@@ -53,6 +53,3 @@ func (c *climb) look(now, base time.Duration, rate float64, t tally) float64 {
 	}
 	return rate
 }
-
-// restart begins a new look, as what has passed so far says nothing of the present rate.
-func (c *climb) restart(now time.Duration, t tally) { c.since, c.from, c.calm = now, t, now }

@@ -99,7 +99,6 @@ type Gauge struct {
 	round   round
 	trial   trial
 	losses  losses
-	stall   stall
 	counter counter
 	rate    lineRate
 
@@ -197,7 +196,7 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 		found = g.measure(now, s.RoundTrip)
 	}
 	g.counter.add(now, s)
-	if g.countLosses(now, s) || g.isStalled(now, s) {
+	if g.countLosses(now, s) {
 		found = Full
 	}
 	g.rate.look(now, s.RoundTrip, g.base.value(), g.counter.tally)
@@ -306,21 +305,6 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
 	}
 	return l.heavy == lossesForFull
-}
-
-// isStalled reports whether a short queue has stalled the line, and then gives it the lowest rate. On a LAN, or a
-// line that has just been fast, the cause is rather an outage.
-func (g *Gauge) isStalled(now time.Duration, s Sample) bool {
-	base := g.base.value()
-	queue := s.RoundTrip - base
-	isShort := queue >= shortQueue && (queue < longQueue || g.rate.bytes > 0)
-	if !g.stall.look(now, base, s) || !isShort || base < nearTrip || now < g.losses.fastUntil {
-		return false
-	}
-	g.gap, g.trial = max(g.gap, firstLossGap), trial{}
-	g.rate.set(now, s.RoundTrip, minRate)
-	g.rate.climb.restart(now, g.counter.tally)
-	return true
 }
 
 // carried returns what the line has carried, bytes/s. On a thin line, the peer acknowledges each packet by itself.

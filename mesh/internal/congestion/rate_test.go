@@ -111,33 +111,8 @@ func TestOutageIsNoShortQueue(t *testing.T) {
 	}
 }
 
-// QUIC reports no loss if the queue lets none of its long packets pass.
-func TestStalledLineGetsTheLowestRate(t *testing.T) {
-	for name, test := range map[string]struct {
-		base, last     time.Duration // round trips
-		size, received uint64        // of a packet; answers to every two
-		want           int
-	}{
-		"short queue":          {40 * ms, 220 * ms, 1200, 0, 2000},
-		"outage of a LAN":      {ms, 220 * ms, 1200, 0, 0},
-		"outage without queue": {40 * ms, 45 * ms, 1200, 0, 0},
-		"short packets":        {40 * ms, 220 * ms, 60, 0, 0},
-		"level round trip":     {40 * ms, 130 * ms, 1200, 1, 0},
-	} {
-		var g congestion.Gauge
-		s := congestion.Sample{Shortest: test.base, RoundTrip: test.last}
-		for now := 100 * ms; now < 3*time.Second; now += 100 * ms {
-			s.Sent, s.SentBytes, s.Received = s.Sent+2, s.SentBytes+2*test.size, s.Received+test.received
-			g.Observe(now, s)
-		}
-		if rate := g.Limits().Rate; rate != test.want {
-			t.Errorf("%s: a rate of %d bytes/s, want %d", name, rate, test.want)
-		}
-	}
-}
-
 // The last answer before the pause was late, as on a line with jitter.
-func TestBurstAfterAPauseIsNoStall(t *testing.T) {
+func TestBurstAfterAPauseGetsNoRate(t *testing.T) {
 	for _, pause := range []time.Duration{950 * ms, 5 * time.Second} {
 		var g congestion.Gauge
 		s := congestion.Sample{Shortest: 40 * ms, RoundTrip: 140 * ms}
@@ -152,13 +127,14 @@ func TestBurstAfterAPauseIsNoStall(t *testing.T) {
 	}
 }
 
-func TestCutOfAFastLineIsNoStall(t *testing.T) {
+// Silence after a late answer may be a queue that lets no long packet pass, but a cut is far more common.
+func TestCutOfALineWithJitterGetsNoRate(t *testing.T) {
 	var g congestion.Gauge
 	s := congestion.Sample{Shortest: 40 * ms}
 	for now := 100 * ms; now < 4*time.Second; now += 100 * ms {
-		s.Sent, s.SentBytes = s.Sent+50, s.SentBytes+50*1200
+		s.Sent, s.SentBytes = s.Sent+2, s.SentBytes+2*1200
 		if now <= 2*time.Second {
-			s.Received, s.RoundTrip = s.Received+25, 140*ms+now/1000
+			s.Received, s.RoundTrip = s.Received+1, 140*ms+now/1000
 		}
 		g.Observe(now, s)
 	}

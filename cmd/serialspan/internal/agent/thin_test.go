@@ -60,6 +60,9 @@ func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 		if n, isWhole := got.count(); n != int(lasts/pieceEvery) || !isWhole {
 			t.Fatalf("%d pieces have arrived, whole: %v; %v", n, isWhole, got.hungUp())
 		}
+		if delay := slices.Max(got.delays(0, throttled)); delay < time.Second {
+			t.Errorf("the throttle has held bytes up for only %v", delay)
+		}
 		if delay := slices.Max(got.delays(settled, lasts)); delay > s.roundTrip {
 			t.Errorf("%v after the line is free, bytes take %v", settled-throttled, delay)
 		}
