@@ -152,7 +152,7 @@ func (p listed) name() string {
 
 func (p listed) ours() bool { return p.Module != nil && p.Module.Path == module }
 
-// list asks go for the house, once.
+// list asks go for the house, once. With PGO, go would list each dependency of cmd/serialspan a second time.
 var list = sync.OnceValues(func() (map[string]listed, error) {
 	cmd := exec.Command("go", "list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", "./...")
 	cmd.Dir = ".."

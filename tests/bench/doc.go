@@ -88,8 +88,8 @@
 // minutes, until the WireGuard peers of the start are gone.
 //
 // Profile measures nothing. It makes round trips on tunnel and trusted for a minute each, and writes the agents'
-// processor profile to cmd/serialspan/default.pgo, by which go build optimizes the program. Run it again when
-// the code on the way of the bytes has changed much; an old profile only gains less.
+// CPU profile to cmd/serialspan/default.pgo. go build uses that file for profile-guided optimization (PGO). Run
+// Profile again after a large change to the data path. An outdated profile does no harm, but gains less.
 //
 // Micro runs the Go benchmarks of sessions, ttys, PTYs, tunnel and registry through benchstat. Tests
 // check that sessions, ttys, PTYs, the Bind and the endpoint's receiving half allocate nothing. For each

@@ -14,7 +14,7 @@ import (
 // profileTime is how long each chain makes round trips for the profile.
 const profileTime = time.Minute
 
-// BenchmarkProfile writes cmd/serialspan/default.pgo, by which the compiler optimizes the program.
+// BenchmarkProfile writes cmd/serialspan/default.pgo, the CPU profile for profile-guided optimization.
 func BenchmarkProfile(b *testing.B) {
 	lab.NeedRoot(b)
 	kinds, err := chooseChains(strings.Join([]string{chainTunnel, chainTrusted}, ","))
@@ -43,7 +43,7 @@ func BenchmarkProfile(b *testing.B) {
 	}
 }
 
-// profiledProgram builds a program whose agents write profiles to a folder. link is as for takingFor.
+// profiledProgram builds a program whose agents write CPU profiles to a folder. link is as for takingFor.
 func profiledProgram(tb testing.TB, profiles, link string) string {
 	tb.Helper()
 	dir, root := tb.TempDir(), lab.Root(tb)

@@ -11,10 +11,11 @@ const (
 	longPacket = 1000
 	// The rate is multiplied by rateStep if usedShare of it has passed, and at most lightLoss of that is lost.
 	rateStep, usedShare, lightLoss = 2, 0.8, 0.15
-	// Bursts wait for a rate too, without using much of it. So the rate also takes a step after calmFor without loss.
-	calmFor = 15 * time.Second
 	// A step is taken back at twice that loss. The climb then rests for minRest; that doubles each time, up to maxRest.
 	minRest, maxRest = 4 * time.Second, 16 * time.Second
+	// A rate delays bursts even if they use less than usedShare of it. So it also takes a step every burstStepEvery,
+	// while at most lightLoss is lost.
+	burstStepEvery = 15 * time.Second
 )
 
 // climb finds out that a line carries more than its rate.
@@ -22,7 +23,8 @@ type climb struct {
 	since  time.Duration // when the look began
 	from   tally         // at since
 	before float64       // the rate before the last step; 0: there was none
-	calm   time.Duration // of the last step, or the last look with more than lightLoss
+
+	steadySince time.Duration // time of the last step, or of the last look with more than lightLoss
 
 	rest, restUntil time.Duration
 }
@@ -39,17 +41,17 @@ func (c *climb) look(now, base time.Duration, rate float64, t tally) float64 {
 	// QUIC knows of a loss only through a later acknowledgement.
 	isAnswered := heard >= min(passed/longPacket/2, lookPackets)
 	if loss > lightLoss {
-		c.calm = now
+		c.steadySince = now
 	}
-	isUsed := passed >= usedShare*allowed || passed >= longPacket && now-c.calm >= calmFor
+	isStepDue := passed >= usedShare*allowed || passed >= longPacket && now-c.steadySince >= burstStepEvery
 	switch {
 	case heard == 0:
 	case loss >= 2*lightLoss && c.before > 0:
 		rate, c.before = min(rate, c.before), 0
 		c.rest = min(max(2*c.rest, minRest), maxRest)
 		c.restUntil = now + c.rest
-	case loss <= lightLoss && isAnswered && isUsed && now >= c.restUntil:
-		rate, c.before, c.calm = rate*rateStep, rate, now
+	case loss <= lightLoss && isAnswered && isStepDue && now >= c.restUntil:
+		rate, c.before, c.steadySince = rate*rateStep, rate, now
 	}
 	return rate
 }

@@ -55,7 +55,7 @@ func (r *lineRate) waited(now, roundTrip, queue time.Duration) {
 // look is called with each sample. base is the round trip of the free line.
 func (r *lineRate) look(now, roundTrip, base time.Duration, t tally) {
 	if r.bytes == 0 {
-		r.climb = climb{since: now, from: t, calm: now}
+		r.climb = climb{since: now, from: t, steadySince: now}
 	} else if bytes := r.climb.look(now, base, r.bytes, t); bytes != r.bytes {
 		r.set(now, roundTrip, bytes)
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// profiles is the folder to which an agent writes processor profiles. BenchmarkProfile builds this
+// profiles is the folder to which an agent writes CPU profiles. BenchmarkProfile builds this
 // file into the program, and sets it.
 var profiles string
 

@@ -176,8 +176,8 @@ func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 	g.report.phaseEnded(p.name, time.Since(began), jobs)
 }
 
-// goTest tests packages. make lint runs vet, so go test doesn't. With the program's profile, the tests of
-// its main package would have every package compiled once more.
+// goTest tests packages. make lint runs vet, so go test doesn't. PGO is off, because Go would
+// otherwise compile every package once more for the tests of cmd/serialspan.
 func goTest(name, variant string, packages []string, flags ...string) job {
 	return job{name: name, variant: variant, events: true, args: slices.Concat([]string{"go", "test", "-json", "-vet=off", "-pgo=off", "-timeout=60m"}, flags, packages)}
 }
