@@ -38,19 +38,19 @@ func (c *climb) look(now, base time.Duration, rate float64, t tally) float64 {
 	c.since, c.from = now, t
 	passed, heard := float64(t.passed-from.passed), float64(t.heard-from.heard)
 	loss := float64(t.lost-from.lost) / max(passed/longPacket, lookPackets)
-	// QUIC knows of a loss only through a later acknowledgement.
+	// QUIC knows of a loss only through a later acknowledgement. A short burst may get only one.
 	isAnswered := heard >= min(passed/longPacket/2, lookPackets)
 	if loss > lightLoss {
 		c.steadySince = now
 	}
-	isStepDue := passed >= usedShare*allowed || passed >= longPacket && now-c.steadySince >= burstStepEvery
+	isStepDue := isAnswered && passed >= usedShare*allowed || passed >= longPacket && now-c.steadySince >= burstStepEvery
 	switch {
 	case heard == 0:
 	case loss >= 2*lightLoss && c.before > 0:
 		rate, c.before = min(rate, c.before), 0
 		c.rest = min(max(2*c.rest, minRest), maxRest)
 		c.restUntil = now + c.rest
-	case loss <= lightLoss && isAnswered && isStepDue && now >= c.restUntil:
+	case loss <= lightLoss && isStepDue && now >= c.restUntil:
 		rate, c.before, c.steadySince = rate*rateStep, rate, now
 	}
 	return rate

@@ -143,14 +143,12 @@ func TestCutOfALineWithJitterGetsNoRate(t *testing.T) {
 	}
 }
 
-// Each burst waits for the rate, which looks like a queue.
+// Each burst waits for the rate, which looks like a queue. QUIC measures only one round trip for it.
 func TestRateEndsUnderBursts(t *testing.T) {
 	l := ratedLine(t)
 	for until := l.now + 2*time.Minute; l.now < until && l.Limits().Rate > 0; l.now += 4 * time.Second {
-		for range 3 {
-			l.bulk(1, 1e9, 0)
-		}
-		l.sample.RoundTrip = 300 * ms
+		l.sample.Sent, l.sample.SentBytes, l.sample.Passed = l.sample.Sent+4, l.sample.SentBytes+3644, l.sample.Passed+4140
+		l.sample.Received, l.sample.RoundTrip = l.sample.Received+2, 300*ms+l.now/1e5
 		l.Observe(l.now, l.sample)
 	}
 	if rate := l.Limits().Rate; rate > 0 {
