@@ -82,6 +82,19 @@ func TestDeadKubeSpanIsLeftWithinASecond(t *testing.T) {
 	}
 }
 
+func TestLostProbeDoesNotDelayTheMoveToARelay(t *testing.T) {
+	w := spanned(t)
+	relay := identity.NodeID{9}
+	w.do(w.SetRelays(w.now, []identity.NodeID{relay}))
+	w.answers[home], w.vias = false, map[identity.NodeID]time.Duration{relay: w.rtt}
+	w.die(510 * ms)
+	w.pending = w.pending[1:] // the first answer through the relay
+	w.die(w.rtt)
+	if !w.path.IsRelay() {
+		t.Errorf("on %v; want the relay", w.path)
+	}
+}
+
 func TestKubeSpanThatIsGoneIsLeftAtOnce(t *testing.T) {
 	w := spanned(t)
 	w.do(w.SetKubeSpan(w.now, peer, nil))

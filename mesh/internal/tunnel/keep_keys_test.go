@@ -1,0 +1,34 @@
+package tunnel_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/peering"
+)
+
+func TestFailoverFromKubeSpanNeedsNoHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		a, b := l.node(1), l.node(2)
+		synctest.Wait()
+		l.peer(a, b)
+		a.SetRoute(b.id, peering.Route{Remote: b.addr, KubeSpan: true})
+		b.SetRoute(a.id, peering.Route{Remote: a.addr, KubeSpan: true})
+		for range 60 {
+			a.KeepKeys(b.id)
+			b.KeepKeys(a.id)
+			time.Sleep(10 * time.Second)
+		}
+		if sent := l.hub.Stats().Sent; sent != 5*3 {
+			t.Errorf("%d datagrams in ten minutes; want five handshakes of three", sent)
+		}
+		l.routes(a, b)
+		sent := time.Since(l.start)
+		b.send(t, a, "x")
+		if took := a.wait(t, time.Minute).at - sent; took != oneWay {
+			t.Errorf("the first datagram takes %v", took)
+		}
+	})
+}
