@@ -3,6 +3,7 @@ package tunnel
 import (
 	"encoding/binary"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -11,7 +12,7 @@ import (
 // A datagram with more than MaxWhole bytes goes through WireGuard in two halves, if SetHalves
 // says so for the peer. Each half is a datagram of kindHalf:
 //
-//	0  1  part: 1 the first half, 2 the second; receivers drop other values
+//	0  1  part: 1 the first half, 2 the second; lost_halves.go has two more, and receivers drop the others
 //	1  4  number of the datagram, big endian; the same in both halves
 //	5  …  that half of kind ‖ payload
 const (
@@ -42,11 +43,18 @@ func (t *Tunnel) SetHalves(id identity.NodeID, cut bool) {
 func (t *Tunnel) halve(to *peer, kind byte, head, payload []byte) [2]*packet {
 	var buf [1 + MaxPayload]byte
 	whole := append(append(append(buf[:0], kind), head...), payload...)
-	header := [halfHeader]byte{firstHalf}
-	binary.BigEndian.PutUint32(header[1:], to.halved.Add(1))
-	first := t.ep.build(to.addr, kindHalf, header[:], whole[:len(whole)/2])
-	header[0] = secondHalf
-	return [2]*packet{first, t.ep.build(to.addr, kindHalf, header[:], whole[len(whole)/2:])}
+	number := to.halved.Add(1)
+	to.sentHalves.keep(t.now(), number, whole)
+	return [2]*packet{t.buildHalf(to, firstHalf, number, whole), t.buildHalf(to, secondHalf, number, whole)}
+}
+
+func (t *Tunnel) buildHalf(to *peer, part byte, number uint32, whole []byte) *packet {
+	header := [halfHeader]byte{part}
+	binary.BigEndian.PutUint32(header[1:], number)
+	if part == firstHalf {
+		return t.ep.build(to.addr, kindHalf, header[:], whole[:len(whole)/2])
+	}
+	return t.ep.build(to.addr, kindHalf, header[:], whole[len(whole)/2:])
 }
 
 // half waits for its other half.
@@ -56,13 +64,25 @@ type half struct {
 	at     time.Duration
 	n      int
 	buf    [maxHalf]byte
+
+	isAsked bool // the other half was asked for
+}
+
+func (h *half) isExpired(now time.Duration) bool {
+	if h.isAsked {
+		return now-h.at > askedLife
+	}
+	return now-h.at > halfLife
 }
 
 // joiner joins the halves from one peer. Its zero value is ready, and it is safe for concurrent
 // use.
 type joiner struct {
+	isWatched atomic.Bool // a timer of watchHalves runs
+
 	mu      sync.Mutex
-	waiting []*half // at most maxHalves
+	joined  time.Duration // when two halves were last joined without a request
+	waiting []*half       // at most maxHalves
 }
 
 // join takes the payload of a datagram of kindHalf. If the other half has come before, join
@@ -77,12 +97,15 @@ func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok 
 	defer j.mu.Unlock()
 	var place *half // a free one, else the oldest
 	for _, h := range j.waiting {
-		if now-h.at > halfLife {
+		if h.isExpired(now) {
 			h.part = 0
 		}
 		switch {
 		case h.part != 0 && h.number == number && h.part != part:
 			h.part = 0
+			if !h.isAsked {
+				j.joined = now
+			}
 			if part == firstHalf {
 				return append(append(dst, data...), h.buf[:h.n]...), true
 			}
@@ -96,11 +119,16 @@ func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok 
 		j.waiting = append(j.waiting, place)
 	}
 	place.part, place.number, place.at, place.n = part, number, now, copy(place.buf[:], data)
+	place.isAsked = false
 	return nil, true
 }
 
 // deliverHalf delivers the whole datagram when its second half has come.
 func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
+	if part, number, ok := parseAsk(payload); ok {
+		t.sendHalfAgain(from, part, number)
+		return
+	}
 	p := t.ep.pool.Get().(*packet)
 	defer t.ep.pool.Put(p)
 	switch whole, ok := from.halves.join(t.now(), payload, p.buf[:0]); {
@@ -108,5 +136,7 @@ func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
 		t.stats.MalformedInside.Add(1)
 	case whole != nil:
 		t.cfg.Deliver(from.id, whole[0], whole[1:])
+	default:
+		t.watchHalves(from, askAfter)
 	}
 }

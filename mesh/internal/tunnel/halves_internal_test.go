@@ -14,7 +14,7 @@ func halfOf(part byte, number uint32, data string) []byte {
 
 func TestHalvesOnTheWire(t *testing.T) {
 	addr := netip.MustParseAddr("fd00::1")
-	tunnel := &Tunnel{ep: newEndpoint(addr, nil, nil)}
+	tunnel := &Tunnel{ep: newEndpoint(addr, nil, nil), cfg: Config{Now: func() time.Duration { return 0 }}}
 	for i, p := range tunnel.halve(&peer{addr: addr}, 2, []byte("ab"), []byte("cdef")) {
 		want := [2]string{"\x07\x01\x00\x00\x00\x01\x02ab", "\x07\x02\x00\x00\x00\x01cdef"}[i]
 		if got := string(p.buf[innerHeader:p.n]); got != want {
@@ -70,6 +70,51 @@ func FuzzJoin(f *testing.F) {
 			if len(whole) > 1+MaxPayload || whole != nil && (!ok || len(whole) < 2) || len(j.waiting) > maxHalves {
 				t.Fatalf("%x gives %d bytes, %v; %d halves wait", half, len(whole), ok, len(j.waiting))
 			}
+		}
+	})
+}
+
+func TestAskForAHalf(t *testing.T) {
+	var j joiner
+	j.join(1, halfOf(firstHalf, 5, "a later datagram arrives whole"), nil)
+	j.join(2, halfOf(firstHalf, 6, "a"), nil)
+	j.join(2, halfOf(secondHalf, 6, "b"), nil)
+	j.join(3, halfOf(firstHalf, 7, "ab"), nil)
+	j.join(4, halfOf(secondHalf, 8, "cd"), nil)
+	if request, next := j.ask(askAfter); request != nil || next != 3 {
+		t.Errorf("too early: %q, and again after %v", request, next)
+	}
+	for _, want := range []string{"\x82\x00\x00\x00\x07", "\x81\x00\x00\x00\x08", ""} {
+		if request, _ := j.ask(2 * askAfter); string(request) != want {
+			t.Errorf("request %q, want %q", request, want)
+		}
+	}
+	if whole, _ := j.join(askedLife, halfOf(secondHalf, 7, "cd"), nil); string(whole) != "abcd" {
+		t.Errorf("the answer gives %q", whole)
+	}
+}
+
+func TestOnlyARecentHalfIsSentAgainAndOnlyOnce(t *testing.T) {
+	var s sentHalves
+	s.keep(10, 1, []byte("one"))
+	for _, c := range []struct {
+		number uint32
+		after  time.Duration
+		want   string
+	}{{1 + keptDatagrams, 0, ""}, {1, 11, ""}, {1, 10, "one"}, {1, 10, ""}} {
+		if got := s.take(c.number, c.after); string(got) != c.want {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}
+
+func FuzzParseAsk(f *testing.F) {
+	f.Add(halfOf(askFlag|secondHalf, 7, ""))
+	f.Add(halfOf(askFlag, 7, ""))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		part, number, ok := parseAsk(data)
+		if ok && (part != firstHalf && part != secondHalf || !bytes.Equal(halfOf(askFlag|part, number, ""), data)) {
+			t.Fatalf("%x gives part %d of datagram %d", data, part, number)
 		}
 	})
 }

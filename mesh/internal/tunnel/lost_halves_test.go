@@ -1,0 +1,36 @@
+package tunnel_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/internal/memnet"
+)
+
+// A half takes 0.36 s at 16 kbit/s, so the short queue drops the second one.
+func TestOnlyALostHalfIsSentAgain(t *testing.T) {
+	for queue, want := range map[time.Duration]uint64{100 * time.Millisecond: 4, time.Second: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			l := newLab(t)
+			a, b := l.node(1), l.node(2)
+			synctest.Wait()
+			l.peer(a, b)
+			l.routes(a, b)
+			a.SetHalves(b.id, true)
+			a.send(t, b, "handshake")
+			b.wait(t, time.Second)
+			l.hub.Line(memnet.UDPAddr(a.addr)).Set(memnet.Shape{Rate: 16000, Queue: queue})
+			before, text := l.hub.Stats().Sent, strings.Repeat("1234567", 171)
+			a.send(t, b, text)
+			if got := b.wait(t, 1500*time.Millisecond); got.payload != text {
+				t.Errorf("queue %v: %q has arrived", queue, got.payload)
+			}
+			time.Sleep(5 * time.Second)
+			if sent := l.hub.Stats().Sent - before; sent != want || len(b.got) > 0 {
+				t.Errorf("queue %v: %d packets, want %d; %d more datagrams have arrived", queue, sent, want, len(b.got))
+			}
+		})
+	}
+}
