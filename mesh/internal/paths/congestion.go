@@ -89,14 +89,14 @@ func (s *spacedAnswers) allow(now time.Duration, r peering.Route) bool {
 	return true
 }
 
-// IsFull reports whether the line to a member was full within fullFor.
+// IsFull reports whether the line to a member was full within fullFor, or has held up a probe.
 func (p *Paths) IsFull(id identity.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isFull(id)
+	return p.isFull(id) || p.peers[id] != nil && p.now() < p.peers[id].queue.until
 }
 
-// isFull is IsFull with mu held.
+// isFull reports whether LineIsFull counts for a member; mu is held.
 func (p *Paths) isFull(id identity.NodeID) bool {
 	return p.peers[id] != nil && p.now() < p.peers[id].fullUntil
 }

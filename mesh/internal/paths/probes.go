@@ -61,7 +61,9 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Probe) {
 	p.tunnel.Answered(id)
 	p.apply(p.peering.Answer(p.now(), id, r, answer.Token))
-	p.tunnel.SetRoundTrip(id, p.peering.Status(id).Latest)
+	status := p.peering.Status(id)
+	p.tunnel.SetRoundTrip(id, status.Latest)
+	p.plane.SetRoundTrip(id, status.Latest)
 	for waiting := range p.waiting {
 		select {
 		case waiting <- struct{}{}:
@@ -69,6 +71,9 @@ func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Pro
 		}
 	}
 	member := p.peers[id]
+	if !status.Route.IsZero() {
+		member.queue.note(p.now(), status.Route, status.Latest)
+	}
 	if r.IsRelay() {
 		p.takeRelayedAnswer(id, r.Via, answer.Seen)
 	} else if !r.KubeSpan {
@@ -80,7 +85,7 @@ func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Pro
 		p.relaysChanged = p.relaysChanged || across != member.acrossRouter
 		member.acrossRouter = across
 	}
-	member.skew = time.Duration(answer.Wall-p.cfg.Wall().UnixNano()) + p.peering.Status(id).RoundTrip/2
+	member.skew = time.Duration(answer.Wall-p.cfg.Wall().UnixNano()) + status.RoundTrip/2
 	member.skewKnown = true
 }
 

@@ -138,6 +138,7 @@ func (p *Plane) Deliver(from identity.NodeID, kind Kind, payload []byte) {
 		p.members.edit(from, func(m *member) {
 			if m.count(number); kind == QUIC {
 				m.loop.noteArrival(&p.members)
+				m.handshakes.noteArrival(&p.members, payload)
 			}
 		})
 	}

@@ -46,6 +46,26 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 	}
 }
 
+// The hosts have no connection when the program opens the device. The short queue holds no half of a full packet.
+func TestHostsConnectOnAThinLine(t *testing.T) {
+	short := mobile(thinDirect, 32000)
+	short.queue = 150 * time.Millisecond
+	for s, within := range map[thinScene]time.Duration{mobile(thinRelayed, 16000): 8 * time.Second, short: 12 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newThinWorld(t, s, 1)
+			w.program.Close()
+			time.Sleep(70 * time.Second)
+			w.throttle()
+			began := time.Now()
+			w.open()
+			t.Logf("%v: open after %v", s, time.Since(began))
+			if time.Since(began) > within {
+				t.Errorf("%v: the device is not open within %v", s, within)
+			}
+		})
+	}
+}
+
 // A device at 115200 baud is throttled for a while, on a line whose queue holds no two full packets.
 func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

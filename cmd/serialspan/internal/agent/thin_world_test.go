@@ -97,14 +97,20 @@ func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
 		}
 	}
 	time.Sleep(5*time.Second + 5*s.roundTrip) // the members exchange what they know
+	w.open()
+	time.Sleep(3*time.Second + 2*s.roundTrip)
+	return w
+}
+
+// open makes the program open the device.
+func (w *thinWorld) open() {
 	var err error
 	uses := w.desk.ProgramUses(1000, "meter")
 	if w.program, err = client.New(client.Config{Sessions: &uses}).OpenPort(context.Background(), "meter", client.PortOptions{}); err != nil {
-		t.Fatalf("%v: %v", s, err)
+		w.t.Fatalf("%v: %v", w.scene, err)
 	}
-	t.Cleanup(func() { w.program.Close() })
-	time.Sleep(3*time.Second + 2*s.roundTrip)
-	return w
+	program := w.program
+	w.t.Cleanup(func() { program.Close() })
 }
 
 // dialer connects the shed with the cloud's listener across the line.

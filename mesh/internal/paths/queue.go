@@ -1,0 +1,33 @@
+package paths
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/peering"
+)
+
+const (
+	// A probe has waited in a queue if it took minQueue longer than the fastest. That is more than the jitter of
+	// Wi-Fi and LTE.
+	minQueue = 150 * time.Millisecond
+	// The fastest round trip follows each slower one by one part in followBy, because the route may have become longer.
+	followBy = 32
+)
+
+// probedQueue finds a queue on the way to a member by the round trips of probes. Unlike package congestion, it
+// works without a stream, and on the side that only receives.
+type probedQueue struct {
+	route   peering.Route
+	fastest time.Duration // round trip by that route
+	until   time.Duration // fullFor after the last probe that has waited in a queue
+}
+
+func (q *probedQueue) note(now time.Duration, r peering.Route, roundTrip time.Duration) {
+	if r != q.route {
+		q.route, q.fastest = r, roundTrip
+	}
+	if roundTrip-q.fastest >= minQueue {
+		q.until = now + fullFor
+	}
+	q.fastest = min(roundTrip, q.fastest+(roundTrip-q.fastest)/followBy)
+}

@@ -1,0 +1,37 @@
+package paths
+
+import (
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/peering"
+)
+
+func TestProbesShowAQueue(t *testing.T) {
+	const ms = time.Millisecond
+	var q probedQueue
+	var now time.Duration
+	for _, c := range []struct {
+		name      string
+		relay     byte
+		probes    int
+		roundTrip time.Duration
+		want      bool
+	}{
+		{"a slow route", 3, 1, 600 * ms, false},
+		{"jitter", 3, 1, 700 * ms, false},
+		{"a queue", 3, 1, 900 * ms, true},
+		{"it has drained", 3, 1, 600 * ms, false},
+		{"another route", 4, 1, 900 * ms, false},
+		{"that route has become longer", 4, 30, 1200 * ms, false},
+	} {
+		for range c.probes {
+			now += fullFor
+			q.note(now, peering.Route{Via: identity.NodeID{c.relay}}, c.roundTrip)
+		}
+		if got := now < q.until; got != c.want {
+			t.Errorf("%s: a queue is found: %v", c.name, got)
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package plane
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// During a handshake, quic-go assumes a round trip of 100 ms. It repeats each flight after 0.2, 0.6 and 1.4 s, and
+// sends each repeat twice. On a thin line that turns 4 kB into 30 kB, behind which the next flight has to wait. So
+// the plane drops the repeats that come before an answer can be there.
+const (
+	// firstRepeat is when quic-go first repeats a flight. If an answer is due earlier, nothing is dropped.
+	firstRepeat = 200 * time.Millisecond
+	// A flight and its answer take longer than a probe: flightTrips round trips more, up to maxFlightTime.
+	flightTrips, maxFlightTime = 4, time.Second
+	// maxWait lets quic-go's repeat after 6.2 s pass. Its next one comes when most dials have ended.
+	maxWait = 5 * time.Second
+	// A handshake packet of less than minFlight bytes only acknowledges or closes.
+	minFlight = 200
+	// QUIC answers a flight within answerTime. That answer is no repeat.
+	answerTime = 50 * time.Millisecond
+)
+
+// handshakes finds the early repeats among the handshake packets to a member.
+type handshakes struct {
+	roundTrip   time.Duration // of the path; 0: not known
+	answers     int           // packets that may still leave as answers, until answerUntil
+	answerUntil time.Duration
+	recent      [4]handshake // a ring: both sides may dial, and an abandoned dial goes on
+	next        int
+}
+
+type handshake struct {
+	source []byte           // our connection ID
+	sent   [4]time.Duration // when the flight last left, for each type of long header
+}
+
+// SetRoundTrip says how long a probe to a member and its answer take.
+func (p *Plane) SetRoundTrip(id identity.NodeID, d time.Duration) {
+	p.members.edit(id, func(m *member) { m.handshakes.roundTrip = d })
+}
+
+// isFlight reports whether a QUIC packet carries a part of a handshake.
+func isFlight(packet []byte) bool { return len(packet) >= minFlight && packet[0]&longHeader != 0 }
+
+// drops reports whether a packet of our own QUIC must not leave.
+func (h *handshakes) drops(now time.Duration, packet []byte) bool {
+	wait := min(h.roundTrip+min(flightTrips*h.roundTrip, maxFlightTime), maxWait)
+	if !isFlight(packet) || wait < firstRepeat {
+		return false
+	}
+	kind, source := parseLongHeader(packet)
+	known, isNew := h.find(source)
+	switch {
+	case isNew || now < h.answerUntil && h.answers > 0:
+		h.answers = max(0, h.answers-1)
+		known.sent = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
+	case now-known.sent[kind] < wait:
+		return true
+	default:
+		known.sent[kind] = now
+	}
+	return false
+}
+
+// noteArrival notes a QUIC packet of the member.
+func (h *handshakes) noteArrival(clock *members, packet []byte) {
+	if !isFlight(packet) {
+		return
+	}
+	now := clock.now()
+	if now >= h.answerUntil {
+		h.answers = 0
+	}
+	h.answers, h.answerUntil = h.answers+1, now+answerTime
+}
+
+func (h *handshakes) find(source []byte) (known *handshake, isNew bool) {
+	for i := range h.recent {
+		if bytes.Equal(h.recent[i].source, source) {
+			return &h.recent[i], false
+		}
+	}
+	known, h.next = &h.recent[h.next], (h.next+1)%len(h.recent)
+	known.source = bytes.Clone(source)
+	return known, true
+}
+
+// parseLongHeader returns the type and the source connection ID of a flight (RFC 9000 section 17.2).
+func parseLongHeader(packet []byte) (kind byte, source []byte) {
+	const idsAt, maxID = 1 + 4, 20
+	rest := packet[idsAt+1+min(packet[idsAt], maxID):]
+	return packet[0] >> 4 & 3, rest[1:][:min(rest[0], maxID)]
+}

@@ -1,0 +1,57 @@
+package plane_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/plane"
+)
+
+func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
+	const ms = time.Millisecond
+	initial := func(source byte) []byte {
+		return append([]byte{0xc0, 0, 0, 0, 1, 1, 9, 1, source}, make([]byte, 1191)...)
+	}
+	for roundTrip, want := range map[time.Duration]string{
+		ms:        "first 200ms 200ms 600ms 600ms 1.4s 1.4s 3s 3s 6.2s 6.2s ack data other answer twin",
+		50 * ms:   "first 600ms 1.4s 3s 6.2s ack data other answer",
+		200 * ms:  "first 1.4s 3s 6.2s ack data other answer",
+		9000 * ms: "first 6.2s ack data other answer",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var left []string
+			to, began, sending := identity.NodeID{2}, time.Now(), ""
+			p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(identity.NodeID, plane.Kind, []byte, bool) error {
+				left = append(left, sending)
+				return nil
+			}})
+			send := func(name any, packet []byte) {
+				sending = fmt.Sprint(name)
+				if _, err := p.QUIC().WriteTo(packet, plane.Addr{ID: to}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			p.SetNumbered(to, true)
+			p.SetRoundTrip(to, roundTrip)
+			send("first", initial(1))
+			for i := range 5 {
+				time.Sleep(200 * ms << i)
+				send(time.Since(began), initial(1))
+				send(time.Since(began), initial(1))
+			}
+			send("ack", initial(1)[:50])
+			send("data", make([]byte, 1200))
+			send("other", initial(2))
+			p.Deliver(to, plane.QUIC, initial(3))
+			send("answer", initial(1))
+			send("twin", initial(1))
+			if got := strings.Join(left, " "); got != want {
+				t.Errorf("at a round trip of %v these leave: %s\nwant: %s", roundTrip, got, want)
+			}
+		})
+	}
+}
