@@ -57,3 +57,10 @@ func (s *session) Gap() time.Duration {
 	}
 	return gap
 }
+
+// IsCongested reports whether the line to the member is full, but has brought a datagram within a time. A silent
+// stream then most likely waits for a lost packet.
+func (s *session) IsCongested(within time.Duration) bool {
+	sample := s.Conn.(*quicnet.Stream).Sample()
+	return s.mesh.paths.Silence(s.with) < within && (sample.HasQueue() || s.mesh.paths.IsFull(s.with))
+}

@@ -29,7 +29,7 @@ type accepted struct {
 // error unwraps to net.ErrClosed once Run is over, or is a net.Error. Bytes may
 // be written before the other side accepts. The caller closes the stream; it
 // also has CloseWrite() error and, with another member, IsMetered() bool,
-// RoundTrip() time.Duration and Gap() time.Duration.
+// RoundTrip() time.Duration, Gap() time.Duration and IsCongested(time.Duration) bool.
 func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (net.Conn, error) {
 	if id == m.self {
 		return m.dialSelf(ctx, protocol)

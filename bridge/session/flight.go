@@ -15,6 +15,7 @@ type flight struct {
 	rate      float64       // bytes/s between the last two looks at the backlog
 	shortest  time.Duration // round trip of the free line
 	isPatient bool          // see SetPatient
+	extended  time.Duration // see Extend
 }
 
 // note takes the bytes that were written and acknowledged in a time, and the latest round trip.
@@ -60,4 +61,16 @@ func (e *End) lossTime() time.Duration {
 		return 0
 	}
 	return min(UnackedDeadAfter+2*e.trips.allowed, MaxRoundTrip)
+}
+
+// Each Extend keeps a stream for extendBy, until it has stalled for maxExtended.
+const extendBy, maxExtended = 100 * time.Millisecond, 30 * time.Second
+
+// Extend keeps a silent stream for a moment longer. Call it while the transport still hears the peer across a full
+// line: a new stream would wait behind the old one's packets. Extend does nothing if bytes have an age limit, or
+// after Verify.
+func (e *End) Extend(now time.Duration) {
+	if e.out.maxStale == 0 && !e.verifying && e.Stalled(now) < maxExtended {
+		e.flight.extended = now + extendBy
+	}
 }

@@ -210,6 +210,9 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	u.notifyChange()
 	l.SetMaxStale(staleLimit(accept, target))
 	l.SetStamping()
+	if u.assist == nil && !accept.Modbus {
+		l.SetExtending()
+	}
 	l.OnStale(func(n uint64) { u.Report(incident.Lost(incident.ToDevice, n, incident.TooOldBehindLine)) })
 	l.SetKind(target.Kind)
 	l.SetRoundTrip(u.roundTrip)

@@ -26,6 +26,7 @@ type pacedConn interface {
 type pacing struct {
 	conn      pacedConn // nil: the stream knows nothing
 	metered   bool
+	extends   bool // see SetExtending
 	askAt     time.Duration
 	roundTrip time.Duration // 0: the stream does not know it
 	slowUntil time.Duration
@@ -45,6 +46,28 @@ func (l *Link) SetPatient() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end.SetPatient()
+}
+
+// SetExtending keeps a silent stream while its line is full and the peer is still heard. It is for sessions whose
+// commands have no deadline.
+func (l *Link) SetExtending() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.pacing.extends = true
+}
+
+// isSilent reports whether the stream must be given up. mu is held.
+func (l *Link) isSilent(now time.Duration) bool {
+	if l.end.Check(now) == nil {
+		return false
+	}
+	conn, ok := l.conn.(interface {
+		IsCongested(within time.Duration) bool
+	})
+	if ok && l.pacing.extends && conn.IsCongested(session.UnackedDeadAfter+l.pacing.roundTrip) {
+		l.end.Extend(now)
+	}
+	return l.end.Check(now) != nil
 }
 
 // SetStamping is session.End.SetStamping.

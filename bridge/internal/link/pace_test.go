@@ -2,6 +2,7 @@ package link_test
 
 import (
 	"errors"
+	"io"
 	"net"
 	"strings"
 	"sync"
@@ -48,6 +49,49 @@ func TestGatheredBytesLeaveBeforeClose(t *testing.T) {
 			b.Close(session.CloseError{Code: session.CodeNormal})
 			a.Wait()
 			b.Wait()
+		})
+	}
+}
+
+// congestedConn is a stream on a full line, whose peer is heard until a cut.
+type congestedConn struct {
+	net.Conn
+	cut time.Time
+}
+
+func (c congestedConn) IsCongested(within time.Duration) bool { return time.Since(c.cut) < within }
+
+func TestSilentStreamIsKeptWhileThePeerIsHeard(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct {
+		extends             bool
+		maxStale, cut, want time.Duration
+	}{
+		"a cut":                   {true, 0, 0, 2 * s},
+		"a later cut":             {true, 0, 7 * s, 9 * s},
+		"the wait is bounded":     {true, 0, time.Hour, 30 * s},
+		"bytes have an age":       {true, time.Minute, time.Hour, 2 * s},
+		"commands have deadlines": {false, 0, time.Hour, 2 * s},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l, began := newLink(newLocal(0)), time.Now()
+			pipe, peer := net.Pipe()
+			go func() { _, _ = io.Copy(io.Discard, peer) }()
+			conn := congestedConn{pipe, began.Add(c.cut)}
+			l.SetMaxStale(c.maxStale)
+			if c.extends {
+				l.SetExtending()
+			}
+			if err := l.Connect(conn, 0, window); err != nil {
+				t.Fatal(err)
+			}
+			_, _ = l.Send([]byte("."))
+			err := l.Serve(conn, link.NewFrameReader(conn))
+			if took := time.Since(began); !errors.Is(err, session.ErrSilent) || took.Round(s/10) != c.want {
+				t.Errorf("%s: %v after %v, want %v", name, err, took, c.want)
+			}
+			l.Close(session.CloseError{Code: session.CodeNormal})
+			l.Wait()
 		})
 	}
 }

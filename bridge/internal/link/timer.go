@@ -48,7 +48,7 @@ func (l *Link) tick() {
 	}
 	now := l.now()
 	l.followRoundTrip(now)
-	if l.end.Check(now) != nil {
+	if l.isSilent(now) {
 		conn := l.conn
 		l.silent = true
 		l.mu.Unlock()

@@ -81,6 +81,9 @@ type Sample struct {
 	Passed, Dropped uint64
 }
 
+// HasQueue reports whether the latest packet has waited in a queue.
+func (s Sample) HasQueue() bool { return s.RoundTrip-s.Shortest >= fullQueue }
+
 // Finding is what a Gauge has just found out.
 type Finding int
 

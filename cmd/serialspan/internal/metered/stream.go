@@ -190,6 +190,12 @@ func (s *stream) Gap() time.Duration {
 	return 0
 }
 
+// IsCongested is that of the mesh's stream, and false before the dial.
+func (s *stream) IsCongested(within time.Duration) bool {
+	conn, ok := s.dialled().(interface{ IsCongested(time.Duration) bool })
+	return ok && conn.IsCongested(within)
+}
+
 // IsMetered is true, as for the stream to the owner.
 func (s *stream) IsMetered() bool { return true }
 

@@ -70,3 +70,9 @@ func (t *Tracker) ThinProblems(nameOf func(identity.NodeID) string) (all []probl
 	}
 	return all
 }
+
+// IsCongested is that of the mesh's stream, and false for a stream within this host.
+func (s *stream) IsCongested(within time.Duration) bool {
+	c, ok := s.Conn.(interface{ IsCongested(time.Duration) bool })
+	return ok && c.IsCongested(within)
+}
