@@ -89,11 +89,20 @@ func (s *spacedAnswers) allow(now time.Duration, r peering.Route) bool {
 	return true
 }
 
-// IsFull reports whether the line to a member was full within fullFor, or has held up a probe.
+// IsFull reports whether the line to a member was full within fullFor, or has just begun to hold up probes.
 func (p *Paths) IsFull(id identity.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isFull(id) || p.peers[id] != nil && p.now() < p.peers[id].queue.until
+	return p.isFull(id) || p.peers[id] != nil && p.now() < p.peers[id].queue.jam.until
+}
+
+// isThin reports whether there is a sign that long packets would queue on the line to a member.
+func (p *Paths) isThin(id identity.NodeID) bool {
+	// A half takes that long at 140 kbit/s.
+	const thinHalf = 40 * time.Millisecond
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.isFull(id) || p.tunnel.HalvesApart(id) >= thinHalf
 }
 
 // isFull reports whether LineIsFull counts for a member; mu is held.

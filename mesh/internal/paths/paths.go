@@ -182,7 +182,7 @@ func New(cfg Config) *Paths {
 		NewDevice:   cfg.NewDevice,
 		Logger:      cfg.Logger,
 	})
-	p.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.send, Relay: p.passOn, Relayed: p.takeRelayed})
+	p.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.send, IsThin: p.isThin, Relay: p.passOn, Relayed: p.takeRelayed})
 	return p
 }
 

@@ -19,7 +19,7 @@ const (
 type probedQueue struct {
 	route   peering.Route
 	fastest time.Duration // round trip by that route
-	until   time.Duration // fullFor after the last probe that has waited in a queue
+	jam     jam           // so jitter that goes on does not count for ever
 }
 
 func (q *probedQueue) note(now time.Duration, r peering.Route, roundTrip time.Duration) {
@@ -27,7 +27,7 @@ func (q *probedQueue) note(now time.Duration, r peering.Route, roundTrip time.Du
 		q.route, q.fastest = r, roundTrip
 	}
 	if roundTrip-q.fastest >= minQueue {
-		q.until = now + fullFor
+		q.jam.note(now)
 	}
 	q.fastest = min(roundTrip, q.fastest+(roundTrip-q.fastest)/followBy)
 }

@@ -22,15 +22,19 @@ func TestProbesShowAQueue(t *testing.T) {
 		{"a slow route", 3, 1, 600 * ms, false},
 		{"jitter", 3, 1, 700 * ms, false},
 		{"a queue", 3, 1, 900 * ms, true},
-		{"it has drained", 3, 1, 600 * ms, false},
+		{"it has drained", 3, 4, 600 * ms, false},
+		{"a queue again", 3, 1, 900 * ms, true},
+		{"late probes go on", 3, 5, 900 * ms, false},
+		{"they have ended", 3, 4, 600 * ms, false},
 		{"another route", 4, 1, 900 * ms, false},
 		{"that route has become longer", 4, 30, 1200 * ms, false},
+		{"a queue on it", 4, 1, 1500 * ms, true},
 	} {
 		for range c.probes {
 			now += fullFor
 			q.note(now, peering.Route{Via: identity.NodeID{c.relay}}, c.roundTrip)
 		}
-		if got := now < q.until; got != c.want {
+		if got := now < q.jam.until; got != c.want {
 			t.Errorf("%s: a queue is found: %v", c.name, got)
 		}
 	}

@@ -9,7 +9,8 @@ import (
 
 // During a handshake, quic-go assumes a round trip of 100 ms. It repeats each flight after 0.2, 0.6 and 1.4 s, and
 // sends each repeat twice. On a thin line that turns 4 kB into 30 kB, behind which the next flight has to wait. So
-// the plane drops the repeats that come before an answer can be there.
+// the plane drops the repeats that come before an answer can be there. On a fast line with loss these repeats
+// help, so the line must be known to be thin, or to lose nothing.
 const (
 	// firstRepeat is when quic-go first repeats a flight. If an answer is due earlier, nothing is dropped.
 	firstRepeat = 200 * time.Millisecond
@@ -17,6 +18,8 @@ const (
 	flightTrips, maxFlightTime = 4, time.Second
 	// maxWait lets quic-go's repeat after 6.2 s pass. Its next one comes when most dials have ended.
 	maxWait = 5 * time.Second
+	// A line loses nothing if cleanRun datagrams have arrived, and no loss is counted.
+	cleanRun = 50
 	// A handshake packet of less than minFlight bytes only acknowledges or closes.
 	minFlight = 200
 	// QUIC answers a flight within answerTime. That answer is no repeat.
@@ -45,8 +48,9 @@ func (p *Plane) SetRoundTrip(id identity.NodeID, d time.Duration) {
 // isFlight reports whether a QUIC packet carries a part of a handshake.
 func isFlight(packet []byte) bool { return len(packet) >= minFlight && packet[0]&longHeader != 0 }
 
-// drops reports whether a packet of our own QUIC must not leave.
-func (h *handshakes) drops(now time.Duration, packet []byte) bool {
+// dropsFlight reports whether a packet of our own QUIC must not leave.
+func (m *member) dropsFlight(now time.Duration, packet []byte, isThin bool) bool {
+	h := &m.handshakes
 	wait := min(h.roundTrip+min(flightTrips*h.roundTrip, maxFlightTime), maxWait)
 	if !isFlight(packet) || wait < firstRepeat {
 		return false
@@ -57,7 +61,7 @@ func (h *handshakes) drops(now time.Duration, packet []byte) bool {
 	case isNew || now < h.answerUntil && h.answers > 0:
 		h.answers = max(0, h.answers-1)
 		known.sent = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
-	case now-known.sent[kind] < wait:
+	case now-known.sent[kind] < wait && (isThin || m.received.lost == 0 && m.received.sinceLoss >= cleanRun):
 		return true
 	default:
 		known.sent[kind] = now

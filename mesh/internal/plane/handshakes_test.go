@@ -16,11 +16,18 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 	initial := func(source byte) []byte {
 		return append([]byte{0xc0, 0, 0, 0, 1, 1, 9, 1, source}, make([]byte, 1191)...)
 	}
-	for roundTrip, want := range map[time.Duration]string{
-		ms:        "first 200ms 200ms 600ms 600ms 1.4s 1.4s 3s 3s 6.2s 6.2s ack data other answer twin",
-		50 * ms:   "first 600ms 1.4s 3s 6.2s ack data other answer",
-		200 * ms:  "first 1.4s 3s 6.2s ack data other answer",
-		9000 * ms: "first 6.2s ack data other answer",
+	const all = "first 200ms 200ms 600ms 600ms 1.4s 1.4s 3s 3s 6.2s 6.2s ack data other answer twin"
+	for _, c := range []struct {
+		line      string
+		roundTrip time.Duration
+		want      string
+	}{
+		{"clean", ms, all},
+		{"lossy", 200 * ms, all},
+		{"unknown", 200 * ms, all},
+		{"clean", 50 * ms, "first 600ms 1.4s 3s 6.2s ack data other answer"},
+		{"thin", 200 * ms, "first 1.4s 3s 6.2s ack data other answer"},
+		{"thin", 9000 * ms, "first 6.2s ack data other answer"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var left []string
@@ -28,7 +35,7 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 			p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(identity.NodeID, plane.Kind, []byte, bool) error {
 				left = append(left, sending)
 				return nil
-			}})
+			}, IsThin: func(identity.NodeID) bool { return c.line == "thin" }})
 			send := func(name any, packet []byte) {
 				sending = fmt.Sprint(name)
 				if _, err := p.QUIC().WriteTo(packet, plane.Addr{ID: to}); err != nil {
@@ -36,7 +43,12 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 				}
 			}
 			p.SetNumbered(to, true)
-			p.SetRoundTrip(to, roundTrip)
+			p.SetRoundTrip(to, c.roundTrip)
+			for i := range 100 {
+				if c.line == "clean" || c.line != "unknown" && i != 10 {
+					p.Deliver(to, plane.Gossip|plane.Kind(1+i%31)<<3, nil)
+				}
+			}
 			send("first", initial(1))
 			for i := range 5 {
 				time.Sleep(200 * ms << i)
@@ -49,8 +61,8 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 			p.Deliver(to, plane.QUIC, initial(3))
 			send("answer", initial(1))
 			send("twin", initial(1))
-			if got := strings.Join(left, " "); got != want {
-				t.Errorf("at a round trip of %v these leave: %s\nwant: %s", roundTrip, got, want)
+			if got := strings.Join(left, " "); got != c.want {
+				t.Errorf("on a %s line of %v these leave: %s\nwant: %s", c.line, c.roundTrip, got, c.want)
 			}
 		})
 	}

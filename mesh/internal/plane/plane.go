@@ -101,6 +101,8 @@ type Config struct {
 	// those that a relay passed on to this node from other. Nil drops and counts
 	// them.
 	Relay, Relayed PassFunc
+	// IsThin reports whether the line to a member seems to be thin. It is called for handshakes. Nil: none is.
+	IsThin func(identity.NodeID) bool
 }
 
 // Plane distributes datagrams by kind. It is safe for concurrent use.

@@ -39,6 +39,15 @@ func (t *Tunnel) SetHalves(id identity.NodeID, cut bool) {
 	}
 }
 
+// HalvesApart returns the time between the halves of the last cut datagram from a peer; 0: none has come. They
+// leave together, so that is how long the thinnest line on their way takes for a half.
+func (t *Tunnel) HalvesApart(id identity.NodeID) time.Duration {
+	if peer := t.peer(id); peer != nil {
+		return time.Duration(peer.halves.apart.Load())
+	}
+	return 0
+}
+
 // halve makes the packets with the two halves of kind ‖ head ‖ payload.
 func (t *Tunnel) halve(to *peer, kind byte, head, payload []byte) [2]*packet {
 	var buf [1 + MaxPayload]byte
@@ -78,7 +87,8 @@ func (h *half) isExpired(now time.Duration) bool {
 // joiner joins the halves from one peer. Its zero value is ready, and it is safe for concurrent
 // use.
 type joiner struct {
-	isWatched atomic.Bool // a timer of watchHalves runs
+	isWatched atomic.Bool  // a timer of watchHalves runs
+	apart     atomic.Int64 // see HalvesApart
 
 	mu      sync.Mutex
 	joined  time.Duration // when two halves were last joined without a request
@@ -103,6 +113,7 @@ func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok 
 		switch {
 		case h.part != 0 && h.number == number && h.part != part:
 			h.part = 0
+			j.apart.Store(int64(now - h.at))
 			if !h.isAsked {
 				j.joined = now
 			}
