@@ -10,7 +10,7 @@ import (
 // During a handshake, quic-go assumes a round trip of 100 ms. It repeats each flight after 0.2, 0.6 and 1.4 s, and
 // sends each repeat twice. On a thin line that turns 4 kB into 30 kB, behind which the next flight has to wait. So
 // the plane drops the repeats that come before an answer can be there. On a fast line with loss these repeats
-// help, so the line must be known to be thin, or to lose nothing.
+// help, so the line must be known to be thin, or to be long and lose nothing.
 const (
 	// firstRepeat is when quic-go first repeats a flight. If an answer is due earlier, nothing is dropped.
 	firstRepeat = 200 * time.Millisecond
@@ -20,6 +20,8 @@ const (
 	maxWait = 5 * time.Second
 	// A line loses nothing if cleanRun datagrams have arrived, and no loss is counted.
 	cleanRun = 50
+	// From a round trip of longTrip on, the first repeat is too early on most lines.
+	longTrip = 150 * time.Millisecond
 	// A handshake packet of less than minFlight bytes only acknowledges or closes.
 	minFlight = 200
 	// QUIC answers a flight within answerTime. That answer is no repeat.
@@ -57,11 +59,12 @@ func (m *member) dropsFlight(now time.Duration, packet []byte, isThin bool) bool
 	}
 	kind, source := parseLongHeader(packet)
 	known, isNew := h.find(source)
+	isClean := m.received.lost == 0 && m.received.sinceLoss >= cleanRun
 	switch {
 	case isNew || now < h.answerUntil && h.answers > 0:
 		h.answers = max(0, h.answers-1)
 		known.sent = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
-	case now-known.sent[kind] < wait && (isThin || m.received.lost == 0 && m.received.sinceLoss >= cleanRun):
+	case now-known.sent[kind] < wait && (isThin || isClean && h.roundTrip >= longTrip):
 		return true
 	default:
 		known.sent[kind] = now

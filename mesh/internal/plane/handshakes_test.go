@@ -22,11 +22,12 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 		roundTrip time.Duration
 		want      string
 	}{
-		{"clean", ms, all},
+		{"thin", ms, all},
+		{"clean", 100 * ms, all},
 		{"lossy", 200 * ms, all},
 		{"unknown", 200 * ms, all},
-		{"clean", 50 * ms, "first 600ms 1.4s 3s 6.2s ack data other answer"},
-		{"thin", 200 * ms, "first 1.4s 3s 6.2s ack data other answer"},
+		{"thin", 50 * ms, "first 600ms 1.4s 3s 6.2s ack data other answer"},
+		{"clean", 200 * ms, "first 1.4s 3s 6.2s ack data other answer"},
 		{"thin", 9000 * ms, "first 6.2s ack data other answer"},
 	} {
 		synctest.Test(t, func(t *testing.T) {

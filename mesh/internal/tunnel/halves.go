@@ -90,9 +90,10 @@ type joiner struct {
 	isWatched atomic.Bool  // a timer of watchHalves runs
 	apart     atomic.Int64 // see HalvesApart
 
-	mu      sync.Mutex
-	joined  time.Duration // when two halves were last joined without a request
-	waiting []*half       // at most maxHalves
+	mu       sync.Mutex
+	joined   time.Duration // when two halves were last joined without a request
+	wasAsked bool          // the last two halves needed a request
+	waiting  []*half       // at most maxHalves
 }
 
 // join takes the payload of a datagram of kindHalf. If the other half has come before, join
@@ -113,10 +114,7 @@ func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok 
 		switch {
 		case h.part != 0 && h.number == number && h.part != part:
 			h.part = 0
-			j.apart.Store(int64(now - h.at))
-			if !h.isAsked {
-				j.joined = now
-			}
+			j.noteJoin(now, h)
 			if part == firstHalf {
 				return append(append(dst, data...), h.buf[:h.n]...), true
 			}
@@ -132,6 +130,17 @@ func (j *joiner) join(now time.Duration, payload, dst []byte) (whole []byte, ok 
 	place.part, place.number, place.at, place.n = part, number, now, copy(place.buf[:], data)
 	place.isAsked = false
 	return nil, true
+}
+
+// noteJoin is called when the other half of h has come; mu is held.
+func (j *joiner) noteJoin(now time.Duration, h *half) {
+	if !h.isAsked {
+		j.joined = now
+	}
+	if !h.isAsked || j.wasAsked { // one lost half may be chance, but a short queue drops one of each datagram
+		j.apart.Store(int64(now - h.at))
+	}
+	j.wasAsked = h.isAsked
 }
 
 // deliverHalf delivers the whole datagram when its second half has come.

@@ -27,12 +27,15 @@ func TestOnlyALostHalfIsSentAgain(t *testing.T) {
 			if got := b.wait(t, 1500*time.Millisecond); got.payload != text {
 				t.Errorf("queue %v: %q has arrived", queue, got.payload)
 			}
-			if apart := b.HalvesApart(a.id); apart < 350*time.Millisecond {
-				t.Errorf("queue %v: the halves were %v apart", queue, apart)
-			}
 			time.Sleep(5 * time.Second)
 			if sent := l.hub.Stats().Sent - before; sent != want || len(b.got) > 0 {
 				t.Errorf("queue %v: %d packets, want %d; %d more datagrams have arrived", queue, sent, want, len(b.got))
+			}
+			first := b.HalvesApart(a.id)
+			a.send(t, b, text)
+			b.wait(t, 1500*time.Millisecond)
+			if second := b.HalvesApart(a.id); (first == 0) != (queue < time.Second) || second < 350*time.Millisecond {
+				t.Errorf("queue %v: the halves count as %v apart, and then as %v", queue, first, second)
 			}
 		})
 	}
