@@ -44,6 +44,9 @@ func (p *Paths) SetLimits(id identity.NodeID, limits congestion.Limits) {
 	if member := p.peers[id]; member != nil {
 		member.answers.until = p.now() + fullFor
 	}
+	if p.peering.Status(id).Route.IsRelay() { // the relay gets the same news, and passes it on
+		p.plane.DropGossipRepeats(id)
+	}
 	p.jam.note(p.now())
 }
 
