@@ -248,7 +248,9 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	l.link = link.New(open.ID, a.config.Window, l.role, log)
 	if w := a.want(); w.Rule.StaleLimitToDevice() == 0 && !w.isModbus() {
 		l.link.SetPatient()
-		l.link.SetExtending()
+		if open.Assist == session.AssistNone && !open.Zigbee {
+			l.link.SetExtending()
+		}
 	}
 	l.link.SetMaxStale(a.want().Rule.MaxStale)
 	l.link.SetKind(a.want().Kind)

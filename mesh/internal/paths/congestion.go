@@ -44,7 +44,9 @@ func (p *Paths) SetLimits(id identity.NodeID, limits congestion.Limits) {
 	if member := p.peers[id]; member != nil {
 		member.answers.until = p.now() + fullFor
 	}
-	if p.peering.Status(id).Route.IsRelay() { // the relay gets the same news, and passes it on
+	// Among up to fewPeers other members, gossip repeats its news, and tells the relay too, which passes it on.
+	const fewPeers = 4
+	if len(p.peers) <= fewPeers && p.peering.Status(id).Route.IsRelay() {
 		p.plane.DropGossipRepeats(id)
 	}
 	p.jam.note(p.now())

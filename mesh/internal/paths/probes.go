@@ -71,7 +71,7 @@ func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Pro
 		}
 	}
 	member := p.peers[id]
-	if !status.Route.IsZero() {
+	if r.Via == status.Route.Via && r.Remote == status.Route.Remote { // other routes are not measured
 		member.queue.note(p.now(), status.Route, status.Latest)
 	}
 	if r.IsRelay() {

@@ -10,6 +10,8 @@ const (
 	// A probe has waited in a queue if it took minQueue longer than the fastest. That is more than the jitter of
 	// Wi-Fi and LTE.
 	minQueue = 150 * time.Millisecond
+	// A round trip below lanTrip is that of a LAN. There a late answer rather comes from a busy host.
+	lanTrip = 10 * time.Millisecond
 	// The fastest round trip follows each slower one by one part in followBy, because the route may have become longer.
 	followBy = 32
 )
@@ -26,7 +28,7 @@ func (q *probedQueue) note(now time.Duration, r peering.Route, roundTrip time.Du
 	if r != q.route {
 		q.route, q.fastest = r, roundTrip
 	}
-	if roundTrip-q.fastest >= minQueue {
+	if q.fastest >= lanTrip && roundTrip-q.fastest >= minQueue {
 		q.jam.note(now)
 	}
 	q.fastest = min(roundTrip, q.fastest+(roundTrip-q.fastest)/followBy)

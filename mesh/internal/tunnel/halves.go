@@ -29,6 +29,9 @@ const (
 	// At most maxHalves halves of a peer wait for their other half, each for halfLife.
 	maxHalves = 16
 	halfLife  = time.Second
+
+	// apartLife outlasts the pauses of a program that opens its device for each poll.
+	apartLife = 5 * time.Minute
 )
 
 // SetHalves says whether long datagrams to a peer are cut in two. The peer must have announced
@@ -39,10 +42,10 @@ func (t *Tunnel) SetHalves(id identity.NodeID, cut bool) {
 	}
 }
 
-// HalvesApart returns the time between the halves of the last cut datagram from a peer; 0: none has come. They
-// leave together, so that is how long the thinnest line on their way takes for a half.
+// HalvesApart returns the time between the halves of the last cut datagram from a peer; 0: none has come within
+// apartLife. They leave together, so that is how long the thinnest line on their way takes for a half.
 func (t *Tunnel) HalvesApart(id identity.NodeID) time.Duration {
-	if peer := t.peer(id); peer != nil {
+	if peer := t.peer(id); peer != nil && t.now() < time.Duration(peer.halves.apartUntil.Load()) {
 		return time.Duration(peer.halves.apart.Load())
 	}
 	return 0
@@ -87,8 +90,8 @@ func (h *half) isExpired(now time.Duration) bool {
 // joiner joins the halves from one peer. Its zero value is ready, and it is safe for concurrent
 // use.
 type joiner struct {
-	isWatched atomic.Bool  // a timer of watchHalves runs
-	apart     atomic.Int64 // see HalvesApart
+	isWatched         atomic.Bool  // a timer of watchHalves runs
+	apart, apartUntil atomic.Int64 // see HalvesApart
 
 	mu       sync.Mutex
 	joined   time.Duration // when two halves were last joined without a request
@@ -139,6 +142,7 @@ func (j *joiner) noteJoin(now time.Duration, h *half) {
 	}
 	if !h.isAsked || j.wasAsked { // one lost half may be chance, but a short queue drops one of each datagram
 		j.apart.Store(int64(now - h.at))
+		j.apartUntil.Store(int64(now + apartLife))
 	}
 	j.wasAsked = h.isAsked
 }

@@ -37,6 +37,10 @@ func TestOnlyALostHalfIsSentAgain(t *testing.T) {
 			if second := b.HalvesApart(a.id); (first == 0) != (queue < time.Second) || second < 350*time.Millisecond {
 				t.Errorf("queue %v: the halves count as %v apart, and then as %v", queue, first, second)
 			}
+			time.Sleep(5 * time.Minute)
+			if old := b.HalvesApart(a.id); old != 0 {
+				t.Errorf("queue %v: after five minutes the halves still count as %v apart", queue, old)
+			}
 		})
 	}
 }
