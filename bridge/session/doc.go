@@ -78,7 +78,7 @@
 // to 100 ms. A full packet, a control and bytes of End.WriteWithin never wait, and take earlier bytes
 // along. ACKs and PINGs wait with the bytes. The receiver needs to know nothing of this. With a gap, a sender
 // also limits its unacknowledged bytes (flight.go), and an owner waits longer for an ACK if no bytes have an age limit.
-// End.Extend keeps such a stream for as long as the transport hears the peer.
+// End.Extend keeps such a stream for up to 30 s, while the transport hears the peer.
 //
 // Bytes wait for half of max_stale at most, and not at all if their command has begun to leave. Those that become stale behind a full line are dropped, as at
 // the start of a stream. If they have waited, a silent stream is given up that much earlier.

@@ -84,6 +84,11 @@ type Sample struct {
 // HasQueue reports whether the latest packet has waited in a queue.
 func (s Sample) HasQueue() bool { return s.RoundTrip-s.Shortest >= fullQueue }
 
+// IsQueued reports whether a single round trip shows a queue. On a LAN it never does.
+func IsQueued(roundTrip, shortest time.Duration) bool {
+	return shortest >= nearTrip && roundTrip-shortest >= fullQueue
+}
+
 // Finding is what a Gauge has just found out.
 type Finding int
 
