@@ -24,6 +24,9 @@ func (f *File) Drained() { f.turns.isDrained = true }
 
 // readInTurns is Read after Dedicate.
 func (f *File) readInTurns(try func(fd uintptr) bool) error {
+	if f.turns.isDrained {
+		giveWay()
+	}
 	for {
 		switch isUsed, err := f.turns.await(f.in.raw); {
 		case !isUsed:

@@ -75,12 +75,19 @@ func (f *File) Read(try func(fd uintptr) bool) error {
 	if f.turns.isUsed.Load() {
 		return f.readInTurns(try)
 	}
-	// If the last Read had to wait, the first try of this one most likely finds nothing. So the goroutines that
-	// pass the last bytes on go first. With several processors they do not wait for this one anyway.
-	if f.in.tries > 1 && runtime.GOMAXPROCS(0) == 1 {
-		runtime.Gosched()
+	// If the last Read had to wait, the first try of this one most likely finds nothing.
+	if f.in.tries > 1 {
+		giveWay()
 	}
 	return f.wait(f.in, try)
+}
+
+// giveWay lets the goroutines that pass the last bytes on run before their reader prepares its next wait.
+// With several processors they do not wait for the reader anyway.
+func giveWay() {
+	if runtime.GOMAXPROCS(0) == 1 {
+		runtime.Gosched()
+	}
 }
 
 // Write calls try at once, and again whenever there is room, until try returns true.
