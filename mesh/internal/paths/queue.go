@@ -25,5 +25,6 @@ func (q *probedQueue) note(now time.Duration, r peering.Route, roundTrip time.Du
 	if congestion.IsQueued(roundTrip, q.fastest) {
 		q.jam.note(now)
 	}
-	q.fastest = min(roundTrip, q.fastest+(roundTrip-q.fastest)/followBy)
+	maxRise := max(q.fastest/2, time.Millisecond) // else one stall of a host makes a long line of a LAN
+	q.fastest = min(roundTrip, q.fastest+min((roundTrip-q.fastest)/followBy, maxRise))
 }

@@ -21,6 +21,7 @@ func TestProbesShowAQueue(t *testing.T) {
 	}{
 		{"a LAN", 2, 1, ms, false},
 		{"a busy host on it", 2, 1, 900 * ms, false},
+		{"its stall delays a second probe", 2, 1, 700 * ms, false},
 		{"a slow route", 3, 1, 600 * ms, false},
 		{"jitter", 3, 1, 700 * ms, false},
 		{"a queue", 3, 1, 900 * ms, true},
