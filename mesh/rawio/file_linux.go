@@ -82,7 +82,7 @@ func (f *File) Read(try func(fd uintptr) bool) error {
 	return f.wait(f.in, try)
 }
 
-// giveWay lets the goroutines that pass the last bytes on run before their reader prepares its next wait.
+// giveWay yields to the goroutines that forward the bytes of the last Read.
 // With several processors they do not wait for the reader anyway.
 func giveWay() {
 	if runtime.GOMAXPROCS(0) == 1 {

@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// Each slower round trip raises the fastest by 1/followBy of their difference, because the route may have become longer.
+// Each slower round trip raises the fastest by up to 1/followBy of their difference, because the route may have become longer.
 const followBy = 32
 
 // probedQueue finds a queue on the way to a member by the round trips of probes. Unlike congestion.Gauge, it
@@ -25,6 +25,6 @@ func (q *probedQueue) note(now time.Duration, r peering.Route, roundTrip time.Du
 	if congestion.IsQueued(roundTrip, q.fastest) {
 		q.jam.note(now)
 	}
-	maxRise := max(q.fastest/2, time.Millisecond) // else one stall of a host makes a long line of a LAN
+	maxRise := max(q.fastest/2, time.Millisecond) // so a LAN still counts as one after a few late answers
 	q.fastest = min(roundTrip, q.fastest+min((roundTrip-q.fastest)/followBy, maxRise))
 }
