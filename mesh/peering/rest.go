@@ -56,7 +56,8 @@ func (m *Machine) refreshRelays(now time.Duration, p *peer) (effects []Effect) {
 			continue
 		}
 		// A probe from before the unanswered data may have left by the old port, however recent it is.
-		if now-relay.probedPath >= doubtGap || relay.probedPath < p.unanswered {
+		isDue := now-relay.probedPath >= doubtGap || relay.probedPath < p.unanswered
+		if isDue || id == p.path.Via && m.isRelaySilent(p) {
 			e := m.request(now, relay, relay.path)
 			e.Unheard = true
 			effects = append(effects, e)
@@ -79,7 +80,7 @@ func (p *peer) isUnheard(now time.Duration) bool {
 // only be in a queue.
 func (m *Machine) isRelaySilent(p *peer) bool {
 	relay := m.peers[p.path.Via]
-	return relay != nil && p.inUse && p.latest < quietInUse/2 && relay.probedPath > relay.confirmed
+	return relay != nil && p.inUse && p.isFast() && relay.probedPath > relay.confirmed
 }
 
 // IsWaiting reports whether a session waits for a path to any member.

@@ -28,6 +28,9 @@ func (m *Machine) Measured(id identity.NodeID, roundTrip time.Duration) {
 // probeGap is the time between the probes of a doubt.
 func (p *peer) probeGap() time.Duration { return min(max(quietInUse, 2*p.roundTrip), maxProbeGap) }
 
+// isFast reports whether the answer to a probe comes well before the next probe, unless it is lost.
+func (p *peer) isFast() bool { return p.latest < quietInUse/2 }
+
 // answerTime is how long data may be without an acknowledgement until the path is in doubt.
 func (p *peer) answerTime() time.Duration {
 	return min(max(p.probeGap(), p.latest*5/4), 2*p.probeGap())

@@ -21,6 +21,9 @@ const (
 	keepaliveEvery = 25 * time.Second
 	// A path is dead after deadAfter probes without an answer.
 	deadAfter = 3
+	// On a fast path with a session, the last of them is sent lastProbes times. At 5 % loss each way,
+	// chance alone takes three probes in one of 1,000 doubts, and five in one of 100,000.
+	lastProbes = 3
 	// A search ends wantedFor after the last Want.
 	wantedFor = time.Minute
 	// replyFor is how long we reply to a member without a path by the route of its
