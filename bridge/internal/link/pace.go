@@ -10,6 +10,8 @@ import (
 const (
 	// paceEvery is how often a busy link asks its stream about the line.
 	paceEvery = 20 * time.Millisecond
+	// A round trip below nearTrip has no room for a queue.
+	nearTrip = 10 * time.Millisecond
 	// After a write to the stream has taken slowWrite, Send does not wait for the stream for slowFor.
 	// The bytes then wait in the window, where their age and their rate are known.
 	slowWrite, slowFor = 500 * time.Millisecond, 10 * time.Second
@@ -28,6 +30,7 @@ type pacing struct {
 	metered   bool
 	extends   bool // see SetExtending
 	askAt     time.Duration
+	isGapDue  bool          // askPace has put askGap off
 	roundTrip time.Duration // 0: the stream does not know it
 	slowUntil time.Duration
 	onStale   func(n uint64)
@@ -84,16 +87,28 @@ func (l *Link) beginPacing(conn net.Conn) {
 	p.metered, p.askAt = p.conn != nil && p.conn.IsMetered(), 0
 	l.end.SetPace(session.Pace{})
 	l.askPace(l.now())
+	l.askGap()
 }
 
-// askPace asks the stream what it knows of its line, and tells the session the pace. mu is held.
+// askPace asks the stream what it knows of its line, at most once in paceEvery. mu is held.
 func (l *Link) askPace(now time.Duration) {
 	p := &l.pacing
 	if now < p.askAt {
 		return
 	}
 	p.askAt, p.roundTrip = now+paceEvery, RoundTripOf(l.conn)
-	if p.conn != nil {
+	p.isGapDue = p.conn != nil
+	// On a LAN, asking for the gap would add 2 % to a request after a pause. So there it is left to
+	// the timer, and to output.
+	if p.roundTrip == 0 || p.roundTrip >= nearTrip || l.end.IsLineFull() {
+		l.askGap()
+	}
+}
+
+// askGap gives the session the gap of its stream, if that is due. mu is held.
+func (l *Link) askGap() {
+	if p := &l.pacing; p.isGapDue {
+		p.isGapDue = false
 		l.end.SetPace(session.Pace{Gap: p.conn.Gap(), Metered: p.metered})
 	}
 }
@@ -105,6 +120,9 @@ func (l *Link) isSlow(now time.Duration) bool { return l.end.IsLineFull() || now
 // too old, nil if there are none. turn and mu are held.
 func (l *Link) output(now time.Duration) (report func()) {
 	l.askPace(now)
+	if l.end.Stalled(now) >= paceEvery { // earlier bytes are under way, and may be filling the line
+		l.askGap()
+	}
 	before := l.end.Dropped()
 	l.buf = l.end.Output(now, l.buf[:0])
 	stale := l.end.Dropped() - before

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,6 +48,57 @@ func TestGatheredBytesLeaveBeforeClose(t *testing.T) {
 				t.Errorf("%+v: %d of 100 bytes have arrived", pace, len(got))
 			}
 			b.Close(session.CloseError{Code: session.CodeNormal})
+			a.Wait()
+			b.Wait()
+		})
+	}
+}
+
+// askedConn counts the calls of Gap.
+type askedConn struct {
+	pacedConn
+	roundTrip time.Duration
+	asked     *atomic.Int32
+}
+
+func (c askedConn) RoundTrip() time.Duration { return c.roundTrip }
+func (c askedConn) Gap() time.Duration       { c.asked.Add(1); return c.pace.Gap }
+
+func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		roundTrip, gap, pause time.Duration
+		asksFirst             bool
+	}{
+		"request on a LAN":   {ms, 0, 700 * ms, false},
+		"stream on a LAN":    {ms, 0, 30 * ms, true},
+		"full LAN":           {ms, 50 * ms, 700 * ms, true},
+		"long line":          {50 * ms, 0, 700 * ms, true},
+		"unknown round trip": {0, 0, 700 * ms, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b := newLink(newLocal(0)), newLink(newLocal(window))
+			pipe, y := net.Pipe()
+			x := askedConn{pacedConn{pipe, session.Pace{Gap: c.gap}}, c.roundTrip, new(atomic.Int32)}
+			if err := errors.Join(a.Connect(x, 0, window), b.Connect(y, 0, window)); err != nil {
+				t.Fatal(err)
+			}
+			var serving sync.WaitGroup
+			serving.Go(func() { _ = a.Serve(x, link.NewFrameReader(x)) })
+			serving.Go(func() { _ = b.Serve(y, link.NewFrameReader(y)) })
+			_, _ = a.Send([]byte("."))
+			time.Sleep(c.pause)
+			x.asked.Store(0)
+			_, _ = a.Send([]byte("."))
+			synctest.Wait()
+			first := x.asked.Load()
+			time.Sleep(session.UnackedPingAfter + ms)
+			if first > 0 != c.asksFirst || x.asked.Load() == 0 {
+				t.Errorf("%s: asked %d times with the bytes, and %d in all", name, first, x.asked.Load())
+			}
+			a.Close(session.CloseError{Code: session.CodeNormal})
+			b.Close(session.CloseError{Code: session.CodeNormal})
+			serving.Wait()
 			a.Wait()
 			b.Wait()
 		})

@@ -48,6 +48,7 @@ func (l *Link) tick() {
 	}
 	now := l.now()
 	l.followRoundTrip(now)
+	l.askGap()
 	if l.isSilent(now) {
 		conn := l.conn
 		l.silent = true
