@@ -42,3 +42,18 @@ func TestProbesShowAQueue(t *testing.T) {
 		}
 	}
 }
+
+func TestOneStallOnALANIsNoQueue(t *testing.T) {
+	const ms = time.Millisecond
+	route := peering.Route{Via: identity.NodeID{2}}
+	for _, lan := range []time.Duration{ms, 2 * ms, 9 * ms} {
+		var q probedQueue
+		q.note(time.Second, route, lan)
+		for _, late := range []time.Duration{700 * ms, 450 * ms, 200 * ms, 200 * ms, 200 * ms} {
+			q.note(time.Minute, route, late)
+		}
+		if q.jam.until != 0 {
+			t.Errorf("a queue is found on a LAN of %v", lan)
+		}
+	}
+}
