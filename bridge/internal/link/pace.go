@@ -10,7 +10,7 @@ import (
 const (
 	// paceEvery is how often a busy link asks its stream about the line.
 	paceEvery = 20 * time.Millisecond
-	// A round trip below nearTrip has no room for a queue.
+	// A round trip below nearTrip is that of a LAN on which nothing queues.
 	nearTrip = 10 * time.Millisecond
 	// After a write to the stream has taken slowWrite, Send does not wait for the stream for slowFor.
 	// The bytes then wait in the window, where their age and their rate are known.
@@ -98,8 +98,8 @@ func (l *Link) askPace(now time.Duration) {
 	}
 	p.askAt, p.roundTrip = now+paceEvery, RoundTripOf(l.conn)
 	p.isGapDue = p.conn != nil
-	// On a LAN, asking for the gap would add 2 % to a request after a pause. So there it is left to
-	// the timer, and to output.
+	// On a LAN, asking for the gap would add 2 % to a request after a pause. There the timer asks,
+	// and askBeforeWrite does for a stream.
 	if p.roundTrip == 0 || p.roundTrip >= nearTrip || l.end.IsLineFull() {
 		l.askGap()
 	}
@@ -113,6 +113,13 @@ func (l *Link) askGap() {
 	}
 }
 
+// askBeforeWrite asks for the gap if earlier bytes are unacknowledged: they may be filling the line. mu is held.
+func (l *Link) askBeforeWrite() {
+	if l.conn != nil && l.end.Unacknowledged() > 0 {
+		l.askGap()
+	}
+}
+
 // isSlow reports whether a write to the stream may take long. mu is held.
 func (l *Link) isSlow(now time.Duration) bool { return l.end.IsLineFull() || now < l.pacing.slowUntil }
 
@@ -120,9 +127,6 @@ func (l *Link) isSlow(now time.Duration) bool { return l.end.IsLineFull() || now
 // too old, nil if there are none. turn and mu are held.
 func (l *Link) output(now time.Duration) (report func()) {
 	l.askPace(now)
-	if l.end.Stalled(now) >= paceEvery { // earlier bytes are under way, and may be filling the line
-		l.askGap()
-	}
 	before := l.end.Dropped()
 	l.buf = l.end.Output(now, l.buf[:0])
 	stale := l.end.Dropped() - before

@@ -86,6 +86,7 @@ func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
 			var serving sync.WaitGroup
 			serving.Go(func() { _ = a.Serve(x, link.NewFrameReader(x)) })
 			serving.Go(func() { _ = b.Serve(y, link.NewFrameReader(y)) })
+			time.Sleep(100 * ms)
 			_, _ = a.Send([]byte("."))
 			time.Sleep(c.pause)
 			x.asked.Store(0)
@@ -93,7 +94,7 @@ func TestOnlyARequestOnAFreeLANLeavesBeforeTheLineIsMeasured(t *testing.T) {
 			synctest.Wait()
 			first := x.asked.Load()
 			time.Sleep(session.UnackedPingAfter + ms)
-			if first > 0 != c.asksFirst || x.asked.Load() == 0 {
+			if (first > 0) != c.asksFirst || x.asked.Load() == 0 {
 				t.Errorf("%s: asked %d times with the bytes, and %d in all", name, first, x.asked.Load())
 			}
 			a.Close(session.CloseError{Code: session.CodeNormal})
