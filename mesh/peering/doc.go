@@ -28,6 +28,7 @@
 // Quiet means that we received nothing: for 250 ms after data of a session left,
 // else for 10 s after we sent something. A session at rest causes no probes (Pace).
 // On a slow path these times follow the round trip; round_trip.go draws them.
+// On a fast path with a session, the third probe is sent three times.
 //
 // # Which route becomes the path
 //

@@ -82,3 +82,17 @@ func TestPathOutlivesRandomLoss(t *testing.T) {
 		})
 	}
 }
+
+// The line of a slow path may be full.
+func TestOnlyAFastPathGetsMoreProbes(t *testing.T) {
+	const all = 1000
+	for roundTrip, want := range map[time.Duration]int{20 * ms: 5, 200 * ms: 3} {
+		d := newDoubted(t)
+		d.Measured(peer, roundTrip)
+		d.toLose = map[identity.NodeID]int{peer: all}
+		d.run(990 * ms)
+		if got := all - d.toLose[peer]; got != want {
+			t.Errorf("%d probes at a round trip of %v, want %d", got, roundTrip, want)
+		}
+	}
+}

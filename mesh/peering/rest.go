@@ -57,7 +57,7 @@ func (m *Machine) refreshRelays(now time.Duration, p *peer) (effects []Effect) {
 		}
 		// A probe from before the unanswered data may have left by the old port, however recent it is.
 		isDue := now-relay.probedPath >= doubtGap || relay.probedPath < p.unanswered
-		if isDue || id == p.path.Via && m.isRelaySilent(p) {
+		if isDue || id == p.path.Via && m.isRelaySilent(p) { // one lost probe must not keep the doubt up
 			e := m.request(now, relay, relay.path)
 			e.Unheard = true
 			effects = append(effects, e)
