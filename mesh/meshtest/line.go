@@ -14,6 +14,8 @@ type Shape struct {
 	Queue time.Duration // a packet that would wait longer is dropped
 	Delay time.Duration // one way
 	Loss  float64       // probability that a packet is lost after the queue
+	// IsPoliced: no packet waits. Queue is then how much of the rate can be saved up for a burst.
+	IsPoliced bool
 }
 
 // Line is the access line of one host, such as a mobile one. All packets of the host share it.

@@ -7,7 +7,7 @@
 //
 //   - The round trip stays above the shortest recent one. The difference is the time that a packet spends
 //     in a queue. The gap becomes that long, so the queue has about one of our packets.
-//   - Many packets get lost for a while, as on a line with a short queue. The gap doubles.
+//   - Many packets get lost for a while, as on a line with a short queue or none (policer.go). The gap doubles.
 //
 // A route that has become longer looks like a queue at first. But a queue grows or drains when the gap
 // begins, and a longer route does neither. So if the round trip stays level, the gap ends at once.
@@ -109,6 +109,7 @@ type Gauge struct {
 	losses  losses
 	counter counter
 	rate    lineRate
+	policer policer
 
 	last    Sample // the latest that has counted
 	lastAt  time.Duration
@@ -182,6 +183,7 @@ func (g *Gauge) Moved() {
 		g.base, g.round.samples = base{}, 0
 	}
 	g.losses.from, g.losses.heavy = g.last, 0
+	g.policer.endRow()
 }
 
 // Observe takes the present counts, and returns the gap between small packets; 0: the line is free. Call
@@ -301,6 +303,7 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 	}
 	if lost < heavyLoss*float64(sent) {
 		l.heavy = 0
+		g.policer.endRow()
 		return false
 	}
 	l.heavy, g.trial = l.heavy+1, trial{}
@@ -309,10 +312,16 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 	}
 	isShort := g.rate.bytes > 0 || s.RoundTrip-g.base.value() < longQueue
 	isOverflow := float64(l.lineLost-counted.lineLost) >= heavyLoss*float64(sent) && g.isThin() && now >= l.fastUntil
-	if isOverflow && isShort && counted.shortest-g.base.value() >= shortQueue {
+	hasQueue, isPoliced := counted.shortest-g.base.value() >= shortQueue, false
+	if hasQueue || counted.shortest == 0 || now < l.fastUntil {
+		g.policer.endRow()
+	} else if isPoliced = g.policer.note(now, float64(sent), float64(l.lineLost-counted.lineLost)); isPoliced {
+		g.gap = max(g.gap, policedGap)
+	}
+	if isOverflow && (isShort && hasQueue || isPoliced) {
 		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
 	}
-	return l.heavy == lossesForFull
+	return l.heavy == lossesForFull || isPoliced && g.policer.isBack
 }
 
 // carried returns what the line has carried, bytes/s. On a thin line, the peer acknowledges each packet by itself.

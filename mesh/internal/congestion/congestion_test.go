@@ -154,7 +154,7 @@ func TestLimits(t *testing.T) {
 		hasRate   bool
 		ackGap    time.Duration
 	}{
-		{"heavy random loss", 200 * ms, 0.7, false, 0},
+		{"heavy random loss", 200 * ms, 0.4, false, 0},
 		{"a short queue", 350 * ms, 0.7, true, 0},
 		{"a long queue", 2 * time.Second, 0.7, false, congestion.MaxGap},
 	} {

@@ -16,6 +16,8 @@ type Shape struct {
 	Queue time.Duration // a packet that would wait longer is dropped
 	Delay time.Duration // one way
 	Loss  float64       // probability that a packet is lost after the queue
+	// IsPoliced: no packet waits. Queue is then how much of the rate can be saved up for a burst.
+	IsPoliced bool
 }
 
 // Line is the access line of one host, which all its packets share. It is safe for concurrent use.
@@ -68,6 +70,9 @@ func (l *Line) carry(way, size int) (takes time.Duration, arrives bool) {
 		takes += time.Duration(size) * 8 * time.Second / time.Duration(l.shape.Rate)
 	}
 	w.free, w.bytes = time.Now().Add(takes), w.bytes+uint64(size)
+	if l.shape.IsPoliced {
+		takes = 0
+	}
 	return takes + l.shape.Delay, l.rand.Float64() >= l.shape.Loss
 }
 

@@ -21,6 +21,25 @@ func mobile(path thinPath, rate int) thinScene {
 	return thinScene{path: path, rate: rate, queue: 2 * time.Second, roundTrip: 200 * time.Millisecond, piece: 16}
 }
 
+// Behind a policer nothing queues, so only loss shows that the line is full.
+func TestPolicedLineCarriesADevice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lasts = 3 * time.Minute
+		s := thinScene{path: thinRelayed, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
+		w := newThinWorld(t, s, 1)
+		w.throttle()
+		got := w.stream(lasts)
+		time.Sleep(lasts)
+		delays, half := got.delays(0, lasts), int(lasts/pieceEvery/2)
+		if _, isWhole := got.count(); !isWhole || got.hungUp() != nil || len(delays) <= half {
+			t.Fatalf("%d pieces have arrived, whole: %v; %v", len(delays), isWhole, got.hungUp())
+		}
+		if t.Logf("the median delay is %v", delays[half]); delays[half] > 2*time.Second {
+			t.Error("the stream has fallen behind")
+		}
+	})
+}
+
 func TestThrottledLineCarriesADevice(t *testing.T) {
 	for _, test := range []struct {
 		scene thinScene

@@ -36,6 +36,7 @@ type thinScene struct {
 	queue     time.Duration
 	roundTrip time.Duration
 	loss      float64
+	isPoliced bool
 	metered   bool
 	maxStale  time.Duration
 
@@ -133,7 +134,7 @@ func (w *thinWorld) dialer(proxy *lawProxy) func(context.Context, string, string
 // throttle gives the line the scene's rate, queue and loss.
 func (w *thinWorld) throttle() {
 	s := w.scene
-	w.line.Set(meshtest.Shape{Rate: s.rate, Queue: s.queue, Delay: s.roundTrip / 2, Loss: s.loss})
+	w.line.Set(meshtest.Shape{Rate: s.rate, Queue: s.queue, Delay: s.roundTrip / 2, Loss: s.loss, IsPoliced: s.isPoliced})
 }
 
 // talker is a serial port whose device sends what the test says, and notes what it gets.

@@ -1,0 +1,34 @@
+package congestion_test
+
+import (
+	"testing"
+	"time"
+)
+
+func TestPolicer(t *testing.T) {
+	const s = time.Second
+	type spell struct {
+		lasts time.Duration
+		loss  float64
+	}
+	for name, c := range map[string]struct {
+		spells    []spell
+		isPoliced bool
+	}{
+		"most packets are lost for long":      {[]spell{{5 * s, 0.7}}, true},
+		"the loss comes back":                 {[]spell{{2 * s, 0.8}, {3 * s, 0}, {s, 0.5}}, true},
+		"a fade":                              {[]spell{{2 * s, 0.8}, {3 * s, 0}}, false},
+		"two fades, far apart":                {[]spell{{2 * s, 0.8}, {70 * s, 0}, {2 * s, 0.8}}, false},
+		"two short outages":                   {[]spell{{s / 2, 1}, {3 * s, 0}, {s / 2, 1}, {s, 0}}, false},
+		"random loss":                         {[]spell{{600 * s, 0.3}}, false},
+		"random loss after a policer is gone": {[]spell{{5 * s, 0.7}, {120 * s, 0.1}}, false},
+	} {
+		l := newLine()
+		for _, spell := range c.spells {
+			l.run(spell.lasts, 200*ms, ms, spell.loss)
+		}
+		if rate := l.Limits().Rate; (rate > 0) != c.isPoliced || c.isPoliced && l.fulls == 0 {
+			t.Errorf("%s: the rate is %d, full %d times", name, rate, l.fulls)
+		}
+	}
+}
