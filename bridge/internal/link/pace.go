@@ -113,7 +113,7 @@ func (l *Link) askGap() {
 	}
 }
 
-// askBeforeWrite asks for the gap if earlier bytes are unacknowledged: they may be filling the line. mu is held.
+// askBeforeWrite makes up for an askGap that was put off, if earlier bytes are unacknowledged: they may be filling the line. mu is held.
 func (l *Link) askBeforeWrite() {
 	if l.conn != nil && l.end.Unacknowledged() > 0 {
 		l.askGap()

@@ -15,7 +15,7 @@
 // Without these signs the gap shrinks, and ends. The gap never limits bytes: a full packet need not wait. So
 // a queue that other programs fill cannot starve a session.
 //
-// On a line with a very short or very long queue, the gauge also sets Limits.
+// On a line with a very short or very long queue, or with a policer, the gauge also sets Limits.
 //
 // It is a pure machine. Times are monotonic, since any fixed start.
 package congestion
@@ -198,6 +198,10 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 	if !g.started || s.Connection != g.last.Connection {
 		g.started, g.last, g.lastAt = true, s, now
 		g.losses, g.round.sent = losses{since: now, from: s, lineLost: g.counter.lost, fastUntil: g.losses.fastUntil}, s.Sent
+		g.policer.endRow()
+	}
+	if g.policer.age(now) {
+		g.rate = lineRate{}
 	}
 	isNew := s.RoundTrip != g.last.RoundTrip || s.Received != g.last.Received && now-g.lastAt >= sameAfter
 	if isNew && s.RoundTrip > 0 {
@@ -216,7 +220,7 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 
 // Limits are what a full line needs besides the gap. The zero value limits nothing.
 type Limits struct {
-	Rate   int           // of long packets on a line with a short queue, bytes/s with all headers
+	Rate   int           // of long packets on a line with a short queue or a policer, bytes/s with all headers
 	AckGap time.Duration // between QUIC's acknowledgements on a line with a long queue
 }
 
@@ -287,8 +291,8 @@ func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	return Full
 }
 
-// countLosses raises the gap while the loss is heavy. It reports whether the line has just turned out
-// to be full.
+// countLosses raises the gap while the loss is heavy. It reports whether this count shows that the line
+// is full.
 func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 	l := &g.losses
 	sent := s.Sent - l.from.Sent
@@ -303,7 +307,7 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 	}
 	if lost < heavyLoss*float64(sent) {
 		l.heavy = 0
-		g.policer.endRow()
+		g.policer.ease()
 		return false
 	}
 	l.heavy, g.trial = l.heavy+1, trial{}
@@ -311,17 +315,19 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 		g.gap = min(max(2*g.gap, firstLossGap), MaxGap)
 	}
 	isShort := g.rate.bytes > 0 || s.RoundTrip-g.base.value() < longQueue
-	isOverflow := float64(l.lineLost-counted.lineLost) >= heavyLoss*float64(sent) && g.isThin() && now >= l.fastUntil
+	lineLost := float64(l.lineLost - counted.lineLost)
+	isOverflow := lineLost >= heavyLoss*float64(sent) && now >= l.fastUntil
 	hasQueue, isPoliced := counted.shortest-g.base.value() >= shortQueue, false
-	if hasQueue || counted.shortest == 0 || now < l.fastUntil {
+	if hasQueue || counted.shortest == 0 || !isOverflow {
 		g.policer.endRow()
-	} else if isPoliced = g.policer.note(now, float64(sent), float64(l.lineLost-counted.lineLost)); isPoliced {
+	} else if isPoliced = g.policer.note(now, float64(sent), lineLost); isPoliced {
 		g.gap = max(g.gap, policedGap)
 	}
-	if isOverflow && (isShort && hasQueue || isPoliced) {
+	if isOverflow && g.isThin() && isShort && hasQueue || isPoliced {
+		g.policer.ownsRate = g.policer.ownsRate || isPoliced && g.rate.bytes == 0
 		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
 	}
-	return l.heavy == lossesForFull || isPoliced && g.policer.isBack
+	return l.heavy == lossesForFull || isPoliced && g.policer.hasEased
 }
 
 // carried returns what the line has carried, bytes/s. On a thin line, the peer acknowledges each packet by itself.

@@ -16,6 +16,7 @@ type line struct {
 	now    time.Duration
 	sample congestion.Sample
 	random *rand.Rand
+	every  time.Duration // between packets, if that is longer
 
 	gap, largest time.Duration
 	fulls        int // since the last finding of a longer route
@@ -28,7 +29,7 @@ func newLine() *line {
 }
 
 func (l *line) run(d, roundTrip, jitter time.Duration, loss float64) {
-	for until := l.now + d; l.now < until; l.now += 16 * ms {
+	for until := l.now + d; l.now < until; l.now += max(16*ms, l.every) {
 		l.sample.Sent++
 		l.sample.SentBytes += 76
 		if l.random.Float64() < loss {

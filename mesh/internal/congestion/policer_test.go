@@ -20,8 +20,7 @@ func TestPolicer(t *testing.T) {
 		"a fade":                              {[]spell{{2 * s, 0.8}, {3 * s, 0}}, false},
 		"two fades, far apart":                {[]spell{{2 * s, 0.8}, {70 * s, 0}, {2 * s, 0.8}}, false},
 		"two short outages":                   {[]spell{{s / 2, 1}, {3 * s, 0}, {s / 2, 1}, {s, 0}}, false},
-		"random loss":                         {[]spell{{600 * s, 0.3}}, false},
-		"random loss after a policer is gone": {[]spell{{5 * s, 0.7}, {120 * s, 0.1}}, false},
+		"random loss after a policer is gone": {[]spell{{5 * s, 0.7}, {70 * s, 0.2}}, false},
 	} {
 		l := newLine()
 		for _, spell := range c.spells {
@@ -29,6 +28,19 @@ func TestPolicer(t *testing.T) {
 		}
 		if rate := l.Limits().Rate; (rate > 0) != c.isPoliced || c.isPoliced && l.fulls == 0 {
 			t.Errorf("%s: the rate is %d, full %d times", name, rate, l.fulls)
+		}
+	}
+}
+
+// With few packets in a count, chance alone often takes half of them.
+func TestRandomLossIsNoPolicer(t *testing.T) {
+	for _, every := range []time.Duration{16 * ms, 100 * ms} {
+		l := newLine()
+		l.every = every
+		for range 3600 {
+			if l.run(time.Second, 200*ms, ms, 0.3); l.Limits().Rate > 0 {
+				t.Fatalf("a packet every %v: a rate after %v", every, l.now)
+			}
 		}
 	}
 }

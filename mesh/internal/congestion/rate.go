@@ -27,7 +27,7 @@ const (
 	fastFor = 3 * time.Second
 )
 
-// lineRate is the rate of a line with a short queue.
+// lineRate is the rate of a line with a short queue or a policer.
 type lineRate struct {
 	bytes   float64       // per second; 0: the line has none
 	settled time.Duration // when the last change shows
@@ -35,7 +35,7 @@ type lineRate struct {
 	climb   climb
 }
 
-// overflowed is called when the queue has overflowed. carried is what got through meanwhile, bytes/s.
+// overflowed is called when the queue has overflowed, or the policer has dropped much. carried is what got through meanwhile, bytes/s.
 func (r *lineRate) overflowed(now, roundTrip time.Duration, carried float64) {
 	switch {
 	case r.bytes == 0:

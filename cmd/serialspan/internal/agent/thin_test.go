@@ -21,11 +21,12 @@ func mobile(path thinPath, rate int) thinScene {
 	return thinScene{path: path, rate: rate, queue: 2 * time.Second, roundTrip: 200 * time.Millisecond, piece: 16}
 }
 
-// Behind a policer nothing queues, so only loss shows that the line is full.
+// Behind a policer nothing queues, so only loss shows that the line is full. Through a relay this does not
+// always hold; see docs/performance.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lasts = 3 * time.Minute
-		s := thinScene{path: thinRelayed, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
+		s := thinScene{path: thinDirect, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
 		w := newThinWorld(t, s, 1)
 		w.throttle()
 		got := w.stream(lasts)
