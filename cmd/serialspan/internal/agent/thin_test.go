@@ -25,7 +25,7 @@ func mobile(path thinPath, rate int) thinScene {
 // always hold; see docs/performance.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const lasts = 3 * time.Minute
+		const lasts = 8 * time.Minute // several times as long as the gauge remembers a policer
 		s := thinScene{path: thinDirect, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
 		w := newThinWorld(t, s, 1)
 		w.throttle()
