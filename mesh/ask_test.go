@@ -68,6 +68,7 @@ func TestAsk(t *testing.T) {
 						t.Errorf("members right there answered after %v", took)
 					}
 					b.Crash()
+					time.Sleep(50 * time.Millisecond) // a datagram that is still under way would count as an answer
 					silent, took := ask(a, hub, b)
 					if !slices.Equal(silent, []identity.NodeID{b.Self()}) || took > time.Second || a.State(b) != mesh.Alive {
 						t.Errorf("after a crash: silent: %v after %v; gossip has it %v", silent, took, a.State(b))
