@@ -16,7 +16,7 @@ type line struct {
 	now    time.Duration
 	sample congestion.Sample
 	random *rand.Rand
-	every  time.Duration // between packets, if that is longer
+	every  time.Duration // between packets, at least 16 ms
 
 	gap, largest time.Duration
 	fulls        int // since the last finding of a longer route

@@ -18,7 +18,8 @@ const (
 	policedGap = 250 * time.Millisecond
 )
 
-// policer finds out whether a line is policed.
+// policer finds out whether a line is policed. A count is one interval of Gauge.countLosses, and a row is
+// a series of counts with heavy loss.
 type policer struct {
 	counts     int           // of heavy loss without a queue, in a row
 	sent, lost float64       // packets in them

@@ -21,8 +21,8 @@ func mobile(path thinPath, rate int) thinScene {
 	return thinScene{path: path, rate: rate, queue: 2 * time.Second, roundTrip: 200 * time.Millisecond, piece: 16}
 }
 
-// Behind a policer nothing queues, so only loss shows that the line is full. Through a relay this does not
-// always hold; see docs/performance.md.
+// Behind a policer nothing queues, so only loss shows that the line is full. The path is direct, because a
+// relayed stream sometimes falls behind; see docs/performance.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lasts = 8 * time.Minute // several times as long as the gauge remembers a policer
