@@ -42,6 +42,7 @@ type Publisher struct {
 
 // New returns a Publisher, which does nothing until Run.
 func New(config Config) *Publisher {
+	isDisplaced := config.Ports.isDisplaced // before Discover has its default, which reads all ports
 	config = config.withDefaults()
 	config.Handovers = maps.Clone(config.Handovers)
 	p := &Publisher{
@@ -57,7 +58,7 @@ func New(config Config) *Publisher {
 	p.deviceConfig = device.Config{
 		Histories: config.Histories,
 		Open:      config.Ports.Open, Dial: config.Ports.Dial, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
-		Report: config.Report, IsDisplaced: config.Ports.isDisplaced,
+		Report: config.Report, IsDisplaced: isDisplaced,
 		Changed: func() {
 			signal(p.viewsChanged)
 			config.OnStandby()

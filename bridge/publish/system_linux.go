@@ -35,3 +35,6 @@ func watchPaths(ctx context.Context, paths []string, changed func()) error {
 var errNoPlace = ErrNotUSB
 
 func replugUSB(place, ids string) (switched bool, err error) { return port.USB{}.Replug(place, ids) }
+
+// portsAt returns the port at a path, if there is one.
+func portsAt(path string) []port.Candidate { return port.DiscoverAt("/sys", path) }

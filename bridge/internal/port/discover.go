@@ -45,26 +45,42 @@ type Candidate struct {
 // consoles and PTYs.
 func Discover(sysfsRoot string) ([]Candidate, error) {
 	class := filepath.Join(sysfsRoot, "class", "tty")
-	entries, err := os.ReadDir(class)
+	names, err := namesIn(class)
 	for listings := 1; err == nil; listings++ {
 		// A driver adds the ttys of an adapter one by one. candidate waits until it has added all.
-		found, before := candidates(class, entries), entries
-		entries, err = os.ReadDir(class)
-		if listings == maxListings || slices.EqualFunc(before, entries, func(a, b os.DirEntry) bool { return a.Name() == b.Name() }) {
+		found, before := candidates(class, names), names
+		names, err = namesIn(class)
+		if listings == maxListings || slices.Equal(before, names) {
 			return found, nil
 		}
 	}
 	return nil, fmt.Errorf("list serial ports: %w", err)
 }
 
+// DiscoverAt is Discover for the one tty at a path in /dev. It reads nothing of other ports, so it
+// does not wait while a driver probes another stick.
+func DiscoverAt(sysfsRoot, path string) []Candidate {
+	name := strings.ReplaceAll(strings.TrimPrefix(path, "/dev/"), "/", "!") // as the kernel spells it in sysfs
+	return candidates(filepath.Join(sysfsRoot, "class", "tty"), []string{name})
+}
+
 // maxListings bounds how often Discover begins again because ttys have come or gone meanwhile.
 const maxListings = 3
 
-func candidates(class string, entries []os.DirEntry) []Candidate {
+func namesIn(dir string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	names := make([]string, len(entries))
+	for i, entry := range entries {
+		names[i] = entry.Name()
+	}
+	return names, err
+}
+
+func candidates(class string, names []string) []Candidate {
 	consoles := strings.Fields(attribute(filepath.Join(class, "console"), "active"))
 	var found []Candidate
-	for _, entry := range entries {
-		c, ok := candidate(filepath.Join(class, entry.Name()), entry.Name())
+	for _, name := range names {
+		c, ok := candidate(filepath.Join(class, name), name)
 		if !ok {
 			continue
 		}
