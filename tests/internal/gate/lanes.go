@@ -57,7 +57,7 @@ var longest = []string{"TestReadme", "TestZWaveUpdate", "TestZWave"}
 // The longest come first.
 var light = []string{
 	"TestZWaveAssist", "TestZWaveCuts", "TestZigbee", "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
-	"TestKubeSpanAddress", "TestRebootBehindNAT", "TestSilenceIsSaid",
+	"TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestSilenceIsSaid",
 }
 
 // simulated are the packages whose tests compute, or run in virtual time. The longest come first.

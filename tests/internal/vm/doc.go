@@ -7,7 +7,7 @@
 //	      ├─ Stick ──────────────── QEMU usb-serial ─ ftdi_sio ─ /dev/ttyUSB0
 //	      └─ usbip.Device ── init ─ vhci_hcd ─ cdc_acm, cp210x ─ /dev/ttyACM0
 //
-// A machine boots in two to three seconds; there is no distribution in it, only
+// A machine boots in two to ten seconds; there is no distribution in it, only
 // the files, programs and modules that Config names, in memory. What has to
 // survive a reboot goes to the Disk. QEMU always emulates (-accel tcg): KVM is
 // not there in CI, and where it is, behaves differently. Root is needed only to

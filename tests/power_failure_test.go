@@ -1,0 +1,62 @@
+package tests
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// backTime is how soon after its start an agent that was cut off without warning has to be of use
+// again. WireGuard repeats a handshake after as long, so a refused one fails the test.
+const backTime = 5 * time.Second
+
+// TestPowerFailure is the scene of TestPowerFailureIn2016 on a real processor: the owner is killed
+// under an open PTY, and starts with its clock at the same moment of 2016 each time.
+func TestPowerFailure(t *testing.T) {
+	network, secret, device := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t), lab.NewTTY(t)
+	boot := time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC)
+	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, nil)
+	edge := startClocked(t, network.Host("edge"), "edge", secret, time.Until(boot).Truncate(time.Second), lab.Settings{
+		"cluster": lab.Settings{"join": []string{network.Host("consumer").Addr.String()}},
+		"mesh":    lab.Settings{"listen": ":51821"},
+		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": device.Path}, "name": "stick", "hold": "60s"}}},
+	})
+	consumer.WaitDevice("stick", 20*time.Second)
+	link := filepath.Join(consumer.Dir, "stick")
+	consumer.MustRun("attach", "stick", "--pty", link)
+	app := lab.OpenTTY(t, link)
+	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+
+	for i, outage := range []time.Duration{0, 3 * time.Second, 10 * time.Second} {
+		talk(t, app, device, time.Second)
+		edge.kill(t)
+		time.Sleep(outage)
+		started := time.Now()
+		edge.start(t, time.Until(boot).Truncate(time.Second))
+		waitResumedWithGaps(t, consumer, link, i+1)
+		talk(t, app, device, 0)
+		back := time.Since(started).Round(time.Millisecond)
+		t.Logf("off for %v: back %v after the start of the agent", outage, back)
+		if back > backTime {
+			t.Errorf("off for %v: back after %v, want %v at most", outage, back, backTime)
+		}
+	}
+}
+
+// waitResumedWithGaps waits until the consumer's only session goes on with that many gaps. Until it
+// counts the gap, the consumer may not have noticed that its owner was gone.
+func waitResumedWithGaps(t *testing.T, consumer *lab.Agent, link string, gaps int) {
+	t.Helper()
+	lab.WaitFor(t, "the session to resume with a gap", 30*time.Second, func() error {
+		all, err := consumer.Client().Sessions(t.Context())
+		if err == nil && (len(all) != 1 || all[0].Gaps < gaps) {
+			err = fmt.Errorf("sessions are %+v", all)
+		}
+		return err
+	})
+	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+}
