@@ -52,7 +52,7 @@ func (s *session) Gap() time.Duration {
 	switch found {
 	case congestion.Full:
 		s.mesh.paths.LineIsFull(s.with)
-	case congestion.Longer:
+	case congestion.Free:
 		s.mesh.paths.LineIsFree(s.with)
 	}
 	return gap

@@ -96,7 +96,7 @@ type Finding int
 const (
 	Nothing Finding = iota
 	Full            // the line is full
-	Longer          // the latest findings of Full were wrong: the route has become longer
+	Free            // the latest findings of Full were wrong: the route has become longer, or the loss is random
 )
 
 // Gauge judges the line to one member. The zero value is a free line. It is not safe for concurrent use.
@@ -210,9 +210,7 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 		found = g.measure(now, s.RoundTrip)
 	}
 	g.counter.add(now, s)
-	if g.countLosses(now, s) {
-		found = Full
-	}
+	found = cmp.Or(g.countLosses(now, s), found)
 	g.rate.look(now, s.RoundTrip, g.base.value(), g.counter.tally)
 	g.rate.age(now, g.gap)
 	return g.gap, found
@@ -268,7 +266,7 @@ func (g *Gauge) measure(now, roundTrip time.Duration) Finding {
 func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	if g.trial.isLevel(now, r.shortest) {
 		g.gap, g.base, g.trial = 0, base{present: min(g.trial.level, r.shortest), since: now}, trial{}
-		return Longer
+		return Free
 	}
 	wasFree := !g.isThin()
 	queue := max(0, r.shortest-g.base.value())
@@ -291,13 +289,12 @@ func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	return Full
 }
 
-// countLosses raises the gap while the loss is heavy. It reports whether this count shows that the line
-// is full.
-func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
+// countLosses raises the gap while the loss is heavy. It returns what this count shows.
+func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	l := &g.losses
 	sent := s.Sent - l.from.Sent
 	if s.Sent < l.from.Sent || sent < lossPackets || now-l.since < max(lossTime, s.RoundTrip) {
-		return false
+		return Nothing
 	}
 	lost := float64(s.Lost) - float64(l.from.Lost) // QUIC takes back losses that were none
 	counted := *l
@@ -305,17 +302,21 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 	if counted.carried(now, s) > maxRate {
 		l.fastUntil = now + fastFor
 	}
+	lineLost := float64(l.lineLost - counted.lineLost)
+	if g.policer.refute(counted.offered(now, s), float64(sent), lineLost) {
+		g.policer, g.rate, g.gap, l.heavy = policer{}, lineRate{}, 0, 0
+		return Free
+	}
 	if lost < heavyLoss*float64(sent) {
 		l.heavy = 0
 		g.policer.ease()
-		return false
+		return Nothing
 	}
 	l.heavy, g.trial = l.heavy+1, trial{}
 	if l.heavy >= lossesForGap || g.gap > 0 {
 		g.gap = min(max(2*g.gap, firstLossGap), MaxGap)
 	}
 	isShort := g.rate.bytes > 0 || s.RoundTrip-g.base.value() < longQueue
-	lineLost := float64(l.lineLost - counted.lineLost)
 	isOverflow := lineLost >= heavyLoss*float64(sent) && now >= l.fastUntil
 	hasQueue, isPoliced := counted.shortest-g.base.value() >= shortQueue, false
 	if hasQueue || counted.shortest == 0 || !isOverflow {
@@ -327,7 +328,15 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) (full bool) {
 		g.policer.ownsRate = g.policer.ownsRate || isPoliced && g.rate.bytes == 0
 		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
 	}
-	return l.heavy == lossesForFull || isPoliced && g.policer.hasEased
+	if l.heavy == lossesForFull || isPoliced && g.policer.hasEased {
+		return Full
+	}
+	return Nothing
+}
+
+// offered returns what QUIC has sent, bytes/s with all headers.
+func (l losses) offered(now time.Duration, s Sample) float64 {
+	return float64(s.SentBytes-l.from.SentBytes+(s.Sent-l.from.Sent)*headers) / (now - l.since).Seconds()
 }
 
 // carried returns what the line has carried, bytes/s. On a thin line, the peer acknowledges each packet by itself.

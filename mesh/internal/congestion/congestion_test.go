@@ -19,7 +19,7 @@ type line struct {
 	every  time.Duration // between packets, at least 16 ms
 
 	gap, largest time.Duration
-	fulls        int // since the last finding of a longer route
+	fulls        int // since the last finding of a free line
 }
 
 func newLine() *line {
@@ -43,7 +43,7 @@ func (l *line) run(d, roundTrip, jitter time.Duration, loss float64) {
 		switch found {
 		case congestion.Full:
 			l.fulls++
-		case congestion.Longer:
+		case congestion.Free:
 			l.fulls = 0
 		}
 		l.largest = max(l.largest, l.gap)

@@ -16,30 +16,54 @@ const (
 	policedFor, laterLoss = time.Minute, 0.2
 	// policedGap is the least gap after heavy loss on a policed line. It leaves room for what has to be sent again.
 	policedGap = 250 * time.Millisecond
+
+	// A policer drops nothing below its rate, while random loss goes on. So the suspicion ends if calmCounts counts
+	// below calmRate, bytes/s, have all lost packets, and together clearly more than calmLoss.
+	calmCounts, calmRate, calmLoss = 3, 24000 / 8, 0.08
 )
 
-// policer finds out whether a line is policed. A count is one interval of Gauge.countLosses, and a row is
-// a series of counts with heavy loss.
+// row is a series of counts. A count is one interval of Gauge.countLosses.
+type row struct {
+	counts     int
+	sent, lost float64 // packets
+}
+
+func (r *row) add(sent, lost float64) {
+	r.counts, r.sent, r.lost = r.counts+1, r.sent+sent, r.lost+min(lost, sent)
+}
+
+// exceeds reports whether the row has lost three standard deviations more than a random loss would.
+func (r *row) exceeds(loss float64) bool {
+	return r.lost > loss*r.sent+3*math.Sqrt(r.sent*loss*(1-loss))
+}
+
+// policer finds out whether a line is policed.
 type policer struct {
-	counts     int           // of heavy loss without a queue, in a row
-	sent, lost float64       // packets in them
-	until      time.Duration // when the suspicion ends; 0: there is none
-	hasEased   bool          // the loss was light at some time during the suspicion
-	ownsRate   bool          // the line has a rate only because of the suspicion
+	heavy    row           // with heavy loss and without a queue
+	calm     row           // with any loss below calmRate
+	until    time.Duration // when the suspicion ends; 0: there is none
+	hasEased bool          // the loss was light at some time during the suspicion
+	ownsRate bool          // the line has a rate only because of the suspicion
 }
 
 // note takes a count of heavy loss without a queue, and reports whether a policer is its cause.
 func (p *policer) note(now time.Duration, sent, lost float64) bool {
-	p.counts, p.sent, p.lost = p.counts+1, p.sent+sent, p.lost+min(lost, sent)
-	if p.counts >= policedCounts && p.exceeds(firstLoss) || p.until > 0 && p.exceeds(laterLoss) {
+	p.heavy.add(sent, lost)
+	if p.heavy.counts >= policedCounts && p.heavy.exceeds(firstLoss) || p.until > 0 && p.heavy.exceeds(laterLoss) {
 		p.until = now + policedFor
 	}
-	return p.until > 0 && (p.hasEased || p.counts >= lossesForFull)
+	return p.until > 0 && (p.hasEased || p.heavy.counts >= lossesForFull)
 }
 
-// exceeds reports whether the row has lost three standard deviations more than a random loss would.
-func (p *policer) exceeds(loss float64) bool {
-	return p.lost > loss*p.sent+3*math.Sqrt(p.sent*loss*(1-loss))
+// refute takes any count, and reports whether the loss has turned out to be random. offered is in bytes/s.
+func (p *policer) refute(offered, sent, lost float64) bool {
+	if !p.ownsRate || offered >= calmRate {
+		return false
+	}
+	if p.calm.add(sent, lost); lost == 0 {
+		p.calm = row{}
+	}
+	return p.calm.counts >= calmCounts && p.calm.exceeds(calmLoss)
 }
 
 // ease takes a count of light loss.
@@ -48,7 +72,7 @@ func (p *policer) ease() {
 	p.hasEased = p.until > 0
 }
 
-func (p *policer) endRow() { p.counts, p.sent, p.lost = 0, 0, 0 }
+func (p *policer) endRow() { p.heavy = row{} }
 
 // age ends a suspicion that was not renewed, and reports whether the line's rate ends with it.
 func (p *policer) age(now time.Duration) (endsRate bool) {

@@ -32,6 +32,19 @@ func TestPolicer(t *testing.T) {
 	}
 }
 
+// The gap leaves a packet every 125 ms, which is too little for any policer to drop.
+func TestLossOfFewPacketsRefutesAPolicer(t *testing.T) {
+	for loss, isPoliced := range map[float64]bool{0: true, 0.05: true, 0.3: false} {
+		l := newLine()
+		l.run(5*time.Second, 200*ms, ms, 0.7)
+		l.every = 125 * ms
+		l.run(10*time.Second, 200*ms, ms, loss)
+		if rate := l.Limits().Rate; (rate > 0) != isPoliced || (l.fulls > 0) != isPoliced {
+			t.Errorf("at a loss of %v the rate is %d, full %d times", loss, rate, l.fulls)
+		}
+	}
+}
+
 // With few packets in a count, chance alone often takes half of them.
 func TestRandomLossIsNoPolicer(t *testing.T) {
 	for _, every := range []time.Duration{16 * ms, 100 * ms} {
