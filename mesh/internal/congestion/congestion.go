@@ -303,8 +303,8 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 		l.fastUntil = now + fastFor
 	}
 	lineLost := float64(l.lineLost - counted.lineLost)
-	if g.policer.refute(counted.offered(now, s), float64(sent), lineLost) {
-		g.policer, g.rate, g.gap, l.heavy = policer{}, lineRate{}, 0, 0
+	if g.policer.refute(now, counted.offered(now, s), float64(sent), lineLost) {
+		g.rate, g.gap, l.heavy = lineRate{}, 0, 0
 		return Free
 	}
 	if lost < heavyLoss*float64(sent) {

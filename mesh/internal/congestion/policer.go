@@ -17,8 +17,9 @@ const (
 	// policedGap is the least gap after heavy loss on a policed line. It leaves room for what has to be sent again.
 	policedGap = 250 * time.Millisecond
 
-	// A policer drops nothing below its rate, while random loss goes on. So the suspicion ends if calmCounts counts
-	// below calmRate, bytes/s, have all lost packets, and together clearly more than calmLoss.
+	// A policer drops nothing below its rate, while random loss goes on. So a suspicion that has set a rate is
+	// refuted if calmCounts counts below calmRate, bytes/s, have all lost packets, and together clearly more than calmLoss.
+	// A very slow policer, or one on a lossy line, looks the same. So a suspicion that is back within policedFor stands.
 	calmCounts, calmRate, calmLoss = 3, 24000 / 8, 0.08
 )
 
@@ -44,6 +45,8 @@ type policer struct {
 	until    time.Duration // when the suspicion ends; 0: there is none
 	hasEased bool          // the loss was light at some time during the suspicion
 	ownsRate bool          // the line has a rate only because of the suspicion
+
+	standsUntil time.Duration // no suspicion is refuted before
 }
 
 // note takes a count of heavy loss without a queue, and reports whether a policer is its cause.
@@ -51,19 +54,26 @@ func (p *policer) note(now time.Duration, sent, lost float64) bool {
 	p.heavy.add(sent, lost)
 	if p.heavy.counts >= policedCounts && p.heavy.exceeds(firstLoss) || p.until > 0 && p.heavy.exceeds(laterLoss) {
 		p.until = now + policedFor
+		if now < p.standsUntil {
+			p.standsUntil = p.until
+		}
 	}
 	return p.until > 0 && (p.hasEased || p.heavy.counts >= lossesForFull)
 }
 
-// refute takes any count, and reports whether the loss has turned out to be random. offered is in bytes/s.
-func (p *policer) refute(offered, sent, lost float64) bool {
-	if !p.ownsRate || offered >= calmRate {
+// refute takes any count. If the loss seems random, it ends the suspicion and reports that. offered is in bytes/s.
+func (p *policer) refute(now time.Duration, offered, sent, lost float64) bool {
+	if !p.ownsRate || offered >= calmRate || now < p.standsUntil {
 		return false
 	}
 	if p.calm.add(sent, lost); lost == 0 {
 		p.calm = row{}
 	}
-	return p.calm.counts >= calmCounts && p.calm.exceeds(calmLoss)
+	if p.calm.counts < calmCounts || !p.calm.exceeds(calmLoss) {
+		return false
+	}
+	*p = policer{standsUntil: now + policedFor}
+	return true
 }
 
 // ease takes a count of light loss.

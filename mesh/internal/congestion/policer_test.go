@@ -32,7 +32,7 @@ func TestPolicer(t *testing.T) {
 	}
 }
 
-// The gap leaves a packet every 125 ms, which is too little for any policer to drop.
+// A small packet every 125 ms is 13 kbit/s, less than the thinnest line carries.
 func TestLossOfFewPacketsRefutesAPolicer(t *testing.T) {
 	for loss, isPoliced := range map[float64]bool{0: true, 0.05: true, 0.3: false} {
 		l := newLine()
@@ -41,6 +41,19 @@ func TestLossOfFewPacketsRefutesAPolicer(t *testing.T) {
 		l.run(10*time.Second, 200*ms, ms, loss)
 		if rate := l.Limits().Rate; (rate > 0) != isPoliced || (l.fulls > 0) != isPoliced {
 			t.Errorf("at a loss of %v the rate is %d, full %d times", loss, rate, l.fulls)
+		}
+	}
+}
+
+func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
+	l := newLine()
+	for round := range 10 {
+		l.every = 16 * ms
+		l.run(5*time.Second, 200*ms, ms, 0.7)
+		l.every = 125 * ms
+		l.run(10*time.Second, 200*ms, ms, 0.3)
+		if rate := l.Limits().Rate; (rate > 0) != (round > 0) {
+			t.Errorf("in round %d the rate is %d", round, rate)
 		}
 	}
 }
