@@ -334,7 +334,7 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 	return Nothing
 }
 
-// offered returns what QUIC has sent, bytes/s with all headers.
+// offered returns what QUIC has sent, bytes/s with the headers of a direct path.
 func (l losses) offered(now time.Duration, s Sample) float64 {
 	return float64(s.SentBytes-l.from.SentBytes+(s.Sent-l.from.Sent)*headers) / (now - l.since).Seconds()
 }

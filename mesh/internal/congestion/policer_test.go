@@ -47,12 +47,15 @@ func TestLossOfFewPacketsRefutesAPolicer(t *testing.T) {
 
 func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
 	l := newLine()
-	for round := range 10 {
+	for round := range 11 {
+		if round == 10 { // the gauge forgets the policer
+			l.run(70*time.Second, 200*ms, ms, 0)
+		}
 		l.every = 16 * ms
 		l.run(5*time.Second, 200*ms, ms, 0.7)
 		l.every = 125 * ms
 		l.run(10*time.Second, 200*ms, ms, 0.3)
-		if rate := l.Limits().Rate; (rate > 0) != (round > 0) {
+		if rate := l.Limits().Rate; (rate > 0) != (round%10 > 0) {
 			t.Errorf("in round %d the rate is %d", round, rate)
 		}
 	}
