@@ -17,6 +17,22 @@ import (
 // emulated machine's timers, its USB and the other tests.
 const late = 50 * time.Millisecond
 
+// pulses is how often each length is measured. A host that stalls makes one pulse in 15 late, whichever
+// program sends it. The median of 11 is then late once in 30,000 times.
+const pulses = 11
+
+// checkPulses checks that no pulse is shorter than asked for, and that their median is not late.
+// Package device tests the exact lengths, in virtual time.
+func checkPulses(t *testing.T, what string, took []time.Duration, asked time.Duration) {
+	t.Helper()
+	usual, shortest := median(took), slices.Min(took)
+	t.Logf("%s for %v (median of %d; asked for %v; shortest %v, longest %v)", what, tenths(usual), len(took), asked,
+		tenths(shortest), tenths(slices.Max(took)))
+	if shortest < asked || usual > asked+late {
+		t.Errorf("%s for %v, want %v at least and %v at most as a rule", what, took, asked, asked+late)
+	}
+}
+
 // recipe runs the way of an ESP board into its bootloader, from another node,
 // and looks at the order and the times of what comes to the chip.
 func (d *drivers) recipe(t *testing.T) {
@@ -25,11 +41,10 @@ func (d *drivers) recipe(t *testing.T) {
 		modem line.ModemLines
 		wait  time.Duration // until the next
 	}{{line.DTR | line.RTS, 0}, {line.RTS, 100 * time.Millisecond}, {line.DTR, 50 * time.Millisecond}, {0, 0}}
-	const runs = 5
 	for name, chip := range d.chips {
 		d.consumer.MustRun("signal", name, "dtr=off", "rts=off")
 		took := make([][]time.Duration, len(steps))
-		for range runs {
+		for range pulses {
 			before := len(chip.History())
 			d.consumer.MustRun("signal", name, "reset=bootloader")
 			changes := chip.History()[before:]
@@ -46,34 +61,28 @@ func (d *drivers) recipe(t *testing.T) {
 			}
 		}
 		for i, s := range steps[:len(steps)-1] {
-			usual := median(took[i])
-			t.Logf("%s: %v for %v (median of %d; asked for %v; shortest %v, longest %v)", name, s.modem, tenths(usual), runs, s.wait,
-				tenths(slices.Min(took[i])), tenths(slices.Max(took[i])))
-			if slices.Min(took[i]) < s.wait || usual > s.wait+late {
-				t.Errorf("%s: %v for %v, want %v at least and %v at most as a rule", name, s.modem, took[i], s.wait, s.wait+late)
-			}
+			checkPulses(t, fmt.Sprintf("%s: %v", name, s.modem), took[i], s.wait)
 		}
 	}
 }
 
 func tenths(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
 
-// breaks sends a break of a given length.
+// breaks sends breaks of a given length.
 func (d *drivers) breaks(t *testing.T) {
 	const length = 250 * time.Millisecond
 	for name, chip := range d.chips {
-		before := len(chip.History())
-		d.consumer.MustRun("signal", name, "break=250ms")
-		changes := chip.History()[before:]
-		if len(changes) != 2 || !changes[0].Break || changes[1].Break {
-			t.Errorf("%s saw %+v, want a break and its end", name, changes)
-			continue
+		var took []time.Duration
+		for range pulses {
+			before := len(chip.History())
+			d.consumer.MustRun("signal", name, "break=250ms")
+			changes := chip.History()[before:]
+			if len(changes) != 2 || !changes[0].Break || changes[1].Break {
+				t.Fatalf("%s saw %+v, want a break and its end", name, changes)
+			}
+			took = append(took, changes[1].At.Sub(changes[0].At))
 		}
-		took := changes[1].At.Sub(changes[0].At)
-		t.Logf("%s: a break of %v, asked for %v", name, took.Round(100*time.Microsecond), length)
-		if took < length || took > length+late {
-			t.Errorf("%s: a break of %v, want %v to %v", name, took, length, length+late)
-		}
+		checkPulses(t, name+": a break", took, length)
 	}
 }
 
