@@ -26,6 +26,8 @@ const (
 	minFlight = 200
 	// QUIC answers a flight within answerTime. That answer is no repeat.
 	answerTime = 50 * time.Millisecond
+	// kindInitial is the type of the long header with which a handshake begins.
+	kindInitial = 0
 )
 
 // handshakes finds the early repeats among the handshake packets to a member.
@@ -38,8 +40,9 @@ type handshakes struct {
 }
 
 type handshake struct {
-	source []byte           // our connection ID
-	sent   [4]time.Duration // when the flight last left, for each type of long header
+	source        []byte           // our connection ID
+	sent          [4]time.Duration // when the flight last left, for each type of long header
+	isPastInitial bool             // more than Initial packets has left
 }
 
 // SetRoundTrip says how long a probe to a member and its answer take.
@@ -57,9 +60,13 @@ func (m *member) dropsFlight(now time.Duration, packet []byte, isThin bool) bool
 	if !isFlight(packet) || wait < firstRepeat {
 		return false
 	}
-	kind, source := parseLongHeader(packet)
+	kind, source, rest := parseLongHeader(packet)
 	known, isNew := h.find(source)
 	isClean := m.received.lost == 0 && m.received.sinceLoss >= cleanRun
+	// A repeat that is due just as the member's flight arrives counts as the answer. The real one must leave too.
+	if !known.isPastInitial && (kind != kindInitial || hasPacketAfterInitial(rest)) {
+		known.isPastInitial, isNew = true, true
+	}
 	switch {
 	case isNew || now < h.answerUntil && h.answers > 0:
 		h.answers = max(0, h.answers-1)
@@ -91,13 +98,31 @@ func (h *handshakes) find(source []byte) (known *handshake, isNew bool) {
 		}
 	}
 	known, h.next = &h.recent[h.next], (h.next+1)%len(h.recent)
-	known.source = bytes.Clone(source)
+	*known = handshake{source: bytes.Clone(source)}
 	return known, true
 }
 
-// parseLongHeader returns the type and the source connection ID of a flight (RFC 9000 section 17.2).
-func parseLongHeader(packet []byte) (kind byte, source []byte) {
+// parseLongHeader returns the type and the source connection ID of a flight, and what follows them
+// (RFC 9000 section 17.2).
+func parseLongHeader(packet []byte) (kind byte, source, rest []byte) {
 	const idsAt, maxID = 1 + 4, 20
-	rest := packet[idsAt+1+min(packet[idsAt], maxID):]
-	return packet[0] >> 4 & 3, rest[1:][:min(rest[0], maxID)]
+	rest = packet[idsAt+1+min(packet[idsAt], maxID):]
+	end := 1 + min(rest[0], maxID)
+	return packet[0] >> 4 & 3, rest[1:end], rest[end:]
+}
+
+// hasPacketAfterInitial reports whether another long header follows an Initial packet in its datagram. rest is
+// the result of parseLongHeader.
+func hasPacketAfterInitial(rest []byte) bool {
+	for range 2 { // the token and the payload, each after its length (RFC 9000 section 16)
+		length, n := uint64(rest[0]&0x3f), min(1<<(rest[0]>>6), len(rest))
+		for _, b := range rest[1:n] {
+			length = length<<8 | uint64(b)
+		}
+		if length >= uint64(len(rest)-n) {
+			return false
+		}
+		rest = rest[n:][length:]
+	}
+	return rest[0]&longHeader != 0
 }

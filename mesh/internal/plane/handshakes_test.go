@@ -2,6 +2,7 @@ package plane_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -64,6 +65,46 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 			send("twin", initial(1))
 			if got := strings.Join(left, " "); got != c.want {
 				t.Errorf("on a %s line of %v these leave: %s\nwant: %s", c.line, c.roundTrip, got, c.want)
+			}
+		})
+	}
+}
+
+// TestRepeatDoesNotDisplaceTheAnswer: QUIC's timer fires after the member's flight has arrived, and before QUIC
+// has read it.
+func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
+	initial := func(tokenAndLength string, payload int) []byte {
+		return append([]byte("\xc0\x00\x00\x00\x01\x01d\x01s"+tokenAndLength), slices.Repeat([]byte{0xff}, payload)...)
+	}
+	hello := initial("\x00\x44\x00", 1024)
+	finished := append([]byte("\xe0\x00\x00\x00\x01\x01d\x01s\x41\x00"), make([]byte, 256)...)
+	for name, answer := range map[string][]byte{
+		"alone":                   finished,
+		"after an Initial packet": slices.Concat(initial("\x00\x42\x01", 513), finished),
+		"after one with a token":  slices.Concat(initial("\x03abc\x20", 32), finished),
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var left []int
+			to := identity.NodeID{2}
+			p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(_ identity.NodeID, _ plane.Kind, packet []byte, _ bool) error {
+				left = append(left, len(packet))
+				return nil
+			}, IsThin: func(identity.NodeID) bool { return true }})
+			send := func(packets ...[]byte) {
+				for _, packet := range packets {
+					if _, err := p.QUIC().WriteTo(packet, plane.Addr{ID: to}); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			p.SetNumbered(to, true)
+			p.SetRoundTrip(to, 3*time.Second)
+			send(hello)
+			time.Sleep(3 * time.Second)
+			p.Deliver(to, plane.QUIC, hello)
+			send(hello, hello, answer, answer)
+			if want := []int{len(hello), len(hello), len(answer)}; !slices.Equal(left, want) {
+				t.Errorf("an answer %s: datagrams of %v bytes leave, want %v", name, left, want)
 			}
 		})
 	}
