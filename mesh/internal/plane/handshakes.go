@@ -24,7 +24,7 @@ const (
 	longTrip = 150 * time.Millisecond
 	// A handshake packet of less than minFlight bytes only acknowledges or closes.
 	minFlight = 200
-	// QUIC answers a flight within answerTime. That answer is no repeat.
+	// QUIC answers a flight within answerTime. That answer is no repeat. Package quicnet keeps it to one datagram.
 	answerTime = 50 * time.Millisecond
 	// kindInitial is the type of the long header with which a handshake begins.
 	kindInitial = 0
@@ -42,7 +42,7 @@ type handshakes struct {
 type handshake struct {
 	source        []byte           // our connection ID
 	sent          [4]time.Duration // when the flight last left, for each type of long header
-	isPastInitial bool             // more than Initial packets has left
+	isPastInitial bool             // a packet of a later type than Initial has left
 }
 
 // SetRoundTrip says how long a probe to a member and its answer take.
@@ -63,14 +63,18 @@ func (m *member) dropsFlight(now time.Duration, packet []byte, isThin bool) bool
 	kind, source, rest := parseLongHeader(packet)
 	known, isNew := h.find(source)
 	isClean := m.received.lost == 0 && m.received.sinceLoss >= cleanRun
+	isPastInitial := kind != kindInitial || hasPacketAfterInitial(rest)
 	// A repeat that is due just as the member's flight arrives counts as the answer. The real one must leave too.
-	if !known.isPastInitial && (kind != kindInitial || hasPacketAfterInitial(rest)) {
+	if isPastInitial && !known.isPastInitial {
 		known.isPastInitial, isNew = true, true
 	}
 	switch {
 	case isNew || now < h.answerUntil && h.answers > 0:
 		h.answers = max(0, h.answers-1)
-		known.sent = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
+		known.sent[kind] = now
+		if isPastInitial {
+			known.sent = [...]time.Duration{now, now, now, now} // one datagram has packets of several types
+		}
 	case now-known.sent[kind] < wait && (isThin || isClean && h.roundTrip >= longTrip):
 		return true
 	default:
@@ -112,7 +116,7 @@ func parseLongHeader(packet []byte) (kind byte, source, rest []byte) {
 }
 
 // hasPacketAfterInitial reports whether another long header follows an Initial packet in its datagram. rest is
-// the result of parseLongHeader.
+// the last result of parseLongHeader.
 func hasPacketAfterInitial(rest []byte) bool {
 	for range 2 { // the token and the payload, each after its length (RFC 9000 section 16)
 		length, n := uint64(rest[0]&0x3f), min(1<<(rest[0]>>6), len(rest))

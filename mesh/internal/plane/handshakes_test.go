@@ -73,39 +73,43 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 // TestRepeatDoesNotDisplaceTheAnswer: QUIC's timer fires after the member's flight has arrived, and before QUIC
 // has read it.
 func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
+	const start, sourceAt = "\x00\x00\x00\x01\x01d\x01s", 8
 	initial := func(tokenAndLength string, payload int) []byte {
-		return append([]byte("\xc0\x00\x00\x00\x01\x01d\x01s"+tokenAndLength), slices.Repeat([]byte{0xff}, payload)...)
+		return append([]byte("\xc0"+start+tokenAndLength), slices.Repeat([]byte{0xff}, payload)...)
 	}
-	hello := initial("\x00\x44\x00", 1024)
-	finished := append([]byte("\xe0\x00\x00\x00\x01\x01d\x01s\x41\x00"), make([]byte, 256)...)
-	for name, answer := range map[string][]byte{
-		"alone":                   finished,
-		"after an Initial packet": slices.Concat(initial("\x00\x42\x01", 513), finished),
-		"after one with a token":  slices.Concat(initial("\x03abc\x20", 32), finished),
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			var left []int
-			to := identity.NodeID{2}
-			p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(_ identity.NodeID, _ plane.Kind, packet []byte, _ bool) error {
-				left = append(left, len(packet))
-				return nil
-			}, IsThin: func(identity.NodeID) bool { return true }})
-			send := func(packets ...[]byte) {
+	hello, padded := initial("\x00\x44\x00", 1024), append(initial("\x00\x44\x00", 1024), 0)
+	finished := append([]byte("\xe0"+start+"\x41\x00"), make([]byte, 256)...)
+	answers := [][]byte{finished, slices.Concat(initial("\x00\x42\x01", 513), finished), slices.Concat(initial("\x03abc\x20", 32), finished)}
+	synctest.Test(t, func(t *testing.T) {
+		var left []int
+		to := identity.NodeID{2}
+		p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(_ identity.NodeID, _ plane.Kind, packet []byte, _ bool) error {
+			left = append(left, len(packet))
+			return nil
+		}, IsThin: func(identity.NodeID) bool { return true }})
+		p.SetNumbered(to, true)
+		p.SetRoundTrip(to, 3*time.Second)
+		for i, answer := range slices.Repeat(answers, 2) { // more handshakes than the plane remembers
+			send := func(packets [][]byte, want ...int) {
+				t.Helper()
+				left = nil
 				for _, packet := range packets {
+					packet[sourceAt] = byte(i)
 					if _, err := p.QUIC().WriteTo(packet, plane.Addr{ID: to}); err != nil {
 						t.Fatal(err)
 					}
 				}
+				if !slices.Equal(left, want) {
+					t.Errorf("handshake %d: datagrams of %v bytes leave, want %v", i, left, want)
+				}
 			}
-			p.SetNumbered(to, true)
-			p.SetRoundTrip(to, 3*time.Second)
-			send(hello)
+			send([][]byte{hello}, len(hello))
 			time.Sleep(3 * time.Second)
 			p.Deliver(to, plane.QUIC, hello)
-			send(hello, hello, answer, answer)
-			if want := []int{len(hello), len(hello), len(answer)}; !slices.Equal(left, want) {
-				t.Errorf("an answer %s: datagrams of %v bytes leave, want %v", name, left, want)
-			}
-		})
-	}
+			send([][]byte{hello, padded, answer, answer}, len(hello), len(answer))
+			time.Sleep(5 * time.Second) // the answer was lost, and both sides repeat at once
+			p.Deliver(to, plane.QUIC, hello)
+			send([][]byte{hello, hello, finished, finished}, len(hello), len(finished))
+		}
+	})
 }
