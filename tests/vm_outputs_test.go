@@ -21,15 +21,15 @@ const late = 50 * time.Millisecond
 // program sends it. The median of 11 is then late once in 30,000 times.
 const pulses = 11
 
-// checkPulses checks that no pulse is shorter than asked for, and that their median is not late.
+// checkPulses checks that no pulse is shorter than asked for or a second longer, and that their median is not late.
 // Package device tests the exact lengths, in virtual time.
 func checkPulses(t *testing.T, what string, took []time.Duration, asked time.Duration) {
 	t.Helper()
-	usual, shortest := median(took), slices.Min(took)
+	usual, shortest, longest := median(took), slices.Min(took), slices.Max(took)
 	t.Logf("%s for %v (median of %d; asked for %v; shortest %v, longest %v)", what, tenths(usual), len(took), asked,
-		tenths(shortest), tenths(slices.Max(took)))
-	if shortest < asked || usual > asked+late {
-		t.Errorf("%s for %v, want %v at least and %v at most as a rule", what, took, asked, asked+late)
+		tenths(shortest), tenths(longest))
+	if shortest < asked || usual > asked+late || longest > asked+time.Second {
+		t.Errorf("%s for %v, want %v to %v, and %v at most as a rule", what, took, asked, asked+time.Second, asked+late)
 	}
 }
 
