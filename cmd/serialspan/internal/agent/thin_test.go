@@ -74,7 +74,7 @@ func TestHostsConnectOnAThinLine(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newThinWorld(t, s, 1)
 			w.program.Close()
-			time.Sleep(70 * time.Second)
+			time.Sleep(190 * time.Second) // until the hosts know that the line loses nothing; see docs/mobile.md
 			w.throttle()
 			began := time.Now()
 			w.open()
