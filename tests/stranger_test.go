@@ -1,9 +1,10 @@
 package tests
 
 import (
-	"bytes"
 	"context"
+	"crypto/sha256"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -38,6 +39,7 @@ func TestWrongSecret(t *testing.T) {
 	edgeHost, decoyHost := network.Host("edge"), network.Host("decoy")
 	device := lab.NewTTY(t)
 	edge := lab.StartAgent(t, edgeHost, "edge", lab.NewSecret(t), lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
+	edge.WaitDevice("garage-stick", 15*time.Second) // the agent stores the name before it lists the device
 	decoy := listenUDP(t, decoyHost, meshPort)
 	sentBefore, stateBefore := datagramsSent(t, edgeHost), stateFiles(t, edge)
 
@@ -78,8 +80,8 @@ func TestWrongSecret(t *testing.T) {
 	if err != nil || len(nodes) != 1 {
 		t.Errorf("the edge sees %d nodes (%v), want itself only", len(nodes), err)
 	}
-	if after := stateFiles(t, edge); !equalFiles(stateBefore, after) {
-		t.Errorf("state changed: %d files before, %d after, or their content", len(stateBefore), len(after))
+	if after := stateFiles(t, edge); !maps.Equal(stateBefore, after) {
+		t.Errorf("the state has changed from\n%v\nto\n%v", stateBefore, after)
 	}
 }
 
@@ -269,10 +271,10 @@ func sendUDP(t *testing.T, conn *net.UDPConn, to *lab.Host, datagram []byte) {
 	}
 }
 
-// stateFiles returns the files of the agent's state directory with content.
-func stateFiles(t *testing.T, agent *lab.Agent) map[string][]byte {
+// stateFiles returns the checksum of each file in the agent's state directory, by name.
+func stateFiles(t *testing.T, agent *lab.Agent) map[string]string {
 	t.Helper()
-	files := map[string][]byte{}
+	files := map[string]string{}
 	dir := filepath.Join(agent.Dir, "state")
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -284,20 +286,8 @@ func stateFiles(t *testing.T, agent *lab.Agent) map[string][]byte {
 			if err != nil {
 				t.Fatal(err)
 			}
-			files[e.Name()] = text
+			files[e.Name()] = fmt.Sprintf("%x", sha256.Sum256(text))
 		}
 	}
 	return files
-}
-
-func equalFiles(a, b map[string][]byte) bool {
-	if len(a) != len(b) {
-		return false
-	}
-	for name, text := range a {
-		if other, there := b[name]; !there || !bytes.Equal(text, other) {
-			return false
-		}
-	}
-	return true
 }
