@@ -325,7 +325,9 @@ func (g *Gauge) countLosses(now time.Duration, s Sample) Finding {
 		g.gap = max(g.gap, policedGap)
 	}
 	if isOverflow && g.isThin() && isShort && hasQueue || isPoliced {
-		g.policer.ownsRate = g.policer.ownsRate || isPoliced && g.rate.bytes == 0
+		if g.rate.bytes == 0 {
+			g.policer.ownsRate = isPoliced
+		}
 		g.rate.overflowed(now, s.RoundTrip, counted.carried(now, s))
 	}
 	if l.heavy == lossesForFull || isPoliced && g.policer.hasEased {

@@ -61,6 +61,20 @@ func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
 	}
 }
 
+// The policer is lifted, and its rate ends. Then the line gets a short queue, whose rate must outlast the suspicion.
+func TestEndOfASuspicionKeepsTheRateOfAQueue(t *testing.T) {
+	l := newLine()
+	l.run(5*time.Second, 200*ms, ms, 0.7)
+	if l.run(50*time.Second, 200*ms, ms, 0); l.Limits().Rate > 0 {
+		t.Fatalf("the rate of the policer is still %d", l.Limits().Rate)
+	}
+	l.run(time.Second, 400*ms, ms, 0)
+	l.run(3*time.Second, 400*ms, ms, 0.5)
+	if l.run(15*time.Second, 300*ms, ms, 0); l.Limits().Rate == 0 {
+		t.Error("the short queue has no rate")
+	}
+}
+
 // With few packets in a count, chance alone often takes half of them.
 func TestRandomLossIsNoPolicer(t *testing.T) {
 	for _, every := range []time.Duration{16 * ms, 100 * ms} {
