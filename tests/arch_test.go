@@ -27,7 +27,7 @@ const module = "github.com/serialspan/serialspan"
 var floors = [][]string{
 	{"mesh/internal/winrights"},
 	{"mesh/system"},
-	{"mesh/sorting", "tests/seeds", "mesh/spelling", "mesh/problem"},
+	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling", "mesh/problem"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // values
 	{"bridge/internal/incident", "bridge/internal/wincom", "configs/internal/secrets"},
 	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/ftdi", "bridge/internal/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines

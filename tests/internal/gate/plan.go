@@ -47,7 +47,7 @@ func newGate(ctx context.Context) (*gate, error) {
 	for name := range strings.FieldsSeq(string(out)) {
 		switch name = "." + strings.TrimPrefix(name, module); {
 		case name == "./tests":
-		case strings.HasPrefix(name, "./tests/") && name != "./tests/seeds" && name != "./tests/internal/gate":
+		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/seeds", "./tests/wait", "./tests/internal/gate"}, name):
 			g.harness = append(g.harness, name)
 		default:
 			g.units = append(g.units, name)
