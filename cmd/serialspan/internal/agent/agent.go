@@ -52,7 +52,7 @@ const sessionProtocol = "serial/1"
 type Options struct {
 	Config  configs.Config
 	Logger  *slog.Logger // nil discards
-	Version string       // of the software
+	Version string       // of the software; any text, see fitVersion
 
 	// Reload reads the configuration again after its file changed, and for each
 	// of Hangups. Default: the file is not watched.
@@ -145,6 +145,7 @@ func New(options Options) (agent *Agent, err error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
+	options.Version = fitVersion(options.Version)
 	a := &Agent{options: options, log: options.Logger, start: time.Now(), waits: waits.New(), listed: make(chan struct{})}
 	a.catchup = catchup.New(a.startFacts)
 	a.peers.Store(new([]identity.NodeID))
