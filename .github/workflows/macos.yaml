@@ -21,8 +21,8 @@ jobs:
           sudo bin/serialspan init --name mac
           sudo bin/serialspan service install
           plutil -lint /Library/LaunchDaemons/io.github.serialspan.plist
-          for _ in $(seq 30); do bin/serialspan ports && break; sleep 1; done
-          bin/serialspan ports
+          for _ in $(seq 30); do sudo bin/serialspan status && break; sleep 1; done
+          sudo bin/serialspan status # exits with 5 if no agent runs
           sudo bin/serialspan service install
           sudo bin/serialspan service uninstall
       - if: failure()

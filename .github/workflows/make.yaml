@@ -24,9 +24,9 @@ jobs:
       - run: chmod 1777 /tmp # Docker makes the volume with mode 0755, and apt downloads as another user
       - uses: actions/checkout@v5
         with: {fetch-depth: 0, persist-credentials: false} # tests build earlier releases
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with: {init-shell: none}
       - run: tests/with-tools make ${{ inputs.target }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         if: failure()
         with: {name: "${{ inputs.target }}", path: "**/testdata/fuzz/**", if-no-files-found: ignore}
