@@ -3,6 +3,7 @@ package lab
 import (
 	"cmp"
 	"crypto/rand"
+	"flag"
 	"io"
 	"os"
 	"os/exec"
@@ -32,11 +33,11 @@ var findRoot = sync.OnceValues(func() (string, error) {
 // own, and gives all of them the same value.
 var thisRun = cmp.Or(os.Getenv("SERIALSPAN_TEST_RUN"), rand.Text())
 
-// Built returns the path of bin/name, which build makes once in each run: a test never uses
+// Built returns the path of bin/tests/name, which build makes once in each run: a test never uses
 // yesterday's program. Tests that run at the same time wait for the one that builds.
 func Built(tb testing.TB, name string, build func(path string) *exec.Cmd) string {
 	tb.Helper()
-	bin := filepath.Join(Root(tb), "bin")
+	bin := filepath.Join(Root(tb), "bin", "tests")
 	if err := os.MkdirAll(bin, 0o755); err != nil {
 		tb.Fatal(err)
 	}
@@ -63,16 +64,35 @@ func Built(tb testing.TB, name string, build func(path string) *exec.Cmd) string
 func Go(tb testing.TB, args ...string) *exec.Cmd {
 	tb.Helper()
 	cmd := exec.Command("go", args...)
-	cmd.Dir, cmd.Env = Root(tb), append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false")
+	cmd.Dir, cmd.Env = Root(tb), buildEnv()
 	return cmd
 }
 
-// Program returns the path of bin/serialspan, as make build makes it.
+func buildEnv() []string {
+	return append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS="+os.Getenv("GOFLAGS")+" -trimpath -buildvcs=false -pgo="+pgo())
+}
+
+// pgo returns the value of Go's flag -pgo. Benchmarks measure the program that ships, with profile-guided
+// optimization. Tests do without it, because Go would compile every package once more for it.
+func pgo() string {
+	if bench := flag.Lookup("test.bench"); bench != nil && bench.Value.String() != "" {
+		return "auto"
+	}
+	return "off"
+}
+
+// makeBuild returns the command make build for the source in dir, with variables of the Makefile.
+func makeBuild(dir string, variables ...string) *exec.Cmd {
+	cmd := exec.Command("make", append([]string{"--no-print-directory", "-C", dir, "build"}, variables...)...)
+	cmd.Env = buildEnv()
+	return cmd
+}
+
+// Program returns the path of this tree's program. In a benchmark it is what make build makes. In a test
+// it lacks profile-guided optimization.
 func Program(tb testing.TB) string {
 	tb.Helper()
-	return Built(tb, "serialspan", func(string) *exec.Cmd {
-		return exec.Command("make", "--no-print-directory", "-C", Root(tb), "build")
-	})
+	return Built(tb, "serialspan", func(string) *exec.Cmd { return makeBuild(Root(tb), "PROGRAM=bin/tests/serialspan") })
 }
 
 // tunProgram returns the path of a program that takes a TUN named kubespan for

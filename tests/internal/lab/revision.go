@@ -26,7 +26,7 @@ func ProgramOf(tb testing.TB, revision string) string {
 	if err != nil {
 		Skip(tb, fmt.Sprintf("get revision %s: %v", revision, err))
 	}
-	name := fmt.Sprintf("revision-%s-%s-%s", commit, runtime.Version(), runtime.GOARCH)
+	name := fmt.Sprintf("revision-%s-%s-%s-pgo-%s", commit, runtime.Version(), runtime.GOARCH, pgo())
 	dir, err := cache.Dir(name, func(dir string) error { return buildRevision(repository, commit, dir) })
 	if err != nil {
 		tb.Fatalf("build %s: %v", revision, err)
@@ -40,7 +40,7 @@ func buildRevision(repository, commit, dir string) error {
 	if out, err := export.CombinedOutput(); err != nil {
 		return fmt.Errorf("export it: %w: %s", err, out)
 	}
-	if out, err := exec.Command("make", "--no-print-directory", "-C", dir, "build", "VERSION="+commit).CombinedOutput(); err != nil {
+	if out, err := makeBuild(dir, "VERSION="+commit).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
 	_, err := os.Stat(filepath.Join(dir, "bin", "serialspan"))
