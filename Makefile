@@ -18,7 +18,7 @@ ifneq ($(OLD),)
 $(error $(OLD)is too old, SerialSpan wants 1.26; install it from https://go.dev/doc/install or Debian's backports)
 endif
 
-.PHONY: help build demo release push publish gate test test-all soak lint fuzz cover bench bench-compare clean
+.PHONY: help build demo release push publish gate test test-change test-all stress soak lint fuzz cover bench bench-compare clean
 
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -40,19 +40,25 @@ push: ## put the images and the chart of dist/ into REGISTRY=HOST[:PORT][/OWNER]
 publish: push ## push, and make the GitHub release TAG=v1.2.3 of dist/
 	@gh release create '$(TAG)' --verify-tag --title 'SerialSpan $(TAG:v%=%)' --notes-file dist/RELEASE_NOTES.md dist/*
 
-gate: ## what CI runs: lint, test and test-all, and no test may skip
+gate: ## what CI runs: lint, test, and test-change or for a release test-all; no test may skip
 	@./.ci/run
 
-test: ## the quick tests, which need Go alone
-	@$(GO) run ./tests/internal/gate quick
+test: ## the tests that need Go alone
+	@$(GO) run ./tests/internal/gate test
+
+test-change: ## the part of test-all that CI runs for each change, as root on Debian; or one LANE=NAME
+	@./tests/with-tools $(GO) run ./tests/internal/gate change '$(LANE)'
 
 test-all: ## all other tests, as root on Debian: race detector, hosts, virtual machines, Kubernetes; or one LANE=NAME
-	@./tests/with-tools $(GO) run ./tests/internal/gate rest '$(LANE)'
+	@./tests/with-tools $(GO) run ./tests/internal/gate all '$(LANE)'
+
+stress: ## the tests RUN=NAME,NAME again and again beside busy loops, for five minutes at most
+	@./tests/with-tools $(GO) run ./tests/internal/gate stress '$(RUN)'
 
 soak: ## the tests with fresh seeds, again and again for SOAK=30m
 	@./tests/with-tools $(GO) run ./tests/internal/gate soak $(SOAK)
 
-lint: ## gofmt, vet, staticcheck, govulncheck, the rules of the house
+lint: ## gofmt, vet, staticcheck, govulncheck, actionlint
 	@./tests/lint
 
 fuzz: ## each fuzz target of each module for FUZZ=30s

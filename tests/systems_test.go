@@ -56,14 +56,14 @@ func TestReleaseForWindows(t *testing.T) {
 	}
 }
 
-// TestTypesOfOtherSystems checks the program and bridge/client for the systems that the gate does not build.
+// TestTypesOfOtherSystems checks the program and bridge/client for the systems that the quick gate does not build.
 // It reads the source, which takes seconds. A first build takes minutes for each system.
 func TestTypesOfOtherSystems(t *testing.T) {
 	t.Parallel()
-	for _, target := range []string{"darwin/arm64", "darwin/amd64", "freebsd/amd64", "windows/arm64"} {
+	for _, target := range []string{"darwin/arm64", "darwin/amd64", "freebsd/amd64", "windows/arm64", "windows/amd64", "linux/arm64", "linux/arm"} {
 		t.Run(target, func(t *testing.T) {
 			system, arch, _ := strings.Cut(target, "/")
-			list := lab.Go(t, "list", "-pgo=off", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/serialspan", "./bridge/client")
+			list := lab.Go(t, "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", "./cmd/serialspan", "./bridge/client")
 			list.Env, list.Stderr = append(list.Env, "GOOS="+system, "GOARCH="+arch), t.Output()
 			out, err := list.Output()
 			if err != nil {

@@ -9,7 +9,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: # together, what .ci/run runs
+        target: # together, the gate of a release
           - lint
           - test
           - test-all LANE=builds

@@ -122,7 +122,7 @@ type target struct {
 }
 
 // programMB is the budget for the size of the stripped program.
-const programMB = 26
+const programMB = 27
 
 // targets are the budgets that docs/performance.md lists.
 var targets = []target{

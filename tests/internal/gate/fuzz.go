@@ -3,9 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"go/ast"
-	"io/fs"
-	"path/filepath"
 	"regexp"
 	"strings"
 )
@@ -13,27 +10,9 @@ import (
 // fuzzTime matches the values of go test's -fuzztime: a duration, or a count of runs.
 var fuzzTime = regexp.MustCompile(`^(([0-9.]+(ms|s|m|h))+|[0-9]+x)$`)
 
-// fuzzTarget is a function FuzzXxx of the package in dir.
-type fuzzTarget struct{ dir, name string }
-
 // findFuzzTargets returns the fuzz targets below root, in all modules.
-func findFuzzTargets(root string) (targets []fuzzTarget, err error) {
-	err = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case entry.IsDir() && path != root && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata" || entry.Name() == "node_modules"):
-			return fs.SkipDir
-		case !strings.HasSuffix(path, "_test.go"):
-			return nil
-		}
-		return eachFunction(path, func(f *ast.FuncDecl) {
-			if strings.HasPrefix(f.Name.Name, "Fuzz") {
-				targets = append(targets, fuzzTarget{filepath.Dir(path), f.Name.Name})
-			}
-		})
-	})
-	return targets, err
+func findFuzzTargets(root string) ([]testFunction, error) {
+	return findFunctions(root, func(name string) bool { return strings.HasPrefix(name, "Fuzz") })
 }
 
 // fuzz is make fuzz. It runs each target for length, a value of go test's -fuzztime, and goes on after
@@ -44,7 +23,7 @@ func (g *gate) fuzz(ctx context.Context, length string) int {
 		g.report.broken("find the fuzz targets", err.Error())
 	}
 	for _, t := range targets {
-		j := job{dir: t.dir, args: []string{"go", "test", "-vet=off", "-run=^$", "-fuzz=^" + t.name + "$", "-fuzztime=" + length, "."}}
+		j := job{dir: t.dir, args: []string{"go", "test", "-vet=off", "-pgo=off", "-run=^$", "-fuzz=^" + t.name + "$", "-fuzztime=" + length, "."}}
 		out, err := g.command(ctx, j).CombinedOutput() // Go finds the module from the job's directory
 		switch name := t.dir + " " + t.name; {
 		case ctx.Err() != nil:

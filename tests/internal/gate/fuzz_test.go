@@ -24,7 +24,7 @@ func TestFindFuzzTargets(t *testing.T) {
 	}
 	t.Chdir(root)
 	got, err := findFuzzTargets(".")
-	if want := []fuzzTarget{{"a", "FuzzInput"}, {"module/b", "FuzzInput"}}; err != nil || !slices.Equal(got, want) {
+	if want := []testFunction{{"a", "FuzzInput"}, {"module/b", "FuzzInput"}}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("found %v, %v; want %v", got, err, want)
 	}
 }

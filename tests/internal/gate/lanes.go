@@ -71,57 +71,88 @@ var simulated = []string{
 // slowUnits are the other packages whose tests take longest. They start first.
 var slowUnits = []string{"./cmd/serialspan/internal/agent", "./bridge/attach"}
 
-// lanes returns the queues of each lane. Each test of ./tests and each package is in one of them.
+// lanes are the queues of each lane, by its name.
+type lanes map[string][]queue
+
+// add appends jobs to the last queue of a lane.
+func (l lanes) add(lane string, jobs ...job) {
+	q := &l[lane][len(l[lane])-1]
+	q.jobs = append(q.jobs, jobs...)
+}
+
+// allLanes are the lanes of make test-all. Each test of ./tests and each package is in one of them.
 // arch is a result of narrowArch.
-func (g *gate) lanes(tests []wholeTest, arch string) map[string][]queue {
-	builds := []job{crossBuild("arm64"), crossBuild("arm")}
-	cluster := []job{goTest("tests/internal/kube", "", []string{"./tests/internal/kube"}, "-count=1")}
-	systems := portableJobs()
-	var asleep, hosts, cable, setup, timed, alone []job
+func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
+	l := g.lanesOf(tests, g.units)
+	l.add("builds", crossBuild("arm64"), crossBuild("arm"))
+	l.add("systems", portableJobs()...)
+	for _, name := range g.harness {
+		if name == "./tests/internal/kube" {
+			l["kubernetes"][0].first = []job{goTest(path.Clean(name), "", []string{name}, "-count=1")}
+		} else {
+			l.add("hosts", g.raced(path.Clean(name), []string{name}))
+		}
+	}
+	l.add("kubernetes", kubeTests())
+	virtual, others := splitUnits(g.units)
+	l.add("simulation", narrow("simulated packages", arch, virtual))
+	l.add("units", narrow("other packages", arch, others))
+	return l
+}
+
+// lanesOf returns lanes that run these tests of ./tests, and these packages under the race detector.
+func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
+	l := lanes{}
+	for _, name := range laneNames {
+		l[name] = []queue{{}}
+	}
+	l["hosts"] = []queue{{atOnce: len(sleepers)}, {atOnce: hostsAtOnce}}
+	l["timed"] = []queue{{atOnce: timedAtOnce}}
 	for _, t := range tests {
 		switch j := g.whole(t.name); {
-		case slices.Contains(building, t.name):
-			builds = append(builds, j)
-		case t.name == clusterTest:
-			cluster = append(cluster, j)
-		case t.name == cableTest:
-			cable = append(cable, j)
-		case slices.Contains(otherSystems, t.name):
-			systems = append(systems, j)
 		case t.name == setupTest:
-			setup = append(setup, j)
+			l["timed"][0].first = []job{j}
 		case slices.Contains(sleepers, t.name):
-			asleep = append(asleep, j)
-		case t.parallel:
-			hosts = append(hosts, j)
-		case slices.Contains(light, t.name):
-			timed = append(timed, j)
+			l["hosts"][0].jobs = append(l["hosts"][0].jobs, j)
 		default:
-			alone = append(alone, j)
+			l.add(laneOf(t), j)
 		}
 	}
-	for _, name := range g.harness {
-		if name != "./tests/internal/kube" {
-			hosts = append(hosts, g.raced(path.Clean(name), []string{name}))
-		}
+	virtual, others := splitUnits(units)
+	l.add("simulation", g.raced("simulated packages", virtual))
+	l.add("units", g.raced("other packages", others))
+	return l
+}
+
+// laneOf returns the lane of a test of ./tests.
+func laneOf(t wholeTest) string {
+	switch {
+	case slices.Contains(building, t.name):
+		return "builds"
+	case t.name == clusterTest:
+		return "kubernetes"
+	case t.name == cableTest:
+		return "cable"
+	case slices.Contains(otherSystems, t.name):
+		return "systems"
+	case t.parallel:
+		return "hosts"
+	case slices.Contains(light, t.name):
+		return "timed"
 	}
-	others := slices.Clone(slowUnits)
-	for _, name := range g.units {
+	return "alone"
+}
+
+// splitUnits returns the packages of the lanes simulation and units, each with the longest first.
+func splitUnits(units []string) (virtual, others []string) {
+	isAbsent := func(name string) bool { return !slices.Contains(units, name) }
+	virtual, others = slices.DeleteFunc(slices.Clone(simulated), isAbsent), slices.DeleteFunc(slices.Clone(slowUnits), isAbsent)
+	for _, name := range units {
 		if !slices.Contains(simulated, name) && !slices.Contains(slowUnits, name) {
 			others = append(others, name)
 		}
 	}
-	return map[string][]queue{
-		"builds":     {{jobs: builds}},
-		"simulation": {{jobs: []job{g.raced("simulated packages", simulated), narrow("simulated packages", arch, simulated)}}},
-		"kubernetes": {{jobs: append(cluster, kubeTests())}},
-		"hosts":      {{jobs: asleep, atOnce: len(asleep)}, {jobs: hosts, atOnce: hostsAtOnce}},
-		"cable":      {{jobs: cable}},
-		"systems":    {{jobs: systems}},
-		"timed":      {{first: setup, jobs: timed, atOnce: timedAtOnce}},
-		"alone":      {{jobs: alone}},
-		"units":      {{jobs: []job{g.raced("other packages", others), narrow("other packages", arch, others)}}},
-	}
+	return virtual, others
 }
 
 // chooseLanes returns the lanes that a value of LANE names, with commas between them. "" means all.
@@ -138,19 +169,23 @@ func chooseLanes(text string) ([]string, error) {
 	return slices.DeleteFunc(slices.Clone(laneNames), func(name string) bool { return !slices.Contains(chosen, name) }), nil
 }
 
-// rest is make test-all. It runs the chosen lanes one after another, with the background lanes beneath them.
-func (g *gate) rest(ctx context.Context, chosen []string) {
-	tests, ok := g.prepare(ctx)
-	if !ok {
-		return
+// all is make test-all.
+func (g *gate) all(ctx context.Context, chosen []string) {
+	if tests, ok := g.prepare(ctx); ok {
+		g.runLanes(ctx, g.allLanes(tests, narrowArch(ctx)), chosen)
 	}
-	lanes := g.lanes(tests, narrowArch(ctx))
+}
+
+// runLanes runs the chosen lanes one after another, with the background lanes beneath them.
+func (g *gate) runLanes(ctx context.Context, l lanes, chosen []string) {
 	var background sync.WaitGroup
 	for _, name := range chosen {
-		if slices.Contains(backgroundLanes, name) {
-			background.Go(func() { g.phase(ctx, phase{name: name, background: true}, lanes[name]...) })
-		} else {
-			g.phase(ctx, phase{name: name}, lanes[name]...)
+		switch {
+		case !slices.ContainsFunc(l[name], func(q queue) bool { return len(q.jobs) > 0 }):
+		case slices.Contains(backgroundLanes, name):
+			background.Go(func() { g.phase(ctx, phase{name: name, background: true}, l[name]...) })
+		default:
+			g.phase(ctx, phase{name: name}, l[name]...)
 		}
 	}
 	background.Wait()

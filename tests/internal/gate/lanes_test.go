@@ -10,6 +10,21 @@ import (
 	"testing"
 )
 
+// countJobs counts the jobs that have an argument, by that argument and the variant.
+func countJobs(l lanes) map[string]int {
+	runs := map[string]int{}
+	for _, queues := range l {
+		for _, q := range queues {
+			for _, j := range slices.Concat(q.first, q.jobs) {
+				for _, arg := range j.args {
+					runs[withVariant(arg, j.variant)]++
+				}
+			}
+		}
+	}
+	return runs
+}
+
 // No test may leave the gate: a lane that nobody starts, or a list with an old name, would drop it in silence.
 func TestLanesHaveEveryTest(t *testing.T) {
 	t.Chdir("../../..")
@@ -22,20 +37,11 @@ func TestLanesHaveEveryTest(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lanes := g.lanes(tests, "386")
+	lanes := g.allLanes(tests, "386")
 	if got := slices.Sorted(maps.Keys(lanes)); !slices.Equal(got, slices.Sorted(slices.Values(laneNames))) {
 		t.Errorf("there are jobs for the lanes %v, but the gate starts %v", got, laneNames)
 	}
-	runs := map[string]int{} // by argument and variant
-	for _, queues := range lanes {
-		for _, q := range queues {
-			for _, j := range slices.Concat(q.first, q.jobs) {
-				for _, arg := range j.args {
-					runs[withVariant(arg, j.variant)]++
-				}
-			}
-		}
-	}
+	runs := countJobs(lanes)
 	var want, names []string
 	for _, test := range tests {
 		want, names = append(want, "-test.run=^"+test.name+"$"), append(names, test.name)

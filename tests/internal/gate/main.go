@@ -1,16 +1,18 @@
 // Command gate runs the tests of this repository and reports on them. The Makefile
 // calls it from the repository's root, with the project's build flags in the environment.
 //
-//	gate quick       make test: what needs Go alone
-//	gate rest LANE   make test-all: everything else, or one lane of it
-//	gate soak 30m    make soak: the randomized tests with fresh seeds, again and again
-//	gate fuzz 30s    make fuzz: each fuzz target of each module
+//	gate test          make test: what needs Go alone
+//	gate all LANE      make test-all: everything else, or some lanes of it
+//	gate change LANE   make test-change: the part of those lanes that is in the quick gate
+//	gate stress NAME   make stress: some tests again and again, on busy processors
+//	gate soak 30m      make soak: the randomized tests with fresh seeds, again and again
+//	gate fuzz 30s      make fuzz: each fuzz target of each module
 //
 // No test is ever retried. The exit code is 1 if a test or a build failed, if no test
 // ran, or, with SERIALSPAN_TEST_REQUIRE=1, if a test was skipped.
 //
-// lanes.go says what runs when, plan.go makes the jobs, and job.go starts their processes. report.go
-// prints the result, and times.go where the time went.
+// lanes.go says what runs when, and quick.go what of that runs for each change. plan.go makes the jobs,
+// and job.go starts their processes. report.go prints the result, and times.go where the time went.
 package main
 
 import (
@@ -38,7 +40,7 @@ func main() {
 // errFailed ends a run whose report has said what failed.
 var errFailed = errors.New("tests failed")
 
-const usage = "usage: gate quick | rest [LANE] | soak DURATION | fuzz DURATION"
+const usage = "usage: gate test | all [LANE] | change [LANE] | stress NAME | soak DURATION | fuzz DURATION"
 
 func run(ctx context.Context, args []string) error {
 	if len(args) == 0 || len(args) > 2 {
@@ -50,22 +52,35 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(g.dir)
-	last := "" // replaces the times
+	last, hasTimes := "", false // the report's last lines
+	require := os.Getenv("SERIALSPAN_TEST_REQUIRE") == "1"
 	switch args[0] {
-	case "quick":
-		g.quick(ctx)
+	case "test":
+		g.test(ctx)
 		last = fmt.Sprintf(`left out: the race detector, 32 bits, several hosts, virtual machines, packages, Kubernetes, and %d tests that need root or other programs; "make test-all" as root on Debian runs them`, len(g.report.skipped))
-	case "rest":
+	case "all", "change":
 		chosen, err := chooseLanes(value)
 		if err != nil {
 			return err
 		}
-		g.rest(ctx, chosen)
+		hasTimes = true
+		if args[0] == "all" {
+			g.all(ctx, chosen)
+		} else {
+			last = g.change(ctx, chosen)
+		}
+	case "stress":
+		tests, err := findStressed(".", value)
+		if err != nil {
+			return err
+		}
+		last, require = g.stress(ctx, tests, stressTime), true
 	case "soak":
 		length, err := time.ParseDuration(value)
 		if err != nil {
 			return fmt.Errorf("length of the soak: %w; write SOAK=30m", err)
 		}
+		hasTimes = true
 		g.soak(ctx, length)
 	case "fuzz":
 		if !fuzzTime.MatchString(value) {
@@ -75,15 +90,15 @@ func run(ctx context.Context, args []string) error {
 	default:
 		return fmt.Errorf("unknown arguments %q; %s", args, usage)
 	}
-	require := os.Getenv("SERIALSPAN_TEST_REQUIRE") == "1"
-	if last == "" || require {
+	if hasTimes || require {
 		g.report.printJobs()
 		g.report.printSkipped(require)
 	}
 	well := g.report.conclude(require)
-	if last == "" {
+	if hasTimes {
 		g.report.printTimes(os.Getenv("SERIALSPAN_TEST_PHASES"), time.Since(began))
-	} else {
+	}
+	if last != "" {
 		fmt.Println(last)
 	}
 	if !well {

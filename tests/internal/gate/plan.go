@@ -16,8 +16,8 @@ import (
 
 const (
 	kubeModule = "cmd/serialspan-kube"
-	// quickTests are the tests of ./tests that need nothing but Go.
-	quickTests = "^Test(Arch.*|Scripts|Demo|DemoOnce)$"
+	// plainTests are the tests of ./tests that need nothing but Go. make test runs them.
+	plainTests = "^Test(Arch.*|Scripts|Demo|DemoOnce|ProgramSize)$"
 	// soakFactor is how many times as many seeds a soak gives each loop.
 	soakFactor = 10
 )
@@ -60,12 +60,12 @@ func newGate(ctx context.Context) (*gate, error) {
 	return g, err
 }
 
-// quick is make test. Go caches the results of the unit tests. It can't see what the tests of
+// test is make test. Go caches the results of the unit tests. It can't see what the tests of
 // ./tests depend on, so these always run.
-func (g *gate) quick(ctx context.Context) {
+func (g *gate) test(ctx context.Context) {
 	g.phase(ctx, phase{name: "make test"}, queue{jobs: []job{
 		goTest("unit tests", "", g.units, "-short"),
-		goTest("scripts, architecture, demo", "", []string{"./tests"}, "-short", "-count=1", "-run", quickTests),
+		goTest("scripts, architecture, demo", "", []string{"./tests"}, "-short", "-count=1", "-run", plainTests),
 	}})
 }
 
@@ -99,9 +99,12 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 	}
 }
 
+// shareBuilds lets the jobs of this run share the programs of lab.Built.
+func (g *gate) shareBuilds() { g.env = append(g.env, "SERIALSPAN_TEST_RUN="+g.dir) }
+
 // prepare compiles the tests of ./tests and returns those that make test leaves out.
 func (g *gate) prepare(ctx context.Context) (tests []wholeTest, ok bool) {
-	g.env = append(g.env, "SERIALSPAN_TEST_RUN="+g.dir)
+	g.shareBuilds()
 	_, err := runInGroup(exec.Command("true"), 0)
 	g.counted = err == nil
 	if !g.counted {
@@ -238,15 +241,20 @@ func kubeTests() job {
 	return j
 }
 
-// crossBuild compiles the agent for another architecture, as a release does.
+// crossBuild compiles the agent for another architecture of a release.
 func crossBuild(arch string) job {
-	return job{name: "build for " + arch, args: []string{"go", "build", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6", "GOGC=400"}}
+	return job{name: "build for " + arch, args: []string{"go", "build", "-pgo=off", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6", "GOGC=400"}}
 }
 
 // whole runs one test of ./tests, in a process of its own.
 func (g *gate) whole(name string) job {
-	return job{name: name, dir: "tests", events: true, private: true, args: []string{
-		"go", "tool", "test2json", "-t", "-p", module + "/tests",
-		filepath.Join(g.dir, "tests.test"), "-test.v=test2json", "-test.paniconexit0", "-test.timeout=60m", "-test.parallel=4", "-test.run=^" + name + "$",
+	return compiledTest(filepath.Join(g.dir, "tests.test"), testFunction{"tests", name})
+}
+
+// compiledTest runs one test of a program that go test -c has made.
+func compiledTest(program string, t testFunction) job {
+	return job{name: t.name, dir: t.dir, events: true, private: true, args: []string{
+		"go", "tool", "test2json", "-t", "-p", module + "/" + t.dir,
+		program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=60m", "-test.parallel=4", "-test.run=^" + t.name + "$",
 	}}
 }

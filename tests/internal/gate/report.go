@@ -152,7 +152,7 @@ func (s *stream) testEnded(e event, text string) {
 
 func (s *stream) packageEnded(e event) {
 	name := s.name(e.Package, "")
-	if e.Package == module+"/tests" && !regexp.MustCompile(quickTests).MatchString(s.last) {
+	if e.Package == module+"/tests" && !regexp.MustCompile(plainTests).MatchString(s.last) {
 		name = s.name(e.Package, s.last) // each of these is a job
 	}
 	switch e.Action {

@@ -6,6 +6,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io/fs"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -19,18 +20,18 @@ type wholeTest struct {
 	seeded   bool // it draws from package seeds
 }
 
-// findWholeTests reads the tests in a folder from their source, without the quick ones.
+// findWholeTests reads the tests in a folder from their source, without those of make test.
 // The longest come first.
 func findWholeTests(dir string) ([]wholeTest, error) {
 	names, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	if err != nil {
 		return nil, err
 	}
-	quick := regexp.MustCompile(quickTests)
+	plain := regexp.MustCompile(plainTests)
 	var tests []wholeTest
 	for _, name := range names {
 		err := eachFunction(name, func(f *ast.FuncDecl) {
-			if isTest(f.Name.Name) && !quick.MatchString(f.Name.Name) {
+			if isTest(f.Name.Name) && !plain.MatchString(f.Name.Name) {
 				tests = append(tests, describe(f))
 			}
 		})
@@ -42,6 +43,29 @@ func findWholeTests(dir string) ([]wholeTest, error) {
 	rank := func(t wholeTest) uint { return uint(slices.Index(first, t.name)) } // -1 is the largest
 	slices.SortStableFunc(tests, func(a, b wholeTest) int { return cmp.Compare(rank(a), rank(b)) })
 	return tests, nil
+}
+
+// testFunction is a function in the test files of the package in dir.
+type testFunction struct{ dir, name string }
+
+// findFunctions returns the functions of the test files below root whose names are wanted, in all modules.
+func findFunctions(root string, isWanted func(name string) bool) (found []testFunction, err error) {
+	err = filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && path != root && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "testdata" || entry.Name() == "node_modules"):
+			return fs.SkipDir
+		case !strings.HasSuffix(path, "_test.go"):
+			return nil
+		}
+		return eachFunction(path, func(f *ast.FuncDecl) {
+			if isWanted(f.Name.Name) {
+				found = append(found, testFunction{filepath.Dir(path), f.Name.Name})
+			}
+		})
+	})
+	return found, err
 }
 
 // eachFunction visits the functions of a Go file, without the methods.

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// quickTests are the tests of ./tests that run for each change. Any other runs only in make test-all, and
+// so does a new one. None of them starts a machine or builds a release. If the quick gate takes more
+// than 20 minutes with warm caches, take the slowest out.
+var quickTests = []string{
+	// The lanes builds and cable.
+	"TestTypesOfOtherSystems", cableTest,
+	// The lane timed.
+	"TestSetup", "TestCuts", "TestKubeSpan", "TestKubeSpanAddress", "TestKubeSpanWithoutRights", "TestNATRelay", "TestPowerFailure",
+	"TestRebootBehindNAT", "TestSilenceIsSaid", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee",
+	// The lane hosts.
+	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableRowsAreMet", "TestCannotStart",
+	"TestChartCapabilities", "TestChartLeave", "TestChartOwnTaints", "TestChartReusedValues", "TestChartSlips",
+	"TestChartTolerations", "TestClientLost", "TestClocks", "TestClonedDisk", "TestConsoleOutlivesItsAgent", "TestConsoleSocket",
+	"TestDamagedIdentityOnFullDisk", "TestDeviceIsPlainFile", "TestDoctorPacketSize", "TestESPHome", "TestESPHomeMesh",
+	"TestEventsOutliveAKill", "TestFullDisk", "TestGatewayByCommand", "TestGrafana", "TestHangup", "TestHistory",
+	"TestHostileControls", "TestHostileFarewell", "TestHostileFrames", "TestHostileIsMember", "TestHostileSizes", "TestHostileStrand",
+	"TestImport", "TestImportDifferential", "TestJunk", "TestKeptHistory", "TestLAN", "TestLastCloseOverRestarts",
+	"TestLaterVersions", "TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestNotesRecommendStandby",
+	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
+	"TestMeteredNamesOldMembers", "TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
+	"TestModbusServerWithRelease", "TestModbusThroughCuts", "TestModbusWithRelease", "TestNATChangesAtRest", "TestNATDirect",
+	"TestNATForgets", "TestNarrowLinks", "TestNoDescriptors", "TestOldSeedOnSmallMTU", "TestOutdatedMember", "TestPage",
+	"TestProgramsOnPTY", "TestProgramsUnderRun", "TestPromiseMembers", "TestPromisePrograms", "TestPromiseStoredData",
+	"TestPublishOptionsWithRelease", "TestPublishStandby", "TestReadOnlyDisk", "TestRecipeWhyItStopped", "TestRelayMoves",
+	"TestReplayAndOversize", "TestRestart", "TestRestartAfterKill", "TestRestartWithoutAttachment", "TestRotateAndRemove",
+	"TestRunStandsInForItsProgram", "TestSameLink", "TestSameNameElsewhere", "TestSilenceIsCheap", "TestSmallMTU", "TestSpeed",
+	"TestStaleLinks", "TestStandby", "TestTalosFirewall", "TestUpdateUnderTraffic", "TestVersions", "TestWrongSecret", "TestZWave",
+	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZWaveUpdate", "TestZigbeeCost",
+}
+
+// quickRaced are the packages that run under the race detector for each change, with the packages below them.
+// Their goroutines share ports, PTYs and sockets.
+var quickRaced = []string{
+	"./bridge/attach", "./bridge/use", "./bridge/internal/pty", "./bridge/internal/port", "./bridge/internal/device",
+	"./bridge/internal/link", "./mesh/rawio", "./cmd/serialspan/internal/control",
+}
+
+// quickPart returns those of the tests and packages that run for each change.
+func quickPart(tests []wholeTest, units []string) ([]wholeTest, []string) {
+	isLeftOut := func(unit string) bool {
+		return !slices.ContainsFunc(quickRaced, func(tree string) bool { return strings.HasPrefix(unit+"/", tree+"/") })
+	}
+	return slices.DeleteFunc(slices.Clone(tests), func(t wholeTest) bool { return !slices.Contains(quickTests, t.name) }),
+		slices.DeleteFunc(slices.Clone(units), isLeftOut)
+}
+
+// change is make test-change. It returns a text that counts what the quick gate leaves out.
+func (g *gate) change(ctx context.Context, chosen []string) string {
+	all, ok := g.prepare(ctx)
+	if !ok {
+		return ""
+	}
+	tests, units := quickPart(all, g.units)
+	g.runLanes(ctx, g.lanesOf(tests, units), chosen)
+	return fmt.Sprintf(`
+the quick gate leaves out: %d of %d tests of whole programs, the race detector for %d of %d packages, the %d packages that the tests are made of, `+
+		`32 bits, builds for other systems, and %s; "make test-all" runs them`,
+		len(all)-len(tests), len(all), len(g.units)-len(units), len(g.units), len(g.harness), kubeModule)
+}

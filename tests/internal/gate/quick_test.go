@@ -1,0 +1,72 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A list with an old name would drop a test from the quick gate in silence. A new test must not get in by itself.
+func TestQuickPart(t *testing.T) {
+	t.Chdir("../../..")
+	g, err := newGate(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(g.dir)
+	all, err := findWholeTests("tests")
+	if err != nil {
+		t.Fatal(err)
+	}
+	tests, units := quickPart(append(all, wholeTest{name: "TestNew", parallel: true}), g.units)
+	runs := countJobs(g.lanesOf(tests, units))
+	for _, name := range quickTests {
+		if n := runs["-test.run=^"+name+"$"]; n != 1 {
+			t.Errorf("%s runs %d times", name, n)
+		}
+	}
+	for _, name := range append(slices.Clone(quickRaced), "./bridge/attach/internal/listener") {
+		if n := runs[name+" (race)"]; n != 1 {
+			t.Errorf("%s runs %d times under the race detector", name, n)
+		}
+	}
+	for _, arg := range []string{"-test.run=^TestNew$", "./mesh (race)", "./bridge/internal/ptyuart (race)", "./bridge/use (386)"} {
+		if runs[arg] != 0 {
+			t.Errorf("the quick gate has %s", arg)
+		}
+	}
+}
+
+// TestChoiceOfGate runs .ci/run with a make that prints its target, and fails for lint.
+func TestChoiceOfGate(t *testing.T) {
+	script, err := os.ReadFile("../../../.ci/run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	const release = "## [0.3.0] - 2026-12-27\n\nUnreleased words.\n"
+	for changelog, want := range map[string]string{
+		release:                         "test-all",
+		"## [Unreleased]\n\n" + release: "test-change",
+		"## Unreleased\r\n" + release:   "test-change",
+	} {
+		dir := t.TempDir()
+		if err := os.Mkdir(filepath.Join(dir, ".ci"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		files := map[string]string{".ci/run": string(script), "CHANGELOG.md": changelog, "make": "#!/bin/sh\necho $2\n[ $2 != lint ]\n"}
+		for name, text := range files {
+			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o700); err != nil {
+				t.Fatal(err)
+			}
+		}
+		cmd := exec.CommandContext(t.Context(), "sh", filepath.Join(dir, ".ci/run"))
+		cmd.Env = append(os.Environ(), "SERIALSPAN_TEST_TOOLS=1", "PATH="+dir+":"+os.Getenv("PATH"))
+		out, err := cmd.CombinedOutput()
+		if err == nil || !strings.HasSuffix(string(out), "\nlint\ntest\n"+want+"\n") {
+			t.Errorf("with the changelog %q it ends with %v and prints %q; want a failure after lint, test and %s", changelog, err, out, want)
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+func TestStress(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const source = `package tests
+import ("os"; "testing"; "time")
+func TestSound(t *testing.T) {}
+func TestEndless(t *testing.T) { time.Sleep(time.Hour) }
+func TestFlaky(t *testing.T) {
+	if os.Mkdir("first", 0o700) != nil && os.Mkdir("second", 0o700) != nil { t.Error("the third run fails") }
+}
+`
+	if err := os.Mkdir("tests", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string]string{"go.mod": "module example\n", "tests/a_test.go": source} {
+		if err := os.WriteFile(filepath.FromSlash(name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, test := range []struct {
+		run    string
+		length time.Duration
+		counts string
+		says   string // "": all is well
+	}{
+		{"TestSound", wait.Limit, "  10 runs passed: tests TestSound", ""},
+		{"TestSound,TestFlaky", wait.Limit, "   3 runs passed: tests TestSound\n   2 runs passed: tests TestFlaky", "the third run fails"},
+		{"TestEndless", 100 * time.Millisecond, "   0 runs passed: tests TestEndless", "it has not passed once"},
+	} {
+		tests, err := findStressed(".", test.run)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		g := &gate{report: newReport(&out), dir: t.TempDir()}
+		counts := g.stress(t.Context(), tests, test.length)
+		if well := g.report.conclude(true); counts != test.counts || well != (test.says == "") || !strings.Contains(out.String(), test.says) {
+			t.Errorf("RUN=%s counts %q, and prints\n%s", test.run, counts, &out)
+		}
+	}
+	for run, want := range map[string]string{"": "RUN=", "TestSound,TestSoun": `"TestSoun"`} {
+		if _, err := findStressed(".", run); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("RUN=%s gives %v, want an error with %s", run, err, want)
+		}
+	}
+}
