@@ -42,7 +42,8 @@ func Until(tb testing.TB, what string, holds func() bool) {
 	})
 }
 
-// Within is For with a limit that the test asserts. A single call of check may outlast the limit.
+// Within is For with a limit that the test asserts, or with a longer one for a slow world. A single call of
+// check may outlast the limit.
 func Within(tb testing.TB, what string, limit time.Duration, check func() error) time.Duration {
 	tb.Helper()
 	start := time.Now()
@@ -56,6 +57,17 @@ func Within(tb testing.TB, what string, limit time.Duration, check func() error)
 			tb.Fatalf("wait for %s: not within %v: %v", what, limit, err)
 		}
 		time.Sleep(min(max(took/10, shortestPause), longestPause))
+	}
+}
+
+// Every returns a check that runs the given one once in each interval, and sleeps in between. It is for a
+// check that starts a program, or that compares with its previous call. The first call does not sleep.
+func Every(interval time.Duration, check func() error) func() error {
+	var next time.Time
+	return func() error {
+		time.Sleep(time.Until(next))
+		next = time.Now().Add(interval)
+		return check()
 	}
 }
 

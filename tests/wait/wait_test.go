@@ -41,6 +41,7 @@ func TestWait(t *testing.T) {
 	until := func(tb testing.TB, at time.Time) {
 		wait.Until(tb, "the stick", func() bool { return check(at)() == nil })
 	}
+	every := func(tb testing.TB, at time.Time) { wait.For(tb, "the stick", wait.Every(time.Second, check(at))) }
 	receive := func(tb testing.TB, at time.Time) { wait.Receive(tb, "the stick", time.After(time.Until(at))) }
 	for _, test := range []struct {
 		name        string
@@ -56,6 +57,8 @@ func TestWait(t *testing.T) {
 		{"Within, late", within, 1100 * time.Millisecond, time.Second, "wait for the stick: not within 1s: it is absent"},
 		{"Until", until, time.Minute, time.Minute, ""},
 		{"Until, never", until, never, wait.Limit, "wait for the stick: not within 2m0s: it does not hold"},
+		{"Every, at once", every, 0, 0, ""},
+		{"Every, between two checks", every, 2100 * time.Millisecond, 3 * time.Second, ""},
 		{"Receive", receive, time.Minute, time.Minute, ""},
 		{"Receive, never", receive, never, wait.Limit, "wait for the stick: not within 2m0s"},
 	} {
