@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // disk is a small file system that only processes begun with its prefix see: it
@@ -152,7 +153,7 @@ func withoutQuestions(log string) string {
 func (a *soloAgent) start(t *testing.T) {
 	t.Helper()
 	a.begin(t)
-	lab.WaitFor(t, "the control socket", 10*time.Second, func() error {
+	wait.For(t, "the control socket", func() error {
 		select {
 		case <-a.gone:
 			t.Fatalf("the agent ended: %v", a.err)
@@ -184,7 +185,7 @@ func (a *soloAgent) stop(t *testing.T) {
 // wantProblem waits until status names a problem that has all the words.
 func (a *soloAgent) wantProblem(t *testing.T, words ...string) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("a problem with %q", words), 10*time.Second, func() error {
+	wait.For(t, fmt.Sprintf("a problem with %q", words), func() error {
 		problems, err := a.problems(t)
 		for _, p := range problems {
 			if hasAll(p, words) {
@@ -221,7 +222,7 @@ func TestFullDisk(t *testing.T) {
 		"devices": lab.Device("solo-stick", device.Path),
 	})
 	a.start(t)
-	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable, 10*time.Second)
+	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
 	before, err := a.Status(t.Context())
 	if err != nil || len(before.Problems) > 0 {
 		t.Fatalf("problems are %q, %v", before.Problems, err)
@@ -288,7 +289,7 @@ func TestReadOnlyDisk(t *testing.T) {
 // the words.
 func (a *soloAgent) wantEnd(t *testing.T, words ...string) {
 	t.Helper()
-	timer := time.NewTimer(10 * time.Second)
+	timer := time.NewTimer(wait.Limit)
 	defer timer.Stop()
 	select {
 	case <-a.gone:
@@ -370,8 +371,8 @@ func TestNoDescriptors(t *testing.T) {
 	a := newSolo(t, []string{"prlimit", fmt.Sprintf("--nofile=%d:%d", limit, limit), "--"},
 		lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
 	a.start(t)
-	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable, 10*time.Second)
-	waitDeviceState(t, a.Client, "solo-more", client.DeviceAvailable, 10*time.Second)
+	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
+	waitDeviceState(t, a.Client, "solo-more", client.DeviceAvailable)
 	link, other := filepath.Join(a.dir, "stick"), filepath.Join(a.dir, "more")
 	if _, err := a.Attach(t.Context(), client.AttachmentSpec{Device: "solo-stick", PTY: client.File{Link: link}}); err != nil {
 		t.Fatal(err)
@@ -403,7 +404,7 @@ func TestNoDescriptors(t *testing.T) {
 		_ = conn.Close()
 	}
 	if err != nil { // the agent did not keep it
-		lab.WaitFor(t, "an attachment when there are descriptors again", 5*time.Second, func() error { // it closes its ends in its time
+		wait.For(t, "an attachment when there are descriptors again", func() error { // it closes its ends in its time
 			_, err := a.Attach(t.Context(), client.AttachmentSpec{Device: "solo-more", PTY: client.File{Link: other}})
 			return err
 		})
@@ -414,7 +415,7 @@ func TestNoDescriptors(t *testing.T) {
 	lab.Exchange(t, second, more, 4<<10)
 	lab.Exchange(t, app, device, 4<<10)
 	// A state file may have been due meanwhile. That is a problem until the agent's next try.
-	lab.WaitFor(t, "no problem", 40*time.Second, func() error {
+	wait.For(t, "no problem", func() error {
 		problems, err := a.problems(t)
 		if len(problems) > 0 {
 			return fmt.Errorf("problems are %q", problems)
@@ -432,7 +433,7 @@ func (a *soloAgent) exhaust(t *testing.T, limit int) (held []net.Conn) {
 			_ = conn.Close()
 		}
 	})
-	lab.WaitFor(t, "the descriptors to be used up", 10*time.Second, func() error {
+	wait.For(t, "the descriptors to be used up", func() error {
 		open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", a.cmd.Process.Pid))
 		if err != nil || len(open) >= limit {
 			return err
@@ -451,7 +452,7 @@ func (a *soloAgent) exhaust(t *testing.T, limit int) (held []net.Conn) {
 // error that has the word.
 func (a *soloAgent) waitAttachment(t *testing.T, where string, state client.AttachmentState, word string) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("%s to be %s", where, state), 40*time.Second, func() error {
+	wait.For(t, fmt.Sprintf("%s to be %s", where, state), func() error {
 		all, err := a.Attachments(t.Context())
 		for _, at := range all {
 			if at.Where == where && at.State == state && strings.Contains(at.Error, word) {
@@ -477,7 +478,7 @@ func TestReplayAndOversize(t *testing.T) {
 	joiner := lab.StartAgent(t, network.Host("joiner"), "joiner", secret, lab.Settings{
 		"mesh": lab.Settings{"lan": false}, "cluster": lab.Settings{"join": []string{network.Host("stranger").Addr.String()}},
 	})
-	_ = stranger.SetReadDeadline(time.Now().Add(15 * time.Second))
+	_ = stranger.SetReadDeadline(time.Now().Add(wait.Limit))
 	buffer := make([]byte, 2048)
 	n, _, err := stranger.ReadFromUDPAddrPort(buffer)
 	if err != nil || n != joinFirstLen {
@@ -516,7 +517,7 @@ func TestReplayAndOversize(t *testing.T) {
 	consumer := lab.StartAgent(t, network.Host("joiner"), "consumer", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{edgeHost.Addr.String()}},
 	})
-	consumer.WaitDevice("garage-stick", 15*time.Second)
+	consumer.WaitDevice("garage-stick")
 }
 
 // answersFrom counts the datagrams that have come from the host; none may be

@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // cableConsumer is the program's host, with its agent.
@@ -86,22 +87,22 @@ func (c *cableHost) start() (net.Conn, func() error) {
 	if err := cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}
-	wait := sync.OnceValue(func() error {
-		defer time.AfterFunc(cableTime, kill).Stop()
+	ended := sync.OnceValue(func() error {
+		defer time.AfterFunc(wait.Limit, kill).Stop()
 		return cmd.Wait()
 	})
 	c.t.Cleanup(func() {
 		kill()
-		if _ = wait(); c.t.Failed() && output.Len() > 0 {
+		if _ = ended(); c.t.Failed() && output.Len() > 0 {
 			c.t.Logf("the program printed:\n%s", &output)
 		}
 	})
 	var conn net.Conn
-	lab.WaitFor(c.t, "the program", cableTime, func() (err error) {
+	wait.For(c.t, "the program", func() (err error) {
 		conn, err = net.Dial("unix", socket)
 		return err
 	})
-	return conn, wait
+	return conn, ended
 }
 
 func (c *cableHost) restart(by unix.Signal) {

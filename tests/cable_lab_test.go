@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const cableDevice = "far"
@@ -101,7 +102,7 @@ func (l *cableLab) plug() {
 
 // awaitDevice waits until the consumer reaches the owner, and finds the device there.
 func (l *cableLab) awaitDevice() {
-	lab.WaitFor(l.t, "the device", cableTime, func() error {
+	wait.For(l.t, "the device", func() error {
 		r, err := l.consumer.Client().Resolve(l.t.Context(), cableDevice)
 		if err == nil && r.Device.State != client.DeviceAvailable && r.Device.State != client.DeviceInUse {
 			err = fmt.Errorf("it is %s", r.Device.State)
@@ -232,7 +233,7 @@ func (l *cableLab) replug() {
 		l.t.Fatal(err)
 	}
 	l.uart().Unplug()
-	lab.WaitFor(l.t, "the owner to miss the device", cableTime, func() error {
+	wait.For(l.t, "the owner to miss the device", func() error {
 		r, err := l.owner.Client().Resolve(l.t.Context(), cableDevice)
 		if err == nil && (r.Device.State == client.DeviceAvailable || r.Device.State == client.DeviceInUse) {
 			return fmt.Errorf("it is %s", r.Device.State)
@@ -255,7 +256,7 @@ func (l *cableLab) blackout(p *cablePlayer) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	lab.Poll(l.t, 200*time.Millisecond, "the end of the hold", cableTime, func() error { return errors.Join(p.checkView(), l.hasSessions(0)) })
+	wait.For(l.t, "the end of the hold", wait.Every(200*time.Millisecond, func() error { return errors.Join(p.checkView(), l.hasSessions(0)) }))
 	mend()
 	l.awaitDevice()
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestCableGoLibrary has go.bug.st/serial, which locks its port by TIOCEXCL. Its PTY must outlast the
@@ -21,7 +22,7 @@ func TestCableGoLibrary(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer port.Close()
-	_ = port.SetReadTimeout(cableTime) // it is valid
+	_ = port.SetReadTimeout(wait.Limit) // it is valid
 	echo := func(when string) {
 		t.Helper()
 		got := make([]byte, 1)

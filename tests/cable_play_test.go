@@ -13,10 +13,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
-
-// cableTime bounds each wait. Only a test that fails waits so long.
-const cableTime = time.Minute
 
 // cableRig is a UART, and a way from a program to it.
 type cableRig interface {
@@ -81,7 +79,7 @@ func (p *cablePlayer) play(b cable.Burst) {
 		p.rig.disturb(first, p)
 	}
 	if mayFail {
-		lab.WaitFor(p.t, "an open that works", cableTime, func() error {
+		wait.For(p.t, "an open that works", func() error {
 			if results, err := p.ask("open"); err != nil || results[0] != cable.OK {
 				return fmt.Errorf("it returns %q (%v)", results, err)
 			}
@@ -124,7 +122,7 @@ func (p *cablePlayer) beginCalls() {
 
 // ask has the program make calls, and returns their results.
 func (p *cablePlayer) ask(calls string) ([]string, error) {
-	_ = p.conn.SetDeadline(time.Now().Add(cableTime))
+	_ = p.conn.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := fmt.Fprintln(p.conn, calls); err != nil {
 		return nil, err
 	}
@@ -135,7 +133,7 @@ func (p *cablePlayer) ask(calls string) ([]string, error) {
 // pause waits until the UART and the program's port are as the model says.
 func (p *cablePlayer) pause() {
 	what := fmt.Sprintf("the effects of %q", p.played[len(p.played)-1])
-	lab.Poll(p.t, 10*time.Millisecond, what, cableTime, func() error {
+	wait.For(p.t, what, wait.Every(10*time.Millisecond, func() error {
 		seen, inForce, isBreaking := p.rig.far()
 		complete, possible := p.model.Trace.Allows(seen)
 		switch want := p.model.Line(); {
@@ -154,7 +152,7 @@ func (p *cablePlayer) pause() {
 			return err
 		}
 		return p.rig.rests(p.model)
-	})
+	}))
 }
 
 // checkView returns an error unless the program reads back from its port what the model says.

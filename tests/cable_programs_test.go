@@ -14,6 +14,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // These tests run real programs with their default settings, each on the UART itself and on a way in.
@@ -53,7 +54,7 @@ func (w *oneWireBus) answer(e lab.UARTEvent) []byte {
 func TestCableDigitemp(t *testing.T) {
 	lab.NeedTools(t, "digitemp_DS9097")
 	found := func(p *lab.Process) {
-		lab.WaitFor(t, "digitemp to find the sensor", cableTime/3, func() error {
+		wait.For(t, "digitemp to find the sensor", func() error {
 			if !strings.Contains(p.Output(), fmt.Sprintf("%X", oneWireROM)) {
 				return fmt.Errorf("it has printed %q", p.Output())
 			}
@@ -93,7 +94,7 @@ func TestCableGpsd(t *testing.T) {
 func awaitGpsdFix(t *testing.T, host *lab.Host, receiver *lab.UART) {
 	t.Helper()
 	var conn net.Conn
-	lab.WaitFor(t, "gpsd on "+host.Name, cableTime, func() error {
+	wait.For(t, "gpsd on "+host.Name, func() error {
 		return host.Do(func() (err error) {
 			conn, err = net.Dial("tcp4", "127.0.0.1:2947")
 			return err
@@ -106,7 +107,7 @@ func awaitGpsdFix(t *testing.T, host *lab.Host, receiver *lab.UART) {
 	reports := &lab.Process{}
 	reader.Go(func() { _, _ = bufio.NewReader(conn).WriteTo(reports) })
 	second := 0
-	lab.Poll(t, 200*time.Millisecond, "a position from gpsd on "+host.Name, cableTime, func() error {
+	wait.For(t, "a position from gpsd on "+host.Name, wait.Every(200*time.Millisecond, func() error {
 		second++
 		sentence, sum := fmt.Sprintf("GPRMC,12%02d%02d,A,5230.000,N,01315.000,E,0.0,0.0,010126,,", second/60, second%60), byte(0)
 		for _, b := range []byte(sentence) {
@@ -117,5 +118,5 @@ func awaitGpsdFix(t *testing.T, host *lab.Host, receiver *lab.UART) {
 			return fmt.Errorf("it has reported %q", reports.Output())
 		}
 		return nil
-	})
+	}))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // playCableOnUSB is TestCable for --usb, which needs a kernel of its own. The histories take turns.
@@ -59,7 +60,7 @@ func (c *cableGuest) Client() *client.Client { return c.agent.Client }
 
 func (c *cableGuest) begin() {
 	c.startAgent()
-	lab.WaitFor(c.t, "the guest's agent", cableTime, func() error {
+	wait.For(c.t, "the guest's agent", func() error {
 		_, err := c.Client().Status(c.t.Context())
 		return err
 	})
@@ -77,7 +78,7 @@ func (c *cableGuest) end() {
 func (c *cableGuest) attach() { c.usbGuest.attach(c.t, cableDevice) }
 
 func (c *cableGuest) start() (net.Conn, func() error) {
-	lab.WaitFor(c.t, "the stick", cableTime, func() error {
+	wait.For(c.t, "the stick", func() error {
 		all, err := c.Client().Attachments(c.t.Context())
 		if _, missing := c.Run("test", "-c", cableStick); err != nil || missing != nil || len(all) == 0 || all[0].Error != "" {
 			return fmt.Errorf("attachments are %+v (%v, %v)", all, err, missing)

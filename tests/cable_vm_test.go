@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestCableOnRealDrivers has all checks that need Linux's drivers, in one machine.
@@ -53,14 +54,14 @@ func TestCableOnRealDrivers(t *testing.T) {
 			_ = server.Signal(unix.SIGKILL)
 			_, _ = server.Wait()
 		}()
-		lab.Poll(t, 200*time.Millisecond, "ser2net", cableTime, func() error {
+		wait.For(t, "ser2net", wait.Every(200*time.Millisecond, func() error {
 			sockets, err := v.Run("cat", "/proc/net/tcp")
 			if err == nil && !strings.Contains(sockets, ":08A9 ") {
 				stdout, stderr := server.Output()
 				return fmt.Errorf("it does not listen: %s%s", stdout, stderr)
 			}
 			return err
-		})
+		}))
 		checkPyserialRates(t, chip, ser2net)
 	})
 	t.Run("pyserial/SerialSpan", func(t *testing.T) {
@@ -72,7 +73,7 @@ func TestCableOnRealDrivers(t *testing.T) {
 			"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"vid": "10c4"}, "name": cableDevice, "line": "9600n81"}}},
 		})
 		defer owner.stop(t)
-		waitDeviceState(t, consumer.Client(), cableDevice, client.DeviceAvailable, cableTime)
+		waitDeviceState(t, consumer.Client(), cableDevice, client.DeviceAvailable)
 		address := freeTCP(t)
 		consumer.MustRun("attach", cableDevice, "--rfc2217", address)
 		checkPyserialRates(t, chip, address)
@@ -117,13 +118,12 @@ func plugChip(t *testing.T, v *vm.VM, kind usbip.Kind) *usbip.Device {
 	chip.SetModem(line.DCD)
 	unplug := v.PlugUSB(chip)
 	await := func(isPlugged bool) {
-		deadline := time.Now().Add(cableTime) // not by WaitFor: the test's context is over in a cleanup
-		for ; time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-			if _, err := v.ReadFile("/sys/bus/usb-serial/devices/ttyUSB0/tty/ttyUSB0/dev"); isPlugged == (err == nil) {
-				return
+		wait.For(t, "ttyUSB0 to come or go", wait.Every(50*time.Millisecond, func() error {
+			if _, err := v.ReadFile("/sys/bus/usb-serial/devices/ttyUSB0/tty/ttyUSB0/dev"); isPlugged != (err == nil) {
+				return fmt.Errorf("it is there: %v", err == nil)
 			}
-		}
-		t.Fatalf("ttyUSB0 does not come or go within %v", cableTime)
+			return nil
+		}))
 	}
 	t.Cleanup(func() {
 		unplug()
@@ -158,15 +158,15 @@ func (c *cableControl) start() (net.Conn, func() error) {
 func startInGuest(t *testing.T, v *vm.VM, path string) (net.Conn, func() error) {
 	const socket = "/run/program.sock"
 	p := v.Spawn("setpriv", "--bounding-set", "-sys_admin", "cable-program", socket, "tty", path)
-	wait := func() error {
+	ended := func() error {
 		_, err := p.Wait()
 		return err
 	}
 	t.Cleanup(func() {
 		_ = p.Signal(unix.SIGKILL) // it may have ended
-		_ = wait()
+		_ = ended()
 	})
-	lab.WaitFor(t, "the program", cableTime, func() error {
+	wait.For(t, "the program", func() error {
 		if stdout, stderr := p.Output(); stdout == "" {
 			return errors.New("it does not listen: " + stderr)
 		}
@@ -176,7 +176,7 @@ func startInGuest(t *testing.T, v *vm.VM, path string) (net.Conn, func() error) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return conn, wait
+	return conn, ended
 }
 
 func (c *cableControl) disturb(s cable.Step, _ *cablePlayer) {

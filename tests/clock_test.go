@@ -21,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/clock"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const year = 365 * 24 * time.Hour
@@ -90,7 +91,7 @@ func startClocked(t *testing.T, host *lab.Host, name, secretFile string, offset 
 // ready waits for the control socket to answer.
 func (a *clockedAgent) ready(t *testing.T) {
 	t.Helper()
-	lab.WaitFor(t, "the control socket of "+a.name, 10*time.Second, func() error {
+	wait.For(t, "the control socket of "+a.name, func() error {
 		status, err := a.Status(t.Context())
 		a.id, a.listen = status.ID, status.Listen
 		return err
@@ -154,7 +155,7 @@ func TestClocks(t *testing.T) {
 	})
 	consumer := startClocked(t, host, "consumer", secret, in2100, lab.Settings{"cluster": join})
 
-	took := waitDeviceState(t, consumer.Client, "garage-stick", client.DeviceAvailable, 15*time.Second)
+	took := waitDeviceState(t, consumer.Client, "garage-stick", client.DeviceAvailable)
 	t.Logf("device of 2016 seen in 2100 after %v", took.Round(time.Millisecond))
 	for _, a := range []*clockedAgent{third, edge, consumer} {
 		waitAlive(t, a, 3)
@@ -216,7 +217,7 @@ func TestClocks(t *testing.T) {
 // waitAlive waits until the agent sees so many living members.
 func waitAlive(t *testing.T, a *clockedAgent, members int) {
 	t.Helper()
-	lab.WaitFor(t, a.name+" to see all members", 15*time.Second, func() error {
+	wait.For(t, a.name+" to see all members", func() error {
 		status, err := a.Status(t.Context())
 		if err == nil && status.Members != members {
 			err = errors.New(strconv.Itoa(status.Members) + " members")
@@ -248,7 +249,8 @@ func makeBothInitiate(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wi
 		t.Fatal("the smaller NodeID has initiated no handshake")
 	}
 	hear := deafen(t, host, smaller, larger, messageInitiation, messageData)
-	took := lab.WaitFor(t, "the larger NodeID to initiate a handshake", 40*time.Second, func() error {
+	// WireGuard would renew its keys anyway after two minutes.
+	took := wait.Within(t, "the larger NodeID to initiate a handshake", 40*time.Second, func() error {
 		if seen.count(messageInitiation, larger, smaller) == 0 {
 			return errors.New("it has not")
 		}
@@ -265,7 +267,8 @@ func makeHandshake(t *testing.T, host *lab.Host, a, b *clockedAgent, seen *wireg
 	answers := func() int { return seen.count(messageResponse, a, b) + seen.count(messageResponse, b, a) }
 	before := answers()
 	hearThere, hearBack := deafen(t, host, a, b, messageData), deafen(t, host, b, a, messageData)
-	took := lab.WaitFor(t, "a handshake", 60*time.Second, func() error {
+	// WireGuard would renew its keys anyway after two minutes.
+	took := wait.Within(t, "a handshake", 60*time.Second, func() error {
 		if answers() == before {
 			return errors.New("none was answered")
 		}
@@ -300,7 +303,7 @@ func deafen(t *testing.T, host *lab.Host, from, to *clockedAgent, kinds ...uint3
 // waitAttachment waits until the only attachment, at where, is in the state.
 func waitAttachment(t *testing.T, c *client.Client, where string, state client.AttachmentState) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("%s to be %s", where, state), 30*time.Second, func() error {
+	wait.For(t, fmt.Sprintf("%s to be %s", where, state), func() error {
 		all, err := c.Attachments(t.Context())
 		if err == nil && (len(all) != 1 || all[0].Where != where || all[0].State != state) {
 			err = fmt.Errorf("attachments are %+v", all)

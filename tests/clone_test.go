@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestClonedDisk: a copy of the owner's disk is switched on while a session runs. The consumer runs
@@ -24,12 +24,12 @@ func TestClonedDisk(t *testing.T) {
 	join := lab.Settings{"join": []string{network.Host("server").Addr.String()}}
 	laptop := lab.StartAgent(t, network.Host("laptop"), "laptop", secret, lab.Settings{"cluster": join})
 	shed := lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{"cluster": join, "devices": lab.Device("lock", radio.Path)})
-	server.WaitDevice("lock", 15*time.Second)
-	laptop.WaitDevice("lock", 15*time.Second)
+	server.WaitDevice("lock")
+	laptop.WaitDevice("lock")
 	link := filepath.Join(server.Dir, "lock")
 	server.MustRun("attach", "lock", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	server.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	server.WaitAttachment(link, client.AttachmentConnected)
 
 	disk := filepath.Join(t.TempDir(), "state")
 	if out, err := exec.Command("cp", "-a", filepath.Join(shed.Dir, "state"), disk).CombinedOutput(); err != nil {
@@ -38,7 +38,7 @@ func TestClonedDisk(t *testing.T) {
 	clone := lab.StartAgent(t, network.Host("copy"), "shed", secret, lab.Settings{"cluster": join, "node": lab.Settings{"state_dir": disk}})
 	says := func(a *lab.Agent, text string) {
 		t.Helper()
-		lab.WaitFor(t, fmt.Sprintf("status on %s to say %q", a.Name, text), 30*time.Second, func() error {
+		wait.For(t, fmt.Sprintf("status on %s to say %q", a.Name, text), func() error {
 			lab.Exchange(t, app, radio, 1<<10)
 			status, err := a.Client().Status(t.Context())
 			if problems := strings.Join(status.Problems, "\n"); err == nil && !strings.Contains(problems, text) {
@@ -54,7 +54,7 @@ func TestClonedDisk(t *testing.T) {
 	if out := clone.MustRun("separate"); !strings.Contains(out, "a member of its own now: shed-2") {
 		t.Errorf("separate says %q", out)
 	}
-	waitPath(t, clone, "shed", "direct", 30*time.Second)
+	waitPath(t, clone, "shed", "direct")
 	lab.Exchange(t, app, radio, 1<<10)
 	if s := sessionOf(t, server.Client(), "lock"); s.Gaps > 0 {
 		t.Errorf("the session has %d gaps", s.Gaps)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // composeOverride puts socat in the place of Zigbee2MQTT, from the programs of the
@@ -74,7 +75,7 @@ func TestContainers(t *testing.T) {
 	})
 	began := time.Now()
 	up()
-	lab.WaitFor(t, "the device", 20*time.Second, func() error {
+	wait.For(t, "the device", func() error {
 		_, err := m.Run("docker", "exec", "root-serialspan-1", "/serialspan", "resolve", "shed-zigbee")
 		return err
 	})
@@ -82,7 +83,7 @@ func TestContainers(t *testing.T) {
 
 	socat := m.Command("docker", "exec", "--interactive", "root-zigbee2mqtt-1", "/usr/bin/socat", "-", "/dev/serialspan/zigbee,rawer")
 	app := startPipes(t, socat)
-	lab.WaitFor(t, "the application's session", 10*time.Second, func() error {
+	wait.For(t, "the application's session", func() error {
 		out, err := m.Run("docker", "exec", "root-serialspan-1", "/serialspan", "attachments")
 		if !strings.Contains(out, "connected") {
 			return fmt.Errorf("%s, %w", out, err)

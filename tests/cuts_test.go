@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
@@ -45,7 +46,7 @@ func TestCuts(t *testing.T) {
 		t.Fatal(err)
 	}
 	app := lab.OpenTTY(t, link)
-	c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	before := sessionOf(t, c.consumer.Client(), "garage-stick")
 
 	there, back := lab.NewStream("to the device", seed, cutBytes), lab.NewStream("to the application", seed+1, cutBytes)
@@ -151,7 +152,7 @@ func (x *transfer) release() {
 // await waits until each direction has received so many bytes, or one failed.
 func (x *transfer) await(t *testing.T, bytes int) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("%d bytes each way", bytes), time.Minute, func() error {
+	wait.For(t, fmt.Sprintf("%d bytes each way", bytes), func() error {
 		select {
 		case <-x.failed:
 			t.Fatal(x.err)
@@ -197,10 +198,10 @@ func reportResumes(t *testing.T, cuts []mended, resumed int, streams ...*lab.Str
 			if next <= 0 || cut.at.Sub(arrivals[next-1].At) < stalled {
 				continue
 			}
-			wait := arrivals[next].At.Sub(cut.at)
-			waits = append(waits, wait)
-			if wait > resumeBudget {
-				t.Logf("%s: %v until data flowed again", cut.what, wait.Round(time.Millisecond))
+			delay := arrivals[next].At.Sub(cut.at)
+			waits = append(waits, delay)
+			if delay > resumeBudget {
+				t.Logf("%s: %v until data flowed again", cut.what, delay.Round(time.Millisecond))
 			}
 		}
 	}

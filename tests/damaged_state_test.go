@@ -6,9 +6,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestDamagedIdentityOnFullDisk starts an agent whose identity is damaged on a disk that is full.
@@ -35,7 +35,7 @@ func TestDamagedIdentityOnFullDisk(t *testing.T) {
 		t.Errorf("identity is %v (%v), it was %v", after.ID, err, before.ID)
 	}
 	disk.free(t)
-	lab.WaitFor(t, "all files to be written", 30*time.Second, func() error {
+	wait.For(t, "all files to be written", func() error {
 		problems, err := a.problems(t)
 		if err == nil && strings.Contains(fmt.Sprint(problems), "no space left") {
 			err = fmt.Errorf("problems are %q", problems)

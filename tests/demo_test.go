@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // demoTime is what the issue promises of `serialspan demo --once`.
@@ -93,7 +94,7 @@ func TestDemo(t *testing.T) {
 	}
 	links := regexp.MustCompile(`(?m)^\s*PTY\s+(\S+)$`)
 	var link string
-	lab.WaitFor(t, "the PTY of the demo", demoTime, func() error {
+	wait.For(t, "the PTY of the demo", func() error {
 		found := links.FindStringSubmatch(output.String())
 		if found == nil {
 			return errors.New("output is:\n" + output.String())
@@ -102,7 +103,7 @@ func TestDemo(t *testing.T) {
 		return nil
 	})
 	app := lab.OpenTTY(t, link)
-	_ = app.SetDeadline(time.Now().Add(demoTime))
+	_ = app.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := app.WriteString("PING 7\n"); err != nil {
 		t.Fatal(err)
 	}

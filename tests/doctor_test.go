@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // diagnosis is a finding of doctor --json.
@@ -69,7 +70,7 @@ func TestDoctorPacketSize(t *testing.T) {
 	cloud := lab.StartAgent(t, host, "cloud", secret, nil)
 	edge := lab.StartAgentBy(t, lab.ProgramOf(t, release010), network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
 	for _, a := range []*lab.Agent{cloud, edge} {
-		lab.WaitFor(t, "a path from "+a.Name, 15*time.Second, func() error {
+		wait.For(t, "a path from "+a.Name, func() error {
 			nodes, err := a.Client().Nodes(t.Context())
 			if err == nil && slices.ContainsFunc(nodes, func(n client.Node) bool { return !n.Self && n.State == client.NodeAlive && n.Path == "direct" }) {
 				return nil

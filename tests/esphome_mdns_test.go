@@ -5,9 +5,9 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestMDNSPortTaken: another program has the port of mDNS for itself, and status says so.
@@ -23,7 +23,7 @@ func TestMDNSPortTaken(t *testing.T) {
 	agent := lab.StartAgent(t, host, "server", lab.NewSecret(t), lab.Settings{
 		"devices": lab.Device("stick", lab.NewTTY(t).Path), "esphome": lab.Settings{"devices": []string{"stick"}},
 	})
-	lab.WaitFor(t, "the problem", time.Minute, func() error {
+	wait.For(t, "the problem", func() error {
 		status, err := agent.Client().Status(t.Context())
 		if all := strings.Join(status.Problems, "\n"); !strings.Contains(all, "esphome.mdns: Home Assistant cannot find the devices by itself") || !strings.Contains(all, "; free UDP port 5353") {
 			return fmt.Errorf("status has %q, %v", all, err)

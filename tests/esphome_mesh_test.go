@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/zwave"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestESPHomeMesh prints what Home Assistant is told of five sticks at three machines, and has
@@ -47,7 +48,7 @@ func TestESPHomeMesh(t *testing.T) {
 		"attachments": []lab.Settings{{"device": "garage-zigbee", "tcp": ":6638", "expose": true}}, // for Zigbee2MQTT
 	})
 	var answer client.ESPHomeAnswer
-	lab.WaitFor(t, "all devices to be announced", 30*time.Second, func() (err error) {
+	wait.For(t, "all devices to be announced", func() (err error) {
 		if answer, err = server.Client().ESPHome(t.Context()); err != nil {
 			return err
 		}

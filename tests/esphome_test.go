@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestESPHome has a real Z-Wave driver use a stick of another host through the ESPHome device
@@ -39,7 +39,7 @@ func TestESPHome(t *testing.T) {
 		lab.Settings{"join": []string{c.third.Host().Addr.String()}},
 		lab.Settings{"devices": []string{"garage-zwave"}, "key": "none"},
 	))
-	lab.WaitFor(t, "the second agent to stay silent", 15*time.Second, func() error {
+	wait.For(t, "the second agent to stay silent", func() error {
 		if d := offeredBy(t, second); d.State != client.ESPHomeSilent || !strings.Contains(d.Why, "consumer offers it") {
 			return fmt.Errorf("%+v", d)
 		}
@@ -84,7 +84,7 @@ func listenMDNS(t *testing.T, host *lab.Host, modules string) *mdnsOutput {
 // wait waits until all of the texts were printed.
 func (m *mdnsOutput) wait(t *testing.T, texts ...string) {
 	t.Helper()
-	lab.WaitFor(t, "announcements", 20*time.Second, func() error {
+	wait.For(t, "announcements", func() error {
 		for _, text := range texts {
 			if !strings.Contains(m.String(), text) {
 				return fmt.Errorf("no %q in\n%s", text, m.String())
@@ -107,7 +107,7 @@ func offeredBy(t *testing.T, a *lab.Agent) client.ESPHomeDevice {
 // waitOffered waits until the agent offers its device, and Home Assistant may see it.
 func waitOffered(t *testing.T, a *lab.Agent) (d client.ESPHomeDevice) {
 	t.Helper()
-	lab.WaitFor(t, "the device to be offered", 30*time.Second, func() error {
+	wait.For(t, "the device to be offered", func() error {
 		if d = offeredBy(t, a); d.State != client.ESPHomeOffered || d.Hidden {
 			return errors.New(string(d.State) + " " + d.Why)
 		}

@@ -6,10 +6,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestEventsOutliveAKill: a Go program, which runs its session itself, takes a device from a PTY, and
@@ -21,17 +21,17 @@ func TestEventsOutliveAKill(t *testing.T) {
 	devices["rules"].([]lab.Settings)[0]["hold"] = "3s"
 	shed := lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{"devices": devices})
 	desk := lab.StartAgent(t, network.Host("desk"), "desk", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("shed").Addr.String()}}})
-	desk.WaitDevice("lock", 30*time.Second)
+	desk.WaitDevice("lock")
 	link := filepath.Join(desk.Dir, "lock")
 	desk.MustRun("attach", "lock", "--pty", link)
 	lab.OpenTTY(t, link)
-	desk.WaitAttachment(link, client.AttachmentConnected, 30*time.Second)
+	desk.WaitAttachment(link, client.AttachmentConnected)
 
 	var want []string
 	wantStory := func(more ...string) {
 		t.Helper()
 		want = append(want, more...)
-		lab.WaitFor(t, "the events", 60*time.Second, func() error {
+		wait.For(t, "the events", func() error {
 			story := desk.MustRun("events", "lock", "--since", "1h")
 			for _, text := range want {
 				if !strings.Contains(story, text) {
@@ -54,7 +54,7 @@ func TestEventsOutliveAKill(t *testing.T) {
 	wantStory("desk  lock: a program of user 0 was hung up after", "the device was taken by desk (port of user 0)")
 	// An event is on the disk a moment after it has happened.
 	for agent, text := range map[*lab.Agent]string{shed: "took the device from desk (port", desk: "a program of user 0 was hung up"} {
-		lab.WaitFor(t, "the write", 90*time.Second, func() error {
+		wait.For(t, "the write", func() error {
 			if stored, err := os.ReadFile(filepath.Join(agent.Dir, "state", "events-v1")); !strings.Contains(string(stored), text) {
 				return fmt.Errorf("the file lacks %q: %v", text, err)
 			}

@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // startGateway runs ser2net for a tty, and returns a function that kills it. idle is its timeout in
@@ -38,7 +39,7 @@ func startGateway(t *testing.T, host *lab.Host, accepter, tty string, idle int, 
 // waitStatusSays waits until the agent's status has a text.
 func waitStatusSays(t *testing.T, agent *lab.Agent, text string) {
 	t.Helper()
-	lab.WaitFor(t, "status to say "+text, time.Minute, func() error {
+	wait.For(t, "status to say "+text, func() error {
 		status, err := agent.Client().Status(t.Context())
 		if all := strings.Join(status.Problems, "\n"); !strings.Contains(all, text) {
 			return fmt.Errorf("it has %q, %v", all, err)
@@ -61,7 +62,7 @@ func TestZWaveBehindGateway(t *testing.T) {
 	rule := lab.Settings{"connect": fmt.Sprintf("tcp://%s:23", box.Addr), "name": "zwave", "kind": "zwave", "hold": "2m"}
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": []lab.Settings{rule}}})
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{edge.Host().Addr.String()}}})
-	consumer.WaitDevice("zwave", time.Minute)
+	consumer.WaitDevice("zwave")
 	link := filepath.Join(consumer.Dir, "zwave")
 	consumer.MustRun("attach", "zwave", "--pty", link)
 
@@ -71,7 +72,7 @@ func TestZWaveBehindGateway(t *testing.T) {
 			written++
 			driver.ask(t, []string{"off", "on"}[written%2])
 		}
-		lab.WaitFor(t, fmt.Sprint(written, " writes"), 2*time.Minute, func() error {
+		wait.For(t, fmt.Sprint(written, " writes"), func() error {
 			if strings.Count(driver.output.String(), "write ") < written {
 				return fmt.Errorf("%w: %s", driver.alive(), driver.output)
 			}
@@ -81,7 +82,7 @@ func TestZWaveBehindGateway(t *testing.T) {
 	write(50)
 	before := sessionOf(t, consumer.Client(), "zwave")
 	waitGap := func(what string) {
-		lab.WaitFor(t, what, time.Minute, func() error {
+		wait.For(t, what, func() error {
 			if now := sessionOf(t, consumer.Client(), "zwave"); now.Gaps > before.Gaps {
 				before.Gaps = now.Gaps
 				return nil
@@ -123,7 +124,7 @@ func TestGatewayByCommand(t *testing.T) {
 	answerToGroup(t, host)
 
 	const address = "rfc2217://nport.local:4001"
-	lab.WaitFor(t, "the gateway in ports", time.Minute, func() error {
+	wait.For(t, "the gateway in ports", func() error {
 		if out := edge.MustRun("ports"); !strings.Contains(out, address) || !strings.Contains(out, "tcp://slzb.local:6638") {
 			return errors.New(out)
 		}
@@ -136,12 +137,12 @@ func TestGatewayByCommand(t *testing.T) {
 	edge.Kill()
 	edge.Start()
 	edge.WaitControl()
-	edge.WaitDevice("boiler", time.Minute)
-	old.WaitDevice("boiler", time.Minute)
+	edge.WaitDevice("boiler")
+	old.WaitDevice("boiler")
 	link := filepath.Join(old.Dir, "boiler")
 	old.MustRun("attach", "boiler", "--pty", link, "--line", "19200n82")
 	app := lab.OpenTTY(t, link)
-	old.WaitAttachment(link, client.AttachmentConnected, time.Minute)
+	old.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, tty, 64<<10)
 	far, err := os.OpenFile(tty.Path, os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
@@ -183,7 +184,7 @@ func TestConsoleSocket(t *testing.T) {
 	link := filepath.Join(agent.Dir, "vm")
 	agent.MustRun("attach", "vm", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	agent.WaitAttachment(link, client.AttachmentConnected, time.Minute)
+	agent.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, vm, 64<<10)
 
 	// RFC 2217's "break on" is answered with "on". The socket then takes that back, and the PTY does not.
@@ -196,7 +197,7 @@ func TestConsoleSocket(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(time.Minute))
+		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 		_, _ = io.WriteString(conn, breakOn)
 		readUntilText(t, conn, on)
 		if device == "vm" {
@@ -204,7 +205,7 @@ func TestConsoleSocket(t *testing.T) {
 			continue
 		}
 		_, _ = io.WriteString(conn, "behind the break")
-		_ = tty.SetDeadline(time.Now().Add(time.Minute))
+		_ = tty.SetDeadline(time.Now().Add(wait.Limit))
 		readUntilText(t, tty, "behind the break")
 		_, _ = io.WriteString(conn, askBreak)
 		readUntilText(t, conn, on)

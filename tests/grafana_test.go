@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
@@ -66,9 +65,9 @@ func metricsOfAgent(t *testing.T) string {
 	host := lab.NewNetwork(t, "garage").Host("garage")
 	agent := lab.StartAgent(t, host, "garage", lab.NewSecret(t), lab.Settings{"devices": lab.Device("stick", lab.NewTTY(t).Path)})
 	link := filepath.Join(agent.Dir, "stick")
-	agent.WaitDevice("stick", 10*time.Second)
+	agent.WaitDevice("stick")
 	agent.MustRun("attach", "stick", "--pty", link)
-	agent.WaitAttachment(link, client.AttachmentReady, 10*time.Second)
+	agent.WaitAttachment(link, client.AttachmentReady)
 	out, err := host.Command(t.Context(), "wget", "-qO-", "http://127.0.0.1:9646/metrics").Output()
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // stickOnPort is a device and the TCP attachment that it has on its own node, for
@@ -70,7 +71,7 @@ func TestClientLost(t *testing.T) {
 	}
 	agent := lab.StartAgent(t, server, "server", lab.NewSecret(t), lab.Settings{"devices": lab.Settings{"rules": rules}, "attachments": attachments})
 	for name := range sticks {
-		agent.WaitDevice(name, 10*time.Second)
+		agent.WaitDevice(name)
 	}
 
 	clients := map[string]*net.TCPConn{}
@@ -87,7 +88,7 @@ func TestClientLost(t *testing.T) {
 	if err := clients["unread"].SetReadBuffer(4096); err != nil {
 		t.Fatal(err)
 	}
-	_ = sticks["unread"].SetDeadline(time.Now().Add(2 * time.Minute))
+	_ = sticks["unread"].SetDeadline(time.Now().Add(wait.Limit))
 	flooded := make(chan error, 1)
 	go func() {
 		_, err := sticks["unread"].Write(flood)
@@ -104,7 +105,7 @@ func TestClientLost(t *testing.T) {
 	sticks["kicked"].says(sticks["kicked"].dial(well), "another")
 	t.Logf("another client has the device after %v", time.Since(began).Round(time.Millisecond))
 	for _, name := range []string{"quiet", "talking"} {
-		agent.WaitAttachment(sticks[name].address, client.AttachmentReady, 40*time.Second)
+		wait.Within(t, "the attachment to be ready", 40*time.Second, agent.CheckAttachment(sticks[name].address, client.AttachmentReady))
 		t.Logf("%s: the loss is noticed after %v", name, time.Since(began).Round(time.Second))
 		sticks[name].says(sticks[name].dial(well), "another")
 	}
@@ -112,7 +113,7 @@ func TestClientLost(t *testing.T) {
 	lab.Pass(t, 45*time.Second-time.Since(began))
 	sticks["idle"].says(clients["idle"], "still here")
 	got := make([]byte, len(flood))
-	_ = clients["unread"].SetDeadline(time.Now().Add(20 * time.Second))
+	_ = clients["unread"].SetDeadline(time.Now().Add(wait.Limit))
 	if n, err := io.ReadFull(clients["unread"], got); err != nil || !bytes.Equal(got, flood) {
 		t.Errorf("who did not read for a while got %d of %d bytes: %v", n, len(flood), err)
 	}

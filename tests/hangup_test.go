@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestHangup: an agent without a terminal goes on after SIGHUP, which asks a
@@ -29,7 +29,7 @@ func TestHangup(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(a.Dir, "serialspan.yaml"), text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	lab.WaitFor(t, "the file to be read", 10*time.Second, func() error {
+	wait.For(t, "the file to be read", func() error {
 		if a.Exited() {
 			t.Fatal("the agent ended")
 		}

@@ -12,9 +12,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestKeptHistory: what a device sent survives a crash and its unplugging, for those whom the rule allows. The file is
@@ -59,7 +59,7 @@ func TestKeptHistory(t *testing.T) {
 	}
 	wantHistory := func(on *lab.Agent, want string) {
 		t.Helper()
-		lab.WaitFor(t, "the history on "+on.Name, time.Minute, func() error {
+		wait.For(t, "the history on "+on.Name, func() error {
 			if out, err := on.Run("history", "router", "--text", "--since", "1h"); !regexp.MustCompile(want).MatchString(fmt.Sprint(out, err)) {
 				return fmt.Errorf("%s, %v", out, err)
 			}
@@ -71,7 +71,7 @@ func TestKeptHistory(t *testing.T) {
 	if _, err := io.WriteString(router, "\x1b[31m"+said+"\x1b[0m\r\n"); err != nil {
 		t.Fatal(err)
 	}
-	lab.WaitFor(t, "the write", time.Minute, func() error {
+	wait.For(t, "the write", func() error {
 		if stored, err := os.ReadFile(path); !bytes.Contains(stored, []byte(said+"\x1b[0m\r\n")) {
 			return fmt.Errorf("the file has %q, %v", stored, err)
 		}
@@ -107,7 +107,7 @@ func TestKeptHistory(t *testing.T) {
 	stored, today := read(path), edge.Program
 	edge.Program = lab.ProgramOf(t, release020)
 	restartWith(`"keep_history": true,`, "")
-	lab.WaitFor(t, "the device of 0.2.0", time.Minute, func() error {
+	wait.For(t, "the device of 0.2.0", func() error {
 		if out := edge.MustRun("devices"); !strings.Contains(out, "router") {
 			return errors.New(out)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestHistory: while a furnace talks, the agent of its consumer is killed, and then the way to
@@ -24,7 +25,7 @@ func TestHistory(t *testing.T) {
 	c.start(t, "furnace", furnace.Path)
 	link := c.attachPTY(t, "furnace")
 	app := lab.OpenTTY(t, link)
-	c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	if _, err := io.WriteString(app, "set 21 degrees\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -58,16 +59,16 @@ func TestHistory(t *testing.T) {
 			return nil
 		}
 	}
-	lab.WaitFor(t, "the history", 10*time.Second, has("line 10"))
+	wait.For(t, "the history", has("line 10"))
 	c.consumer.Kill()
 	lab.Pass(t, 2*time.Second)
 	c.consumer.Start()
 	c.consumer.WaitControl()
-	lab.WaitFor(t, "the history to go on after the crash", 20*time.Second, has(`line 60\n`))
+	wait.For(t, "the history to go on after the crash", has(`line 60\n`))
 	c.network.CutOff(t, c.consumer.Host(), lab.Drop, 20*time.Second)
 	quiet()
 	talking.Wait()
-	lab.WaitFor(t, "the history to go on after the cut", 30*time.Second, has(fmt.Sprintf(`line %d\n`, lines-1)))
+	wait.For(t, "the history to go on after the cut", has(fmt.Sprintf(`line %d\n`, lines-1)))
 
 	for name, text := range map[string]string{"followed": follower.Output(), "asked for in the end": c.consumer.MustRun("history", "furnace")} {
 		var have strings.Builder

@@ -20,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const appFolder = "../deploy/home-assistant/serialspan"
@@ -134,7 +135,7 @@ func testHomeAssistant(t *testing.T, host *lab.Host, m *debian.Machine, stick *l
 
 // useApp sends a word each way through the app's TCP port.
 func useApp(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY) {
-	lab.WaitFor(t, "the device in the app", 30*time.Second, func() error {
+	wait.For(t, "the device in the app", func() error {
 		_, err := m.Run("docker", "exec", "app", "/serialspan", "resolve", "shed-zigbee")
 		return err
 	})
@@ -147,7 +148,7 @@ func useApp(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	_, _ = conn.SetDeadline(time.Now().Add(20*time.Second)), stick.SetDeadline(time.Now().Add(20*time.Second))
+	_, _ = conn.SetDeadline(time.Now().Add(wait.Limit)), stick.SetDeadline(time.Now().Add(wait.Limit))
 	for _, way := range []struct {
 		from io.Writer
 		to   io.Reader

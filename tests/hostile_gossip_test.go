@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // loopback is where agents listen that share this machine.
@@ -27,8 +28,8 @@ func TestHostileIsMember(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
 	target := lab.StartAgent(t, nil, "target", secret, lab.Settings{"mesh": loopback})
-	lab.AttackOver(t, lab.Attack(t, nil, secret, target, "none"), 15*time.Second)
-	lab.WaitFor(t, "the target to have it as a member", 5*time.Second, func() error {
+	lab.AttackOver(t, lab.Attack(t, nil, secret, target, "none"))
+	wait.For(t, "the target to have it as a member", func() error {
 		nodes, err := target.Client().Nodes(t.Context())
 		if err == nil && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Name == "mallory" && n.State == client.NodeAlive }) {
 			err = errors.New("it is none")
@@ -46,7 +47,7 @@ func TestHostileSizes(t *testing.T) {
 			secret := lab.NewSecret(t)
 			target := lab.StartAgent(t, nil, "target", secret, lab.Settings{"mesh": loopback})
 			before := residentMemory(t, target)
-			lab.AttackOver(t, lab.Attack(t, nil, secret, target, attack.name, "-n", attack.streams), 30*time.Second)
+			lab.AttackOver(t, lab.Attack(t, nil, secret, target, attack.name, "-n", attack.streams))
 			after := residentMemory(t, target)
 			t.Logf("resident memory: %d MB before, %d MB after", before>>20, after>>20)
 			if after > attackedMemory {
@@ -67,14 +68,14 @@ func TestHostileFarewell(t *testing.T) {
 		t.Fatal(err)
 	}
 	consumer := lab.StartAgent(t, nil, "consumer", secret, lab.Settings{"mesh": loopback, "cluster": lab.Settings{"join": []string{status.Listen}}})
-	consumer.WaitDevice("garage-lock", 15*time.Second)
+	consumer.WaitDevice("garage-lock")
 
 	const times = 3
 	var attackers []*lab.Process
 	for _, incarnation := range []uint32{0, math.MaxUint32} {
 		attackers = append(attackers, lab.Attack(t, nil, secret, consumer, "left", "-other", "garage", "-n", fmt.Sprint(times), "-size", fmt.Sprint(incarnation)))
 	}
-	lab.WaitFor(t, "the attacks to be over", 30*time.Second, func() error {
+	wait.For(t, "the attacks to be over", func() error {
 		resolved, err := consumer.Client().Resolve(t.Context(), "garage-lock")
 		if err != nil || resolved.Device.State != client.DeviceAvailable {
 			t.Fatalf("the device is %s (%s), %v", resolved.Device.State, resolved.Device.Detail, err)
@@ -102,13 +103,13 @@ func TestHostileInvented(t *testing.T) {
 	}
 	joined := lab.Settings{"join": []string{status.Listen}}
 	garage := lab.StartAgent(t, nil, "garage", secret, lab.Settings{"mesh": loopback, "cluster": joined, "devices": lab.Device("garage-lock", device.Path)})
-	hub.WaitDevice("garage-lock", 15*time.Second)
+	hub.WaitDevice("garage-lock")
 
 	const uninvolved = "127.7.7.7"
 	received := listenAt(t, uninvolved)
-	lab.AttackOver(t, lab.Attack(t, nil, secret, hub, "sybil", "-n", "6000", "-other", uninvolved), 30*time.Second)
+	lab.AttackOver(t, lab.Attack(t, nil, secret, hub, "sybil", "-n", "6000", "-other", uninvolved))
 	newcomer := lab.StartAgent(t, nil, "newcomer", secret, lab.Settings{"mesh": loopback, "cluster": joined})
-	t.Logf("a newcomer has the device after %v", newcomer.WaitDevice("garage-lock", 5*time.Second))
+	t.Logf("a newcomer has the device after %v", wait.Within(t, "the device to be available", 5*time.Second, newcomer.CheckDevice("garage-lock")))
 
 	agents := []*lab.Agent{hub, garage, newcomer}
 	memory := watchMemory(t, agents, 15*time.Second)

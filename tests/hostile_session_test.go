@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // lockOf is an agent with a device that refuses a second writer, and another that
@@ -26,7 +27,7 @@ func lockOf(t *testing.T, secret string, device *lab.TTY, rule lab.Settings) (ow
 	user = lab.StartAgent(t, nil, "house", secret, lab.Settings{
 		"mesh": loopback, "cluster": lab.Settings{"join": []string{status.Listen}},
 	})
-	user.WaitDevice("garage-lock", 15*time.Second)
+	user.WaitDevice("garage-lock")
 	return owner, user
 }
 
@@ -40,7 +41,7 @@ func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 		t.Fatal(err)
 	}
 	buf := make([]byte, len(text))
-	_ = device.SetDeadline(time.Now().Add(60 * time.Second))
+	_ = device.SetDeadline(time.Now().Add(wait.Limit))
 	for n := 0; n < len(buf); {
 		more, err := device.Read(buf[n:])
 		if err != nil {
@@ -62,7 +63,7 @@ func TestHostileStrand(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, lab.Settings{"busy": "refuse", "hold": "2s"})
-	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "strand", "-device", "garage-lock", "-n", "20"), 15*time.Second)
+	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "strand", "-device", "garage-lock", "-n", "20"))
 	sessions := func(want int) func() error {
 		return func() error {
 			all, err := owner.Client().Sessions(t.Context())
@@ -72,8 +73,9 @@ func TestHostileStrand(t *testing.T) {
 			return err
 		}
 	}
-	lab.WaitFor(t, "the device to be taken", 10*time.Second, sessions(1))
-	took := lab.WaitFor(t, "the device to be free", 10*time.Second, sessions(0))
+	wait.For(t, "the device to be taken", sessions(1))
+	// The rule's hold counts, not the default of 15 s.
+	took := wait.Within(t, "the device to be free", 10*time.Second, sessions(0))
 	t.Logf("free after %v", took)
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
@@ -88,7 +90,7 @@ func TestHostileReaders(t *testing.T) {
 	path := user.Dir + "/lock"
 	user.MustRun("attach", "garage-lock", "--pty", path)
 	attacker := lab.Attack(t, nil, secret, owner, "opens", "-device", "garage-lock", "-for", "10s")
-	lab.WaitFor(t, "readers", 15*time.Second, func() error {
+	wait.For(t, "readers", func() error {
 		all, err := owner.Client().Sessions(t.Context())
 		if err == nil && len(all) < 10 {
 			err = fmt.Errorf("%d sessions", len(all))
@@ -116,7 +118,7 @@ func TestHostileControls(t *testing.T) {
 		t.Fatal(err)
 	}
 	attacker := lab.Attack(t, nil, secret, owner, "controls", "-device", "garage-lock")
-	lab.AttackOver(t, attacker, 60*time.Second)
+	lab.AttackOver(t, attacker)
 	after, err := owner.ResidentMemory()
 	if err != nil {
 		t.Fatal(err)
@@ -137,8 +139,9 @@ func TestHostileFrames(t *testing.T) {
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := lockOf(t, secret, device, lab.Settings{"hold": "1s"})
 	pid := owner.PID
-	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "frames", "-device", "garage-lock", "-n", "2000"), 60*time.Second)
-	lab.WaitFor(t, "the device to be free", 15*time.Second, func() error {
+	lab.AttackOver(t, lab.Attack(t, nil, secret, owner, "frames", "-device", "garage-lock", "-n", "2000"))
+	// The rule's hold counts, not the default of 15 s.
+	wait.Within(t, "the device to be free", 15*time.Second, func() error {
 		all, err := owner.Client().Sessions(t.Context())
 		if err == nil && len(all) > 0 {
 			err = errors.New("sessions are left")

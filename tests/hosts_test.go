@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // threeHosts is the cluster of most tests: the edge has the device, the
@@ -39,7 +40,7 @@ func (c *threeHosts) start(t *testing.T, device, path string) {
 	maps.Copy(devices["rules"].([]lab.Settings)[0], c.rule)
 	c.edge = lab.StartAgent(t, c.network.Host("edge"), "edge", c.secret, lab.Settings{"cluster": join, "devices": devices})
 	c.consumer = lab.StartAgent(t, c.network.Host("consumer"), "consumer", c.secret, withOffers(join, c.offers))
-	took := c.consumer.WaitDevice(device, 15*time.Second)
+	took := c.consumer.WaitDevice(device)
 	t.Logf("device usable on the consumer %v after its control socket answered", took.Round(time.Millisecond))
 }
 
@@ -77,12 +78,13 @@ func TestBytesAreExact(t *testing.T) {
 	t.Run("PTY", func(t *testing.T) {
 		link := c.attachPTY(t, "garage-stick")
 		app := lab.OpenTTY(t, link)
-		c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+		c.consumer.WaitAttachment(link, client.AttachmentConnected)
 		lab.Exchange(t, app, device, 64<<10)
 		c.wantCounted(t, link, 64<<10)
 		_ = app.Close()
 		c.consumer.MustRun("detach", link)
-		c.consumer.WaitDevice("garage-stick", 10*time.Second)
+		// The close frees the device. The end of the hold would do so after 15 s.
+		wait.Within(t, "the device to be available", 10*time.Second, c.consumer.CheckDevice("garage-stick"))
 	})
 	t.Run("TCP", func(t *testing.T) {
 		address := c.attachTCP(t, "garage-stick")
@@ -95,7 +97,7 @@ func TestBytesAreExact(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = app.Close() })
-		c.consumer.WaitAttachment(address, client.AttachmentConnected, 10*time.Second)
+		c.consumer.WaitAttachment(address, client.AttachmentConnected)
 		lab.Exchange(t, app, device, 64<<10)
 		c.wantCounted(t, address, 64<<10)
 	})
@@ -126,7 +128,7 @@ func TestLossyNetwork(t *testing.T) {
 	c.start(t, "garage-stick", device.Path)
 	link := c.attachPTY(t, "garage-stick")
 	app := lab.OpenTTY(t, link)
-	c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	before := lost()
 	lab.Exchange(t, app, device, 64<<10)
 	meanwhile := lost() - before

@@ -20,6 +20,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestImportDifferential runs generated files under ser2net and, imported, under the agent. Listeners,
@@ -67,7 +68,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 	var agentLog string
 	t.Run("ser2net", func(t *testing.T) {
 		s := startPortServer(t, host, dir, "ser2net", "-n", "-d", "-u", "-c", main)
-		lab.WaitFor(t, "ser2net to listen", time.Minute, func() error {
+		wait.For(t, "ser2net to listen", func() error {
 			table, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp6", s.process.PID))
 			if err == nil && !bytes.Contains(table, fmt.Appendf(nil, ":%04X ", ser2netLastPort)) {
 				err = errors.New("its last port is not open")
@@ -82,7 +83,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 			t.Fatal(err)
 		}
 		s := startPortServer(t, host, dir, lab.Program(t), "--config", config, "agent")
-		lab.WaitFor(t, "all attachments to listen", time.Minute, func() error {
+		wait.For(t, "all attachments to listen", func() error {
 			if have, want := strings.Count(s.process.Output(), "attachment listens"), bytes.Count(written, []byte("- {device: ")); have != want {
 				return fmt.Errorf("%d of %d do", have, want)
 			}
@@ -212,7 +213,7 @@ func (s *portServer) observe(c *portClient, p ser2netPort, r portRoute, facts po
 		return nil
 	}
 	if !p.readOnly {
-		lab.WaitFor(s.t, "the client's bytes", time.Minute, arrived)
+		wait.For(s.t, "the client's bytes", arrived)
 	}
 	s.getsData(c, p)
 	t, modem := u.Modes()
@@ -296,7 +297,7 @@ func (s *portServer) mark() []byte { return fmt.Appendf(nil, "(%d)", s.marks) }
 func (s *portServer) getsData(c *portClient, p ser2netPort) (gets bool) {
 	s.marks++
 	seen := len(c.got)
-	lab.WaitFor(s.t, fmt.Sprintf("data or the end at port %d", p.number), time.Minute, func() error {
+	wait.For(s.t, fmt.Sprintf("data or the end at port %d", p.number), func() error {
 		_, _ = s.uarts[p.tty].Write(s.mark())
 		_ = c.SetReadDeadline(time.Now().Add(15 * time.Millisecond))
 		for {
@@ -318,7 +319,7 @@ func (s *portServer) getsData(c *portClient, p ser2netPort) (gets bool) {
 
 // waitClosed waits until the server has closed the tty, as it must after its last client.
 func (s *portServer) waitClosed(p ser2netPort) {
-	lab.WaitFor(s.t, fmt.Sprintf("the tty of port %d to be closed", p.number), time.Minute, func() error {
+	wait.For(s.t, fmt.Sprintf("the tty of port %d to be closed", p.number), func() error {
 		files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", s.process.PID))
 		for _, file := range files {
 			if target, _ := os.Readlink(file); target == s.uarts[p.tty].Path {

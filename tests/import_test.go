@@ -9,11 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestImport: after "serialspan import" the clients of ser2net have their device at the
@@ -39,7 +39,7 @@ func TestImport(t *testing.T) {
 	ask := func(who string) {
 		t.Helper()
 		var conn net.Conn
-		lab.WaitFor(t, who+" to listen", 20*time.Second, func() (err error) {
+		wait.For(t, who+" to listen", func() (err error) {
 			conn, err = net.Dial("tcp", address)
 			return err
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // belongingHosts are agents with a secret file and a state directory each that
@@ -78,7 +79,7 @@ func TestRotateAndRemove(t *testing.T) {
 	edge := b.start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
 	consumer := b.start("consumer", secret, nil)
 	shed := b.start("shed", secret, nil)
-	consumer.WaitDevice("garage-stick", 15*time.Second)
+	consumer.WaitDevice("garage-stick")
 	waitMembers(t, third, 4)
 	shed.Stop()
 	waitMembers(t, third, 3)
@@ -86,7 +87,7 @@ func TestRotateAndRemove(t *testing.T) {
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "garage-stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	rotated := make(chan string, 1)
 	go func() {
 		out, err := third.Run("secret", "rotate")
@@ -126,7 +127,7 @@ func TestRotateAndRemove(t *testing.T) {
 	waitProblem(t, thief, "this member's secret is 1 rotation old")
 	shed = b.start("shed", secret, nil)
 	waitMembers(t, third, 4)
-	lab.WaitFor(t, "the one that was away to have the new secret", 20*time.Second, func() error {
+	wait.For(t, "the one that was away to have the new secret", func() error {
 		have, err := identity.ReadSecretFile(b.secret("shed"))
 		if err == nil && have.KeyNumber != 2 {
 			err = fmt.Errorf("it has key %d", have.KeyNumber)
@@ -141,7 +142,8 @@ func TestRotateAndRemove(t *testing.T) {
 	if removal.Node != "consumer" || !removal.Everywhere || !removal.RotateSecret || !strings.Contains(strings.Join(removal.Notes, "\n"), "serialspan secret rotate") {
 		t.Errorf("removal: %+v", removal)
 	}
-	lab.WaitFor(t, "the attachment to end with the reason", 10*time.Second, func() error {
+	// The removal ends the session before the hold of 15 s is over.
+	wait.Within(t, "the attachment to end with the reason", 10*time.Second, func() error {
 		all, err := consumer.Client().Attachments(t.Context())
 		if err == nil && (len(all) != 1 || !strings.Contains(all[0].Error, "host was removed from the cluster")) {
 			err = fmt.Errorf("attachments: %+v", all)
@@ -184,7 +186,7 @@ func wantKey(t *testing.T, path string, number uint32) {
 
 func waitMembers(t *testing.T, a *lab.Agent, members int) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("%s to see %d members", a.Name, members), 20*time.Second, func() error {
+	wait.For(t, fmt.Sprintf("%s to see %d members", a.Name, members), func() error {
 		status, err := a.Client().Status(t.Context())
 		if err == nil && status.Members != members {
 			err = fmt.Errorf("it sees %d", status.Members)
@@ -195,7 +197,7 @@ func waitMembers(t *testing.T, a *lab.Agent, members int) {
 
 func waitProblem(t *testing.T, a *lab.Agent, text string) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("status on %s to say %q", a.Name, text), time.Minute, func() error {
+	wait.For(t, fmt.Sprintf("status on %s to say %q", a.Name, text), func() error {
 		status, err := a.Client().Status(t.Context())
 		if all := strings.Join(status.Problems, "\n"); err == nil && !strings.Contains(all, text) {
 			err = fmt.Errorf("it says %q", all)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/kube"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // BenchmarkKubernetes prints the memory and processor time of the chart's containers, with 200
@@ -28,7 +29,7 @@ func BenchmarkKubernetes(b *testing.B) {
 func (w *kubeWorld) cost(t testing.TB) string {
 	t.Helper()
 	look := func(after time.Time) (all map[string]kube.Usage) {
-		kube.WaitFor(t, "the kubelets to look", patience, func() error {
+		wait.Within(t, "the kubelets to look", kube.Limit, wait.Every(kube.Interval, func() error {
 			all = w.Usage("serialspan")
 			for name, usage := range all {
 				if !usage.At.After(after) {
@@ -36,7 +37,7 @@ func (w *kubeWorld) cost(t testing.TB) string {
 				}
 			}
 			return nil
-		})
+		}))
 		return all
 	}
 	before := look(time.Now())

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // extension gives n1 the system extension of Talos in place of the chart's agent, and the label that
@@ -19,13 +20,13 @@ import (
 func (w *kubeWorld) extension(t *testing.T) {
 	e := unpackExtension(t)
 	w.MustKubectl("label", "node", "n1", "extensions.talos.dev/serialspan="+newestVersion(t))
-	kube.WaitFor(t, "the chart's agent to leave n1", patience, func() error {
+	wait.Within(t, "the chart's agent to leave n1", kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=serialspan", "--selector=serialspan.io/part=agent", "--output=jsonpath={.items[*].spec.nodeName}")
 		if err == nil && out != "n2" {
 			err = errors.New("agents are on " + out)
 		}
 		return err
-	})
+	}))
 	const root = "/opt/extension"
 	w.n1.MustRun("mkdir", root)
 	w.n1.Copy(filepath.Join(e.dir, talosServiceRoot, e.Container.Entrypoint), filepath.Join(root, e.Container.Entrypoint))
@@ -57,14 +58,14 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 	workshop := w.joinAs("workshop", lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": plug}, "name": "workshop-printer", "profile": "printer"}}})
 	pods := func(phase, free string) {
 		t.Helper()
-		kube.WaitFor(t, "OctoPrint to be "+phase, patience, func() error {
+		wait.Within(t, "OctoPrint to be "+phase, kube.Limit, wait.Every(kube.Interval, func() error {
 			out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=octoprint", "--output=jsonpath={.items[*].status.phase}")
 			if err == nil && out != phase {
 				err = fmt.Errorf("the pods are %q", out)
 			}
 			return err
-		})
-		w.WaitFor("Free to be "+free, patience, "wait", "--for=condition=Free="+free, "serialdevice/workshop-printer", "--timeout=1s")
+		}))
+		w.WaitFor("Free to be "+free, "wait", "--for=condition=Free="+free, "serialdevice/workshop-printer", "--timeout=1s")
 	}
 	pods("Pending", "Unknown")
 	for round := range 2 {
@@ -94,7 +95,7 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 func (w *kubeWorld) awayFor(t *testing.T, least time.Duration, device string, end func()) {
 	t.Helper()
 	began := time.Now()
-	w.WaitFor(device+" to be away", patience, "wait", "--for=condition=Ready=False", "serialdevice/"+device, "--timeout=1s")
+	w.WaitFor(device+" to be away", "wait", "--for=condition=Ready=False", "serialdevice/"+device, "--timeout=1s")
 	lab.Pass(t, max(0, least-time.Since(began)))
 	end()
 	w.waitReady(device)

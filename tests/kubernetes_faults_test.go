@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // failover takes the power from the node of an application and of the controller. The next pod starts
@@ -28,13 +29,13 @@ func (w *kubeWorld) failover(t *testing.T) {
 	_ = app.Close()
 	off := time.Now()
 	w.PowerOff("n2")
-	kube.WaitFor(t, "the next pod", 4*time.Minute, func() error {
+	wait.Within(t, "the next pod", 4*time.Minute, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=furnace", "--output=jsonpath={.items[*].spec.nodeName} {.items[*].status.phase}")
 		if err == nil && out != "n1 Running" {
 			err = errors.New("it is " + out)
 		}
 		return err
-	})
+	}))
 	app = w.connect("furnace", "home")
 	w.talk(app, w.sticks["attic-meter"])
 	t.Logf("power gone at the node of the application and the controller: data %.0f s later", time.Since(off).Seconds())
@@ -47,13 +48,13 @@ func (w *kubeWorld) failover(t *testing.T) {
 // waitController waits until the only pod of the controller is on that node.
 func (w *kubeWorld) waitController(node string) {
 	w.t.Helper()
-	kube.WaitFor(w.t, "the controller on "+node, patience, func() error {
+	wait.Within(w.t, "the controller on "+node, kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=serialspan", "--selector=serialspan.io/part=controller", "--output=jsonpath={.items[*].spec.nodeName}")
 		if err == nil && out != node {
 			err = errors.New("it is on " + out)
 		}
 		return err
-	})
+	}))
 }
 
 // reinstall gives a machine a new identity under its old name. One command accepts its stick
@@ -65,14 +66,14 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 	old.Stop()
 	again := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
 	var command string
-	kube.WaitFor(t, "the command that accepts the stick", patience, func() error {
+	wait.Within(t, "the command that accepts the stick", kube.Limit, wait.Every(kube.Interval, func() error {
 		message, err := w.Kubectl("get", "serialdevice", "barn-pump", `--output=jsonpath={.status.conditions[?(@.type=="Ready")].message}`)
 		_, command, _ = strings.Cut(message, "Only if you reinstalled it, take the first: kubectl ")
 		if err == nil && command == "" {
 			err = fmt.Errorf("it says %q", message)
 		}
 		return err
-	})
+	}))
 	words, patch, _ := strings.Cut(command, "'")
 	w.MustKubectl(append(strings.Fields(words), strings.Trim(patch, "'\n"))...)
 	w.waitReady("barn-pump")
@@ -89,13 +90,13 @@ func (w *kubeWorld) older(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
 		w.restart("deployment/controller")()
-		kube.WaitFor(t, "what pods can do", patience, func() error {
+		wait.Within(t, "what pods can do", kube.Limit, wait.Every(kube.Interval, func() error {
 			is, err := w.Kubectl("get", "serialdevice", "attic-meter", `--output=jsonpath={.status.conditions[?(@.type=="Limits")].message}`)
 			if err == nil && (!strings.HasPrefix(is, want) || want == "" && is != "") {
 				err = fmt.Errorf("it says %q", is)
 			}
 			return err
-		})
+		}))
 	}
 	w.StopAPI()
 	w.StartAPI("--emulated-version=1.35")
@@ -123,7 +124,7 @@ func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
 	}
 	began := time.Now()
 	w.joinAs("barn", lab.Settings{"publish": "listed", "rules": rules})
-	kube.WaitFor(t, "all devices", patience, func() error {
+	wait.Within(t, "all devices", kube.Limit, wait.Every(kube.Interval, func() error {
 		out := w.MustKubectl("get", "serialdevices", `--output=jsonpath={range .items[*]}{.metadata.name} {.status.conditions[?(@.type=="Ready")].status}{"\n"}{end}`)
 		ready := 0
 		for line := range strings.Lines(out) {
@@ -135,7 +136,7 @@ func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
 			return fmt.Errorf("%d are ready", ready)
 		}
 		return nil
-	})
+	}))
 	t.Logf("%d devices ready %.1f s after their agent was started", manyDevices, time.Since(began).Seconds())
 	return sticks
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // settings: the API server refuses settings that cannot work, and the Service of a bus speaks Modbus TCP.
@@ -31,13 +32,13 @@ func (w *kubeWorld) settings(t *testing.T) {
 		t.Fatal(out, err)
 	}
 	w.Apply(strings.NewReplacer("caller", "master", "attic-meter.serialspan:6638", "inverter.serialspan:502").Replace(fmt.Sprintf(kubeCaller, "home")))
-	w.WaitFor("the master", patience, "rollout", "status", "--namespace=home", "deployment/master", "--timeout=5s")
-	kube.WaitFor(t, "an answer by Modbus TCP", patience, func() error { // rules for a new Service take a moment
+	w.WaitFor("the master", "rollout", "status", "--namespace=home", "deployment/master", "--timeout=5s")
+	wait.Within(t, "an answer by Modbus TCP", kube.Limit, wait.Every(kube.Interval, func() error { // rules for a new Service take a moment
 		conn := w.connect("master", "home")
 		defer func() { _ = conn.Close() }()
 		master := lab.ModbusMaster{Conn: conn.(*net.TCPConn), TCP: true, Timeout: 4 * time.Second}
 		return master.Read(10, 2)
-	})
+	}))
 	t.Log(w.MustKubectl("get", "serialdevice", "inverter", `--output=jsonpath={.status.conditions[?(@.type=="Served")].message}`))
 	w.MustKubectl("delete", "deployment", "master", "--namespace=home")
 	if out, err := patch(`{"service": false}`); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // kubeApp is an application as people write it: one line for its device, and no privilege.
@@ -111,7 +112,7 @@ func (w *kubeWorld) pushRelease() {
 	for _, name := range []string{"control", "n1", "n2"} {
 		host := w.network.Host(name)
 		lab.Run(w.t, host, registryProgram(w.t), kubeRegistry)
-		lab.WaitFor(w.t, "the registry", patience, func() error {
+		wait.Within(w.t, "the registry", kube.Limit, func() error {
 			return host.Do(func() error {
 				conn, err := net.Dial("tcp4", kubeRegistry)
 				if err == nil {
@@ -167,14 +168,14 @@ func (w *kubeWorld) install() {
 // waitReady waits until pods can get a device. After a timeout, the error has the device's status.
 func (w *kubeWorld) waitReady(device string) {
 	w.t.Helper()
-	kube.WaitFor(w.t, device+" to be ready", patience, func() error {
+	wait.Within(w.t, device+" to be ready", kube.Limit, wait.Every(kube.Interval, func() error {
 		_, err := w.Kubectl("wait", "--for=condition=Ready", "serialdevice/"+device, "--timeout=1s")
 		if err != nil {
 			row, _ := w.Kubectl("get", "serialdevice", device, "--output=wide", "--no-headers") // empty if there is no such object
 			return fmt.Errorf("%s: %w", strings.TrimSpace(row), err)
 		}
 		return nil
-	})
+	}))
 }
 
 // joinGarage lets a machine outside of the cluster in.
@@ -214,30 +215,26 @@ func (w *kubeWorld) secret() string {
 func (w *kubeWorld) renewSecret() {
 	was := w.secret()
 	w.garage.MustRun("secret", "rotate")
-	kube.WaitFor(w.t, "the new secret in Kubernetes", patience, func() error {
+	wait.Within(w.t, "the new secret in Kubernetes", kube.Limit, wait.Every(kube.Interval, func() error {
 		if w.secret() == was {
 			return errors.New("it is the old one")
 		}
 		return nil
-	})
+	}))
 }
-
-// patience is how long Kubernetes and our controller may take for a step. After the API server was away,
-// they ask it again after pauses that grow to more than a minute.
-const patience = 3 * time.Minute
 
 // open starts an application and connects to it.
 func (w *kubeWorld) open(name, namespace, device, where string) net.Conn {
 	w.t.Helper()
 	w.Apply(fmt.Sprintf(kubeApp, name, namespace, device, where))
-	w.WaitFor("the application", patience, "rollout", "status", "--namespace="+namespace, "deployment/"+name, "--timeout=5s")
+	w.WaitFor("the application", "rollout", "status", "--namespace="+namespace, "deployment/"+name, "--timeout=5s")
 	return w.connect(name, namespace)
 }
 
 // connect connects to a running application.
 func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
 	w.t.Helper()
-	kube.WaitFor(w.t, "a connection to the application", patience, func() error {
+	wait.Within(w.t, "a connection to the application", kube.Limit, wait.Every(kube.Interval, func() error {
 		addr, err := w.Kubectl("get", "pods", "--namespace="+namespace, "--selector=app="+name, "--output=jsonpath={.items[0].status.podIP}")
 		if err != nil || addr == "" {
 			return errors.Join(errors.New("it has no address"), err)
@@ -246,14 +243,14 @@ func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
 			conn, err = net.DialTimeout("tcp", net.JoinHostPort(addr, "7000"), time.Second)
 			return err
 		})
-	})
+	}))
 	return conn
 }
 
 // talk sends a word each way.
 func (w *kubeWorld) talk(app net.Conn, stick *lab.TTY) {
 	w.t.Helper()
-	lab.WaitFor(w.t, "a word each way", patience, func() error { return sayBothWays(app, stick) }) // what is said before the session is nobody's
+	wait.Within(w.t, "a word each way", kube.Limit, func() error { return sayBothWays(app, stick) }) // what is said before the session is nobody's
 	if err := catchUp(app, stick); err != nil {
 		w.t.Fatalf("a last word each way: %v", err)
 	}
@@ -261,7 +258,7 @@ func (w *kubeWorld) talk(app net.Conn, stick *lab.TTY) {
 
 // catchUp reads the words that were only late, up to a last one that it sends each way.
 func catchUp(app net.Conn, stick *lab.TTY) error {
-	late := time.Now().Add(patience)
+	late := time.Now().Add(kube.Limit)
 	_, _ = app.SetDeadline(late), stick.SetDeadline(late)
 	for _, way := range []struct{ from, to lab.End }{{app, stick}, {stick, app}} {
 		if _, err := way.from.Write([]byte(".")); err != nil {
@@ -301,7 +298,7 @@ func (w *kubeWorld) updates(t *testing.T) {
 		{"update of the agents", w.restart("daemonset/agent")},
 		{"controller killed", func() {
 			w.MustKubectl("delete", "pod", "--namespace=serialspan", "--selector=serialspan.io/part=controller", "--force", "--grace-period=0")
-			w.MustKubectl("rollout", "status", "--namespace=serialspan", "deployment/controller", "--timeout="+patience.String())
+			w.MustKubectl("rollout", "status", "--namespace=serialspan", "deployment/controller", "--timeout="+kube.Limit.String())
 		}},
 		{"new cluster secret", w.renewSecret},
 	})
@@ -333,7 +330,7 @@ func (w *kubeWorld) upgrade(set string) {
 		w.t.Fatal(out, err)
 	}
 	for _, part := range []string{"deployment/controller", "daemonset/plugin", "daemonset/agent"} {
-		w.MustKubectl("rollout", "status", "--namespace=serialspan", part, "--timeout="+patience.String())
+		w.MustKubectl("rollout", "status", "--namespace=serialspan", part, "--timeout="+kube.Limit.String())
 	}
 }
 
@@ -384,7 +381,7 @@ type kubeChange struct {
 func (w *kubeWorld) restart(what string) func() {
 	return func() {
 		w.MustKubectl("rollout", "restart", "--namespace=serialspan", what)
-		w.MustKubectl("rollout", "status", "--namespace=serialspan", what, "--timeout="+patience.String())
+		w.MustKubectl("rollout", "status", "--namespace=serialspan", what, "--timeout="+kube.Limit.String())
 	}
 }
 
@@ -445,7 +442,7 @@ func (w *kubeWorld) userNamespace(t *testing.T) {
 	w.n1.MustRun("sh", "-ec", `mkdir $0; cp --parents --dereference /usr/bin/socat $(ldd /usr/bin/socat | grep -o '/[^ ]*' | sed 's,^/lib,/usr/lib,') $0`, copies)
 	w.Apply(strings.NewReplacer("      containers:", "      hostUsers: false\n      containers:", "{path: /usr}", "{path: "+copies+"/usr}").
 		Replace(fmt.Sprintf(kubeApp, "mapped", "default", "attic-meter", "kubernetes.io/hostname: n1")))
-	w.WaitFor("the pod with a user namespace", patience, "rollout", "status", "deployment/mapped", "--timeout=5s")
+	w.WaitFor("the pod with a user namespace", "rollout", "status", "deployment/mapped", "--timeout=5s")
 	app := w.connect("mapped", "default")
 	w.talk(app, w.sticks["attic-meter"])
 	ids := strings.Fields(w.MustKubectl("exec", "deployment/mapped", "--", "socat", "-u", "OPEN:/proc/self/uid_map", "STDOUT"))
@@ -480,26 +477,26 @@ spec:
 func (w *kubeWorld) share(t *testing.T) {
 	w.Apply(kubeShared)
 	w.waits(t, "sharing", "home", "a serial device serves one pod at a time; give each pod a claim of its own by resourceClaimTemplateName")
-	kube.WaitFor(t, "the other pod to run", patience, func() error {
+	wait.Within(t, "the other pod to run", kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=sharing", "--output=jsonpath={.items[*].status.phase}")
 		if err == nil && out != "Pending Running" && out != "Running Pending" {
 			err = errors.New("the pods are " + out)
 		}
 		return err
-	})
+	}))
 	w.MustKubectl("delete", "--namespace=home", "deployment/sharing", "resourceclaim/shared")
 }
 
 // waits wants a pod to wait, and its description to say why.
 func (w *kubeWorld) waits(t *testing.T, name, namespace, why string) {
 	t.Helper()
-	kube.WaitFor(t, name+" to wait", patience, func() error {
+	wait.Within(t, name+" to wait", kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("describe", "pod", "--show-events", "--namespace="+namespace, "--selector=app="+name)
 		if err == nil && !strings.Contains(out, why) {
 			err = errors.New(out)
 		}
 		return err
-	})
+	}))
 }
 
 // kubeCaller is an application that reaches its device by TCP: it passes port 7000 on.
@@ -524,18 +521,18 @@ spec:
 // byTCP serves a device to the pods of one namespace, and to no others.
 func (w *kubeWorld) byTCP(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"service": true}}`)
-	w.WaitFor("a refusal to serve everybody", patience, "wait", "--for=condition=Served=false", "serialdevice/attic-meter", "--timeout=1s")
+	w.WaitFor("a refusal to serve everybody", "wait", "--for=condition=Served=false", "serialdevice/attic-meter", "--timeout=1s")
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
-	w.WaitFor("the Service", patience, "wait", "--for=condition=Served", "serialdevice/attic-meter", "--timeout=1s")
+	w.WaitFor("the Service", "wait", "--for=condition=Served", "serialdevice/attic-meter", "--timeout=1s")
 	for _, namespace := range []string{"home", "default"} {
 		w.Apply(fmt.Sprintf(kubeCaller, namespace))
-		w.WaitFor("the caller", patience, "rollout", "status", "--namespace="+namespace, "deployment/caller", "--timeout=5s")
+		w.WaitFor("the caller", "rollout", "status", "--namespace="+namespace, "deployment/caller", "--timeout=5s")
 	}
-	kube.WaitFor(t, "a word each way by TCP", patience, func() error { // rules for a new Service take a moment
+	wait.Within(t, "a word each way by TCP", kube.Limit, wait.Every(kube.Interval, func() error { // rules for a new Service take a moment
 		app := w.connect("caller", "home")
 		defer func() { _ = app.Close() }()
 		return sayBothWays(app, w.sticks["attic-meter"])
-	})
+	}))
 	refused := w.connect("caller", "default")
 	defer func() { _ = refused.Close() }()
 	_ = refused.SetDeadline(time.Now().Add(20 * time.Second))
@@ -550,7 +547,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 // uninstall stops while a pod has a device, and then leaves nothing. A new installation goes
 // on with the same mesh.
 func (w *kubeWorld) uninstall(t *testing.T) {
-	args := []string{"uninstall", "serialspan", "--namespace=serialspan", "--timeout=" + patience.String()}
+	args := []string{"uninstall", "serialspan", "--namespace=serialspan", "--timeout=" + kube.Limit.String()}
 	out, err := w.Helm(args...)
 	if err == nil || !strings.Contains(out+err.Error(), "garage-zwave  home/third") {
 		t.Fatalf("helm uninstall while a pod has a device: %s, %v; want the pod's name", out, err)
@@ -559,7 +556,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 	if out, err := w.Helm(args...); err != nil {
 		t.Fatal(out, err)
 	}
-	kube.WaitFor(t, "nothing to be left", patience, func() error {
+	wait.Within(t, "nothing to be left", kube.Limit, wait.Every(kube.Interval, func() error {
 		left := ""
 		for _, kind := range strings.Fields(w.MustKubectl("api-resources", "--verbs=list", "--output=name")) {
 			out, err := w.Kubectl("get", kind, "--all-namespaces", "--output=name", "--ignore-not-found")
@@ -576,7 +573,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 			return errors.New(left)
 		}
 		return nil
-	})
+	}))
 	w.install()
 	w.waitReady("garage-zwave")
 }

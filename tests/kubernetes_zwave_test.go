@@ -54,9 +54,9 @@ func (w *kubeWorld) zwave(t *testing.T) {
 	unplug := machines[0].PlugUSB(stick)
 	w.waitReady("house-zwave")
 	w.Apply(kubeDriver)
-	w.WaitFor("the driver", patience, "rollout", "status", "deployment/driver", "--timeout=5s")
+	w.WaitFor("the driver", "rollout", "status", "deployment/driver", "--timeout=5s")
 	driver := w.follow(t, "deployment/driver")
-	driver.await(t, 50, 2*time.Minute)
+	driver.await(t, 50)
 	first, _, _ := strings.Cut(driver.output.String(), "write 0")
 	if strings.Count(driver.output.String(), "failed ") != 0 || !strings.Contains(first, "ready") {
 		t.Errorf("the driver in the pod says\n%s", driver.output)
@@ -67,10 +67,10 @@ func (w *kubeWorld) zwave(t *testing.T) {
 	unplug()
 	machines[1].PlugUSB(stick)
 	plugged := time.Now()
-	driver.await(t, 2, time.Minute)
+	driver.await(t, 2)
 	t.Logf("stick moved to the attic: the next two writes were answered after %v; %d writes failed, %d resets of the stick", time.Since(plugged).Round(time.Millisecond),
 		strings.Count(driver.output.String(), "failed ")-strings.Count(before, "failed "), strings.Count(said.String()[heard:], "host "+softReset))
-	driver.await(t, 20, time.Minute)
+	driver.await(t, 20)
 	if restarts := w.MustKubectl("get", "pods", "--selector=app=driver", "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}"); restarts != "0" {
 		t.Errorf("the driver's pod was restarted: %s", restarts)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // spanned is an edge and a consumer in one KubeSpan, and a plain host beside
@@ -40,7 +41,7 @@ func newSpanned(t *testing.T, prepare func(*spanned), more map[string]lab.Settin
 		prepare(s)
 	}
 	for _, name := range []string{"edge", "consumer"} {
-		lab.WaitFor(t, "the kernel to be done with addresses of "+name, 10*time.Second, func() error {
+		wait.For(t, "the kernel to be done with addresses of "+name, func() error {
 			switch s.before[name] = s.net.Host(name).Settings(); {
 			case !linkLocal.MatchString(s.before[name]):
 				return errors.New("eth0 has none of its own") // that comes after the carrier
@@ -83,20 +84,25 @@ func nodeOf(t *testing.T, a *lab.Agent, name string) client.Node {
 }
 
 // waitPath waits until the agent reaches the member on the path.
-func waitPath(t *testing.T, a *lab.Agent, name, path string, deadline time.Duration) time.Duration {
+func waitPath(t *testing.T, a *lab.Agent, name, path string) time.Duration {
 	t.Helper()
-	return lab.WaitFor(t, fmt.Sprintf("%s to reach %s on path %q", a.Name, name, path), deadline, func() error {
+	return wait.For(t, fmt.Sprintf("%s to reach %s on path %q", a.Name, name, path), checkPath(t, a, name, path))
+}
+
+// checkPath returns the check of waitPath, for a wait with another limit.
+func checkPath(t *testing.T, a *lab.Agent, name, path string) func() error {
+	return func() error {
 		if n := nodeOf(t, a, name); n.Path != path {
 			return fmt.Errorf("it is %q", n.Path)
 		}
 		return nil
-	})
+	}
 }
 
 func (s *spanned) open(t *testing.T) io.ReadWriteCloser {
 	t.Helper()
-	s.consumer.WaitDevice("far-stick", 20*time.Second)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	s.consumer.WaitDevice("far-stick")
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	stream, err := s.consumer.Client().OpenPort(ctx, "far-stick", client.PortOptions{})
 	if err != nil {
@@ -113,18 +119,18 @@ func (s *spanned) open(t *testing.T) io.ReadWriteCloser {
 func TestKubeSpan(t *testing.T) {
 	s := newSpanned(t, nil, nil)
 	stream := s.open(t)
-	waitPath(t, s.consumer, "edge", "kubespan", 10*time.Second)
-	waitPath(t, s.edge, "consumer", "kubespan", 10*time.Second)
+	waitPath(t, s.consumer, "edge", "kubespan")
+	waitPath(t, s.edge, "consumer", "kubespan")
 	exchange(t, stream, time.Second, 0, nil)
 	if n := nodeOf(t, s.consumer, "edge"); n.Endpoint != fmt.Sprintf("[%s]:51821", s.span.Devices[0].Address) {
 		t.Errorf("endpoint %s", n.Endpoint)
 	}
 	var heal func()
 	silent := exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
-	waitPath(t, s.consumer, "edge", "direct", time.Second)
+	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
 	heal()
-	waitPath(t, s.consumer, "edge", "kubespan", 30*time.Second)
-	waitPath(t, s.edge, "consumer", "kubespan", 30*time.Second)
+	waitPath(t, s.consumer, "edge", "kubespan")
+	waitPath(t, s.edge, "consumer", "kubespan")
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
 	for _, name := range []string{"edge", "consumer"} {
 		if now := s.net.Host(name).Settings(); now != s.before[name] {
@@ -132,9 +138,9 @@ func TestKubeSpan(t *testing.T) {
 		}
 	}
 	removed := exchange(t, stream, 3*time.Second, time.Second, func() { s.span.Remove(1) })
-	waitPath(t, s.consumer, "edge", "direct", time.Second)
+	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
 	s.span.Start(1)
-	waitPath(t, s.consumer, "edge", "kubespan", 30*time.Second)
+	waitPath(t, s.consumer, "edge", "kubespan")
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
 	if max(silent, removed) > time.Second {
@@ -170,20 +176,20 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 		lab.StartAgent(t, s.net.Host("plain"), "plain", s.secret, nil)
 	}, map[string]lab.Settings{"edge": join, "consumer": join})
 	stream := s.open(t)
-	waitPath(t, s.consumer, "edge", "kubespan", 10*time.Second)
-	waitPath(t, s.edge, "consumer", "kubespan", 10*time.Second)
+	waitPath(t, s.consumer, "edge", "kubespan")
+	waitPath(t, s.edge, "consumer", "kubespan")
 	if k := statusOf(t, s.consumer); !k.Present || k.Rights != "address only" || k.Bypass != "relay" || k.Peers != nil {
 		t.Errorf("status: %+v", k)
 	}
 	var heal func()
 	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
-	waitPath(t, s.consumer, "edge", "via plain", time.Second)
+	wait.Within(t, "the relay", time.Second, checkPath(t, s.consumer, "edge", "via plain"))
 	t.Logf("without data until the relay took over, no byte lost: %v", silent)
 	if silent > time.Second {
 		t.Errorf("more than 1 s without data")
 	}
 	heal()
-	waitPath(t, s.consumer, "edge", "kubespan", 30*time.Second)
+	waitPath(t, s.consumer, "edge", "kubespan")
 	exchange(t, stream, 500*time.Millisecond, 0, nil)
 }
 
@@ -192,11 +198,11 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 func TestKubeSpanAddress(t *testing.T) {
 	s := newSpanned(t, nil, nil)
 	stream := s.open(t)
-	waitPath(t, s.consumer, "edge", "kubespan", 10*time.Second)
+	waitPath(t, s.consumer, "edge", "kubespan")
 	host, address, other := s.net.Host("consumer"), s.span.Devices[1].Address, s.span.Devices[1].Address.Next()
 	waitAddress := func(want string) {
 		t.Helper()
-		lab.WaitFor(t, "the edge to hear of address "+want, 5*time.Second, func() error {
+		wait.Within(t, "the edge to hear of address "+want, 5*time.Second, func() error {
 			if n := nodeOf(t, s.edge, "consumer"); n.KubeSpan.String() != want {
 				return fmt.Errorf("it is %v", n.KubeSpan)
 			}
@@ -206,16 +212,16 @@ func TestKubeSpanAddress(t *testing.T) {
 	waitAddress(address.String())
 	longest := exchange(t, stream, 2*time.Second, 500*time.Millisecond, func() { host.IP(fmt.Sprintf("-6 address del %s/64 dev kubespan", address)) })
 	waitAddress("invalid IP")
-	waitPath(t, s.consumer, "edge", "direct", time.Second)
-	waitPath(t, s.edge, "consumer", "direct", time.Second)
+	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
+	wait.Within(t, "the direct path", time.Second, checkPath(t, s.edge, "consumer", "direct"))
 	host.IP(fmt.Sprintf("-6 address add %s/64 dev kubespan nodad", other))
 	waitAddress(other.String())
 	exchange(t, stream, time.Second, 0, nil)
 	host.IP(fmt.Sprintf("-6 address del %s/64 dev kubespan", other))
 	host.IP(fmt.Sprintf("-6 address add %s/64 dev kubespan nodad", address))
 	waitAddress(address.String())
-	waitPath(t, s.consumer, "edge", "kubespan", 30*time.Second)
-	waitPath(t, s.edge, "consumer", "kubespan", 30*time.Second)
+	waitPath(t, s.consumer, "edge", "kubespan")
+	waitPath(t, s.edge, "consumer", "kubespan")
 	exchange(t, stream, time.Second, 0, nil)
 	t.Logf("address taken away: %v without data, no byte lost", longest)
 	if longest > time.Second {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // Agents with one secret on one link find each other with no address to join;
@@ -19,9 +20,9 @@ func TestLAN(t *testing.T) {
 	neighbour := lab.StartAgent(t, network.Host("neighbour"), "neighbour", lab.NewSecret(t), lab.Settings{"mesh": lan})
 	start := time.Now()
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"mesh": lan})
-	server.WaitDevice("garage-stick", 20*time.Second)
+	server.WaitDevice("garage-stick")
 	t.Logf("found without an address in %v", time.Since(start))
-	lab.WaitFor(t, "the server to see two members", 5*time.Second, func() error {
+	wait.For(t, "the server to see two members", func() error {
 		status, err := server.Client().Status(t.Context())
 		if err == nil && status.Members != 2 {
 			err = errors.New("other number of members")

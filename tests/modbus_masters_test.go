@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // The units that real masters ask. The slow one takes longer than libmodbus waits.
@@ -89,7 +90,7 @@ func waitValues(t *testing.T, masters []realMaster, more int) {
 	for _, m := range masters {
 		want = append(want, m.counts(healthyUnit).right+more)
 	}
-	lab.Poll(t, 200*time.Millisecond, "each master to get values", 3*time.Minute, func() error {
+	wait.Within(t, "each master to get values", 3*time.Minute, wait.Every(200*time.Millisecond, func() error {
 		for i, m := range masters {
 			if m.counts("").wrong > 0 {
 				t.Fatalf("%s shows wrong values:\n%s", m.name, mastersTable(masters))
@@ -99,7 +100,7 @@ func waitValues(t *testing.T, masters []realMaster, more int) {
 			}
 		}
 		return nil
-	})
+	}))
 }
 
 // cutRepeatedly cuts the hosts off in turn, and wants values after each cut. A soak has more and longer cuts.
@@ -146,7 +147,7 @@ func TestModbusRealMasters(t *testing.T) {
 		{"match": lab.Settings{"path": newBus()}, "name": "bus", "line": "38400n81", "protocol": "modbus", "hold": "2m"},
 	}}})
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("edge").Addr.String()}}})
-	consumer.WaitDevice("bus", 30*time.Second)
+	consumer.WaitDevice("bus")
 	var cabled []realMaster
 	for i, kind := range masterKinds {
 		if kind.framing == "RTU" {
@@ -155,7 +156,7 @@ func TestModbusRealMasters(t *testing.T) {
 	}
 	masters := startMasters(t, consumer, "bus")
 	cuts := cutRepeatedly(t, seeds.One(t), network, masters, "edge", "consumer")
-	lab.WaitFor(t, "a wrong value on a cable, without which this test shows nothing", time.Minute, func() error {
+	wait.For(t, "a wrong value on a cable, without which this test shows nothing", func() error {
 		if cabled[0].counts("").wrong == 0 {
 			return fmt.Errorf("there is none:\n%s", mastersTable(cabled))
 		}
@@ -173,7 +174,7 @@ func startModbusServer(t *testing.T, host *lab.Host, port int) (address string) 
 	lab.Run(t, host, scenePython, "clients/modbus_server.py", "serve", inner)
 	lab.Run(t, host, "socat", fmt.Sprintf("TCP-LISTEN:%d,reuseaddr,nodelay,fork,max-children=1", port), "TCP:127.0.0.1:"+inner+",nodelay")
 	address = fmt.Sprintf("%v:%d", host.Addr, port)
-	lab.Poll(t, 200*time.Millisecond, "the Modbus TCP server", time.Minute, func() error {
+	wait.For(t, "the Modbus TCP server", wait.Every(200*time.Millisecond, func() error {
 		return host.Do(func() error {
 			conn, err := net.Dial("tcp", address)
 			if err != nil {
@@ -182,7 +183,7 @@ func startModbusServer(t *testing.T, host *lab.Host, port int) (address string) 
 			defer conn.Close()
 			return (&lab.ModbusMaster{Conn: conn.(*net.TCPConn), TCP: true}).Read(0, 1)
 		})
-	})
+	}))
 	return address
 }
 
@@ -197,7 +198,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, nil)
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("edge").Addr.String()}}})
 	edge.MustRun("publish", "modbus://"+server, "--name", "inverter")
-	consumer.WaitDevice("inverter", 30*time.Second)
+	consumer.WaitDevice("inverter")
 
 	consumer.MustRun("attach", "inverter", "--modbus", "127.0.0.1:5021", "--answer-within", "25s")
 	consumer.MustRun("attach", "inverter", "--modbus", "127.0.0.1:5022", "--answer-within", "25s", "--read-only")

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestModbusPrograms has mbpoll, pymodbus and modbus-serial use two buses at the same time. The
@@ -27,9 +27,9 @@ func TestModbusPrograms(t *testing.T) {
 	wire, far := filepath.Join(dir, "wire"), filepath.Join(dir, "far")
 	lab.Run(t, at, scenePython, "clients/modbus.py", "unit", "4001")
 	lab.Run(t, at, "socat", "PTY,rawer,ignoreeof,link="+far, "PTY,rawer,ignoreeof,link="+wire)
-	lab.WaitFor(t, "the wire", 30*time.Second, func() error { _, err := filepath.EvalSymlinks(wire); return err })
+	wait.For(t, "the wire", func() error { _, err := filepath.EvalSymlinks(wire); return err })
 	unit := lab.Run(t, at, "env", "NODE_PATH="+modules, "node", "clients/modbus.cjs", "unit", far)
-	lab.WaitFor(t, "both units", time.Minute, func() error {
+	wait.For(t, "both units", func() error {
 		if out := unit.Output(); !strings.Contains(out, "ready") {
 			return fmt.Errorf("modbus-serial says %q", out)
 		}
@@ -47,8 +47,8 @@ func TestModbusPrograms(t *testing.T) {
 		{"match": lab.Settings{"path": wire}, "name": "node", "protocol": "modbus", "modbus": patient},
 	}}})
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{at.Addr.String()}}})
-	consumer.WaitDevice("python", 30*time.Second)
-	consumer.WaitDevice("node", 30*time.Second)
+	consumer.WaitDevice("python")
+	consumer.WaitDevice("node")
 	first, second := filepath.Join(consumer.Dir, "first"), filepath.Join(consumer.Dir, "second")
 	for _, args := range [][]string{
 		{"python", "--modbus", "127.0.0.1:5020"}, {"python", "--tcp", "127.0.0.1:5021", "--busy", "share"}, {"python", "--pty", first},
@@ -60,7 +60,7 @@ func TestModbusPrograms(t *testing.T) {
 	monitor := lab.Run(t, nil, lab.Program(t), "monitor", "node", "--socket", consumer.Socket())
 	says := func(text string) {
 		t.Helper()
-		lab.WaitFor(t, "the monitor to say "+text, 30*time.Second, func() error {
+		wait.For(t, "the monitor to say "+text, func() error {
 			if out := monitor.Output(); !strings.Contains(out, text) {
 				return fmt.Errorf("it says:\n%s", out)
 			}

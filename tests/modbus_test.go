@@ -15,6 +15,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // poller is a master that reads again and again, with its counts.
@@ -89,7 +90,7 @@ func TestModbusThroughCuts(t *testing.T) {
 	var with, without []*poller
 	for _, kind := range hosts[1:] {
 		a := lab.StartAgent(t, network.Host(kind), kind, secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("edge").Addr.String()}}})
-		lab.WaitFor(t, "both devices on "+kind, 30*time.Second, func() error {
+		wait.For(t, "both devices on "+kind, func() error {
 			_, err := a.Client().Resolve(t.Context(), "bus")
 			_, other := a.Client().Resolve(t.Context(), "shared")
 			return errors.Join(err, other)
@@ -110,7 +111,7 @@ func TestModbusThroughCuts(t *testing.T) {
 		for _, p := range with {
 			want = append(want, p.right.Load()+more)
 		}
-		lab.WaitFor(t, "each master to get answers", 2*time.Minute, func() error {
+		wait.For(t, "each master to get answers", func() error {
 			for i, p := range with {
 				if have := p.right.Load(); have < want[i] {
 					return fmt.Errorf("the master on %s has %d of %d", hosts[1+i], have, want[i])
@@ -152,12 +153,12 @@ func TestModbusWithRelease(t *testing.T) {
 	old := lab.StartAgentBy(t, lab.ProgramOf(t, release010), network.Host("old"), "old", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{network.Host("new").Addr.String()}}, "devices": lab.Device("plain", lab.NewModbusBus(t, 115200).Path),
 	})
-	old.WaitDevice("bus", 30*time.Second)
-	now.WaitDevice("plain", 30*time.Second)
+	old.WaitDevice("bus")
+	now.WaitDevice("plain")
 	reads := func(m *lab.ModbusMaster, first uint16) {
 		t.Helper()
 		for i := range uint16(5) {
-			lab.WaitFor(t, "a value", 30*time.Second, func() error { return m.Read(first+i, 3) })
+			wait.For(t, "a value", func() error { return m.Read(first+i, 3) })
 		}
 	}
 	says := func(text string) {
@@ -179,7 +180,7 @@ func TestModbusWithRelease(t *testing.T) {
 	reads(&holder, 300)
 	refused := modbusMaster(t, now, "plain", "modbus", 5021)
 	says("Modbus TCP clients get no answers, since host old does not run plain as a Modbus bus")
-	lab.WaitFor(t, "exception 0A", 30*time.Second, func() error {
+	wait.For(t, "exception 0A", func() error {
 		if err := refused.Read(0, 1); err == nil || !strings.HasSuffix(err.Error(), "01 83 0a") {
 			return fmt.Errorf("the read ends with: %v", err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // answering makes a device that answers each line with its own name.
@@ -42,44 +43,44 @@ func TestSameNameElsewhere(t *testing.T) {
 		return lab.StartAgent(t, network.Host(name), name, secret, lab.Settings{"cluster": join, "devices": devices})
 	}
 	garage := start("garage")
-	server.WaitDevice("lock", 15*time.Second)
+	server.WaitDevice("lock")
 	link := filepath.Join(server.Dir, "lock")
 	server.MustRun("attach", "lock", "--pty", link)
 
 	// ask opens the PTY as a program does that is started again, and returns the
 	// answer, "" for none within the time.
-	ask := func(patience time.Duration) string {
+	ask := func(timeout time.Duration) string {
 		t.Helper()
 		app := lab.OpenTTY(t, link)
 		defer app.Close()
-		_ = app.SetDeadline(time.Now().Add(patience))
+		_ = app.SetDeadline(time.Now().Add(timeout))
 		if _, err := io.WriteString(app, "UNLOCK?\n"); err != nil {
 			return ""
 		}
 		answer, _ := bufio.NewReader(app).ReadString('\n')
 		return strings.TrimSpace(answer)
 	}
-	if have := ask(5 * time.Second); have != "garage" {
+	if have := ask(wait.Limit); have != "garage" {
 		t.Fatalf("the lock answers %q, want garage", have)
 	}
 	start("shed")
-	lab.WaitFor(t, "both locks at the server", 15*time.Second, func() error {
+	wait.For(t, "both locks at the server", func() error {
 		_, err := server.Run("resolve", "lock@shed")
 		return err
 	})
-	if have := ask(5 * time.Second); have != "garage" {
+	if have := ask(wait.Limit); have != "garage" {
 		t.Errorf("with a second lock in the shed, the lock answers %q, want garage", have)
 	}
 
 	garage.Kill()
-	for _, patience := range []time.Duration{time.Second, 5 * time.Second, 20 * time.Second} {
-		if have := ask(patience); have != "" {
+	for _, timeout := range []time.Duration{time.Second, 5 * time.Second, 20 * time.Second} {
+		if have := ask(timeout); have != "" {
 			t.Errorf("with the garage dead the lock answers %q", have)
 		}
 	}
 	// Another machine, which knows neither, is not left to guess.
 	laptop := lab.StartAgent(t, network.Host("laptop"), "laptop", secret, lab.Settings{"cluster": join})
-	lab.WaitFor(t, "the refusal of a first open", 15*time.Second, func() error {
+	wait.For(t, "the refusal of a first open", func() error {
 		_, err := laptop.Run("resolve", "lock")
 		if err == nil || !strings.Contains(err.Error(), "2 sticks have that name") {
 			return err
@@ -90,8 +91,8 @@ func TestSameNameElsewhere(t *testing.T) {
 	if said := server.MustRun("accept", "lock@shed"); !strings.Contains(said, "at shed") {
 		t.Errorf("accept says %q", said)
 	}
-	if have := ask(10 * time.Second); have != "shed" {
+	if have := ask(wait.Limit); have != "shed" {
 		t.Errorf("after the shed's was accepted the lock answers %q", have)
 	}
-	server.WaitAttachment(link, client.AttachmentReady, 20*time.Second)
+	server.WaitAttachment(link, client.AttachmentReady)
 }

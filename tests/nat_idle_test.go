@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestNATForgets has a router forget all flows, as one that reboots does, sooner
@@ -56,8 +57,8 @@ func (s *sites) publish(t *testing.T, name string, device *lab.TTY) {
 	s.consumer = lab.StartAgent(t, s.hosts["consumer"], "consumer", s.secret, lab.Settings{
 		"cluster": s.join, "devices": lab.Device(name, device.Path),
 	})
-	s.consumer.WaitDevice("far-stick", 20*time.Second)
-	s.edge.WaitDevice(name, 20*time.Second)
+	s.consumer.WaitDevice("far-stick")
+	s.edge.WaitDevice(name)
 }
 
 // forget returns when a site's router knows no flow to any other member. From then
@@ -72,7 +73,7 @@ func (s *sites) forget(t *testing.T, site string) {
 	}
 	router := s.hosts[site]
 	router.ForgetUDP(t, time.Second)
-	lab.WaitFor(t, "the router of "+site+" to forget", 2*time.Minute, func() error {
+	wait.For(t, "the router of "+site+" to forget", func() error {
 		for _, to := range others {
 			if router.Remembers(t, to) {
 				return fmt.Errorf("it remembers a flow to %v", to)
@@ -154,7 +155,7 @@ func TestRebootBehindNAT(t *testing.T) {
 			edge := startClocked(t, edgeHost, "edge", secret, -year, lab.Settings{
 				"cluster": join, "mesh": lab.Settings{"listen": ":51821", "lan": false}, "devices": lab.Device("far-stick", device.Path),
 			})
-			consumer.WaitDevice("far-stick", 20*time.Second)
+			consumer.WaitDevice("far-stick")
 			stream := openRaw(t, consumer, "far-stick")
 			one(t, stream)
 			for i := range 3 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // sites is an edge and a consumer, each behind a router of its own, and two
@@ -37,7 +38,7 @@ func newSites(t *testing.T, nat lab.NAT) *sites {
 		"cluster": s.join, "devices": lab.Device("far-stick", s.device.Path),
 	})
 	s.consumer = lab.StartAgent(t, consumerHost, "consumer", s.secret, lab.Settings{"cluster": s.join})
-	s.consumer.WaitDevice("far-stick", 20*time.Second)
+	s.consumer.WaitDevice("far-stick")
 	go echo(s.device)
 	return s
 }
@@ -79,7 +80,7 @@ func (s *sites) open(t *testing.T) io.ReadWriteCloser {
 
 func openRaw(t *testing.T, a *lab.Agent, device string) io.ReadWriteCloser {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	stream, err := a.Client().OpenPort(ctx, device, client.PortOptions{})
 	if err != nil {
@@ -123,7 +124,8 @@ func TestNATDirect(t *testing.T) {
 	s := newSites(t, lab.Cone)
 	stream := s.open(t)
 	exchange(t, stream, 200*time.Millisecond, 0, nil)
-	took := lab.WaitFor(t, "the straight path", 15*time.Second, func() error {
+	// One of the first attempts finds the path. Later ones are up to a minute apart.
+	took := wait.Within(t, "the straight path", 15*time.Second, func() error {
 		exchange(t, stream, 20*time.Millisecond, 0, nil)
 		if p := s.path(t); p != "direct" {
 			return fmt.Errorf("path %q", p)

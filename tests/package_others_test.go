@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // copyPackage copies the release's package of a format to the machine, and returns its path there.
@@ -41,7 +42,7 @@ func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 	if out := m.MustRun("serialspan", append(join, "--start")...); !strings.Contains(out, "consumer") {
 		t.Errorf("join --start shows no status:\n%s", out)
 	}
-	lab.WaitFor(t, "the device", 30*time.Second, func() error {
+	wait.For(t, "the device", func() error {
 		_, err := m.client().Resolve(t.Context(), "stick")
 		return err
 	})
@@ -52,7 +53,7 @@ func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 		t.Fatal(err)
 	}
 	s.app = lab.OpenTTY(t, m.Path(s.node))
-	lab.WaitFor(t, "the application's session", 30*time.Second, func() error {
+	wait.For(t, "the application's session", func() error {
 		all, err := m.client().Attachments(t.Context())
 		if err != nil || all[0].State != client.AttachmentConnected {
 			return fmt.Errorf("attachments are %+v, %w", all, err)

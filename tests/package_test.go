@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // installedMachine is a Debian with the package.
@@ -65,7 +66,7 @@ func TestPackage(t *testing.T) {
 	consumer.Write("/etc/serialspan/serialspan.yaml", fmt.Sprintf("node: {name: consumer}\ncluster: {secret_file: cluster.secret, join: [%s]}\n", network.Host("edge").Addr))
 	consumer.MustRun("mount", "-o", "remount,bind,rw", "/sys") // as it is on a machine of its own
 	consumer.MustRun("systemctl", "start", "serialspan")
-	lab.WaitFor(t, "the device", 15*time.Second, func() error {
+	wait.For(t, "the device", func() error {
 		_, err := consumer.client().Resolve(t.Context(), "stick")
 		return err
 	})
@@ -128,7 +129,7 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 	_ = port.SetReadTimeout(time.Minute) // it is valid
 	for _, command := range []string{"is-active", "restart", "kill --signal=KILL"} {
 		m.MustRun("systemctl", append(strings.Fields(command), "serialspan")...)
-		lab.WaitFor(t, "the session after systemctl "+command, time.Minute, func() error {
+		wait.For(t, "the session after systemctl "+command, func() error {
 			all, err := m.client().Attachments(t.Context())
 			if err != nil || len(all) != 1 || all[0].State != client.AttachmentConnected {
 				return fmt.Errorf("attachments are %+v, %w", all, err)
@@ -136,7 +137,7 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 			return nil
 		})
 		got := make([]byte, 1)
-		_ = stick.SetDeadline(time.Now().Add(time.Minute))
+		_ = stick.SetDeadline(time.Now().Add(wait.Limit))
 		_, err1 := port.Write([]byte(command[:1]))
 		_, err2 := io.CopyN(stick, stick, 1)
 		_, err3 := port.Read(got)
@@ -157,7 +158,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 		t.Fatal(err)
 	}
 	app := lab.OpenTTY(t, consumer.Path(node))
-	lab.WaitFor(t, "the application's session", 10*time.Second, func() error {
+	wait.For(t, "the application's session", func() error {
 		all, err := consumer.client().Attachments(t.Context())
 		if err != nil || all[0].State != client.AttachmentConnected {
 			return fmt.Errorf("attachments are %+v, %w", all, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestPage opens the page of a machine in a real browser: when all is well, of a device with
@@ -39,12 +40,12 @@ func TestPage(t *testing.T) {
 	join := lab.Settings{"join": []string{network.Host("attic").Addr.String()}}
 	lab.StartAgent(t, network.Host("garage"), "garage", secret, lab.Settings{"cluster": join, "devices": device("garage-zwave", "zwave", plugged)})
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"cluster": join})
-	server.WaitDevice("garage-zwave", 15*time.Second)
-	server.WaitDevice("attic-zigbee", 15*time.Second)
+	server.WaitDevice("garage-zwave")
+	server.WaitDevice("attic-zigbee")
 	link := filepath.Join(server.Dir, "zwave")
 	server.MustRun("attach", "garage-zwave", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	server.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	server.WaitAttachment(link, client.AttachmentConnected)
 	chatter(t, app, stick)
 	port, err := server.Client().OpenPort(t.Context(), "attic-zigbee", client.PortOptions{})
 	if err == nil {
@@ -67,7 +68,7 @@ func TestPage(t *testing.T) {
 	browse("traffic", "by a PTY\n"+link+"\nPTY · in use", "garage-zwave")
 	browse("idle", "serialspan attach attic-zigbee\nAt most 5 B in 30 s", "attic-zigbee")
 	unblock := network.Block(t, network.Host("garage").Addr, server.Host().Addr)
-	lab.WaitFor(t, "the server to reach garage through attic", 30*time.Second, func() error {
+	wait.For(t, "the server to reach garage through attic", func() error {
 		if nodes := server.MustRun("nodes"); !strings.Contains(nodes, "via attic") {
 			return fmt.Errorf("nodes:\n%s", nodes)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestPortable runs the back end of Windows and macOS on Linux, beside Linux's own.
@@ -56,7 +57,7 @@ func portableOwner(t *testing.T, program string) {
 	devices["rules"].([]lab.Settings)[0]["hold"] = "5m"
 	owner := lab.StartAgentWith(t, lab.AgentOptions{Program: program, Host: host, UARTs: []*lab.UART{uart}}, "owner", secret, lab.Settings{"devices": devices})
 	consumer := lab.StartAgent(t, site, "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{second.Addr().String()}}})
-	consumer.WaitDevice("meter", time.Minute)
+	consumer.WaitDevice("meter")
 
 	port, err := consumer.Client().OpenPort(t.Context(), "meter", client.PortOptions{})
 	if err != nil {
@@ -82,7 +83,7 @@ func portableOwner(t *testing.T, program string) {
 			t.Errorf("the UART sent %q at %v with %v, want 250000e71 and only DTR", e.Bytes, e.Line, e.Modem)
 		}
 	}
-	lab.WaitFor(t, "CTS", time.Minute, func() error {
+	wait.For(t, "CTS", func() error {
 		inputs, err := port.GetModemStatusBits()
 		if err == nil && *inputs != (serial.ModemStatusBits{CTS: true}) {
 			err = fmt.Errorf("the inputs are %+v", *inputs)
@@ -103,7 +104,7 @@ func portableConsumer(t *testing.T, program string) {
 		"mesh": lan, "devices": devices, "esphome": lab.Settings{"devices": []string{"esp"}},
 		"attachments": []lab.Settings{{"device": "esp", "pty": lab.Settings{"link": "/run/esp"}}},
 	})
-	consumer.WaitDevice("esp", time.Minute)
+	consumer.WaitDevice("esp")
 
 	said := consumer.MustRun("attach", "esp")
 	url := regexp.MustCompile(`^attached esp at (rfc2217://127\.0\.0\.1:[1-9]\d*)\n$`).FindStringSubmatch(said)
@@ -113,7 +114,7 @@ func portableConsumer(t *testing.T, program string) {
 	consumer.Stop()
 	consumer.Start()
 	consumer.WaitControl()
-	consumer.WaitDevice("esp", time.Minute)
+	consumer.WaitDevice("esp")
 	again, err := exec.Command(program, "--socket", consumer.Socket(), "attach", "esp").CombinedOutput()
 	if err != nil || !strings.HasPrefix(string(again), said) || !strings.Contains(string(again), "Every user of this host can reach it") {
 		t.Errorf("after a restart attach says %q, %v; want %q and who can reach it", again, err, said)
@@ -129,14 +130,14 @@ func portableConsumer(t *testing.T, program string) {
 	wantRefusal(t, consumer, "a mode and a group need a PTY", "attach", "esp", "--mode", "0600")
 	wantRefusal(t, consumer, `run "serialspan attach esp"`, "run", "esp", "--", "true")
 	wantRefusal(t, consumer, "use an adapter that switches by itself", "signal", "bus", "dtr=on")
-	lab.WaitFor(t, "the refused settings in status", time.Minute, func() error {
+	wait.For(t, "the refused settings in status", func() error {
 		status, err := consumer.Client().Status(t.Context())
 		if all := strings.Join(status.Problems, "\n"); !strings.Contains(all, "a PTY needs Linux") || !strings.Contains(all, "RS-485") {
 			return fmt.Errorf("status has %q, %v", all, err)
 		}
 		return nil
 	})
-	lab.WaitFor(t, "an answer by mDNS", time.Minute, func() error {
+	wait.For(t, "an answer by mDNS", func() error {
 		return network.Host("owner").Do(func() error {
 			found, err := mdns.Browse(t.Context(), "_esphomelib._tcp")
 			if len(found) != 1 || found[0].Address != consumer.Host().Addr {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // backTime is how soon after its start an agent that was cut off without warning has to be of use
@@ -25,11 +26,11 @@ func TestPowerFailure(t *testing.T) {
 		"mesh":    lab.Settings{"listen": ":51821"},
 		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": device.Path}, "name": "stick", "hold": "60s"}}},
 	})
-	consumer.WaitDevice("stick", 20*time.Second)
+	consumer.WaitDevice("stick")
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 
 	for i, outage := range []time.Duration{0, 3 * time.Second, 10 * time.Second} {
 		talk(t, app, device, time.Second)
@@ -51,12 +52,12 @@ func TestPowerFailure(t *testing.T) {
 // counts the gap, the consumer may not have noticed that its owner was gone.
 func waitResumedWithGaps(t *testing.T, consumer *lab.Agent, link string, gaps int) {
 	t.Helper()
-	lab.WaitFor(t, "the session to resume with a gap", 30*time.Second, func() error {
+	wait.For(t, "the session to resume with a gap", func() error {
 		all, err := consumer.Client().Sessions(t.Context())
 		if err == nil && (len(all) != 1 || all[0].Gaps < gaps) {
 			err = fmt.Errorf("sessions are %+v", all)
 		}
 		return err
 	})
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 }

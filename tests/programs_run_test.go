@@ -18,6 +18,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestProgramsUnderRun(t *testing.T) {
@@ -26,7 +27,7 @@ func TestProgramsUnderRun(t *testing.T) {
 	owner := startSceneOwner(t, secret)
 	consumer := startSceneConsumer(t, owner, secret)
 	playScenes(t, owner, wayRun, func(t *testing.T, device string) sceneRunner {
-		waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable, sceneTime)
+		wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, consumer.Client(), device, client.DeviceAvailable))
 		return func(args ...string) (string, error) {
 			return runHere(t, append([]string{consumer.Program, "--socket", consumer.Socket(), "run", device, "--"}, args...))
 		}
@@ -111,8 +112,8 @@ func TestRunStandsInForItsProgram(t *testing.T) {
 			{"match": lab.Settings{"path": b.Path}, "name": "b", "dtr": "on"},
 		}},
 	}, []*lab.UART{a, b})}
-	r.WaitDevice("a", sceneTime)
-	r.WaitDevice("b", sceneTime)
+	wait.Within(t, "the device to be available", sceneTime, r.CheckDevice("a"))
+	wait.Within(t, "the device to be available", sceneTime, r.CheckDevice("b"))
 	t.Run("results", r.results)
 	t.Run("signals", r.signals)
 	t.Run("terminal", r.terminal)
@@ -231,7 +232,7 @@ libc.ioctl(fd, termios.TIOCMIWAIT, termios.TIOCM_CTS)`, "{}"))
 		t.Errorf("the program prints %q", rest)
 	}
 	p.end("signal: killed")
-	waitDeviceState(t, r.Client(), "a", client.DeviceAvailable, sceneTime)
+	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, r.Client(), "a", client.DeviceAvailable))
 }
 
 // terminal starts run as a shell with job control does. The program says who has sent each signal.

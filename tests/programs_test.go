@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // These tests make the table of docs/programs.md. Each scene is a real program, a simulated device
@@ -82,7 +83,7 @@ func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.
 				out, err := run(s.command...)
 				works = works && err == nil && strings.Contains(out, s.prints)
 				outputs += fmt.Sprintf("%s(%v)\n", out, err)
-				waitDeviceState(t, owner.Client(), s.name, client.DeviceAvailable, sceneTime)
+				wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, owner.Client(), s.name, client.DeviceAvailable))
 			}
 			defer func() {
 				if t.Failed() {
@@ -93,7 +94,7 @@ func playScenes(t *testing.T, owner *sceneOwner, w way, prepare func(t *testing.
 			if works == want.programFails || !strings.Contains(outputs, want.complaint) {
 				t.Fatalf("the program succeeded: %v; want %+v", works, want)
 			}
-			lab.WaitFor(t, "the UART to see "+want.saw, sceneTime/6, func() error {
+			wait.For(t, "the UART to see "+want.saw, func() error {
 				if saw := s.saw(uart.History()); saw != want.saw {
 					return fmt.Errorf("it saw %s", saw)
 				}
@@ -127,7 +128,7 @@ func TestProgramsOnPTY(t *testing.T) {
 	owner := startSceneOwner(t, secret)
 	consumer := startSceneConsumer(t, owner, secret)
 	playScenes(t, owner, wayPTY, func(t *testing.T, device string) sceneRunner {
-		waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable, sceneTime)
+		wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, consumer.Client(), device, client.DeviceAvailable))
 		link := filepath.Join(consumer.Dir, device)
 		if _, err := consumer.Run("attach", device, "--pty", link); err != nil {
 			t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/zigbeestick"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // standIns replaces the recipe's images with an empty one that runs the host's Node.js. The mounts
@@ -66,7 +67,7 @@ systemctl start docker; tar -C / -c bin $(cd /; ls -d lib*) | docker import - em
 	r.run("docker compose up")
 	for service, want := range map[string]string{"zigbee2mqtt": "0 report ", "zwave-js-ui": "write 0"} {
 		file := server.Path(strings.TrimSpace(server.MustRun("docker", "inspect", "--format={{.LogPath}}", "root-"+service+"-1")))
-		lab.WaitFor(t, service, 3*time.Minute, func() error { // Compose restarts a library that gives up
+		wait.Within(t, service, 3*time.Minute, func() error { // Compose restarts a library that gives up
 			if log, err := os.ReadFile(file); !strings.Contains(string(log), want) {
 				return fmt.Errorf("its log lacks %q (%v):\n%s", want, err, log)
 			}

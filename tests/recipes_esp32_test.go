@@ -31,7 +31,7 @@ func playESP32(t *testing.T, r *recipe) {
 		t.Fatal(err)
 	}
 	r.run("publish")
-	server.WaitDevice("esp32", recipeWait)
+	server.WaitDevice("esp32")
 	r.run("attach")
 	r.run("reset=bootloader")
 	r.run("esptool")

@@ -16,12 +16,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
 	recipesPage = "docs/recipes.md"
-	// recipeWait bounds each wait for a state. The tests run beside virtual machines that boot.
-	recipeWait = time.Minute
 )
 
 // recipe is one section of docs/recipes.md, which a test types on two hosts.
@@ -88,10 +87,10 @@ func (r *recipe) await(word string) {
 	r.t.Helper()
 	s := r.next(word)
 	var out []byte
-	lab.Poll(r.t, 500*time.Millisecond, s.command, recipeWait, func() error {
+	wait.For(r.t, s.command, wait.Every(500*time.Millisecond, func() error {
 		out, _ = r.shells[s.machine](s.command).CombinedOutput() // status fails if something is wrong
 		return s.compare(string(out))
-	})
+	}))
 	r.t.Logf("%s$ %s\n%s", s.machine, s.command, out)
 }
 
@@ -193,7 +192,7 @@ func (h *recipeHost) start(uarts ...*lab.UART) *recipeHost {
 }
 
 func (h *recipeHost) command(args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(h.r.t.Context(), 2*recipeWait)
+	ctx, cancel := context.WithTimeout(h.r.t.Context(), wait.Limit)
 	h.r.t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--target=" + h.pid, "--mount", "--net", "--wd=" + h.home}, args...)...)
 	cmd.Env = append(os.Environ(), "PATH="+h.home+":"+os.Getenv("PATH"), "SERIALSPAN_CONFIG=")
@@ -252,13 +251,13 @@ func (r *recipe) console(answer string) {
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
 	}
-	lab.Poll(r.t, 250*time.Millisecond, "the device's answer", recipeWait, func() error {
+	wait.For(r.t, "the device's answer", wait.Every(250*time.Millisecond, func() error {
 		if strings.Contains(screen.String(), answer) {
 			return s.compare(screen.String())
 		}
 		_, err := terminal.Write([]byte("\r"))
 		return fmt.Errorf("the console shows %q (%v)", screen, err)
-	})
+	}))
 	if _, err := terminal.Write([]byte("\x01\x18")); err != nil {
 		r.t.Fatal(err)
 	}
@@ -271,10 +270,10 @@ func (r *recipe) console(answer string) {
 // awaitPrinted waits until a text contains another. A hang-up alone takes 30 s.
 func awaitPrinted(t *testing.T, what string, text func() string, want string) {
 	t.Helper()
-	lab.Poll(t, 500*time.Millisecond, what, 2*recipeWait, func() error {
+	wait.For(t, what, wait.Every(500*time.Millisecond, func() error {
 		if have := text(); !strings.Contains(have, want) {
 			return fmt.Errorf("%q is not in:\n%s", want, have)
 		}
 		return nil
-	})
+	}))
 }

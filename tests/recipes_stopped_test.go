@@ -20,11 +20,11 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	shed.plug("ttyACM0", stick.Path, zwave, "")
 	shed.start()
 	server := r.newHost("server").start()
-	server.WaitDevice("shed-zwave", recipeWait)
+	server.WaitDevice("shed-zwave")
 	server.MustRun("attach", "shed-zwave")
 	use := func() *os.File {
 		program := server.open(link)
-		server.WaitAttachment(link, client.AttachmentConnected, recipeWait)
+		server.WaitAttachment(link, client.AttachmentConnected)
 		return program
 	}
 	var seen strings.Builder // a killed agent may not have stored its last events
@@ -43,7 +43,7 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	shed.MustRun(strings.Fields(r.quoted("`sudo serialspan (publish [^`]*--hold[^`]*)`")[0])...)
 	r.await("events")
 
-	server.WaitDevice("shed-zwave", recipeWait)
+	server.WaitDevice("shed-zwave")
 	program := use()
 	awaitPrinted(t, "the silence", func() string {
 		_, _ = program.Write([]byte{0x01, 0x03, 0x00, 0x15, 0xe9}) // asks for the stick's version, in vain

@@ -19,6 +19,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestRecipes types each section of docs/recipes.md on two fresh hosts, compares the output with the
@@ -102,14 +103,14 @@ func playMeter(t *testing.T, r *recipe) {
 		_ = meter.SetDeadline(time.Now())
 		sending.Wait()
 	})
-	server.WaitDevice("meter", recipeWait)
+	server.WaitDevice("meter")
 	r.run("attach")
 	r.run("attach")
 	r.run("grep")
 
 	address := r.quoted("connection to `(.*?)`, port `(.*?)`")
 	link := r.quoted("serial port \\| `(.*?)`")[0]
-	server.WaitAttachment(link, client.AttachmentReady, recipeWait) // the agent has seen the end of grep
+	server.WaitAttachment(link, client.AttachmentReady) // the agent has seen the end of grep
 	programs := []lab.End{server.open(link)}
 	for range 2 {
 		var conn net.Conn
@@ -123,7 +124,7 @@ func playMeter(t *testing.T, r *recipe) {
 		programs = append(programs, conn)
 	}
 	for i, program := range programs {
-		_ = program.SetDeadline(time.Now().Add(recipeWait))
+		_ = program.SetDeadline(time.Now().Add(wait.Limit))
 		var readings []int
 		for lines := bufio.NewScanner(program); len(readings) < 10; {
 			if !lines.Scan() {
@@ -146,7 +147,7 @@ func playInverter(t *testing.T, r *recipe) {
 	shed.must("ip address add 192.168.1.40/32 dev lo")
 	connections := serveInverter(t, shed.host, "192.168.1.40:502")
 	r.run("publish")
-	server.WaitDevice("inverter", recipeWait)
+	server.WaitDevice("inverter")
 	r.run("attach")
 	r.await("mbpoll") // it waits only a second for the answer
 
@@ -170,7 +171,7 @@ func playInverter(t *testing.T, r *recipe) {
 		lab.Run(t, server.host, "/usr/bin/python3", "clients/modbus_poll.py", "pymodbus", hub.Host+":"+hub.Port, hub.Sensors[0].Address, hub.Sensors[0].Unit),
 	} {
 		before := countPolls(program.Output()).right
-		lab.WaitFor(t, "five more values", recipeWait, func() error {
+		wait.For(t, "five more values", func() error {
 			if have := countPolls(program.Output()); have.right < before+5 || have.wrong > 0 {
 				return fmt.Errorf("the program has %+v:\n%s", have, program.Output())
 			}
@@ -269,7 +270,7 @@ func playConsole(t *testing.T, r *recipe) {
 	shed.Stop()
 	shed.Start()
 	shed.WaitControl()
-	server.WaitDevice("switch", recipeWait)
+	server.WaitDevice("switch")
 	r.await("history")
 	r.console("switch>")
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // newConsumerBy is newConsumer with a consumer of these options, and with shared devices. They are named
@@ -30,7 +31,7 @@ func newConsumerBy(t *testing.T, o lab.AgentOptions, devices ...*lab.TTY) *resta
 		"mesh": lab.Settings{"listen": freeUDP(t)}, "cluster": lab.Settings{"join": []string{first}},
 	})
 	for i := range devices {
-		s.consumer.WaitDevice(fmt.Sprint("stick", i), 30*time.Second)
+		s.consumer.WaitDevice(fmt.Sprint("stick", i))
 	}
 	s.link = filepath.Join(s.consumer.Dir, "tty")
 	return s
@@ -40,7 +41,7 @@ func newConsumerBy(t *testing.T, o lab.AgentOptions, devices ...*lab.TTY) *resta
 func (s *restarted) passes(app *os.File) {
 	s.t.Helper()
 	have := make([]byte, 1)
-	_ = s.device.SetDeadline(time.Now().Add(30 * time.Second))
+	_ = s.device.SetDeadline(time.Now().Add(wait.Limit))
 	_, err := app.WriteString("x")
 	if err == nil {
 		_, err = io.ReadFull(s.device, have)
@@ -53,7 +54,7 @@ func (s *restarted) passes(app *os.File) {
 // wantSessions waits until the owner has that many sessions, and returns them.
 func (s *restarted) wantSessions(n int) (all []client.Session) {
 	s.t.Helper()
-	lab.WaitFor(s.t, fmt.Sprint(n, " sessions"), 30*time.Second, func() (err error) {
+	wait.For(s.t, fmt.Sprint(n, " sessions"), func() (err error) {
 		if all, err = s.edge.Client().Sessions(s.t.Context()); err != nil || len(all) != n {
 			return fmt.Errorf("there are %d, %v", len(all), err)
 		}

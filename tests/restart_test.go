@@ -18,6 +18,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestRestart restarts the consumer's agent under traffic, by a service manager
@@ -110,7 +111,7 @@ func TestConsoleOutlivesItsAgent(t *testing.T) {
 	}
 	defer console.Process.Kill()
 	s.app = pipes{in, out.(*os.File)}
-	lab.WaitFor(t, "the console's session", 10*time.Second, func() error {
+	wait.For(t, "the console's session", func() error {
 		if all, err := s.edge.Client().Sessions(t.Context()); err != nil || len(all) != 1 {
 			return fmt.Errorf("sessions are %+v, %v", all, err)
 		}
@@ -150,13 +151,14 @@ func TestRestartWithoutAttachment(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.consumer.Start()
-	lab.WaitFor(t, "the terminal to be released", 10*time.Second, func() error {
+	// The agent releases the terminal at its start, not by a later timeout.
+	wait.Within(t, "the terminal to be released", 10*time.Second, func() error {
 		if kept := manager.Kept(); len(kept) > 0 {
 			return fmt.Errorf("kept are %v", kept)
 		}
 		return nil
 	})
-	_ = s.app.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_ = s.app.SetReadDeadline(time.Now().Add(wait.Limit))
 	if n, err := s.app.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Errorf("the application reads %d bytes, %v, want to be hung up", n, err)
 	}
@@ -195,7 +197,7 @@ func newConsumer(t *testing.T, manager *lab.Manager) *restarted {
 	s.consumer = lab.StartManagedAgent(t, manager, "consumer", secret, lab.Settings{
 		"mesh": lab.Settings{"listen": second}, "cluster": lab.Settings{"join": []string{first}},
 	})
-	s.consumer.WaitDevice("stick", 15*time.Second)
+	s.consumer.WaitDevice("stick")
 	return s
 }
 
@@ -213,7 +215,7 @@ func (s *restarted) open() {
 	s.link = filepath.Join(s.consumer.Dir, "tty")
 	s.consumer.MustRun("attach", "stick", "--pty", s.link)
 	s.app = lab.OpenTTY(t, s.link)
-	s.consumer.WaitAttachment(s.link, client.AttachmentConnected, 10*time.Second)
+	s.consumer.WaitAttachment(s.link, client.AttachmentConnected)
 	var err error
 	if s.node, err = os.Readlink(s.link); err != nil {
 		t.Fatal(err)
@@ -239,7 +241,7 @@ func (s *restarted) traffic() (there, back *numbers) {
 func (s *restarted) flows() {
 	s.t.Helper()
 	until := []int64{s.there.sent.Load() + 10, s.back.sent.Load() + 10}
-	lab.WaitFor(s.t, "data both ways", 20*time.Second, func() error {
+	wait.For(s.t, "data both ways", func() error {
 		for i, f := range []*numbers{s.there, s.back} {
 			if n := f.last.Load(); n < until[i] {
 				return fmt.Errorf("%s: number %d of %d", f.way, n, until[i])
@@ -266,7 +268,7 @@ func (s *restarted) restart(how func()) time.Duration {
 func (s *restarted) finish() {
 	s.t.Helper()
 	close(s.stop)
-	lab.WaitFor(s.t, "the last numbers", 10*time.Second, func() error {
+	wait.For(s.t, "the last numbers", func() error {
 		for _, f := range []*numbers{s.there, s.back} {
 			if f.last.Load() != f.sent.Load() || f.sending.Load() {
 				return fmt.Errorf("%s: number %d of %d", f.way, f.last.Load(), f.sent.Load())

@@ -15,13 +15,14 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestScripts runs scripts/*.txtar with the real program. Besides testscript's
 // commands there are
 //
 //	exits N command…      the exit code is N
-//	eventually command…   the command succeeds within 20 s, asked again and again
+//	eventually command…   the command succeeds within wait.Limit, asked again and again
 //	mode OCTAL file       permission bits
 //
 // and the conditions [mounts]: a mount namespace can be made, and [dialout]: the user may give
@@ -83,20 +84,18 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: eventually command…")
 	}
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.Now().Add(20 * time.Second)
-	for {
-		err := ts.Exec(args[0], args[1:]...)
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			ts.Fatalf("%v: %v", args, err)
-		}
-		<-tick.C
-	}
+	wait.For(scriptTest{script: ts}, fmt.Sprint(args), wait.Every(100*time.Millisecond, func() error { return ts.Exec(args[0], args[1:]...) }))
 }
+
+// scriptTest lets package wait fail a script. It has only the methods that the package calls.
+type scriptTest struct {
+	testing.TB
+	script *testscript.TestScript
+}
+
+func (scriptTest) Helper() {}
+
+func (s scriptTest) Fatalf(format string, args ...any) { s.script.Fatalf(format, args...) }
 
 func mode(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 2 {

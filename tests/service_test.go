@@ -5,11 +5,11 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestServiceInstall makes a service of systemd from a program alone, replaces it while an application
@@ -47,7 +47,7 @@ func TestServiceInstall(t *testing.T) {
 	m.MustRun(program, "attach", "stick", "--pty", "/run/serialspan/stick")
 	app := lab.OpenTTY(t, m.Path(strings.TrimSpace(m.MustRun("readlink", "/run/serialspan/stick"))))
 	exchange := func() {
-		lab.WaitFor(t, "the session", time.Minute, func() error {
+		wait.For(t, "the session", func() error {
 			all, err := m.client().Attachments(t.Context())
 			if err == nil && (len(all) != 1 || all[0].State != client.AttachmentConnected) {
 				err = fmt.Errorf("the attachments are %+v", all)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestSpeed has programs use a device whose rule says 9600, with an owner of this tree and of 0.1.0.
@@ -33,7 +34,7 @@ func testSpeed(t *testing.T, owner string) {
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{
 		"cluster": lab.Settings{"secret_file": secret, "join": []string{network.Host("edge").Addr.String()}},
 	})
-	server.WaitDevice("gps", time.Minute)
+	server.WaitDevice("gps")
 	link := filepath.Join(server.Dir, "gps")
 
 	// use is a program that expects the PTY to show a speed, and sets one unless that is 0.
@@ -50,15 +51,15 @@ func testSpeed(t *testing.T, owner string) {
 			edge.Start()
 		}
 		_, err = app.WriteString("x")
-		if err = errors.Join(err, device.SetDeadline(time.Now().Add(time.Minute))); err == nil {
+		if err = errors.Join(err, device.SetDeadline(time.Now().Add(wait.Limit))); err == nil {
 			_, err = io.ReadFull(device, make([]byte, 1))
 		}
 		if have := speedOf(t, port, 0); err != nil || have != runs {
 			t.Errorf("a program has set %d, and the device runs at %d, want %d; %v", sets, have, runs, err)
 		}
 		_ = app.Close()
-		server.WaitAttachment(link, client.AttachmentReady, time.Minute)
-		lab.WaitFor(t, "the device to be available", time.Minute, func() error {
+		server.WaitAttachment(link, client.AttachmentReady)
+		wait.For(t, "the device to be available", func() error {
 			if found, err := server.Client().Resolve(t.Context(), "gps"); err != nil || found.Device.State != client.DeviceAvailable {
 				return fmt.Errorf("it is %v, %v", found.Device.State, err)
 			}
@@ -68,7 +69,7 @@ func testSpeed(t *testing.T, owner string) {
 	restart := func() {
 		server.Stop()
 		server.Start()
-		lab.WaitFor(t, "the link", time.Minute, func() error { _, err := os.Stat(link); return err })
+		wait.For(t, "the link", func() error { _, err := os.Stat(link); return err })
 	}
 
 	for range 2 { // the second PTY does not show what the first session has left
@@ -110,7 +111,7 @@ func TestStaleLinks(t *testing.T) {
 	agent := lab.StartAgent(t, lab.NewNetwork(t, "edge").Host("edge"), "edge", lab.NewSecret(t), lab.Settings{
 		"devices": lab.Device("lock", lab.NewTTY(t).Path),
 	})
-	agent.WaitDevice("lock", time.Minute)
+	agent.WaitDevice("lock")
 	kept, forgotten, taken := filepath.Join(agent.Dir, "kept"), filepath.Join(agent.Dir, "forgotten"), filepath.Join(agent.Dir, "taken")
 	agent.MustRun("attach", "lock", "--pty", kept)
 	agent.MustRun("attach", "lock", "--pty", forgotten, "--ephemeral")
@@ -139,5 +140,5 @@ func TestStaleLinks(t *testing.T) {
 	if node, err := os.Readlink(taken); node != other {
 		t.Errorf("the link of another program leads to %q, %v", node, err)
 	}
-	lab.WaitFor(t, "the new PTY", time.Minute, func() error { _, err := os.Stat(kept); return err })
+	wait.For(t, "the new PTY", func() error { _, err := os.Stat(kept); return err })
 }

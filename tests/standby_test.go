@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // standbyScene is a row of the table in docs/gateways.md.
@@ -91,7 +92,7 @@ func (s standbyScene) play(t *testing.T) {
 	}
 	began := time.Now()
 	if s.isCut && !s.kicks {
-		lab.WaitFor(t, "status to name the old connection", time.Minute, func() error {
+		wait.For(t, "status to name the old connection", func() error {
 			if out, _ := c.Run("status"); !strings.Contains(strings.Join(strings.Fields(out), " "), "keeps the connection of host a") {
 				return errors.New(out)
 			}
@@ -117,7 +118,7 @@ func (s standbyScene) play(t *testing.T) {
 		t.Errorf("the attachments are %+v, %v; want one with a gap", all, err)
 	}
 	var out string
-	lab.WaitFor(t, "the event of the takeover", time.Minute, func() error {
+	wait.For(t, "the event of the takeover", func() error {
 		if out = c.MustRun("events", "zwave"); !strings.Contains(out, "over from a") {
 			return errors.New(out)
 		}
@@ -139,7 +140,7 @@ func switchOnce(t *testing.T, driver *zwaveDriver) (failed int) {
 			t.Fatalf("no command works: %s", driver.output)
 		}
 		driver.ask(t, []string{"on", "off"}[written%2])
-		lab.WaitFor(t, "the end of a command", 3*time.Minute, func() error {
+		wait.Within(t, "the end of a command", 3*time.Minute, func() error {
 			if failed = count("failed ") - failedBefore; count("write ") == written && failed == asked {
 				return fmt.Errorf("%w: %s", driver.alive(), driver.output)
 			}
@@ -153,7 +154,7 @@ func switchOnce(t *testing.T, driver *zwaveDriver) (failed int) {
 // any but a. It returns that node.
 func awaitHosts(t *testing.T, agent *lab.Agent, node string, standingBy int) (dialler string) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("%q to dial, and %d to stand by", node, standingBy), 2*time.Minute, func() error {
+	wait.For(t, fmt.Sprintf("%q to dial, and %d to stand by", node, standingBy), func() error {
 		all, err := agent.Client().Devices(t.Context())
 		if err != nil || len(all) != 1 || len(all[0].Standby) == 0 || all[0].Standby[0].Role != registry.RoleConnected {
 			return fmt.Errorf("the devices are %+v, %v", all, err)
@@ -170,7 +171,7 @@ func awaitHosts(t *testing.T, agent *lab.Agent, node string, standingBy int) (di
 // awaitOneDevice waits until an agent lists one device, which can be used.
 func awaitOneDevice(t *testing.T, agent *lab.Agent) {
 	t.Helper()
-	lab.WaitFor(t, "one device", 2*time.Minute, func() error {
+	wait.For(t, "one device", func() error {
 		if all, err := agent.Client().Devices(t.Context()); err != nil || len(all) != 1 || all[0].State == client.DeviceAway {
 			return fmt.Errorf("the devices are %+v, %v", all, err)
 		}

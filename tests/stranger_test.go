@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
@@ -39,7 +40,7 @@ func TestWrongSecret(t *testing.T) {
 	edgeHost, decoyHost := network.Host("edge"), network.Host("decoy")
 	device := lab.NewTTY(t)
 	edge := lab.StartAgent(t, edgeHost, "edge", lab.NewSecret(t), lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
-	edge.WaitDevice("garage-stick", 15*time.Second) // the agent stores the name before it lists the device
+	edge.WaitDevice("garage-stick") // the agent stores the name before it lists the device
 	decoy := listenUDP(t, decoyHost, meshPort)
 	sentBefore, stateBefore := datagramsSent(t, edgeHost), stateFiles(t, edge)
 
@@ -48,7 +49,7 @@ func TestWrongSecret(t *testing.T) {
 	})
 	// What the stranger sends goes to the decoy too: the same as the edge sees.
 	first := make([]byte, 2048)
-	_ = decoy.SetReadDeadline(time.Now().Add(15 * time.Second))
+	_ = decoy.SetReadDeadline(time.Now().Add(wait.Limit))
 	n, _, err := decoy.ReadFromUDPAddrPort(first)
 	if err != nil {
 		t.Fatalf("first join message: %v", err)
@@ -58,7 +59,7 @@ func TestWrongSecret(t *testing.T) {
 		t.Errorf("first join message has %d bytes, want %d", len(first), joinFirstLen)
 	}
 	told := fmt.Sprintf("no answer from %s: unreachable, or another secret (compare `serialspan secret id`)", netip.AddrPortFrom(edgeHost.Addr, meshPort))
-	lab.WaitFor(t, "the stranger to say so", 30*time.Second, func() error {
+	wait.For(t, "the stranger to say so", func() error {
 		out, err := stranger.Run("status")
 		if err == nil && !strings.Contains(out, told) {
 			err = fmt.Errorf("status has no %q:\n%s", told, out)
@@ -131,7 +132,7 @@ func TestJunk(t *testing.T) {
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{edgeHost.Addr.String()}},
 	})
-	consumer.WaitDevice("garage-stick", 15*time.Second)
+	consumer.WaitDevice("garage-stick")
 }
 
 // junk returns a datagram of random bytes; often its type and size are those
@@ -232,7 +233,7 @@ func uncarriedBy(t *testing.T, agent *lab.Agent) uint64 {
 
 func waitUncarried(t *testing.T, agent *lab.Agent, atLeast uint64) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("%s to count %d junk datagrams", agent.Name, atLeast), 10*time.Second, func() error {
+	wait.For(t, fmt.Sprintf("%s to count %d junk datagrams", agent.Name, atLeast), func() error {
 		if n := uncarriedBy(t, agent); n < atLeast {
 			status, err := agent.Client().Status(t.Context())
 			return fmt.Errorf("it has %d: %v, %v", n, status.Counters, err)

@@ -220,11 +220,11 @@ func TestTalosExtension(t *testing.T) {
 		}
 	})
 
-	server.WaitDevice("garage-zwave", 30*time.Second)
+	server.WaitDevice("garage-zwave")
 	link := filepath.Join(server.Dir, "tty")
 	server.MustRun("attach", "garage-zwave", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	server.WaitAttachment(link, client.AttachmentConnected, 30*time.Second)
+	server.WaitAttachment(link, client.AttachmentConnected)
 	talk(t, app, stick, 100*time.Millisecond)
 	if !strings.Contains(log.String(), "time=2016-") {
 		t.Error("the service's clock is not in 2016")

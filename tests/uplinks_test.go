@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // farStick is a session between an edge and a consumer that both join through a cloud host.
@@ -50,24 +51,24 @@ func openFarStick(t *testing.T, network *lab.Network, o farOptions) *farStick {
 		"cluster": join, "devices": lab.Device("far-stick", f.device.Path), "mesh": lab.Settings{"listen": ":51821", "lan": false, "metered": o.metered},
 	})
 	f.consumer = lab.StartAgentBy(t, o.sites, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": join})
-	f.consumer.WaitDevice("far-stick", time.Minute)
+	f.consumer.WaitDevice("far-stick")
 	link := filepath.Join(f.consumer.Dir, "stick")
 	f.consumer.MustRun("attach", "far-stick", "--pty", link)
 	f.app = lab.OpenTTY(t, link)
-	f.consumer.WaitAttachment(link, client.AttachmentConnected, time.Minute)
+	f.consumer.WaitAttachment(link, client.AttachmentConnected)
 	return f
 }
 
 // wantPath waits until the consumer reaches the edge in that way.
 func (f *farStick) wantPath(t *testing.T, want string) {
 	t.Helper()
-	lab.Poll(t, 200*time.Millisecond, "the path to be "+want, 90*time.Second, func() error {
+	wait.For(t, "the path to be "+want, wait.Every(200*time.Millisecond, func() error {
 		nodes, err := f.consumer.Client().Nodes(t.Context())
 		if err == nil && !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Name == "edge" && n.Path == want }) {
 			err = fmt.Errorf("the nodes are %+v", nodes)
 		}
 		return err
-	})
+	}))
 }
 
 // carries wants bytes to get through in both directions without a gap.
@@ -151,13 +152,13 @@ func TestOldSeedOnSmallMTU(t *testing.T) {
 	network.Squeeze(t, network.Host("edge"), 1280)
 	lab.StartAgentBy(t, lab.ProgramOf(t, release010), network.Host("cloud"), "cloud", secret, nil)
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("cloud").Addr.String()}}})
-	lab.Poll(t, 3*time.Second, "the advice to update", 2*time.Minute, func() error {
+	wait.For(t, "the advice to update", wait.Every(3*time.Second, func() error {
 		status, err := edge.Client().Status(t.Context())
 		if all := strings.Join(status.Problems, "\n"); err == nil && !strings.Contains(all, "IP packets of 1280 bytes arrive, but SerialSpan needs 1324; update SerialSpan on cloud") {
 			err = fmt.Errorf("the problems are %q", all)
 		}
 		return err
-	})
+	}))
 }
 
 // TestNATChangesAtRest gives each router another address while nobody sends.
@@ -216,7 +217,7 @@ func TestSilenceIsCheap(t *testing.T) {
 			f.wantPath(t, c.path)
 			const step = 5 * time.Second
 			var counts []int
-			lab.Poll(t, step, "the traffic to settle", 5*time.Minute, func() error {
+			wait.Within(t, "the traffic to settle", 5*time.Minute, wait.Every(step, func() error {
 				counts = append(counts, count())
 				first := len(counts) - 1 - int(c.window/step)
 				if first < 0 {
@@ -228,7 +229,7 @@ func TestSilenceIsCheap(t *testing.T) {
 				}
 				t.Logf("%.1f MB a day", perDay)
 				return nil
-			})
+			}))
 			status, err := f.edge.Client().Status(t.Context())
 			// The two differ by probes that do not get through.
 			if own, all := int(status.Traffic.Sent+status.Traffic.Received), count(); err != nil || own > all*5/4 || own < all*3/4 {

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // guestAgent is an agent in a virtual machine.
@@ -75,7 +76,7 @@ func startConsumer(t *testing.T, secretFile string) (*lab.Agent, lab.Settings) {
 func startGuestAgent(t *testing.T, v *vm.VM, name string, more lab.Settings) *guestAgent {
 	t.Helper()
 	a := spawnGuestAgent(t, v, name, more)
-	lab.WaitFor(t, "the control socket of "+name, time.Minute, func() error {
+	wait.For(t, "the control socket of "+name, func() error {
 		if !a.Running() {
 			_, err := a.Wait()
 			t.Fatalf("agent %s has ended: %v", name, err)
@@ -146,15 +147,20 @@ func agentConfig(t *testing.T, name string, settings ...lab.Settings) []byte {
 }
 
 // waitDeviceState waits until the agent shows the device in the state.
-func waitDeviceState(t *testing.T, c *client.Client, device string, state registry.State, deadline time.Duration) time.Duration {
+func waitDeviceState(t *testing.T, c *client.Client, device string, state registry.State) time.Duration {
 	t.Helper()
-	return lab.WaitFor(t, fmt.Sprintf("device %s to be %s", device, state), deadline, func() error {
+	return wait.For(t, fmt.Sprintf("device %s to be %s", device, state), checkDeviceState(t, c, device, state))
+}
+
+// checkDeviceState returns the check of waitDeviceState, for a wait with another limit.
+func checkDeviceState(t *testing.T, c *client.Client, device string, state registry.State) func() error {
+	return func() error {
 		d, err := deviceOf(t, c, device)
 		if err == nil && d.State != state {
 			err = fmt.Errorf("it is %s (%s)", d.State, d.Detail)
 		}
 		return err
-	})
+	}
 }
 
 func deviceOf(t *testing.T, c *client.Client, name string) (client.Device, error) {

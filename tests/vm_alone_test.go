@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // crowd is a guest with ports that are hard to tell apart or not the agent's to
@@ -79,7 +80,7 @@ func (c *crowd) hold(t *testing.T, how, tty string) *heldPort {
 	c.v.PlugUSB(h.chip)
 	waitTTY(t, c.v, tty)
 	h.holder = c.v.Spawn("/bin/port.test", "-test.run", "TestRealHold", "-test.timeout", "10m", "-tty", "/dev/"+tty, "-hold", how)
-	lab.WaitFor(t, tty+" to be held", 20*time.Second, func() error {
+	wait.For(t, tty+" to be held", func() error {
 		if out, _ := h.holder.Output(); !strings.Contains(out, "held") {
 			return errors.New(out)
 		}
@@ -92,7 +93,7 @@ func (c *crowd) hold(t *testing.T, how, tty string) *heldPort {
 // leftAlone: the reason is shown on every node.
 func (c *crowd) leftAlone(t *testing.T) {
 	for name, why := range map[string]string{"console": "left alone: console", "phantom": "left alone: no hardware"} {
-		waitDeviceState(t, c.consumer.Client(), name, client.DeviceFault, 20*time.Second)
+		waitDeviceState(t, c.consumer.Client(), name, client.DeviceFault)
 		if d, err := deviceOf(t, c.consumer.Client(), name); err != nil || d.Detail != why {
 			t.Errorf("%s is %+v, %v; want %q", name, d, err, why)
 		}
@@ -103,7 +104,7 @@ func (c *crowd) leftAlone(t *testing.T) {
 // nothing of that, and the port is taken when it is free and somebody asks.
 func (c *crowd) heldByOthers(t *testing.T) {
 	for how, h := range c.held {
-		waitDeviceState(t, c.consumer.Client(), how, client.DeviceInUse, 20*time.Second)
+		waitDeviceState(t, c.consumer.Client(), how, client.DeviceInUse)
 		if d, err := deviceOf(t, c.consumer.Client(), how); err != nil || !strings.Contains(d.Detail, "is in use by port.test (pid ") {
 			t.Errorf("%s is %+v, %v; want it said who uses it", how, d, err)
 		}
@@ -116,7 +117,7 @@ func (c *crowd) heldByOthers(t *testing.T) {
 		if err := h.holder.Signal(unix.SIGKILL); err != nil {
 			t.Error(err)
 		}
-		took := waitDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable, 20*time.Second)
+		took := waitDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable)
 		t.Logf("%s: available %v after the other program ended", how, took.Round(time.Millisecond))
 		// The program's end drops DTR and RTS, an open raises both.
 		opened := func() bool {
@@ -136,24 +137,24 @@ func (c *crowd) twins(t *testing.T) {
 	sticks := map[string]string{"twin": "left", "twin-2": "right"}
 	apps := map[string]lab.End{}
 	for name := range sticks {
-		waitDeviceState(t, c.consumer.Client(), name, client.DeviceAvailable, 20*time.Second)
+		waitDeviceState(t, c.consumer.Client(), name, client.DeviceAvailable)
 		link := filepath.Join(c.consumer.Dir, name)
 		c.consumer.MustRun("attach", name, "--pty", link)
 		apps[name] = lab.OpenTTY(t, link)
-		c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+		c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	}
 	for name, id := range sticks {
 		talk(t, apps[name], c.v.Stick(id), 0)
 		c.v.Unplug(id)
 	}
 	for name := range sticks {
-		waitDeviceState(t, c.edge.Client, name, client.DeviceAway, 10*time.Second)
+		waitDeviceState(t, c.edge.Client, name, client.DeviceAway)
 	}
 	c.v.Plug("right", "2")
 	waitTTY(t, c.v, "ttyUSB0")
 	c.v.Plug("left", "1")
 	for name, id := range sticks {
-		waitDeviceState(t, c.edge.Client, name, client.DeviceInUse, 10*time.Second)
+		waitDeviceState(t, c.edge.Client, name, client.DeviceInUse)
 		talk(t, apps[name], c.v.Stick(id), 0)
 	}
 	all, err := c.edge.Client.Devices(t.Context())
@@ -170,16 +171,16 @@ func (c *crowd) twins(t *testing.T) {
 // softReset: the board vanishes and comes back as another tty; the session goes
 // on, and what was written meanwhile arrives once.
 func (c *crowd) softReset(t *testing.T) {
-	waitDeviceState(t, c.consumer.Client(), "board", client.DeviceAvailable, 20*time.Second)
+	waitDeviceState(t, c.consumer.Client(), "board", client.DeviceAvailable)
 	link := filepath.Join(c.consumer.Dir, "board")
 	c.consumer.MustRun("attach", "board", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	talk(t, app, c.board, 300*time.Millisecond)
 	before := sessionOnly(t, c.consumer.Client(), "board")
 
 	c.unplug()
-	waitDeviceState(t, c.edge.Client, "board", client.DeviceAway, 10*time.Second)
+	waitDeviceState(t, c.edge.Client, "board", client.DeviceAway)
 	another := usbip.New(usbip.Config{Serial: "ANOTHER"})
 	c.v.PlugUSB(another)
 	waitTTY(t, c.v, "ttyACM0")

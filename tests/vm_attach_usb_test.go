@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // usbGuest is a machine with Debian's kernel whose agent makes virtual sticks. "serialspan keep" keeps
@@ -89,7 +90,7 @@ func startUSBGuest(t *testing.T, secret string, join ...string) *usbGuest {
 
 func startGuestKeeper(t *testing.T, v *vm.VM) {
 	v.Spawn("env", guestKeeper, "serialspan", "keep")
-	lab.WaitFor(t, "the keeper", sceneTime, func() error {
+	wait.Within(t, "the keeper", sceneTime, func() error {
 		_, err := v.Run("test", "-S", "/run/keeper.sock")
 		return err
 	})
@@ -127,7 +128,7 @@ func (g *usbGuest) startAgent() {
 // attach makes a virtual stick for a device, until the test ends. It returns the link.
 func (g *usbGuest) attach(t *testing.T, device string) string {
 	t.Helper()
-	waitDeviceState(t, g.agent.Client, device, client.DeviceAvailable, sceneTime)
+	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, device, client.DeviceAvailable))
 	a, err := g.agent.Client.Attach(t.Context(), client.AttachmentSpec{Device: device, USB: client.File{Link: client.UsualLink}})
 	if err != nil {
 		t.Fatal(err)
@@ -152,7 +153,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	adapter := usbip.New(usbip.Config{Kind: usbip.FT232B, Manufacturer: "FTDI", Serial: "A1"})
 	adapter.SetModem(line.DSR)
 	defer g.PlugUSB(adapter)()
-	waitDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable, sceneTime)
+	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
 	command := func(args ...string) string {
 		return g.MustRun(append([]string{"serialspan"}, args...)...)
 	}
@@ -165,17 +166,17 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	if have := g.MustRun("stty", "-F", "/tmp/tty", "-a"); !regexp.MustCompile(`(?s)speed 4800 .*\sparenb -parodd -cmspar cs7 .* -echo `).MatchString(have) {
 		t.Errorf("a new tty has\n%s", have)
 	}
-	lab.WaitFor(t, "that open and close to reach the adapter", sceneTime, func() error { // the registry may not know of the open yet
+	wait.Within(t, "that open and close to reach the adapter", sceneTime, func() error { // the registry may not know of the open yet
 		since := adapter.History()[attached:]
 		if !slices.ContainsFunc(since, func(c usbip.Change) bool { return c.Modem == line.DTR }) || since[len(since)-1].Modem != 0 {
 			return fmt.Errorf("it has seen %+v", since)
 		}
 		return nil
 	})
-	waitDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable, sceneTime)
+	wait.Within(t, "the device to be available", sceneTime, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
 	before := len(adapter.History())
 	g.MustRun("stty", "-F", "/tmp/tty")
-	lab.WaitFor(t, "an open and a close to move DTR, and not the fixed RTS", sceneTime/6, func() error {
+	wait.For(t, "an open and a close to move DTR, and not the fixed RTS", func() error {
 		var outputs []line.ModemLines
 		for _, c := range adapter.History()[before-1:] {
 			outputs = append(outputs, c.Modem)
@@ -195,7 +196,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		_, _ = adapter.Write([]byte("."))
 	}
 	inputs := line.DSR
-	lab.WaitFor(t, "TIOCMIWAIT to end", sceneTime, func() error {
+	wait.Within(t, "TIOCMIWAIT to end", sceneTime, func() error {
 		if inputs ^= line.CTS; program.Running() {
 			adapter.SetModem(inputs)
 			return errors.New("the program waits")
@@ -231,7 +232,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 		return client.Attachment{}, fmt.Errorf("attachments are %+v, %v", all, err)
 	}
 	await := func(state client.AttachmentState) {
-		lab.WaitFor(t, "the attachment to be "+string(state), sceneTime, func() error {
+		wait.Within(t, "the attachment to be "+string(state), sceneTime, func() error {
 			a, err := status()
 			if _, missing := g.Run("test", "-c", link); err == nil && (missing != nil || a.State != state) {
 				err = fmt.Errorf("%+v, %v", a, missing)

@@ -21,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // clientStick is an echoing device in the guest that programs here use.
@@ -54,7 +55,7 @@ func TestClients(t *testing.T) {
 	})
 	for _, s := range sticks {
 		t.Run(s.name, func(t *testing.T) {
-			waitDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable, 20*time.Second)
+			waitDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable)
 			link := filepath.Join(consumer.Dir, s.name)
 			consumer.MustRun("attach", s.name, "--pty", link)
 			changeBauds(t, consumer, s, link)
@@ -118,7 +119,7 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 			if err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
 			args := append(append(c.args, fmt.Sprint(clientBlock)), bauds...)
 			cmd := exec.CommandContext(ctx, args[0], args[1:]...)
@@ -133,7 +134,8 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 				t.Fatal(err)
 			}
 			wantInOrder(t, history, len(before), c.want)
-			waitDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable, 10*time.Second)
+			// The close frees the device. The end of the hold would do so after 15 s.
+			wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable))
 		})
 	}
 	consumer.MustRun("detach", address)
@@ -209,7 +211,7 @@ func pythonWithSerial(t *testing.T) string {
 func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link string) {
 	t.Run("stty", func(t *testing.T) {
 		app := lab.OpenTTY(t, link)
-		consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+		consumer.WaitAttachment(link, client.AttachmentConnected)
 		for _, row := range []struct {
 			args, want string
 			refused    bool // a PTY cannot express it
@@ -238,7 +240,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		}
 		terminal := lab.NewTTY(t)
 		slave := lab.OpenTTY(t, terminal.Path)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, "picocom", "--baud", "38400", "--quiet", link)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave
@@ -263,7 +265,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		}
 	})
 	t.Run("socat", func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 		defer cancel()
 		cmd := exec.CommandContext(ctx, "socat", "-t", "0.1", "-", "FILE:"+link+",rawer,b115200")
 		cmd.WaitDelay = time.Second
@@ -281,7 +283,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		if _, err := io.WriteString(stdin, said); err != nil {
 			t.Fatal(err)
 		}
-		lab.WaitFor(t, "the echo in socat", 10*time.Second, func() error {
+		wait.For(t, "the echo in socat", func() error {
 			if got := output.String(); got != said {
 				return fmt.Errorf("%q came", got)
 			}
@@ -310,7 +312,7 @@ func stty(link string, args ...string) (string, error) {
 // waitLine waits until the device has the line settings.
 func waitLine(t *testing.T, s clientStick, why, want string) {
 	t.Helper()
-	lab.WaitFor(t, "the settings at the device: "+why, 5*time.Second, func() error {
+	wait.For(t, "the settings at the device: "+why, func() error {
 		history, err := s.history()
 		if err != nil {
 			return err

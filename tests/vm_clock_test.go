@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // backIdleTime is how long an emulated machine may sit idle between the start of its agent and the
@@ -39,7 +40,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 
 	v := vm.Start(t, machine)
 	edge := startGuestAgent(t, v, "edge", settings)
-	waitDeviceState(t, consumer.Client(), "garage-stick", client.DeviceAvailable, 40*time.Second)
+	waitDeviceState(t, consumer.Client(), "garage-stick", client.DeviceAvailable)
 	t.Logf("device usable %v after the start of the agent", time.Since(edge.Started).Round(time.Millisecond))
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "garage-stick", "--pty", link)
@@ -48,7 +49,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	trips, worst := talk(t, app, v.Stick("stick"), time.Second)
 	t.Logf("%d round trips, the longest %v", trips, worst.Round(time.Millisecond))
 
@@ -90,14 +91,15 @@ func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, a
 			t.Fatal(err)
 		}
 	}
-	took := consumer.WaitAttachment(link, client.AttachmentHolding, 20*time.Second)
+	// The manual promises that an agent notices an outage within 15 s.
+	took := wait.Within(t, "the attachment to be holding", 20*time.Second, consumer.CheckAttachment(link, client.AttachmentHolding))
 	t.Logf("cut noticed after %v", took.Round(time.Millisecond))
 	v.MustRun("date", "-u", "-s", "2006-01-01")
 	v.SetLink("eth0", true)
 	start := time.Now()
 	for from, want := range map[lab.End]string{app: back, v.Stick("stick"): there} {
 		got := make([]byte, len(want))
-		_ = from.SetDeadline(time.Now().Add(20 * time.Second))
+		_ = from.SetDeadline(time.Now().Add(wait.Limit))
 		if n, err := io.ReadFull(from, got); err != nil || string(got) != want {
 			t.Fatalf("after the cut came %q, %v; want %q", got[:n], err, want)
 		}

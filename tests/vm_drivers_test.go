@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // drivers is a guest with one device of each driver, and a consumer here.
@@ -50,7 +51,7 @@ func TestUSBDrivers(t *testing.T) {
 	}
 	d.edge = startGuestAgent(t, d.v, "bench", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": rules}})
 	for name := range d.chips {
-		waitDeviceState(t, consumer.Client(), name, client.DeviceAvailable, 20*time.Second)
+		waitDeviceState(t, consumer.Client(), name, client.DeviceAvailable)
 	}
 	t.Run("rate of the driver", d.driverRate)
 	t.Run("rate of an application", d.applicationRate)
@@ -62,7 +63,7 @@ func TestUSBDrivers(t *testing.T) {
 
 func waitTTY(t *testing.T, v *vm.VM, name string) {
 	t.Helper()
-	lab.WaitFor(t, name, 20*time.Second, func() error {
+	wait.For(t, name, func() error {
 		_, err := v.ReadFile("/sys/class/tty/" + name + "/dev")
 		return err
 	})
@@ -100,7 +101,7 @@ func (d *drivers) applicationRate(t *testing.T) {
 	link := filepath.Join(d.consumer.Dir, "ftdi")
 	d.consumer.MustRun("attach", "ftdi", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	d.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	d.consumer.WaitAttachment(link, client.AttachmentConnected)
 	if timer := chip.Latency(); timer != time.Millisecond {
 		t.Errorf("the agent left the latency timer at %v, want 1 ms", timer)
 	}

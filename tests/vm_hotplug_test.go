@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestSessionOutlivesUnplug pulls an FTDI adapter out under an open application
@@ -35,11 +36,11 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	})
 	meter := v.Stick("a")
 	s := &usbStick{device: "meter", modem: line.RTS, end: meter, state: meter.State}
-	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable, 20*time.Second)
+	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, s.device)
 	consumer.MustRun("attach", s.device, "--pty", link)
 	app := lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	talk(t, app, meter, time.Second)
 	before := sessionOf(t, edge.Client, s.device)
 	timer := "/sys/bus/usb-serial/devices/ttyUSB0/latency_timer"
@@ -79,7 +80,7 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 	t.Helper()
 	meter := v.Stick("a")
 	v.Unplug("a")
-	waitDeviceState(t, edge.Client, "meter", client.DeviceAway, 10*time.Second)
+	waitDeviceState(t, edge.Client, "meter", client.DeviceAway)
 	const want = "written while away"
 	if err := app.SetDeadline(time.Now().Add(tripTime)); err != nil {
 		t.Fatal(err)
@@ -143,13 +144,13 @@ func TestModemLines(t *testing.T) {
 		{"/dev/ttyUSB0", usbip.New(usbip.Config{Kind: usbip.CP2102}), 0, 3 * time.Second},
 	} {
 		unplug := v.PlugUSB(d.device)
-		lab.WaitFor(t, d.tty, 20*time.Second, func() error {
+		wait.For(t, d.tty, func() error {
 			_, err := v.ReadFile("/sys/class/tty/" + filepath.Base(d.tty) + "/dev")
 			return err
 		})
 		p := v.Spawn("/bin/port.test", "-test.run", "TestRealModem", "-test.timeout", "60s", "-tty", d.tty, "-changes", "3")
 		seen := func(text string) time.Duration {
-			return lab.WaitFor(t, d.tty+" to show "+text, 20*time.Second, func() error {
+			return wait.For(t, d.tty+" to show "+text, func() error {
 				if out, _ := p.Output(); strings.Contains(out, text) {
 					return nil
 				} else if p.Running() {

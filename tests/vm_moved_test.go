@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestStickMoves takes a stick from one node to another and back while an
@@ -34,11 +35,11 @@ func TestStickMoves(t *testing.T) {
 		edges[i] = startGuestAgent(t, machines[i], name, lab.Settings{"cluster": join, "devices": devices})
 	}
 	unplug := machines[0].PlugUSB(stick)
-	waitDeviceState(t, consumer.Client(), "stick", client.DeviceAvailable, 20*time.Second)
+	waitDeviceState(t, consumer.Client(), "stick", client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	leads, err := os.Readlink(link)
 	if err != nil {
 		t.Fatal(err)
@@ -50,14 +51,14 @@ func TestStickMoves(t *testing.T) {
 	var took []time.Duration
 	for move := 1; move <= moves; move++ {
 		from, to := (move+1)%2, move%2
-		lab.WaitFor(t, "traffic", 10*time.Second, func() error { return errors.Join(there.since(5), back.since(5)) })
+		wait.For(t, "traffic", func() error { return errors.Join(there.since(5), back.since(5)) })
 		unplug()
-		waitDeviceState(t, edges[from].Client, "stick", client.DeviceAway, 10*time.Second)
+		waitDeviceState(t, edges[from].Client, "stick", client.DeviceAway)
 		there.mark()
 		back.mark()
 		plugged := time.Now()
 		unplug = machines[to].PlugUSB(stick)
-		lab.WaitFor(t, "traffic on the other node", 20*time.Second, func() error { return errors.Join(there.since(1), back.since(1)) })
+		wait.For(t, "traffic on the other node", func() error { return errors.Join(there.since(1), back.since(1)) })
 		took = append(took, max(there.began().Sub(plugged), back.began().Sub(plugged)))
 		t.Logf("to %s: %s, data after %v", names[to], stages(stick.Transfers(), plugged), took[move-1].Round(time.Millisecond))
 		if d, err := deviceOf(t, consumer.Client(), "stick"); err != nil || d.Node != names[to] {
@@ -212,7 +213,7 @@ func (c *count) end(t *testing.T, way string) (lost int) {
 	close(c.stop)
 	c.mark()
 	before := -1
-	lab.WaitFor(t, "the last bytes "+way, 10*time.Second, func() error {
+	wait.For(t, "the last bytes "+way, wait.Every(25*time.Millisecond, func() error {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if now := c.received; now != before {
@@ -220,7 +221,7 @@ func (c *count) end(t *testing.T, way string) (lost int) {
 			return fmt.Errorf("they still come: %d", now)
 		}
 		return nil
-	})
+	}))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.wrong != nil {

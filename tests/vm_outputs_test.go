@@ -9,8 +9,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // late is how much later than asked for an output may change at the device: an
@@ -147,8 +147,8 @@ func (d *drivers) frame(t *testing.T, name string, chip *usbip.Device, settings,
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	d.consumer.WaitAttachment(at.Where, client.AttachmentConnected, 10*time.Second)
-	lab.WaitFor(t, "the settings", 5*time.Second, func() error {
+	d.consumer.WaitAttachment(at.Where, client.AttachmentConnected)
+	wait.For(t, "the settings", func() error {
 		if have := chip.State().Line.String(); have != told {
 			return fmt.Errorf("%s was told %s, want %s", name, have, told)
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestReplug restarts sticks of another machine by command, under open applications. One is
@@ -37,11 +38,11 @@ func TestReplug(t *testing.T) {
 		{"at-machine", "b", "1-1", true},
 	} {
 		t.Run(stick.device, func(t *testing.T) {
-			waitDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable, 20*time.Second)
+			waitDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable)
 			link := filepath.Join(consumer.Dir, stick.device)
 			consumer.MustRun("attach", stick.device, "--pty", link)
 			app := lab.OpenTTY(t, link)
-			consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+			consumer.WaitAttachment(link, client.AttachmentConnected)
 			talk(t, app, v.Stick(stick.id), time.Second)
 			before := sessionOf(t, edge.Client, stick.device)
 
@@ -50,7 +51,7 @@ func TestReplug(t *testing.T) {
 			if err != nil || (note != "") != stick.powered {
 				t.Errorf("replug said %q, %v", note, err)
 			}
-			lab.WaitFor(t, "the agent to open the port again", 20*time.Second, func() error {
+			wait.For(t, "the agent to open the port again", func() error {
 				if now := edge.opened(stick.device); now == opened {
 					return fmt.Errorf("it did so %d times", now)
 				}
@@ -59,14 +60,15 @@ func TestReplug(t *testing.T) {
 			if same := usbNumber(t, v, stick.place) == number; same != stick.powered {
 				t.Errorf("the system has found another device: %v", !same)
 			}
-			consumer.WaitAttachment(link, client.AttachmentConnected, 20*time.Second)
+			consumer.WaitAttachment(link, client.AttachmentConnected)
 			talk(t, app, v.Stick(stick.id), time.Second)
 			if after := sessionOf(t, edge.Client, stick.device); after.ID != before.ID {
 				t.Errorf("the session is %+v, it was %+v", after, before)
 			}
 			_ = app.Close()
 			consumer.MustRun("detach", link)
-			waitDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable, 10*time.Second)
+			// The close frees the device. The end of the hold would do so after 15 s.
+			wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable))
 		})
 	}
 	edge.stop(t)

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // talosGuest boots a machine in the place of a host with a device kubespan of
@@ -66,7 +67,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	edgeVM := talosGuest(t, hosts[0], secret, devices[0], vm.Stick{ID: "stick", Serial: "Z1", Port: "1"})
 	consumerVM := talosGuest(t, hosts[1], secret, devices[1])
 	var before string
-	lab.WaitFor(t, "the guest's kernel to be done with addresses", 10*time.Second, func() error {
+	wait.For(t, "the guest's kernel to be done with addresses", func() error {
 		before = guestSettings(consumerVM)
 		if !strings.Contains(before, "inet6 fe80::") || strings.Contains(before, "tentative") {
 			return errors.New("the one of eth0 is not ready")
@@ -79,10 +80,10 @@ func TestKubeSpanOfKernels(t *testing.T) {
 		"mesh": plain["mesh"], "devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"serial": "Z1"}, "name": "far-stick"}}}})
 	consumer := startGuestAgent(t, consumerVM, "consumer", plain)
 	beside := lab.StartAgent(t, network.Host("plain"), "plain", secret, lab.Settings{"cluster": lab.Settings{"join": []string{hosts[0].Addr.String()}}})
-	waitDeviceState(t, consumer.Client, "far-stick", client.DeviceAvailable, 30*time.Second)
-	beside.WaitDevice("far-stick", 30*time.Second)
+	waitDeviceState(t, consumer.Client, "far-stick", client.DeviceAvailable)
+	beside.WaitDevice("far-stick")
 
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	stream, err := consumer.Client.OpenPort(ctx, "far-stick", client.PortOptions{})
 	if err != nil {
@@ -95,7 +96,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	path := func(want string, deadline time.Duration) {
 		t.Helper()
 		for from, to := range map[*guestAgent]string{consumer: "edge", edge: "consumer"} {
-			lab.WaitFor(t, fmt.Sprintf("%s to reach %s on path %q", from.name, to, want), deadline, func() error {
+			wait.Within(t, fmt.Sprintf("%s to reach %s on path %q", from.name, to, want), deadline, func() error {
 				nodes, err := from.Client.Nodes(t.Context())
 				for _, n := range nodes {
 					if n.Name == to && n.Path != want {
@@ -106,7 +107,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 			})
 		}
 	}
-	path("kubespan", 30*time.Second)
+	path("kubespan", wait.Limit)
 	if status, err := consumer.Client.Status(t.Context()); err != nil || status.KubeSpan == nil || status.KubeSpan.Rights != "NET_ADMIN" || status.KubeSpan.Bypass != "mark" ||
 		!status.KubeSpan.Rule || !status.KubeSpan.Forced || status.Members != 3 {
 		t.Errorf("status %+v, %v", status, err)
@@ -116,14 +117,14 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = network.SilenceKubeSpan(t) })
 	path("direct", 2*time.Second)
 	heal()
-	path("kubespan", 60*time.Second)
+	path("kubespan", wait.Limit)
 	if now := guestSettings(consumerVM); now != before {
 		t.Errorf("settings before:\n%s\nand after:\n%s", onlyIn(before, now), onlyIn(now, before))
 	}
 	removed := exchange(t, stream, 3*time.Second, time.Second, func() { consumerVM.MustRun("/bin/ip", "link", "del", "kubespan") })
 	path("direct", 2*time.Second)
 	startGuestSpan(consumerVM, devices[1])
-	path("kubespan", 60*time.Second)
+	path("kubespan", wait.Limit)
 	exchange(t, stream, time.Second, 0, nil)
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
 	// TestKubeSpan holds it to 1 s, in namespaces: emulated machines on a busy

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestStoppedUART: a radio on a serial port of the board stops it by an XOFF and
@@ -25,7 +26,7 @@ func TestStoppedUART(t *testing.T) {
 	edge := startGuestAgent(t, v, "pi", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": []lab.Settings{
 		{"match": lab.Settings{"path": "/dev/ttyS1"}, "name": "hat", "kind": "zigbee"},
 	}}})
-	waitDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable, 20*time.Second)
+	waitDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable)
 	if d, err := deviceOf(t, consumer.Client(), "hat"); err != nil || d.Profile != "zigbee" {
 		t.Errorf("device %+v, %v; want the profile of its kind", d, err)
 	}
@@ -39,7 +40,7 @@ func TestStoppedUART(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		consumer.WaitAttachment(at.Where, client.AttachmentConnected, 10*time.Second)
+		consumer.WaitAttachment(at.Where, client.AttachmentConnected)
 		return app
 	}
 	say := func(from lab.End, text string, to lab.End) {
@@ -61,7 +62,8 @@ func TestStoppedUART(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = first.Close()
-	waitDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable, 10*time.Second)
+	// The close frees the device. The end of the hold would do so after 15 s.
+	wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable))
 	second := begin()
 	say(second, "LOCK", radio)
 	_ = second.Close()

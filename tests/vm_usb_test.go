@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // usbStick is a device in the guest, seen from its far end.
@@ -86,7 +87,7 @@ func plugSticks(t *testing.T, v *vm.VM) []*usbStick {
 
 // useStick attaches a device, carries bytes, unplugs it and plugs it in again.
 func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
-	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable, 20*time.Second)
+	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
 	d, err := deviceOf(t, consumer.Client(), s.device)
 	if err != nil {
 		t.Fatal(err)
@@ -101,31 +102,32 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	link := filepath.Join(consumer.Dir, s.device)
 	consumer.MustRun("attach", s.device, "--pty", link)
 	app := lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	wantState(t, s)
 	trips, worst := talk(t, app, s.end, time.Second)
 	t.Logf("%d round trips, the longest %v", trips, worst.Round(time.Millisecond))
 	lab.Exchange(t, app, s.end, 8<<10)
 
 	s.unplug()
-	took := waitDeviceState(t, consumer.Client(), s.device, client.DeviceAway, 10*time.Second)
+	took := waitDeviceState(t, consumer.Client(), s.device, client.DeviceAway)
 	t.Logf("away %v after the plug was pulled", took.Round(time.Millisecond))
 	start := time.Now()
 	s.plug()
-	consumer.WaitAttachment(link, client.AttachmentConnected, 20*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	wantState(t, s)
 	talk(t, app, s.end, time.Second)
 	t.Logf("in use again by the same application %v after it was plugged in", time.Since(start).Round(time.Millisecond)-time.Second)
 	_ = app.Close()
 	consumer.MustRun("detach", link)
-	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable, 10*time.Second)
+	// The close frees the device. The end of the hold would do so after 15 s.
+	wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable))
 }
 
 // wantState waits until the chip stands as the agent has to set it.
 func wantState(t *testing.T, s *usbStick) {
 	t.Helper()
 	want := chip.State{Line: line.Default(), Modem: s.modem}
-	lab.WaitFor(t, "the settings at "+s.device, 5*time.Second, func() error {
+	wait.For(t, "the settings at "+s.device, func() error {
 		state, err := s.state()
 		if err == nil && state != want {
 			err = errors.New(fmt.Sprint(state, ", want ", want))

@@ -39,12 +39,12 @@ func TestZWaveStickMoves(t *testing.T) {
 	before := waitOffered(t, server)
 	driver := startZWaveDriver(t, network.Host("server"), modules, before.URL, writesAlways)
 	for _, to := range []int{1, 0} {
-		driver.await(t, 5, 20*time.Second)
+		driver.await(t, 5)
 		unplug()
-		waitDeviceState(t, edges[1-to].Client, "house-zwave", client.DeviceAway, 10*time.Second)
+		waitDeviceState(t, edges[1-to].Client, "house-zwave", client.DeviceAway)
 		plugged := time.Now()
 		unplug = machines[to].PlugUSB(stick)
-		driver.await(t, 5, 20*time.Second)
+		driver.await(t, 5)
 		t.Logf("5 good commands %v after the stick was plugged in at %s", time.Since(plugged).Round(10*time.Millisecond), edges[to].name)
 		if d, err := deviceOf(t, server.Client(), "house-zwave"); err != nil || d.Node != edges[to].name {
 			t.Errorf("the device is %+v, %v; want it at %s", d, err, edges[to].name)

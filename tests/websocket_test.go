@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestZWaveThroughHTTPS has Z-Wave JS use a stick whose host is in 2016 and has no UDP. That host
@@ -52,14 +53,14 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	edge := startClocked(t, edgeHost, "edge", filepath.Join(dir, "cluster.secret"), time.Until(time.Date(2016, 6, 1, 0, 0, 0, 0, time.UTC)), lab.Settings{
 		"mesh": lab.Settings{"listen": ":51821"}, "cluster": lab.Settings{"join": []string{url}}, "devices": lab.Device("garage-zwave", stick.Path),
 	})
-	consumer.WaitDevice("garage-zwave", time.Minute)
-	old.WaitDevice("garage-zwave", time.Minute)
-	lab.WaitFor(t, "the member of 0.1.0 to reach the edge", time.Minute, func() error { _, err := old.Run("ping", "edge"); return err })
+	consumer.WaitDevice("garage-zwave")
+	old.WaitDevice("garage-zwave")
+	wait.For(t, "the member of 0.1.0 to reach the edge", func() error { _, err := old.Run("ping", "edge"); return err })
 
 	link := filepath.Join(consumer.Dir, "zwave")
 	consumer.MustRun("attach", "garage-zwave", "--pty", link)
 	driver := startZWaveDriver(t, consumer.Host(), modules, link, writesAlways)
-	driver.await(t, 10, time.Minute)
+	driver.await(t, 10)
 	session := sessionOf(t, consumer.Client(), "garage-zwave")
 	hasPaths := func(want map[string]string) error {
 		nodes, err := edge.Nodes(t.Context())
@@ -73,19 +74,19 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 		}
 		return err
 	}
-	lab.WaitFor(t, "the way through nginx", time.Minute, func() error { return hasPaths(map[string]string{"hub": "websocket", "consumer": "via hub"}) })
+	wait.For(t, "the way through nginx", func() error { return hasPaths(map[string]string{"hub": "websocket", "consumer": "via hub"}) })
 	if status, err := edge.Status(t.Context()); err != nil || len(status.Problems) > 0 {
 		t.Errorf("the edge has problems: %q, %v", status.Problems, err)
 	}
 
 	allowUDP()
-	took := lab.Poll(t, 100*time.Millisecond, "direct paths", 3*time.Minute, func() error {
+	took := wait.Within(t, "direct paths", 3*time.Minute, wait.Every(100*time.Millisecond, func() error {
 		if path := sessionOf(t, consumer.Client(), "garage-zwave").Path; path != "direct" {
 			return fmt.Errorf("the consumer's path is %q", path)
 		}
 		return hasPaths(map[string]string{"hub": "direct", "consumer": "direct"})
-	})
-	driver.await(t, 5, time.Minute)
+	}))
+	driver.await(t, 5)
 	for _, c := range []*client.Client{consumer.Client(), edge.Client} {
 		s := sessionOf(t, c, "garage-zwave")
 		t.Logf("%s: direct %v after UDP was allowed; %d bytes sent, %d lost", s.Role, took.Round(100*time.Millisecond), s.Sent, s.Lost)
@@ -131,7 +132,7 @@ func startNginx(t *testing.T, host *lab.Host) {
 		}
 	}
 	lab.Run(t, host, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-	lab.WaitFor(t, "nginx", 30*time.Second, func() error {
+	wait.For(t, "nginx", func() error {
 		return host.Do(func() error {
 			conn, err := net.Dial("tcp", "127.0.0.1:443")
 			if err == nil {

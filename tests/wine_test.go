@@ -24,10 +24,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
-
-// wineWait bounds each wait of TestWindows. Most take less than a second.
-const wineWait = 60 * time.Second
 
 // windowsLab is a Windows host under Wine, and a Linux host with the stick "esp".
 type windowsLab struct {
@@ -90,18 +88,18 @@ func (w windowsLab) refuses(t *testing.T, command, why string) {
 // awaits runs serialspan.exe until its output matches.
 func (w windowsLab) awaits(t *testing.T, command, pattern string) {
 	t.Helper()
-	lab.Poll(t, 300*time.Millisecond, pattern+" in "+command, wineWait, func() error {
+	wait.For(t, pattern+" in "+command, wait.Every(300*time.Millisecond, func() error {
 		if out, _ := w.wine.Run(w.wine.Program, strings.Fields(command)...); !regexp.MustCompile(pattern).MatchString(out) {
 			return errors.New(out)
 		}
 		return nil
-	})
+	}))
 }
 
 // sees waits until a device has a state at the Linux host.
 func (w windowsLab) sees(t *testing.T, device string, state registry.State) {
 	t.Helper()
-	lab.WaitFor(t, fmt.Sprintf("%s to be %s", device, state), wineWait, func() error {
+	wait.For(t, fmt.Sprintf("%s to be %s", device, state), func() error {
 		all, err := w.linux.Client().Devices(t.Context())
 		for _, d := range all {
 			if d.Name == device && d.State == state {
@@ -131,14 +129,14 @@ func (w windowsLab) dial(t *testing.T, host, address string) (conn net.Conn) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(wineWait))
+	_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 	return conn
 }
 
 // awaitText reads until the text has come, and returns all that has.
 func awaitText(t *testing.T, from lab.End, text string) string {
 	t.Helper()
-	_ = from.SetDeadline(time.Now().Add(wineWait))
+	_ = from.SetDeadline(time.Now().Add(wait.Limit))
 	var have []byte
 	for buffer := make([]byte, 1); !strings.Contains(string(have), text); have = append(have, buffer[0]) {
 		if _, err := io.ReadFull(from, buffer); err != nil {
@@ -193,7 +191,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 	w.says(t, "devices", "known only by the COM number, for lack of a unique serial number: meter")
 	w.linux.MustRun("attach", "meter", "--rfc2217", "127.0.0.1:7000")
 	program := lab.Run(t, w.network.Host("linux"), pythonWithSerial(t), "-c", pyserialSteps, "rfc2217://127.0.0.1:7000")
-	lab.WaitFor(t, "pyserial to finish", 2*wineWait, func() error {
+	wait.For(t, "pyserial to finish", func() error {
 		if strings.Contains(program.Output(), "waiting") {
 			return nil
 		}
@@ -253,7 +251,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 	for i, ends := range [][2]lab.End{{program, lock}, {lock, program}} {
 		stream, released := lab.NewStream([]string{"to the COM port", "from the COM port"}[i], uint64(i), size), make(chan struct{}, parts)
 		releases = append(releases, released)
-		_ = ends[0].SetDeadline(time.Now().Add(2 * wineWait))
+		_ = ends[0].SetDeadline(time.Now().Add(wait.Limit))
 		for _, half := range []func() error{func() error { return stream.Send(ends[0], parts, released) }, func() error { return stream.Receive(ends[1]) }} {
 			all.Go(func() {
 				if err := half(); err != nil {
@@ -300,7 +298,7 @@ s.write(b"question")
 print(s.readline())`, url)
 	awaitText(t, w.esp, "question")
 	fmt.Fprint(w.esp, "answer\n")
-	lab.WaitFor(t, "the answer", wineWait, func() error {
+	wait.For(t, "the answer", func() error {
 		if !strings.Contains(program.Output(), `b'answer\n'`) {
 			return errors.New(program.Output())
 		}
@@ -320,7 +318,7 @@ func (w windowsLab) console(t *testing.T) {
 	if err := unix.IoctlSetWinsize(int(terminal.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 30, Col: 120}); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*wineWait)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	console := w.wine.Command(ctx, w.wine.Program, "console", "esp")
 	console.Stdin, console.Stdout, console.Stderr, console.SysProcAttr = terminal, terminal, terminal, &syscall.SysProcAttr{Setsid: true, Setctty: true}
@@ -352,7 +350,7 @@ func (w windowsLab) listen(t *testing.T) (address string, accept func() net.Conn
 	}
 	t.Cleanup(func() { listener.Close() })
 	return listener.Addr().String(), func() net.Conn {
-		_ = listener.SetDeadline(time.Now().Add(wineWait))
+		_ = listener.SetDeadline(time.Now().Add(wait.Limit))
 		conn, err := listener.Accept()
 		if err != nil {
 			t.Fatal(err)
@@ -419,7 +417,7 @@ func (w windowsLab) commands(t *testing.T) {
 	}
 	defer monitor.Wait()
 	defer cancel()
-	lab.WaitFor(t, "the monitor's session", wineWait, func() error {
+	wait.For(t, "the monitor's session", func() error {
 		all, err := w.linux.Client().Sessions(t.Context())
 		if !slices.ContainsFunc(all, func(s client.Session) bool { return s.Kind == "monitor" }) {
 			return fmt.Errorf("sessions are %+v, %v", all, err)
@@ -432,7 +430,7 @@ func (w windowsLab) commands(t *testing.T) {
 
 func (w windowsLab) lan(t *testing.T) {
 	neighbour := lab.StartAgent(t, w.network.Host("neighbour"), "neighbour", w.secret, lab.Settings{"mesh": lab.Settings{"lan": true}})
-	neighbour.WaitDevice("meter", wineWait)
+	neighbour.WaitDevice("meter")
 }
 
 func (w windowsLab) service(t *testing.T) {

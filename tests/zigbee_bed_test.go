@@ -15,6 +15,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/zigbeestick"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // zigbeeWay is one way from zigbee-herdsman to a stick of its own.
@@ -111,7 +112,7 @@ func newZigbeeBed(t *testing.T, owner, consumer string, ways []zigbeeWay, rules 
 		"cluster": lab.Settings{"join": []string{edge.Addr.String()}}, "attachments": attachments, "log": log,
 	})
 	for _, rule := range rules {
-		b.consumer.WaitDevice(rule["name"].(string), time.Minute)
+		b.consumer.WaitDevice(rule["name"].(string))
 	}
 	b.startHost(t, ports)
 	b.settle(t)
@@ -220,14 +221,14 @@ func (b *zigbeeBed) story(i int) zigbeeStory {
 func (b *zigbeeBed) await(t *testing.T, what string, holds func(i int, s zigbeeStory) bool) {
 	t.Helper()
 	next := 0
-	lab.Poll(t, 250*time.Millisecond, what, 2*time.Minute, func() error {
+	wait.For(t, what, wait.Every(250*time.Millisecond, func() error {
 		for ; next < len(b.ways); next++ {
 			if !holds(next, b.story(next)) {
 				return fmt.Errorf("not on the way %q", b.ways[next])
 			}
 		}
 		return nil
-	})
+	}))
 }
 
 // settle waits until each way has carried a new command and a new report, and returns that time. It then

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestZWaveAssist cuts the host of the sticks off while Z-Wave JS writes without a pause. With
@@ -37,7 +38,7 @@ func TestZWaveAssist(t *testing.T) {
 		sums := make([]zwaveCut, len(ways))
 		for range times {
 			for _, way := range ways {
-				way.driver.await(t, 2, time.Minute)
+				way.driver.await(t, 2)
 			}
 			for i, got := range cutZWaveWays(t, network, ways, length) {
 				t.Logf("%v, %v: %d commands failed, %d reads late, %d resets, a good command after %v", ways[i], length, got.failed, got.late, got.resets, got.back)
@@ -77,7 +78,7 @@ func cutZWaveWays(t *testing.T, network *lab.Network, ways []*zwaveWay, length t
 	for i, way := range ways {
 		written[i] = strings.Count(way.driver.output.String(), "write ")
 	}
-	lab.WaitFor(t, "a good command of each program", 2*time.Minute, func() error {
+	wait.For(t, "a good command of each program", func() error {
 		var missing error
 		for i, way := range ways {
 			switch output := way.driver.output.String(); {

@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestZWaveCuts cuts the stick's host off while the driver of TestZWave writes
@@ -72,7 +73,7 @@ func TestZWaveCuts(t *testing.T) {
 	} {
 		t.Run(row.length.String(), func(t *testing.T) {
 			for range row.times {
-				driver.await(t, 2, 10*time.Second)
+				driver.await(t, 2)
 				// A write takes about as long: the cut comes at any point of one.
 				lab.Pass(t, time.Duration(random.IntN(250))*time.Millisecond)
 				missed, gaps := driver.callbacksMissed(), gapsAt(t, c.consumer, link)
@@ -95,7 +96,7 @@ func TestZWaveCuts(t *testing.T) {
 	if log := c.consumer.Log(); strings.Contains(log, "application is hung up") {
 		t.Error("the agent has hung the driver up")
 	}
-	c.consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	driver.stop(t)
 }
 
@@ -135,7 +136,7 @@ func cutZWave(t *testing.T, network *lab.Network, driver *zwaveDriver, stick *zw
 	mending := network.CutOff(t, network.Host("edge"), lab.Drop, length)
 	// What is answered now may have been on its way back already, the second is
 	// not.
-	driver.await(t, 2, time.Minute)
+	driver.await(t, 2)
 	got := zwaveCut{length: length, back: time.Since(mending)}
 	got.failed = strings.Count(driver.output.String(), "failed ") - strings.Count(said, "failed ")
 	last := ""
@@ -204,16 +205,16 @@ func startZWaveDriver(t *testing.T, host *lab.Host, modules, path string, writes
 			t.Logf("zwave_driver.cjs: %s\n%s", stderr.Bytes(), driverLog(d.dir))
 		}
 	})
-	var wait, attempts int
-	lab.WaitFor(t, "the Z-Wave driver", 90*time.Second, func() error {
+	var timeout, attempts int
+	wait.For(t, "the Z-Wave driver", func() error {
 		for line := range strings.Lines(d.output.String()) {
-			if n, _ := fmt.Sscanf(line, "ready %d %d", &wait, &attempts); n == 2 {
+			if n, _ := fmt.Sscanf(line, "ready %d %d", &timeout, &attempts); n == 2 {
 				return nil
 			}
 		}
 		return d.alive()
 	})
-	d.patience = time.Duration(wait*attempts) * time.Millisecond
+	d.patience = time.Duration(timeout*attempts) * time.Millisecond
 	return d
 }
 
@@ -248,11 +249,11 @@ func (d *zwaveDriver) callbacksMissed() (n int) {
 }
 
 // await waits until so many further writes were answered.
-func (d *zwaveDriver) await(t *testing.T, writes int, deadline time.Duration) {
+func (d *zwaveDriver) await(t *testing.T, writes int) {
 	t.Helper()
 	count := func() int { return strings.Count(d.output.String(), "write ") }
 	want := count() + writes
-	lab.WaitFor(t, "an answer to the driver", deadline, func() error {
+	wait.For(t, "an answer to the driver", func() error {
 		if count() >= want {
 			return nil
 		}

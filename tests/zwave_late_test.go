@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestZWaveLate has each program send one command right after the way to its stick was cut.
@@ -22,7 +23,7 @@ func TestZWaveLate(t *testing.T) {
 	driveZWaveWays(t, modules, ways, writesWhenAsked)
 	for _, way := range ways {
 		way.driver.ask(t, "on")
-		way.driver.await(t, 1, 10*time.Second)
+		way.driver.await(t, 1)
 	}
 	mend := network.Cut(t, network.Host("edge"), lab.Drop)
 	seen := make([]int, len(ways))
@@ -33,14 +34,14 @@ func TestZWaveLate(t *testing.T) {
 	lab.Pass(t, time.Minute)
 	mend()
 	for i, way := range ways {
-		lab.WaitFor(t, "the fate of the command through "+way.String(), time.Minute, func() error {
+		wait.For(t, "the fate of the command through "+way.String(), func() error {
 			if strings.Contains(way.driver.output.String(), "failed 1: ") {
 				return nil
 			}
 			return way.driver.alive()
 		})
 		asked := 2 // a program whose port was closed needs more than one
-		lab.WaitFor(t, "a good command through "+way.String(), 2*time.Minute, func() error {
+		wait.For(t, "a good command through "+way.String(), func() error {
 			switch output := way.driver.output.String(); {
 			case strings.Count(output, "write ") > 1:
 				return nil

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestZWave has a real Z-Wave driver use a stick on another host: zwave-js as
@@ -44,7 +45,7 @@ func TestZWave(t *testing.T) {
 		link := c.attachPTY(t, "garage-zwave")
 		driveStick(t, consumer, modules, link, 50)
 		c.consumer.MustRun("detach", link)
-		c.consumer.WaitDevice("garage-zwave", 10*time.Second)
+		c.consumer.WaitDevice("garage-zwave")
 	})
 	t.Run("TCP", func(t *testing.T) {
 		address := c.attachTCP(t, "garage-zwave")
@@ -117,9 +118,6 @@ type zwaveStick struct {
 	output *lockedBuffer
 }
 
-// nodeStart is how long Node.js may take to load its modules, from a cold disk and beside other tests.
-const nodeStart = 2 * time.Minute
-
 // startStick starts zwave_stick.cjs on the host, which listens on the port, and makes it a tty.
 func startStick(t *testing.T, host *lab.Host, modules string, port int) *zwaveStick {
 	t.Helper()
@@ -148,7 +146,7 @@ func runStick(t *testing.T, host *lab.Host, modules string, port int, to lab.End
 		}
 	})
 	var conn net.Conn
-	lab.WaitFor(t, "the stick at "+address, nodeStart, func() error {
+	wait.For(t, "the stick at "+address, func() error {
 		if !strings.Contains(output.String(), "stick ready") {
 			return errors.New("it has not said so")
 		}

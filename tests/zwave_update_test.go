@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestZWaveUpdate saves the memory of a stick and gives it new firmware, through ways with
@@ -23,7 +23,7 @@ func TestZWaveUpdate(t *testing.T) {
 	openZWaveWays(t, modules, ways)
 	for i, way := range ways {
 		t.Run(way.String(), func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
 			dir := t.TempDir()
 			cmd := node(ctx, way.agent.Host(), modules, "zwave_update.cjs", way.path, dir)

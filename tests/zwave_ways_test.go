@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
@@ -65,7 +64,7 @@ func openZWaveWays(t *testing.T, modules string, ways []*zwaveWay) *lab.Network 
 			agents[way.assist] = lab.StartAgent(t, network.Host(name), name, secret, withOffers(join, offers))
 		}
 		way.agent = agents[way.assist]
-		way.agent.WaitDevice(way.device, 15*time.Second)
+		way.agent.WaitDevice(way.device)
 		if way.kind == client.KindESPHome {
 			way.path = waitOffered(t, way.agent).URL
 			continue

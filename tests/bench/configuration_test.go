@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // BenchmarkConfiguration is the part of `make bench` with many rules and attachments.
@@ -28,13 +29,13 @@ func BenchmarkConfiguration(b *testing.B) {
 				agent := lab.StartAgent(tb, host, "edge", secret, quietly(more))
 				agent.WaitControl()
 				if what == "attachments" && n > 0 {
-					lab.Poll(tb, time.Second, "the last attachment", time.Minute, func() error {
+					wait.For(tb, "the last attachment", wait.Every(time.Second, func() error {
 						all, err := agent.Client().Attachments(tb.Context())
 						if err == nil && (len(all) != n || all[n-1].State == client.AttachmentFailed) {
 							err = fmt.Errorf("%d attachments, the last is %+v", len(all), all[max(0, len(all)-1):])
 						}
 						return err
-					})
+					}))
 				}
 				if _, err := agent.Client().Status(tb.Context()); err != nil {
 					tb.Fatal(err)

@@ -134,11 +134,11 @@ func newCrowd(tb testing.TB, r revised, count int) *crowd {
 	}
 	for i := range count {
 		a := agents[1+i%consumers]
-		a.WaitDevice(name(i), 30*time.Second)
+		a.WaitDevice(name(i))
 		link := filepath.Join(a.Dir, name(i))
 		a.MustRun("attach", name(i), "--pty", link)
 		c.apps = append(c.apps, lab.OpenTTY(tb, link))
-		a.WaitAttachment(link, client.AttachmentConnected, 20*time.Second)
+		a.WaitAttachment(link, client.AttachmentConnected)
 	}
 	for _, a := range agents {
 		c.pids = append(c.pids, a.PID)

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // chainEvents is the chain of samples that belong to events: how long something
@@ -77,7 +78,7 @@ func newPair(tb testing.TB, program string) *pair {
 	p.plug(tb)
 	p.edge = lab.StartAgentBy(tb, program, n.Host("edge"), "edge", secret, quietly(lab.Settings{"devices": lab.Device(deviceName, p.path())}))
 	p.consumer = lab.StartAgentBy(tb, program, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))}))
-	p.consumer.WaitDevice(deviceName, 20*time.Second)
+	p.consumer.WaitDevice(deviceName)
 	p.link = filepath.Join(p.consumer.Dir, "tty")
 	p.consumer.MustRun("attach", deviceName, "--pty", p.link)
 	p.app = lab.OpenTTY(tb, p.link)
@@ -175,13 +176,13 @@ func (t *trio) idle(tb testing.TB) (share float64) {
 func (t *trio) relay(tb testing.TB) time.Duration {
 	tb.Helper()
 	answers(tb, t.app)
-	t.wantPath(tb, "direct", 90*time.Second)
+	t.wantPath(tb, "direct")
 	start := time.Now()
 	back := t.network.Block(tb, t.network.Host("edge").Addr, t.network.Host("consumer").Addr)
 	say(tb, t.app)
 	hear(tb, t.app)
 	took := time.Since(start)
-	t.wantPath(tb, "via third", 10*time.Second)
+	t.wantPath(tb, "via third")
 	back()
 	return took
 }
@@ -218,7 +219,7 @@ func (t *trio) startConsumer(tb testing.TB) time.Duration {
 	for {
 		if _, err := os.Stat(t.link); err == nil {
 			break
-		} else if time.Since(start) > eventTime {
+		} else if time.Since(start) > wait.Limit {
 			tb.Fatalf("wait for the attachment after the consumer's start: %v", err)
 		}
 		<-tick.C
@@ -231,12 +232,9 @@ func (t *trio) startConsumer(tb testing.TB) time.Duration {
 	return took
 }
 
-// eventTime bounds what an application waits for.
-const eventTime = 30 * time.Second
-
 func say(tb testing.TB, app *os.File) {
 	tb.Helper()
-	_ = app.SetDeadline(time.Now().Add(eventTime))
+	_ = app.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := app.Write([]byte{'!'}); err != nil {
 		tb.Fatal(err)
 	}
@@ -245,7 +243,7 @@ func say(tb testing.TB, app *os.File) {
 func hear(tb testing.TB, app *os.File) {
 	tb.Helper()
 	err := within(tb.Context(), []lab.End{app}, func() error {
-		_ = app.SetDeadline(time.Now().Add(eventTime))
+		_ = app.SetDeadline(time.Now().Add(wait.Limit))
 		_, err := io.ReadFull(app, make([]byte, 1))
 		return err
 	})
@@ -269,7 +267,7 @@ func pause(tb testing.TB, d time.Duration) {
 // untilDevice waits until the agent tells of that state of the device.
 func untilDevice(tb testing.TB, a *lab.Agent, want registry.State) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(tb.Context(), eventTime)
+	ctx, cancel := context.WithTimeout(tb.Context(), wait.Limit)
 	defer cancel()
 	found, last := errors.New("found"), "none"
 	err := a.Client().Watch(ctx, client.ListDevices, func(text []byte) error {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // settleTime is how long the chains of Idle rest before they are watched: members change their
@@ -61,12 +62,12 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 	c := newClusterWith(tb, program, n, true, more)
 	if !k.closed {
 		c.chain(tb)
-		c.wantPath(tb, map[lab.NAT]string{lab.Cone: "direct", lab.Symmetric: "via third"}[k.nat], 90*time.Second)
+		c.wantPath(tb, map[lab.NAT]string{lab.Cone: "direct", lab.Symmetric: "via third"}[k.nat])
 	}
 	if k.four {
 		settings := lab.Settings{"cluster": joining(n.Host("third")), "http": lab.Settings{"listen": webAddress}}
 		fourth := lab.StartAgentBy(tb, program, n.AddSite(tb, "fourth", k.nat), "fourth", c.secret, quietly(settings))
-		lab.WaitFor(tb, "the fourth member to know the device", 20*time.Second, func() error {
+		wait.For(tb, "the fourth member to know the device", func() error {
 			_, err := fourth.Client().Resolve(tb.Context(), deviceName) // it is in use
 			return err
 		})
@@ -85,7 +86,7 @@ func lookOn(tb testing.TB, program string, a *lab.Agent) {
 	tb.Helper()
 	lab.Run(tb, a.Host(), program, "devices", "--watch", "--socket", a.Socket())
 	var page net.Conn
-	lab.WaitFor(tb, "the web UI", 10*time.Second, func() error {
+	wait.For(tb, "the web UI", func() error {
 		return a.Host().Do(func() (err error) {
 			page, err = net.Dial("tcp", webAddress)
 			return err

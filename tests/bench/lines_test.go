@@ -78,7 +78,7 @@ func openLines(tb testing.TB) (all []lineChain) {
 			}
 			c := newClusterWith(tb, p.program, n, name != chainTunnel, more)
 			one := c.chain(tb)
-			c.wantPath(tb, path, 20*time.Second)
+			c.wantPath(tb, path)
 			add(name+p.name, one, line)
 		}
 	}

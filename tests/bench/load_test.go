@@ -15,10 +15,11 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// patience bounds one load of one round.
-const patience = 5 * time.Minute
+// loadTime bounds one load of one round.
+const loadTime = 5 * time.Minute
 
 // device is a stick that echoes, or says what it is told to.
 type device struct {
@@ -45,10 +46,10 @@ func (d *device) quiet() {
 	_ = d.SetDeadline(time.Time{})
 }
 
-// within bounds what f does with the ends: it fails when patience is over or
+// within bounds what f does with the ends: it fails when loadTime is over or
 // ctx ends.
 func within(ctx context.Context, ends []lab.End, f func() error) error {
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(loadTime)
 	for _, end := range ends {
 		if err := end.SetDeadline(deadline); err != nil {
 			return err
@@ -171,7 +172,7 @@ func receive(r io.Reader, data []byte) error {
 // stands, and takes away what was echoed too late.
 func answers(tb testing.TB, app *os.File) {
 	tb.Helper()
-	lab.WaitFor(tb, "an echo", 15*time.Second, func() error {
+	wait.For(tb, "an echo", func() error {
 		_ = app.SetDeadline(time.Now().Add(time.Second))
 		if _, err := app.Write([]byte{'?'}); err != nil {
 			return err

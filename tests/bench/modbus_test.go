@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
@@ -40,7 +41,7 @@ func BenchmarkModbus(b *testing.B) {
 	for _, name := range []string{"consumer", "far"} {
 		agents[name] = lab.StartAgent(tb, n.Host(name), name, secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))}))
 		for _, rule := range rules {
-			agents[name].WaitDevice(rule["name"].(string), 20*time.Second)
+			agents[name].WaitDevice(rule["name"].(string))
 		}
 	}
 	masters := func(agent, device string, count int) (all []*lab.ModbusMaster) {
@@ -48,7 +49,7 @@ func BenchmarkModbus(b *testing.B) {
 			link := filepath.Join(agents[agent].Dir, fmt.Sprint(device, i))
 			agents[agent].MustRun("attach", device, "--pty", link)
 			m := &lab.ModbusMaster{Conn: lab.OpenTTY(tb, link)}
-			lab.WaitFor(tb, "an answer", 20*time.Second, func() error { return m.Read(0, modbusRegisters) })
+			wait.For(tb, "an answer", func() error { return m.Read(0, modbusRegisters) })
 			all = append(all, m)
 		}
 		return all

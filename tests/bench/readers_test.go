@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
@@ -28,7 +29,7 @@ func BenchmarkReaders(b *testing.B) {
 	n, meter, secret := lab.NewNetwork(tb, "edge", "consumer"), lab.NewTTY(tb), lab.NewSecret(tb)
 	lab.StartAgent(tb, n.Host("edge"), "edge", secret, quietly(lab.Settings{"devices": lab.Device("meter", meter.Path)}))
 	consumer := lab.StartAgent(tb, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))}))
-	consumer.WaitDevice("meter", 20*time.Second)
+	consumer.WaitDevice("meter")
 	consumer.MustRun("attach", "meter", "--tcp", readersAddress, "--busy", "share", "--read-only")
 	for round := range *roundsFlag {
 		for i := range 2 {
@@ -57,7 +58,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 		}
 		return all[0]
 	}
-	consumer.WaitAttachment(readersAddress, client.AttachmentReady, 20*time.Second)
+	consumer.WaitAttachment(readersAddress, client.AttachmentReady)
 	before, data := status(), payload(readersBytes)
 	var reading sync.WaitGroup
 	for i := range 10 + stopped {
@@ -69,13 +70,13 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 			tb.Fatal(err)
 		}
 		defer conn.Close()
-		consumer.WaitAttachment(readersAddress, client.AttachmentConnected, 20*time.Second)
+		consumer.WaitAttachment(readersAddress, client.AttachmentConnected)
 		if i >= 10 {
 			continue
 		}
 		reading.Go(func() {
 			have := make([]byte, len(data))
-			_ = conn.SetDeadline(time.Now().Add(time.Minute))
+			_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 			if n, err := io.ReadFull(conn, have); err != nil || !bytes.Equal(have, data) {
 				tb.Errorf("reader %d: %d of %d bytes, or wrong ones: %v", i, n, len(data), err)
 			}

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // serialPort is ser2net's TCP port, WireGuard's UDP port.
@@ -86,7 +87,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 	// Not asked first whether it listens: it would take the question for a user.
 	address := net.JoinHostPort(edge.String(), serialPort)
 	socat := lab.Run(tb, n.Host("consumer"), "socat", "PTY,link="+link+",rawer", dial+address+verify+",nodelay,retry=100,interval=0.05")
-	lab.WaitFor(tb, "socat", 10*time.Second, func() error {
+	wait.For(tb, "socat", func() error {
 		_, err := os.Stat(link)
 		return err
 	})
@@ -158,7 +159,7 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 			hex.EncodeToString(keys[i].Bytes()), wireguardPort, hex.EncodeToString(keys[peer].PublicKey().Bytes()),
 			netip.AddrPortFrom(hosts[peer].Addr, wireguardPort), netip.PrefixFrom(inside[peer].Addr(), inside[peer].Addr().BitLen()), strings.Join(more, ""))
 		socket := fmt.Sprintf("/proc/%d/root/run/wireguard/%s.sock", pids[i], device)
-		lab.WaitFor(tb, "wireguard-go", 10*time.Second, func() error { return configure(socket, wants) })
+		wait.For(tb, "wireguard-go", func() error { return configure(socket, wants) })
 		for _, args := range [][]string{
 			{"address", "add", inside[i].String(), "dev", device},
 			{"link", "set", device, "up"},
@@ -179,7 +180,7 @@ func configure(socket, wants string) error {
 		return err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
+	_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := io.WriteString(conn, wants); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // deviceName is that of the device in every cluster here.
@@ -68,7 +69,7 @@ func newClusterWith(tb testing.TB, program string, n *lab.Network, withThird boo
 	}
 	c.edge = lab.StartAgentBy(tb, program, n.Host("edge"), "edge", secret, quietly(edge))
 	c.consumer = lab.StartAgentBy(tb, program, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(at)}))
-	c.consumer.WaitDevice(deviceName, 20*time.Second)
+	c.consumer.WaitDevice(deviceName)
 	c.link = filepath.Join(c.consumer.Dir, "tty")
 	c.consumer.MustRun("attach", deviceName, "--pty", c.link)
 	return c
@@ -78,7 +79,7 @@ func newClusterWith(tb testing.TB, program string, n *lab.Network, withThird boo
 func (c *cluster) chain(tb testing.TB) *chain {
 	tb.Helper()
 	app := lab.OpenTTY(tb, c.link)
-	c.consumer.WaitAttachment(c.link, client.AttachmentConnected, 20*time.Second)
+	c.consumer.WaitAttachment(c.link, client.AttachmentConnected)
 	answers(tb, app)
 	return &chain{device: c.device, app: app, pids: c.pids, network: c.network}
 }
@@ -106,9 +107,9 @@ func (c *cluster) path(tb testing.TB) (string, error) {
 }
 
 // wantPath waits until the consumer reaches the edge in that way.
-func (c *cluster) wantPath(tb testing.TB, want string, deadline time.Duration) {
+func (c *cluster) wantPath(tb testing.TB, want string) {
 	tb.Helper()
-	lab.WaitFor(tb, "the path to be "+want, deadline, func() error {
+	wait.For(tb, "the path to be "+want, func() error {
 		is, err := c.path(tb)
 		if err == nil && is != want {
 			err = fmt.Errorf("it is %q", is)
@@ -120,7 +121,7 @@ func (c *cluster) wantPath(tb testing.TB, want string, deadline time.Duration) {
 func openTunnel(tb testing.TB, program string) (*chain, string) {
 	c := newCluster(tb, program, hosts(tb), false)
 	one := c.chain(tb)
-	c.wantPath(tb, "direct", 20*time.Second)
+	c.wantPath(tb, "direct")
 	return one, ""
 }
 
@@ -129,7 +130,7 @@ func openRelay(tb testing.TB, program string) (*chain, string) {
 	n.Block(tb, n.Host("edge").Addr, n.Host("consumer").Addr)
 	c := newCluster(tb, program, n, true)
 	one := c.chain(tb)
-	c.wantPath(tb, "via third", 20*time.Second)
+	c.wantPath(tb, "via third")
 	return one, ""
 }
 

@@ -7,10 +7,10 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 var ttysFlag = flag.String("ttys", "", "ttys that echo, separated by commas; BenchmarkUSB sets it in its guest")
@@ -65,7 +65,7 @@ func BenchmarkGuest(b *testing.B) {
 	paths := strings.FieldsFunc(*ttysFlag, func(r rune) bool { return r == ',' })
 	var apps []*os.File
 	for _, path := range paths {
-		lab.WaitFor(b, path, time.Minute, func() error { _, err := os.Stat(path); return err })
+		wait.For(b, path, func() error { _, err := os.Stat(path); return err })
 		apps = append(apps, lab.OpenTTY(b, path))
 	}
 	const turn = 50

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // startIn starts a shell script in a new group. The test's end removes the group.
@@ -61,7 +62,7 @@ func TestProcessorTimeOfDaemon(t *testing.T) {
 	if err := cmd.Wait(); err != nil {
 		t.Fatal(err)
 	}
-	lab.WaitFor(t, "the daemon's processor time", time.Minute, func() error {
+	wait.For(t, "the daemon's processor time", func() error {
 		used, err := group.ProcessorTime()
 		if err == nil && used < 100*time.Millisecond {
 			return os.ErrDeadlineExceeded

@@ -21,13 +21,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/cache"
 	"github.com/serialspan/serialspan/tests/internal/cgroup"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 //go:embed install.sh
@@ -126,7 +126,7 @@ func (m *Machine) PowerOn() {
 		m.tb.Fatalf("start a Debian: %v", err)
 	}
 	m.PID = m.one.Process.Pid
-	lab.WaitFor(m.tb, m.manager+" on "+m.host.Name, 60*time.Second, func() error {
+	wait.For(m.tb, m.manager+" on "+m.host.Name, func() error {
 		if m.manager == "openrc" {
 			_, err := os.Stat(m.Path("/run/booted"))
 			return err

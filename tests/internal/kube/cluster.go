@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // dnsService is where pods ask for names. CoreDNS runs beside the API server, in no pod.
@@ -68,7 +69,7 @@ func Start(tb testing.TB, network *lab.Network, control string) *Cluster {
 	c.write("Corefile", fmt.Sprintf(".:53 {\n errors\n kubernetes cluster.local {\n  kubeconfig %s\n }\n}\n", c.path("admin.conf")))
 	c.run("coredns", "-conf", c.path("Corefile"))
 	c.write("dns.yaml", fmt.Sprintf(dnsService, c.control.Addr))
-	c.WaitFor("the namespace of the DNS service", 30*time.Second, "apply", "--filename="+c.path("dns.yaml"))
+	c.WaitFor("the namespace of the DNS service", "apply", "--filename="+c.path("dns.yaml"))
 	return c
 }
 
@@ -81,7 +82,7 @@ func (c *Cluster) StartAPI(more ...string) {
 		"--service-account-key-file="+c.path("accounts.key"), "--service-account-signing-key-file="+c.path("accounts.key"),
 		"--token-auth-file="+c.path("tokens.csv"), "--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction",
 		"--allow-privileged", "--kubelet-preferred-address-types=InternalIP")...)
-	c.WaitFor("the API server", 2*time.Minute, "get", "--raw=/readyz")
+	c.WaitFor("the API server", "get", "--raw=/readyz")
 }
 
 // StopAPI kills the API server. What runs on the nodes goes on.
@@ -90,12 +91,12 @@ func (c *Cluster) StopAPI() {
 	if err := unix.Kill(c.api.PID, unix.SIGKILL); err != nil {
 		c.tb.Fatalf("stop the API server: %v", err)
 	}
-	WaitFor(c.tb, "the API server's end", 10*time.Second, func() error {
+	wait.For(c.tb, "the API server's end", wait.Every(Interval, func() error {
 		if _, err := c.Kubectl("get", "--raw=/livez"); err == nil {
 			return errors.New("it still answers")
 		}
 		return nil
-	})
+	}))
 }
 
 func (c *Cluster) path(name string) string { return filepath.Join(c.dir, name) }
@@ -178,18 +179,19 @@ func (c *Cluster) Apply(manifest string) {
 	}
 }
 
+const (
+	// Limit replaces wait.Limit for a step of Kubernetes or of our controller. After the API server was away,
+	// they ask it again after pauses that grow to more than a minute.
+	Limit = 3 * time.Minute
+	// Interval suits a check that runs kubectl, since each start of it costs a fifth of a second of processor time.
+	Interval = time.Second
+)
+
 // WaitFor runs kubectl until it succeeds.
-func (c *Cluster) WaitFor(what string, patience time.Duration, args ...string) time.Duration {
+func (c *Cluster) WaitFor(what string, args ...string) time.Duration {
 	c.tb.Helper()
-	return WaitFor(c.tb, what, patience, func() error {
+	return wait.Within(c.tb, what, Limit, wait.Every(Interval, func() error {
 		_, err := c.Kubectl(args...)
 		return err
-	})
-}
-
-// WaitFor is lab.WaitFor for a condition that runs kubectl. It asks once a second, since each
-// start of kubectl costs a fifth of a second of processor time.
-func WaitFor(tb testing.TB, what string, deadline time.Duration, holds func() error) time.Duration {
-	tb.Helper()
-	return lab.Poll(tb, time.Second, what, deadline, holds)
+	}))
 }

@@ -117,8 +117,8 @@ func (c *Cluster) join(n *node) {
 			c.tb.Logf("node %s:\n%s", name, text[max(0, len(text)-1<<16):])
 		}
 	})
-	c.WaitFor("node "+name, 90*time.Second, "wait", "--for=condition=Ready", "node/"+name, "--timeout=1s")
-	c.WaitFor("accounts for pods", 30*time.Second, "get", "serviceaccount", "default")
+	c.WaitFor("node "+name, "wait", "--for=condition=Ready", "node/"+name, "--timeout=1s")
+	c.WaitFor("accounts for pods", "get", "serviceaccount", "default")
 }
 
 // PowerOff ends all processes of a node at once, and nobody is told.

@@ -17,13 +17,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
-	// commandTime bounds a client command.
-	commandTime = 20 * time.Second
-	// startTime bounds an agent's start, which shares the processors with many others.
-	startTime = 30 * time.Second
 	// stopTime is how long an agent may take to leave after SIGTERM.
 	stopTime = 10 * time.Second
 	// logTail is how much of a log is printed when a test fails, in bytes.
@@ -136,7 +133,7 @@ func startAgent(tb testing.TB, a *Agent, secretFile string, more Settings) *Agen
 // WaitControl waits until the control socket answers.
 func (a *Agent) WaitControl() {
 	a.tb.Helper()
-	WaitFor(a.tb, "the control socket of "+a.Name, startTime, func() error {
+	wait.For(a.tb, "the control socket of "+a.Name, func() error {
 		if a.Exited() {
 			a.tb.Fatalf("agent %s ended: %v", a.Name, a.err)
 		}
@@ -307,7 +304,7 @@ func (a *Agent) left(within time.Duration) bool {
 // Run runs a client command against the agent and returns its standard output.
 // The error of a failed command holds what it wrote to standard error.
 func (a *Agent) Run(args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), commandTime)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
 	cmd := command(ctx, a.host, a.Program, append(args, "--socket", a.Socket())...)
 	var stdout, stderr bytes.Buffer
@@ -329,22 +326,32 @@ func (a *Agent) MustRun(args ...string) string {
 }
 
 // WaitDevice waits until the agent resolves the device and finds it available.
-func (a *Agent) WaitDevice(device string, deadline time.Duration) time.Duration {
+func (a *Agent) WaitDevice(device string) time.Duration {
 	a.tb.Helper()
-	return WaitFor(a.tb, fmt.Sprintf("device %s on %s", device, a.Name), deadline, func() error {
+	return wait.For(a.tb, fmt.Sprintf("device %s on %s", device, a.Name), a.CheckDevice(device))
+}
+
+// CheckDevice returns the check of WaitDevice, for a wait with another limit.
+func (a *Agent) CheckDevice(device string) func() error {
+	return func() error {
 		r, err := a.Client().Resolve(a.tb.Context(), device)
 		if err == nil && r.Device.State != client.DeviceAvailable {
 			err = fmt.Errorf("state is %s (%s)", r.Device.State, r.Device.Detail)
 		}
 		return err
-	})
+	}
 }
 
 // WaitAttachment waits until the attachment at where (a link, or IP:PORT) is in
 // the state.
-func (a *Agent) WaitAttachment(where string, state client.AttachmentState, deadline time.Duration) time.Duration {
+func (a *Agent) WaitAttachment(where string, state client.AttachmentState) time.Duration {
 	a.tb.Helper()
-	return WaitFor(a.tb, fmt.Sprintf("attachment %s on %s to be %s", where, a.Name, state), deadline, func() error {
+	return wait.For(a.tb, fmt.Sprintf("attachment %s on %s to be %s", where, a.Name, state), a.CheckAttachment(where, state))
+}
+
+// CheckAttachment returns the check of WaitAttachment, for a wait with another limit.
+func (a *Agent) CheckAttachment(where string, state client.AttachmentState) func() error {
+	return func() error {
 		all, err := a.Client().Attachments(a.tb.Context())
 		if err != nil {
 			return err
@@ -355,7 +362,7 @@ func (a *Agent) WaitAttachment(where string, state client.AttachmentState, deadl
 			}
 		}
 		return fmt.Errorf("attachments are %+v", all)
-	})
+	}
 }
 
 // ResidentMemory returns VmRSS of the agent in bytes.

@@ -6,7 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // Attack starts a hostile member on the host (nil: where the test runs): a
@@ -30,9 +31,9 @@ func Attack(tb testing.TB, host *Host, secretFile string, target *Agent, attack 
 }
 
 // AttackOver waits until everything that belongs to the attack was sent.
-func AttackOver(tb testing.TB, attacker *Process, deadline time.Duration) {
+func AttackOver(tb testing.TB, attacker *Process) {
 	tb.Helper()
-	WaitFor(tb, "the attack to be over", deadline, func() error {
+	wait.For(tb, "the attack to be over", func() error {
 		if !strings.Contains(attacker.Output(), "attack over") {
 			return errors.New("it goes on")
 		}

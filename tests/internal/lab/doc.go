@@ -14,8 +14,8 @@
 // that ends: agents are stopped with SIGTERM and have to leave in time, then
 // namespaces are removed. If the test failed, the agents' logs are printed.
 // Namespaces carry the process ID of the test; what a killed test left behind
-// is removed by the next. No function sleeps as a wait: WaitFor asks until a
-// condition holds or its deadline has passed.
+// is removed by the next. No function sleeps as a wait: each asks, through
+// package wait, until a condition holds.
 //
 // Functions that report failure through the testing.TB are to be called from
 // the test's goroutine.

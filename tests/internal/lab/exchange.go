@@ -8,10 +8,9 @@ import (
 	"sync"
 	"testing"
 	"time"
-)
 
-// exchangeTime bounds one Exchange.
-const exchangeTime = 60 * time.Second
+	"github.com/serialspan/serialspan/tests/wait"
+)
 
 // End is one end of a byte stream: a tty, a connection.
 type End interface {
@@ -27,7 +26,7 @@ func Exchange(tb testing.TB, a, b End, size int) {
 	seed := rand.Uint64()
 	random := rand.New(rand.NewPCG(seed, 0))
 	there, back := shuffled(random, size), shuffled(random, size)
-	deadline := time.Now().Add(exchangeTime)
+	deadline := time.Now().Add(wait.Limit)
 	for _, end := range []End{a, b} {
 		if err := end.SetDeadline(deadline); err != nil {
 			tb.Fatalf("set deadline: %v", err)

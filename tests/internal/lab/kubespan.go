@@ -13,12 +13,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.zx2c4.com/wireguard/conn"
 	"golang.zx2c4.com/wireguard/device"
 	"golang.zx2c4.com/wireguard/tun"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // KubeSpanMTU is the least that Talos lets one set.
@@ -176,7 +177,7 @@ func (n *Network) AddKubeSpan(tb testing.TB, hosts ...*Host) *KubeSpan {
 // sides begin one at once that takes WireGuard more than five seconds.
 func (k *KubeSpan) waitPeers(i int) {
 	k.tb.Helper()
-	WaitFor(k.tb, "WireGuard's handshakes of "+k.hosts[i].Name, 30*time.Second, func() error {
+	wait.For(k.tb, "WireGuard's handshakes of "+k.hosts[i].Name, func() error {
 		state, err := k.wg[i].IpcGet()
 		if err == nil && strings.Contains(state, "last_handshake_time_sec=0\n") {
 			err = errors.New("a peer has had none")

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -31,7 +32,7 @@ func TestNetwork(t *testing.T) {
 		if _, err := a.WriteToUDPAddrPort([]byte("hello"), to); err != nil {
 			t.Fatal(err)
 		}
-		_ = b.SetReadDeadline(time.Now().Add(5 * time.Second))
+		_ = b.SetReadDeadline(time.Now().Add(wait.Limit))
 		buffer := make([]byte, 16)
 		size, from, err := b.ReadFromUDPAddrPort(buffer)
 		if err != nil {

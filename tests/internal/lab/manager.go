@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // Manager is a service manager as systemd is one: agents tell it on a datagram
@@ -233,7 +235,7 @@ func (m *Manager) start(a *Agent) {
 	program, args := a.commandLine()
 	onHost := command(context.Background(), a.host, program, args...)
 	a.run(m.command(context.Background(), onHost.Path, onHost.Args[1:]...))
-	WaitFor(m.tb, a.Name+" to be ready", startTime, func() error {
+	wait.For(m.tb, a.Name+" to be ready", func() error {
 		if a.Exited() {
 			m.tb.Fatalf("agent %s ended: %v", a.Name, a.err)
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // NAT is how a site's router translates addresses.
@@ -88,7 +90,7 @@ func (h *Host) ForgetUDP(tb testing.TB, after time.Duration) {
 // flow between the host and the address.
 func (h *Host) Remembers(tb testing.TB, to netip.Addr) bool {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
 	flows, err := exec.CommandContext(ctx, "ip", "netns", "exec", h.site, "cat", "/proc/net/nf_conntrack").Output()
 	if err != nil {
@@ -147,7 +149,7 @@ table %s {
 
 func nft(tb testing.TB, namespace, rules string) {
 	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "ip", "netns", "exec", namespace, "nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(rules)

@@ -13,14 +13,15 @@ import (
 	"testing"
 	"time"
 	"unicode/utf16"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
 	wineProgram = "/usr/lib/wine/wine64"
 	wineServer  = "/usr/lib/wine/wineserver64"
-	// wineBootTime bounds each start of Wine, and wineTime each command.
+	// wineBootTime bounds each start of Wine.
 	wineBootTime = 5 * time.Minute
-	wineTime     = 90 * time.Second
 )
 
 // wineBoot starts Wine. It ends Wine at a signal, and when the process $2 is gone: a test that is killed cleans nothing up.
@@ -55,12 +56,12 @@ func StartWine(tb testing.TB, host *Host, uarts ...*UART) *Wine {
 			tb.Logf("log of the service:\n%s", tail(w.Log()))
 		}
 	})
-	Poll(tb, 200*time.Millisecond, "Wine to start", wineBootTime, func() error {
+	wait.Within(tb, "Wine to start", wineBootTime, wait.Every(200*time.Millisecond, func() error {
 		if !strings.Contains(server.Output(), "booted") {
 			return fmt.Errorf("it has said %q", server.Output())
 		}
 		return nil
-	})
+	}))
 	w.addRandomLibrary()
 	w.removePorts()
 	return w
@@ -74,7 +75,7 @@ func (w *Wine) install() {
 	ctx, cancel := context.WithTimeout(w.tb.Context(), wineBootTime)
 	defer cancel()
 	cmd := w.host.Command(ctx, "env", append(w.environment(), "sh", "-c", script, wineServer, wineProgram)...)
-	cmd.WaitDelay = wineTime
+	cmd.WaitDelay = wait.Limit
 	if out, err := cmd.CombinedOutput(); err != nil {
 		_ = exec.Command("env", append(w.environment(), wineServer, "--kill")...).Run() // the server of this prefix
 		w.tb.Fatalf("install Wine: %v\n%s", err, out)
@@ -142,7 +143,7 @@ func (w *Wine) Command(ctx context.Context, program string, args ...string) *exe
 
 // Run runs a program of Windows, and returns all that it has printed.
 func (w *Wine) Run(program string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), wineTime)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
 	out, err := os.CreateTemp(w.dir, "output") // with a pipe, Run would wait for the helpers that Wine starts
 	if err != nil {
@@ -162,12 +163,12 @@ func (w *Wine) Run(program string, args ...string) (string, error) {
 // AwaitEnd waits until a service has stopped. Wine's "net stop" only asks for that.
 func (w *Wine) AwaitEnd(service string) {
 	w.tb.Helper()
-	Poll(w.tb, 200*time.Millisecond, "the end of the service", wineTime, func() error {
+	wait.For(w.tb, "the end of the service", wait.Every(200*time.Millisecond, func() error {
 		if out, err := w.Run("sc", "query", service); !strings.Contains(out, "STOPPED") {
 			return fmt.Errorf("sc says %q, %v", out, err)
 		}
 		return nil
-	})
+	}))
 }
 
 // Stick is a USB stick with one port.

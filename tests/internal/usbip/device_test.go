@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -31,7 +32,7 @@ func plug(t *testing.T, d *usbip.Device) *host {
 	t.Helper()
 	here, there := net.Pipe()
 	h := &host{t: t, conn: here, ended: make(chan error, 1)}
-	_ = here.SetDeadline(time.Now().Add(10 * time.Second))
+	_ = here.SetDeadline(time.Now().Add(wait.Limit))
 	go func() { h.ended <- d.Serve(there); _ = there.Close() }()
 	t.Cleanup(func() { _ = here.Close() })
 	return h

@@ -7,10 +7,9 @@ import (
 	"net"
 	"sync"
 	"time"
-)
 
-// qmpTime bounds one command to QEMU.
-const qmpTime = 20 * time.Second
+	"github.com/serialspan/serialspan/tests/wait"
+)
 
 // qmp talks to QEMU's monitor. One mutex is above the connection: commands run
 // one after the other, and events are read while one waits for its answer.
@@ -37,7 +36,7 @@ type qmpMessage struct {
 // newQMP takes over the connection and leaves the greeting behind.
 func newQMP(conn net.Conn) (*qmp, error) {
 	q := &qmp{conn: conn, out: json.NewEncoder(conn), in: json.NewDecoder(conn)}
-	_ = conn.SetDeadline(time.Now().Add(qmpTime))
+	_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 	var greeting json.RawMessage
 	if err := q.in.Decode(&greeting); err != nil {
 		return nil, fmt.Errorf("QMP greeting: %w", err)
@@ -49,7 +48,7 @@ func newQMP(conn net.Conn) (*qmp, error) {
 func (q *qmp) do(command string, arguments map[string]any) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	_ = q.conn.SetDeadline(time.Now().Add(qmpTime))
+	_ = q.conn.SetDeadline(time.Now().Add(wait.Limit))
 	message := map[string]any{"execute": command}
 	if arguments != nil {
 		message["arguments"] = arguments
@@ -85,7 +84,7 @@ func (q *qmp) next() (qmpMessage, error) {
 func (q *qmp) await(event, device string) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	_ = q.conn.SetDeadline(time.Now().Add(qmpTime))
+	_ = q.conn.SetDeadline(time.Now().Add(wait.Limit))
 	for {
 		for i, e := range q.events {
 			if e == (qmpEvent{event, device}) {

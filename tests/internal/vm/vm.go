@@ -16,12 +16,10 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm/wire"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
-	// bootTime is how long a machine may take until its init answers: ten times
-	// what it needs where nothing else runs.
-	bootTime = 40 * time.Second
 	// emulator is the program.
 	emulator = "qemu-system-x86_64"
 	// commandLine is the kernel's. The rest saves time: no messages, no tests
@@ -199,7 +197,7 @@ func (v *VM) launch(host *lab.Host, args []string) error {
 	if err := v.acceptSticks(); err != nil {
 		return err
 	}
-	timer := time.NewTimer(bootTime)
+	timer := time.NewTimer(wait.Limit)
 	defer timer.Stop()
 	select {
 	case <-v.control.ready:
@@ -208,7 +206,7 @@ func (v *VM) launch(host *lab.Host, args []string) error {
 		}
 		return nil
 	case <-timer.C:
-		return fmt.Errorf("its init has not answered in %v", bootTime)
+		return fmt.Errorf("its init has not answered in %v", wait.Limit)
 	}
 }
 
@@ -218,7 +216,7 @@ func (v *VM) listen(name string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, err
 	}
-	return listener, listener.SetDeadline(time.Now().Add(qmpTime))
+	return listener, listener.SetDeadline(time.Now().Add(wait.Limit))
 }
 
 // Kill ends the machine as a power failure does. Its sticks' streams end. It is

@@ -16,12 +16,10 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// waitTime is for what takes an idle guest a fraction of a second.
-const waitTime = 20 * time.Second
 
 func TestGuest(t *testing.T) {
 	disk := vm.NewDisk(t)
@@ -64,7 +62,7 @@ func TestGuest(t *testing.T) {
 		t.Errorf("carrier is %q, want 1", got)
 	}
 	v.SetLink("eth0", false)
-	lab.WaitFor(t, "the loss of the carrier", waitTime, func() error {
+	wait.For(t, "the loss of the carrier", func() error {
 		if carrier() != "0\n" {
 			return errors.New("it is there")
 		}
@@ -152,12 +150,12 @@ func TestUSB(t *testing.T) {
 // useDevice runs an echo at 9600e72 in the guest and looks at the far end.
 func useDevice(t *testing.T, v *vm.VM, tty string, end lab.End, state func() (chip.State, error)) {
 	cat := v.Spawn("sh", "-c", "exec 3<>"+tty+"; stty -F "+tty+" raw -echo -hupcl 9600 cs7 parenb -parodd cstopb; exec cat <&3 >&3")
-	_ = end.SetDeadline(time.Now().Add(waitTime))
+	_ = end.SetDeadline(time.Now().Add(wait.Limit))
 	want, err := line.Parse("9600e72")
 	if err != nil {
 		t.Fatal(err)
 	}
-	lab.WaitFor(t, "the line settings at the device", waitTime, func() error {
+	wait.For(t, "the line settings at the device", func() error {
 		s, err := state()
 		if err == nil && (s.Line != want || s.Modem != line.DTR|line.RTS) {
 			out, stderr := cat.Output()
@@ -184,7 +182,7 @@ func useDevice(t *testing.T, v *vm.VM, tty string, end lab.End, state func() (ch
 
 func waitFile(t *testing.T, v *vm.VM, path string, there bool) {
 	t.Helper()
-	lab.WaitFor(t, path, waitTime, func() error {
+	wait.For(t, path, func() error {
 		_, err := v.Run("ls", path)
 		if (err == nil) != there {
 			return errors.Join(err, errors.New("want it there: "+map[bool]string{true: "yes", false: "no"}[there]))
