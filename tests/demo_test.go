@@ -18,14 +18,24 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// demoTime is what the issue promises of `serialspan demo --once`.
+// demoTime bounds `serialspan demo --once`.
 const demoTime = 10 * time.Second
 
 // TestDemoOnce runs the demo as a user who may do nothing special, if the test
 // is root.
-func TestDemoOnce(t *testing.T) {
+func TestDemoOnce(t *testing.T) { demoOnce(t) }
+
+// TestDemoOnceInTime bounds the time of the scene of TestDemoOnce.
+func TestDemoOnceInTime(t *testing.T) {
+	if took := demoOnce(t); took > demoTime {
+		t.Errorf("took %v, promised are %v", took, demoTime)
+	}
+}
+
+// demoOnce runs the demo, checks its output and its cleanup, and returns how long it ran.
+func demoOnce(t *testing.T) time.Duration {
 	program := lab.Program(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 3*demoTime)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, "demo", "--once")
 	temp := t.TempDir()
@@ -47,9 +57,6 @@ func TestDemoOnce(t *testing.T) {
 	if err != nil {
 		t.Fatalf("serialspan demo --once: %v\n%s", err, out)
 	}
-	if took > demoTime {
-		t.Errorf("took %v, promised are %v", took, demoTime)
-	}
 	for _, pattern := range []string{
 		`(?m)^round trip through the PTY: .*\d+\.\d+ ms`,
 		`(?m)^round trip through the TCP( port)?: .*\d+\.\d+ ms`,
@@ -64,6 +71,7 @@ func TestDemoOnce(t *testing.T) {
 		t.Errorf("left behind: %v, %v", left, err)
 	}
 	t.Logf("%v\n%s", took.Round(time.Millisecond), out)
+	return took
 }
 
 // nobodysDir makes a folder below /tmp that belongs to uid.

@@ -18,6 +18,14 @@ import (
 // path doubts it after 10 s.
 func TestNATForgets(t *testing.T) {
 	t.Parallel()
+	natForgets(t, wait.Limit)
+}
+
+// TestNATForgetsInTime bounds the time to the first echo in the scene of TestNATForgets.
+func TestNATForgetsInTime(t *testing.T) { natForgets(t, 20*time.Second) }
+
+// natForgets plays the scene with both kinds of router at once. Each first echo must come within the limit.
+func natForgets(t *testing.T, limit time.Duration) {
 	for name, nat := range map[string]lab.NAT{"cone": lab.Cone, "symmetric": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -34,11 +42,13 @@ func TestNATForgets(t *testing.T) {
 					s.forget(t, c.to)
 					start := time.Now()
 					stream := openRaw(t, c.from, c.device)
+					hung := closeIfHung(stream)
 					one(t, stream)
+					hung.Stop()
 					first := time.Since(start)
 					t.Logf("the router of %s forgot everybody: first echo of %s after %v, %s",
 						c.to, c.device, first.Round(time.Millisecond), s.path(t))
-					if first > 20*time.Second {
+					if first > limit {
 						t.Errorf("first echo of %s after %v", c.device, first)
 					}
 					if err := stream.Close(); err != nil {
@@ -84,6 +94,11 @@ func (s *sites) forget(t *testing.T, site string) {
 	router.ForgetUDP(t, 30*time.Second)
 }
 
+// closeIfHung closes the stream after wait.Limit, which fails a read that hangs. The caller stops the timer.
+func closeIfHung(stream io.Closer) *time.Timer {
+	return time.AfterFunc(wait.Limit, func() { _ = stream.Close() })
+}
+
 // one sends a line and waits for it to come back.
 func one(t *testing.T, stream io.ReadWriter) {
 	t.Helper()
@@ -102,12 +117,21 @@ func one(t *testing.T, stream io.ReadWriter) {
 // fit, on the host and behind it.
 func TestNarrowLinks(t *testing.T) {
 	t.Parallel()
+	narrowLinks(t, wait.Limit)
+}
+
+// TestNarrowLinksInTime bounds the time of the transfer in the scene of TestNarrowLinks.
+func TestNarrowLinksInTime(t *testing.T) { narrowLinks(t, 20*time.Second) }
+
+// narrowLinks plays the scene on a direct and on a relayed path. Each transfer must end within the limit.
+func narrowLinks(t *testing.T, limit time.Duration) {
 	for name, nat := range map[string]lab.NAT{"direct": lab.Cone, "relayed": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
 			s := newSites(t, nat)
 			s.net.Narrow(t, "edge", 0, 1420)
 			s.net.Narrow(t, "consumer", 1280, 0)
 			stream := s.open(t)
+			defer closeIfHung(stream).Stop()
 			one(t, stream)
 			start := time.Now()
 			const size = 512 << 10
@@ -132,7 +156,7 @@ func TestNarrowLinks(t *testing.T) {
 			}
 			took := time.Since(start)
 			t.Logf("%d KiB there and back in %v, %s", size>>10, took.Round(time.Millisecond), s.path(t))
-			if took > 20*time.Second {
+			if took > limit {
 				t.Errorf("took %v", took)
 			}
 		})
