@@ -136,18 +136,15 @@ func TestManyPTYs(t *testing.T) {
 	}
 
 	last := apps[many-1]
-	if err := unix.Kill(s.consumer.PID, unix.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	var info unix.Siginfo
-	_ = unix.Waitid(unix.P_PID, s.consumer.PID, &info, unix.WSTOPPED|unix.WNOWAIT, nil)
+	resume := s.consumer.Stall()
 	_, _ = last.WriteString("x")
 	modes, err := unix.IoctlGetTermios(int(last.Fd()), unix.TCGETS2)
 	if err == nil {
 		modes.Cflag = modes.Cflag&^unix.CBAUD | unix.B1200
 		err = unix.IoctlSetTermios(int(last.Fd()), unix.TCSETS2, modes)
 	}
-	if _ = unix.Kill(s.consumer.PID, unix.SIGCONT); err != nil {
+	resume()
+	if err != nil {
 		t.Fatal(err)
 	}
 	s.passes(last)

@@ -290,6 +290,19 @@ func (a *Agent) Kill() {
 	a.PID = 0
 }
 
+// Stall stops the agent with SIGSTOP, as a host does that loses its processors. It returns when the
+// agent has stopped. The agent runs again when the test calls resume.
+func (a *Agent) Stall() (resume func()) {
+	a.tb.Helper()
+	pid := a.PID
+	if err := unix.Kill(pid, unix.SIGSTOP); err != nil {
+		a.tb.Fatalf("stall agent %s: %v", a.Name, err)
+	}
+	var info unix.Siginfo
+	_ = unix.Waitid(unix.P_PID, pid, &info, unix.WSTOPPED|unix.WNOWAIT, nil)
+	return func() { _ = unix.Kill(pid, unix.SIGCONT) }
+}
+
 func (a *Agent) left(within time.Duration) bool {
 	timer := time.NewTimer(within)
 	defer timer.Stop()
