@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
@@ -107,7 +106,7 @@ func (p *pair) resume(tb testing.TB) time.Duration {
 	say(tb, p.app)
 	// Of any length, so that no timer of ours keeps step with it; longer than
 	// it takes to notice, shorter than the hold time.
-	pause(tb, 1500*time.Millisecond+rand.N(2*time.Second))
+	pause(tb, 1500*time.Millisecond+time.Duration(lab.Random(tb).Int64N(int64(2*time.Second))))
 	start := time.Now()
 	back()
 	hear(tb, p.app)

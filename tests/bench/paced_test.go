@@ -101,12 +101,13 @@ func spoil(tb testing.TB, chains []*chain, one int, bursts bool) (mend func()) {
 	stop := make(chan struct{})
 	var beginning sync.WaitGroup
 	if bursts {
+		random := rand.New(rand.NewPCG(lab.Random(tb).Uint64(), 0)) // the goroutine needs a source of its own
 		beginning.Go(func() {
 			for {
 				select {
 				case <-stop:
 					return
-				case <-time.After(rand.N(2 * burstEvery)):
+				case <-time.After(time.Duration(random.Int64N(int64(2 * burstEvery)))):
 				}
 				for _, begin := range begins {
 					if err := begin(); err != nil {

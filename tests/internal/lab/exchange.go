@@ -23,8 +23,7 @@ type End interface {
 // where what arrives is not exactly that. size is a multiple of 256.
 func Exchange(tb testing.TB, a, b End, size int) {
 	tb.Helper()
-	seed := rand.Uint64()
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := Random(tb)
 	there, back := shuffled(random, size), shuffled(random, size)
 	deadline := time.Now().Add(wait.Limit)
 	for _, end := range []End{a, b} {
@@ -42,7 +41,7 @@ func Exchange(tb testing.TB, a, b End, size int) {
 	all.Wait()
 	for _, err := range errs {
 		if err != nil {
-			tb.Errorf("seed %d: %v", seed, err)
+			tb.Error(err)
 		}
 	}
 	if tb.Failed() {
