@@ -19,9 +19,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-const (
-	recipesPage = "docs/recipes.md"
-)
+const recipesPage = "docs/recipes.md"
 
 // recipe is one section of docs/recipes.md, which a test types on two hosts.
 type recipe struct {
