@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestNATForgets has a router forget all flows, as one that reboots does, sooner
@@ -17,6 +18,14 @@ import (
 // path doubts it after 10 s.
 func TestNATForgets(t *testing.T) {
 	t.Parallel()
+	natForgets(t, wait.Limit)
+}
+
+// TestNATForgetsInTime bounds the time to the first echo in the scene of TestNATForgets.
+func TestNATForgetsInTime(t *testing.T) { natForgets(t, 20*time.Second) }
+
+// natForgets plays the scene with both kinds of router at once. Each first echo must come within the limit.
+func natForgets(t *testing.T, limit time.Duration) {
 	for name, nat := range map[string]lab.NAT{"cone": lab.Cone, "symmetric": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -33,11 +42,13 @@ func TestNATForgets(t *testing.T) {
 					s.forget(t, c.to)
 					start := time.Now()
 					stream := openRaw(t, c.from, c.device)
+					hung := closeIfHung(stream)
 					one(t, stream)
+					hung.Stop()
 					first := time.Since(start)
 					t.Logf("the router of %s forgot everybody: first echo of %s after %v, %s",
 						c.to, c.device, first.Round(time.Millisecond), s.path(t))
-					if first > 20*time.Second {
+					if first > limit {
 						t.Errorf("first echo of %s after %v", c.device, first)
 					}
 					if err := stream.Close(); err != nil {
@@ -56,8 +67,8 @@ func (s *sites) publish(t *testing.T, name string, device *lab.TTY) {
 	s.consumer = lab.StartAgent(t, s.hosts["consumer"], "consumer", s.secret, lab.Settings{
 		"cluster": s.join, "devices": lab.Device(name, device.Path),
 	})
-	s.consumer.WaitDevice("far-stick", 20*time.Second)
-	s.edge.WaitDevice(name, 20*time.Second)
+	s.consumer.WaitDevice("far-stick")
+	s.edge.WaitDevice(name)
 }
 
 // forget returns when a site's router knows no flow to any other member. From then
@@ -72,7 +83,7 @@ func (s *sites) forget(t *testing.T, site string) {
 	}
 	router := s.hosts[site]
 	router.ForgetUDP(t, time.Second)
-	lab.WaitFor(t, "the router of "+site+" to forget", 2*time.Minute, func() error {
+	wait.For(t, "the router of "+site+" to forget", func() error {
 		for _, to := range others {
 			if router.Remembers(t, to) {
 				return fmt.Errorf("it remembers a flow to %v", to)
@@ -81,6 +92,11 @@ func (s *sites) forget(t *testing.T, site string) {
 		return nil
 	})
 	router.ForgetUDP(t, 30*time.Second)
+}
+
+// closeIfHung closes the stream after wait.Limit, which fails a read that hangs. The caller stops the timer.
+func closeIfHung(stream io.Closer) *time.Timer {
+	return time.AfterFunc(wait.Limit, func() { _ = stream.Close() })
 }
 
 // one sends a line and waits for it to come back.
@@ -101,12 +117,21 @@ func one(t *testing.T, stream io.ReadWriter) {
 // fit, on the host and behind it.
 func TestNarrowLinks(t *testing.T) {
 	t.Parallel()
+	narrowLinks(t, wait.Limit)
+}
+
+// TestNarrowLinksInTime bounds the time of the transfer in the scene of TestNarrowLinks.
+func TestNarrowLinksInTime(t *testing.T) { narrowLinks(t, 20*time.Second) }
+
+// narrowLinks plays the scene on a direct and on a relayed path. Each transfer must end within the limit.
+func narrowLinks(t *testing.T, limit time.Duration) {
 	for name, nat := range map[string]lab.NAT{"direct": lab.Cone, "relayed": lab.Symmetric} {
 		t.Run(name, func(t *testing.T) {
 			s := newSites(t, nat)
 			s.net.Narrow(t, "edge", 0, 1420)
 			s.net.Narrow(t, "consumer", 1280, 0)
 			stream := s.open(t)
+			defer closeIfHung(stream).Stop()
 			one(t, stream)
 			start := time.Now()
 			const size = 512 << 10
@@ -131,7 +156,7 @@ func TestNarrowLinks(t *testing.T) {
 			}
 			took := time.Since(start)
 			t.Logf("%d KiB there and back in %v, %s", size>>10, took.Round(time.Millisecond), s.path(t))
-			if took > 20*time.Second {
+			if took > limit {
 				t.Errorf("took %v", took)
 			}
 		})
@@ -154,7 +179,7 @@ func TestRebootBehindNAT(t *testing.T) {
 			edge := startClocked(t, edgeHost, "edge", secret, -year, lab.Settings{
 				"cluster": join, "mesh": lab.Settings{"listen": ":51821", "lan": false}, "devices": lab.Device("far-stick", device.Path),
 			})
-			consumer.WaitDevice("far-stick", 20*time.Second)
+			consumer.WaitDevice("far-stick")
 			stream := openRaw(t, consumer, "far-stick")
 			one(t, stream)
 			for i := range 3 {

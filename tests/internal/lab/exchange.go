@@ -8,10 +8,9 @@ import (
 	"sync"
 	"testing"
 	"time"
-)
 
-// exchangeTime bounds one Exchange.
-const exchangeTime = 60 * time.Second
+	"github.com/serialspan/serialspan/tests/wait"
+)
 
 // End is one end of a byte stream: a tty, a connection.
 type End interface {
@@ -24,10 +23,9 @@ type End interface {
 // where what arrives is not exactly that. size is a multiple of 256.
 func Exchange(tb testing.TB, a, b End, size int) {
 	tb.Helper()
-	seed := rand.Uint64()
-	random := rand.New(rand.NewPCG(seed, 0))
+	random := Random(tb)
 	there, back := shuffled(random, size), shuffled(random, size)
-	deadline := time.Now().Add(exchangeTime)
+	deadline := time.Now().Add(wait.Limit)
 	for _, end := range []End{a, b} {
 		if err := end.SetDeadline(deadline); err != nil {
 			tb.Fatalf("set deadline: %v", err)
@@ -43,7 +41,7 @@ func Exchange(tb testing.TB, a, b End, size int) {
 	all.Wait()
 	for _, err := range errs {
 		if err != nil {
-			tb.Errorf("seed %d: %v", seed, err)
+			tb.Error(err)
 		}
 	}
 	if tb.Failed() {
