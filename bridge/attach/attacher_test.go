@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestAttach(t *testing.T) {
@@ -86,7 +87,7 @@ func TestAttachBeforeRun(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- a.Run(ctx) }()
 	b := &bench{t: t, states: make(chan registry.State)}
-	b.eventually("link stands, and the other has failed", func() bool {
+	wait.Until(b.t, "link stands, and the other has failed", func() bool {
 		_, err := os.Lstat(link)
 		return err == nil && !a.Statuses()[0].IsStarting && a.Statuses()[1].State == use.Failed
 	})

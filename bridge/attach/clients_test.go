@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // listen attaches the device and returns the address.
@@ -29,12 +30,12 @@ func (b *bench) listen(busy profile.Busy) string {
 	return s.Where
 }
 
-// dial connects a client with a time-out of 10 s.
+// dial connects a client whose calls fail after wait.Limit.
 func (b *bench) dial(address string) net.Conn {
 	b.t.Helper()
 	conn, err := net.Dial("tcp", address)
 	if err == nil {
-		err = conn.SetDeadline(time.Now().Add(10 * time.Second))
+		err = conn.SetDeadline(time.Now().Add(wait.Limit))
 	}
 	if err != nil {
 		b.t.Fatal(err)
@@ -113,7 +114,7 @@ func TestProbeOfFreePort(t *testing.T) {
 		t.Fatal(err)
 	}
 	longest = max(longest, time.Since(began))
-	b.eventually("the last is refused", func() bool { return b.attacher.Browsers() == 1 })
+	wait.Until(b.t, "the last is refused", func() bool { return b.attacher.Browsers() == 1 })
 	b.says(user, "still here")
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -133,13 +134,13 @@ func TestClientComesBackInOutage(t *testing.T) {
 	if _, err := before.Write([]byte("in vain")); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("the agent has taken it", func() bool { return b.attacher.Statuses()[0].Sent == uint64(len("before"+"in vain")) })
+	wait.Until(b.t, "the agent has taken it", func() bool { return b.attacher.Statuses()[0].Sent == uint64(len("before"+"in vain")) })
 	again := b.dial(address)
 	if _, err := again.Write([]byte("again")); err != nil {
 		t.Fatal(err)
 	}
 	b.isClosed("the client before", before)
-	b.eventually("what it wrote is given up", func() bool { return b.attacher.Statuses()[0].Gaps == 1 })
+	wait.Until(b.t, "what it wrote is given up", func() bool { return b.attacher.Statuses()[0].Gaps == 1 })
 	b.reach(true, false)
 	if have, err := bridgetest.ReadExactly(b.stick, 5); err != nil || string(have) != "again" {
 		t.Errorf("the device got %q, %v", have, err)
@@ -237,7 +238,7 @@ func TestWebPage(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			browser := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+			browser := http.Client{Timeout: wait.Limit, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 			request := func(url string) {
 				t.Helper()
 				answer, err := browser.Post(url, "text/plain", strings.NewReader("\x01\x03\x00\x15\xe9\nreboot\n"))

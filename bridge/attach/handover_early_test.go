@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // stampedPort is a device that accepts all bytes at once, and notes the line settings for each.
@@ -95,27 +96,20 @@ func (r *restartBench) isRead() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	late := time.After(10 * time.Second)
-	tick := time.NewTicker(100 * time.Microsecond)
-	defer tick.Stop()
-	for {
+	wait.Until(r.t, "the agent reads", func() bool {
 		master, waiting := []unix.PollFd{{Events: unix.POLLIN}}, 0
 		closed := raw.Control(func(fd uintptr) {
 			master[0].Fd = int32(fd)
 			waiting, err = unix.Poll(master, 0)
 		})
 		if err = errors.Join(closed, err); err == nil && waiting == 0 {
-			return
+			return true
 		}
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			r.t.Fatal(err)
 		}
-		select {
-		case <-tick.C:
-		case <-late:
-			r.t.Fatal("the agent does not read")
-		}
-	}
+		return false
+	})
 }
 
 // setBaud sets the baud rate and waits until the agent has noticed: bytes written earlier count as
@@ -123,7 +117,7 @@ func (r *restartBench) isRead() {
 func (r *restartBench) setBaud(app *os.File, baud uint32) {
 	r.t.Helper()
 	setBaud(r.t, app, baud)
-	r.eventually("the agent has seen the rate", func() bool {
+	wait.Until(r.t, "the agent has seen the rate", func() bool {
 		return attach.RecordedBaud(r.files.memory()) == baud
 	})
 }
@@ -144,7 +138,7 @@ func TestRestartBeforeSession(t *testing.T) {
 			}
 			r, port := newRestartBenchAt(t, profile.Rule{Line: framed})
 			app := r.open()
-			if err := app.SetWriteDeadline(time.Now().Add(10 * time.Second)); err != nil {
+			if err := app.SetWriteDeadline(time.Now().Add(wait.Limit)); err != nil {
 				t.Fatal(err)
 			}
 			blocks := [][]byte{[]byte("before any change"), bytes.Repeat([]byte{1}, 30000), bytes.Repeat([]byte{2}, 30000)}
@@ -164,7 +158,7 @@ func TestRestartBeforeSession(t *testing.T) {
 			r.restart()
 			r.reach(true)
 			want := []stamped{{"9600e71", blocks[0]}, {"1200e71", blocks[1]}, {"2400e71", append(blocks[2], "last"...)}}
-			r.eventually("all is written, each at its rate", func() bool {
+			wait.Until(r.t, "all is written, each at its rate", func() bool {
 				return slices.EqualFunc(port.all(), want, func(a, b stamped) bool { return a.line == b.line && bytes.Equal(a.bytes, b.bytes) })
 			})
 			if t.Failed() {
@@ -191,9 +185,9 @@ func TestFramingOfNextApplication(t *testing.T) {
 	r.setBaud(app, 1200)
 	mustWrite(t, app, []byte("one"))
 	_ = app.Close()
-	r.eventually("the device is free", func() bool { return len(r.publisher.Sessions()) == 0 })
+	wait.Until(r.t, "the device is free", func() bool { return len(r.publisher.Sessions()) == 0 })
 	mustWrite(t, r.open(), []byte("two"))
-	r.eventually("both are written", func() bool {
+	wait.Until(r.t, "both are written", func() bool {
 		n := 0
 		for _, s := range port.all() {
 			n += len(s.bytes)
@@ -218,7 +212,7 @@ func TestStaleBeforeSession(t *testing.T) {
 	r.reach(true)
 	r.becomes(use.Connected)
 	mustWrite(t, app, []byte("close it"))
-	r.eventually("the new words are written", func() bool { return len(port.all()) > 0 })
+	wait.Until(r.t, "the new words are written", func() bool { return len(port.all()) > 0 })
 	if got := port.all(); string(got[0].bytes) != "close it" {
 		t.Errorf("the device has %q", got[0].bytes)
 	}
@@ -238,7 +232,7 @@ func TestRestartBeforeSessionWithSingleBytes(t *testing.T) {
 	}
 	r.restart()
 	r.reach(true)
-	r.eventually("all is written", func() bool {
+	wait.Until(r.t, "all is written", func() bool {
 		got := port.all()
 		return len(got) == 1 && bytes.Equal(got[0].bytes, data)
 	})
@@ -256,14 +250,14 @@ func TestRestartBetweenOpenAndAccept(t *testing.T) {
 	r.mu.Lock()
 	r.mute, r.down = true, false
 	r.mu.Unlock()
-	r.eventually("the owner has a session", func() bool { return len(r.publisher.Sessions()) == 1 })
+	wait.Until(r.t, "the owner has a session", func() bool { return len(r.publisher.Sessions()) == 1 })
 	r.end()
 	r.mu.Lock()
 	r.mute = false
 	r.mu.Unlock()
 	r.start()
 	r.becomes(use.Connected)
-	r.eventually("it is written", func() bool {
+	wait.Until(r.t, "it is written", func() bool {
 		got := port.all()
 		return len(got) == 1 && string(got[0].bytes) == "early"
 	})

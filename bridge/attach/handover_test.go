@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // While the owner is out of reach, the application's bytes wait in the session, in the reader and in
@@ -33,7 +34,7 @@ func TestRestartWithFullSession(t *testing.T) {
 		}
 		written <- err
 	}()
-	r.eventually("the session is full", func() bool { return r.status().Sent > 262144-4096-128 }) // the next piece does not fit: some room is reserved for controls
+	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096-128 }) // the next piece does not fit: some room is reserved for controls
 	for range 3 {
 		r.restart()
 		r.becomes(use.Holding)
@@ -44,7 +45,7 @@ func TestRestartWithFullSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.becomes(use.Connected)
-	r.eventually("the line is as the application has set it", func() bool {
+	wait.Until(r.t, "the line is as the application has set it", func() bool {
 		s := r.publisher.Sessions()
 		return len(s) == 1 && s[0].Line.Baud == 9600
 	})
@@ -61,7 +62,7 @@ func TestRestartWithSlowApplication(t *testing.T) {
 	data := everyByte(3, 200_000)
 	var all sync.WaitGroup
 	all.Go(func() { mustWrite(t, r.stick, data) })
-	r.eventually("the queue is full", func() bool { return r.status().Received >= 100_000 })
+	wait.Until(r.t, "the queue is full", func() bool { return r.status().Received >= 100_000 })
 	for at := 0; at < 30_000; at += 10_000 {
 		r.restart()
 		r.becomes(use.Connected)
@@ -81,7 +82,7 @@ func TestRestartAfterClose(t *testing.T) {
 	r.becomes(use.Connected)
 	r.reach(false)
 	mustWrite(t, app, []byte("last words"))
-	r.eventually("the session has it", func() bool { return r.status().Sent == 10 })
+	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 10 })
 	_ = app.Close()
 	r.restart()
 	r.restart()
@@ -103,7 +104,7 @@ func TestRestartWithNextApplication(t *testing.T) {
 	r.becomes(use.Connected)
 	r.reach(false)
 	mustWrite(t, app, []byte("last words,"))
-	r.eventually("the session has it", func() bool { return r.status().Sent == 11 })
+	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 11 })
 	_ = app.Close()
 	<-time.After(20 * time.Millisecond) // otherwise the open would continue the old session
 	next := r.open()
@@ -147,7 +148,7 @@ func TestRestartSeesWhatHappenedMeanwhile(t *testing.T) {
 
 func (r *restartBench) wantBaud(want uint32) {
 	r.t.Helper()
-	r.eventually("the device has the rate", func() bool {
+	wait.Until(r.t, "the device has the rate", func() bool {
 		s := r.publisher.Sessions()
 		return len(s) == 1 && s[0].Line.Baud == want
 	})
@@ -175,7 +176,7 @@ func TestCrash(t *testing.T) {
 			wantRead(t, r.stick, []byte("hello"))
 			r.reach(false)
 			mustWrite(t, app, []byte("lost"))
-			r.eventually("the session has it", func() bool { return r.status().Sent == 9 })
+			wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 9 })
 			node, err := os.Readlink(r.spec.PTY.Link)
 			if err != nil {
 				t.Fatal(err)
@@ -193,7 +194,7 @@ func TestCrash(t *testing.T) {
 			if s := r.status(); s.Gaps != 1 {
 				t.Errorf("%+v, want a gap", s)
 			}
-			r.eventually("the owner counts a gap", func() bool {
+			wait.Until(r.t, "the owner counts a gap", func() bool {
 				s := r.publisher.Sessions()
 				return len(s) == 1 && s[0].Gaps == 1
 			})
@@ -221,7 +222,7 @@ func TestRestartThenCrash(t *testing.T) {
 	r.becomes(use.Connected)
 	r.reach(false)
 	mustWrite(t, app, []byte("once"))
-	r.eventually("the session has it", func() bool { return r.status().Sent == 4 })
+	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 4 })
 	r.restart()
 	r.reach(true)
 	wantRead(t, r.stick, []byte("once"))

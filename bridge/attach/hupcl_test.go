@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // linesBench is a restartBench whose stick has modem lines. The stick is out of reach at first.
@@ -44,7 +45,7 @@ func (b linesBench) writes(app *os.File) {
 	}
 	before := arrived()
 	mustWrite(b.t, app, []byte("x"))
-	b.eventually("the byte arrives", func() bool { return arrived() > before })
+	wait.Until(b.t, "the byte arrives", func() bool { return arrived() > before })
 }
 
 // closes closes the PTY, and waits until the session is over.
@@ -52,7 +53,7 @@ func (b linesBench) closes(app *os.File) {
 	b.t.Helper()
 	_ = app.Close()
 	b.becomes(use.Ready)
-	b.eventually("no session", func() bool { return len(b.publisher.Sessions()) == 0 })
+	wait.Until(b.t, "no session", func() bool { return len(b.publisher.Sessions()) == 0 })
 }
 
 // wantLines expects these changes of the outputs since the port's open.
@@ -123,7 +124,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = app.Close()
-	b.eventually("no session", func() bool { return len(b.publisher.Sessions()) == 0 })
+	wait.Until(b.t, "no session", func() bool { return len(b.publisher.Sessions()) == 0 })
 	b.wantLines("after a detach")
 }
 
@@ -139,7 +140,7 @@ func TestHUPCLBeforeTheAnswer(t *testing.T) {
 			b.becomes(use.Waiting)
 			meanwhile(b)
 			b.reach(true)
-			b.eventually("the lines move", func() bool { return len(b.port.Happened()) > 0 })
+			wait.Until(b.t, "the lines move", func() bool { return len(b.port.Happened()) > 0 })
 			b.closes(app)
 			b.wantLines("after the touch", "none")
 			if have := b.port.Line().Baud; have != 1200 {

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestLineHistories plays random histories with two consumers, and checks after each step:
@@ -131,7 +132,7 @@ func (h *history) check() {
 	for _, c := range h.all {
 		if c.app != nil {
 			c.awaitState(use.Connected)
-			await(h.lineWorld, "line in the status", h.now, func() line.Settings { return c.status().Line })
+			wait.For(h.t, "line in the status", returns(h.now, func() line.Settings { return c.status().Line }))
 			h.write(c)
 			h.checkBytes()
 		}
@@ -176,7 +177,7 @@ func (h *history) begin(c *consumer) {
 		h.tcsetattr(c)
 		h.tell("%d closes at once", c.id[0])
 		c.forget()
-		await(h.lineWorld, "stty had a session", true, func() bool { return begun() > before })
+		wait.For(h.t, "stty had a session", returns(true, func() bool { return begun() > before }))
 		c.awaitNoSession()
 		return
 	}
@@ -268,7 +269,7 @@ func (h *history) restartOwner(c *consumer) {
 	h.stopOwner()
 	open := h.open()
 	for _, c := range open {
-		await(h.lineWorld, "connected", false, func() bool { return c.status().State == use.Connected })
+		wait.For(h.t, "connected", returns(false, func() bool { return c.status().State == use.Connected }))
 	}
 	// The new owner knows only what the open PTYs tell it.
 	possible := []line.Settings{h.now}
@@ -341,19 +342,19 @@ func (h *history) changeRule(*consumer) {
 	h.rule.Line = next
 	h.publisher.Update(profile.Policy{Rules: []profile.Rule{h.rule}})
 	if len(h.open()) > 0 {
-		await(h.lineWorld, "the port was opened again", true, func() bool { return port() != before })
+		wait.For(h.t, "the port was opened again", returns(true, func() bool { return port() != before }))
 	}
-	await(h.lineWorld, "line of the rule in the registry", next.String(), func() string {
+	wait.For(h.t, "line of the rule in the registry", returns(next.String(), func() string {
 		return look(h.lineWorld, func() string { return h.entry.RuleLine })
-	})
+	}))
 	if !h.chosen {
 		h.now = next
 	}
 	for _, c := range h.all {
 		if c.spec.Line.IsZero() {
-			await(h.lineWorld, "the consumer remembers the rule", true, func() bool {
+			wait.For(h.t, "the consumer remembers the rule", returns(true, func() bool {
 				return look(h.lineWorld, func() bool { return strings.Contains(string(c.stored), `"`+next.String()+`"`) })
-			})
+			}))
 		}
 	}
 }

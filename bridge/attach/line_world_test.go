@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -26,6 +25,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // lineWorld has an owner with one stick, a registry, and consumers with real PTYs. The stick notes
@@ -52,7 +52,7 @@ type lineWorld struct {
 }
 
 func newLineWorld(t *testing.T, rule profile.Rule) *lineWorld {
-	rule.Match, rule.Name, rule.Hold = profile.Match{VID: bridgetest.Zwave.Hardware.VID}, "lab", time.Minute
+	rule.Match, rule.Name, rule.Hold = profile.Match{VID: bridgetest.Zwave.Hardware.VID}, "lab", longHold
 	w := &lineWorld{t: t, rule: rule, rescan: make(chan struct{}, 1), watchers: map[chan struct{}]bool{}}
 	w.startOwner()
 	t.Cleanup(func() {
@@ -92,16 +92,13 @@ func look[T any](w *lineWorld, f func() T) T {
 	return f()
 }
 
-// await waits until f returns want.
-func await[T comparable](w *lineWorld, what string, want T, f func() T) {
-	w.t.Helper()
-	late, tick := time.After(30*time.Second), time.Tick(500*time.Microsecond)
-	for have := f(); have != want; have = f() {
-		select {
-		case <-tick:
-		case <-late:
-			w.t.Fatalf("%s: %v, want %v", what, have, want)
+// returns is a check for wait.For that f returns want.
+func returns[T comparable](want T, f func() T) func() error {
+	return func() error {
+		if have := f(); have != want {
+			return fmt.Errorf("%v, want %v", have, want)
 		}
+		return nil
 	}
 }
 
@@ -143,8 +140,8 @@ func (w *lineWorld) ports() publish.Ports {
 			}
 		},
 		Open: func(spec publish.PortSpec) (publish.Port, error) {
-			if wait := look(w, func() func() { return w.slowOpen }); wait != nil {
-				wait()
+			if delay := look(w, func() func() { return w.slowOpen }); delay != nil {
+				delay()
 			}
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -244,7 +241,7 @@ func (w *lineWorld) consumer(n byte, settings line.Settings, keeper bool) *consu
 func (c *consumer) config() attach.Config {
 	w := c.w
 	return attach.Config{
-		Hold: time.Minute, Logger: w.logger(fmt.Sprint("consumer ", c.id[0])),
+		Hold: longHold, Logger: w.logger(fmt.Sprint("consumer ", c.id[0])),
 		Resolve: func(context.Context, string) (use.Target, error) {
 			owner := look(w, func() *publish.Publisher { return w.publisher })
 			inUse := owner != nil && len(owner.Sessions()) > 0 // the entry lags in such quick histories
@@ -323,11 +320,11 @@ func (c *consumer) attach() {
 
 // kill ends an agent that has a keeper, and leaves the record of a running one.
 func (c *consumer) kill() {
-	await(c.w, "the keeper has a PTY", true, func() bool { // a new PTY has its link before that
+	wait.For(c.w.t, "the keeper has a PTY", returns(true, func() bool { // a new PTY has its link before that
 		c.files.mu.Lock()
 		defer c.files.mu.Unlock()
 		return len(c.files.kept) > 0
-	})
+	}))
 	memory := c.files.memory()
 	record, err := io.ReadAll(io.NewSectionReader(memory, 0, 1<<20))
 	c.must(err)
@@ -348,21 +345,21 @@ func (c *consumer) status() use.Status { return c.attacher.Statuses()[0] }
 
 func (c *consumer) awaitState(want use.State) {
 	c.w.t.Helper()
-	await(c.w, "state of the attachment", want, func() use.State { return c.status().State })
+	wait.For(c.w.t, "state of the attachment", returns(want, func() use.State { return c.status().State }))
 }
 
 // awaitNoSession waits until neither end has a session of the consumer.
 func (c *consumer) awaitNoSession() {
 	c.w.t.Helper()
 	c.awaitState(use.Ready)
-	await(c.w, "the owner has a session", false, func() bool {
+	wait.For(c.w.t, "the owner has a session", returns(false, func() bool {
 		for _, s := range c.w.publisher.Sessions() {
 			if s.Peer == c.id {
 				return true
 			}
 		}
 		return false
-	})
+	}))
 }
 
 // shown returns what the PTY shows, without opening it: it asks the master, which this process has. It
@@ -435,19 +432,19 @@ func plain(s line.Settings) line.Settings {
 
 func (c *consumer) awaitShown(want line.Settings) {
 	c.w.t.Helper()
-	await(c.w, "the PTY shows", plain(want), c.shown)
+	wait.For(c.w.t, "the PTY shows", returns(plain(want), c.shown))
 }
 
 // awaitNoticed waits until the agent has noticed the application's settings. Bytes that are written
 // earlier may count as written before them.
 func (c *consumer) awaitNoticed(want line.Settings) {
 	c.w.t.Helper()
-	await(c.w, "the agent has noticed", plain(want), func() line.Settings {
+	wait.For(c.w.t, "the agent has noticed", returns(plain(want), func() line.Settings {
 		if s := c.attacher.WantedLine(c.spec.Where()); !s.IsZero() {
 			return plain(s)
 		}
 		return line.Settings{}
-	})
+	}))
 }
 
 // write writes one byte, and waits until the agent has read it.
@@ -455,13 +452,13 @@ func (c *consumer) write() {
 	c.w.t.Helper()
 	before := c.status().Sent
 	mustWrite(c.w.t, c.app, []byte{'x'})
-	await(c.w, "the agent has read the byte", true, func() bool { return c.status().Sent > before })
+	wait.For(c.w.t, "the agent has read the byte", returns(true, func() bool { return c.status().Sent > before }))
 }
 
 // take waits for n bytes at the stick, and returns the line settings of all that it has got.
 func (w *lineWorld) take(n int) []line.Settings {
 	w.t.Helper()
-	await(w, "the bytes have reached the stick", true, func() bool { return look(w, func() bool { return len(w.got) >= n }) })
+	wait.For(w.t, "the bytes have reached the stick", returns(true, func() bool { return look(w, func() bool { return len(w.got) >= n }) }))
 	return look(w, func() (got []line.Settings) {
 		got, w.got = w.got, nil
 		return got

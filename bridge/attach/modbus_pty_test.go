@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // modbusPTY returns the path of a PTY with default settings.
@@ -27,7 +28,7 @@ func (b *bench) modbusPTY() string {
 
 func (b *bench) hasProblem(code problem.Code) {
 	b.t.Helper()
-	b.eventually("problem "+string(code), func() bool {
+	wait.Until(b.t, "problem "+string(code), func() bool {
 		return slices.ContainsFunc(b.attacher.Diagnose(), func(p problem.Problem) bool { return p.Code == code })
 	})
 }
@@ -46,14 +47,14 @@ func TestModbusSlowAnswerOnAPTY(t *testing.T) {
 	b.passes(app, readOf(1), b.stick, readOf(1))
 	<-time.After(time.Second) // longer than programs without a PTY get
 	b.passes(b.stick, valueOf(1), nil, nil)
-	b.eventually("the answer begins", func() bool { return unreadBytes(app) > 0 })
+	wait.Until(b.t, "the answer begins", func() bool { return unreadBytes(app) > 0 })
 	if n := unreadBytes(app); n != 1 {
 		t.Fatalf("the program finds %d bytes of a slow answer before it has read one", n)
 	}
 	b.passes(app, readOf(2), b.stick, readOf(2))
 	b.passes(b.stick, valueOf(2), app, valueOf(2))
 	b.hasProblem(problem.ModbusAnswerLate)
-	b.eventually("both requests are counted", func() bool { counts := b.status().Modbus; return counts.Late == 1 && counts.Answered == 1 })
+	wait.Until(b.t, "both requests are counted", func() bool { counts := b.status().Modbus; return counts.Late == 1 && counts.Answered == 1 })
 }
 
 func TestModbusTwoProgramsOnAPTY(t *testing.T) {
@@ -63,7 +64,7 @@ func TestModbusTwoProgramsOnAPTY(t *testing.T) {
 	for i := range 6 {
 		request := modbus.Seal([]byte{byte(1 + i), 3, 0, 0, 0, 1})
 		b.passes(programs[i%2], request, nil, nil)
-		b.eventually("the request ends", func() bool { c := b.status().Modbus; return c.Unanswered+c.Unsent == uint64(1+i) }) // so none overlap
+		wait.Until(b.t, "the request ends", func() bool { c := b.status().Modbus; return c.Unanswered+c.Unsent == uint64(1+i) }) // so none overlap
 	}
 	b.hasProblem(problem.ModbusTwoPrograms)
 }

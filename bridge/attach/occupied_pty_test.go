@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestPortInUse: another program on the device's machine has the tty open, and keeps it. Clients of a
@@ -45,7 +46,7 @@ func TestPortInUse(t *testing.T) {
 		}
 		t.Logf("%s: turned away after %v", s.Kind, time.Since(began))
 		_ = client.Close()
-		b.eventually("the reason is shown", func() bool { return saysWhy(b.attacher.Statuses()[0]) })
+		wait.Until(b.t, "the reason is shown", func() bool { return saysWhy(b.attacher.Statuses()[0]) })
 		if err := b.attacher.Detach(s.ID); err != nil {
 			t.Error(err)
 		}
@@ -55,9 +56,9 @@ func TestPortInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	app := openTTY(t, link)
-	b.eventually("the reason is shown", func() bool { return saysWhy(b.attacher.Statuses()[0]) })
+	wait.Until(b.t, "the reason is shown", func() bool { return saysWhy(b.attacher.Statuses()[0]) })
 	_ = first.Close()
-	b.eventually("the application has the device", func() bool { return b.attacher.Statuses()[0].State == use.Connected })
+	wait.Until(b.t, "the application has the device", func() bool { return b.attacher.Statuses()[0].State == use.Connected })
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
 	_ = app.Close()
 }

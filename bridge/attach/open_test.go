@@ -3,19 +3,19 @@ package attach_test
 import (
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestReopenedWhileAway: an application closes and opens again while the owner is out of reach. Its
 // old session does not make the device busy.
 func TestReopenedWhileAway(t *testing.T) {
-	b := newBench(t, time.Minute)
+	b := newBench(t, 0)
 	b.publisher.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: b.path}, Name: "lab", Busy: profile.BusyRefuse}}})
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
@@ -27,17 +27,14 @@ func TestReopenedWhileAway(t *testing.T) {
 	b.reach(false, true)
 	_ = app.Close()
 	state := func() use.State { return b.attacher.Statuses()[0].State }
-	b.eventually("the application's close is seen", func() bool { return state() == use.Ready })
-	b.eventually("the owner holds the session", func() bool {
+	wait.Until(b.t, "the application's close is seen", func() bool { return state() == use.Ready })
+	wait.Until(b.t, "the owner holds the session", func() bool {
 		held := b.publisher.Sessions()
 		return len(held) == 1 && !held[0].Connected
 	})
 	app = openTTY(t, link)
 	b.reach(true, false)
-	b.eventually("session is on", func() bool { return state() == use.Connected })
-	if t.Failed() {
-		return
-	}
+	wait.Until(b.t, "session is on", func() bool { return state() == use.Connected })
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
 	_ = app.Close()
 }

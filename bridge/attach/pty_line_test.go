@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func (c *consumer) wantByteAt(want line.Settings) {
@@ -49,7 +50,7 @@ func TestRuleOfOldOwner(t *testing.T) {
 	first.wantByteAt(left)
 	first.forget()
 	first.awaitNoSession()
-	await(w, "line in the registry", left.String(), func() string { return look(w, func() string { return w.entry.Line }) })
+	wait.For(w.t, "line in the registry", returns(left.String(), func() string { return look(w, func() string { return w.entry.Line }) }))
 
 	c := w.consumer(2, line.Settings{}, false)
 	c.awaitShown(left)
@@ -95,7 +96,7 @@ func TestSetBeforeHangUp(t *testing.T) {
 	c.forget()
 	w.setUnplugged(false)
 	c.awaitShown(set)
-	await(w, "the link is there", nil, func() error { _, err := os.Stat(c.spec.PTY.Link); return err })
+	wait.For(w.t, "the link is there", returns(nil, func() error { _, err := os.Stat(c.spec.PTY.Link); return err }))
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.wantByteAt(set)
 }
@@ -118,7 +119,7 @@ func TestSetWhilePortOpens(t *testing.T) {
 	})
 	<-opening
 	c.tcsetattr(set)
-	await(w, "line at the owner", set, func() line.Settings { return w.publisher.Sessions()[0].Line })
+	wait.For(w.t, "line at the owner", returns(set, func() line.Settings { return w.publisher.Sessions()[0].Line }))
 	open()
 	c.wantByteAt(set)
 }
@@ -144,9 +145,9 @@ func TestParityOfAnotherConsumer(t *testing.T) {
 	}{{c.tcsetattr, mustParse(t, "1200n81")}, {c.tcsetattr, rule}, {reopen, rule}} {
 		other.tcsetattr(even)
 		other.wantByteAt(even)
-		await(w, "line in the status", even, func() line.Settings { return c.status().Line })
+		wait.For(w.t, "line in the status", returns(even, func() line.Settings { return c.status().Line }))
 		step.call(step.want)
 		c.wantByteAt(step.want)
-		await(w, "line in the status", step.want, func() line.Settings { return c.status().Line })
+		wait.For(w.t, "line in the status", returns(step.want, func() line.Settings { return c.status().Line }))
 	}
 }

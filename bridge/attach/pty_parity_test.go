@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // setsParity makes the application set the bits that are left of parity, and use the device.
@@ -52,7 +53,7 @@ func TestParityProblemOutlivesTheProgram(t *testing.T) {
 	c.setsParity(unix.INPCK, 0)
 	c.setsParity(0, 0)
 	c.forget()
-	await(w, "state", use.Ready, func() use.State { return c.status().State })
+	wait.For(w.t, "state", returns(use.Ready, func() use.State { return c.status().State }))
 	for _, word := range []string{"line: 115200e81", "--usb", "serialspan run lab"} {
 		if have := c.problems(); !strings.Contains(have, word) {
 			t.Errorf("the problems are %q, want %q in them", have, word)

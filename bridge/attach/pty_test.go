@@ -2,6 +2,7 @@ package attach_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // bench is a simulated stick on a real PTY, published as "lab", and an
@@ -45,6 +47,11 @@ type bench struct {
 	dialed  int
 }
 
+// longHold outlasts each wait of a test. So the end of the hold time cannot end a session or a
+// client that something else should have ended.
+const longHold = 2 * wait.Limit
+
+// newBench returns a bench with a hold time; 0: longHold.
 func newBench(t testing.TB, hold time.Duration) *bench { return newBenchOf(t, hold, profile.Rule{}) }
 
 // newBenchOf publishes the stick by a rule, whose Match and Name it sets.
@@ -53,6 +60,7 @@ func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profi
 	if err != nil {
 		t.Fatal(err)
 	}
+	hold = cmp.Or(hold, longHold)
 	r.Match, r.Name = profile.Match{Path: path}, "lab"
 	b := &bench{t: t, stick: stick, path: path, states: make(chan registry.State, 1000)}
 	b.publisher = publish.New(publish.Config{
@@ -113,37 +121,13 @@ func (b *bench) run(ctx context.Context, cancel context.CancelFunc, running *syn
 		running.Wait()
 	})
 	b.await(registry.StateAvailable)
-	b.eventually("attacher runs", b.attacher.IsRunning)
+	wait.Until(b.t, "attacher runs", b.attacher.IsRunning)
 }
 
-// eventually calls the function until it returns true.
-func (b *bench) eventually(what string, yes func() bool) {
-	b.t.Helper()
-	late := time.After(10 * time.Second)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for !yes() {
-		select {
-		case <-tick.C:
-		case <-late:
-			b.t.Errorf("never: %s", what)
-			return
-		}
-	}
-}
-
+// await waits until the owner publishes the device in this state.
 func (b *bench) await(want registry.State) {
 	b.t.Helper()
-	late := time.After(10 * time.Second)
-	for {
-		select {
-		case s := <-b.states:
-			if s == want {
-				return
-			}
-		case <-late:
-			b.t.Fatalf("device is not %v", want)
-		}
+	for wait.Receive(b.t, fmt.Sprint("the state ", want), b.states) != want {
 	}
 }
 
@@ -254,7 +238,7 @@ func TestPTYBothWays(t *testing.T) {
 
 // resumed waits until the session has a stream again.
 func (b *bench) resumed() {
-	b.eventually("session has a stream", func() bool {
+	wait.Until(b.t, "session has a stream", func() bool {
 		s := b.publisher.Sessions()
 		return len(s) == 1 && s[0].Connected
 	})
@@ -312,12 +296,12 @@ func TestPTYHangUp(t *testing.T) {
 	}
 	_ = app.Close()
 	b.reach(true, false)
-	b.eventually("a new terminal stands", func() bool {
+	wait.Until(b.t, "a new terminal stands", func() bool {
 		_, err := os.Stat(link)
 		return err == nil && b.attacher.Statuses()[0].State == use.Ready
 	})
 	app = openTTY(t, link)
-	b.eventually("session is on", func() bool { return b.attacher.Statuses()[0].State == use.Connected })
+	wait.Until(b.t, "session is on", func() bool { return b.attacher.Statuses()[0].State == use.Connected })
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
 	_ = app.Close()
 }
@@ -337,15 +321,15 @@ func TestPTYLineSettings(t *testing.T) {
 		return "no session"
 	}
 	app := openTTY(t, link)
-	b.eventually("the default", func() bool { return inForce() == "115200n81" })
+	wait.Until(b.t, "the default", func() bool { return inForce() == "115200n81" })
 	setBaud(t, app, 250000)
-	b.eventually("250000", func() bool { return inForce() == "250000n81" })
+	wait.Until(b.t, "250000", func() bool { return inForce() == "250000n81" })
 	exchange(t, app, b.stick, everyByte(1, 5000), everyByte(2, 5000), func() { setBaud(t, app, 57600) })
-	b.eventually("57600", func() bool { return inForce() == "57600n81" })
+	wait.Until(b.t, "57600", func() bool { return inForce() == "57600n81" })
 	_ = app.Close()
-	b.eventually("released", func() bool { return inForce() == "no session" })
+	wait.Until(b.t, "released", func() bool { return inForce() == "no session" })
 	app = openTTY(t, link)
-	b.eventually("57600 again", func() bool { return inForce() == "57600n81" })
+	wait.Until(b.t, "57600 again", func() bool { return inForce() == "57600n81" })
 	_ = app.Close()
 }
 
@@ -401,7 +385,7 @@ func TestPTYBeforeSession(t *testing.T) {
 	}
 	b.reach(false, true)
 	app := openTTY(t, link)
-	if err := app.SetWriteDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := app.SetWriteDeadline(time.Now().Add(wait.Limit)); err != nil {
 		t.Fatal(err)
 	}
 	// The blocks are larger than the kernel's buffers. So a write only succeeds if the agent reads
@@ -416,7 +400,7 @@ func TestPTYBeforeSession(t *testing.T) {
 	b.reach(true, false)
 	inForce := func(want string) {
 		t.Helper()
-		b.eventually(want, func() bool {
+		wait.Until(b.t, want, func() bool {
 			s := b.publisher.Sessions()
 			return len(s) == 1 && s[0].Line.String() == want
 		})
@@ -443,12 +427,12 @@ func TestPTYSetAtOnce(t *testing.T) {
 		app := openTTY(t, link)
 		setBaud(t, app, uint32(1000+i))
 		want := fmt.Sprintf("%dn81", 1000+i)
-		b.eventually(want, func() bool {
+		wait.Until(b.t, want, func() bool {
 			s := b.publisher.Sessions()
 			return len(s) == 1 && s[0].Line.String() == want
 		})
 		_ = app.Close()
-		b.eventually("released", func() bool { return len(b.publisher.Sessions()) == 0 })
+		wait.Until(b.t, "released", func() bool { return len(b.publisher.Sessions()) == 0 })
 	}
 }
 
@@ -470,16 +454,16 @@ func TestPTYShortOpens(t *testing.T) {
 		before := b.dialed
 		b.mu.Unlock()
 		short := openTTY(t, link)
-		b.eventually("the short open has dialed", func() bool { return dialed() > before })
+		wait.Until(b.t, "the short open has dialed", func() bool { return dialed() > before })
 		_ = short.Close()
 		app := openTTY(t, link)
 		setBaud(t, app, uint32(1000+i))
 		want := fmt.Sprintf("%dn81", 1000+i)
-		b.eventually(want, func() bool {
+		wait.Until(b.t, want, func() bool {
 			s := b.publisher.Sessions()
 			return len(s) == 1 && s[0].Line.String() == want && b.attacher.Statuses()[0].State == use.Connected
 		})
 		_ = app.Close()
-		b.eventually("released", func() bool { return len(b.publisher.Sessions()) == 0 })
+		wait.Until(b.t, "released", func() bool { return len(b.publisher.Sessions()) == 0 })
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
@@ -18,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestReplugPTY: a real tty disappears during a session and comes back under another path.
@@ -38,7 +38,7 @@ func TestReplugPTY(t *testing.T) {
 		Policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: link}, Name: "lab"}}},
 		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return nil, nil }},
 	})
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
 	defer cancel()
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -13,7 +13,6 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
@@ -21,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/rawio"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // memFiles is a FileStore that keeps duplicates of files, as a service manager does.
@@ -189,7 +189,7 @@ func (r *restartBench) start() {
 			r.serving.Go(func() { _ = r.publisher.Serve(r.owning, y, identity.NodeID{7}) })
 			return x, nil
 		},
-		Hold:   time.Minute, // on a busy machine, some tests are without a session for 15 s
+		Hold:   longHold,
 		Files:  r.files,
 		Logger: slog.New(slog.NewTextHandler(r.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})
@@ -207,7 +207,7 @@ func (r *restartBench) start() {
 		cancel()
 		running.Wait()
 	})
-	r.eventually("the attachment stands", func() bool { return a.WaitSetUp(ctx) == nil })
+	wait.Until(r.t, "the attachment stands", func() bool { return a.WaitSetUp(ctx) == nil })
 }
 
 // restart ends the process in good order and starts the next.
@@ -270,7 +270,7 @@ func (r *restartBench) status() use.Status {
 
 func (r *restartBench) becomes(want use.State) {
 	r.t.Helper()
-	r.eventually("attachment is "+want.String(), func() bool { return r.status().State == want })
+	wait.Until(r.t, "attachment is "+want.String(), func() bool { return r.status().State == want })
 }
 
 // wantRead reads exactly want, and fails after a while.

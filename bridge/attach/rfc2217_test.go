@@ -26,6 +26,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // pinBench is a device with modem lines, which echoes its data, and an Attacher, in real time.
@@ -61,6 +62,7 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 				return b.port, nil
 			},
 		},
+		Hold:         longHold,
 		PollInterval: 10 * time.Millisecond,
 		OnDevices: func(all []registry.Device) {
 			for _, d := range all {
@@ -70,6 +72,7 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	config := attach.Config{
+		Hold: longHold,
 		Resolve: func(_ context.Context, name string) (use.Target, error) {
 			if name != "lab" {
 				return use.Target{}, registry.ErrNotFound
@@ -108,7 +111,7 @@ func echo(port *bridgetest.Port) {
 // released waits until nobody uses the device.
 func (b *pinBench) released() {
 	b.t.Helper()
-	b.eventually("nobody uses the device", func() bool { return len(b.publisher.Sessions()) == 0 })
+	wait.Until(b.t, "nobody uses the device", func() bool { return len(b.publisher.Sessions()) == 0 })
 }
 
 // late copies with a delay, as a long path does.
@@ -244,7 +247,7 @@ func dialed(t *testing.T, address string) (conn net.Conn, first []byte, err erro
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_ = conn.SetReadDeadline(time.Now().Add(wait.Limit))
 	buf := make([]byte, 100)
 	n, err := conn.Read(buf)
 	return conn, buf[:n], err
@@ -275,7 +278,7 @@ func TestRFC2217Refuses(t *testing.T) {
 	_ = holder.Close()
 	b.released()
 	var first net.Conn
-	b.eventually("a free device has its client", func() bool { // the previous client may still hold it
+	wait.Until(b.t, "a free device has its client", func() bool { // the previous client may still hold it
 		conn, got, err := dialed(t, all[0].Where)
 		first = conn
 		return len(got) > 0 && err == nil
@@ -308,23 +311,23 @@ func TestPTYSignals(t *testing.T) {
 		editTTY(t, f, change)
 	}
 	app := openTTY(t, link)
-	b.eventually("the framing of the attachment", func() bool { return b.port.Line() == spec.Line })
+	wait.Until(b.t, "the framing of the attachment", func() bool { return b.port.Line() == spec.Line })
 	edit(app, func(s *unix.Termios) { s.Cflag |= unix.CSTOPB | unix.CRTSCTS })
-	b.eventually("stop bits and flow control", func() bool { return b.port.Line().String() == "9600e72/rtscts" })
+	wait.Until(b.t, "stop bits and flow control", func() bool { return b.port.Line().String() == "9600e72/rtscts" })
 	edit(app, func(s *unix.Termios) { s.Cflag &^= unix.CBAUD })
-	b.eventually("B0 turns the outputs off", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) })
+	wait.Until(b.t, "B0 turns the outputs off", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) })
 	setBaud(t, app, 19200)
-	b.eventually("another rate turns them on", func() bool {
+	wait.Until(b.t, "another rate turns them on", func() bool {
 		return reflect.DeepEqual(tail(pins(), 1), []string{"dtr+rts"}) && b.port.Line().Baud == 19200
 	})
 	_ = app.Close()
 	b.released()
 	n := len(pins())
 	app = openTTY(t, link)
-	b.eventually("in use", func() bool { return len(b.publisher.Sessions()) == 1 })
+	wait.Until(b.t, "in use", func() bool { return len(b.publisher.Sessions()) == 1 })
 	edit(app, func(s *unix.Termios) { s.Cflag |= unix.HUPCL })
 	_ = app.Close()
-	b.eventually("HUPCL drops the outputs", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) && len(pins()) > n })
+	wait.Until(b.t, "HUPCL drops the outputs", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) && len(pins()) > n })
 }
 
 func editTTY(t testing.TB, tty *os.File, change func(*unix.Termios)) {
@@ -401,7 +404,7 @@ func TestRFC2217Outputs(t *testing.T) {
 	if _, err := conn.Write([]byte("\xff\xfa\x2c\x05\x0b\xff\xf0")); err != nil { // RTS on
 		t.Fatal(err)
 	}
-	b.eventually("RTS is set", func() bool { return len(history()) > 0 })
+	wait.Until(b.t, "RTS is set", func() bool { return len(history()) > 0 })
 	if _, what, _ := strings.Cut(history()[0], " "); what != "rts" {
 		t.Errorf("a client that sets RTS sets %q", what)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // Commands of an RFC 2217 client.
@@ -32,7 +33,7 @@ func TestShareLines(t *testing.T) {
 		{one, baud9600, "9600n81"}, {two, baud1200, "1200n81"}, {one, baud9600, "9600n81"}, {two, evenParity, "9600e81"},
 	} {
 		_, _ = io.WriteString(step.by, willComPort+step.says)
-		b.eventually("the line "+step.want, func() bool {
+		wait.Until(b.t, "the line "+step.want, func() bool {
 			all := b.publisher.Sessions()
 			return len(all) == 1 && all[0].Line.String() == step.want
 		})
@@ -44,7 +45,7 @@ func TestShareEndsBreak(t *testing.T) {
 	b := newPinBench(t, profile.Rule{}, 0)
 	_, dial := b.place(client.KindRFC2217, shared)
 	await := func(what string) {
-		b.eventually(what, func() bool {
+		wait.Until(b.t, what, func() bool {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			return slices.ContainsFunc(b.port.Happened(), func(text string) bool { return strings.HasSuffix(text, what) })

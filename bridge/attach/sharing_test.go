@@ -22,6 +22,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // place attaches the device with the options of spec, and returns a function that connects a client.
@@ -47,7 +48,7 @@ func (b *bench) place(kind client.Kind, spec client.AttachmentSpec) (where strin
 		if err != nil {
 			b.t.Fatal(err)
 		}
-		_ = conn.SetDeadline(time.Now().Add(time.Minute))
+		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 		b.t.Cleanup(func() { _ = conn.Close() })
 		return conn
 	}
@@ -95,15 +96,15 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 	for range 11 {
 		all = append(all, dial())
 	}
-	b.eventually("a session", func() bool { return b.status().State == use.Connected })
+	wait.Until(b.t, "a session", func() bool { return b.status().State == use.Connected })
 	for i, c := range all { // an answer shows that the client has joined
-		b.eventually(fmt.Sprint("client ", i), func() bool {
+		wait.Until(b.t, fmt.Sprint("client ", i), func() bool {
 			_, _ = b.stick.Write([]byte{0})
 			_ = c.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
 			_, err := c.Read(make([]byte, 1))
 			return err == nil
 		})
-		_ = c.SetReadDeadline(time.Now().Add(time.Minute))
+		_ = c.SetReadDeadline(time.Now().Add(wait.Limit))
 	}
 	b.hears("go", readers(all)...)
 	var sent []byte
@@ -126,7 +127,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 	if err != nil || len(have) >= len(sent) || !bytes.HasPrefix(sent, have) {
 		t.Errorf("the stopped client got %d of %d bytes, or wrong ones: %v", len(have), len(sent), err)
 	}
-	b.eventually("ten are left", func() bool { return b.status().Clients == 10 })
+	wait.Until(b.t, "ten are left", func() bool { return b.status().Clients == 10 })
 	sessions, s := b.publisher.Sessions(), b.status()
 	if len(sessions) != 1 || sessions[0].Sent != s.Received || s.Received > uint64(len(sent))*11/10 || s.ClientsDropped != 1 || s.Gaps != 0 {
 		t.Errorf("for %d bytes: %+v, %+v", len(sent), sessions, s)
@@ -163,7 +164,7 @@ func TestShare(t *testing.T) {
 			b.says(three, "three")
 			b.hears("again", two, three)
 			_, _ = two.Close(), three.Close()
-			b.eventually("the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
+			wait.Until(b.t, "the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
 			b.says(dial(), "anew")
 		})
 	}
@@ -217,7 +218,7 @@ func TestReadOnly(t *testing.T) {
 			if _, err := io.WriteString(app, text); err != nil {
 				t.Fatal(err)
 			}
-			b.eventually("a session", func() bool { return b.status().State == use.Connected })
+			wait.Until(b.t, "a session", func() bool { return b.status().State == use.Connected })
 			b.hears("telegram", app)
 			if s := b.publisher.Sessions(); len(s) != 1 || !s[0].ReadOnly || s[0].Received != 0 || s[0].Line.Baud == 1200 || b.status().Sent != 0 {
 				t.Errorf("%+v, %+v", s, b.status())
@@ -234,7 +235,7 @@ func TestReadOnlyLeavesTheWriter(t *testing.T) {
 	_, dial := b.place(client.KindTCP, client.AttachmentSpec{ReadOnly: true})
 	reader := dial()
 	_, _ = io.WriteString(reader, "not yours")
-	b.eventually("two sessions", func() bool { return len(b.publisher.Sessions()) == 2 })
+	wait.Until(b.t, "two sessions", func() bool { return len(b.publisher.Sessions()) == 2 })
 	b.hears("both", writer, reader)
 	b.says(writer, "still mine")
 }
@@ -295,7 +296,7 @@ func TestHalfClose(t *testing.T) {
 				if _, err := io.ReadAll(conn); err != nil || time.Since(began) < time.Second {
 					t.Errorf("closed after %v: %v", time.Since(began), err)
 				}
-				b.eventually("the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
+				wait.Until(b.t, "the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
 			})
 		}
 	}
@@ -308,6 +309,7 @@ func TestHalfCloseOfChatteringDevice(t *testing.T) {
 	conn := b.dial(b.listen(""))
 	b.says(conn, "AT\n")
 	closeWrite(t, conn)
+	_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // twice the time that is promised
 	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
 		_, _ = b.stick.Write([]byte("."))
 		if _, err := conn.Read(make([]byte, 100)); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -395,9 +397,9 @@ func TestSilentClientGetsTheFirstReply(t *testing.T) {
 		b := newBench(t, 0)
 		_, dial := b.place(kind, shared)
 		silent, asking := dial(), dial()
-		b.eventually("two clients", func() bool { return b.status().Clients == 2 })
+		wait.Until(b.t, "two clients", func() bool { return b.status().Clients == 2 })
 		b.says(asking, "request")
-		_ = silent.SetDeadline(time.Now().Add(10 * time.Second))
+		_ = silent.SetDeadline(time.Now().Add(wait.Limit))
 		b.hears("reply", asking, silent)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestStoppedPort: an XOFF that the device sent to one program does not stop the next program,
@@ -24,7 +24,7 @@ func TestStoppedPort(t *testing.T) {
 	}
 	app := openTTY(t, link)
 	editTTY(t, app, func(s *unix.Termios) { s.Iflag |= unix.IXON | unix.IXOFF })
-	b.eventually("flow control is on", func() bool {
+	wait.Until(b.t, "flow control is on", func() bool {
 		s := b.publisher.Sessions()
 		return len(s) == 1 && s[0].Line.Flow == line.FlowXONXOFF
 	})
@@ -36,13 +36,13 @@ func TestStoppedPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = port.Close() }()
-	b.eventually("the port is stopped", func() bool {
+	wait.Until(b.t, "the port is stopped", func() bool {
 		room := []unix.PollFd{{Fd: int32(port.Fd()), Events: unix.POLLOUT}}
 		n, err := unix.Poll(room, 0)
 		return n == 0 && err == nil
 	})
 	_ = app.Close()
-	b.eventually("released", func() bool { return len(b.publisher.Sessions()) == 0 })
+	wait.Until(b.t, "released", func() bool { return len(b.publisher.Sessions()) == 0 })
 	app = openTTY(t, link)
 	defer func() { _ = app.Close() }()
 	if _, err := app.Write([]byte("hello")); err != nil {
@@ -53,12 +53,7 @@ func TestStoppedPort(t *testing.T) {
 		have, _ := bridgetest.ReadExactly(b.stick, 5)
 		got <- string(have)
 	}()
-	select {
-	case have := <-got:
-		if have != "hello" {
-			t.Errorf("the device got %q", have)
-		}
-	case <-time.After(5 * time.Second):
-		t.Error("the next program's bytes do not reach the device")
+	if have := wait.Receive(t, "the next program's bytes", got); have != "hello" {
+		t.Errorf("the device got %q", have)
 	}
 }

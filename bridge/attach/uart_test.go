@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
@@ -65,13 +66,13 @@ func (b linesBench) wantOutputsAfterALostSession(want string) {
 	b.becomes(use.Connected)
 	before := len(b.port.Happened())
 	b.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeGone})
-	b.eventually("the next session sets them again", func() bool { return len(b.port.Happened()) > before })
+	wait.Until(b.t, "the next session sets them again", func() bool { return len(b.port.Happened()) > before })
 	b.wantLines("in the next session", slices.Repeat([]string{want}, before+1)...)
 }
 
 func (b linesBench) awaitOutputs(want ...string) {
 	b.t.Helper()
-	b.eventually("the program has set the lines", func() bool { return len(b.port.Happened()) >= len(want) })
+	wait.Until(b.t, "the program has set the lines", func() bool { return len(b.port.Happened()) >= len(want) })
 	b.wantLines("at first", want...)
 }
 

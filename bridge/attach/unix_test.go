@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestUnix: a UNIX socket serves one client at a time with raw bytes, as a TCP port does. Bytes
@@ -33,7 +34,7 @@ func TestUnix(t *testing.T) {
 	dial := func() net.Conn {
 		conn, err := net.Dial("unix", path)
 		if err == nil {
-			err = conn.SetDeadline(time.Now().Add(10 * time.Second))
+			err = conn.SetDeadline(time.Now().Add(wait.Limit))
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // attachPTY attaches the device as a PTY and returns its link.
@@ -39,7 +40,7 @@ func TestUnreadPTY(t *testing.T) {
 	if n, err := app.Write(make([]byte, wrote)); err != nil {
 		t.Fatalf("%d bytes written: %v", n, err)
 	}
-	b.eventually("all was sent", func() bool { return b.sent(wrote) })
+	wait.Until(b.t, "all was sent", func() bool { return b.sent(wrote) })
 	before := b.attacher.Statuses()[0].Session
 	isServed := func() bool {
 		s := b.attacher.Statuses()[0].Session
@@ -121,14 +122,14 @@ func TestUnreadTCP(t *testing.T) {
 	if _, err := first.Write(make([]byte, 100<<10)); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("all was sent", func() bool { return b.sent(100 << 10) })
+	wait.Until(b.t, "all was sent", func() bool { return b.sent(100 << 10) })
 	before := b.attacher.Statuses()[0].Session
 	_ = first.Close()
 	began := time.Now()
 	if _, err := b.dial(address).Write([]byte("next")); err != nil {
 		t.Fatal(err)
 	}
-	b.eventually("the next client is served", func() bool {
+	wait.Until(b.t, "the next client is served", func() bool {
 		s := b.attacher.Statuses()[0].Session
 		return s != before && s != (session.ID{})
 	})

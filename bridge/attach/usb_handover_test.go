@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // newUSBRestartBench returns a bench with a virtual stick, and a function for the latest stick's driver.
@@ -72,14 +73,14 @@ func TestUSBRestartLosesNothing(t *testing.T) {
 	up, down := everyByte(1, 300_000), everyByte(2, 100_000)
 	tty.locked(func() { tty.throttled = true })
 	mustWrite(t, r.stick, down)
-	r.eventually("the bytes wait for the driver", func() bool { return r.status().Received > 50_000 })
+	wait.Until(r.t, "the bytes wait for the driver", func() bool { return r.status().Received > 50_000 })
 	r.reach(false)
 	var writing sync.WaitGroup
 	writing.Go(func() {
 		_, _ = tty.Write(up)
 		tty.tcsetattr(line.Settings{Baud: 1200, DataBits: 8})
 	})
-	r.eventually("the session is full", func() bool { return r.status().Sent > 262144-4096 })
+	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096 })
 	for range 3 {
 		r.restart()
 		r.becomes(use.Holding)
@@ -91,7 +92,7 @@ func TestUSBRestartLosesNothing(t *testing.T) {
 	wantRead(t, tty, down[50_000:])
 	wantRead(t, r.stick, up)
 	writing.Wait()
-	r.eventually("the line is as the application has set it", func() bool {
+	wait.Until(r.t, "the line is as the application has set it", func() bool {
 		s := r.publisher.Sessions()
 		return len(s) == 1 && s[0].Line.Baud == 1200
 	})
@@ -131,12 +132,12 @@ func TestUSBOutputsOutliveARestartAndALostSession(t *testing.T) {
 	tty := latest()
 	tty.open()
 	tty.request(1, 0x0301, 0)
-	r.eventually("the program has set the lines", func() bool { return len(b.port.Happened()) == 1 })
-	r.eventually("the owner has reported the lines", func() bool { return tty.inputs() != 0 })
+	wait.Until(r.t, "the program has set the lines", func() bool { return len(b.port.Happened()) == 1 })
+	wait.Until(r.t, "the owner has reported the lines", func() bool { return tty.inputs() != 0 })
 	r.restart()
 	r.becomes(use.Connected)
 	r.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeGone})
-	r.eventually("the next session sets them again", func() bool { return len(b.port.Happened()) == 2 })
+	wait.Until(r.t, "the next session sets them again", func() bool { return len(b.port.Happened()) == 2 })
 	b.wantLines("in the next session", "dtr", "dtr")
 }
 
@@ -144,7 +145,7 @@ func TestUSBProblemOutlivesARestart(t *testing.T) {
 	r, latest := newUSBRestartBench(t)
 	latest().open()
 	latest().request(1, 0x0100, 0) // the device has no modem lines
-	r.eventually("a problem", func() bool { return len(r.attacher.Problems()) == 1 })
+	wait.Until(r.t, "a problem", func() bool { return len(r.attacher.Problems()) == 1 })
 	r.restart()
 	r.becomes(use.Connected)
 	if all := r.attacher.Problems(); len(all) != 1 {

@@ -34,6 +34,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // programVariable makes the test binary run as a program with attachments. Its value is the program's
@@ -176,7 +177,7 @@ func (b *bench) open() *os.File {
 	b.t.Helper()
 	app, err := os.OpenFile(filepath.Join(b.dir, "tty"), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err == nil {
-		err = app.SetDeadline(time.Now().Add(time.Minute))
+		err = app.SetDeadline(time.Now().Add(wait.Limit))
 	}
 	if err != nil {
 		b.t.Fatal(err)
@@ -244,20 +245,18 @@ func TestReplaced(t *testing.T) {
 	program := b.startAndWait()
 	app := b.open()
 	there, endThere := flow(t, "to the device", app, b.stick)
-	for len(b.publisher.Sessions()) == 0 { // without a session, the device's bytes are dropped
-		<-time.After(time.Millisecond)
-	}
+	// Without a session, the device's bytes are dropped.
+	wait.Until(t, "a session", func() bool { return len(b.publisher.Sessions()) > 0 })
 	back, endBack := flow(t, "from the device", b.stick, app)
 	moves := func() {
 		t.Helper()
-		before, late := [2]int{there(), back()}, time.After(20*time.Second)
-		for there() < before[0]+100_000 || back() < before[1]+100_000 {
-			select {
-			case <-time.After(time.Millisecond):
-			case <-late:
-				t.Fatalf("nothing moves: %d and %d bytes", there()-before[0], back()-before[1])
+		before := [2]int{there(), back()}
+		wait.For(t, "bytes in both directions", func() error {
+			if to, from := there()-before[0], back()-before[1]; min(to, from) < 100_000 {
+				return fmt.Errorf("only %d and %d bytes have moved", to, from)
 			}
-		}
+			return nil
+		})
 	}
 	moves()
 	for range 2 {
@@ -410,11 +409,16 @@ func TestPredecessorKilled(t *testing.T) {
 			_ = app.Close()
 			app = nil
 		}
-		for until := next; last.Load() < until; <-time.After(time.Millisecond) { // bytes written from now on arrive
+		first := next
+		wait.Until(t, "bytes written from now on arrive", func() bool {
+			if last.Load() >= first {
+				return true
+			}
 			if err := says(); err != nil {
 				t.Fatalf("the next program's terminal: %v", err)
 			}
-		}
+			return false
+		})
 	}
 	t.Logf("the terminal lived on in %d of 20 times", lived)
 	_ = app.Close()

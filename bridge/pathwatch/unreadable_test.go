@@ -12,9 +12,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/pathwatch"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestUnreadableDirectory runs its second part in a process without root's rights. asNobody
@@ -40,7 +40,7 @@ func TestUnreadableDirectory(t *testing.T) {
 	do(t, os.Chmod(closed, 0o300))
 	t.Cleanup(func() { do(t, os.Chmod(closed, 0o700)) })
 
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	err := pathwatch.Watch(ctx, pathwatch.Existence, func() { t.Error("told of what cannot be watched") }, file)
 	if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), closed) {

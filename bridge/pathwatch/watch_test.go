@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/serialspan/serialspan/bridge/pathwatch"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -48,7 +49,7 @@ func (w *watching) once(what string) {
 	case err := <-w.ended:
 		w.ended <- nil
 		w.t.Fatalf("watch ended at %s: %v", what, err)
-	case <-time.After(10 * time.Second):
+	case <-time.After(wait.Limit):
 		w.t.Fatalf("%s was not told", what)
 	}
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // stick makes a pseudoterminal. The test plays the device by its master.
@@ -418,7 +419,7 @@ func TestShortReadsLeaveNothingBehind(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			device, path := stick(t)
 			p := open(t, port.Config{Path: path})
-			limit := time.AfterFunc(30*time.Second, func() { _ = p.Close() })
+			limit := time.AfterFunc(wait.Limit, func() { _ = p.Close() })
 			defer limit.Stop()
 			changed := termios(t, device)
 			test.stty(changed)

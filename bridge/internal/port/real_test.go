@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // These tests need a real driver. They run in a virtual machine, for which tests/ builds
@@ -40,12 +41,7 @@ func TestRealModem(t *testing.T) {
 		ended <- p.WatchModem(context.Background(), func(on line.ModemLines) { told <- on })
 	}()
 	for range *realChanges + 1 {
-		select {
-		case on := <-told:
-			fmt.Fprintf(os.Stdout, "modem %v\n", on)
-		case <-time.After(20 * time.Second):
-			t.Fatal("no change in 20 s")
-		}
+		fmt.Fprintf(os.Stdout, "modem %v\n", wait.Receive(t, "a change of the lines", told))
 	}
 	began := time.Now()
 	if err := p.Close(); err != nil && !errors.Is(err, port.ErrClosed) {

@@ -7,13 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/internal/seccomp"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // The owner also reads the lines after it has set outputs. If DCD is on only between two polls, that
@@ -35,7 +35,7 @@ func TestWatchModemCorrectsAnotherRead(t *testing.T) {
 			call.Answer(0)
 		}
 	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	var seen []line.ModemLines
 	driver.Do(func() {

@@ -1,12 +1,13 @@
 package pty_test
 
 import (
+	"fmt"
 	"io"
 	"os/exec"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestOpensFindsUnreportedApps: two apps have the terminal, and inotify has reported one open, as it does for two
@@ -34,9 +35,10 @@ func TestOpensFindsUnreportedApps(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for end := time.Now().Add(time.Minute); p.Opens() != 2; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("Opens returns %d, want 2", p.Opens())
+	wait.For(t, "two opens", func() error {
+		if n := p.Opens(); n != 2 {
+			return fmt.Errorf("there are %d", n)
 		}
-	}
+		return nil
+	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // wantRead expects that one read of the app gives the text.
@@ -24,14 +25,7 @@ func wantRead(t *testing.T, f *os.File, want string) {
 // awaitModes waits until the terminal's modes are as wanted. The kernel has no event for that.
 func awaitModes(t *testing.T, p *pty.PTY, what string, wanted func(*unix.Termios) bool) {
 	t.Helper()
-	tick, timeout := time.Tick(time.Millisecond), time.After(patience)
-	for !wanted(modesOf(t, p)) {
-		select {
-		case <-tick:
-		case <-timeout:
-			t.Fatalf("the terminal does not get %s", what)
-		}
-	}
+	wait.Until(t, "a terminal with "+what, func() bool { return wanted(modesOf(t, p)) })
 }
 
 func modesOf(t *testing.T, p *pty.PTY) (modes *unix.Termios) {

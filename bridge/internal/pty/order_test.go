@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // late is a PTY that is read only when the test asks, as by an agent that wakes late.
@@ -40,7 +41,7 @@ func openLocked(t *testing.T) *late {
 }
 
 func readLate(t *testing.T, p *pty.PTY) *late {
-	limit := time.AfterFunc(6*patience, p.Interrupt)
+	limit := time.AfterFunc(wait.Limit, p.Interrupt)
 	t.Cleanup(func() {
 		limit.Stop()
 		_ = p.Close()
@@ -237,7 +238,7 @@ func TestSuspendClosesTheSlave(t *testing.T) {
 	_ = l.app.Close()
 	fds := []unix.PollFd{{Fd: int32(master.Fd())}}
 	for fds[0].Revents == 0 {
-		if n, err := unix.Poll(fds, int(patience.Milliseconds())); n == 0 && err == nil {
+		if n, err := unix.Poll(fds, int(wait.Limit.Milliseconds())); n == 0 && err == nil {
 			t.Fatal("the master is not hung up")
 		}
 	}

@@ -18,10 +18,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
-
-// patience is how long a test waits for something that normally happens at once.
-const patience = 10 * time.Second
 
 // got is one result of Read.
 type got struct {
@@ -76,16 +74,11 @@ func follow(t *testing.T, p *pty.PTY) *reader {
 
 func (r *reader) next() got {
 	r.t.Helper()
-	select {
-	case g := <-r.c:
-		if g.err != nil {
-			r.t.Fatalf("Read: %v", g.err)
-		}
-		return g
-	case <-time.After(patience):
-		r.t.Fatal("Read gives nothing")
-		panic("unreachable")
+	g := wait.Receive(r.t, "a result of Read", r.c)
+	if g.err != nil {
+		r.t.Fatalf("Read: %v", g.err)
 	}
+	return g
 }
 
 func (r *reader) want(what pty.What) pty.Event {

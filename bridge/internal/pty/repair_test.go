@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func baudWithoutEXTPROC(rate uint32) func(*unix.Termios) {
@@ -75,21 +76,13 @@ func TestChangesAroundARepair(t *testing.T) {
 // awaitRepair waits until the app's terminal has EXTPROC again. The kernel has no event for that.
 func awaitRepair(t *testing.T, f *os.File) {
 	t.Helper()
-	tick, timeout := time.Tick(time.Millisecond), time.After(patience)
-	for {
+	wait.Until(t, "EXTPROC", func() bool {
 		modes, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS2)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if modes.Lflag&unix.EXTPROC != 0 {
-			return
-		}
-		select {
-		case <-tick:
-		case <-timeout:
-			t.Fatal("EXTPROC stays off")
-		}
-	}
+		return modes.Lflag&unix.EXTPROC != 0
+	})
 }
 
 // TestBytesPassBeforeTheRepair: without EXTPROC, some modes alter bytes outside of line mode. The test
@@ -127,7 +120,7 @@ func TestShortAppsBeforeTheRepair(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = p.Close() }()
-	defer time.AfterFunc(patience, p.Interrupt).Stop()
+	defer time.AfterFunc(wait.Limit, p.Interrupt).Stop()
 	for _, rate := range []uint32{300, 1200} {
 		f := app(t, p.Path())
 		change(t, f, baudWithoutEXTPROC(rate))
@@ -148,13 +141,8 @@ func TestInterruptBeforeTheRepair(t *testing.T) {
 		change(t, r.openApp(), baudWithoutEXTPROC(300))
 		r.want(pty.LineChanged)
 		r.pty.Interrupt()
-		select {
-		case g := <-r.c:
-			if !errors.Is(g.err, os.ErrDeadlineExceeded) {
-				t.Fatalf("Read after Interrupt = %+v", g)
-			}
-		case <-time.After(patience):
-			t.Fatal("Read goes on after Interrupt")
+		if g := wait.Receive(t, "the end of Read", r.c); !errors.Is(g.err, os.ErrDeadlineExceeded) {
+			t.Fatalf("Read after Interrupt = %+v", g)
 		}
 	}
 }

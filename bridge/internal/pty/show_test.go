@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func unchanged(*unix.Termios) {}
@@ -24,7 +25,7 @@ func openStepped(t *testing.T) stepped {
 	if err != nil {
 		t.Fatal(err)
 	}
-	late := time.AfterFunc(patience, p.Interrupt)
+	late := time.AfterFunc(wait.Limit, p.Interrupt)
 	t.Cleanup(func() {
 		late.Stop()
 		_ = p.Close()

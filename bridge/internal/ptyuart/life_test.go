@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // isHungUp waits at most that many milliseconds for a hang-up of the program's file.
@@ -24,7 +25,7 @@ func (r *rig) isHungUp(milliseconds int) bool {
 
 func (r *rig) awaitHangUp() {
 	r.Helper()
-	if !r.isHungUp(int(longTime.Milliseconds())) {
+	if !r.isHungUp(int(wait.Limit.Milliseconds())) {
 		r.Fatal("the terminal is not hung up")
 	}
 	r.must(unix.Close(r.fd))

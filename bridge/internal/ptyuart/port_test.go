@@ -30,12 +30,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// longTime bounds each wait, for a loaded machine.
-const longTime = time.Minute
+// longTime outlasts each wait of a test, so that no timer of the port ends one.
+const longTime = 2 * wait.Limit
 
 // owner is the far end of the session. It has no driver that takes mark parity.
 type owner struct {
@@ -256,18 +257,16 @@ func (r *rig) read(n int) string {
 // want waits until the owner has seen as many events, and compares them.
 func (r *rig) want(events ...string) {
 	r.Helper()
-	late := false
-	defer time.AfterFunc(longTime, func() {
+	wait.For(r, "the owner's events", func() error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		late = true
-		r.changed.Broadcast()
-	}).Stop()
+		if len(strings.Join(r.saw, "")) < len(strings.Join(events, "")) {
+			return fmt.Errorf("it saw %.24q, want %.24q", r.saw, events)
+		}
+		return nil
+	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for !late && len(strings.Join(r.saw, "")) < len(strings.Join(events, "")) {
-		r.changed.Wait()
-	}
 	if !slices.Equal(r.saw, events) {
 		r.Fatalf("the owner saw %.24q, want %.24q", r.saw, events)
 	}
@@ -338,12 +337,8 @@ func (t *thread) interrupt() {
 	signal.Notify(handled, unix.SIGUSR1)
 	defer signal.Stop(handled)
 	t.rig.must(unix.Tgkill(os.Getpid(), t.id, unix.SIGUSR1))
-	select {
-	case <-handled:
-		<-t.calls
-	case <-time.After(longTime):
-		t.rig.Fatal("the signal's handler does not run")
-	}
+	wait.Receive(t.rig, "the signal's handler", handled)
+	<-t.calls
 }
 
 func (r *rig) must(err error) {

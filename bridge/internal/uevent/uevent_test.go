@@ -6,11 +6,11 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/uevent"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func golden(t testing.TB, name string) []byte {
@@ -98,18 +98,9 @@ func listen(t *testing.T) (*uevent.Watcher, int, chan error, context.CancelFunc)
 	return w, pair[1], ended, cancel
 }
 
-func within(t *testing.T, what string, ch <-chan struct{}) {
-	t.Helper()
-	select {
-	case <-ch:
-	case <-time.After(5 * time.Second):
-		t.Fatalf("not told of %s", what)
-	}
-}
-
 func TestWatcher(t *testing.T) {
 	w, kernel, ended, cancel := listen(t)
-	within(t, "the start", w.Changes())
+	wait.Receive(t, "the start", w.Changes())
 	send := func(b []byte) {
 		t.Helper()
 		if _, err := unix.Write(kernel, b); err != nil {
@@ -117,13 +108,13 @@ func TestWatcher(t *testing.T) {
 		}
 	}
 	send(golden(t, "tty_add.bin"))
-	within(t, "a new tty", w.Changes())
+	wait.Receive(t, "a new tty", w.Changes())
 	// Events of other devices, and other messages, are ignored. So the next change is
 	// that of the tty behind them.
 	send(golden(t, "usb_bind.bin"))
 	send([]byte("libudev\x00"))
 	send(golden(t, "tty_remove.bin"))
-	within(t, "a tty that went", w.Changes())
+	wait.Receive(t, "a tty that went", w.Changes())
 	select {
 	case <-w.Changes():
 		t.Error("told of something that is no tty")
@@ -143,7 +134,7 @@ func TestKernelSocket(t *testing.T) {
 	w := uevent.New(uevent.Config{})
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
-	within(t, "the start", w.Changes())
+	wait.Receive(t, "the start", w.Changes())
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -164,11 +155,11 @@ func TestKernelEvent(t *testing.T) {
 	w := uevent.New(uevent.Config{})
 	ended := make(chan error, 1)
 	go func() { ended <- w.Run(ctx) }()
-	within(t, "the start", w.Changes())
+	wait.Receive(t, "the start", w.Changes())
 	if err := os.WriteFile(file, []byte("change"), 0); err != nil {
 		t.Skip(err)
 	}
-	within(t, "the kernel's event", w.Changes())
+	wait.Receive(t, "the kernel's event", w.Changes())
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)

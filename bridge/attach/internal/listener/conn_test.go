@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // connect returns both ends of a TCP connection.
@@ -34,15 +35,6 @@ func connect(t *testing.T) (client *net.TCPConn, served *listener.Conn) {
 	return client, served
 }
 
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not in a minute: %s", what)
-		}
-	}
-}
-
 func TestCloseBehindUnreadBytes(t *testing.T) {
 	client, served := connect(t)
 	if _, err := client.Write([]byte("last words")); err != nil || served.HasClosed() {
@@ -51,7 +43,7 @@ func TestCloseBehindUnreadBytes(t *testing.T) {
 	if err := client.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the close is seen", served.HasClosed)
+	wait.Until(t, "the close is seen", served.HasClosed)
 	if served.IsGone() {
 		t.Error("a client that still reads counts as gone")
 	}
@@ -59,7 +51,7 @@ func TestCloseBehindUnreadBytes(t *testing.T) {
 		t.Errorf("read %q, %v", all, err)
 	}
 	_ = client.Close()
-	eventually(t, "writes show that the client is gone", func() bool {
+	wait.Until(t, "writes show that the client is gone", func() bool {
 		_, _ = served.Write([]byte("x")) // the first one makes the client's system send a reset
 		return served.IsGone()
 	})

@@ -2,11 +2,11 @@ package listener_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"syscall"
 	"testing"
@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // failing is a listener whose second Accept fails.
@@ -58,11 +59,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 		var clients []net.Conn
 		for i := range 2 {
 			if i == 0 || failure == syscall.EINVAL {
-				select {
-				case <-opened:
-				case <-time.After(time.Minute):
-					t.Errorf("%v: the port does not listen", failure)
-				}
+				wait.Receive(t, fmt.Sprint("the listener, with ", failure), opened)
 			}
 			c, err := net.Dial("unix", path)
 			if err != nil {
@@ -72,7 +69,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 			clients = append(clients, c)
 		}
 		for i, c := range clients {
-			_ = c.SetDeadline(time.Now().Add(time.Minute))
+			_ = c.SetDeadline(time.Now().Add(wait.Limit))
 			_, _ = c.Write([]byte{1})
 			if _, err := c.Read(make([]byte, 1)); err != nil {
 				t.Errorf("%v: client %d: %v", failure, i, err)
@@ -101,9 +98,7 @@ func TestAwaitAfterAStall(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := listener.NewConn(conn)
-		for !c.HasClosed() {
-			runtime.Gosched()
-		}
+		wait.Until(t, "the close is seen", c.HasClosed)
 		if err := c.Await(-time.Second); (err == nil) != isAdmitted || isAdmitted && !c.HasSpoken() {
 			t.Errorf("after %q and a close: Await = %v, has spoken: %v", sent, err, c.HasSpoken())
 		}

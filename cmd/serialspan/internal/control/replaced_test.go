@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/handover"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestProgramReplaced: a program that holds an attachment by the agent is replaced by
@@ -55,7 +56,7 @@ func TestProgramReplaced(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer app.Close()
-	app.SetDeadline(time.Now().Add(30 * time.Second))
+	app.SetDeadline(time.Now().Add(wait.Limit))
 	sent := make([]byte, 1<<19)
 	rand.NewChaCha8([32]byte{1}).Read(sent)
 	programs.Go(func() {

@@ -20,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 var _ control.Agent = (*controltest.Agent)(nil)
@@ -40,7 +41,7 @@ func dial(t *testing.T, socket, query string) *program {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { p.conn.Close() })
-	p.conn.SetDeadline(time.Now().Add(10 * time.Second))
+	p.conn.SetDeadline(time.Now().Add(wait.Limit))
 	io.WriteString(p.conn, "POST /v1/sessions?"+query+" HTTP/1.1\r\nHost: agent\r\nConnection: Upgrade\r\nUpgrade: "+client.Upgrade+"\r\n\r\n")
 	p.r = bufio.NewReader(p.conn)
 	for _, want := range []int{http.StatusEarlyHints, http.StatusSwitchingProtocols} {
@@ -89,17 +90,6 @@ func (p *program) accepted() session.Accept {
 	return accept
 }
 
-func until(t *testing.T, what string, yes func() bool) {
-	t.Helper()
-	for late := time.After(10 * time.Second); !yes(); {
-		select {
-		case <-late:
-			t.Fatalf("never: %s", what)
-		case <-time.After(time.Millisecond):
-		}
-	}
-}
-
 // TestSessionOfAnother: nobody can resume or end the session of another user by its ID, although
 // `sessions` shows that to everybody.
 func TestSessionOfAnother(t *testing.T) {
@@ -142,12 +132,13 @@ func TestSessionOfAnother(t *testing.T) {
 // TestProgramKilled: a killed program releases its device, also in the middle of a frame.
 func TestProgramKilled(t *testing.T) {
 	agent := newAgent()
+	agent.Hold = 2 * wait.Limit // its end would release the device too
 	p := dial(t, serve(t, agent), "device=garage-zwave")
 	p.open(session.Open{ID: session.ID{1}})
 	p.accepted()
 	p.conn.Write([]byte{byte(session.TypeData), 1, 0, 0, 0})
 	p.conn.Close()
-	until(t, "the device is free", func() bool { return len(agent.PortSessions()) == 0 })
+	wait.Until(t, "the device is free", func() bool { return len(agent.PortSessions()) == 0 })
 }
 
 // TestSessionRefused: what a program may not do.
@@ -227,7 +218,7 @@ func TestAgentRestarts(t *testing.T) {
 			}
 			stop = run(t, config)
 			// The port may have the next quarter in its buffers already.
-			until(t, "the session is resumed", func() bool { return port.Status().Resumed == i })
+			wait.Until(t, "the session is resumed", func() bool { return port.Status().Resumed == i })
 		}
 		quarter := have[i*len(have)/4 : (i+1)*len(have)/4]
 		if _, err := io.ReadFull(port, quarter); err != nil {
