@@ -34,6 +34,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -190,11 +191,12 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 	var wrote, have bytes.Buffer
 	var mu sync.Mutex
 	over, last := false, false
+	random := rand.New(rand.NewPCG(seeds.One(t), uint64(len(way))))
 	var both sync.WaitGroup
 	both.Go(func() {
 		source := rand.NewChaCha8([32]byte{byte(len(way))})
 		for done := false; !done; {
-			piece := make([]byte, 1+rand.IntN(3000))
+			piece := make([]byte, 1+random.IntN(3000))
 			_, _ = source.Read(piece)
 			mu.Lock()
 			wrote.Write(piece)
@@ -384,10 +386,10 @@ func TestPredecessorKilled(t *testing.T) {
 		next++
 		return err
 	}
-	lived := 0
+	lived, random := 0, rand.New(rand.NewPCG(seeds.One(t), 0))
 	for range 20 {
 		successor := b.start()
-		for killed := time.After(rand.N(2 * start)); killed != nil; {
+		for killed := time.After(time.Duration(random.Int64N(int64(2 * start)))); killed != nil; {
 			select {
 			case <-killed:
 				killed = nil

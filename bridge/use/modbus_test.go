@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -279,6 +280,7 @@ func TestModbusFollowsTheRule(t *testing.T) {
 // address. Streams break, fall silent or stall for up to 20 s.
 func TestModbusThroughOutages(t *testing.T) {
 	for seed := range seeds.Few(t, 2) {
+		cryptotest.SetGlobalRandom(t, seed)
 		onBus(t, busRule(), func(t *testing.T, w *busWorld) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			ctx, stop := context.WithCancel(t.Context())

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -18,20 +19,20 @@ import (
 
 // both sends data in both directions at once, between a stream and a device, and checks every
 // byte.
-func both(t *testing.T, w *bridgetest.World, stream interface {
+func both(t *testing.T, seed uint64, w *bridgetest.World, stream interface {
 	Read([]byte) (int, error)
 	Write([]byte) (int, error)
 }, port *bridgetest.Port, down, up []byte, chunk int) chan struct{} {
 	done := make(chan struct{}, 4)
-	send := func(write func([]byte) (int, error), data []byte) {
+	send := func(write func([]byte) (int, error), data []byte, random *rand.Rand) {
 		for len(data) > 0 {
-			n := min(len(data), 1+rand.IntN(chunk))
+			n := min(len(data), 1+random.IntN(chunk))
 			if _, err := write(data[:n]); err != nil {
 				t.Error(err)
 				break
 			}
 			data = data[n:]
-			time.Sleep(time.Duration(rand.IntN(3)) * time.Millisecond)
+			time.Sleep(time.Duration(random.IntN(3)) * time.Millisecond)
 		}
 		done <- struct{}{}
 	}
@@ -42,8 +43,8 @@ func both(t *testing.T, w *bridgetest.World, stream interface {
 		}
 		done <- struct{}{}
 	}
-	w.Running.Go(func() { send(stream.Write, down) })
-	w.Running.Go(func() { send(port.FromDevice.Write, up) })
+	w.Running.Go(func() { send(stream.Write, down, rand.New(rand.NewPCG(seed, 2))) })
+	w.Running.Go(func() { send(port.FromDevice.Write, up, rand.New(rand.NewPCG(seed, 3))) })
 	w.Running.Go(func() { receive("device", port.ToDevice.Read, down) })
 	w.Running.Go(func() { receive("application", stream.Read, up) })
 	return done
@@ -51,24 +52,28 @@ func both(t *testing.T, w *bridgetest.World, stream interface {
 
 func TestResumeAfterRandomCuts(t *testing.T) {
 	for seed := range seeds.Few(t, 20) {
+		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
 			w := bridgetest.NewWorld(t, publish.Config{Window: 16384}, bridgetest.Zwave)
 			defer w.Close()
-			w.Set(func() { w.Fragile = seed%2 == 1 })
+			random := rand.New(rand.NewPCG(seed, 0))
+			if seed%2 == 1 {
+				w.Set(func() { w.Fragile = rand.New(rand.NewPCG(seed, 1)) })
+			}
 			n := w.Consumer(1, 0)
 			r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
 			down, up := bridgetest.Noise(2*seed, 300000), bridgetest.Noise(2*seed+1, 300000)
-			done := both(t, w, r, w.Port(bridgetest.Zwave.Path), down, up, 3000)
+			done := both(t, seed, w, r, w.Port(bridgetest.Zwave.Path), down, up, 3000)
 			cuts, stuck := 0, time.After(time.Hour)
 			for open := 4; open > 0; {
 				select {
 				case <-done:
 					open--
-				case <-time.After(time.Duration(rand.IntN(80)) * time.Millisecond):
-					w.Set(func() { w.Down = rand.IntN(2) == 0 })
+				case <-time.After(time.Duration(random.IntN(80)) * time.Millisecond):
+					w.Set(func() { w.Down = random.IntN(2) == 0 })
 					w.Cut()
 					cuts++
-					time.Sleep(time.Duration(rand.IntN(3000)) * time.Millisecond)
+					time.Sleep(time.Duration(random.IntN(3000)) * time.Millisecond)
 					w.Set(func() { w.Down = false })
 					w.Changed()
 				case <-stuck:

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -230,6 +231,7 @@ func (z *zigbeeScene) settle(what string, resets int) {
 // No command runs late or twice, and each gets its own answer.
 func TestZigbeeAssistOutlasts(t *testing.T) {
 	for seed := range seeds.Few(t, 6) {
+		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			z := newZigbeeScene(t, session.AssistZigbee, "ezsp", "")

@@ -50,7 +50,7 @@ type World struct {
 	Kind    string              // of each device, as consumers resolve it; set it before the first one starts
 	Down    bool                // dials fail
 	Silent  bool                // new streams carry nothing
-	Fragile bool                // streams break after some bytes
+	Fragile *rand.Rand          // draws after how many bytes each new stream breaks; nil: none does
 	Serve   func(conn net.Conn) // serves the streams of consumers; nil: the Publisher does
 	devices []registry.Device
 	Opens   int   // how many times ports were opened
@@ -245,8 +245,8 @@ func (w *World) dial(_ context.Context, from identity.NodeID) (net.Conn, error) 
 		return nil, ErrCut
 	}
 	a, b := NewStreams(65536)
-	if w.Fragile {
-		a.In.left, a.Out.left = 200+rand.IntN(40000), 200+rand.IntN(40000)
+	if w.Fragile != nil {
+		a.In.left, a.Out.left = 200+w.Fragile.IntN(40000), 200+w.Fragile.IntN(40000)
 	}
 	if w.Silent {
 		a.In.Freeze()

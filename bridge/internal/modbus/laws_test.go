@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -19,6 +20,7 @@ func TestLaws(t *testing.T) {
 	var all, alone, onCable tally
 	worlds, controls := 0, 0
 	for seed := range seeds.Few(t, 48) {
+		cryptotest.SetGlobalRandom(t, seed)
 		pl := newPlan(seed)
 		var own []try
 		var through *wire
