@@ -67,60 +67,62 @@ func (b *bench) isClosed(who string, conn net.Conn) {
 // after 2 s without any. None of its bytes is lost. A client that only connects and closes does
 // not take the device.
 func TestSecondClientTakesOver(t *testing.T) {
-	b := newBench(t, 0)
-	address := b.listen("")
-	first := b.dial(address)
-	b.says(first, "first")
-	for range 20 {
-		_ = b.dial(address).Close()
-	}
-	second := b.dial(address)
-	exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
-	b.says(second, "second")
-	b.isClosed("the first client", first)
-	exchange(t, second, b.stick, everyByte(3, 65536), everyByte(4, 65536), func() {})
+	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		first := b.connect()
+		b.says(first, "first")
+		for range 20 {
+			b.probe(0)
+		}
+		second := b.connect()
+		exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
+		began := time.Now()
+		b.says(second, "second")
+		b.isClosed("the first client", first)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("a client that sends takes over after %v", took)
+		}
+		exchange(t, second, b.stick, everyByte(3, 65536), everyByte(4, 65536), func() {})
 
-	began := time.Now()
-	silent := b.dial(address)
-	b.isClosed("the second client", second)
-	if took := time.Since(began); took < 1900*time.Millisecond || took > 5*time.Second {
-		t.Errorf("a client that says nothing takes over after %v", took)
-	}
-	b.says(silent, "third")
-	exchange(t, silent, b.stick, []byte("to"), []byte("fro"), func() {})
-	if s := b.attacher.Statuses()[0]; s.Gaps != 0 || s.Lost != 0 {
-		t.Errorf("%+v", s)
-	}
+		began = time.Now()
+		silent := b.connect()
+		b.isClosed("the second client", second)
+		if took := time.Since(began); took != 2*time.Second {
+			t.Errorf("a client that says nothing takes over after %v", took)
+		}
+		b.says(silent, "third")
+		exchange(t, silent, b.stick, []byte("to"), []byte("fro"), func() {})
+		if s := b.attacher.Statuses()[0]; s.Gaps != 0 || s.Lost != 0 {
+			t.Errorf("%+v", s)
+		}
+	})
 }
 
 // TestProbeOfFreePort: a client that only connects and closes does not take the device from a user
 // of another attachment.
 func TestProbeOfFreePort(t *testing.T) {
-	b := newBench(t, 0)
-	address := b.listen("")
-	user, err := b.client.OpenPort(t.Context(), "lab", client.PortOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer user.Close()
-	var longest time.Duration // for which a client was connected and silent
-	for range 20 {
-		began := time.Now()
-		_ = b.dial(address).Close()
-		longest = max(longest, time.Since(began))
-	}
-	began := time.Now()
-	if _, err := io.WriteString(b.dial(address), "GET / HTTP/1.1\r\n"); err != nil {
-		t.Fatal(err)
-	}
-	longest = max(longest, time.Since(began))
-	wait.Until(b.t, "the last is refused", func() bool { return b.attacher.Browsers() == 1 })
-	b.says(user, "still here")
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.dialed != 1 && longest < 100*time.Millisecond { // a client that is silent for so long asks for the device
-		t.Errorf("the device was opened %d times", b.dialed)
-	}
+	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		user, err := b.client.OpenPort(t.Context(), "lab", client.PortOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer user.Close()
+		for i := range 20 {
+			b.probe(time.Duration(i) * 5 * time.Millisecond) // a client that is silent for 100 ms asks for the device
+		}
+		if _, err := io.WriteString(b.connect(), "GET / HTTP/1.1\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		if n := b.attacher.Browsers(); n != 1 {
+			t.Errorf("%d browsers were refused, want 1", n)
+		}
+		b.world.Set(func() {
+			if n := len(b.world.Streams); n != 1 {
+				t.Errorf("the device was opened %d times", n)
+			}
+		})
+		b.says(user, "still here")
+	})
 }
 
 // TestClientComesBackInOutage: a client writes during an outage, and another client takes the device.

@@ -1,10 +1,13 @@
 package attach
 
 import (
+	"context"
+	"net"
 	"os"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/ptyport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
+	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
@@ -14,6 +17,12 @@ func (a *Attacher) WantedLine(id string) line.Settings {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.attachments[id].side.(*ptyport.Port).Terminal.Wanted()
+}
+
+// ListenOn makes a TCP or RFC 2217 attachment accept its clients from l. Call it before Run.
+func (a *Attacher) ListenOn(id string, l net.Listener) {
+	t := a.attachments[id]
+	t.side = streamport.New(t.Attachment, func(context.Context) (net.Listener, error) { return l, nil }, &a.browsers)
 }
 
 // IsRunning reports whether Run has begun and not ended.

@@ -1,8 +1,10 @@
 package attach_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -33,6 +35,7 @@ import (
 type pinBench struct {
 	*bench
 	port *bridgetest.Port
+	gate chan struct{} // if set, a stream to the owner carries only its OPEN until gate is closed; mu guards it
 }
 
 func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBench {
@@ -82,11 +85,14 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 		Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
 			x, y := bridgetest.NewStreams(65536)
 			running.Go(func() { _ = b.publisher.Serve(ctx, y, bridgetest.Owner) })
-			if roundTrip == 0 {
+			b.mu.Lock()
+			gate := b.gate
+			b.mu.Unlock()
+			if roundTrip == 0 && gate == nil {
 				return x, nil
 			}
 			near, far := net.Pipe()
-			running.Go(func() { late(x, far, roundTrip/2) })
+			running.Go(func() { late(&gated{WriteCloser: x, gate: gate}, far, roundTrip/2) })
 			running.Go(func() { late(far, x, roundTrip/2) })
 			return near, nil
 		},
@@ -141,6 +147,21 @@ func late(to io.WriteCloser, from io.Reader, by time.Duration) {
 	_ = to.Close()
 }
 
+// gated passes its first write at once, and the others when gate is closed or nil.
+type gated struct {
+	io.WriteCloser
+	gate       <-chan struct{}
+	hasWritten bool
+}
+
+func (g *gated) Write(p []byte) (int, error) {
+	if g.hasWritten && g.gate != nil {
+		<-g.gate
+	}
+	g.hasWritten = true
+	return g.WriteCloser.Write(p)
+}
+
 // need skips the test because a program is missing, or fails it in CI.
 func need(t *testing.T, reason string) {
 	t.Helper()
@@ -164,10 +185,9 @@ func python(t *testing.T) string {
 }
 
 const pyserial = `
-import serial, sys, time
-began = time.monotonic()
-s = serial.serial_for_url(sys.argv[1], baudrate=115200, timeout=5)
-print("open %.3f" % (time.monotonic() - began))
+import serial, sys
+s = serial.serial_for_url(sys.argv[1], baudrate=115200, timeout=float(sys.argv[2]))
+print("open", flush=True)
 assert s.cts and not s.dsr, (s.cts, s.dsr)
 every = bytes(range(256)) * 16
 s.write(every)
@@ -188,30 +208,45 @@ assert s.read(3) == b"end"
 s.close()
 `
 
-// TestRFC2217 runs python3-serial, which esptool and others use.
+// TestRFC2217 runs python3-serial, which esptool and others use. Its open costs one round trip to the
+// owner, that of the session's OPEN: the owner gets nothing else until pyserial has opened the port.
 func TestRFC2217(t *testing.T) {
 	interpreter := python(t)
 	for _, test := range []struct {
-		name  string
-		trip  time.Duration
-		limit string
-	}{{"loopback", 0, "1.000"}, {"100 ms round trip", 100 * time.Millisecond, "1.500"}} {
+		name string
+		trip time.Duration
+	}{{"loopback", 0}, {"100 ms round trip", 100 * time.Millisecond}} {
 		t.Run(test.name, func(t *testing.T) {
 			b := newPinBench(t, profile.Rule{}, test.trip)
 			s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, attach.Requester{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+			gate := make(chan struct{})
+			openGate := sync.OnceFunc(func() { close(gate) })
+			defer openGate()
+			b.mu.Lock()
+			b.gate = gate
+			b.mu.Unlock()
+			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
-			out, err := exec.CommandContext(ctx, interpreter, "-c", pyserial, "rfc2217://"+s.Where).CombinedOutput()
-			if err != nil {
-				t.Fatalf("%v\n%s", err, out)
+			timeout := fmt.Sprint(wait.Limit.Seconds())
+			cmd := exec.CommandContext(ctx, interpreter, "-c", pyserial, "rfc2217://"+s.Where+"?timeout="+timeout, timeout)
+			var complaints strings.Builder
+			cmd.Stderr = &complaints
+			out, err := cmd.StdoutPipe()
+			if err == nil {
+				err = cmd.Start()
 			}
-			took := strings.TrimPrefix(strings.TrimSpace(string(out)), "open ")
-			t.Logf("pyserial opens in %s s", took)
-			if took > test.limit {
-				t.Errorf("pyserial took %s s to open, want at most %s", took, test.limit)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if said, _ := bufio.NewReader(out).ReadString('\n'); said != "open\n" {
+				t.Error("pyserial does not open with one round trip")
+			}
+			openGate()
+			if err := cmd.Wait(); err != nil {
+				t.Fatalf("%v\n%s", err, &complaints)
 			}
 			b.released()
 			var bauds []uint32
@@ -235,6 +270,34 @@ func TestRFC2217(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestRFC2217AnswersAtOnce: no request of pyserial's open waits for the owner or for a timer.
+func TestRFC2217AnswersAtOnce(t *testing.T) {
+	onVirtualBench(t, client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, func(t *testing.T, b *virtualBench) {
+		began, conn := time.Now(), b.connect()
+		answers := bufio.NewReader(conn)
+		ask := func(request, answer string) {
+			t.Helper()
+			_, err := io.WriteString(conn, request)
+			var got []byte
+			for err == nil && !strings.HasSuffix(string(got), answer) {
+				var c byte
+				c, err = answers.ReadByte()
+				got = append(got, c)
+			}
+			if took := time.Since(began); err != nil || took > 0 {
+				t.Fatalf("%q: the client has %q after %v, %v", request, got, took, err)
+			}
+		}
+		ask(willComPort, "\xff\xfd\x2c")
+		b.world.Freeze()
+		// Baud rate, data bits, parity, stop bits, flow control, DTR, RTS and both purges. The code of an
+		// answer is that of its request plus 100 (RFC 2217 section 3).
+		for _, r := range []string{"\x01\x00\x00\x25\x80", "\x02\x07", "\x03\x03", "\x04\x02", "\x05\x01", "\x05\x08", "\x05\x0b", "\x0c\x01", "\x0c\x02"} {
+			ask("\xff\xfa\x2c"+r+"\xff\xf0", "\xff\xfa\x2c"+string(rune(r[0]+100))+r[1:]+"\xff\xf0")
+		}
+	})
 }
 
 func tail(s []string, n int) []string { return s[max(0, len(s)-n):] }

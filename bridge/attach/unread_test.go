@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach"
@@ -116,24 +117,22 @@ func TestLastBytesPTY(t *testing.T) {
 
 // TestUnreadTCP is TestUnreadPTY for two clients of a listener.
 func TestUnreadTCP(t *testing.T) {
-	b := newBench(t, 0)
-	address := b.listen("")
-	first := b.dial(address)
-	if _, err := first.Write(make([]byte, 100<<10)); err != nil {
-		t.Fatal(err)
-	}
-	wait.Until(b.t, "all was sent", func() bool { return b.sent(100 << 10) })
-	before := b.attacher.Statuses()[0].Session
-	_ = first.Close()
-	began := time.Now()
-	if _, err := b.dial(address).Write([]byte("next")); err != nil {
-		t.Fatal(err)
-	}
-	wait.Until(b.t, "the next client is served", func() bool {
-		s := b.attacher.Statuses()[0].Session
-		return s != before && s != (session.ID{})
+	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		first := b.connect()
+		if _, err := first.Write(make([]byte, 100<<10)); err != nil {
+			t.Fatal(err)
+		}
+		if synctest.Wait(); !b.sent(100 << 10) {
+			t.Fatalf("not all was sent: %+v", b.status())
+		}
+		before := b.status().Session
+		_ = first.Close()
+		if _, err := b.connect().Write([]byte("next")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * time.Second)
+		if s := b.status().Session; s == before || s == (session.ID{}) {
+			t.Error("the next client is not served after 2 s")
+		}
 	})
-	if took := time.Since(began); took > 2*time.Second {
-		t.Errorf("the next client waited %v", took)
-	}
 }

@@ -101,7 +101,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 		}
 	}
 	n, err := c.socket.Read(p)
-	_, isTCP := c.streamConn.(*net.TCPConn) // web pages cannot reach UNIX sockets
+	_, isTCP := c.LocalAddr().(*net.TCPAddr) // web pages cannot reach UNIX sockets
 	if isTCP && c.browser.found(p[:n]) {
 		c.refused = true
 		return 0, errBrowser

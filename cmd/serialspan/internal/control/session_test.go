@@ -13,11 +13,14 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -144,7 +147,13 @@ func TestProgramKilled(t *testing.T) {
 // TestSessionRefused: what a program may not do.
 func TestSessionRefused(t *testing.T) {
 	agent := newAgent()
-	socket := serve(t, agent)
+	t.Cleanup(agent.Close)
+	socket := filepath.Join(t.TempDir(), "agent.sock")
+	var requests atomic.Int64
+	run(t, control.Config{Agent: agent, Socket: socket, Observe: func(_ control.Caller, _ string, uses use.Config) use.Config {
+		requests.Add(1)
+		return uses
+	}})
 	for _, test := range []struct {
 		name, query string
 		send        func(p *program)
@@ -160,12 +169,12 @@ func TestSessionRefused(t *testing.T) {
 		}
 	}
 	agent.Refuse(client.Errorf(client.Busy, "say --take", "in use by attic"))
-	began := time.Now()
+	requests.Store(0)
 	if _, err := client.New(client.Config{Socket: socket}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{}); !errors.Is(err, client.Busy) || err.Error() != `open "garage-zwave": in use by attic; say --take` {
 		t.Errorf("%v", err)
 	}
-	if took := time.Since(began); took > time.Second {
-		t.Errorf("the refusal took %v", took)
+	if n := requests.Load(); n != 1 {
+		t.Errorf("the program has asked %d times, but the first refusal is final", n)
 	}
 }
 
@@ -233,31 +242,40 @@ func TestAgentRestarts(t *testing.T) {
 
 // TestAgentBack: a program that has waited for its agent for seconds goes on as soon as
 // the agent is back.
+//
+// Only the program is in the synctest bubble. Its clock stands still while it waits for a socket, so the
+// test measures its pauses alone.
 func TestAgentBack(t *testing.T) {
 	agent := newAgent()
 	defer agent.Close()
-	config := control.Config{Agent: agent, Socket: filepath.Join(t.TempDir(), "agent.sock")}
-	stop := run(t, config)
-	port, err := client.New(client.Config{Socket: config.Socket}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer port.Close()
-	if err := stop(); err != nil {
-		t.Fatal(err)
-	}
-	<-time.After(4 * time.Second) // by now the pauses between attempts would be 1 to 2 s
-	run(t, config)
-	back := time.Now()
-	if _, err := port.Write([]byte("x")); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.ReadFull(port, make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
-	if took := time.Since(back); took > 800*time.Millisecond {
-		t.Errorf("the program goes on after %v", took)
-	}
+	dir := t.TempDir()
+	socket, next := filepath.Join(dir, "agent.sock"), filepath.Join(dir, "next.sock")
+	stop := run(t, control.Config{Agent: agent, Socket: socket})
+	run(t, control.Config{Agent: agent, Socket: next})
+	synctest.Test(t, func(t *testing.T) {
+		port, err := client.New(client.Config{Socket: socket}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer port.Close()
+		if err := stop(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(4 * time.Second) // by now the pauses between attempts would be 1 to 2 s
+		if err := os.Link(next, socket); err != nil {
+			t.Fatal(err)
+		}
+		back := time.Now()
+		if _, err := port.Write([]byte("x")); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.ReadFull(port, make([]byte, 1)); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(back); took > 200*time.Millisecond { // one pause after an attempt without an agent
+			t.Errorf("the program goes on after %v", took)
+		}
+	})
 }
 
 // TestOpenContext: the context governs the opening, and only that.

@@ -1,0 +1,97 @@
+package attach_test
+
+import (
+	"net"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+)
+
+// virtualBench is a bench with one listening attachment, in virtual time. Its tests wait with
+// synctest.Wait and time.Sleep, not with package wait.
+type virtualBench struct {
+	*bench
+	world    *bridgetest.World
+	listener *virtualListener
+}
+
+var anyTCPPort = client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}
+
+// onVirtualBench runs test in a synctest bubble. spec is a TCP or RFC 2217 attachment of "lab".
+func onVirtualBench(t *testing.T, spec client.AttachmentSpec, test func(*testing.T, *virtualBench)) {
+	synctest.Test(t, func(t *testing.T) {
+		rule := profile.Rule{Match: profile.Match{VID: bridgetest.Pinned.Hardware.VID}, Name: "lab"}
+		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
+		defer w.Close()
+		uses := w.Uses(1, 0)
+		config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: w.Logger("consumer")}
+		b := &virtualBench{
+			bench: &bench{t: t, stick: virtualStick{w}, publisher: w.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
+			world: w, listener: newVirtualListener(),
+		}
+		s, err := b.attacher.Attach(spec, attach.Requester{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.attacher.ListenOn(s.ID, b.listener)
+		w.Running.Go(func() {
+			if err := b.attacher.Run(w.Ctx); err != nil {
+				t.Error(err)
+			}
+		})
+		synctest.Wait()
+		test(t, b)
+	})
+}
+
+// virtualTimeout ends a call of a client or of the stick that hangs. It is shorter than the hold time.
+const virtualTimeout = 10 * time.Second
+
+// connect connects a client, and returns when the agent has reacted.
+func (b *virtualBench) connect() net.Conn {
+	b.t.Helper()
+	conn, err := b.listener.dial(b.t)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	_ = conn.SetDeadline(time.Now().Add(virtualTimeout))
+	synctest.Wait()
+	return conn
+}
+
+// probe connects a client that is silent for a time and then closes.
+func (b *virtualBench) probe(silent time.Duration) {
+	b.t.Helper()
+	conn := b.connect()
+	time.Sleep(silent)
+	_ = conn.Close()
+	synctest.Wait()
+}
+
+// virtualStick is the device's end of the port that the owner has opened last.
+type virtualStick struct{ world *bridgetest.World }
+
+func (s virtualStick) port() (p *bridgetest.Port) {
+	s.world.Set(func() { p = s.world.Ports[bridgetest.Pinned.Path] })
+	return p
+}
+
+func (s virtualStick) Read(p []byte) (int, error) {
+	for began := time.Now(); time.Since(began) < virtualTimeout; time.Sleep(time.Millisecond) {
+		if port := s.port(); port != nil && port.ToDevice.Len() > 0 {
+			return port.ToDevice.Read(p)
+		}
+	}
+	return 0, os.ErrDeadlineExceeded
+}
+
+func (s virtualStick) Write(p []byte) (int, error) { return s.port().FromDevice.Write(p) }
+
+func (virtualStick) Close() error { return nil }
