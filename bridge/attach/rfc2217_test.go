@@ -230,8 +230,9 @@ func TestRFC2217(t *testing.T) {
 			b.mu.Unlock()
 			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
-			timeout := fmt.Sprint(wait.Limit.Seconds())
-			cmd := exec.CommandContext(ctx, interpreter, "-c", pyserial, "rfc2217://"+s.Where+"?timeout="+timeout, timeout)
+			// An agent that waits for the owner gives up after session.DefaultHold, and would answer then.
+			// So pyserial waits only 10 s for each answer.
+			cmd := exec.CommandContext(ctx, interpreter, "-c", pyserial, "rfc2217://"+s.Where+"?timeout=10", fmt.Sprint(wait.Limit.Seconds()))
 			var complaints strings.Builder
 			cmd.Stderr = &complaints
 			out, err := cmd.StdoutPipe()
