@@ -1,8 +1,10 @@
 package attach_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -26,12 +28,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // pinBench is a device with modem lines, which echoes its data, and an Attacher, in real time.
 type pinBench struct {
 	*bench
 	port *bridgetest.Port
+	gate chan struct{} // if set, a stream to the owner carries only its OPEN until gate is closed; mu guards it
 }
 
 func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBench {
@@ -61,6 +65,7 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 				return b.port, nil
 			},
 		},
+		Hold:         longHold,
 		PollInterval: 10 * time.Millisecond,
 		OnDevices: func(all []registry.Device) {
 			for _, d := range all {
@@ -70,6 +75,7 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	config := attach.Config{
+		Hold: longHold,
 		Resolve: func(_ context.Context, name string) (use.Target, error) {
 			if name != "lab" {
 				return use.Target{}, registry.ErrNotFound
@@ -79,11 +85,14 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 		Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
 			x, y := bridgetest.NewStreams(65536)
 			running.Go(func() { _ = b.publisher.Serve(ctx, y, bridgetest.Owner) })
-			if roundTrip == 0 {
+			b.mu.Lock()
+			gate := b.gate
+			b.mu.Unlock()
+			if roundTrip == 0 && gate == nil {
 				return x, nil
 			}
 			near, far := net.Pipe()
-			running.Go(func() { late(x, far, roundTrip/2) })
+			running.Go(func() { late(&gated{WriteCloser: x, gate: gate}, far, roundTrip/2) })
 			running.Go(func() { late(far, x, roundTrip/2) })
 			return near, nil
 		},
@@ -108,7 +117,7 @@ func echo(port *bridgetest.Port) {
 // released waits until nobody uses the device.
 func (b *pinBench) released() {
 	b.t.Helper()
-	b.eventually("nobody uses the device", func() bool { return len(b.publisher.Sessions()) == 0 })
+	wait.Until(b.t, "nobody uses the device", func() bool { return len(b.publisher.Sessions()) == 0 })
 }
 
 // late copies with a delay, as a long path does.
@@ -138,6 +147,21 @@ func late(to io.WriteCloser, from io.Reader, by time.Duration) {
 	_ = to.Close()
 }
 
+// gated passes its first write at once, and the others when gate is closed or nil.
+type gated struct {
+	io.WriteCloser
+	gate       <-chan struct{}
+	hasWritten bool
+}
+
+func (g *gated) Write(p []byte) (int, error) {
+	if g.hasWritten && g.gate != nil {
+		<-g.gate
+	}
+	g.hasWritten = true
+	return g.WriteCloser.Write(p)
+}
+
 // need skips the test because a program is missing, or fails it in CI.
 func need(t *testing.T, reason string) {
 	t.Helper()
@@ -161,10 +185,9 @@ func python(t *testing.T) string {
 }
 
 const pyserial = `
-import serial, sys, time
-began = time.monotonic()
-s = serial.serial_for_url(sys.argv[1], baudrate=115200, timeout=5)
-print("open %.3f" % (time.monotonic() - began))
+import serial, sys
+s = serial.serial_for_url(sys.argv[1], baudrate=115200, timeout=float(sys.argv[2]))
+print("open", flush=True)
 assert s.cts and not s.dsr, (s.cts, s.dsr)
 every = bytes(range(256)) * 16
 s.write(every)
@@ -185,30 +208,46 @@ assert s.read(3) == b"end"
 s.close()
 `
 
-// TestRFC2217 runs python3-serial, which esptool and others use.
+// TestRFC2217 runs python3-serial, which esptool and others use. Its open costs one round trip to the
+// owner, that of the session's OPEN: the owner gets nothing else until pyserial has opened the port.
 func TestRFC2217(t *testing.T) {
 	interpreter := python(t)
 	for _, test := range []struct {
-		name  string
-		trip  time.Duration
-		limit string
-	}{{"loopback", 0, "1.000"}, {"100 ms round trip", 100 * time.Millisecond, "1.500"}} {
+		name string
+		trip time.Duration
+	}{{"loopback", 0}, {"100 ms round trip", 100 * time.Millisecond}} {
 		t.Run(test.name, func(t *testing.T) {
 			b := newPinBench(t, profile.Rule{}, test.trip)
 			s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, attach.Requester{})
 			if err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
+			gate := make(chan struct{})
+			openGate := sync.OnceFunc(func() { close(gate) })
+			defer openGate()
+			b.mu.Lock()
+			b.gate = gate
+			b.mu.Unlock()
+			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
-			out, err := exec.CommandContext(ctx, interpreter, "-c", pyserial, "rfc2217://"+s.Where).CombinedOutput()
-			if err != nil {
-				t.Fatalf("%v\n%s", err, out)
+			// An agent that waits for the owner gives up after session.DefaultHold, and would answer then.
+			// So pyserial waits only 10 s for each answer.
+			cmd := exec.CommandContext(ctx, interpreter, "-c", pyserial, "rfc2217://"+s.Where+"?timeout=10", fmt.Sprint(wait.Limit.Seconds()))
+			var complaints strings.Builder
+			cmd.Stderr = &complaints
+			out, err := cmd.StdoutPipe()
+			if err == nil {
+				err = cmd.Start()
 			}
-			took := strings.TrimPrefix(strings.TrimSpace(string(out)), "open ")
-			t.Logf("pyserial opens in %s s", took)
-			if took > test.limit {
-				t.Errorf("pyserial took %s s to open, want at most %s", took, test.limit)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if said, _ := bufio.NewReader(out).ReadString('\n'); said != "open\n" {
+				t.Error("pyserial does not open with one round trip")
+			}
+			openGate()
+			if err := cmd.Wait(); err != nil {
+				t.Fatalf("%v\n%s", err, &complaints)
 			}
 			b.released()
 			var bauds []uint32
@@ -234,6 +273,34 @@ func TestRFC2217(t *testing.T) {
 	}
 }
 
+// TestRFC2217AnswersAtOnce: no request of pyserial's open waits for the owner or for a timer.
+func TestRFC2217AnswersAtOnce(t *testing.T) {
+	onVirtualBench(t, client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, func(t *testing.T, b *virtualBench) {
+		began, conn := time.Now(), b.connect()
+		answers := bufio.NewReader(conn)
+		ask := func(request, answer string) {
+			t.Helper()
+			_, err := io.WriteString(conn, request)
+			var got []byte
+			for err == nil && !strings.HasSuffix(string(got), answer) {
+				var c byte
+				c, err = answers.ReadByte()
+				got = append(got, c)
+			}
+			if took := time.Since(began); err != nil || took > 0 {
+				t.Fatalf("%q: the client has %q after %v, %v", request, got, took, err)
+			}
+		}
+		ask(willComPort, "\xff\xfd\x2c")
+		b.world.Freeze()
+		// Baud rate, data bits, parity, stop bits, flow control, DTR, RTS and both purges. The code of an
+		// answer is that of its request plus 100 (RFC 2217 section 3).
+		for _, r := range []string{"\x01\x00\x00\x25\x80", "\x02\x07", "\x03\x03", "\x04\x02", "\x05\x01", "\x05\x08", "\x05\x0b", "\x0c\x01", "\x0c\x02"} {
+			ask("\xff\xfa\x2c"+r+"\xff\xf0", "\xff\xfa\x2c"+string(rune(r[0]+100))+r[1:]+"\xff\xf0")
+		}
+	})
+}
+
 func tail(s []string, n int) []string { return s[max(0, len(s)-n):] }
 
 // dialed returns the bytes that a client gets until it is closed, or until none come for a moment.
@@ -244,7 +311,7 @@ func dialed(t *testing.T, address string) (conn net.Conn, first []byte, err erro
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_ = conn.SetReadDeadline(time.Now().Add(wait.Limit))
 	buf := make([]byte, 100)
 	n, err := conn.Read(buf)
 	return conn, buf[:n], err
@@ -275,7 +342,7 @@ func TestRFC2217Refuses(t *testing.T) {
 	_ = holder.Close()
 	b.released()
 	var first net.Conn
-	b.eventually("a free device has its client", func() bool { // the previous client may still hold it
+	wait.Until(b.t, "a free device has its client", func() bool { // the previous client may still hold it
 		conn, got, err := dialed(t, all[0].Where)
 		first = conn
 		return len(got) > 0 && err == nil
@@ -308,23 +375,23 @@ func TestPTYSignals(t *testing.T) {
 		editTTY(t, f, change)
 	}
 	app := openTTY(t, link)
-	b.eventually("the framing of the attachment", func() bool { return b.port.Line() == spec.Line })
+	wait.Until(b.t, "the framing of the attachment", func() bool { return b.port.Line() == spec.Line })
 	edit(app, func(s *unix.Termios) { s.Cflag |= unix.CSTOPB | unix.CRTSCTS })
-	b.eventually("stop bits and flow control", func() bool { return b.port.Line().String() == "9600e72/rtscts" })
+	wait.Until(b.t, "stop bits and flow control", func() bool { return b.port.Line().String() == "9600e72/rtscts" })
 	edit(app, func(s *unix.Termios) { s.Cflag &^= unix.CBAUD })
-	b.eventually("B0 turns the outputs off", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) })
+	wait.Until(b.t, "B0 turns the outputs off", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) })
 	setBaud(t, app, 19200)
-	b.eventually("another rate turns them on", func() bool {
+	wait.Until(b.t, "another rate turns them on", func() bool {
 		return reflect.DeepEqual(tail(pins(), 1), []string{"dtr+rts"}) && b.port.Line().Baud == 19200
 	})
 	_ = app.Close()
 	b.released()
 	n := len(pins())
 	app = openTTY(t, link)
-	b.eventually("in use", func() bool { return len(b.publisher.Sessions()) == 1 })
+	wait.Until(b.t, "in use", func() bool { return len(b.publisher.Sessions()) == 1 })
 	edit(app, func(s *unix.Termios) { s.Cflag |= unix.HUPCL })
 	_ = app.Close()
-	b.eventually("HUPCL drops the outputs", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) && len(pins()) > n })
+	wait.Until(b.t, "HUPCL drops the outputs", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) && len(pins()) > n })
 }
 
 func editTTY(t testing.TB, tty *os.File, change func(*unix.Termios)) {
@@ -401,7 +468,7 @@ func TestRFC2217Outputs(t *testing.T) {
 	if _, err := conn.Write([]byte("\xff\xfa\x2c\x05\x0b\xff\xf0")); err != nil { // RTS on
 		t.Fatal(err)
 	}
-	b.eventually("RTS is set", func() bool { return len(history()) > 0 })
+	wait.Until(b.t, "RTS is set", func() bool { return len(history()) > 0 })
 	if _, what, _ := strings.Cut(history()[0], " "); what != "rts" {
 		t.Errorf("a client that sets RTS sets %q", what)
 	}

@@ -34,6 +34,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // programVariable makes the test binary run as a program with attachments. Its value is the program's
@@ -176,7 +178,7 @@ func (b *bench) open() *os.File {
 	b.t.Helper()
 	app, err := os.OpenFile(filepath.Join(b.dir, "tty"), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err == nil {
-		err = app.SetDeadline(time.Now().Add(time.Minute))
+		err = app.SetDeadline(time.Now().Add(wait.Limit))
 	}
 	if err != nil {
 		b.t.Fatal(err)
@@ -189,11 +191,12 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 	var wrote, have bytes.Buffer
 	var mu sync.Mutex
 	over, last := false, false
+	random := rand.New(rand.NewPCG(seeds.One(t), uint64(len(way))))
 	var both sync.WaitGroup
 	both.Go(func() {
 		source := rand.NewChaCha8([32]byte{byte(len(way))})
 		for done := false; !done; {
-			piece := make([]byte, 1+rand.IntN(3000))
+			piece := make([]byte, 1+random.IntN(3000))
 			_, _ = source.Read(piece)
 			mu.Lock()
 			wrote.Write(piece)
@@ -244,20 +247,18 @@ func TestReplaced(t *testing.T) {
 	program := b.startAndWait()
 	app := b.open()
 	there, endThere := flow(t, "to the device", app, b.stick)
-	for len(b.publisher.Sessions()) == 0 { // without a session, the device's bytes are dropped
-		<-time.After(time.Millisecond)
-	}
+	// Without a session, the device's bytes are dropped.
+	wait.Until(t, "a session", func() bool { return len(b.publisher.Sessions()) > 0 })
 	back, endBack := flow(t, "from the device", b.stick, app)
 	moves := func() {
 		t.Helper()
-		before, late := [2]int{there(), back()}, time.After(20*time.Second)
-		for there() < before[0]+100_000 || back() < before[1]+100_000 {
-			select {
-			case <-time.After(time.Millisecond):
-			case <-late:
-				t.Fatalf("nothing moves: %d and %d bytes", there()-before[0], back()-before[1])
+		before := [2]int{there(), back()}
+		wait.For(t, "bytes in both directions", func() error {
+			if to, from := there()-before[0], back()-before[1]; min(to, from) < 100_000 {
+				return fmt.Errorf("only %d and %d bytes have moved", to, from)
 			}
-		}
+			return nil
+		})
 	}
 	moves()
 	for range 2 {
@@ -385,10 +386,10 @@ func TestPredecessorKilled(t *testing.T) {
 		next++
 		return err
 	}
-	lived := 0
+	lived, random := 0, rand.New(rand.NewPCG(seeds.One(t), 0))
 	for range 20 {
 		successor := b.start()
-		for killed := time.After(rand.N(2 * start)); killed != nil; {
+		for killed := time.After(time.Duration(random.Int64N(int64(2 * start)))); killed != nil; {
 			select {
 			case <-killed:
 				killed = nil
@@ -410,11 +411,16 @@ func TestPredecessorKilled(t *testing.T) {
 			_ = app.Close()
 			app = nil
 		}
-		for until := next; last.Load() < until; <-time.After(time.Millisecond) { // bytes written from now on arrive
+		first := next
+		wait.Until(t, "bytes written from now on arrive", func() bool {
+			if last.Load() >= first {
+				return true
+			}
 			if err := says(); err != nil {
 				t.Fatalf("the next program's terminal: %v", err)
 			}
-		}
+			return false
+		})
 	}
 	t.Logf("the terminal lived on in %d of 20 times", lived)
 	_ = app.Close()
