@@ -270,6 +270,7 @@ func TestWebPage(t *testing.T) {
 			}
 			// A browser may connect long before it sends.
 			_ = client.Close()
+			b.released()
 			b.await(registry.StateAvailable)
 			early := b.dial(s.Where)
 			b.await(registry.StateInUse)

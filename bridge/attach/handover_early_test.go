@@ -185,7 +185,7 @@ func TestFramingOfNextApplication(t *testing.T) {
 	r.setBaud(app, 1200)
 	mustWrite(t, app, []byte("one"))
 	_ = app.Close()
-	wait.Until(r.t, "the device is free", func() bool { return len(r.publisher.Sessions()) == 0 })
+	r.released()
 	mustWrite(t, r.open(), []byte("two"))
 	wait.Until(r.t, "both are written", func() bool {
 		n := 0

@@ -53,7 +53,7 @@ func (b linesBench) closes(app *os.File) {
 	b.t.Helper()
 	_ = app.Close()
 	b.becomes(use.Ready)
-	wait.Until(b.t, "no session", func() bool { return len(b.publisher.Sessions()) == 0 })
+	b.released()
 }
 
 // wantLines expects these changes of the outputs since the port's open.
@@ -124,7 +124,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = app.Close()
-	wait.Until(b.t, "no session", func() bool { return len(b.publisher.Sessions()) == 0 })
+	b.released()
 	b.wantLines("after a detach")
 }
 

@@ -124,6 +124,13 @@ func (b *bench) run(ctx context.Context, cancel context.CancelFunc, running *syn
 	wait.Until(b.t, "attacher runs", b.attacher.IsRunning)
 }
 
+// released waits until the owner has no session. The limit is below the 15 s after which a consumer
+// gives up its last bytes, because that would end the session too.
+func (b *bench) released() {
+	b.t.Helper()
+	wait.Within(b.t, "the owner's sessions to end", 10*time.Second, returns(0, func() int { return len(b.publisher.Sessions()) }))
+}
+
 // await waits until the owner publishes the device in this state.
 func (b *bench) await(want registry.State) {
 	b.t.Helper()
@@ -213,6 +220,7 @@ func TestPTYBothWays(t *testing.T) {
 	if err := app.Close(); err != nil {
 		t.Fatal(err)
 	}
+	b.released()
 	b.await(registry.StateAvailable)
 	// Nobody has it open, so the next application must not get these bytes.
 	if _, err := b.stick.Write([]byte("stale")); err != nil {
@@ -276,6 +284,7 @@ func TestTCPBothWays(t *testing.T) {
 	if have, err := bridgetest.ReadExactly(b.stick, 7); err != nil || string(have) != "goodbye" {
 		t.Errorf("%q, %v", have, err)
 	}
+	b.released()
 	b.await(registry.StateAvailable)
 }
 
@@ -327,7 +336,7 @@ func TestPTYLineSettings(t *testing.T) {
 	exchange(t, app, b.stick, everyByte(1, 5000), everyByte(2, 5000), func() { setBaud(t, app, 57600) })
 	wait.Until(b.t, "57600", func() bool { return inForce() == "57600n81" })
 	_ = app.Close()
-	wait.Until(b.t, "released", func() bool { return inForce() == "no session" })
+	b.released()
 	app = openTTY(t, link)
 	wait.Until(b.t, "57600 again", func() bool { return inForce() == "57600n81" })
 	_ = app.Close()
@@ -432,7 +441,7 @@ func TestPTYSetAtOnce(t *testing.T) {
 			return len(s) == 1 && s[0].Line.String() == want
 		})
 		_ = app.Close()
-		wait.Until(b.t, "released", func() bool { return len(b.publisher.Sessions()) == 0 })
+		b.released()
 	}
 }
 
@@ -464,6 +473,6 @@ func TestPTYShortOpens(t *testing.T) {
 			return len(s) == 1 && s[0].Line.String() == want && b.attacher.Statuses()[0].State == use.Connected
 		})
 		_ = app.Close()
-		wait.Until(b.t, "released", func() bool { return len(b.publisher.Sessions()) == 0 })
+		b.released()
 	}
 }

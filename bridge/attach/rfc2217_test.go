@@ -117,7 +117,7 @@ func echo(port *bridgetest.Port) {
 // released waits until nobody uses the device.
 func (b *pinBench) released() {
 	b.t.Helper()
-	wait.Until(b.t, "nobody uses the device", func() bool { return len(b.publisher.Sessions()) == 0 })
+	b.released()
 }
 
 // late copies with a delay, as a long path does.

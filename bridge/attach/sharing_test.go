@@ -164,7 +164,7 @@ func TestShare(t *testing.T) {
 			b.says(three, "three")
 			b.hears("again", two, three)
 			_, _ = two.Close(), three.Close()
-			wait.Until(b.t, "the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
+			b.released()
 			b.says(dial(), "anew")
 		})
 	}
@@ -296,7 +296,7 @@ func TestHalfClose(t *testing.T) {
 				if _, err := io.ReadAll(conn); err != nil || time.Since(began) < time.Second {
 					t.Errorf("closed after %v: %v", time.Since(began), err)
 				}
-				wait.Until(b.t, "the session ends", func() bool { return len(b.publisher.Sessions()) == 0 })
+				b.released()
 			})
 		}
 	}

@@ -42,7 +42,7 @@ func TestStoppedPort(t *testing.T) {
 		return n == 0 && err == nil
 	})
 	_ = app.Close()
-	wait.Until(b.t, "released", func() bool { return len(b.publisher.Sessions()) == 0 })
+	b.released()
 	app = openTTY(t, link)
 	defer func() { _ = app.Close() }()
 	if _, err := app.Write([]byte("hello")); err != nil {
