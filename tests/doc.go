@@ -1,7 +1,8 @@
-// Package tests has the whole-program tests: the real bin/serialspan, on one
+// Package tests has the whole-program tests: the real program, on one
 // machine and across several hosts, with real clients; and the rules of the
 // house that no compiler checks. There is no code here but in tests.
 //
 // A test whose first statement is t.Parallel() runs beside others, on a loaded machine. A test
 // that bounds a time to a few seconds leaves that out, and runs alone.
+// A test runs for each change only if tests/internal/gate/quick.go lists it.
 package tests

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
-	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestGoInstall installs a commit without a tag and a tagged one, from outside the checkout. Git gets the module
@@ -80,7 +79,7 @@ func TestAnyVersionText(t *testing.T) {
 		old := lab.StartAgentBy(t, before, network.Host("old"), "old", secret, lab.Settings{
 			"cluster": lab.Settings{"join": []string{network.Host("shed").Addr.String()}},
 		})
-		old.WaitDevice("stick", wait.Limit)
+		old.WaitDevice("stick")
 		if nodes := old.MustRun("nodes"); !strings.Contains(nodes, shown) {
 			t.Errorf("the older member does not show the version %s:\n%s", shown, nodes)
 		}

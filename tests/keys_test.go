@@ -23,7 +23,7 @@ type belongingHosts struct {
 	network *lab.Network
 	dir     string
 	admins  []string
-	// programs are those that run the agents, by host; none: bin/serialspan.
+	// programs are those that run the agents, by host; none: lab.Program.
 	programs map[string]string
 }
 

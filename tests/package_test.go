@@ -75,10 +75,7 @@ func TestPackage(t *testing.T) {
 	testLockedPort(t, consumer, stick)
 	testUpgrades(t, edge, consumer, stick, second)
 
-	// Any call of text/template, also by a library, keeps every exported method: 3 MB more.
-	if program, err := os.Stat(edge.Path("/usr/bin/serialspan")); err != nil || program.Size() > 26e6 {
-		t.Errorf("the program has %d bytes, %v, want at most 26 MB", program.Size(), err)
-	}
+	checkProgramSize(t, edge.Path("/usr/bin/serialspan"))
 	score := regexp.MustCompile(`Overall exposure level for serialspan.service: (\S+)`).
 		FindStringSubmatch(edge.MustRun("systemd-analyze", "security", "--no-pager", "serialspan"))
 	if score == nil {

@@ -56,8 +56,8 @@ var longest = []string{"TestReadme", "TestZWaveUpdate", "TestZWave"}
 // light are the tests of ./tests that bound a time and mostly wait. They may run beside each other.
 // The longest come first.
 var light = []string{
-	"TestZWaveAssist", "TestZWaveCuts", "TestZigbee", "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
-	"TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestSilenceIsSaid",
+	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
+	"TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestSilenceIsSaid", "TestNarrowLinksInTime", "TestDemoOnceInTime",
 }
 
 // simulated are the packages whose tests compute, or run in virtual time. The longest come first.

@@ -16,6 +16,7 @@ var quickTests = []string{
 	// The lane timed.
 	"TestSetup", "TestCuts", "TestKubeSpan", "TestKubeSpanAddress", "TestKubeSpanWithoutRights", "TestNATRelay", "TestPowerFailure",
 	"TestRebootBehindNAT", "TestSilenceIsSaid", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee",
+	"TestDemoOnceInTime", "TestNarrowLinksInTime", "TestNATForgetsInTime",
 	// The lane hosts.
 	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableRowsAreMet", "TestCannotStart",
 	"TestChartCapabilities", "TestChartLeave", "TestChartOwnTaints", "TestChartReusedValues", "TestChartSlips",

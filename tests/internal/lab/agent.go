@@ -58,7 +58,7 @@ func NewSecret(tb testing.TB) string {
 	return NewSecretBy(tb, Program(tb))
 }
 
-// NewSecretBy is NewSecret by another program than bin/serialspan.
+// NewSecretBy is NewSecret by another program than that of Program.
 func NewSecretBy(tb testing.TB, program string) string {
 	tb.Helper()
 	dir := tb.TempDir()
@@ -90,7 +90,7 @@ func StartAgent(tb testing.TB, host *Host, name, secretFile string, more Setting
 	return StartAgentBy(tb, program, host, name, secretFile, more)
 }
 
-// StartAgentBy is StartAgent with another program than bin/serialspan, such as
+// StartAgentBy is StartAgent with another program than that of Program, such as
 // one of an earlier revision.
 func StartAgentBy(tb testing.TB, program string, host *Host, name, secretFile string, more Settings) *Agent {
 	tb.Helper()

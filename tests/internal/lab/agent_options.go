@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// AgentOptions say how StartAgentWith starts an agent. The zero value starts bin/serialspan where the
+// AgentOptions say how StartAgentWith starts an agent. The zero value starts Program where the
 // test runs.
 type AgentOptions struct {
 	Program string

@@ -1,5 +1,5 @@
 // Package lab runs whole agents on several hosts of one machine: network
-// namespaces around a router namespace, the real bin/serialspan in them, and
+// namespaces around a router namespace, the real program in them, and
 // serial devices that are PTYs whose other end the test holds.
 //
 //	  edge          consumer        third       one namespace each, eth0 = 10.91.N.2/24

@@ -46,7 +46,7 @@ type Host struct {
 	sysfs     string // the folder that agents see as /sys, empty: the machine's
 
 	// Set by AddKubeSpan, for agents.
-	program      string // instead of bin/serialspan
+	program      string // instead of Program
 	wireguard    string // the folder that is /run/wireguard
 	unprivileged bool
 }
