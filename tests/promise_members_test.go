@@ -13,25 +13,32 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestPromiseMembers uses what 0.2.0 has added to the protocols between a release and this tree, in
-// both directions. TestVersions and TestUpdateUnderTraffic have what 0.1.0 knows too.
-//
-//	consumer ═ UDP ═ hub ═ UDP, then a WebSocket ═ edge ─ devices
-//	                  ╚═══ WebSocket ═ guest
+// TestPromiseMembers uses what the releases since 0.2.0 have added to the protocols between a release and
+// this tree, in both directions. TestVersions and TestUpdateUnderTraffic have what 0.1.0 knows too.
 func TestPromiseMembers(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	withReleases(t, "0.2.0", func(t *testing.T, before, now string) {
-		for name, programs := range map[string][2]string{"as hub and consumer": {before, now}, "as owner and guest": {now, before}} {
+	forReleases(t, "0.2.0", func(t *testing.T, r promisedRelease) {
+		before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
+		play := func(name string, scene func(t *testing.T, near, far string), near, far string) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				testMembers020(t, programs[0], programs[1])
+				scene(t, near, far)
 			})
+		}
+		play("as hub and consumer", testMembers020, before, now)
+		play("as owner and guest", testMembers020, now, before)
+		if r.isAtLeast("0.3.0") {
+			play("as the host that takes over", testMembers030, before, now)
+			play("as the host that stops", testMembers030, now, before)
 		}
 	})
 }
 
 // testMembers020 runs the program near on hub and consumer, and far on edge and guest.
+//
+//	consumer ═ UDP ═ hub ═ UDP, then a WebSocket ═ edge ─ devices
+//	                  ╚═══ WebSocket ═ guest
 func testMembers020(t *testing.T, near, far string) {
 	network, secret := lab.NewNetwork(t, "hub", "edge", "consumer", "guest"), lab.NewSecretBy(t, near)
 	hubAddr := network.Host("hub").Addr.String()

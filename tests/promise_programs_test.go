@@ -55,23 +55,25 @@ func TestPromisePrograms(t *testing.T) {
 	today := loadTree(t, lab.Root(t))
 	surface := today.surface(t)
 	for _, release := range promisedReleases {
-		released := loadTree(t, promiseExport(t, release.revision))
-		for _, change := range incompatibleChanges(t, released, today) {
-			t.Errorf("breaks Go programs of %s: %s", release.version, change)
-		}
-		want := released.surface(t)
-		if *update {
-			if err := os.WriteFile(promiseFile(release.version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
-				t.Fatal(err)
+		t.Run(release.version, func(t *testing.T) {
+			released := loadTree(t, promiseExport(t, release.revision))
+			for _, change := range incompatibleChanges(t, released, today) {
+				t.Errorf("breaks Go programs of %s: %s", release.version, change)
 			}
-		}
-		list := promised(t, release.version)
-		for _, line := range missingFrom(list, want) {
-			t.Errorf("%s lacks what %s has: %s", promiseFile(release.version), release.version, line)
-		}
-		for _, line := range missingFrom(surface, list) {
-			t.Errorf("%s has, and this tree has not: %s", release.version, line)
-		}
+			want := released.surface(t)
+			if *update {
+				if err := os.WriteFile(promiseFile(release.version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
+					t.Fatal(err)
+				}
+			}
+			list := promised(t, release.version)
+			for _, line := range missingFrom(list, want) {
+				t.Errorf("%s lacks what %s has: %s", promiseFile(release.version), release.version, line)
+			}
+			for _, line := range missingFrom(surface, list) {
+				t.Errorf("%s has, and this tree has not: %s", release.version, line)
+			}
+		})
 	}
 }
 
@@ -82,21 +84,18 @@ func TestArchPromisedSource(t *testing.T) {
 		t.Errorf("1.5 s are %s in JSON (%v), want a number of seconds", text, err)
 	}
 	surface := newTree(lab.Root(t), house(t)).declared(t)
-	for _, release := range promisedReleases {
+	forReleases(t, "0.1.0", func(t *testing.T, release promisedRelease) {
 		for _, line := range missingFrom(surface, promised(t, release.version)) {
 			if !fromProgram.MatchString(line) {
 				t.Errorf("%s has, and this tree has not: %s", release.version, line)
 			}
 		}
-	}
+	})
 }
 
 // newPublicPackages are the packages that other modules may import since the newest release.
 // Each is a promise for good.
-var newPublicPackages = []string{
-	"mesh/problem", // its codes are in the API of bridge/client, and mesh, bridge and cmd all import it
-	"mesh/system",  // mesh, bridge, configs and cmd all import it, and they have no internal/ folder in common
-}
+var newPublicPackages = []string{}
 
 func TestArchPublicPackages(t *testing.T) {
 	t.Parallel()

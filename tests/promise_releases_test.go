@@ -15,6 +15,7 @@ const (
 	firstRelease = "f90d25b03a1ecec1a846b87537cc83b048d6c75d"
 	release010   = "77054bb4fd4d35cf8d7e35ffd07fa80505b8f8e6"
 	release020   = "f50d576c45dce78632134a4606844cffbd450eed"
+	release030   = "b87831bdfb439cb18a3785ff667640dec4c05853"
 )
 
 // promisedRelease is a release whose programs, state and members work with this tree.
@@ -30,6 +31,9 @@ var promisedReleases = []promisedRelease{
 		"attachments.json", "epoch", "esphome.json", "identity", "keys", "lock", "members", "names.json", "opened.json", "published.json", "removed",
 	}},
 	{"0.2.0", release020, []string{"attachments-v2.json", "board.json", "esphome-identities.json", "terminals.json"}},
+	{"0.3.0", release030, []string{
+		"events-v1", "history/NAME.history", "published-options.json", "restrictions.json", "standby.json", "zigbee.json",
+	}},
 }
 
 // releasesSince returns the release of a version and all later ones.
@@ -42,13 +46,28 @@ func (r promisedRelease) isAtLeast(version string) bool {
 	return slices.ContainsFunc(releasesSince(version), func(later promisedRelease) bool { return later.version == r.version })
 }
 
-// withReleases runs a parallel subtest for the release of a version and for each later one. test
-// gets the release's program and this tree's.
-func withReleases(t *testing.T, since string, test func(t *testing.T, before, now string)) {
+// files returns the files that r makes in the state directory, without their second copies.
+func (r promisedRelease) files() (names []string) {
+	for _, earlier := range promisedReleases {
+		if r.isAtLeast(earlier.version) {
+			names = append(names, earlier.newFiles...)
+		}
+	}
+	return names
+}
+
+// forReleases runs a parallel subtest for the release of a version and for each later one. The subtest's
+// name is the version, so that -skip can leave a release out. Build a release only inside its subtest.
+func forReleases(t *testing.T, since string, test func(t *testing.T, r promisedRelease)) {
 	for _, r := range releasesSince(since) {
 		t.Run(r.version, func(t *testing.T) {
 			t.Parallel()
-			test(t, lab.ProgramOf(t, r.revision), lab.Program(t))
+			test(t, r)
 		})
 	}
+}
+
+// withReleases is forReleases for a test that needs only the release's program and this tree's.
+func withReleases(t *testing.T, since string, test func(t *testing.T, before, now string)) {
+	forReleases(t, since, func(t *testing.T, r promisedRelease) { test(t, lab.ProgramOf(t, r.revision), lab.Program(t)) })
 }

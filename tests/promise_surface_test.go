@@ -53,8 +53,7 @@ func (s *sourceTree) surface(t *testing.T) []string {
 		t.Fatalf("list the commands of %s: %v", s.dir, err)
 	}
 	declared := s.declared(t)
-	hasModbus := slices.Contains(declared, "config .devices.rules[].protocol = modbus")
-	lines := slices.Concat(strings.Split(strings.TrimSpace(string(out)), "\n"), servedMetrics(t, program, hasModbus), declared)
+	lines := slices.Concat(strings.Split(strings.TrimSpace(string(out)), "\n"), servedMetrics(t, program, declared), declared)
 	for _, line := range lines {
 		if line == "flag serialspan config show --json bool" {
 			continue // it prints the configuration file, whose keys the lines "config …" hold
@@ -83,11 +82,16 @@ func promiseAgent(t *testing.T, program string, more ...lab.Settings) (*lab.Agen
 	return agent, device
 }
 
-// servedMetrics asks an agent that has a device and an attachment, and a Modbus unit that has answered.
+// servedMetrics asks an agent that has a device, an attachment, a Modbus unit that has answered, and a problem.
+// declared says which of them the program knows.
 // The metrics process_… are left out: they depend on the machine.
-func servedMetrics(t *testing.T, program string, hasModbus bool) (lines []string) {
+func servedMetrics(t *testing.T, program string, declared []string) (lines []string) {
 	t.Helper()
+	hasModbus, hasCodes := slices.Contains(declared, "config .devices.rules[].protocol = modbus"), slices.Contains(declared, "package mesh/problem")
 	var rules []lab.Settings
+	if hasCodes {
+		rules = append(rules, lab.Settings{"match": lab.Settings{"path": filepath.Join(t.TempDir(), "missing")}, "name": "missing"})
+	}
 	if hasModbus {
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": lab.NewModbusBus(t, 115200).Path}, "name": "bus", "protocol": "modbus"})
 	}
@@ -97,6 +101,9 @@ func servedMetrics(t *testing.T, program string, hasModbus bool) (lines []string
 		agent.WaitDevice("bus", time.Minute)
 		master := modbusMaster(t, agent, "bus", "pty", 0)
 		lab.WaitFor(t, "an answer of the Modbus unit", time.Minute, func() error { return master.Read(0, 1) })
+	}
+	if hasCodes {
+		waitProblemCode(t, agent, "rule-path-missing", "missing")
 	}
 	agent.MustRun("attach", "stick", "--tcp", "127.0.0.1:0")
 	var address []string

@@ -20,12 +20,13 @@ import (
 func TestVersions(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	withReleases(t, "0.1.0", func(t *testing.T, before, now string) {
+	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
+		before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
 		t.Run("owner updated first", func(t *testing.T) {
-			testMixed(t, before, now, map[string]string{"third": before, "edge": now, "consumer": before})
+			testMixed(t, r, map[string]string{"third": before, "edge": now, "consumer": before})
 		})
 		t.Run("owner updated last", func(t *testing.T) {
-			testMixed(t, before, now, map[string]string{"third": now, "edge": before, "consumer": now})
+			testMixed(t, r, map[string]string{"third": now, "edge": before, "consumer": now})
 		})
 		t.Run("terminal", func(t *testing.T) { testTerminalOverUpdate(t, before, now) })
 	})
@@ -33,7 +34,8 @@ func TestVersions(t *testing.T) {
 
 // testMixed uses a device in a cluster whose hosts run these programs, and then updates
 // those that do not run the new one.
-func testMixed(t *testing.T, before, now string, programs map[string]string) {
+func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
+	before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
 	b := &belongingHosts{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer"), dir: t.TempDir(), programs: programs}
 	secret, device := lab.NewSecretBy(t, programs["third"]), lab.NewTTY(t)
 	third := b.start("third", secret, nil)
@@ -48,7 +50,7 @@ func testMixed(t *testing.T, before, now string, programs map[string]string) {
 	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
 	lab.Exchange(t, app, device, 64<<10)
 
-	if before == lab.ProgramOf(t, release010) {
+	if r.revision == release010 {
 		b.network.CutOff(t, b.network.Host("consumer"), lab.Drop, time.Second)
 	} else {
 		cutUnderData(t, b.network, consumer, app, device)

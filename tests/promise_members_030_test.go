@@ -1,0 +1,124 @@
+package tests
+
+import (
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// testMembers030 uses what 0.3.0 has added to the protocols: the Zigbee assist, standby, a long hold, the
+// stored events of an owner, and witnesses. It runs the program near on desk, and far on edge and attic.
+//
+//	edge   has a Zigbee stick, and dials the gateway until it stops
+//	desk   uses the stick, and takes the gateway over
+//	attic  uses the gateway, and tells desk that it hears edge
+func testMembers030(t *testing.T, near, far string) {
+	network, secret := lab.NewNetwork(t, "edge", "desk", "attic", "gateway"), lab.NewSecretBy(t, near)
+	address := network.Host("gateway").Addr.String() + ":23"
+	serveEcho(t, network.Host("gateway"), address)
+	radio, gateway := newAssistedRadio(t), lab.Settings{"connect": "tcp://" + address, "name": "zwave", "standby": true}
+	start := func(program, name string, rules ...lab.Settings) *lab.Agent {
+		return lab.StartAgentBy(t, program, network.Host(name), name, secret, lab.Settings{
+			"cluster": lab.Settings{"join": []string{network.Host("attic").Addr.String()}},
+			"mesh":    lab.Settings{"relay": "off"}, "devices": lab.Settings{"rules": append([]lab.Settings{}, rules...)},
+		})
+	}
+	attic := start(far, "attic")
+	edge := start(far, "edge", radio.rule(), gateway, lab.Settings{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": "printer", "hold": "10m"})
+	waitDialler(t, attic, "zwave", "edge", 1)
+	desk := start(near, "desk", gateway)
+	radio.open(desk)
+	desk.WaitDevice("printer", wait.Limit)
+	if found, err := desk.Client().Resolve(t.Context(), "printer"); err != nil || found.Device.LongHold != 600 {
+		t.Errorf("desk has %+v, %v; want a hold of 600 s", found.Device, err)
+	}
+	for _, a := range []*lab.Agent{edge, desk, attic} {
+		waitDialler(t, a, "zwave", "edge", 2)
+	}
+	link := filepath.Join(attic.Dir, "zwave")
+	attic.MustRun("attach", "zwave", "--pty", link)
+	app := lab.OpenTTY(t, link)
+	wantEcho := func(owner *lab.Agent) {
+		t.Helper()
+		waitSession(t, owner, "zwave")
+		attic.WaitAttachment(link, client.AttachmentConnected, wait.Limit)
+		_ = app.SetDeadline(time.Now().Add(wait.Limit))
+		if _, err := io.WriteString(app, owner.Name); err != nil {
+			t.Fatal(err)
+		}
+		wantText(t, app, owner.Name)
+	}
+	wantEcho(edge)
+
+	edge.Stop()
+	wantEcho(desk)
+	edge.Start()
+	edge.WaitControl()
+	radio.wantResumed(edge)
+	waitDialler(t, edge, "zwave", "desk", 2)
+	wait.For(t, "an event that edge has stored before its restart", func() error {
+		answer, err := desk.Client().Events(t.Context(), "radio")
+		if err == nil && !slices.ContainsFunc(answer.Events, func(e client.Event) bool { return e.Host == "edge" && e.Kind == "stopped" }) {
+			err = fmt.Errorf("desk has %+v", answer.Events)
+		}
+		return err
+	})
+
+	// Without an answer of attic, the problem would be node-offline.
+	network.Block(t, edge.Host().Addr, desk.Host().Addr)
+	waitProblemCode(t, desk, "path-missing", "edge")
+}
+
+// waitDialler waits until an agent sees that a host is connected to a gateway, and that at least so many
+// hosts have a rule with standby for it.
+func waitDialler(t *testing.T, a *lab.Agent, gateway, dialler string, hosts int) {
+	t.Helper()
+	wait.For(t, fmt.Sprintf("%s to see that %s dials %s, as one of %d hosts", a.Name, dialler, gateway, hosts), func() error {
+		all, err := a.Client().Devices(t.Context())
+		isDialled := slices.ContainsFunc(all, func(d client.Device) bool {
+			return d.Name == gateway && d.Node == dialler && len(d.Standby) >= hosts && d.Standby[0].Role == registry.RoleConnected
+		})
+		if err == nil && !isDialled {
+			err = fmt.Errorf("the devices are %+v", all)
+		}
+		return err
+	})
+}
+
+// waitSession waits until an owner has a session on its device.
+func waitSession(t *testing.T, owner *lab.Agent, device string) {
+	t.Helper()
+	wait.For(t, fmt.Sprintf("a session of %s on %s", device, owner.Name), func() error {
+		all, err := owner.Client().Sessions(t.Context())
+		if err == nil && !slices.ContainsFunc(all, func(s client.Session) bool { return s.Device == device }) {
+			err = fmt.Errorf("the sessions are %+v", all)
+		}
+		return err
+	})
+}
+
+// waitProblemCode waits for a problem whose summary names an object. Another problem may hide it.
+func waitProblemCode(t *testing.T, a *lab.Agent, code problem.Code, object string) {
+	t.Helper()
+	var matches func(client.Problem) bool
+	matches = func(p client.Problem) bool {
+		return p.Code == code && strings.Contains(p.Summary, object) || slices.ContainsFunc(p.Hides, matches)
+	}
+	wait.For(t, fmt.Sprintf("the problem %s of %s on %s", code, object, a.Name), func() error {
+		status, err := a.Client().StatusAnswer(t.Context())
+		if err == nil && !slices.ContainsFunc(status.ProblemDetails, matches) {
+			err = fmt.Errorf("the problems are %q", status.Problems)
+		}
+		return err
+	})
+}
