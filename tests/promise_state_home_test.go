@@ -17,16 +17,15 @@ import (
 // the first release knows.
 func (h *storingHome) startHome(r release) *lab.Agent {
 	h.t.Helper()
-	const friend = "aaaaaaaaaaaaaaaaaaaaaaaaaa"
 	settings := lab.Settings{
 		"node":    lab.Settings{"state_dir": h.path("home"), "labels": lab.Settings{"zone": "home"}},
-		"cluster": lab.Settings{"admission": "secret", "nodes": lab.Settings{"friend": friend}},
+		"cluster": lab.Settings{"admission": "secret", "nodes": lab.Settings{"friend": absentFriend}},
 		"mesh":    lab.Settings{"advertise": []string{h.network.Host("home").Addr.String() + ":51821"}, "relay": "off", "kubespan": "off"},
 		"devices": lab.Settings{"profiles_dir": h.path("profiles"), "rules": []lab.Settings{
 			{"match": lab.Settings{"path": h.ttys[2].Path}, "name": "lock", "kind": "serial", "profile": "own", "busy": "wait", "hold": "30s", "max_stale": "off"},
 			{
 				"match": lab.Settings{"vid": "10C4", "pid": "ea60", "serial": "0001", "interface": "00", "port": "9-9.9"}, "name": "{{.Node}}-{{.Kind}}",
-				"line": "9600e71/rtscts", "dtr": "off", "rts": "on", "allow": []string{"friend"}, "allow_read": []string{friend},
+				"line": "9600e71/rtscts", "dtr": "off", "rts": "on", "allow": []string{"friend"}, "allow_read": []string{absentFriend},
 				"rs485": lab.Settings{
 					"on": true, "rts_on_send": "off", "rts_after_send": "on", "before_send": "1ms", "after_send": "2ms", "receive_during_send": true, "terminate": true,
 				},
@@ -113,10 +112,13 @@ func (h *storingHome) shapes() fileShapes {
 }
 
 // shapeOf returns the keys and types of a JSON file, the first line of the members list and of a
-// second copy, and of other files the keyword and the number of words of each line.
+// second copy, and of other files the keyword and the number of words of each line. The events
+// are binary and differ in each run, so only their content is compared.
 func shapeOf(name string, data []byte) (shape []string) {
 	var value any
 	switch {
+	case name == "events-v1":
+		return nil
 	case name == "members" || isSecondCopy(name):
 		header, _, _ := strings.Cut(string(data), "\n")
 		return []string{regexp.MustCompile(`[0-9a-f]{64}$`).ReplaceAllString(header, "SHA-256")}

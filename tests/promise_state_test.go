@@ -23,57 +23,65 @@ func TestPromiseStoredData(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	today := release{name: "this tree", program: lab.Program(t)}
-	released, present := make([]fileShapes, len(promisedReleases)), make([]fileShapes, len(promisedReleases))
-	t.Run("made by", func(t *testing.T) {
-		t.Run("f90d25b", func(t *testing.T) {
-			t.Parallel()
-			next := release{name: "0.1.0", program: lab.ProgramOf(t, release010)}
-			h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, firstRelease), isFirst: true}, promisedRelease{})
-			stored := h.readState("attachments.json")
-			h.wantWhole(today)
-			h.wantWhole(next)
-			h.wantCommandsForDropped(stored, next, today)
-		})
-		for i, r := range promisedReleases {
-			old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
-			t.Run(old.name, func(t *testing.T) {
+	t.Run("f90d25b", func(t *testing.T) {
+		t.Parallel()
+		next := release{name: "0.1.0", program: lab.ProgramOf(t, release010)}
+		h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, firstRelease), isFirst: true}, promisedRelease{})
+		stored := h.readState("attachments.json")
+		h.wantWhole(today)
+		h.wantWhole(next)
+		h.wantCommandsForDropped(stored, next, today)
+	})
+	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
+		old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
+		var released, present [2]fileShapes // of makeState and of makeState030
+		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
+		play := func(maker, reader release, name string, shapes *[2]fileShapes) {
+			t.Run("made by "+name, func(t *testing.T) {
 				t.Parallel()
-				h := makeState(t, old, r)
-				released[i] = h.shapes()
-				h.wantOpenedBy(today)
-			})
-			t.Run(today.name+" for "+old.name, func(t *testing.T) {
-				t.Parallel()
-				h := makeState(t, today, r)
-				present[i] = h.shapes()
-				h.wantOpenedBy(old)
-				if r.revision == release010 {
+				h := makeState(t, maker, r)
+				shapes[0] = h.shapes()
+				h.wantOpenedBy(reader)
+				if maker == today && r.revision == release010 {
 					h.wantRestrictionsKept(old, today)
 					h.wantNothingRevived(old, today)
 				}
 			})
+			if !r.isAtLeast("0.3.0") {
+				shapes[1] = fileShapes{}
+				return
+			}
+			t.Run("restrictions, standby and Zigbee made by "+name, func(t *testing.T) {
+				t.Parallel()
+				s := makeState030(t, maker)
+				shapes[1] = s.shapes()
+				s.wantOpenedBy(reader)
+			})
 		}
+		play(old, today, "the release", &released)
+		play(today, old, "this tree", &present)
 	})
-	var files []string
-	for i, r := range promisedReleases {
-		files = append(files, r.newFiles...)
-		if released[i] != nil && present[i] != nil { // else a subtest has failed, or was not chosen
-			wantShapesKept(t, r.version, files, released[i], present[i])
-		}
-	}
 }
 
 // wantShapesKept checks that a release has made all its files, and that this tree's have the same shapes.
-func wantShapesKept(t *testing.T, version string, files []string, released, present fileShapes) {
+func wantShapesKept(t *testing.T, r promisedRelease, released, present [2]fileShapes) {
 	t.Helper()
-	have := slices.DeleteFunc(slices.Sorted(maps.Keys(released)), isSecondCopy)
-	if want := slices.Sorted(slices.Values(files)); !slices.Equal(have, want) {
-		t.Errorf("%s made the files %v, want %v", version, have, want)
-	}
-	for file, shape := range released {
-		if !slices.Equal(present[file], shape) {
-			t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, present[file]), notIn(present[file], shape), version)
+	var have []string
+	for i := range released {
+		if released[i] == nil || present[i] == nil { // a subtest has failed, or was not chosen
+			return
 		}
+		have = slices.AppendSeq(have, maps.Keys(released[i]))
+		for file, shape := range released[i] {
+			if now := present[i][file]; !slices.Equal(now, shape) {
+				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.version)
+			}
+		}
+	}
+	slices.Sort(have)
+	have = slices.DeleteFunc(slices.Compact(have), isSecondCopy)
+	if want := slices.Sorted(slices.Values(r.files())); !slices.Equal(have, want) {
+		t.Errorf("%s made the files %v, want %v", r.version, have, want)
 	}
 }
 
