@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // otherPrograms are those that a page may show besides serialspan and make. The shell parses their
@@ -164,7 +165,7 @@ func manualCluster(t *testing.T) *lab.Agent {
 	}
 	server := start("server", []string{fmt.Sprint(status.Listen)}, []lab.Settings{})
 	for _, name := range names {
-		server.WaitDevice(name, time.Minute)
+		server.WaitDevice(name)
 	}
 	return server
 }
@@ -188,7 +189,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 	case slices.Contains(args, "remove"):
 		args = append(args, "--yes")
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
 	output := &lockedBuffer{}
 	cmd := exec.CommandContext(ctx, agent.Program, append(args, "--config", config)...)
@@ -197,7 +198,7 @@ func runFromManual(t *testing.T, agent *lab.Agent, shown []string) {
 		t.Fatal(err)
 	}
 	if args[0] == "monitor" { // runs until Ctrl-C
-		lab.WaitFor(t, "the first line of monitor", time.Minute, func() error {
+		wait.For(t, "the first line of monitor", func() error {
 			if output.String() == "" {
 				return errors.New("it prints nothing")
 			}

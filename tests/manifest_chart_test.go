@@ -42,9 +42,9 @@ func chartObjects(t *testing.T, chart string, args ...string) string {
 func TestChartReusedValues(t *testing.T) {
 	t.Parallel()
 	today := chartCopy(t)
-	for _, release := range []string{release010, release020} {
+	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
 		reused := chartCopy(t)
-		values, err := os.ReadFile(filepath.Join(promiseExport(t, release), "deploy/helm/serialspan/values.yaml"))
+		values, err := os.ReadFile(filepath.Join(promiseExport(t, r.revision), "deploy/helm/serialspan/values.yaml"))
 		if err := errors.Join(err, os.WriteFile(filepath.Join(reused, "values.yaml"), values, 0o644)); err != nil {
 			t.Fatal(err)
 		}
@@ -55,12 +55,12 @@ func TestChartReusedValues(t *testing.T) {
 			have, want := strings.Split(chartObjects(t, reused, "--set", set), "\n"), strings.Split(chartObjects(t, today, "--set", set), "\n")
 			for i := range min(len(have), len(want)) {
 				if have[i] != want[i] || i == min(len(have), len(want))-1 && len(have) != len(want) {
-					t.Errorf("values of %.7s with %s: line %d of %d is %q, want %q of %d", release, set, i+1, len(have), have[i], want[i], len(want))
+					t.Errorf("values of %s with %s: line %d of %d is %q, want %q of %d", r.version, set, i+1, len(have), have[i], want[i], len(want))
 					break
 				}
 			}
 		}
-	}
+	})
 }
 
 // TestChartCapabilities: with each Helm the chart is complete, or says why not. The copy takes what Helm

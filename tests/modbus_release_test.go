@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestModbusServerWithRelease has 0.2.0 use a Modbus TCP server of this tree's agent. Then that agent
@@ -23,10 +23,10 @@ func TestModbusServerWithRelease(t *testing.T) {
 	old := lab.StartAgentBy(t, before, network.Host("old"), "old", secret, lab.Settings{"cluster": lab.Settings{"join": []string{at.Addr.String()}}})
 	edge.MustRun("publish", "modbus://"+server, "--name", "inverter")
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "first")
-	old.WaitDevice("inverter", time.Minute)
+	old.WaitDevice("inverter")
 	for i, m := range []lab.ModbusMaster{modbusMaster(t, old, "inverter", "modbus", 5020), modbusMaster(t, old, "inverter", "pty", 0)} {
 		m.Unit = 255
-		lab.WaitFor(t, "a value on 0.2.0", time.Minute, func() error { return m.Read(uint16(100*i), 3) })
+		wait.For(t, "a value on 0.2.0", func() error { return m.Read(uint16(100*i), 3) })
 	}
 
 	restartAs := func(program string) {
@@ -34,10 +34,10 @@ func TestModbusServerWithRelease(t *testing.T) {
 		edge.Program = program
 		edge.Start()
 		edge.WaitControl()
-		edge.WaitDevice("first", time.Minute)
+		edge.WaitDevice("first")
 	}
 	restartAs(before)
-	lab.WaitFor(t, "0.2.0 to name the device that it cannot run", time.Minute, func() error {
+	wait.For(t, "0.2.0 to name the device that it cannot run", func() error {
 		if out, _ := edge.Run("status"); !strings.Contains(out, "inverter") || !strings.Contains(out, "modbus://") || strings.Contains(out, ".broken") {
 			return fmt.Errorf("status says:\n%s", out)
 		}
@@ -46,8 +46,8 @@ func TestModbusServerWithRelease(t *testing.T) {
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "second")
 
 	restartAs(lab.Program(t))
-	edge.WaitDevice("second", time.Minute)
-	lab.WaitFor(t, "the server after the update", time.Minute, func() error {
+	edge.WaitDevice("second")
+	wait.For(t, "the server after the update", func() error {
 		found, err := edge.Client().Resolve(t.Context(), "inverter")
 		if d := found.Device; err == nil && d.State != client.DeviceAvailable && d.State != client.DeviceInUse { // the masters on old come back
 			return fmt.Errorf("it is %s (%s)", d.State, d.Detail)
@@ -55,5 +55,5 @@ func TestModbusServerWithRelease(t *testing.T) {
 		return err
 	})
 	m := modbusMaster(t, edge, "inverter", "modbus", 5020)
-	lab.WaitFor(t, "a value after the update", time.Minute, func() error { return m.Read(200, 3) })
+	wait.For(t, "a value after the update", func() error { return m.Read(200, 3) })
 }

@@ -38,7 +38,7 @@ func testMembers030(t *testing.T, near, far string) {
 	waitDialler(t, attic, "zwave", "edge", 1)
 	desk := start(near, "desk", gateway)
 	radio.open(desk)
-	desk.WaitDevice("printer", wait.Limit)
+	desk.WaitDevice("printer")
 	if found, err := desk.Client().Resolve(t.Context(), "printer"); err != nil || found.Device.LongHold != 600 {
 		t.Errorf("desk has %+v, %v; want a hold of 600 s", found.Device, err)
 	}
@@ -51,7 +51,7 @@ func testMembers030(t *testing.T, near, far string) {
 	wantEcho := func(owner *lab.Agent) {
 		t.Helper()
 		waitSession(t, owner, "zwave")
-		attic.WaitAttachment(link, client.AttachmentConnected, wait.Limit)
+		attic.WaitAttachment(link, client.AttachmentConnected)
 		_ = app.SetDeadline(time.Now().Add(wait.Limit))
 		if _, err := io.WriteString(app, owner.Name); err != nil {
 			t.Fatal(err)

@@ -6,11 +6,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestPromiseMembers uses what the releases since 0.2.0 have added to the protocols between a release and
@@ -56,11 +56,11 @@ func testMembers020(t *testing.T, near, far string) {
 		{"match": lab.Settings{"path": lab.NewModbusBus(t, 115200).Path}, "name": "bus", "protocol": "modbus"},
 	}}})
 	consumer := lab.StartAgentBy(t, near, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": join})
-	consumer.WaitDevice("stick", time.Minute)
+	consumer.WaitDevice("stick")
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, time.Minute)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, stick, 16<<10)
 	first := sessionOf(t, consumer.Client(), "stick")
 
@@ -69,7 +69,7 @@ func testMembers020(t *testing.T, near, far string) {
 	if _, err := stick.Write([]byte{'x'}); err != nil { // at rest nobody would notice the firewall
 		t.Fatal(err)
 	}
-	waitPath(t, edge, "hub", "websocket", time.Minute)
+	waitPath(t, edge, "hub", "websocket")
 	wantText(t, app, "x")
 	lab.Exchange(t, app, stick, 16<<10)
 	if s := sessionOf(t, consumer.Client(), "stick"); s.ID != first.ID || s.Gaps > 0 || s.Path != "via hub" {
@@ -79,7 +79,7 @@ func testMembers020(t *testing.T, near, far string) {
 	wantModbusBus(t, consumer, edge)
 	consumer.MustRun("attach", "mute", "--pty", filepath.Join(consumer.Dir, "mute"))
 	lab.OpenTTY(t, filepath.Join(consumer.Dir, "mute"))
-	lab.WaitFor(t, "the new fields of a device", time.Minute, func() error {
+	wait.For(t, "the new fields of a device", func() error {
 		found, err := consumer.Client().Resolve(t.Context(), "mute")
 		usb := registry.USB{Maker: "Lab", Release: 0x260, Class: 2, Port: 1}
 		if d := found.Device; err == nil && (!d.HasTwin || d.USB != usb || d.Silent == "") {
@@ -88,7 +88,7 @@ func testMembers020(t *testing.T, near, far string) {
 		return err
 	})
 	speedOf(t, app, 57600)
-	lab.WaitFor(t, "the rule's line beside the program's", time.Minute, func() error {
+	wait.For(t, "the rule's line beside the program's", func() error {
 		found, err := consumer.Client().Resolve(t.Context(), "stick")
 		if d := found.Device; err == nil && (d.Line != "57600n81" || d.RuleLine != "9600n81") {
 			return fmt.Errorf("they are %q and %q", d.RuleLine, d.Line)
@@ -104,10 +104,10 @@ func testMembers020(t *testing.T, near, far string) {
 // by a PTY beside it.
 func wantModbusBus(t *testing.T, consumer, owner *lab.Agent) {
 	t.Helper()
-	consumer.WaitDevice("bus", time.Minute)
+	consumer.WaitDevice("bus")
 	masters := []lab.ModbusMaster{modbusMaster(t, consumer, "bus", "modbus", 5020), modbusMaster(t, consumer, "bus", "pty", 0)}
 	for i := range 4 {
-		lab.WaitFor(t, "a value of the Modbus bus", 30*time.Second, func() error { return masters[i%2].Read(uint16(100*i), 3) })
+		wait.For(t, "a value of the Modbus bus", func() error { return masters[i%2].Read(uint16(100*i), 3) })
 	}
 	for _, a := range []*lab.Agent{consumer, owner} {
 		if status, err := a.Client().Status(t.Context()); err != nil || strings.Contains(strings.Join(status.Problems, "\n"), "Modbus") {

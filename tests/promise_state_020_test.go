@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // state020 is the state that is new in 0.2.0: gateways, twins, the options in attachments-v2.json,
@@ -160,8 +161,8 @@ func (s *state020) wantRuleSpeed(r release) {
 // waitUnused waits until the open of wantRuleSpeed has left no session on shed.
 func (s *state020) waitUnused(home, shed *lab.Agent) {
 	s.t.Helper()
-	home.WaitAttachment(s.path("gps"), client.AttachmentReady, stateTime)
-	shed.WaitDevice("gps", stateTime)
+	home.WaitAttachment(s.path("gps"), client.AttachmentReady)
+	shed.WaitDevice("gps")
 }
 
 // wantOptions uses the gateway and the bus through their attachments. Then the agent writes the
@@ -175,7 +176,7 @@ func (s *state020) wantOptions(r release, home *lab.Agent) {
 			t.Errorf("%s on the state of %s: %s does not close a client: %v", r.name, s.maker.name, option, err)
 		}
 	}
-	home.WaitDevice("echo", stateTime)
+	home.WaitDevice("echo")
 	wantClosed(s.dial("127.0.0.9", sharedPort), "from")
 	var clients []net.Conn
 	for _, text := range []string{"first", "second"} { // each client gets the echo of itself and of later ones
@@ -192,7 +193,7 @@ func (s *state020) wantOptions(r release, home *lab.Agent) {
 	}
 	wantClosed(s.dial("127.0.0.1", sharedPort), "max_clients")
 	master := lab.ModbusMaster{Conn: s.dial("127.0.0.1", modbusPort), TCP: true}
-	lab.WaitFor(t, "a value by Modbus TCP", stateTime, func() error { return master.Read(100, 3) })
+	wait.For(t, "a value by Modbus TCP", func() error { return master.Read(100, 3) })
 
 	home.MustRun("attach", "echo", "--tcp", "127.0.0.1:4004", "--read-only")
 	home.MustRun("detach", "127.0.0.1:4004")
@@ -211,7 +212,7 @@ func (s *state020) dial(from, to string) *net.TCPConn {
 		s.t.Fatal(err)
 	}
 	s.t.Cleanup(func() { _ = conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(stateTime))
+	_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 	return conn.(*net.TCPConn)
 }
 

@@ -139,7 +139,7 @@ func (s *state030) start(r release, at stage) *lab.Agent {
 		"attachments": []lab.Settings{{"device": "radio", "pty": s.path("filed"), "assist": "zigbee"}},
 		"esphome":     lab.Settings{"assist": "zigbee", "mdns": false},
 	})
-	home.WaitDevice("twin", wait.Limit)
+	home.WaitDevice("twin")
 	return home
 }
 
@@ -153,7 +153,7 @@ func (s *state030) startMember(name string, rules ...lab.Settings) *lab.Agent {
 // makeEvents has one program take a device from another. Then home has events of itself, of members and of a device.
 func (s *state030) makeEvents(home *lab.Agent) {
 	s.t.Helper()
-	s.shed.WaitDevice("twin", wait.Limit)
+	s.shed.WaitDevice("twin")
 	var ports []*client.Port
 	for _, on := range []*lab.Agent{s.shed, home} {
 		port, err := on.Client().OpenPort(s.t.Context(), "twin", client.PortOptions{Take: client.TakeForce})
@@ -208,7 +208,7 @@ func (s *state030) wantKept(r release, home *lab.Agent) {
 
 	// Only restrictions.json says that the empty lists had a host, and which of the twins was restricted.
 	for _, device := range []string{"door", "cellar", "moved"} {
-		s.shed.WaitDevice(device, wait.Limit)
+		s.shed.WaitDevice(device)
 		wait.For(s.t, "the owner's answer for "+device, func() error {
 			err := s.open(s.shed, device)
 			if err == nil {

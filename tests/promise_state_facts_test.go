@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // storedFacts is what an agent shows of its state, by subject.
@@ -131,5 +132,5 @@ func askJSON(a *lab.Agent, answer any, args ...string) error {
 
 func (h *storingHome) waitResolves(a *lab.Agent, name string) {
 	h.t.Helper()
-	lab.WaitFor(h.t, name+" on "+a.Name, stateTime, func() error { _, err := a.Run("resolve", name); return err })
+	wait.For(h.t, name+" on "+a.Name, func() error { _, err := a.Run("resolve", name); return err })
 }

@@ -10,10 +10,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestPromiseStoredData has the real program of each release make all the state that it
@@ -131,7 +131,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 	}
 
 	home, shed, gone := h.startHome(maker), h.startOther(maker, "shed"), h.startOther(maker, "gone")
-	lab.WaitFor(t, "three members", stateTime, func() error {
+	wait.For(t, "three members", func() error {
 		var status struct{ Members int }
 		err := askJSON(home, &status, "status")
 		if err == nil && status.Members != 3 {
@@ -171,7 +171,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 	if h.of020 != nil {
 		attached, more = attached+h.of020.make(home), h.of020.wanted()
 	}
-	lab.WaitFor(t, "all state of "+maker.name, stateTime, func() (err error) {
+	wait.For(t, "all state of "+maker.name, func() (err error) {
 		if h.made, err = h.facts(home); err == nil {
 			err = h.made.complete(maker, attached, more)
 		}
@@ -185,9 +185,6 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 	slices.Reverse(h.offered) // without esphome.json, the ports would follow this order
 	return h
 }
-
-// stateTime is how long an agent may take to show its state.
-const stateTime = 30 * time.Second
 
 // wantOpenedBy has another program open the state, and then the maker again.
 func (h *storingHome) wantOpenedBy(other release) {
@@ -230,7 +227,7 @@ func (h *storingHome) wantWhole(r release) {
 
 func (h *storingHome) wantFacts(r release, home *lab.Agent, counts func(subject string) bool) {
 	h.t.Helper()
-	lab.WaitFor(h.t, fmt.Sprintf("%s to show the state of %s", r.name, h.maker.name), stateTime, func() error {
+	wait.For(h.t, fmt.Sprintf("%s to show the state of %s", r.name, h.maker.name), func() error {
 		have, err := h.facts(home)
 		if err != nil {
 			return err
@@ -254,7 +251,7 @@ func (h *storingHome) wantBytes(home, shed *lab.Agent) {
 	h.waitResolves(home, "meter@shed")
 	app := lab.OpenTTY(h.t, h.path("it's shared"))
 	defer app.Close()
-	home.WaitAttachment(h.path("it's shared"), client.AttachmentConnected, stateTime)
+	home.WaitAttachment(h.path("it's shared"), client.AttachmentConnected)
 	lab.Exchange(h.t, app, h.ttys[4], 1<<10)
 	// The device is a PTY, which keeps only the speed.
 	if s := sessionOf(h.t, shed.Client(), "meter"); !strings.HasPrefix(s.Line, "4800") {

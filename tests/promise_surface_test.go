@@ -20,11 +20,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // The surface of a revision is what scripts and configurations rely on, one fact a line:
@@ -78,7 +78,7 @@ func promiseAgent(t *testing.T, program string, more ...lab.Settings) (*lab.Agen
 		"http":    lab.Settings{"listen": "127.0.0.1:0"},
 		"devices": devices,
 	})
-	agent.WaitDevice("stick", time.Minute)
+	agent.WaitDevice("stick")
 	return agent, device
 }
 
@@ -98,22 +98,22 @@ func servedMetrics(t *testing.T, program string, declared []string) (lines []str
 	agent, _ := promiseAgent(t, program, rules...)
 	defer agent.Stop()
 	if hasModbus {
-		agent.WaitDevice("bus", time.Minute)
+		agent.WaitDevice("bus")
 		master := modbusMaster(t, agent, "bus", "pty", 0)
-		lab.WaitFor(t, "an answer of the Modbus unit", time.Minute, func() error { return master.Read(0, 1) })
+		wait.For(t, "an answer of the Modbus unit", func() error { return master.Read(0, 1) })
 	}
 	if hasCodes {
 		waitProblemCode(t, agent, "rule-path-missing", "missing")
 	}
 	agent.MustRun("attach", "stick", "--tcp", "127.0.0.1:0")
 	var address []string
-	lab.WaitFor(t, "the address of the metrics", time.Minute, func() error {
+	wait.For(t, "the address of the metrics", func() error {
 		if address = regexp.MustCompile(`served by HTTP.* address=(127\.0\.0\.1:\d+)`).FindStringSubmatch(agent.Log()); address == nil {
 			return errors.New("the log does not have it")
 		}
 		return nil
 	})
-	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Minute}
+	web := http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: wait.Limit}
 	response, err := web.Get("http://" + address[1] + "/metrics")
 	if err != nil {
 		t.Fatal(err)

@@ -61,11 +61,11 @@ func (r *assistedRadio) rule() lab.Settings {
 func (r *assistedRadio) open(consumer *lab.Agent) {
 	r.t.Helper()
 	r.consumer, r.link = consumer, filepath.Join(consumer.Dir, "radio")
-	consumer.WaitDevice("radio", wait.Limit)
+	consumer.WaitDevice("radio")
 	consumer.MustRun("attach", "radio", "--pty", r.link, "--assist", "zigbee")
 	r.app = lab.OpenTTY(r.t, r.link)
 	r.reader = bufio.NewReader(r.app)
-	consumer.WaitAttachment(r.link, client.AttachmentConnected, wait.Limit)
+	consumer.WaitAttachment(r.link, client.AttachmentConnected)
 	r.send(ashRST)
 	if frame := r.receive(); frame[0] != ashRSTACK {
 		r.t.Fatalf("the Zigbee stick answers a reset with % x", frame)
@@ -78,7 +78,7 @@ func (r *assistedRadio) open(consumer *lab.Agent) {
 func (r *assistedRadio) wantResumed(owner *lab.Agent) {
 	r.t.Helper()
 	waitSession(r.t, owner, "radio")
-	r.consumer.WaitAttachment(r.link, client.AttachmentConnected, wait.Limit)
+	r.consumer.WaitAttachment(r.link, client.AttachmentConnected)
 	r.wantAnswer()
 	if events := r.stick.Events(); len(events) != 1 {
 		r.t.Errorf("the Zigbee stick has seen %+v, want only the first reset", events)

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestPublishOptionsWithRelease makes Modbus buses by command alone. The agent goes back to 0.2.0, which keeps the
@@ -20,7 +20,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	host := lab.NewNetwork(t, "edge").Host("edge")
 	edge := lab.StartAgent(t, host, "edge", lab.NewSecret(t), nil)
 	edge.MustRun("publish", lab.NewModbusBus(t, 38400).Path, "--name", "heating", "--line", "38400n81")
-	edge.WaitDevice("heating", time.Minute)
+	edge.WaitDevice("heating")
 	attach := host.Command(t.Context(), lab.Program(t), "--socket", edge.Socket(), "attach", "heating", "--modbus", "127.0.0.1:5020")
 	if out, err := attach.CombinedOutput(); err != nil || !strings.Contains(string(out), "run on that host: serialspan publish heating --protocol modbus") {
 		t.Errorf("attach --modbus without a bus: %v; want the command that makes one:\n%s", err, out)
@@ -30,7 +30,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	edge.MustRun("publish", "tcp://127.0.0.1:4196", "--name", "gateway", "--line", "9600n81", "--protocol", "modbus")
 	want := func(isBus bool) {
 		t.Helper()
-		lab.WaitFor(t, fmt.Sprint("both devices, as buses: ", isBus), time.Minute, func() error {
+		wait.For(t, fmt.Sprint("both devices, as buses: ", isBus), func() error {
 			devices, err := edge.Client().Devices(t.Context())
 			found := 0
 			for _, d := range devices {
@@ -61,7 +61,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 
 	restartAs(lab.Program(t))
 	want(true)
-	edge.WaitDevice("second", time.Minute)
+	edge.WaitDevice("second")
 	const rule = `name: "heating", profile: "none", line: 38400n81, protocol: modbus, busy: share, hold: 2m0s, history: 64kB, keep_history: true, expect: 1h0m0s}`
 	out := edge.MustRun("ports")
 	_, rules, _ := strings.Cut(out, "devices.rules:\n")
@@ -69,7 +69,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 		t.Errorf("%v; want valid rules, one with %s:\n%s", err, rule, out)
 	}
 	master := modbusMaster(t, edge, "heating", "modbus", 5020)
-	lab.WaitFor(t, "a value by Modbus TCP", time.Minute, func() error { return master.Read(200, 3) })
+	wait.For(t, "a value by Modbus TCP", func() error { return master.Read(200, 3) })
 }
 
 // TestPublishStandby: two hosts that publish one gateway with --standby make one device.
@@ -90,9 +90,9 @@ func TestPublishStandby(t *testing.T) {
 			t.Errorf("--standby without --name: %v", err)
 		}
 		agent.MustRun("publish", "tcp://"+gateway.Addr().String(), "--name", "zwave", "--standby")
-		agent.WaitDevice("zwave", time.Minute)
+		agent.WaitDevice("zwave")
 	}
-	lab.WaitFor(t, "one device with a host that stands by", time.Minute, func() error {
+	wait.For(t, "one device with a host that stands by", func() error {
 		devices, err := agent.Client().Devices(t.Context())
 		if out, _ := agent.Run("status"); err == nil && (len(devices) != 1 || devices[0].Standby == nil || !strings.Contains(out, "nothing is wrong")) {
 			err = fmt.Errorf("the devices are %+v, and status says:\n%s", devices, out)

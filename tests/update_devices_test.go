@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/zigbeestick"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // testUpdateWithDevices updates two hosts from 0.2.0, one after the other. Meanwhile numbered lines
@@ -23,7 +24,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 	agents := map[string]*lab.Agent{"owner": bed.owner, "consumer": bed.consumer}
 	s := &restarted{t: t, device: lab.NewTTY(t), edge: bed.owner, consumer: bed.consumer}
 	bed.owner.MustRun("publish", s.device.Path, "--name", "stick", "--line", "115200n81")
-	bed.consumer.WaitDevice("stick", time.Minute)
+	bed.consumer.WaitDevice("stick")
 	s.open()
 	rtu, tcp := filepath.Join(bed.consumer.Dir, "bus"), "127.0.0.1:5020"
 	bed.consumer.MustRun("attach", "bus", "--pty", rtu)
@@ -36,7 +37,7 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 	settle := func() time.Duration {
 		for name, master := range masters {
 			right := countPolls(master.Output()).right
-			lab.WaitFor(t, "values for "+name, time.Minute, func() error {
+			wait.For(t, "values for "+name, func() error {
 				if have := countPolls(master.Output()); have.right < right+10 {
 					return fmt.Errorf("it has %+v", have)
 				}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestUpdateUnderTraffic updates a cluster from each release, one host after another, while an
@@ -43,12 +44,12 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 		agents[name] = lab.NewManager(t).StartAgentBy(t, before, network.Host(name), name, secret, settings)
 	}
 	s.edge, s.consumer = agents["edge"], agents["consumer"]
-	s.consumer.WaitDevice("stick", 30*time.Second)
+	s.consumer.WaitDevice("stick")
 	s.open()
-	waitPath(t, s.consumer, "edge", "via relay", 30*time.Second)
+	waitPath(t, s.consumer, "edge", "via relay")
 	state := map[string][]string{}
 	for name, a := range agents {
-		lab.WaitFor(t, "all of the cluster on "+name, 30*time.Second, func() error {
+		wait.For(t, "all of the cluster on "+name, func() error {
 			if state[name] = updatedState(t, a); len(state[name]) < 4 {
 				return fmt.Errorf("it has %q", state[name])
 			}
@@ -84,7 +85,7 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 // that a restart has made late is a problem for a minute.
 func awaitState(t *testing.T, a *lab.Agent, state []string) {
 	t.Helper()
-	lab.WaitFor(t, "the state of "+a.Name, 2*time.Minute, func() error {
+	wait.For(t, "the state of "+a.Name, func() error {
 		if have := updatedState(t, a); !slices.Equal(have, state) {
 			return fmt.Errorf("it is %q, and was %q", have, state)
 		}

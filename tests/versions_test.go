@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestVersions has programs of each release and of this tree in one cluster, and
@@ -41,13 +42,13 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	third := b.start("third", secret, nil)
 	edge := b.start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
 	consumer := b.start("consumer", secret, nil)
-	consumer.WaitDevice("garage-stick", 15*time.Second)
+	consumer.WaitDevice("garage-stick")
 	agents := []*lab.Agent{third, edge, consumer}
 
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "garage-stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 64<<10)
 
 	if r.revision == release010 {
@@ -60,7 +61,7 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 		t.Errorf("after a cut the session was resumed %d times, with %d gaps", s.Resumed, s.Gaps)
 	}
 	unblock := b.network.Block(t, b.network.Host("edge").Addr, b.network.Host("consumer").Addr)
-	waitPath(t, consumer, "edge", "via third", 20*time.Second)
+	waitPath(t, consumer, "edge", "via third")
 	lab.Exchange(t, app, device, 64<<10)
 	unblock()
 
@@ -84,10 +85,10 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 		a.Start()
 		a.WaitControl()
 	}
-	consumer.WaitDevice("garage-stick", 15*time.Second)
-	consumer.WaitAttachment(link, client.AttachmentReady, 10*time.Second) // what was attached before the update is so after it
+	consumer.WaitDevice("garage-stick")
+	consumer.WaitAttachment(link, client.AttachmentReady) // what was attached before the update is so after it
 	app = lab.OpenTTY(t, link)
-	consumer.WaitAttachment(link, client.AttachmentConnected, 10*time.Second)
+	consumer.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 64<<10)
 }
 
@@ -99,7 +100,7 @@ func cutUnderData(t *testing.T, network *lab.Network, consumer *lab.Agent, app, 
 	if _, err := io.WriteString(app, "x"); err != nil {
 		t.Fatal(err)
 	}
-	waitPath(t, consumer, "edge", "", 20*time.Second)
+	waitPath(t, consumer, "edge", "")
 	lab.Pass(t, time.Second)
 	mend()
 	wantText(t, device, "x")
@@ -108,7 +109,7 @@ func cutUnderData(t *testing.T, network *lab.Network, consumer *lab.Agent, app, 
 // wantText reads a text that was sent before an outage.
 func wantText(t *testing.T, from lab.End, text string) {
 	t.Helper()
-	_ = from.SetDeadline(time.Now().Add(time.Minute))
+	_ = from.SetDeadline(time.Now().Add(wait.Limit))
 	if got, err := io.ReadAll(io.LimitReader(from, int64(len(text)))); string(got) != text {
 		t.Fatalf("read %q after the outage, want %q: %v", got, text, err)
 	}
@@ -118,7 +119,7 @@ func wantText(t *testing.T, from lab.End, text string) {
 func testCommands(t *testing.T, program string, a *lab.Agent) {
 	t.Helper()
 	for _, command := range []string{"status", "nodes", "devices", "attachments", "sessions", "events", "ping edge", "resolve garage-stick"} {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 		args := append(strings.Fields(command), "--socket", a.Socket())
 		if out, err := a.Host().Command(ctx, program, args...).CombinedOutput(); err != nil {
 			t.Errorf("%s of %s, asked by %s: %v\n%s", command, a.Program, program, err, out)
@@ -127,7 +128,7 @@ func testCommands(t *testing.T, program string, a *lab.Agent) {
 	}
 	// A monitor has its session in its own process.
 	device := lab.Run(t, a.Host(), program, "monitor", "garage-stick", "--socket", a.Socket())
-	lab.WaitFor(t, fmt.Sprintf("a monitor of %s on %s", program, a.Name), 10*time.Second, func() error {
+	wait.For(t, fmt.Sprintf("a monitor of %s on %s", program, a.Name), func() error {
 		if out := device.Output(); !strings.Contains(out, "115200") {
 			return fmt.Errorf("it says %q", out)
 		}
@@ -141,7 +142,7 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 	s := newConsumer(t, lab.NewManager(t))
 	s.consumer.Program = before
 	s.consumer.Restart()
-	s.consumer.WaitDevice("stick", 15*time.Second)
+	s.consumer.WaitDevice("stick")
 	s.open()
 	there, back := s.traffic()
 	for _, program := range []string{now, before} {
@@ -170,7 +171,7 @@ func TestOutdatedMember(t *testing.T) {
 	secret := lab.NewSecret(t)
 	third := b.start("third", secret, nil)
 	b.start("attic", secret, lab.Settings{"devices": lab.Device("meter", lab.NewTTY(t).Path)})
-	third.WaitDevice("meter", 30*time.Second)
+	third.WaitDevice("meter")
 	shed := b.start("shed", secret, lab.Settings{"devices": lab.Device("lock", lab.NewTTY(t).Path)})
 	waitProblem(t, third, "host shed: its SerialSpan "+firstRelease[:10]+" is older than 0.1.0")
 	if out := third.MustRun("status"); !strings.Contains(out, "update SerialSpan on shed") || strings.Contains(out, "host attic:") {
@@ -180,7 +181,7 @@ func TestOutdatedMember(t *testing.T) {
 	shed.Stop()
 	shed.Program = lab.Program(t)
 	shed.Start()
-	third.WaitDevice("lock", 30*time.Second)
+	third.WaitDevice("lock")
 	if out := third.MustRun("status"); strings.Contains(out, "older than") {
 		t.Errorf("after the update status says:\n%s", out)
 	}
