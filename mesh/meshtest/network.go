@@ -1,6 +1,6 @@
 // Package meshtest runs a network of whole mesh nodes in one process and in memory, for
-// the tests of all packages. The test chooses delay, loss, cuts and crashes. Everything
-// above the UDP socket is the real code.
+// the tests of all packages. The test chooses delay, loss, cuts, stalls and crashes.
+// Everything above the UDP socket is the real code.
 //
 // It works only in a testing/synctest bubble. So hours in a mesh take milliseconds, and
 // nothing depends on how busy the machine is. Make the Network inside the bubble; its
@@ -50,8 +50,9 @@ func New(t testing.TB, link Link) *Network {
 	return NewSeeded(t, link, 0)
 }
 
-// NewSeeded is New with a seed for losses, jitter and duplicates. Two runs with one
-// seed can still differ, because the order of goroutines does.
+// NewSeeded is New with a seed for losses, jitter, duplicates and stalls. Two runs with one
+// seed can still differ, because the order of goroutines does. To repeat keys and NodeIDs too, call
+// cryptotest.SetGlobalRandom first. NewSeeded leaves that to the test, because a parallel test must not.
 func NewSeeded(t testing.TB, link Link, seed uint64) *Network {
 	t.Helper()
 	secret, err := identity.NewSecret()
@@ -106,6 +107,15 @@ func (n *Network) CutAddrs(a, b netip.AddrPort) {
 
 // Heal brings up what Cut took down.
 func (n *Network) Heal(one, other []*Node) { n.hub.Heal(addrs(one), addrs(other)) }
+
+// Stall holds the packets of the host at an address, as if the host had lost its processors. It returns
+// at once, with the time until the stall ends. The network's seed chooses that time, from 0.1 to 3 s.
+// If the host is stalled already, the later end counts. No host stalls without a call.
+//
+// The stall holds the datagrams from and to the host, and the bytes of Line.TCP on the host's line. At
+// its end they go on in order, and the stall loses none. Links and lines then treat them like any
+// other burst. The host's goroutines and timers keep running.
+func (n *Network) Stall(addr netip.AddrPort) time.Duration { return n.hub.Stall(memnet.UDPAddr(addr)) }
 
 // Inject sends datagrams to a node from an address that no node has. It returns how many
 // datagrams come back to that address within wait.

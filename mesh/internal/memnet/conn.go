@@ -23,6 +23,7 @@ type Conn struct {
 
 	mu       sync.Mutex
 	queue    datagrams
+	held     int // how many datagrams in queue have isHeld
 	deadline time.Time
 	reset    chan struct{} // closed and replaced when the deadline changes
 }
@@ -35,6 +36,7 @@ type datagram struct {
 	from, to net.Addr
 	link     int // index of the receiver's interface
 	data     []byte
+	isHeld   bool // by a stall; it does not count against the limit of the queue
 }
 
 // enqueue reports false if the queue is full or the endpoint is closed.
@@ -45,7 +47,9 @@ func (c *Conn) enqueue(d datagram, limit int) bool {
 	default:
 	}
 	c.mu.Lock()
-	if len(c.queue) >= limit {
+	if d.isHeld {
+		c.held++
+	} else if len(c.queue)-c.held >= limit {
 		c.mu.Unlock()
 		return false
 	}
@@ -78,7 +82,7 @@ func (c *Conn) receive() (datagram, error) {
 			return datagram{}, c.opError("read", net.ErrClosed)
 		default:
 		}
-		now := time.Now()
+		now, stallEnd := time.Now(), c.hub.stallEnd(c.addr)
 		c.mu.Lock()
 		deadline, reset := c.deadline, c.reset
 		if !deadline.IsZero() && !now.Before(deadline) {
@@ -88,8 +92,14 @@ func (c *Conn) receive() (datagram, error) {
 		var next time.Time
 		if len(c.queue) > 0 {
 			next = c.queue[0].at
+			if stallEnd.After(next) {
+				next = stallEnd
+			}
 			if !next.After(now) {
 				d := heap.Pop(&c.queue).(datagram)
+				if d.isHeld {
+					c.held--
+				}
 				more := len(c.queue) > 0
 				c.mu.Unlock()
 				if more {
@@ -128,7 +138,7 @@ func (c *Conn) WriteTo(p []byte, addr net.Addr) (int, error) {
 	if err := c.count(p); err != nil {
 		return 0, err
 	}
-	c.hub.send(c, addr, p)
+	c.hub.send(outgoing{from: c, to: addr, data: p})
 	return len(p), nil
 }
 

@@ -1,9 +1,9 @@
 // Package memnet is a packet network in memory for tests: a hub with endpoints that
 // satisfy net.PacketConn. Each direction between two endpoints has its own delay, jitter
 // and loss, and can be cut. UDP endpoints may be behind routers (NAT), or in an overlay
-// network such as KubeSpan (SetOverlay).
+// network such as KubeSpan (SetOverlay). A host can stall (Stall).
 //
-// The program does not import it. It starts no goroutine and uses no socket, so whole
+// The program does not import it. It uses no socket, so whole
 // nodes on one hub run in virtual time inside a testing/synctest bubble. Use a hub only
 // inside the bubble in which it was made.
 //

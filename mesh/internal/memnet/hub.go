@@ -22,7 +22,7 @@ type Link struct {
 // Config sets up a Hub. The zero value works: ideal links.
 type Config struct {
 	Link  Link   // default of every direction
-	Seed  uint64 // of random losses, jitter and duplicates; default 0
+	Seed  uint64 // of random losses, jitter, duplicates and stalls; default 0
 	Queue int    // datagrams that wait at one endpoint; default 1024
 	MTU   int    // larger datagrams are dropped and counted; default 1500 bytes
 }
@@ -51,6 +51,9 @@ type Hub struct {
 	lines   map[any]*Line // by the key of the endpoint behind each
 	stats   Stats
 	seq     uint64
+
+	stalls    map[any]*stall // by the key of the stalled endpoint
+	stallRand *rand.Rand     // apart from rand, so that traffic does not change the stalls
 }
 
 // direction is from one endpoint to another; both by the key of their address.
@@ -73,6 +76,9 @@ func New(cfg Config) *Hub {
 		overlay: make(map[*Conn]netip.AddrPort),
 		links:   make(map[direction]Link),
 		lines:   make(map[any]*Line),
+
+		stalls:    make(map[any]*stall),
+		stallRand: rand.New(rand.NewPCG(cfg.Seed, 1)),
 	}
 }
 
@@ -159,15 +165,34 @@ func (h *Hub) link(d direction) Link {
 	return h.cfg.Link
 }
 
-// send copies p and queues it at its receiver, or loses it.
-func (h *Hub) send(from *Conn, to net.Addr, p []byte) {
+// send copies a datagram and queues it at its receiver, holds it, or loses it.
+func (h *Hub) send(o outgoing) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	w := delivery{receiver: h.conns[key(to)], source: from.addr, direction: direction{key(from.addr), key(to)}}
-	if udp, ok := to.(UDPAddr); ok && len(h.routers) > 0 {
-		w = h.route(from, udp, time.Now())
+	if !h.hold(o) {
+		h.depart(o)
 	}
-	h.transmit(w, to, p)
+}
+
+// depart puts a datagram on its way; mu is held.
+func (h *Hub) depart(o outgoing) {
+	w := h.deliveryOf(o)
+	w.isHeld = o.isHeld
+	h.transmit(w, o.to, o.data)
+}
+
+// deliveryOf returns how a datagram travels; mu is held.
+func (h *Hub) deliveryOf(o outgoing) delivery {
+	to, isUDP := o.to.(UDPAddr)
+	if o.udp != nil {
+		if w, ok := h.throughOverlay(o.udp, netip.AddrPort(to)); ok {
+			return w
+		}
+	}
+	if isUDP && len(h.routers) > 0 {
+		return h.route(o.from, to, time.Now())
+	}
+	return delivery{receiver: h.conns[key(o.to)], source: o.from.addr, direction: direction{key(o.from.addr), key(o.to)}}
 }
 
 // delivery says how a datagram travels.
@@ -176,6 +201,7 @@ type delivery struct {
 	source    net.Addr  // the sender as the receiver sees it
 	direction direction // whose link it takes
 	in        int       // index of the receiver's interface
+	isHeld    bool      // a stall of the sender has held it
 }
 
 // transmit loses a datagram or delivers it, as its link says; mu is held.
@@ -211,6 +237,7 @@ func (h *Hub) deliver(w delivery, to net.Addr, l Link, p []byte) {
 	}
 	h.seq++
 	d := datagram{at: time.Now().Add(delay), seq: h.seq, from: w.source, to: to, link: w.in, data: append([]byte(nil), p...)}
+	d.isHeld = w.isHeld || h.stalls[key(w.receiver.addr)] != nil
 	if w.receiver.enqueue(d, h.cfg.Queue) {
 		h.stats.Delivered++
 	} else {

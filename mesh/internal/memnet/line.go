@@ -22,6 +22,9 @@ type Shape struct {
 
 // Line is the access line of one host, which all its packets share. It is safe for concurrent use.
 type Line struct {
+	hub  *Hub
+	host net.Addr
+
 	mu    sync.Mutex
 	rand  *rand.Rand
 	shape Shape
@@ -38,7 +41,7 @@ const up, down = 0, 1
 func (h *Hub) Line(addr net.Addr) *Line {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	l := &Line{rand: rand.New(rand.NewPCG(h.rand.Uint64(), 0))}
+	l := &Line{hub: h, host: addr, rand: rand.New(rand.NewPCG(h.rand.Uint64(), 0))}
 	h.lines[key(addr)] = l
 	return l
 }

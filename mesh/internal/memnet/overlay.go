@@ -23,18 +23,6 @@ func (u *UDP) SetOverlay(addr netip.Addr) {
 	}
 }
 
-// sendUDP is send for an endpoint that may be in an overlay.
-func (h *Hub) sendUDP(u *UDP, to netip.AddrPort, p []byte) {
-	h.mu.Lock()
-	if w, ok := h.throughOverlay(u, to); ok {
-		h.transmit(w, UDPAddr(to), p)
-		h.mu.Unlock()
-		return
-	}
-	h.mu.Unlock()
-	h.send(u.Conn, UDPAddr(to), p)
-}
-
 // throughOverlay returns how a datagram travels if it goes through an overlay; mu is held.
 func (h *Hub) throughOverlay(u *UDP, to netip.AddrPort) (delivery, bool) {
 	own, ok := h.overlay[u.Conn]

@@ -35,6 +35,9 @@ func (l *Line) TCP() (near, far net.Conn) {
 			defer closeBoth()
 			for s := range segments {
 				time.Sleep(time.Until(s.at))
+				if way == down {
+					l.sleepWhileStalled()
+				}
 				if _, err := ends[1].Write(s.data); err != nil {
 					return
 				}
@@ -57,6 +60,9 @@ func (l *Line) sendSegments(way int, from net.Conn, to chan<- segment, closed <-
 		n, err := from.Read(buf)
 		if err != nil {
 			return
+		}
+		if way == up {
+			l.sleepWhileStalled()
 		}
 		var late time.Duration
 		for repeats := 0; ; repeats++ {

@@ -116,7 +116,7 @@ func (u *UDP) WriteTo(b []byte, to netip.AddrPort, _ netip.Addr) error {
 		return err
 	}
 	u.record(b, to)
-	u.hub.sendUDP(u, to, b)
+	u.hub.send(outgoing{from: u.Conn, udp: u, to: UDPAddr(to), data: b})
 	return nil
 }
 

@@ -1,0 +1,152 @@
+package meshtest_test
+
+import (
+	"encoding/binary"
+	"io"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+const delay = 10 * time.Millisecond
+
+// TestStallsFollowTheSeed: the seed alone decides the lengths. Traffic between the stalls does not.
+func TestStallsFollowTheSeed(t *testing.T) {
+	lengths := func(seed uint64, datagrams int) (all []time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			network := meshtest.NewSeeded(t, meshtest.Link{Loss: 0.5}, seed)
+			socket := network.Socket()
+			for range 500 {
+				for range datagrams {
+					_ = socket.WriteTo([]byte{1}, socket.LocalAddr(), netip.Addr{})
+				}
+				length := network.Stall(socket.LocalAddr())
+				all = append(all, length)
+				time.Sleep(length)
+			}
+		})
+		return all
+	}
+	first := lengths(1, 0)
+	if !slices.Equal(first, lengths(1, 3)) {
+		t.Error("one seed gives different stalls")
+	}
+	if slices.Equal(first, lengths(2, 0)) {
+		t.Error("two seeds give the same stalls")
+	}
+	least, most := slices.Min(first), slices.Max(first)
+	if least < 100*time.Millisecond || least > 200*time.Millisecond || most < 2900*time.Millisecond || most > 3*time.Second {
+		t.Errorf("the stalls last from %v to %v, want 0.1 to 3 s", least, most)
+	}
+}
+
+// flow carries packets in one direction.
+type flow struct {
+	send    func([]byte) error
+	receive func([]byte) error
+}
+
+func datagrams(from, to mesh.Socket) flow {
+	return flow{
+		func(b []byte) error { return from.WriteTo(b, to.LocalAddr(), netip.Addr{}) },
+		func(b []byte) error { _, _, _, _, err := to.ReadFrom(b); return err },
+	}
+}
+
+func segments(from, to net.Conn) flow {
+	return flow{
+		func(b []byte) error { _, err := from.Write(b); return err },
+		func(b []byte) error { _, err := io.ReadFull(to, b); return err },
+	}
+}
+
+// The packets of a flow. The shortest stall holds more of them than a receive queue has room for.
+const (
+	packets   = 4000
+	packetGap = 50 * time.Microsecond
+)
+
+// check sends numbered packets. They must arrive in order, each at the time that due gives for the time
+// when it was to be sent. Both times count from the call.
+func (f flow) check(t *testing.T, name string, due func(sent time.Duration) time.Duration) {
+	start := time.Now()
+	go func() {
+		for i := range packets {
+			time.Sleep(time.Duration(i)*packetGap - time.Since(start))
+			if err := f.send(binary.BigEndian.AppendUint32(nil, uint32(i))); err != nil {
+				t.Errorf("%s: send packet %d: %v", name, i, err)
+				return
+			}
+		}
+	}()
+	b := make([]byte, 4)
+	for i := range packets {
+		err := f.receive(b)
+		got, want := int(binary.BigEndian.Uint32(b)), due(time.Duration(i)*packetGap)
+		if err != nil || got != i || time.Since(start) != want {
+			t.Errorf("%s: packet %d after %v, want %d after %v; %v", name, got, time.Since(start), i, want, err)
+			return
+		}
+	}
+}
+
+// TestStallHoldsPackets: the packets of the stalled host wait for the end, also those that are on their
+// way to it. None is lost or reordered. Without a stall, and between other hosts, nothing waits.
+func TestStallHoldsPackets(t *testing.T) {
+	const begin = 25*time.Millisecond + packetGap/2
+	for name, stalls := range map[string]int{"no stall": 0, "one stall": 1, "stalls that overlap": 5} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				network := meshtest.New(t, meshtest.Link{Delay: delay})
+				host, peer, other := network.Socket(), network.Socket(), network.Socket()
+				gateway := network.Addr()
+				line := network.Line(gateway)
+				line.Set(meshtest.Shape{Delay: delay})
+				near, far := line.TCP()
+				defer near.Close()
+
+				var mu sync.Mutex
+				ends := map[netip.AddrPort]time.Duration{}
+				released := func(addr netip.AddrPort, at time.Duration) time.Duration {
+					mu.Lock()
+					defer mu.Unlock()
+					if at < begin {
+						return at
+					}
+					return max(at, ends[addr])
+				}
+				var running sync.WaitGroup
+				run := func(name string, f flow, from, to netip.AddrPort) {
+					running.Go(func() {
+						f.check(t, name, func(sent time.Duration) time.Duration { return released(to, released(from, sent)+delay) })
+					})
+				}
+				run("from the host", datagrams(host, peer), host.LocalAddr(), peer.LocalAddr())
+				run("to the host", datagrams(peer, host), peer.LocalAddr(), host.LocalAddr())
+				run("between others", datagrams(peer, other), peer.LocalAddr(), other.LocalAddr())
+				run("TCP from the host", segments(near, far), gateway, peer.LocalAddr())
+				run("TCP to the host", segments(far, near), peer.LocalAddr(), gateway)
+				time.Sleep(begin)
+				mu.Lock()
+				for range stalls {
+					for _, addr := range []netip.AddrPort{host.LocalAddr(), gateway} {
+						ends[addr] = begin + network.Stall(addr)
+					}
+				}
+				mu.Unlock()
+				running.Wait()
+			})
+		})
+	}
+}
