@@ -36,7 +36,7 @@ func TestAsk(t *testing.T) {
 		for _, inUse := range []bool{false, true} {
 			t.Run(fmt.Sprintf("router %d, in use %v", kind, inUse), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					net := meshtest.New(t, lan)
+					net := newNetwork(t, lan)
 					hub := net.Start("hub", meshtest.Options{Relay: mesh.RelayOn})
 					start := func(name string) *meshtest.Node {
 						return net.Start(name, meshtest.Options{

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -136,7 +137,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 	for name, router := range routers {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCloning(t, meshtest.New(t, lan), router)
+				c := newCloning(t, newNetwork(t, lan), router)
 				conn, err := c.server.Dial(t.Context(), c.shed.Self(), "chat/1")
 				if err != nil {
 					t.Fatal(err)
@@ -183,7 +184,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 	for name, router := range routers {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCloning(t, meshtest.New(t, lan), router)
+				c := newCloning(t, newNetwork(t, lan), router)
 				c.shed.Stop()
 				other := c.boot(c.disk(), true)
 				for range 3 { // so that its epoch is the later one
@@ -217,7 +218,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 // Somebody clones the only machine of a cluster, to make a second one.
 func TestCopyOfTheOnlyMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		c := &cloning{t: t, net: net, shed: net.Start("shed", meshtest.Options{})}
 		time.Sleep(time.Second)
 		c.options.Join = []*meshtest.Node{c.shed}
@@ -233,6 +234,7 @@ func TestCopyOfTheOnlyMember(t *testing.T) {
 func TestOneOfManyCopiesWins(t *testing.T) {
 	for seed := range seeds.Few(t, 6) {
 		synctest.Test(t, func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seed)
 			random := rand.New(rand.NewPCG(seed, 0))
 			link := meshtest.Link{Delay: time.Duration(1+random.IntN(100)) * time.Millisecond, Loss: 0.05 * random.Float64()}
 			c := newCloning(t, meshtest.NewSeeded(t, link, seed), meshtest.NATKind(random.IntN(3)))
@@ -279,7 +281,7 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 		for name, router := range routers {
 			t.Run(row.what+", "+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := newCloning(t, meshtest.New(t, lan), router)
+					c := newCloning(t, newNetwork(t, lan), router)
 					o := c.options
 					o.StateDir, o.Addr = c.disk(), c.shed.Addr
 					for range 2 {

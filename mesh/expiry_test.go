@@ -13,7 +13,7 @@ import (
 func TestStreamAtTheEndOfAnUnusedConnection(t *testing.T) {
 	for pause := 29990 * time.Millisecond; pause < 30120*time.Millisecond; pause += 20 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
-			net := meshtest.New(t, lan)
+			net := newNetwork(t, lan)
 			o := meshtest.Options{Protocols: []string{"chat/1"}}
 			a := net.Start("a", o)
 			o.Join = []*meshtest.Node{a}

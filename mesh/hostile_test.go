@@ -16,7 +16,7 @@ import (
 // understands is dead for memberlist, and alive as long as it can be reached.
 func TestPathOutweighsGossip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{ForgetAfter: time.Minute})
 		edge := net.Start("edge", meshtest.Options{Join: []*meshtest.Node{hub}})
 		net.WaitFor(2*time.Second, "both to see both alive", allAlive(hub, edge))
@@ -57,7 +57,7 @@ func invent(t *testing.T, cluster identity.ClusterID, number int) roster.Signed 
 // tunnel.
 func TestInventedMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		for i := range roster.MaxRecords {
 			signed := invent(t, net.Secret().Cluster, i)

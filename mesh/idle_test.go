@@ -77,7 +77,7 @@ func TestIdleTraffic(t *testing.T) {
 	for _, members := range sizes(t, []int{3, 10}, 50) {
 		t.Run(fmt.Sprintf("%d members", members), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, lan)
+				net := newNetwork(t, lan)
 				nodes := crowd(t, net, members, meshtest.Options{})
 				time.Sleep(10 * time.Minute)
 				got := measure(nodes, 10*time.Minute)
@@ -95,7 +95,7 @@ func TestTrafficToTheDead(t *testing.T) {
 	for _, members := range sizes(t, []int{4, 12}, 20) {
 		t.Run(fmt.Sprintf("%d members", members), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, lan)
+				net := newNetwork(t, lan)
 				nodes := crowd(t, net, members, meshtest.Options{})
 				for _, n := range nodes[:members/2] {
 					n.Crash()

@@ -17,7 +17,7 @@ import (
 // an invitation, once, and only in time.
 func TestInvite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, meshtest.Link{Delay: 10 * time.Millisecond, Loss: 0.5})
+		net := newNetwork(t, meshtest.Link{Delay: 10 * time.Millisecond, Loss: 0.5})
 		hub := net.Start("hub", meshtest.Options{})
 		ask := func(i identity.Invitation) (identity.Secret, netip.AddrPort, error) {
 			socket := net.Socket()

@@ -79,7 +79,7 @@ func say(t *testing.T, from, to *meshtest.Node) time.Duration {
 
 func TestThreeNodesJoinAndTalk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		chat := meshtest.Options{Protocols: []string{"chat/1"}}
 		hub := net.Start("hub", chat)
 		chat.Join = []*meshtest.Node{hub}
@@ -104,7 +104,7 @@ func TestThreeNodesJoinAndTalk(t *testing.T) {
 // taken out is no problem any more.
 func TestSetJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub, edge := net.Start("hub", meshtest.Options{}), net.Start("edge", meshtest.Options{})
 		edge.SetJoin([]string{"192.0.2.99"})
 		net.WaitFor(time.Minute, "the wrong address to fail", func() bool { return edge.Joins()[0].Err != nil })
@@ -121,7 +121,7 @@ func TestSetJoin(t *testing.T) {
 // WireGuard's 5 s retry.
 func TestCrashedNodeComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		chat := meshtest.Options{Protocols: []string{"chat/1"}}
 		hub := net.Start("hub", chat)
 		chat.Join = []*meshtest.Node{hub}
@@ -148,7 +148,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 
 func TestLeavingIsToldFromCrashing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		leaver := net.Start("leaver", meshtest.Options{Join: []*meshtest.Node{hub}})
 		crasher := net.Start("crasher", meshtest.Options{Join: []*meshtest.Node{hub}})
@@ -168,7 +168,7 @@ func TestLeavingIsToldFromCrashing(t *testing.T) {
 // after they are there.
 func TestJoinIsRetriedForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		hub.Crash()
 		early := net.Start("early", meshtest.Options{Join: []*meshtest.Node{hub}})
@@ -188,7 +188,7 @@ func TestJoinIsRetriedForEver(t *testing.T) {
 // A node that has lost all others tries to reach them often, also after hours among them.
 func TestTriesOftenAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		shed := net.Start("shed", meshtest.Options{Join: []*meshtest.Node{hub}})
 		net.WaitFor(time.Minute, "both to be alive", allAlive(hub, shed))
@@ -205,7 +205,7 @@ func TestTriesOftenAfterOutage(t *testing.T) {
 
 func TestWrongSecretGetsNoAnswerAndLeavesNoState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		other := identity.SecretOf(net.Secret().Cluster, 1, [32]byte{1, 2, 3})
 		stranger := net.Start("stranger", meshtest.Options{Join: []*meshtest.Node{hub}, Secret: other})
@@ -224,7 +224,7 @@ func TestWrongSecretGetsNoAnswerAndLeavesNoState(t *testing.T) {
 
 func TestJunkIsCountedAndNeverAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		source := rand.New(rand.NewPCG(1, 2))
 		var junk [][]byte
@@ -256,7 +256,7 @@ func TestJunkIsCountedAndNeverAnswered(t *testing.T) {
 
 func TestBroadcastReachesAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		var mu sync.Mutex
 		got := map[string]string{}
 		options := func(name string, join ...*meshtest.Node) meshtest.Options {
@@ -282,7 +282,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 // A lossy link: everything still comes up.
 func TestJoinOverLossyLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, meshtest.Link{Delay: 30 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.2})
+		net := newNetwork(t, meshtest.Link{Delay: 30 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.2})
 		chat := meshtest.Options{Protocols: []string{"chat/1"}}
 		hub := net.Start("hub", chat)
 		chat.Join = []*meshtest.Node{hub}
@@ -296,7 +296,7 @@ func TestJoinOverLossyLink(t *testing.T) {
 // A mesh that is cut apart for long has no WireGuard peers left.
 func TestPeersOfTheDeadAreRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		a := net.Start("a", meshtest.Options{})
 		b := net.Start("b", meshtest.Options{Join: []*meshtest.Node{a}})
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
@@ -311,7 +311,7 @@ func TestPeersOfTheDeadAreRemoved(t *testing.T) {
 // A seed that is gone is not needed: a node comes back through anybody it knew.
 func TestComesBackThroughAnyMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		seed := net.Start("seed", meshtest.Options{})
 		b := net.Start("b", meshtest.Options{Join: []*meshtest.Node{seed}})
 		c := net.Start("c", meshtest.Options{Join: []*meshtest.Node{seed}})
@@ -327,7 +327,7 @@ func TestComesBackThroughAnyMember(t *testing.T) {
 // records instead of being taken for older.
 func TestRestoredStateDirectoryJumpsAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		edge := net.Start("edge", meshtest.Options{Join: []*meshtest.Node{hub}})
 		for range 5 {
@@ -353,7 +353,7 @@ func TestRestoredStateDirectoryJumpsAhead(t *testing.T) {
 // either side is there at once all the same.
 func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		chat := meshtest.Options{Protocols: []string{"chat/1"}}
 		a := net.Start("a", chat)
 		chat.Join = []*meshtest.Node{a}
@@ -381,7 +381,7 @@ func TestClockGoesBack(t *testing.T) {
 	for _, who := range []string{"a", "b"} {
 		t.Run(who, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, lan)
+				net := newNetwork(t, lan)
 				var back atomic.Bool
 				wall := func() time.Time {
 					if back.Load() {
@@ -430,7 +430,7 @@ func TestClockGoesBack(t *testing.T) {
 
 func TestPingShowsRoundTripAndSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		a := net.Start("a", meshtest.Options{})
 		b := net.Start("b", meshtest.Options{Join: []*meshtest.Node{a}, Wall: func() time.Time { return time.Now().AddDate(-10, 0, 0) }})
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
@@ -452,7 +452,7 @@ func TestPingShowsRoundTripAndSkew(t *testing.T) {
 // A member that claims the WireGuard key of another gets nothing by it.
 func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		chat := meshtest.Options{Protocols: []string{"chat/1"}}
 		hub := net.Start("hub", chat)
 		chat.Join = []*meshtest.Node{hub}
@@ -489,7 +489,7 @@ func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 // A seed that came back by joining us is no problem any more.
 func TestSeedThatJoinsUsIsFine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
 		edge := net.Start("edge", meshtest.Options{Join: []*meshtest.Node{hub}})
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(hub, edge))
@@ -508,7 +508,7 @@ func TestSeedThatJoinsUsIsFine(t *testing.T) {
 // is not: none pushes another out.
 func TestManyDeadAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		there := net.Start("there", meshtest.Options{})
 		var addresses []string
 		for i := range 100 {
@@ -524,7 +524,7 @@ func TestManyDeadAddresses(t *testing.T) {
 // With an allowlist, the secret alone is not enough.
 func TestNotAdmitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		var friend identity.NodeID
 		hub := net.Start("hub", meshtest.Options{Admit: func(id identity.NodeID) bool { return id == friend }})
 		thief := net.Start("thief", meshtest.Options{Join: []*meshtest.Node{hub}})
@@ -540,7 +540,7 @@ func TestNotAdmitted(t *testing.T) {
 
 func TestGoneMemberIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		brief := meshtest.Options{ForgetAfter: time.Hour}
 		a := net.Start("a", brief)
 		brief.Join = []*meshtest.Node{a}

@@ -31,7 +31,7 @@ func TestNATKinds(t *testing.T) {
 			forgets := timeout < 25*time.Second // sooner than probes keep it
 			t.Run(fmt.Sprintf("%s, %v", c.name, timeout), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					net := meshtest.New(t, lan)
+					net := newNetwork(t, lan)
 					hub := net.Start("hub", meshtest.Options{Relay: mesh.RelayOn})
 					start := func(name string, kind meshtest.NATKind) *meshtest.Node {
 						return net.Start(name, meshtest.Options{
@@ -79,7 +79,7 @@ func TestNATKinds(t *testing.T) {
 // pair meets too rarely for the router to remember it.
 func TestNATIsKeptOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		o := meshtest.Options{Protocols: []string{"chat/1"}, Relay: mesh.RelayOn}
 		hub := net.Start("hub", o)
 		o.Join, o.Relay = []*meshtest.Node{hub}, mesh.RelayOff

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // request makes n round trips of 16 bytes, one every 50 ms or as soon as the last is back, and
@@ -77,7 +78,7 @@ func TestPacedRequests(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				link := meshtest.Link{Delay: 500 * time.Microsecond}
-				world := meshtest.New(t, link)
+				world := newNetwork(t, link)
 				edge := world.Start("edge", meshtest.Options{Protocols: []string{"chat/1"}})
 				consumer := world.Start("consumer", meshtest.Options{Join: []*meshtest.Node{edge}})
 				world.WaitFor(time.Minute, "both to be alive", allAlive(edge, consumer))
@@ -87,6 +88,7 @@ func TestPacedRequests(t *testing.T) {
 				bad.Loss = c.loss
 				world.SetLink(edge, consumer, bad)
 				if c.bursts > 0 {
+					random := rand.New(rand.NewPCG(seeds.One(t), 0))
 					stop, stopped := make(chan struct{}), make(chan struct{})
 					defer func() { close(stop); <-stopped }()
 					go func() {
@@ -95,7 +97,7 @@ func TestPacedRequests(t *testing.T) {
 							select {
 							case <-stop:
 								return
-							case <-time.After(rand.N(2 * c.bursts)):
+							case <-time.After(time.Duration(random.Int64N(int64(2 * c.bursts)))):
 							}
 							world.SetLink(edge, consumer, meshtest.Link{Loss: 1})
 							time.Sleep(20 * time.Millisecond)
@@ -129,7 +131,7 @@ func TestPacedRequests(t *testing.T) {
 func TestPacedRequestsThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := meshtest.Link{Delay: 500 * time.Microsecond}
-		world := meshtest.New(t, link)
+		world := newNetwork(t, link)
 		r1, r2, consumer, edge := relayed(t, world)
 		conn := echoing(t, consumer, edge)
 		link.Loss = 0.05

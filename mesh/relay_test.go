@@ -39,7 +39,7 @@ func path(from, to *meshtest.Node) string {
 
 func TestRelayThenDirect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		r1, _, a, b := relayed(t, net)
 		first := say(t, a, b)
 		if first > 500*time.Millisecond {
@@ -124,7 +124,7 @@ func pump(t *testing.T, from, to *meshtest.Node, during func()) (pause time.Dura
 // The straight path dies under a running stream: a relay takes over.
 func TestDirectToRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		_, _, a, b := relayed(t, net)
 		net.Heal([]*meshtest.Node{a}, []*meshtest.Node{b})
 		say(t, a, b)
@@ -143,7 +143,7 @@ func TestDirectToRelay(t *testing.T) {
 // The relay dies under a running stream: another takes over.
 func TestRelayDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		r1, r2, a, b := relayed(t, net)
 		say(t, a, b)
 		pause := pump(t, a, b, func() {
@@ -162,7 +162,7 @@ func TestRelayDies(t *testing.T) {
 
 func TestRelayOffRefuses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{Relay: mesh.RelayOff})
 		o := meshtest.Options{Join: []*meshtest.Node{hub}, Protocols: []string{"chat/1"}}
 		o.Addr = net.Addr()
@@ -190,7 +190,7 @@ func TestShortSilence(t *testing.T) {
 	// In more than 500 ms three probes may go unanswered, which gives it up.
 	for length := 300 * time.Millisecond; length < 500*time.Millisecond; length += 12 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
-			net := meshtest.New(t, lan)
+			net := newNetwork(t, lan)
 			a := net.Start("a", meshtest.Options{Protocols: []string{"chat/1"}})
 			b := net.Start("b", meshtest.Options{Protocols: []string{"chat/1"}, Join: []*meshtest.Node{a}})
 			net.WaitFor(10*time.Second, "both to see both alive", allAlive(a, b))

@@ -32,7 +32,7 @@ func out(removed *meshtest.Node, nodes ...*meshtest.Node) func() bool {
 // restarts and those of the others, whatever is replayed.
 func TestRemove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := meshtest.New(t, lan)
+		network := newNetwork(t, lan)
 		var admin identity.NodeID
 		o := meshtest.Options{Protocols: []string{"chat/1"}, Admins: func() []identity.NodeID { return []identity.NodeID{admin} }}
 		nodes := start(network, o, "admin", "b", "c", "lost")
@@ -95,7 +95,7 @@ func TestRemove(t *testing.T) {
 // meets, and parts with it, though the two never lost each other.
 func TestRemoveReachesTheOtherHalf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := meshtest.New(t, lan)
+		network := newNetwork(t, lan)
 		var admin identity.NodeID
 		o := meshtest.Options{Admins: func() []identity.NodeID { return []identity.NodeID{admin} }}
 		nodes := start(network, o, "admin", "b", "far", "lost")
@@ -120,7 +120,7 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 // Whoever is no administrator removes a member for itself alone.
 func TestRemoveByAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := meshtest.New(t, lan)
+		network := newNetwork(t, lan)
 		var admins []identity.NodeID
 		o := meshtest.Options{Admins: func() []identity.NodeID { return admins }}
 		nodes := start(network, o, "a", "b", "c")
@@ -151,7 +151,7 @@ func TestRemovedGetsNoNewSecret(t *testing.T) {
 	for _, admission := range []string{"secret", "allowlist"} {
 		t.Run(admission, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				network := meshtest.New(t, lan)
+				network := newNetwork(t, lan)
 				var admin identity.NodeID
 				var listed map[identity.NodeID]bool
 				o := meshtest.Options{
@@ -187,7 +187,7 @@ func TestRemovedGetsNoNewSecret(t *testing.T) {
 // Streams between members go on while the secret changes.
 func TestStreamSurvivesRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := meshtest.New(t, lan)
+		network := newNetwork(t, lan)
 		nodes := start(network, meshtest.Options{Protocols: []string{"chat/1"}}, "a", "b", "c")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -14,7 +14,7 @@ import (
 func TestOnlyAnOutageEndsStreams(t *testing.T) {
 	for cut, stays := range map[time.Duration]bool{0: true, 3 * time.Second: false} {
 		synctest.Test(t, func(t *testing.T) {
-			n := meshtest.New(t, meshtest.Link{Delay: 10 * time.Millisecond})
+			n := newNetwork(t, meshtest.Link{Delay: 10 * time.Millisecond})
 			shed := n.Start("shed", meshtest.Options{Protocols: []string{"chat/1"}})
 			desk := n.Start("desk", meshtest.Options{Join: []*meshtest.Node{shed}})
 			n.WaitFor(20*time.Second, "all to see all alive", allAlive(shed, desk))

@@ -31,7 +31,7 @@ type sites struct {
 // routers. o are the edge's options.
 func newSites(t *testing.T, link meshtest.Link, nat meshtest.NATKind, o meshtest.Options) sites {
 	t.Helper()
-	s := sites{Network: meshtest.New(t, link)}
+	s := sites{Network: newNetwork(t, link)}
 	s.hub = s.Start("hub", meshtest.Options{Relay: mesh.RelayOn})
 	o.Protocols, o.NAT = []string{"chat/1"}, meshtest.NAT{Kind: nat}
 	if o.JoinAddress == nil {

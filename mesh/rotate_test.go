@@ -64,7 +64,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 	for rotations := uint32(1); rotations <= 5; rotations++ {
 		t.Run(fmt.Sprint(rotations), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, lan)
+				net := newNetwork(t, lan)
 				nodes := start(net, meshtest.Options{}, "hub", "edge", "consumer", "other", "away")
 				there, away := nodes[:4], nodes[4]
 				away.Stop()
@@ -127,7 +127,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 // with --drop-old even a former member does not come back.
 func TestOldSecretMakesNoNewMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		nodes := start(net, meshtest.Options{}, "hub", "edge", "away")
 		away := nodes[2]
 		away.Stop()
@@ -153,7 +153,7 @@ func TestRotateDuringPartition(t *testing.T) {
 	for _, turns := range [][2]int{{1, 0}, {1, 1}, {0, 2}, {2, 1}} {
 		t.Run(fmt.Sprint(turns), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, lan)
+				net := newNetwork(t, lan)
 				nodes := start(net, meshtest.Options{}, "a", "b", "c", "d")
 				one, other := nodes[:2], nodes[2:]
 				net.Cut(one, other)
@@ -178,7 +178,7 @@ func TestRotateDuringPartition(t *testing.T) {
 // Two members rotate at the same moment: one of the two secrets counts.
 func TestRotateTwiceAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		nodes := start(net, meshtest.Options{}, "a", "b", "c")
 		for _, n := range nodes[:2] {
 			if _, err := n.Rotate(mesh.RotateOptions{}); err != nil {
@@ -199,7 +199,7 @@ func TestRotationSurvivesACrash(t *testing.T) {
 	for _, after := range []time.Duration{0, 15, 35, 55, 75, 120, 1500} {
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, lan)
+				net := newNetwork(t, lan)
 				nodes := start(net, meshtest.Options{}, "a", "b", "c")
 				if _, err := nodes[1].Rotate(mesh.RotateOptions{}); err != nil {
 					t.Fatal(err)
@@ -219,7 +219,7 @@ func TestRotationSurvivesACrash(t *testing.T) {
 // be.
 func TestRotateByAdminsOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		var admins []identity.NodeID
 		listed := meshtest.Options{Admins: func() []identity.NodeID { return admins }}
 		nodes := start(net, listed, "admin", "b", "c")
@@ -247,7 +247,7 @@ func TestRotateByAdminsOnly(t *testing.T) {
 // links too.
 func TestHandedOutBeforeUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		var nodes []*meshtest.Node
 		var lacking []string
 		first := true

@@ -2,6 +2,7 @@ package mesh_test
 
 import (
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"testing"
 	"testing/cryptotest"
@@ -12,6 +13,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
+
+// newNetwork makes a network whose keys and NodeIDs follow from the seed and the test's name. The name
+// gives different tests different orders of NodeIDs. A second call in one bubble would repeat the keys.
+func newNetwork(t *testing.T, link meshtest.Link) *meshtest.Network {
+	t.Helper()
+	cryptotest.SetGlobalRandom(t, seeds.One(t)^uint64(crc32.ChecksumIEEE([]byte(t.Name())))<<32)
+	return meshtest.New(t, link)
+}
 
 // overSeeds runs f in a bubble for each of a number of seeds, and logs the
 // median and the worst of what f measures. The seed draws keys, NodeIDs and the

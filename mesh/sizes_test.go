@@ -44,7 +44,7 @@ func TestPathSize(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, meshtest.Link{Delay: delay})
+				net := newNetwork(t, meshtest.Link{Delay: delay})
 				a := net.Start("a", meshtest.Options{})
 				b := net.Start("b", meshtest.Options{Join: []*meshtest.Node{a}})
 				net.WaitFor(2*time.Second, "both to see each other", func() bool { return allAlive(a, b)() && path(a, b) == "direct" })
@@ -66,7 +66,7 @@ func TestPathSize(t *testing.T) {
 // Through a relay it is the narrower of two legs that counts. Long messages pass it in halves.
 func TestPathSizeThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		r1, r2, a, b := relayed(t, net)
 		say(t, a, b)
 		const uncut = 1024 - 16 // with the NodeID for the relay
@@ -94,7 +94,7 @@ func TestPathSizeThroughRelay(t *testing.T) {
 
 func TestPathSizeWithoutPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		net := meshtest.New(t, lan)
+		net := newNetwork(t, lan)
 		a := net.Start("a", meshtest.Options{})
 		if _, err := a.TryPathSize(t.Context(), a.Self()); !errors.Is(err, mesh.ErrNoPath) {
 			t.Errorf("have %v; want ErrNoPath", err)
@@ -115,7 +115,7 @@ func TestSeen(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				net := meshtest.New(t, lan)
+				net := newNetwork(t, lan)
 				a := net.Start("a", meshtest.Options{})
 				b := net.Start("b", meshtest.Options{Join: []*meshtest.Node{a}})
 				c := net.Start("c", meshtest.Options{Join: []*meshtest.Node{a, b}, NAT: test.nat})

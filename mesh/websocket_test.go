@@ -122,7 +122,7 @@ type webWorld struct {
 }
 
 func newWebWorld(t *testing.T) *webWorld {
-	w := &webWorld{Network: meshtest.New(t, lan), proxy: &proxy{accepted: make(chan net.Conn), open: map[net.Conn]bool{}}}
+	w := &webWorld{Network: newNetwork(t, lan), proxy: &proxy{accepted: make(chan net.Conn), open: map[net.Conn]bool{}}}
 	w.hub = w.start("hub", meshtest.Options{WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
 	w.server = w.start("server", meshtest.Options{Join: []*meshtest.Node{w.hub}})
 	w.WaitFor(5*time.Second, "the server to join", allAlive(w.hub, w.server))
@@ -357,7 +357,7 @@ func TestBlockedSeedBesideURL(t *testing.T) {
 // and from one that has stopped.
 func TestUnansweredMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := meshtest.New(t, lan)
+		n := newNetwork(t, lan)
 		stick := n.Start("stick", meshtest.Options{})
 		hub, gone := n.Start("hub", meshtest.Options{Join: []*meshtest.Node{stick}}), n.Start("gone", meshtest.Options{Join: []*meshtest.Node{stick}})
 		n.WaitFor(10*time.Second, "all to join", allAlive(stick, hub, gone))

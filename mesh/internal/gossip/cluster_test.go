@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/gossip"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -73,6 +75,7 @@ func newCluster(t *testing.T, link memnet.Link) *cluster {
 	// memberlist's last pings time out within a minute. Virtual time ends with the test, so
 	// the test waits for them.
 	t.Cleanup(func() { time.Sleep(time.Minute) })
+	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	return &cluster{
 		t:       t,
 		packets: memnet.New(memnet.Config{Link: link, Seed: 1}),

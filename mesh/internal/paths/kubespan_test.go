@@ -6,12 +6,14 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/kubespan"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // span is what a node sees of its KubeSpan.
@@ -42,6 +44,7 @@ func (n *node) enter(host string) {
 // onKubeSpan returns two nodes whose only way to each other is their KubeSpan. So no probe by
 // another route puts a path in doubt.
 func onKubeSpan(t *testing.T) (a, b *node) {
+	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: delay}})
 	nodes := start(t, hub, 2)
 	a, b = nodes[0], nodes[1]

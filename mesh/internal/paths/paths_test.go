@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/paths"
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -147,6 +149,7 @@ func (n *node) takeChanges() []paths.Change {
 // TestPath follows a path from the first datagram over an outage and a restart of the member.
 func TestPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: delay}})
 		nodes := start(t, hub, 2)
 		a, b := nodes[0], nodes[1]
@@ -212,6 +215,7 @@ func TestPath(t *testing.T) {
 // TestRelay: two nodes that cannot reach each other use a third one.
 func TestRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: delay}})
 		nodes := start(t, hub, 3)
 		a, b, relay := nodes[0], nodes[1], nodes[2]

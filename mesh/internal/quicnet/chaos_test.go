@@ -7,6 +7,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 func TestAfterAnyTrouble(t *testing.T) {
 	for seed := range seeds.Few(t, 25) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seed)
 			synctest.Test(t, func(t *testing.T) { trouble(t, rand.New(rand.NewPCG(seed, 1))) })
 		})
 	}

@@ -10,11 +10,13 @@ import (
 	"reflect"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // TestConfigDefaults walks all fields, so that none is forgotten.
@@ -65,6 +67,7 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				cryptotest.SetGlobalRandom(t, seeds.One(t))
 				hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: time.Millisecond}})
 				var nets []*Net
 				for i := range 2 {

@@ -4,10 +4,12 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // TestDetectLoss: bytes that were lost during a cut arrive a few round trips after
@@ -15,6 +17,7 @@ import (
 func TestDetectLoss(t *testing.T) {
 	after := func(nudge bool) (took time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seeds.One(t))
 			hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 			ids := identities(t, 2)
 			a, b := start(t, hub, ids[0], ids[0].ID(), nil), start(t, hub, ids[1], ids[1].ID(), nil)
@@ -88,6 +91,7 @@ func TestDetectLossOnBothConnections(t *testing.T) {
 // TestDetectLossWithoutConnection: DetectLoss makes no new connection.
 func TestDetectLossWithoutConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{})
 		ids := identities(t, 2)
 		a := start(t, hub, ids[0], ids[0].ID(), nil)
@@ -105,6 +109,7 @@ func TestDetectLossDuringDial(t *testing.T) {
 	const oneWay, cut = 10 * time.Millisecond, 700 * time.Millisecond
 	for _, nudge := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
+			cryptotest.SetGlobalRandom(t, seeds.One(t))
 			hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 			ids := identities(t, 2)
 			a, b := start(t, hub, ids[0], ids[0].ID(), nil), start(t, hub, ids[1], ids[1].ID(), nil)

@@ -8,11 +8,13 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestDialErrors(t *testing.T) {
@@ -73,6 +75,7 @@ func TestIdleTimeoutIsALoss(t *testing.T) {
 
 func TestKeepAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 		ids := identities(t, 2)
 		a := start(t, hub, ids[0], ids[0].ID(), func(c *quicnet.Config) { c.KeepAlive = 10 * time.Second })
@@ -87,6 +90,7 @@ func TestKeepAlive(t *testing.T) {
 
 func TestLossyNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay, Jitter: oneWay, Loss: 0.1}, Seed: 7})
 		ids := identities(t, 3)
 		var nodes []*node
@@ -142,6 +146,7 @@ func (f *failing) WriteTo(p []byte, a net.Addr) (int, error) {
 
 func TestWriteErrorIsALostDatagram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 		ids := identities(t, 2)
 		var f *failing

@@ -8,10 +8,12 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // A CONNECTION_CLOSE frame may announce a reason of 2 GiB. On machines with an int of
@@ -89,6 +91,7 @@ func firstPacket(t *testing.T, frames []byte) []byte {
 // A peer that opens more and more streams is slowed down. Other peers are not.
 func TestStreamsWithoutEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{})
 		ids := identities(t, 3)
 		var all []*node

@@ -6,11 +6,13 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestSimultaneousDial(t *testing.T) {
@@ -68,6 +70,7 @@ func TestPeerRestart(t *testing.T) {
 		for _, restarted := range []int{0, 1} {
 			t.Run(row.name+", node "+string(rune('0'+restarted)), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
+					cryptotest.SetGlobalRandom(t, seeds.One(t))
 					hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 					ids := identities(t, 2)
 					survivor := start(t, hub, ids[1-restarted], ids[1-restarted].ID(), nil)

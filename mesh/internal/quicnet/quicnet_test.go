@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -126,6 +128,7 @@ func dial(t *testing.T, from, to *node) net.Conn {
 // two starts two nodes; the first has the smaller NodeID.
 func two(t *testing.T) (*memnet.Hub, *node, *node) {
 	t.Helper()
+	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 	ids := identities(t, 2)
 	a := start(t, hub, ids[0], ids[0].ID(), nil)
@@ -191,6 +194,7 @@ func TestAcceptNamesThePeer(t *testing.T) {
 
 func TestWrongIdentityIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 		ids := identities(t, 3)
 		a := start(t, hub, ids[0], ids[0].ID(), nil)

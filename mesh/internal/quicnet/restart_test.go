@@ -3,10 +3,12 @@ package quicnet_test
 import (
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // TestSimultaneousDialAfterRestart: one node restarts. Its peer goes on counting
@@ -17,6 +19,7 @@ func TestSimultaneousDialAfterRestart(t *testing.T) {
 		for restarted := range 2 {
 			t.Run(skew.String()+" node "+string(rune('0'+restarted)), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
+					cryptotest.SetGlobalRandom(t, seeds.One(t))
 					hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 					ids := identities(t, 2)
 					survivor := start(t, hub, ids[1-restarted], ids[1-restarted].ID(), nil)

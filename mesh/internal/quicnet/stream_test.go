@@ -8,11 +8,13 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestUnknownProtocol(t *testing.T) {
@@ -40,6 +42,7 @@ func TestUnknownProtocol(t *testing.T) {
 
 func TestBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{})
 		ids := identities(t, 2)
 		a := start(t, hub, ids[0], ids[0].ID(), nil)
@@ -217,6 +220,7 @@ func TestDeadlines(t *testing.T) {
 // TestStreamsAreGivenBack: closed and refused streams do not count for ever.
 func TestStreamsAreGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: time.Millisecond}})
 		ids := identities(t, 2)
 		few := func(c *quicnet.Config) { c.MaxIncomingStreams = 4 }

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"sync/atomic"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 	"unsafe"
@@ -13,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // On the wire of these tests: what a member passes on, and what it was asked to.
@@ -92,6 +94,7 @@ func loadedLongAgo(m *member) {
 // next try.
 func TestCookiesUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: cookieDelay}})
 		a, b := startMember(t, hub, 1), startMember(t, hub, 2)
 		meet(t, a, b)
@@ -142,6 +145,7 @@ func TestNobodyIsLockedOutByALoadOfAnotherTime(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				cryptotest.SetGlobalRandom(t, seeds.One(t))
 				hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: cookieDelay}})
 				a, b := startMember(t, hub, 1), startMember(t, hub, 2) // a is the smaller: it initiates
 				meet(t, a, b)

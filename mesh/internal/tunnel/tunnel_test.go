@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
 	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -52,6 +54,7 @@ type lab struct {
 }
 
 func newLab(t *testing.T) *lab {
+	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	return &lab{t: t, start: time.Now(), hub: memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})}
 }
 
@@ -182,7 +185,7 @@ func TestDataWithoutAskingWaitsForTheSmallerThenGoesAnyway(t *testing.T) {
 func TestInitiationsDoNotCrossOnASlowPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const oneWay = 1500 * time.Millisecond
-		l := &lab{t: t, start: time.Now(), hub: memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})}
+		l := newLab(t)
 		smaller, larger := l.node(1), l.node(2)
 		synctest.Wait()
 		l.peer(smaller, larger)

@@ -31,6 +31,7 @@ const (
 // about the pace of 115,200 bit/s, and a reader that checks every byte.
 type traffic struct {
 	stream io.ReadWriteCloser
+	random *rand.Rand // only write uses it
 	mu     sync.Mutex
 	moved  *sync.Cond
 	sent   int
@@ -46,8 +47,8 @@ func word(at int) [4]byte {
 	return b
 }
 
-func newTraffic(stream io.ReadWriteCloser) *traffic {
-	c := &traffic{stream: stream}
+func newTraffic(stream io.ReadWriteCloser, seed uint64) *traffic {
+	c := &traffic{stream: stream, random: rand.New(rand.NewPCG(seed, 1))}
 	c.moved = sync.NewCond(&c.mu)
 	return c
 }
@@ -57,7 +58,7 @@ func (c *traffic) write() {
 	chunk := make([]byte, 0, 256)
 	for at := 0; ; {
 		chunk = chunk[:0]
-		for range 1 + rand.IntN(50) {
+		for range 1 + c.random.IntN(50) {
 			b := word(at)
 			chunk = append(chunk, b[:]...)
 			at += len(b)
@@ -73,7 +74,7 @@ func (c *traffic) write() {
 			c.fail(fmt.Errorf("write at %d: %w", at, err))
 			return
 		}
-		time.Sleep(time.Duration(5+rand.IntN(10)) * time.Millisecond)
+		time.Sleep(time.Duration(5+c.random.IntN(10)) * time.Millisecond)
 	}
 }
 
@@ -168,7 +169,7 @@ func TestCuts(t *testing.T) {
 
 func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond})
+	h := newSeededHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}, seed)
 	edge := h.start(&node{name: "edge"})
 	consumer := h.start(&node{name: "consumer", join: []string{edge.addr.String()}})
 	h.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))
@@ -176,7 +177,7 @@ func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newTraffic(stream)
+	c := newTraffic(stream, seed)
 	var running sync.WaitGroup
 	running.Go(c.write)
 	running.Go(c.read)

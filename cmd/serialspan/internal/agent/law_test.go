@@ -173,7 +173,7 @@ func TestStatusTellsTheTruth(t *testing.T) {
 			networks = slices.DeleteFunc(networks, func(n lawNetwork) bool { return !fault.happensIn(n) })
 			network := networks[random.IntN(len(networks))]
 			t.Logf("seed %d, network %d", seed, network)
-			w := newLawWorldOf(t, random, network)
+			w := newLawWorldOf(t, seed, random, network)
 			for range faultsInHistory {
 				w.play(fault)
 				for fault = lawFaults[random.IntN(len(lawFaults))]; !fault.happensIn(network); {

@@ -24,6 +24,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // lawLink is a healthy link.
@@ -60,13 +61,13 @@ type lawWorld struct {
 
 func newLawWorld(t *testing.T, random *rand.Rand, relayed bool) *lawWorld {
 	if relayed {
-		return newLawWorldOf(t, random, throughRelay)
+		return newLawWorldOf(t, seeds.One(t), random, throughRelay)
 	}
-	return newLawWorldOf(t, random, direct)
+	return newLawWorldOf(t, seeds.One(t), random, direct)
 }
 
-func newLawWorldOf(t *testing.T, random *rand.Rand, network lawNetwork) *lawWorld {
-	w := &lawWorld{house: newHouse(t, lawLink), random: random, stick: &flakyStick{plugged: true}}
+func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetwork) *lawWorld {
+	w := &lawWorld{house: newSeededHouse(t, lawLink, seed), random: random, stick: &flakyStick{plugged: true}}
 	w.shed = &node{name: "shed", open: w.stick.open, discover: w.stick.discover, watch: w.stick.watch, look: w.stick.look, change: func(c *configs.Config) {
 		c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock", Line: "115200n81"}}
 		if w.rule != nil {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
@@ -15,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // devicesEach is how many devices each member of a crowd has.
@@ -56,6 +58,7 @@ type awaited struct {
 }
 
 func newCrowd(t *testing.T, link meshtest.Link, passThrough bool) *crowd {
+	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	return &crowd{t: t, net: meshtest.New(t, link), start: time.Now(), passThrough: passThrough}
 }
 
