@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // BenchmarkIdle measures the processor time of members that have nothing to
@@ -73,14 +74,15 @@ func loopback(b *testing.B, ctx context.Context, members int, done chan<- error)
 		join = []string{nodes[0].Status().Listen.String()}
 	}
 	for _, n := range nodes {
-		for alive := 0; alive < members; time.Sleep(100 * time.Millisecond) {
-			alive = 0
+		wait.Until(b, "all members to be alive", func() bool {
+			alive := 0
 			for _, m := range n.Members() {
 				if m.State == mesh.Alive {
 					alive++
 				}
 			}
-		}
+			return alive >= members
+		})
 	}
 	return nodes
 }

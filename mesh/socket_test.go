@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // A program that enters a network namespace locks its goroutine to a thread.
@@ -42,7 +43,7 @@ func TestLockedGoroutineReadsTheSocketAfterRun(t *testing.T) {
 
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	if err := socket.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+	if err := socket.SetReadDeadline(time.Now().Add(wait.Limit)); err != nil {
 		t.Fatal(err)
 	}
 	if err := socket.WriteTo([]byte("hello"), socket.LocalAddr(), netip.Addr{}); err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal/terminaltest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // desk is a user's terminal with a running console. Its screen shows bytes and messages.
@@ -65,7 +66,7 @@ func (d *desk) types(keys string) {
 // sees reads the screen until want is on it, after what was seen before.
 func (d *desk) sees(want string) {
 	d.t.Helper()
-	_ = d.person.SetReadDeadline(time.Now().Add(10 * time.Second))
+	_ = d.person.SetReadDeadline(time.Now().Add(wait.Limit))
 	buf := make([]byte, 1000)
 	for {
 		if at := bytes.Index(d.seen, []byte(want)); at >= 0 {

@@ -25,12 +25,13 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 	"golang.zx2c4.com/wireguard/tun/tuntest"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 const (
-	ourULA   = "fd7f:175a:b97c:5602:2c1a:b6ff:fe53:8169"
-	peerULA  = "fd7f:175a:b97c:5602::7"
-	deadline = 10 * time.Second
+	ourULA  = "fd7f:175a:b97c:5602:2c1a:b6ff:fe53:8169"
+	peerULA = "fd7f:175a:b97c:5602::7"
 )
 
 // start runs a Reader without privileges in the namespace until the test ends.
@@ -62,19 +63,14 @@ func dropPrivileges() error {
 	return nil
 }
 
-// await waits until the state is as wanted.
+// await waits until the state is as wanted. It looks again only when the reader reports a change.
 func await(t *testing.T, r *Reader, what string, want func(State) bool) State {
 	t.Helper()
-	timeout := time.After(deadline)
 	for {
 		if s := r.State(); want(s) {
 			return s
 		}
-		select {
-		case <-r.Changes():
-		case <-timeout:
-			t.Fatalf("%s: not within %v: %+v", what, deadline, r.State())
-		}
+		wait.Receive(t, fmt.Sprintf("%s, in state %+v", what, r.State()), r.Changes())
 	}
 }
 

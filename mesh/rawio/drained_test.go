@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/rawio"
 	"github.com/serialspan/serialspan/tests/seeds"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // pipeReader reads a pipe, which a short read has drained.
@@ -37,7 +38,7 @@ func newPipeReader(t *testing.T) *pipeReader {
 		_ = unix.Close(fds[1])
 	})
 	f.Dedicate()
-	if err := f.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+	if err := f.SetReadDeadline(time.Now().Add(wait.Limit)); err != nil {
 		t.Fatal(err)
 	}
 	return &pipeReader{File: f, t: t, in: fds[1]}
@@ -135,7 +136,7 @@ func TestDeadlineOfADedicatedFile(t *testing.T) {
 				t.Errorf("after %q, past the deadline: %q, %v", first, got, err)
 			}
 		}
-		if err := r.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		if err := r.SetReadDeadline(time.Now().Add(wait.Limit)); err != nil {
 			t.Fatal(err)
 		}
 		r.want("b")

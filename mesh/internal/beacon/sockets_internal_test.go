@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // namespace is a network namespace of its own, which ends with the test.
@@ -103,6 +105,7 @@ func (n *namespace) found(cfg Config) <-chan netip.AddrPort {
 	return told
 }
 
+// await waits until an address is found. Its limit is below period, so a later regular beacon does not count.
 func await(t *testing.T, told <-chan netip.AddrPort, want string) {
 	t.Helper()
 	timeout := time.After(15 * time.Second)
@@ -242,23 +245,14 @@ func TestOnlyGroupsAreHeard(t *testing.T) {
 	defer s.close()
 	// Through the group it is heard, once the other side has joined it.
 	l := link{index: b.index("lan"), name: "lan", prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.2/24")}}
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
-	timeout := time.After(10 * time.Second)
-	for {
+	wait.Until(t, "a beacon to be heard", func() bool {
 		if err := s.send(l, datagram(9)); err != nil {
 			t.Fatal(err)
 		}
-		select {
-		case p := <-told:
-			if p.String() != "192.0.2.2:9" {
-				t.Errorf("found %v, which was sent to the host's own address", p)
-			}
-			return
-		case <-ticker.C:
-		case <-timeout:
-			t.Fatal("not heard")
-		}
+		return len(told) > 0
+	})
+	if p := <-told; p.String() != "192.0.2.2:9" {
+		t.Errorf("found %v, which was sent to the host's own address", p)
 	}
 }
 
@@ -291,21 +285,15 @@ func TestLinksLeftOut(t *testing.T) {
 	a.ip("address add 203.0.113.1/24 dev tunnel")
 	a.ip("link set tunnel up")
 	var links []link
-	ticker := time.NewTicker(10 * time.Millisecond) // the carrier comes a moment after the link is up
-	defer ticker.Stop()
-	for timeout := time.After(10 * time.Second); ; {
+	wait.For(t, "the carrier, which comes a moment after the link is up", func() error {
 		if err := a.do(func() (err error) { links, err = new(sockets).links(); return err }); err != nil {
 			t.Fatal(err)
 		}
-		if len(links) > 0 && links[0].v6 {
-			break
+		if len(links) == 0 || !links[0].v6 {
+			return fmt.Errorf("links %+v", links)
 		}
-		select {
-		case <-ticker.C:
-		case <-timeout:
-			t.Fatalf("links %+v", links)
-		}
-	}
+		return nil
+	})
 	if l := links[0]; len(links) != 1 || l.name != "lan" || len(l.prefixes) != 1 || l.prefixes[0].String() != "192.0.2.1/24" || l.index != a.index("lan") {
 		t.Errorf("links %+v, want only lan", links)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
 	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // bareNode is a tunnel on a real socket.
@@ -53,18 +54,6 @@ func newBareNode(t *testing.T, n byte) *bareNode {
 		socket.Close()
 	})
 	return b
-}
-
-// next returns what is taken from the socket next.
-func (b *bareNode) next(t *testing.T) string {
-	t.Helper()
-	select {
-	case text := <-b.got:
-		return text
-	case <-time.After(5 * time.Second):
-		t.Fatal("nothing arrived within 5 s")
-		return ""
-	}
 }
 
 // Bare datagrams are accepted only by the KubeSpan's interface, to our address there, from
@@ -113,11 +102,11 @@ func TestBare(t *testing.T) {
 			if err := other.socket.WriteTo([]byte{99}, us.at, netip.Addr{}); err != nil {
 				t.Fatal(err)
 			}
-			if text := us.next(t); text == "control" {
+			if text := wait.Receive(t, "a datagram", us.got); text == "control" {
 				if row.refused+row.unknown == 0 {
 					t.Error("dropped")
 				}
-			} else if text != "2 2 hello" || row.refused+row.unknown > 0 || us.next(t) != "control" {
+			} else if text != "2 2 hello" || row.refused+row.unknown > 0 || wait.Receive(t, "a datagram", us.got) != "control" {
 				t.Errorf("delivered %q", text)
 			}
 			refused, unknown = us.Stats().BareRefused.Load()-refused, us.Stats().BareUnknown.Load()-unknown
@@ -149,7 +138,7 @@ func TestBareGolden(t *testing.T) {
 	if err := us.Send(member, 2, []byte("hello")); err != nil {
 		t.Fatal(err)
 	}
-	other.SetReadDeadline(time.Now().Add(5 * time.Second))
+	other.SetReadDeadline(time.Now().Add(wait.Limit))
 	buf := make([]byte, 100)
 	n, from, _, _, err := other.ReadFrom(buf)
 	want, _ := os.ReadFile("testdata/bare.hex")

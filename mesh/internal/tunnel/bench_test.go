@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
 	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // loopback starts a tunnel on a real socket; got has each payload's length.
@@ -64,7 +65,7 @@ func BenchmarkPingPong(b *testing.B) {
 			one.SetRoute(identity.NodeID{2}, peering.Route{Remote: otherAt})
 			other.SetRoute(identity.NodeID{1}, peering.Route{Remote: oneAt})
 			payload := make([]byte, size)
-			late := time.NewTimer(2 * time.Minute)
+			late := time.NewTimer(wait.Limit)
 			defer late.Stop()
 			again := time.NewTicker(time.Second) // the first one may come before the tunnel runs
 			defer again.Stop()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // Each datagram of a burst keeps its length and its addresses.
@@ -30,7 +31,7 @@ func TestDedicatedSocketReadsBursts(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := server.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+		if err := server.SetReadDeadline(time.Now().Add(wait.Limit)); err != nil {
 			t.Fatal(err)
 		}
 		want, got := make(map[datagram]bool), make(map[datagram]bool)

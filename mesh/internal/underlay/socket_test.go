@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func open(t *testing.T, address string) *underlay.Socket {
@@ -21,7 +22,7 @@ func open(t *testing.T, address string) *underlay.Socket {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.Close() })
-	if err := s.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
+	if err := s.SetReadDeadline(time.Now().Add(wait.Limit)); err != nil {
 		t.Fatal(err)
 	}
 	return s

@@ -34,10 +34,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+	"github.com/serialspan/serialspan/tests/wait"
 )
-
-// patience is for what takes no time, on a machine that has other things to do.
-const patience = time.Minute
 
 // startAgent runs an agent that publishes a stick as garage.zwave, which says what it hears.
 // Its SerialDevice is garage-zwave. rules publish further sticks.
@@ -150,16 +148,15 @@ func (n *node) start() (end func()) {
 			n.t.Error(err)
 		}
 	}
-	for late := time.Now().Add(patience); ; <-time.After(10 * time.Millisecond) {
-		err := n.register()
-		if err == nil {
-			return end
-		}
-		if time.Now().After(late) {
+	isRegistered := false
+	defer func() {
+		if !isRegistered {
 			end()
-			n.t.Fatal(err)
 		}
-	}
+	}()
+	wait.For(n.t, "the plugin to register", n.register)
+	isRegistered = true
+	return end
 }
 
 // register connects to the plugin that has made the socket since the last one.
@@ -246,7 +243,7 @@ func TestPlugin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer app.Close()
-	app.SetDeadline(time.Now().Add(patience))
+	app.SetDeadline(time.Now().Add(wait.Limit))
 	sent := make([]byte, 1<<18)
 	rand.NewChaCha8([32]byte{1}).Read(sent)
 	go app.Write(sent) // what fails is missing below
@@ -284,7 +281,7 @@ func TestPlugin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer again.Close()
-	again.SetDeadline(time.Now().Add(patience))
+	again.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := again.Write([]byte("x")); err != nil {
 		t.Error(err)
 	}

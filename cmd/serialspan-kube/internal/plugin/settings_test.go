@@ -27,6 +27,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/service"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // add makes a SerialDevice.
@@ -118,7 +119,7 @@ func TestSettingsWithAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer app.Close()
-		app.SetDeadline(time.Now().Add(patience))
+		app.SetDeadline(time.Now().Add(wait.Limit))
 		const getVersion, ack = "\x01\x03\x00\x15\xe9", "\x06"
 		pass(t, app, getVersion, lock, getVersion)
 		receive(t, app, ack) // the stick has sent nothing
@@ -178,7 +179,7 @@ func newStick(t *testing.T, name string, rule map[string]any) (io.ReadWriter, ma
 	if err != nil {
 		t.Fatal(err)
 	}
-	late := time.AfterFunc(2*patience, func() { stick.Close() })
+	late := time.AfterFunc(wait.Limit, func() { stick.Close() })
 	t.Cleanup(func() {
 		late.Stop()
 		stick.Close()
@@ -190,15 +191,15 @@ func newStick(t *testing.T, name string, rule map[string]any) (io.ReadWriter, ma
 // hardwareOf waits until the agent has the device, and returns its Spec.Hardware.
 func hardwareOf(t *testing.T, name string) string {
 	t.Helper()
-	for late := time.Now().Add(patience); ; <-time.After(10 * time.Millisecond) {
+	var hardware string
+	wait.For(t, "the agent to have "+name, func() error {
 		found, err := client.New(client.Config{}).Resolve(t.Context(), name)
 		if err == nil {
-			return serialdevice.HardwareAtNodeID(found.Device)
+			hardware = serialdevice.HardwareAtNodeID(found.Device)
 		}
-		if time.Now().After(late) {
-			t.Fatal(err)
-		}
-	}
+		return err
+	})
+	return hardware
 }
 
 // reservePort returns a port that the kernel gives to nobody else. A listener can still ask for it.
@@ -219,17 +220,14 @@ func reservePort(t *testing.T) int32 {
 // dialPort connects as soon as the port is open.
 func dialPort(t *testing.T, port int32) net.Conn {
 	t.Helper()
-	for late := time.Now().Add(patience); ; <-time.After(10 * time.Millisecond) {
-		conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if err == nil {
-			t.Cleanup(func() { conn.Close() })
-			conn.SetDeadline(time.Now().Add(patience))
-			return conn
-		}
-		if time.Now().After(late) {
-			t.Fatal(err)
-		}
-	}
+	var conn net.Conn
+	wait.For(t, "the port to open", func() (err error) {
+		conn, err = net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
+		return err
+	})
+	t.Cleanup(func() { conn.Close() })
+	conn.SetDeadline(time.Now().Add(wait.Limit))
+	return conn
 }
 
 // pass writes sent at one end, and wants to read want at the other.

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 	resource "k8s.io/api/resource/v1"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestSpeed has pods use a stick whose rule says 9600, one after the other.
@@ -25,14 +25,6 @@ func TestSpeed(t *testing.T) {
 	startAgent(t)
 	socket, agent, n := os.Getenv(client.SocketVariable), client.New(client.Config{}), newNode(t, claim)
 	link := filepath.Join(n.dir, "plugins", serialdevice.Domain, "pods", string(claim.Status.ReservedFor[0].UID), "garage-zwave")
-	await := func(what string, holds func() bool) {
-		t.Helper()
-		for late := time.Now().Add(patience); !holds(); <-time.After(10 * time.Millisecond) {
-			if time.Now().After(late) {
-				t.Fatalf("never: %s", what)
-			}
-		}
-	}
 	// pod starts a pod, whose application has to see 9600.
 	pod := func() (app *os.File, modes *unix.Termios) {
 		t.Helper()
@@ -50,7 +42,7 @@ func TestSpeed(t *testing.T) {
 		return app, modes
 	}
 
-	await("the agent has the stick", func() bool { _, err := agent.Resolve(t.Context(), "garage.zwave"); return err == nil })
+	wait.Until(t, "the agent has the stick", func() bool { _, err := agent.Resolve(t.Context(), "garage.zwave"); return err == nil })
 	end := n.start()
 	defer func() { end() }()
 	for range 2 {

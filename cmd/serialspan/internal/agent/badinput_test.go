@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestLinkOfOthers: if another file is at the path of a link, the agent leaves it alone and reports a
@@ -21,9 +22,9 @@ func TestLinkOfOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
-	r.until("the file is a problem", r.showsProblem("serialspan.yaml:4: attachments[0]: ", "$DIR/file", "move it away or choose another path"))
-	r.until("the link is a problem", r.showsProblem("serialspan.yaml:4: attachments[1]: ", "$DIR/link", "/etc/hostname"))
-	r.until("the link of an earlier run is replaced", func() bool {
+	wait.Until(t, "the file is a problem", r.showsProblem("serialspan.yaml:4: attachments[0]: ", "$DIR/file", "move it away or choose another path"))
+	wait.Until(t, "the link is a problem", r.showsProblem("serialspan.yaml:4: attachments[1]: ", "$DIR/link", "/etc/hostname"))
+	wait.Until(t, "the link of an earlier run is replaced", func() bool {
 		target, err := os.Readlink(old)
 		return err == nil && target != "/dev/pts/99999" && strings.HasPrefix(target, "/dev/pts/")
 	})
@@ -120,12 +121,12 @@ func TestDevicePaths(t *testing.T) {
 		{"serialspan.yaml:9: devices.rules[3].match.path: ", `"$DIR" is a directory`},
 		{"device three: ", "/dev/null"},
 	} {
-		r.until("the problem is shown: "+want[1], r.showsProblem(want...))
+		wait.Until(t, "the problem is shown: "+want[1], r.showsProblem(want...))
 	}
 	if err := os.Symlink(tty(t), filepath.Join(r.dir, "missing")); err != nil {
 		t.Fatal(err)
 	}
-	r.until("the problem is gone", func() bool { return r.problem("devices.rules[0]") == "" })
+	wait.Until(t, "the problem is gone", func() bool { return r.problem("devices.rules[0]") == "" })
 }
 
 // TestTwins: two members with one name, and two devices with one name, are
@@ -144,11 +145,11 @@ func TestTwins(t *testing.T) {
 	}
 	b.start()
 	for _, r := range []*real{a, b} {
-		r.until("the twin hosts are shown", r.showsProblem(`host name "garage": both`, "set node.name on one"))
-		r.until("the twin devices are shown", r.showsProblem(`device name "stick"`, "serialspan publish NAME --name OTHER"))
+		wait.Until(t, "the twin hosts are shown", r.showsProblem(`host name "garage": both`, "set node.name on one"))
+		wait.Until(t, "the twin devices are shown", r.showsProblem(`device name "stick"`, "serialspan publish NAME --name OTHER"))
 		for _, node := range []*real{a, b} {
 			name := "stick@" + node.Status().ID.String()
-			r.until(name+" is found", func() bool {
+			wait.Until(t, name+" is found", func() bool {
 				found, err := r.Resolve(name)
 				return err == nil && found.Device.NodeID == node.Status().ID
 			})

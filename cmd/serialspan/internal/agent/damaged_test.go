@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // stateNames are the state files that withState makes.
@@ -25,7 +26,7 @@ func withState(t *testing.T) *real {
 	r := newReal(t, stateConfig)
 	r.start()
 	r.changeState(1)
-	r.until("ESPHome has a key", func() bool { _, err := os.Stat(r.statePath("esphome.json")); return err == nil })
+	wait.Until(t, "ESPHome has a key", func() bool { _, err := os.Stat(r.statePath("esphome.json")); return err == nil })
 	r.stop()
 	return r
 }
@@ -35,7 +36,7 @@ func (r *real) changeState(n int) {
 	r.t.Helper()
 	name := "stick" + strings.Repeat("s", n)
 	_, err := r.ctl.Publish(r.t.Context(), client.PublishRequest{Port: tty(r.t), Name: name})
-	r.until("the device is published", func() bool { return err != nil || slices.Contains(r.deviceNames(), name) })
+	wait.Until(r.t, "the device is published", func() bool { return err != nil || slices.Contains(r.deviceNames(), name) })
 	_, acceptErr := r.Accept(name)
 	r.attach(client.AttachmentSpec{Device: name, PTY: client.File{Link: filepath.Join(r.dir, name)}})
 	_, removeErr := r.RemoveNode(r.t.Context(), identity.NodeID{byte(n)}.String())
@@ -43,7 +44,7 @@ func (r *real) changeState(n int) {
 	if err := errors.Join(err, acceptErr, removeErr, rotateErr); err != nil {
 		r.t.Fatal(err)
 	}
-	r.until("the new key is in use", func() bool { k := r.Status().Key; return int(k.Number) == n+1 && k.Rotation.Phase == "done" })
+	wait.Until(r.t, "the new key is in use", func() bool { k := r.Status().Key; return int(k.Number) == n+1 && k.Rotation.Phase == "done" })
 }
 
 func (r *real) statePath(name string) string { return filepath.Join(r.dir, "state", name) }
@@ -151,7 +152,7 @@ func TestAllStateIsWrittenAgain(t *testing.T) {
 	r.changeState(1)
 	_ = r.Store().Write("members", "serialspan members 1\n") // the mesh writes it every 10 minutes
 	for _, name := range blocked {
-		r.until("status names "+name, r.showsProblem("state directory", r.statePath(name), "free or repair the disk"))
+		wait.Until(t, "status names "+name, r.showsProblem("state directory", r.statePath(name), "free or repair the disk"))
 	}
 	for _, name := range blocked {
 		if err := os.RemoveAll(r.statePath(name)); err != nil {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func (r *real) attach(request client.AttachmentSpec) client.Attachment {
@@ -59,7 +60,7 @@ func TestKeptOverRestart(t *testing.T) {
 	if want := []string{"filed file", "kept command", "port command", "turned command"}; !slices.Equal(have, want) {
 		t.Errorf("have %v, want %v", have, want)
 	}
-	r.until("the link is there", func() bool {
+	wait.Until(t, "the link is there", func() bool {
 		info, err := os.Stat(filepath.Join(r.dir, "kept"))
 		return err == nil && info.Mode().Perm() == 0o640
 	})
@@ -101,13 +102,13 @@ func TestStateCannotBeWritten(t *testing.T) {
 	block("names.json")
 	r.start()
 	block("attachments.json")
-	r.until("the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
-	r.until("names are said to be lost", r.showsProblem("the names of this host's sticks may change", "names.json"))
+	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
+	wait.Until(t, "names are said to be lost", r.showsProblem("the names of this host's sticks may change", "names.json"))
 	made := r.attach(client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "x")}})
 	if made.State == client.AttachmentFailed || !strings.Contains(made.Error, "will not be there after a restart") {
 		t.Errorf("have %+v", made)
 	}
-	r.until("attachments are said to be lost", r.showsProblem("after a restart attachments made by command are lost"))
+	wait.Until(t, "attachments are said to be lost", r.showsProblem("after a restart attachments made by command are lost"))
 	r.attach(client.AttachmentSpec{Device: "one", TCP: "127.0.0.1:0", Ephemeral: true}) // needs no disk
 
 	for _, name := range []string{"attachments.json", "names.json"} {

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // modemPort is an echo with modem lines; what is done to them is noted.
@@ -144,17 +145,17 @@ func TestAdmission(t *testing.T) {
 	r.write(listed)
 	r.start()
 	outside.start()
-	outside.until("it is refused", outside.showsProblem("not admitted"))
+	wait.Until(t, "it is refused", outside.showsProblem("not admitted"))
 	if n := r.Status().Members; n != 1 {
 		t.Errorf("%d members", n)
 	}
 	r.write(strings.Replace(listed, other, other+", "+outside.Status().ID.String(), 1))
-	r.until("it is admitted", func() bool { return r.Status().Members == 2 })
+	wait.Until(t, "it is admitted", func() bool { return r.Status().Members == 2 })
 	if p := r.problem("restart the agent"); p != "" {
 		t.Error(p)
 	}
 	r.write(strings.Replace(listed, "["+other+"]", "["+outside.Status().ID.String()+"]", 1))
-	r.until("a member taken off the list wants a restart", r.showsProblem("cluster.allow: changed; restart the agent"))
+	wait.Until(t, "a member taken off the list wants a restart", r.showsProblem("cluster.allow: changed; restart the agent"))
 }
 
 // TestProfiles: a rule uses a profile of devices.profiles_dir. For a wrong name the error has the line.
@@ -177,12 +178,12 @@ func TestProfiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
-	r.until("the device is there", func() bool {
+	wait.Until(t, "the device is there", func() bool {
 		devices := r.Devices()
 		return len(devices) == 1 && devices[0].Name == "garage-meter" && devices[0].Kind == "meter" && devices[0].Line == "9600n81" && devices[0].Profile == "my-meter"
 	})
 	r.write(strings.Replace(base+rules, "my-meter", "my-mater", 1))
-	r.until("the profile is missed", r.showsProblem(`devices.rules[0]: profile: "my-mater" is not known`))
+	wait.Until(t, "the profile is missed", r.showsProblem(`devices.rules[0]: profile: "my-mater" is not known`))
 }
 
 // TestRFC2217: the configuration and the command make RFC 2217 ports; a client
@@ -202,7 +203,7 @@ func TestRFC2217(t *testing.T) {
 	if err != nil || again.Where != made.Where {
 		t.Errorf("with another line: %+v, %v", again, err)
 	}
-	r.until("the device can be had", func() bool {
+	wait.Until(t, "the device can be had", func() bool {
 		found, err := r.Resolve("one")
 		return err == nil && found.Device.State == client.DeviceAvailable
 	})
@@ -211,7 +212,7 @@ func TestRFC2217(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(5 * time.Second))
+	conn.SetDeadline(time.Now().Add(wait.Limit))
 	const iac, do, comPort = 255, 253, 44
 	if _, err := conn.Write([]byte{iac, 251, comPort}); err != nil {
 		t.Fatal(err)
@@ -227,11 +228,11 @@ func TestRFC2217(t *testing.T) {
 	}
 	conn.Close()
 	r.write(text + "attachments: [{device: one, rfc2217: '127.0.0.1:0'}]\n")
-	r.until("that of the file is there", func() bool { return len(r.Attachments()) == 2 })
+	wait.Until(t, "that of the file is there", func() bool { return len(r.Attachments()) == 2 })
 	where := made.Where
 	r.stop()
 	r.start()
-	r.until("that of the command is there again", func() bool {
+	wait.Until(t, "that of the command is there again", func() bool {
 		for _, a := range r.Attachments() {
 			if a.Where == where && a.Kind == client.KindRFC2217 && a.Origin == client.OriginCommand {
 				return true

@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // A device that is offered as a Z-Wave stick, and only echoes.
@@ -47,13 +48,13 @@ func TestWaitOfHomeAssistantIsObserved(t *testing.T) {
 	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
 	r.start()
 	var conn net.Conn
-	r.until("the ESPHome device", func() bool { conn, _ = net.Dial("tcp", address); return conn != nil })
+	wait.Until(t, "the ESPHome device", func() bool { conn, _ = net.Dial("tcp", address); return conn != nil })
 	defer conn.Close()
 	hello, subscribe := []byte{0, 0, 1}, []byte{0, 0, 0x90, 1}
 	if _, err := conn.Write(append(hello, subscribe...)); err != nil {
 		t.Fatal(err)
 	}
-	r.until("a wait of Home Assistant", func() bool {
+	wait.Until(t, "a wait of Home Assistant", func() bool {
 		return hasProblem(r.WaitsAsProblems(), `^program: Home Assistant has waited \S+ for "stick": host garage cannot use it: .*permission denied; .`)
 	})
 }
@@ -68,10 +69,10 @@ func wantRefusedAssist(t *testing.T, assist, radio string) {
 	r.exists, r.open = func(string) bool { return true }, newEcho
 	r.start()
 	var conn net.Conn
-	r.until("the attachment", func() bool { conn, _ = net.Dial("unix", filepath.Join(r.dir, "sock")); return conn != nil })
+	wait.Until(t, "the attachment", func() bool { conn, _ = net.Dial("unix", filepath.Join(r.dir, "sock")); return conn != nil })
 	defer conn.Close()
 	text := "attachment $DIR/sock: it has no " + radio + " assist"
-	r.until("the problem", func() bool { return r.problem(text, "busy: share") != "" })
+	wait.Until(t, "the problem", func() bool { return r.problem(text, "busy: share") != "" })
 	conn.Close()
-	r.until("no problem without a program", func() bool { return r.problem(text) == "" })
+	wait.Until(t, "no problem without a program", func() bool { return r.problem(text) == "" })
 }

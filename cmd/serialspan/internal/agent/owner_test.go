@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // nobody is a user of every Linux that is not root.
@@ -56,7 +57,7 @@ func TestOwnerOfPTY(t *testing.T) {
 	run()
 	owner := func(link string) int {
 		t.Helper()
-		r.until(link+" is made", func() bool {
+		wait.Until(t, link+" is made", func() bool {
 			_, err := os.Stat(filepath.Join(r.dir, link))
 			return err == nil
 		})
@@ -82,7 +83,7 @@ func TestOwnerOfPTY(t *testing.T) {
 	r.start()
 	run() // it is kept, and so is whose it is
 	r.write(strings.ReplaceAll(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'") + "attachments: [{device: x, pty: {link: $DIR/named}}]\n")
-	r.until("the owner of the file is another", func() bool {
+	wait.Until(t, "the owner of the file is another", func() bool {
 		info, err := os.Stat(filepath.Join(r.dir, "named"))
 		return err == nil && info.Sys().(*syscall.Stat_t).Uid == 0
 	})

@@ -23,6 +23,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // consumerOf starts a second agent on loopback that joins the first.
@@ -38,7 +39,7 @@ func consumerOf(t *testing.T, edge *real) *real {
 	}
 	c.machine = "another machine"
 	c.start()
-	c.until("the consumer to resolve the stick", func() bool {
+	wait.Until(t, "the consumer to resolve the stick", func() bool {
 		_, err := c.Resolve("stick")
 		return err == nil
 	})
@@ -143,7 +144,7 @@ func pinnedStick(t *testing.T) (*real, *pinnedPort) {
 		return port, err
 	}
 	r.start()
-	r.until("the stick is published", r.available("stick"))
+	wait.Until(t, "the stick is published", r.available("stick"))
 	return r, port
 }
 
@@ -181,7 +182,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	if a := ask(t, port, "PING hello"); a != "PONG hello" {
 		t.Errorf("answer %q", a)
 	}
-	desk.until("the stick is in use", func() bool {
+	wait.Until(t, "the stick is in use", func() bool {
 		s, err := desk.Resolve("stick")
 		return err == nil && s.Device.State == client.DeviceInUse
 	})
@@ -213,7 +214,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	if err := port.Close(); err != nil {
 		t.Error(err)
 	}
-	desk.until("the stick is free again", desk.available("stick"))
+	wait.Until(t, "the stick is free again", desk.available("stick"))
 }
 
 // TestPortModes: each mode of go.bug.st/serial reaches the device, or says by
@@ -351,7 +352,7 @@ func TestPortRead(t *testing.T) {
 func TestPortStuckDevice(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, tty(t), ""))
 	edge.start()
-	edge.until("the stick is published", edge.available("stick"))
+	wait.Until(t, "the stick is published", edge.available("stick"))
 	port, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -398,7 +399,7 @@ func TestPortStuckDevice(t *testing.T) {
 func TestPortRefused(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse"))
 	edge.start()
-	edge.until("the stick is published", edge.available("stick"))
+	wait.Until(t, "the stick is published", edge.available("stick"))
 	open := func(name string, o client.PortOptions) error {
 		p, err := edge.ctl.OpenPort(t.Context(), name, o)
 		if err == nil {
@@ -461,7 +462,7 @@ func TestPortRefused(t *testing.T) {
 func TestPortAgentStops(t *testing.T) {
 	r := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 1s"))
 	r.start()
-	r.until("the stick is published", r.available("stick"))
+	wait.Until(t, "the stick is published", r.available("stick"))
 	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -559,7 +560,7 @@ func TestPortHolder(t *testing.T) {
 func TestPortKilled(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse"))
 	edge.start()
-	edge.until("the stick is published", edge.available("stick"))
+	wait.Until(t, "the stick is published", edge.available("stick"))
 	program := exec.Command(os.Args[0], "-test.run=^TestPortHolder$", "-test.v")
 	program.Env = append(os.Environ(), holderVariable+"="+filepath.Join(edge.dir, "s"))
 	out, err := program.StdoutPipe()
@@ -575,10 +576,10 @@ func TestPortKilled(t *testing.T) {
 		t.Fatalf("it does not hold the port: %v", err)
 	}
 	// The registry still says "available" for a moment after the open.
-	edge.until("the stick is in use", func() bool { return !edge.available("stick")() })
+	wait.Until(t, "the stick is in use", func() bool { return !edge.available("stick")() })
 	program.Process.Kill()
 	program.Wait()
-	edge.until("the port is released", edge.available("stick"))
+	wait.Until(t, "the port is released", edge.available("stick"))
 	port, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)

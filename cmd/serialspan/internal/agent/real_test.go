@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -18,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // real is an agent on loopback, configured by a file, with a control socket.
@@ -122,26 +122,15 @@ func (r *real) start() {
 		}
 	})
 	r.t.Cleanup(r.stop)
-	r.until("the control socket answers", func() bool {
+	r.t.Cleanup(func() {
+		if r.t.Failed() && running == r.Agent {
+			r.t.Logf("problems: %s\nlog:\n%s", strings.Join(running.Status().Problems, "\n  "), r.log)
+		}
+	})
+	wait.Until(r.t, "the control socket answers", func() bool {
 		_, err := r.ctl.Status(context.Background())
 		return err == nil
 	})
-}
-
-// until waits for a condition that comes from outside, such as a file system
-// event; it fails after 10 s.
-func (r *real) until(what string, holds func() bool) {
-	r.t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(10 * time.Second)
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			r.t.Fatalf("not in 10 s: %s\nproblems: %s\nlog:\n%s", what, strings.Join(r.Status().Problems, "\n  "), r.log)
-		}
-	}
 }
 
 // problem returns the first problem in status that contains all parts, "".

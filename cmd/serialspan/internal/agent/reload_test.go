@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func (r *real) deviceNames() []string {
@@ -30,11 +31,11 @@ func TestReload(t *testing.T) {
 	first, second := tty(t), tty(t)
 	r := newReal(t, base+"devices: {rules: [{match: {path: "+first+"}, name: one}]}\nattachments: [{device: one, pty: {link: $DIR/one}}, {device: gone, pty: {link: $DIR/gone}}]\n")
 	r.start()
-	r.until("the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
+	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "byhand")}}); err != nil {
 		t.Fatal(err)
 	}
-	r.until("the links are there", func() bool {
+	wait.Until(t, "the links are there", func() bool {
 		for _, name := range []string{"one", "gone", "byhand"} {
 			if _, err := os.Stat(filepath.Join(r.dir, name)); err != nil {
 				return false
@@ -50,8 +51,8 @@ func TestReload(t *testing.T) {
 	r.write(base + "devices: {rules: [{match: {path: " + first + "}, name: one}, {match: {path: " + second + "}, name: two}]}\n" +
 		"attachments: [{device: two, pty: {link: $DIR/two}}, {device: one, pty: {link: $DIR/one}}]\n")
 	want := []string{"two two file", "one one file", "one byhand command"}
-	r.until("the attachments are those of the new file", func() bool { return slices.Equal(r.attachments(), want) })
-	r.until("both devices are published", func() bool { return slices.Equal(r.deviceNames(), []string{"one", "two"}) })
+	wait.Until(t, "the attachments are those of the new file", func() bool { return slices.Equal(r.attachments(), want) })
+	wait.Until(t, "both devices are published", func() bool { return slices.Equal(r.deviceNames(), []string{"one", "two"}) })
 	if now, _ := os.Readlink(filepath.Join(r.dir, "one")); now != kept {
 		t.Errorf("the PTY that did not change is another: %s, before %s", now, kept)
 	}
@@ -61,14 +62,14 @@ func TestReload(t *testing.T) {
 
 	// A mistake changes nothing and is shown until it is mended.
 	r.write(base + "devices: {rulez: []}\nattachments: []\n")
-	r.until("the mistake is shown", r.showsProblem("$DIR/serialspan.yaml:4: devices.rulez: unknown key", "stays in use"))
+	wait.Until(t, "the mistake is shown", r.showsProblem("$DIR/serialspan.yaml:4: devices.rulez: unknown key", "stays in use"))
 	if have := r.attachments(); !slices.Equal(have, want) {
 		t.Errorf("a wrong file changed the attachments: %v", have)
 	}
 	if err := os.Remove(r.file); err != nil {
 		t.Fatal(err)
 	}
-	r.until("the missing file is shown", r.showsProblem("no configuration", "stays in use"))
+	wait.Until(t, "the missing file is shown", r.showsProblem("no configuration", "stays in use"))
 
 	// Mended by a rename, with a change that takes a restart.
 	next := filepath.Join(r.dir, "next")
@@ -79,11 +80,11 @@ func TestReload(t *testing.T) {
 	if err := os.Rename(next, r.file); err != nil {
 		t.Fatal(err)
 	}
-	r.until("what takes a restart is said", r.showsProblem("$DIR/serialspan.yaml:2: mesh.listen: changed; restart the agent to apply it"))
+	wait.Until(t, "what takes a restart is said", r.showsProblem("$DIR/serialspan.yaml:2: mesh.listen: changed; restart the agent to apply it"))
 	if p := r.problem("stays in use"); p != "" {
 		t.Errorf("still shown: %s", p)
 	}
-	r.until("the devices are withdrawn", func() bool { return len(r.deviceNames()) == 0 })
+	wait.Until(t, "the devices are withdrawn", func() bool { return len(r.deviceNames()) == 0 })
 	if have, want := r.attachments(), []string{"one one file", "one byhand command"}; !slices.Equal(have, want) {
 		t.Errorf("have %v, want %v", have, want)
 	}
@@ -91,7 +92,7 @@ func TestReload(t *testing.T) {
 		t.Errorf("the log does not say it:\n%s", r.log)
 	}
 	r.write(base + "attachments: []\n")
-	r.until("nothing takes a restart any more", func() bool { return r.problem("restart the agent") == "" && len(r.attachments()) == 1 })
+	wait.Until(t, "nothing takes a restart any more", func() bool { return r.problem("restart the agent") == "" && len(r.attachments()) == 1 })
 }
 
 // TestReloadPolicy: what is published, labels and one's own profiles follow the
@@ -117,10 +118,10 @@ func TestReloadPolicy(t *testing.T) {
 		{Path: tty(t), Hardware: registry.Hardware{VID: "ffff", PID: "0002", Port: "1-3"}},
 	}
 	r.start()
-	r.until("all are published", func() bool {
+	wait.Until(t, "all are published", func() bool {
 		return slices.Equal(r.deviceNames(), []string{"garage-meter", "garage-serial", "garage-zwave"})
 	})
-	r.until("its port is open", r.available("garage-zwave"))
+	wait.Until(t, "its port is open", r.available("garage-zwave"))
 	raw, err := r.ctl.OpenPort(t.Context(), "zone=garage,kind=zwave", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -132,10 +133,10 @@ func TestReloadPolicy(t *testing.T) {
 	}
 
 	put("shed", "known", "clock")
-	r.until("the device that nothing knows is withdrawn, and a profile is another", func() bool {
+	wait.Until(t, "the device that nothing knows is withdrawn, and a profile is another", func() bool {
 		return slices.Equal(r.deviceNames(), []string{"garage-clock", "garage-zwave"})
 	})
-	r.until("the labels are others", func() bool {
+	wait.Until(t, "the labels are others", func() bool {
 		d, err := r.Resolve("zone=shed,kind=zwave")
 		return err == nil && d.Device.Name == "garage-zwave"
 	})
@@ -143,12 +144,12 @@ func TestReloadPolicy(t *testing.T) {
 		t.Errorf("the session was disturbed: %+v", r.Sessions())
 	}
 	put("shed", "listed", "clock")
-	r.until("nothing is listed", func() bool { return len(r.deviceNames()) == 0 })
+	wait.Until(t, "nothing is listed", func() bool { return len(r.deviceNames()) == 0 })
 	put("shed", "known", "clock")
-	r.until("they are back", func() bool { return len(r.deviceNames()) == 2 })
+	wait.Until(t, "they are back", func() bool { return len(r.deviceNames()) == 2 })
 	// Of a changed profile only the file's reader knows: the configuration is as before.
 	put("shed", "known", "meter")
-	r.until("the profile alone has changed", func() bool { return slices.Contains(r.deviceNames(), "garage-meter") })
+	wait.Until(t, "the profile alone has changed", func() bool { return slices.Contains(r.deviceNames(), "garage-meter") })
 	if p := r.problem("restart the agent"); p != "" {
 		t.Error(p)
 	}
@@ -183,7 +184,7 @@ func TestReloadSwappedLink(t *testing.T) {
 	r.start()
 	for i, name := range []string{"b", "c"} {
 		put([]string{"..2", "..3"}[i], "cluster: {secret_file: $DIR/cluster.secret}\nattachments: [{device: "+name+", pty: {link: $DIR/"+name+"}}]\n")
-		r.until("attachment "+name+" is there", func() bool { return slices.Equal(r.attachments(), []string{name + " " + name + " file"}) })
+		wait.Until(t, "attachment "+name+" is there", func() bool { return slices.Equal(r.attachments(), []string{name + " " + name + " file"}) })
 	}
 }
 
@@ -198,7 +199,7 @@ func TestFileAndCommandWantOnePlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.write(base + "attachments: [{device: two, pty: {link: $DIR/x}}]\n")
-	r.until("the conflict is shown", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]: ", `of "one", made by command`))
+	wait.Until(t, "the conflict is shown", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]: ", `of "one", made by command`))
 	if _, err := r.ctl.Detach(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +214,7 @@ func TestFileAndCommandWantOnePlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.write(base + "# only a comment\nattachments: [{device: two, pty: {link: $DIR/x}}, {device: three, pty: {link: $DIR/y}}]\n")
-	r.until("the new one is there", func() bool { return slices.Equal(r.attachments(), []string{"three y file"}) })
+	wait.Until(t, "the new one is there", func() bool { return slices.Equal(r.attachments(), []string{"three y file"}) })
 }
 
 // TestAllow: who may open a device is what the file says now.
@@ -222,7 +223,7 @@ func TestAllow(t *testing.T) {
 	rule := "devices: {rules: [{match: {path: " + tty(t) + "}, name: one, allow: [WHO]}]}\n"
 	r := newReal(t, base+"cluster: {nodes: {friend: "+other+"}}\n"+strings.Replace(rule, "WHO", "friend", 1))
 	r.start()
-	r.until("the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
+	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
 	open := func() error {
 		raw, err := r.ctl.OpenPort(t.Context(), "one", client.PortOptions{})
 		if err == nil {
@@ -230,7 +231,7 @@ func TestAllow(t *testing.T) {
 		}
 		return err
 	}
-	r.until("a stranger is refused", func() bool { return errors.Is(open(), client.Refused) })
+	wait.Until(t, "a stranger is refused", func() bool { return errors.Is(open(), client.Refused) })
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "one")}}); err != nil {
 		t.Fatal(err)
 	}
@@ -242,7 +243,7 @@ func TestAllow(t *testing.T) {
 		t.Error("its application was not hung up")
 	}
 	_ = app.Close()
-	r.until("the attachment says why", func() bool {
+	wait.Until(t, "the attachment says why", func() bool {
 		all := r.Attachments()
 		return len(all) == 1 && strings.Contains(all[0].Error, `"one" may not be opened by host `+r.Status().ID.String())
 	})
@@ -250,5 +251,5 @@ func TestAllow(t *testing.T) {
 		t.Errorf("the owner's log does not say it:\n%s", r.log)
 	}
 	r.write(base + strings.Replace(rule, "WHO", r.Status().ID.String(), 1))
-	r.until("this node may open it now", func() bool { return open() == nil })
+	wait.Until(t, "this node may open it now", func() bool { return open() == nil })
 }

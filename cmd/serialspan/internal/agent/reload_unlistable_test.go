@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestReloadUnlistable: the agent's user may enter the directory of the configuration file, but not list
@@ -34,16 +36,16 @@ func TestReloadUnlistable(t *testing.T) {
 	r.start()
 	first, second := "attachments: [{device: x, pty: {link: $DIR/x}}]\n", "attachments: [{device: y, pty: {link: $DIR/y}}]\n"
 	r.write(base + first)
-	r.until("what was written is taken over", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
+	wait.Until(t, "what was written is taken over", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
 	if err := os.Rename(r.file, r.file+"~"); err != nil {
 		t.Fatal(err)
 	}
-	r.until("the missing file is shown", r.showsProblem("no configuration", "stays in use"))
+	wait.Until(t, "the missing file is shown", r.showsProblem("no configuration", "stays in use"))
 	r.write(base + second)
-	r.until("the new file is taken over", func() bool { return slices.Equal(r.attachments(), []string{"y y file"}) })
+	wait.Until(t, "the new file is taken over", func() bool { return slices.Equal(r.attachments(), []string{"y y file"}) })
 	if !strings.Contains(r.log.String(), "configuration file cannot be watched, it is read regularly") {
 		t.Errorf("not said in the log:\n%s", r.log)
 	}
 	r.write(base + first)
-	r.until("it is watched again", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
+	wait.Until(t, "it is watched again", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
 }

@@ -12,12 +12,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // wantOpen waits until this node's only device opens, or is refused.
 func (r *real) wantOpen(what string, want bool) {
 	r.t.Helper()
-	r.until(what, func() bool {
+	wait.Until(r.t, what, func() bool {
 		names := r.deviceNames()
 		if len(names) != 1 {
 			return false
@@ -50,7 +51,7 @@ func TestRestrictionOverRestarts(t *testing.T) {
 		r.stop()
 		damage()
 		r.start()
-		r.until("status names the stick", r.showsProblem("devices.rules[0] has restricted this stick, but no longer matches it"))
+		wait.Until(t, "status names the stick", r.showsProblem("devices.rules[0] has restricted this stick, but no longer matches it"))
 		r.wantOpen("this node is still refused", false)
 	}
 	if also := r.problem("match.path"); also != "" {
@@ -58,7 +59,7 @@ func TestRestrictionOverRestarts(t *testing.T) {
 	}
 	_, rule, _ := strings.Cut(r.problem("has restricted this stick"), "put this rule first: ")
 	r.write(head + rule + "\n")
-	r.until("the stick has its name", func() bool { return slices.Equal(r.deviceNames(), []string{"lock"}) && r.problem("rules[") == "" })
+	wait.Until(t, "the stick has its name", func() bool { return slices.Equal(r.deviceNames(), []string{"lock"}) && r.problem("rules[") == "" })
 	r.wantOpen("the printed rule refuses this node too", false)
 }
 
@@ -78,14 +79,14 @@ func TestLastNodeTakenOut(t *testing.T) {
 		t.Errorf("notes %+v", notes)
 	}
 	r.write(head + "    allow:\n")
-	r.until("status says that it is closed", r.showsProblem(`devices.rules[0].allow: the list has become empty, so nobody may open "lock"`))
+	wait.Until(t, "status says that it is closed", r.showsProblem(`devices.rules[0].allow: the list has become empty, so nobody may open "lock"`))
 	r.stop()
 	r.start()
 	r.wantOpen("it is closed after a restart", false)
 
 	const secret = "M4rkEdS3cret+Qz7Wx9"
 	r.write(head + "esphome:\n  key:" + secret + "\n")
-	r.until("status names the mistake", r.showsProblem("esphome: want keys with values"))
+	wait.Until(t, "status names the mistake", r.showsProblem("esphome: want keys with values"))
 	r.wantOpen("a wrong file opens nothing", false)
 	if all := fmt.Sprint(r.Status(), r.Events(0), r.log); strings.Contains(all, secret[:10]) {
 		t.Errorf("the secret shows in %s", all)

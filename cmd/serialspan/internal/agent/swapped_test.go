@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // newShared is an agent of root that every user may command, with a directory of
@@ -69,7 +70,7 @@ func TestSwappedDirectory(t *testing.T) {
 	}
 	r.write(string(shared) + "devices: {rules: [{match: {path: " + path + "}, name: stick, hold: 50ms}]}\n")
 	r.start()
-	r.until("the device is there", func() bool { _, err := r.Resolve("stick"); return err == nil })
+	wait.Until(t, "the device is there", func() bool { _, err := r.Resolve("stick"); return err == nil })
 	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
 	e := filepath.Join(r.dir, "theirs", "e")
 	app, err := os.OpenFile(filepath.Join(e+"-before", "zz2.sh"), os.O_RDWR|syscall.O_NOCTTY, 0)
@@ -77,24 +78,24 @@ func TestSwappedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer app.Close()
-	r.until("the application has the device", func() bool { return r.Attachments()[0].State == client.AttachmentConnected })
+	wait.Until(t, "the application has the device", func() bool { return r.Attachments()[0].State == client.AttachmentConnected })
 	r.write(string(shared)) // the device is not published any more
 	tried := func() bool {
 		_, err := os.Lstat(filepath.Join(r.dir, "roots", "zz2.sh"))
 		return err == nil || r.problem("zz2.sh", "user 65534", "permission denied") != ""
 	}
-	r.until("the link is made anew after an outage", tried)
+	wait.Until(t, "the link is made anew after an outage", tried)
 	r.untouched()
 	r.stop()
 	r.start()
-	r.until("the link is made anew after a restart", tried)
+	wait.Until(t, "the link is made anew after a restart", tried)
 	r.untouched()
 
 	// The user has the directory back under its name: so is the link.
 	if err := errors.Join(os.Remove(e), os.Rename(e+"-before", e)); err != nil {
 		t.Fatal(err)
 	}
-	r.until("the link is made where it was", func() bool { _, err := os.Stat(filepath.Join(e, "zz2.sh")); return err == nil })
+	wait.Until(t, "the link is made where it was", func() bool { _, err := os.Stat(filepath.Join(e, "zz2.sh")); return err == nil })
 	// The link of root's that has the same name and leads to the same terminal stays.
 	node, err := os.Readlink(filepath.Join(e, "zz2.sh"))
 	if err == nil {
@@ -120,8 +121,8 @@ func TestFileOfUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
-	r.until("it is said", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]", "user 65534 may not"))
-	r.until("the other is made", func() bool { _, err := os.Stat(filepath.Join(r.dir, "theirs", "b")); return err == nil })
+	wait.Until(t, "it is said", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]", "user 65534 may not"))
+	wait.Until(t, "the other is made", func() bool { _, err := os.Stat(filepath.Join(r.dir, "theirs", "b")); return err == nil })
 	r.untouched()
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func hasProblem(all []string, pattern string) bool {
@@ -37,11 +38,11 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 	r.start()
 	want := func(who string) {
 		t.Helper()
-		r.until("a wait of "+who, func() bool {
+		wait.Until(t, "a wait of "+who, func() bool {
 			return hasProblem(r.WaitsAsProblems(), "^"+regexp.QuoteMeta(r.expand(who))+` has waited \S+ for "stick": host garage cannot use it: .*permission denied; .`)
 		})
 	}
-	r.until("the attachments", func() bool {
+	wait.Until(t, "the attachments", func() bool {
 		_, ttyErr := os.Stat(filepath.Join(r.dir, "tty"))
 		_, socketErr := os.Stat(filepath.Join(r.dir, "sock"))
 		return ttyErr == nil && socketErr == nil && len(r.Devices()) == 1
@@ -210,10 +211,10 @@ func TestProfilesDirIsFollowed(t *testing.T) {
 		if err := os.WriteFile(file, []byte("profiles: [nonsense"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		r.until("a problem with "+name, func() bool { r.FollowProfilesNow(); return hasProblem(r.Status().Problems, name) })
+		wait.Until(t, "a problem with "+name, func() bool { r.FollowProfilesNow(); return hasProblem(r.Status().Problems, name) })
 		if err := os.Remove(file); err != nil {
 			t.Fatal(err)
 		}
-		r.until("no problem without "+name, func() bool { r.FollowProfilesNow(); return len(r.Status().Problems) == 0 })
+		wait.Until(t, "no problem without "+name, func() bool { r.FollowProfilesNow(); return len(r.Status().Problems) == 0 })
 	}
 }

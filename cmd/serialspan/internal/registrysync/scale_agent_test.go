@@ -18,6 +18,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 var (
@@ -47,8 +48,7 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 	}
 	before := goleak.IgnoreCurrent()
 	defer func() { // memberlist's last pings end by themselves within 20 s
-		for deadline := time.Now().Add(30 * time.Second); goleak.Find(before) != nil && time.Now().Before(deadline); {
-		}
+		wait.For(t, "the goroutines to end", func() error { return goleak.Find(before) })
 	}()
 	a := startAgent(t, program)
 	c := &crowd{t: t, start: time.Now()}

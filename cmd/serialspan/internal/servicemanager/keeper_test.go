@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // keepVariable lists names of files that the child gives to the manager. It drops those with a "-" before
@@ -42,11 +43,7 @@ func startKeeper(t *testing.T, patience time.Duration) (variable string, stop fu
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() { ended <- servicemanager.Keep(ctx, path, patience, slog.New(slog.DiscardHandler)) }()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for _, err := os.Stat(path); err != nil; _, err = os.Stat(path) {
-		<-tick.C
-	}
+	wait.For(t, "the keeper's socket", func() error { _, err := os.Stat(path); return err })
 	return servicemanager.KeeperVariable + "=" + path, func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -89,9 +86,5 @@ func TestKeeperGivesUp(t *testing.T) {
 	variable, stop := startKeeper(t, time.Millisecond)
 	defer stop()
 	start(t, nil, variable, keepVariable+"=one")
-	for deadline := time.Now().Add(10 * time.Second); start(t, nil, variable) != emptyHanded; {
-		if time.Now().After(deadline) {
-			t.Fatal("the file is still kept")
-		}
-	}
+	wait.Until(t, "the keeper to close the file", func() bool { return start(t, nil, variable) == emptyHanded })
 }

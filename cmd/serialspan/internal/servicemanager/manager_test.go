@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // childVariable makes the test's own program a service, which says what it was
@@ -124,7 +125,7 @@ func TestHandedOn(t *testing.T) {
 // message is what a manager gets, with the contents of the files.
 func message(t *testing.T, socket *net.UnixConn) string {
 	t.Helper()
-	_ = socket.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_ = socket.SetReadDeadline(time.Now().Add(wait.Limit))
 	text, rights := make([]byte, 4096), make([]byte, 4096)
 	n, size, _, _, err := socket.ReadMsgUnix(text, rights)
 	if err != nil {

@@ -6,13 +6,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // To open a named pipe blocks, and Reload holds the lock that each status needs.
@@ -32,11 +32,7 @@ func TestNamedPipeIsNoProfile(t *testing.T) {
 	}
 	done := make(chan struct{})
 	go func() { s.FollowProfiles(); close(done) }()
-	select {
-	case <-done:
-	case <-time.After(10 * time.Second):
-		t.Fatal("the reload hangs")
-	}
+	wait.Receive(t, "the reload to end", done)
 	if all := problem.Texts(s.Problems()); len(all) != 1 || !strings.HasPrefix(all[0], pipe+": it is a named pipe") {
 		t.Errorf("problems: %q", all)
 	}
