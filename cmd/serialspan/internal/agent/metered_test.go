@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // meteredWorld is a lawWorld whose shed is metered and relayed, with a fourth member.
@@ -24,7 +25,7 @@ type meteredWorld struct {
 }
 
 func newMeteredWorld(t *testing.T, rule func(*configs.Rule)) *meteredWorld {
-	w := &meteredWorld{lawWorld: newLawWorldOf(t, rand.New(rand.NewPCG(1, 0)), behindNATs)}
+	w := &meteredWorld{lawWorld: newLawWorldOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)}
 	change := w.shed.change
 	w.shed.change = func(c *configs.Config) {
 		change(c)

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // onlyProblem returns the one problem of a node, which must have the code and the words.
@@ -69,7 +70,7 @@ func TestOwnNetworkIsOneProblem(t *testing.T) {
 
 func TestHostThatOthersHearIsNotOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorldOf(t, rand.New(rand.NewPCG(1, 0)), behindNATs)
+		w := newLawWorldOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)
 		w.restartCloud(func(c *configs.Config) { c.Mesh.Metered = true })
 		time.Sleep(time.Minute)
 		onlyProblem(t, w.desk, problem.PathMissing, "host shed: it is on", "cloud does not relay", "remove mesh.metered")
@@ -114,7 +115,7 @@ func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 // A node has another secret, and reaches the hub only through a WebSocket.
 func TestRefusedSecretIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorldOf(t, rand.New(rand.NewPCG(1, 0)), throughWebSocket)
+		w := newLawWorldOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), throughWebSocket)
 		w.desk.stop()
 		other := newHouse(t, meshtest.Link{})
 		w.secret = other.secret
