@@ -1,0 +1,64 @@
+package agent_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// TestStalledHosts: three hosts stall in turn while a program talks to a device. No byte is lost, doubled or
+// reordered, the bytes flow again soon after each stall, and all members are alive at the end.
+func TestStalledHosts(t *testing.T) {
+	for seed := range seeds.Few(t, 4) {
+		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { stallHouse(t, seed) })
+		})
+	}
+}
+
+func stallHouse(t *testing.T, seed uint64) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	h := newSeededHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}, seed)
+	edge := h.start(&node{name: "edge"})
+	join := []string{edge.addr.String()}
+	consumer, third := h.start(&node{name: "consumer", join: join}), h.start(&node{name: "third", join: join})
+	nodes := []*node{edge, consumer, third}
+	h.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))
+	stream, err := consumer.use(t.Context(), "edge-stick")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := newTraffic(stream, seed)
+	var running sync.WaitGroup
+	running.Go(c.write)
+	running.Go(c.read)
+	for round := range 3 * len(nodes) {
+		time.Sleep(time.Duration(random.Int64N(int64(500 * time.Millisecond))))
+		stalled := nodes[round%len(nodes)]
+		before, _ := c.counts()
+		length := h.net.Stall(stalled.addr)
+		time.Sleep(length)
+		sent, back := c.counts()
+		if isHeld := back <= before; isHeld != (stalled != third) {
+			t.Errorf("%s stalls for %v after byte %d was sent, and %d bytes are back", stalled.name, length, before, back)
+		}
+		h.net.WaitFor(2*time.Second, fmt.Sprintf("the echo after %s has stalled for %v", stalled.name, length), func() bool {
+			_, back := c.counts()
+			return back >= sent
+		})
+	}
+	c.finish()
+	running.Wait()
+	if sent, back := c.counts(); c.failed != nil || sent != back {
+		t.Errorf("%d bytes sent, %d came back, %v", sent, back, c.failed)
+	}
+	for _, n := range nodes {
+		h.net.WaitFor(30*time.Second, "all to be alive at "+n.name, func() bool { return n.Status().Members == len(nodes) })
+	}
+}
