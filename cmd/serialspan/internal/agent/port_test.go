@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.bug.st/serial"
@@ -23,6 +24,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
+	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -350,48 +352,87 @@ func TestPortRead(t *testing.T) {
 // TestPortStuckDevice: a device that takes nothing holds up writes, and neither
 // purges nor Close.
 func TestPortStuckDevice(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, tty(t), ""))
-	edge.start()
-	wait.Until(t, "the stick is published", edge.available("stick"))
-	port, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer port.Close()
-	wrote := make(chan int, 1)
-	full := make(chan struct{})
+	t.Run("PTY and control socket", func(t *testing.T) {
+		edge := newReal(t, base+fmt.Sprintf(stickRule, tty(t), ""))
+		edge.start()
+		wait.Until(t, "the stick is published", edge.available("stick"))
+		port, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		half, wrote := overfill(port)
+		wait.Receive(t, "half of the bytes to be written", half)
+		purgeUntilWritten(t, port, wrote)
+		closed := make(chan error, 1)
+		go func() { closed <- port.Close() }()
+		wait.Receive(t, "Close to return", closed)
+	})
+	t.Run("virtual time", func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHouse(t, meshtest.Link{})
+			stick := &flakyStick{}
+			stick.stopped.Store(true)
+			edge := h.start(&node{name: "edge", open: func(spec publish.PortSpec) (publish.Port, error) {
+				port, err := newEcho(spec)
+				return &stoppablePort{Port: port, stick: stick}, err
+			}})
+			h.net.WaitFor(5*time.Second, "the stick to be published", edge.resolves("edge-stick"))
+			port, err := edge.use(t.Context(), "edge-stick")
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, wrote := overfill(port)
+			time.Sleep(time.Second)
+			if len(wrote) > 0 {
+				t.Error("the device does not hold up the writes")
+			}
+			purgeUntilWritten(t, port, wrote)
+			if _, err := port.Write([]byte("x")); err != nil { // Close waits for this byte
+				t.Fatal(err)
+			}
+			began := time.Now()
+			port.Close()
+			if took := time.Since(began); took > 2*time.Second {
+				t.Errorf("Close took %v, want 2 s at most", took)
+			}
+		})
+	})
+}
+
+// overfill starts to write 512 KiB, which is more than the windows on the way hold. half is closed after
+// 256 KiB, and wrote gets the count at the end.
+func overfill(port *client.Port) (half chan struct{}, wrote chan int) {
+	half, wrote = make(chan struct{}), make(chan int, 1)
 	go func() {
 		total := 0
 		chunk := make([]byte, 64<<10)
-		for range 8 { // 512 KiB: more than the windows on the way hold
+		for range 8 {
 			n, err := port.Write(chunk)
 			total += n
 			if err != nil {
 				break
 			}
 			if total == 256<<10 {
-				close(full)
+				close(half)
 			}
 		}
 		wrote <- total
 	}()
-	<-full
-	for written := -1; written < 0; {
+	return half, wrote
+}
+
+// purgeUntilWritten purges the port's output until the writes of overfill have ended.
+func purgeUntilWritten(t *testing.T, port *client.Port, wrote <-chan int) {
+	t.Helper()
+	wait.Until(t, "the writes to end", func() bool {
 		if err := port.ResetOutputBuffer(); err != nil {
+			port.Close()
 			t.Fatal(err)
 		}
-		select {
-		case written = <-wrote:
-			if written != 512<<10 {
-				t.Errorf("%d bytes were written", written)
-			}
-		default:
-		}
-	}
-	began := time.Now()
-	port.Close()
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("Close took %v", took)
+		return len(wrote) > 0
+	})
+	if written := <-wrote; written != 512<<10 {
+		t.Errorf("%d bytes were written", written)
 	}
 }
 
