@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -200,21 +199,30 @@ func TestKnownStickIsThere(t *testing.T) {
 
 // TestManyOfOneName: a bad member invents thousands of owners that have a device with the
 // same name. To find that name must still be fast, since all other calls wait meanwhile.
+//
+// Each comparison of two sticks allocates. So the count of allocations bounds the comparisons, on any host.
 func TestManyOfOneName(t *testing.T) {
+	const owners = 1500
+	stick := registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}
+	if testing.AllocsPerRun(1, func() { stick.IsSameStick(stick) }) == 0 {
+		t.Fatal("a comparison does not allocate, so this test needs another way to count comparisons")
+	}
 	r := node(t, 5)
 	all := members()
-	for i := range 1500 {
+	for i := range owners {
 		who := identity.FromSeed([32]byte{byte(i), byte(i >> 8), 2})
 		owner := registry.New(registry.Config{Identity: who, Cluster: cluster})
-		deliver(t, publish(t, owner, registry.Device{Name: "zwave", Hardware: registry.Hardware{VID: "10c4", PID: "ea60", Serial: "A53X7K"}}), r)
+		deliver(t, publish(t, owner, registry.Device{Name: "zwave", Hardware: stick}), r)
 		all[who.ID()] = registry.MemberView{Name: "node", Alive: true}
 	}
 	for _, what := range []string{"strangers", "members"} {
-		began := time.Now()
-		r.Devices()
-		_, err := r.Find("zwave", nil)
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("%s: it took %v", what, took)
+		var err error
+		allocations := testing.AllocsPerRun(1, func() {
+			r.Devices()
+			_, err = r.Find("zwave", nil)
+		})
+		if each := allocations / owners; each > 50 { // comparing all pairs takes owners/2 or more
+			t.Errorf("%s: %.0f allocations for each device, want 50 at most", what, each)
 		}
 		if err != nil && len(err.Error()) > 1000 {
 			t.Errorf("%s: the error has %d bytes", what, len(err.Error()))
