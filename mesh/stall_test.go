@@ -1,4 +1,4 @@
-package meshtest_test
+package mesh_test
 
 import (
 	"encoding/binary"
@@ -11,15 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-const delay = 10 * time.Millisecond
 
 // TestStallsFollowTheSeed: the seed alone decides the lengths. Traffic between the stalls does not.
 func TestStallsFollowTheSeed(t *testing.T) {
@@ -57,14 +51,14 @@ type flow struct {
 	receive func([]byte) error
 }
 
-func datagrams(from, to mesh.Socket) flow {
+func datagramFlow(from, to mesh.Socket) flow {
 	return flow{
 		func(b []byte) error { return from.WriteTo(b, to.LocalAddr(), netip.Addr{}) },
 		func(b []byte) error { _, _, _, _, err := to.ReadFrom(b); return err },
 	}
 }
 
-func segments(from, to net.Conn) flow {
+func segmentFlow(from, to net.Conn) flow {
 	return flow{
 		func(b []byte) error { _, err := from.Write(b); return err },
 		func(b []byte) error { _, err := io.ReadFull(to, b); return err },
@@ -73,8 +67,8 @@ func segments(from, to net.Conn) flow {
 
 // The packets of a flow. The shortest stall holds more of them than a receive queue has room for.
 const (
-	packets   = 4000
-	packetGap = 50 * time.Microsecond
+	flowPackets = 4000
+	packetGap   = 50 * time.Microsecond
 )
 
 // check sends numbered packets. They must arrive in order, each at the time that due gives for the time
@@ -82,7 +76,7 @@ const (
 func (f flow) check(t *testing.T, name string, due func(sent time.Duration) time.Duration) {
 	start := time.Now()
 	go func() {
-		for i := range packets {
+		for i := range flowPackets {
 			time.Sleep(time.Duration(i)*packetGap - time.Since(start))
 			if err := f.send(binary.BigEndian.AppendUint32(nil, uint32(i))); err != nil {
 				t.Errorf("%s: send packet %d: %v", name, i, err)
@@ -91,7 +85,7 @@ func (f flow) check(t *testing.T, name string, due func(sent time.Duration) time
 		}
 	}()
 	b := make([]byte, 4)
-	for i := range packets {
+	for i := range flowPackets {
 		err := f.receive(b)
 		got, want := int(binary.BigEndian.Uint32(b)), due(time.Duration(i)*packetGap)
 		if err != nil || got != i || time.Since(start) != want {
@@ -108,11 +102,11 @@ func TestStallHoldsPackets(t *testing.T) {
 	for name, stalls := range map[string]int{"no stall": 0, "one stall": 1, "stalls that overlap": 5} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				network := meshtest.New(t, meshtest.Link{Delay: delay})
+				network := meshtest.New(t, lan)
 				host, peer, other := network.Socket(), network.Socket(), network.Socket()
 				gateway := network.Addr()
 				line := network.Line(gateway)
-				line.Set(meshtest.Shape{Delay: delay})
+				line.Set(meshtest.Shape{Delay: lan.Delay})
 				near, far := line.TCP()
 				defer near.Close()
 
@@ -129,14 +123,14 @@ func TestStallHoldsPackets(t *testing.T) {
 				var running sync.WaitGroup
 				run := func(name string, f flow, from, to netip.AddrPort) {
 					running.Go(func() {
-						f.check(t, name, func(sent time.Duration) time.Duration { return released(to, released(from, sent)+delay) })
+						f.check(t, name, func(sent time.Duration) time.Duration { return released(to, released(from, sent)+lan.Delay) })
 					})
 				}
-				run("from the host", datagrams(host, peer), host.LocalAddr(), peer.LocalAddr())
-				run("to the host", datagrams(peer, host), peer.LocalAddr(), host.LocalAddr())
-				run("between others", datagrams(peer, other), peer.LocalAddr(), other.LocalAddr())
-				run("TCP from the host", segments(near, far), gateway, peer.LocalAddr())
-				run("TCP to the host", segments(far, near), peer.LocalAddr(), gateway)
+				run("from the host", datagramFlow(host, peer), host.LocalAddr(), peer.LocalAddr())
+				run("to the host", datagramFlow(peer, host), peer.LocalAddr(), host.LocalAddr())
+				run("between others", datagramFlow(peer, other), peer.LocalAddr(), other.LocalAddr())
+				run("TCP from the host", segmentFlow(near, far), gateway, peer.LocalAddr())
+				run("TCP to the host", segmentFlow(far, near), peer.LocalAddr(), gateway)
 				time.Sleep(begin)
 				mu.Lock()
 				for range stalls {
