@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"sync"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -14,11 +15,18 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
+// seededTests has each *testing.T that has seeded crypto/rand. To seed it again would give a second
+// world the keys of the first.
+var seededTests sync.Map
+
 // newNetwork makes a network whose keys and NodeIDs follow from the seed and the test's name. The name
-// gives different tests different orders of NodeIDs. A second call in one bubble would repeat the keys.
+// gives different tests different orders of NodeIDs.
 func newNetwork(t *testing.T, link meshtest.Link) *meshtest.Network {
 	t.Helper()
-	cryptotest.SetGlobalRandom(t, seeds.One(t)^uint64(crc32.ChecksumIEEE([]byte(t.Name())))<<32)
+	if _, isSeeded := seededTests.LoadOrStore(t, true); !isSeeded {
+		t.Cleanup(func() { seededTests.Delete(t) })
+		cryptotest.SetGlobalRandom(t, seeds.One(t)^uint64(crc32.ChecksumIEEE([]byte(t.Name())))<<32)
+	}
 	return meshtest.New(t, link)
 }
 
