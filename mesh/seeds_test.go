@@ -2,7 +2,9 @@ package mesh_test
 
 import (
 	"fmt"
+	"hash/crc32"
 	"slices"
+	"sync"
 	"testing"
 	"testing/cryptotest"
 	"testing/synctest"
@@ -12,6 +14,21 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
+
+// seededTests has each *testing.T that has seeded crypto/rand. To seed it again would give a second
+// world the keys of the first.
+var seededTests sync.Map
+
+// newNetwork makes a network whose keys and NodeIDs follow from the seed and the test's name. The name
+// gives different tests different orders of NodeIDs.
+func newNetwork(t *testing.T, link meshtest.Link) *meshtest.Network {
+	t.Helper()
+	if _, isSeeded := seededTests.LoadOrStore(t, true); !isSeeded {
+		t.Cleanup(func() { seededTests.Delete(t) })
+		cryptotest.SetGlobalRandom(t, seeds.One(t)^uint64(crc32.ChecksumIEEE([]byte(t.Name())))<<32)
+	}
+	return meshtest.New(t, link)
+}
 
 // overSeeds runs f in a bubble for each of a number of seeds, and logs the
 // median and the worst of what f measures. The seed draws keys, NodeIDs and the
