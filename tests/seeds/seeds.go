@@ -15,6 +15,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"sync"
 	"testing"
 )
 
@@ -44,10 +45,19 @@ func Few(tb testing.TB, n int) iter.Seq[uint64] {
 	}
 }
 
-// One returns the seed for a test that runs once.
+// ones has the result of One for each running test.
+var ones sync.Map
+
+// One returns the seed for a test that runs once. Each call with the same tb returns the same seed, so
+// that one seed repeats all of the test.
 func One(tb testing.TB) uint64 {
 	tb.Helper()
+	if seed, ok := ones.Load(tb); ok {
+		return seed.(uint64)
+	}
+	tb.Cleanup(func() { ones.Delete(tb) })
 	for seed := range Few(tb, 1) {
+		ones.Store(tb, seed)
 		return seed
 	}
 	panic("seeds: Few has no seed")

@@ -44,6 +44,14 @@ func TestFew(t *testing.T) {
 	}
 }
 
+func TestOneSeedForATest(t *testing.T) {
+	set(t, "1", "")
+	a, b, other := seeds.One(t), seeds.One(t), seeds.One(&recorder{TB: t})
+	if a != b || a == other {
+		t.Errorf("in a soak a test has the seeds %d and %d, and another test %d", a, b, other)
+	}
+}
+
 func TestFailureNamesItsSeed(t *testing.T) {
 	set(t, "", "")
 	r := &recorder{TB: t}
