@@ -29,7 +29,7 @@ var quickTests = []string{
 	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
 	"TestMeteredNamesOldMembers", "TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
 	"TestModbusServerWithRelease", "TestModbusThroughCuts", "TestModbusWithRelease", "TestNATChangesAtRest", "TestNATDirect",
-	"TestNATForgets", "TestNarrowLinks", "TestNoDescriptors", "TestOldSeedOnSmallMTU", "TestOutdatedMember", "TestPage",
+	"TestNoDescriptors", "TestOldSeedOnSmallMTU", "TestOutdatedMember", "TestPage",
 	"TestProgramsOnPTY", "TestProgramsUnderRun", "TestPromiseMembers", "TestPromisePrograms", "TestPromiseStoredData",
 	"TestPublishOptionsWithRelease", "TestPublishStandby", "TestReadOnlyDisk", "TestRecipeWhyItStopped", "TestRelayMoves",
 	"TestReplayAndOversize", "TestRestart", "TestRestartAfterKill", "TestRestartWithoutAttachment", "TestRotateAndRemove",

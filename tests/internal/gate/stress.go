@@ -41,7 +41,10 @@ func findStressed(root, text string) ([]testFunction, error) {
 }
 
 // stress is make stress. It runs the tests in turns beside a busy loop on each processor, until one fails,
-// all have had their repeats, or length is over. It returns a text that counts the runs of each.
+// all have had their repeats, or length is nearly over. It returns a text that counts the runs of each.
+//
+// A test runs again only if its slowest run would end with a tenth of length to spare. So a run that
+// lasts until the end counts as hung.
 func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Duration) string {
 	g.shareBuilds()
 	g.run(ctx, job{args: []string{"go", "tool", "-n", "test2json"}}) // Go compiles the tool at its first use
@@ -62,15 +65,21 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 			}
 		})
 	}
-	runs := make([]int, len(tests))
+	end, _ := ctx.Deadline()
+	runs, slowest := make([]int, len(tests)), make([]time.Duration, len(tests))
 	for round := range unitRepeats {
 		for i, t := range tests {
-			if ctx.Err() != nil || g.report.failed > 0 || len(g.report.skipped) > 0 || t.dir == "tests" && round >= wholeRepeats {
+			isDone := t.dir == "tests" && round >= wholeRepeats || round > 0 && time.Until(end) < slowest[i]+length/10
+			if isDone || ctx.Err() != nil || g.report.failed > 0 || len(g.report.skipped) > 0 {
 				continue
 			}
 			passed := g.report.passed
-			g.run(ctx, compiledTest(programs[t.dir], t))
-			if ctx.Err() == nil && g.report.failed == 0 && g.report.passed > passed {
+			took := g.run(ctx, compiledTest(programs[t.dir], t)).took
+			slowest[i] = max(slowest[i], took)
+			switch {
+			case errors.Is(ctx.Err(), context.DeadlineExceeded):
+				g.report.broken(t.dir+" "+t.name, fmt.Sprintf("it hangs or is too slow: the time was over after %v of its run", took.Round(time.Second)))
+			case ctx.Err() == nil && g.report.failed == 0 && g.report.passed > passed:
 				runs[i]++
 			}
 		}
@@ -86,7 +95,7 @@ func (g *gate) countRuns(tests []testFunction, runs []int) string {
 	for i, t := range tests {
 		lines = append(lines, fmt.Sprintf("%4d runs passed: %s %s", runs[i], t.dir, t.name))
 		if runs[i] == 0 && !hasFailed {
-			g.report.broken(t.dir+" "+t.name, "it has not passed once: it was skipped, is for another system, or the time was over")
+			g.report.broken(t.dir+" "+t.name, "it has not passed once: it was skipped, or is for another system")
 		}
 	}
 	return strings.Join(lines, "\n")

@@ -15,6 +15,7 @@ func TestStress(t *testing.T) {
 	const source = `package tests
 import ("os"; "testing"; "time")
 func TestSound(t *testing.T) {}
+func TestSkipped(t *testing.T) { t.Skip() }
 func TestEndless(t *testing.T) { time.Sleep(time.Hour) }
 func TestFlaky(t *testing.T) {
 	if os.Mkdir("first", 0o700) != nil && os.Mkdir("second", 0o700) != nil { t.Error("the third run fails") }
@@ -36,7 +37,8 @@ func TestFlaky(t *testing.T) {
 	}{
 		{"TestSound", wait.Limit, "  10 runs passed: tests TestSound", ""},
 		{"TestSound,TestFlaky", wait.Limit, "   3 runs passed: tests TestSound\n   2 runs passed: tests TestFlaky", "the third run fails"},
-		{"TestEndless", 100 * time.Millisecond, "   0 runs passed: tests TestEndless", "it has not passed once"},
+		{"TestEndless", 100 * time.Millisecond, "   0 runs passed: tests TestEndless", "it hangs or is too slow"},
+		{"TestSkipped", wait.Limit, "   0 runs passed: tests TestSkipped", "it has not passed once"},
 	} {
 		tests, err := findStressed(".", test.run)
 		if err != nil {
