@@ -157,6 +157,9 @@ func TestClocks(t *testing.T) {
 
 	took := waitDeviceState(t, consumer.Client, "garage-stick", client.DeviceAvailable)
 	t.Logf("device of 2016 seen in 2100 after %v", took.Round(time.Millisecond))
+	if took > 15*time.Second { // the registries are compared every 30 s, which would mend a dropped message
+		t.Errorf("the device took %v", took)
+	}
 	for _, a := range []*clockedAgent{third, edge, consumer} {
 		waitAlive(t, a, 3)
 	}
@@ -214,10 +217,11 @@ func TestClocks(t *testing.T) {
 	})
 }
 
-// waitAlive waits until the agent sees so many living members.
+// waitAlive waits until the agent sees so many living members. The limit is below the time after which
+// the periodic exchange of members would mend a dropped message.
 func waitAlive(t *testing.T, a *clockedAgent, members int) {
 	t.Helper()
-	wait.For(t, a.name+" to see all members", func() error {
+	wait.Within(t, a.name+" to see all members", 15*time.Second, func() error {
 		status, err := a.Status(t.Context())
 		if err == nil && status.Members != members {
 			err = errors.New(strconv.Itoa(status.Members) + " members")

@@ -28,7 +28,7 @@ func TestDemoOnce(t *testing.T) { demoOnce(t) }
 // TestDemoOnceInTime bounds the time of the scene of TestDemoOnce.
 func TestDemoOnceInTime(t *testing.T) {
 	if took := demoOnce(t); took > demoTime {
-		t.Errorf("took %v, promised are %v", took, demoTime)
+		t.Errorf("took %v, want at most %v", took, demoTime)
 	}
 }
 

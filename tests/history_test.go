@@ -64,7 +64,7 @@ func TestHistory(t *testing.T) {
 	lab.Pass(t, 2*time.Second)
 	c.consumer.Start()
 	c.consumer.WaitControl()
-	wait.For(t, "the history to go on after the crash", has(`line 60\n`))
+	wait.Within(t, "the history to go on after the crash", 20*time.Second, has(`line 60\n`)) // before QUIC's idle timeout
 	c.network.CutOff(t, c.consumer.Host(), lab.Drop, 20*time.Second)
 	quiet()
 	talking.Wait()

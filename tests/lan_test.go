@@ -20,7 +20,7 @@ func TestLAN(t *testing.T) {
 	neighbour := lab.StartAgent(t, network.Host("neighbour"), "neighbour", lab.NewSecret(t), lab.Settings{"mesh": lan})
 	start := time.Now()
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"mesh": lan})
-	server.WaitDevice("garage-stick")
+	wait.Within(t, "the device", 20*time.Second, server.CheckDevice("garage-stick")) // the first regular beacon comes later
 	t.Logf("found without an address in %v", time.Since(start))
 	wait.For(t, "the server to see two members", func() error {
 		status, err := server.Client().Status(t.Context())

@@ -114,12 +114,6 @@ func echo(port *bridgetest.Port) {
 	}
 }
 
-// released waits until nobody uses the device.
-func (b *pinBench) released() {
-	b.t.Helper()
-	b.released()
-}
-
 // late copies with a delay, as a long path does.
 func late(to io.WriteCloser, from io.Reader, by time.Duration) {
 	type piece struct {

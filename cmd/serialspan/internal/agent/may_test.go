@@ -32,6 +32,7 @@ func TestMembersOfGroup(t *testing.T) {
 		t.Errorf("a port that was kept is not refused: %q", r.Status().Problems)
 	}
 	r.attach(client.AttachmentSpec{Device: "roots", PTY: client.File{Link: filepath.Join(r.dir, "roots", "tty")}, Ephemeral: true})
+	// The address has no seed, so that runs at the same time get different ones.
 	r.attach(client.AttachmentSpec{Device: "low", TCP: fmt.Sprintf("127.%d.%d.%d:1023", rand.N(256), rand.N(256), 1+rand.N(254))})
 	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
 	for _, want := range []string{"filed filed file", "roots roots/tty ephemeral"} {

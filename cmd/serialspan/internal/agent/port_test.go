@@ -172,7 +172,7 @@ func ask(t *testing.T, p serial.Port, question string) string {
 
 // TestPortAcrossAgents: two agents over loopback, a simulated stick on a PTY.
 func TestPortAcrossAgents(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ""))
+	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 5m")) // only a close frees the stick in time
 	edge.start()
 	desk := consumerOf(t, edge)
 	var port serial.Port
@@ -597,9 +597,9 @@ func TestPortHolder(t *testing.T) {
 	port.Read(make([]byte, 1))
 }
 
-// TestPortKilled: a program that dies with a port open has released it.
+// TestPortKilled: a program that dies with a port open has released it. The hold outlasts the test's wait.
 func TestPortKilled(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse"))
+	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse, hold: 5m"))
 	edge.start()
 	wait.Until(t, "the stick is published", edge.available("stick"))
 	program := exec.Command(os.Args[0], "-test.run=^TestPortHolder$", "-test.v")
