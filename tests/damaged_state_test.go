@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -35,7 +36,8 @@ func TestDamagedIdentityOnFullDisk(t *testing.T) {
 		t.Errorf("identity is %v (%v), it was %v", after.ID, err, before.ID)
 	}
 	disk.free(t)
-	wait.For(t, "all files to be written", func() error {
+	// The manual promises a new try every 10 s.
+	wait.Within(t, "all files to be written", 30*time.Second, func() error {
 		problems, err := a.problems(t)
 		if err == nil && strings.Contains(fmt.Sprint(problems), "no space left") {
 			err = fmt.Errorf("problems are %q", problems)

@@ -233,15 +233,15 @@ func (s *restarted) traffic() (there, back *numbers) {
 		s.running.Go(func() { way.send(s.t, way.from, s.stop) })
 		s.running.Go(func() { way.receive(s.t, way.to) })
 	}
-	s.flows()
+	s.flows(wait.Limit)
 	return s.there, s.back
 }
 
 // flows waits until numbers sent after the call have come, both ways.
-func (s *restarted) flows() {
+func (s *restarted) flows(limit time.Duration) {
 	s.t.Helper()
 	until := []int64{s.there.sent.Load() + 10, s.back.sent.Load() + 10}
-	wait.For(s.t, "data both ways", func() error {
+	wait.Within(s.t, "data both ways", limit, func() error {
 		for i, f := range []*numbers{s.there, s.back} {
 			if n := f.last.Load(); n < until[i] {
 				return fmt.Errorf("%s: number %d of %d", f.way, n, until[i])
@@ -257,7 +257,7 @@ func (s *restarted) restart(how func()) time.Duration {
 	s.there.longest.Store(0)
 	s.back.longest.Store(0)
 	how()
-	s.flows()
+	s.flows(20 * time.Second) // before QUIC's idle timeout of 30 s ends the old connection
 	if target, err := os.Readlink(s.link); s.link != "" && (err != nil || target != s.node) {
 		s.t.Errorf("the link points to %q, %v, want %s", target, err, s.node)
 	}

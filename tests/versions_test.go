@@ -42,7 +42,9 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	third := b.start("third", secret, nil)
 	edge := b.start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
 	consumer := b.start("consumer", secret, nil)
-	consumer.WaitDevice("garage-stick")
+	// The registries are compared every 30 s, which would mend a message that the other version drops.
+	const seenWithin = 15 * time.Second
+	wait.Within(t, "the device", seenWithin, consumer.CheckDevice("garage-stick"))
 	agents := []*lab.Agent{third, edge, consumer}
 
 	link := filepath.Join(consumer.Dir, "stick")
@@ -85,7 +87,7 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 		a.Start()
 		a.WaitControl()
 	}
-	consumer.WaitDevice("garage-stick")
+	wait.Within(t, "the device after the update", seenWithin, consumer.CheckDevice("garage-stick"))
 	consumer.WaitAttachment(link, client.AttachmentReady) // what was attached before the update is so after it
 	app = lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)

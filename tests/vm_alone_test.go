@@ -117,7 +117,8 @@ func (c *crowd) heldByOthers(t *testing.T) {
 		if err := h.holder.Signal(unix.SIGKILL); err != nil {
 			t.Error(err)
 		}
-		took := waitDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable)
+		// The agent sees that the program has ended. A lock of a program that it cannot see would count for 30 s.
+		took := wait.Within(t, "the device to be available", 20*time.Second, checkDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable))
 		t.Logf("%s: available %v after the other program ended", how, took.Round(time.Millisecond))
 		// The program's end drops DTR and RTS, an open raises both.
 		opened := func() bool {

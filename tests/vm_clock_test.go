@@ -99,7 +99,7 @@ func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, a
 	start := time.Now()
 	for from, want := range map[lab.End]string{app: back, v.Stick("stick"): there} {
 		got := make([]byte, len(want))
-		_ = from.SetDeadline(time.Now().Add(wait.Limit))
+		_ = from.SetDeadline(time.Now().Add(20 * time.Second)) // before QUIC's idle timeout of 30 s makes a new connection
 		if n, err := io.ReadFull(from, got); err != nil || string(got) != want {
 			t.Fatalf("after the cut came %q, %v; want %q", got[:n], err, want)
 		}

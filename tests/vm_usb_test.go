@@ -109,7 +109,9 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	lab.Exchange(t, app, s.end, 8<<10)
 
 	s.unplug()
-	took := waitDeviceState(t, consumer.Client(), s.device, client.DeviceAway)
+	// The agent notices the unplug and tells the members at once. It also lists its ports, and the
+	// registries are compared, every 30 s.
+	took := wait.Within(t, "the device to be away", 10*time.Second, checkDeviceState(t, consumer.Client(), s.device, client.DeviceAway))
 	t.Logf("away %v after the plug was pulled", took.Round(time.Millisecond))
 	start := time.Now()
 	s.plug()

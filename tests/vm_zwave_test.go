@@ -44,7 +44,8 @@ func TestZWaveStickMoves(t *testing.T) {
 		waitDeviceState(t, edges[1-to].Client, "house-zwave", client.DeviceAway)
 		plugged := time.Now()
 		unplug = machines[to].PlugUSB(stick)
-		driver.await(t, 5)
+		// The agents list their ports and compare their registries every 30 s, which would mend a missed move.
+		driver.awaitWithin(t, 5, 20*time.Second)
 		t.Logf("5 good commands %v after the stick was plugged in at %s", time.Since(plugged).Round(10*time.Millisecond), edges[to].name)
 		if d, err := deviceOf(t, server.Client(), "house-zwave"); err != nil || d.Node != edges[to].name {
 			t.Errorf("the device is %+v, %v; want it at %s", d, err, edges[to].name)

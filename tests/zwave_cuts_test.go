@@ -251,9 +251,15 @@ func (d *zwaveDriver) callbacksMissed() (n int) {
 // await waits until so many further writes were answered.
 func (d *zwaveDriver) await(t *testing.T, writes int) {
 	t.Helper()
+	d.awaitWithin(t, writes, wait.Limit)
+}
+
+// awaitWithin is await with a limit that the test asserts.
+func (d *zwaveDriver) awaitWithin(t *testing.T, writes int, limit time.Duration) {
+	t.Helper()
 	count := func() int { return strings.Count(d.output.String(), "write ") }
 	want := count() + writes
-	wait.For(t, "an answer to the driver", func() error {
+	wait.Within(t, "an answer to the driver", limit, func() error {
 		if count() >= want {
 			return nil
 		}

@@ -88,6 +88,7 @@ func TestRestartAfterClose(t *testing.T) {
 	r.restart()
 	r.reach(true)
 	wantRead(t, r.stick, []byte("last words"))
+	r.released()
 	r.await(registry.StateAvailable)
 	// The next application gets a new use.
 	app = r.open()
@@ -133,6 +134,7 @@ func TestRestartSeesWhatHappenedMeanwhile(t *testing.T) {
 	r.wantBaud(19200)
 
 	_ = app.Close()
+	r.released()
 	r.await(registry.StateAvailable)
 	r.end()
 	app = r.open()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -52,7 +53,8 @@ func (b linesBench) writes(app *os.File) {
 func (b linesBench) closes(app *os.File) {
 	b.t.Helper()
 	_ = app.Close()
-	b.becomes(use.Ready)
+	// A consumer gives up its last bytes after 15 s, and is ready then too.
+	wait.Within(b.t, "the attachment to be ready", 10*time.Second, returns(use.Ready, func() use.State { return b.status().State }))
 	b.released()
 }
 

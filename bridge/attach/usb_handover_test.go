@@ -118,6 +118,7 @@ func TestUSBRestartAfterClose(t *testing.T) {
 	wantRead(t, r.stick, []byte("last words,first words"))
 	writing.Wait()
 	tty.close()
+	r.released()
 	r.await(registry.StateAvailable)
 }
 

@@ -74,5 +74,11 @@ func wantRefusedAssist(t *testing.T, assist, radio string) {
 	text := "attachment $DIR/sock: it has no " + radio + " assist"
 	wait.Until(t, "the problem", func() bool { return r.problem(text, "busy: share") != "" })
 	conn.Close()
-	wait.Until(t, "no problem without a program", func() bool { return r.problem(text) == "" })
+	// The close ends the problem. The end of the hold would do so after 15 s.
+	wait.Within(t, "no problem without a program", 10*time.Second, func() error {
+		if p := r.problem(text); p != "" {
+			return fmt.Errorf("status has %q", p)
+		}
+		return nil
+	})
 }
