@@ -9,7 +9,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: # together, the gate of a release
+        target: # together, every test
           - lint
           - test
           - test-all LANE=builds

@@ -36,7 +36,7 @@ const cableTest = "TestCable"
 const setupTest = "TestSetup"
 
 // building are the tests of ./tests that mostly compile, in their order. The first does not use the
-// release, so the cluster's test builds that, at its higher priority.
+// release, so a test of another lane builds that, at its higher priority.
 var building = []string{
 	"TestBuildIsReproducible", "TestRelease", "TestGoldenBytesAreChecked", "TestPromiseProgramsDarwin", "TestTalosValidators",
 	"TestReleaseForWindows", "TestTypesOfOtherSystems",
@@ -93,10 +93,9 @@ func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
 			l.add("hosts", g.raced(path.Clean(name), []string{name}))
 		}
 	}
-	l.add("kubernetes", kubeTests())
 	virtual, others := splitUnits(g.units)
 	l.add("simulation", narrow("simulated packages", arch, virtual))
-	l.add("units", narrow("other packages", arch, others))
+	l.add("units", narrow("other packages", arch, others), kubeTests())
 	return l
 }
 

@@ -40,23 +40,25 @@ func TestQuickPart(t *testing.T) {
 	}
 }
 
-// TestChoiceOfGate runs .ci/run with a make that prints its target, and fails for lint.
+// TestChoiceOfGate runs .ci/run with a make that prints its arguments, and fails for lint.
 func TestChoiceOfGate(t *testing.T) {
 	script, err := os.ReadFile("../../../.ci/run")
 	if err != nil {
 		t.Fatal(err)
 	}
+	const quick = "test-change LANE="
+	whole := "test-all LANE=" + strings.Replace(strings.Join(laneNames, ","), "kubernetes,", "", 1)
 	const release = "## [0.3.0] - 2026-12-27\n\nUnreleased words.\n"
 	for changelog, want := range map[string]string{
-		release:                         "test-all",
-		"## [Unreleased]\n\n" + release: "test-change",
-		"## Unreleased\r\n" + release:   "test-change",
+		release:                         whole,
+		"## [Unreleased]\n\n" + release: quick,
+		"## Unreleased\r\n" + release:   quick,
 	} {
 		dir := t.TempDir()
 		if err := os.Mkdir(filepath.Join(dir, ".ci"), 0o700); err != nil {
 			t.Fatal(err)
 		}
-		files := map[string]string{".ci/run": string(script), "CHANGELOG.md": changelog, "make": "#!/bin/sh\necho $2\n[ $2 != lint ]\n"}
+		files := map[string]string{".ci/run": string(script), "CHANGELOG.md": changelog, "make": "#!/bin/sh\n[ $2 = lint -o $2 = test ] && echo $2 || echo $2 $3\n[ $2 != lint ]\n"}
 		for name, text := range files {
 			if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o700); err != nil {
 				t.Fatal(err)
