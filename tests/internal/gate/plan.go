@@ -18,6 +18,8 @@ const (
 	kubeModule = "cmd/serialspan-kube"
 	// plainTests are the tests of ./tests that need nothing but Go. make test runs them.
 	plainTests = "^Test(Arch.*|Scripts|Demo|DemoOnce|ProgramSize)$"
+	// hangLimit ends a job that hangs. From empty caches a job in the background can take over an hour.
+	hangLimit = "2h"
 	// soakFactor is how many times as many seeds a soak gives each loop.
 	soakFactor = 10
 )
@@ -182,7 +184,7 @@ func (g *gate) phase(ctx context.Context, p phase, queues ...queue) {
 // goTest tests packages. make lint runs vet, so go test doesn't. PGO is off, because Go would
 // otherwise compile every package once more for the tests of cmd/serialspan.
 func goTest(name, variant string, packages []string, flags ...string) job {
-	return job{name: name, variant: variant, events: true, args: slices.Concat([]string{"go", "test", "-json", "-vet=off", "-pgo=off", "-timeout=60m"}, flags, packages)}
+	return job{name: name, variant: variant, events: true, args: slices.Concat([]string{"go", "test", "-json", "-vet=off", "-pgo=off", "-timeout=" + hangLimit}, flags, packages)}
 }
 
 // niced lets tests that wait for real programs get a processor before the job does.
@@ -255,6 +257,6 @@ func (g *gate) whole(name string) job {
 func compiledTest(program string, t testFunction) job {
 	return job{name: t.name, dir: t.dir, events: true, private: true, args: []string{
 		"go", "tool", "test2json", "-t", "-p", module + "/" + t.dir,
-		program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=60m", "-test.parallel=4", "-test.run=^" + t.name + "$",
+		program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=" + hangLimit, "-test.parallel=4", "-test.run=^" + t.name + "$",
 	}}
 }

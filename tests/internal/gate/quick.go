@@ -25,17 +25,17 @@ var quickTests = []string{
 	"TestEventsOutliveAKill", "TestFullDisk", "TestGatewayByCommand", "TestGrafana", "TestHangup", "TestHistory",
 	"TestHostileControls", "TestHostileFarewell", "TestHostileFrames", "TestHostileIsMember", "TestHostileSizes", "TestHostileStrand",
 	"TestImport", "TestImportDifferential", "TestJunk", "TestKeptHistory", "TestLAN", "TestLastCloseOverRestarts",
-	"TestLaterVersions", "TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestNotesRecommendStandby",
+	"TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestNotesRecommendStandby",
 	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
 	"TestMeteredNamesOldMembers", "TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
 	"TestModbusServerWithRelease", "TestModbusThroughCuts", "TestModbusWithRelease", "TestNATChangesAtRest", "TestNATDirect",
-	"TestNoDescriptors", "TestOldSeedOnSmallMTU", "TestOutdatedMember", "TestPage",
+	"TestNoDescriptors", "TestOldSeedOnSmallMTU", "TestOutdatedMember",
 	"TestProgramsOnPTY", "TestProgramsUnderRun", "TestPromiseMembers", "TestPromisePrograms", "TestPromiseStoredData",
 	"TestPublishOptionsWithRelease", "TestPublishStandby", "TestReadOnlyDisk", "TestRecipeWhyItStopped", "TestRelayMoves",
 	"TestReplayAndOversize", "TestRestart", "TestRestartAfterKill", "TestRestartWithoutAttachment", "TestRotateAndRemove",
 	"TestRunStandsInForItsProgram", "TestSameLink", "TestSameNameElsewhere", "TestSilenceIsCheap", "TestSmallMTU", "TestSpeed",
 	"TestStaleLinks", "TestStandby", "TestTalosFirewall", "TestUpdateUnderTraffic", "TestVersions", "TestWrongSecret", "TestZWave",
-	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZWaveUpdate", "TestZigbeeCost",
+	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZigbeeCost",
 }
 
 // quickRaced are the packages that run under the race detector for each change, with the packages below them.
