@@ -92,6 +92,9 @@ func (g *gate) run(ctx context.Context, j job) timed {
 	_, _ = io.Copy(io.Discard, events) // the job has ended after this
 	switch {
 	case ctx.Err() != nil:
+		if cmd.Process != nil { // a child that was just starting has missed the interrupt
+			_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		}
 		g.report.print("stopped\t" + strings.Join(j.args, " ") + "\n")
 	case err != nil && !failed:
 		g.report.broken(strings.Join(slices.Concat(j.env, j.args), " "), fmt.Sprintf("%v\n%s", err, &text))

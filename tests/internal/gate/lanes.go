@@ -80,6 +80,11 @@ func (l lanes) add(lane string, jobs ...job) {
 	q.jobs = append(q.jobs, jobs...)
 }
 
+// hasJobs reports whether there is anything to run in a lane.
+func (l lanes) hasJobs(lane string) bool {
+	return slices.ContainsFunc(l[lane], func(q queue) bool { return len(q.jobs) > 0 })
+}
+
 // allLanes are the lanes of make test-all. Each test of ./tests and each package is in one of them.
 // arch is a result of narrowArch.
 func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
@@ -180,7 +185,7 @@ func (g *gate) runLanes(ctx context.Context, l lanes, chosen []string) {
 	var background sync.WaitGroup
 	for _, name := range chosen {
 		switch {
-		case !slices.ContainsFunc(l[name], func(q queue) bool { return len(q.jobs) > 0 }):
+		case !l.hasJobs(name):
 		case slices.Contains(backgroundLanes, name):
 			background.Go(func() { g.phase(ctx, phase{name: name, background: true}, l[name]...) })
 		default:

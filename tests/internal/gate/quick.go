@@ -61,7 +61,11 @@ func (g *gate) change(ctx context.Context, chosen []string) string {
 		return ""
 	}
 	tests, units := quickPart(all, g.units)
-	g.runLanes(ctx, g.lanesOf(tests, units), chosen)
+	l := g.lanesOf(tests, units)
+	if !slices.ContainsFunc(chosen, l.hasJobs) {
+		return "the quick gate has nothing in these lanes; run make test-all LANE=" + strings.Join(chosen, ",")
+	}
+	g.runLanes(ctx, l, chosen)
 	return fmt.Sprintf(`
 the quick gate leaves out: %d of %d tests of whole programs, the race detector for %d of %d packages, the %d packages that the tests are made of, `+
 		`32 bits, builds for other systems, and %s; "make test-all" runs them`,
