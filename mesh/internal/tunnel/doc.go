@@ -27,6 +27,10 @@
 // such a repeat as a replay, so the responder's bind answers it with the stored
 // response. That goes to the peer's route, never to where the repeat came from.
 //
+// A responder may use the new key only after the initiator has. An initiator without data sends one
+// keepalive for that. If it is lost, the responder still asks for a handshake, and gets the same
+// keepalive again. WireGuard drops it as a replay if the first one has arrived.
+//
 // # A clock that goes back
 //
 // A responder drops an initiation whose timestamp is not newer than the last one from

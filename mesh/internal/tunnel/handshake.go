@@ -20,6 +20,7 @@ const (
 
 	initiationLen = 148
 	responseLen   = 92
+	keepaliveLen  = 32 // a transport message without data
 )
 
 // repeatAfter are the gaps after which a held initiation is sent again; their
@@ -50,6 +51,7 @@ type initiation struct {
 	yields    bool          // we have the larger NodeID
 	roundTrip time.Duration // to the peer
 	measured  bool          // roundTrip is known
+	keepalive []byte        // the latest one since the initiation was made, which can confirm its key; nil: none
 }
 
 // SetRoundTrip says how long a round trip to a peer takes. Call it before SetRoute.
@@ -75,7 +77,7 @@ func (t *Tunnel) SetRoundTrip(id identity.NodeID, d time.Duration) {
 // the smaller NodeID of the pair.
 func (i *initiation) hold(now time.Duration, message []byte, weInitiate bool) {
 	i.message = bytes.Clone(message)
-	i.sent = 0
+	i.sent, i.keepalive = 0, nil
 	i.made, i.yields = now, !weInitiate
 	i.plan()
 }

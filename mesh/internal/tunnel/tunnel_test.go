@@ -246,6 +246,35 @@ func TestHandshakeOnTwoPaths(t *testing.T) {
 	}
 }
 
+// Only the larger NodeID has data, so one keepalive confirms the new key. If that is lost, the next
+// request for a handshake must bring it, and not the one after 5 s.
+func TestConfirmationLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		a, b := l.node(1), l.node(2)
+		synctest.Wait()
+		l.peer(a, b)
+		l.routes(a, b)
+		cut := func(down bool) {
+			l.hub.SetDirection(memnet.UDPAddr(a.addr), memnet.UDPAddr(b.addr), memnet.Link{Delay: oneWay, Down: down})
+		}
+		b.send(t, a, "hello")
+		synctest.Wait()
+		a.Initiate(b.id)
+		time.Sleep(oneWay / 2) // the initiation has left
+		cut(true)
+		time.Sleep(200 * time.Millisecond)
+		cut(false)
+		if lost := l.hub.Stats().Lost; lost != 1 || len(a.got) > 0 {
+			t.Fatalf("%d packets were lost and %d arrived, want the keepalive lost and no data", lost, len(a.got))
+		}
+		a.Initiate(b.id)
+		if got := a.wait(t, 3*oneWay); got.payload != "hello" {
+			t.Errorf("got %q", got.payload)
+		}
+	})
+}
+
 // The path comes up after the initiation was made, and packets get lost on it. In no case
 // may the handshake wait 5 s for WireGuard's next try.
 func TestHandshakePacketsLost(t *testing.T) {
