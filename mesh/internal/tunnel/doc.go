@@ -28,8 +28,9 @@
 // response. That goes to the peer's route, never to where the repeat came from.
 //
 // A responder may use the new key only after the initiator has. An initiator without data sends one
-// keepalive for that. If it is lost, the responder still asks for a handshake, and gets the same
-// keepalive again. WireGuard drops it as a replay if the first one has arrived.
+// keepalive for that. A further request for a handshake gets the same keepalive again, and WireGuard
+// drops it as a replay if the first one has arrived. Each probe asks for a while, as during a search for
+// a path. If no probe follows, a lost keepalive costs the 5 s until WireGuard's next handshake.
 //
 // # A clock that goes back
 //

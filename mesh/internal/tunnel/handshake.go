@@ -100,7 +100,7 @@ func (i *initiation) plan() {
 
 // discard forgets the initiation: it was answered, or we have answered the peer's.
 func (i *initiation) discard() {
-	i.message, i.due = nil, never
+	i.message, i.keepalive, i.due = nil, nil, never
 }
 
 // take returns the message if it is due, and plans the next repeat. On a new route it is
