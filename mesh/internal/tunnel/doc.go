@@ -29,8 +29,9 @@
 //
 // A responder may use the new key only after the initiator has. An initiator without data sends one
 // keepalive for that. A further request for a handshake gets the same keepalive again, and WireGuard
-// drops it as a replay if the first one has arrived. Each probe asks for a while, as during a search for
-// a path. If no probe follows, a lost keepalive costs the 5 s until WireGuard's next handshake.
+// drops it as a replay if the first one has arrived. The request travels in the responder's probes,
+// such as those of a search for a path. If no probe follows, a lost keepalive costs the 5 s
+// until WireGuard's next handshake.
 //
 // # A clock that goes back
 //
