@@ -11,15 +11,15 @@ import (
 
 // rawPrints are the files of the program that print texts as they are, and why they may.
 var rawPrints = []exception{
-	{"cmd/serialspan/internal/output/page.go", []string{"print"}, "it wraps and colours what naming.Printable has returned"},
-	{"cmd/serialspan/internal/output/table.go", []string{"print"}, "it pads and colours what naming.Printable has returned"},
+	{"cmd/serialspan/internal/cli/output/page.go", []string{"print"}, "it wraps and colours what naming.Printable has returned"},
+	{"cmd/serialspan/internal/cli/output/table.go", []string{"print"}, "it pads and colours what naming.Printable has returned"},
 	{"cmd/serialspan/help.go", []string{"print"}, "our own texts"},
-	{"cmd/serialspan/internal/demo/prove.go", []string{"print"}, "our own texts"},
+	{"cmd/serialspan/internal/cli/demo/prove.go", []string{"print"}, "our own texts"},
 	{"cmd/serialspan/import.go", []string{"print"}, "YAML of several lines, whose values package ser2net has quoted"},
-	{"cmd/serialspan/internal/view/monitor.go", []string{"print"}, "times, and bytes that it has quoted"},
-	{"cmd/serialspan/internal/console/console.go", []string{"print"}, "a console gives the device the terminal"},
-	{"cmd/serialspan/internal/console/file.go", []string{"print"}, "notes with line ends for a raw terminal, around what naming.Printable has returned"},
-	{"cmd/serialspan/internal/console/keys.go", []string{"print"}, "our own texts"},
+	{"cmd/serialspan/internal/cli/view/monitor.go", []string{"print"}, "times, and bytes that it has quoted"},
+	{"cmd/serialspan/internal/cli/console/console.go", []string{"print"}, "a console gives the device the terminal"},
+	{"cmd/serialspan/internal/cli/console/file.go", []string{"print"}, "notes with line ends for a raw terminal, around what naming.Printable has returned"},
+	{"cmd/serialspan/internal/cli/console/keys.go", []string{"print"}, "our own texts"},
 }
 
 // TestArchPrinted: the text of a user, a stick or another machine stays text. The program prints it
@@ -38,7 +38,7 @@ func TestArchPrinted(t *testing.T) {
 
 // isForPeople reports whether a package prints for people: it is package output, or imports it.
 func isForPeople(p *typed) bool {
-	const output = "cmd/serialspan/internal/output"
+	const output = "cmd/serialspan/internal/cli/output"
 	return p.name() == output || slices.Contains(p.Imports, module+"/"+output)
 }
 

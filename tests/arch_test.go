@@ -29,14 +29,14 @@ var floors = [][]string{
 	{"mesh/system"},
 	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling", "mesh/problem"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // values
-	{"bridge/internal/incident", "bridge/internal/wincom", "configs/internal/secrets"},
-	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/ftdi", "bridge/internal/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines
-	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/modbus/consumer", "bridge/internal/ash"},
+	{"bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},
+	{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines
+	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
-		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/vhci", "bridge/handover",
+		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/usb/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/internal/gateway", "bridge/use"},
-	{"bridge/internal/device", "bridge/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
+	{"bridge/internal/device", "bridge/intercept/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members"},
 	{"bridge/attach/internal/local", "bridge/attach/internal/record", "bridge/internal/accept"},
 	{"bridge/attach/internal/tty", "bridge/attach/internal/listener", "bridge/attach/internal/unixsocket"},
@@ -44,16 +44,16 @@ var floors = [][]string{
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // assemblies
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest"},
-	{"cmd/serialspan/internal/appendfile", "cmd/serialspan/internal/since", "cmd/serialspan/internal/turns"},
-	{"cmd/serialspan/internal/statefile", "cmd/serialspan/internal/problems", "cmd/serialspan/internal/metered"},
-	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/registrysync", "cmd/serialspan/internal/servicemanager", "cmd/serialspan/internal/simstick", "cmd/serialspan/internal/governor", "cmd/serialspan/internal/journal", "cmd/serialspan/internal/waits", "cmd/serialspan/internal/web", "cmd/serialspan/internal/terminal", "cmd/serialspan/internal/terminal/..."},
-	{"cmd/serialspan/internal/secretfile", "cmd/serialspan/internal/historydir", "cmd/serialspan/internal/settings", "cmd/serialspan/internal/silence", "cmd/serialspan/internal/narrow", "cmd/serialspan/internal/outdated", "cmd/serialspan/internal/board", "cmd/serialspan/internal/catchup", "cmd/serialspan/internal/resolver", "cmd/serialspan/internal/standby"}, // parts of the agent
-	{"cmd/serialspan/internal/eventlog", "cmd/serialspan/internal/wanted", "cmd/serialspan/internal/offers"}, // parts of the agent that use others
+	{"cmd/serialspan/internal/agent/appendfile", "cmd/serialspan/internal/cli/since", "cmd/serialspan/internal/agent/owner/standby/takeover"},
+	{"cmd/serialspan/internal/agent/statefile", "cmd/serialspan/internal/agent/health/problems", "cmd/serialspan/internal/agent/metered"},
+	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/agent/cluster/registrysync", "cmd/serialspan/internal/process/servicemanager", "cmd/serialspan/internal/cli/simstick", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/consumer/waits", "cmd/serialspan/internal/web", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/..."},
+	{"cmd/serialspan/internal/agent/cluster/secretfile", "cmd/serialspan/internal/agent/owner/historydir", "cmd/serialspan/internal/agent/settings", "cmd/serialspan/internal/agent/reachability/silence", "cmd/serialspan/internal/agent/reachability/narrow", "cmd/serialspan/internal/agent/reachability/outdated", "cmd/serialspan/internal/agent/cluster/board", "cmd/serialspan/internal/agent/cluster/catchup", "cmd/serialspan/internal/agent/consumer/resolver", "cmd/serialspan/internal/agent/owner/standby"}, // parts of the agent
+	{"cmd/serialspan/internal/agent/events", "cmd/serialspan/internal/agent/consumer/attachments", "cmd/serialspan/internal/agent/consumer/esphome"}, // parts of the agent that use others
 	{"cmd/serialspan/internal/agent", "cmd/serialspan/internal/control/..."},
-	{"cmd/serialspan/internal/output", "cmd/serialspan/internal/plaintext", "cmd/serialspan/internal/poll"},
-	{"cmd/serialspan/internal/logging", "cmd/serialspan/internal/service", "cmd/serialspan/internal/view"},
-	{"cmd/serialspan/internal/console", "cmd/serialspan/internal/demo", "cmd/serialspan/internal/doctor", "cmd/serialspan/internal/launch", "cmd/serialspan/internal/setup"},
-	{"cmd/serialspan/internal/startup"},
+	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/cli/plaintext", "cmd/serialspan/internal/cli/poll"},
+	{"cmd/serialspan/internal/process/logging", "cmd/serialspan/internal/cli/service", "cmd/serialspan/internal/cli/view"},
+	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
+	{"cmd/serialspan/internal/cli/startup"},
 	{"cmd/serialspan"},
 	{"tests/internal/..."},
 	{"tests", "tests/bench"},
@@ -121,13 +121,13 @@ var libraries = map[string][]string{
 }
 
 // pure packages are machines: bytes and time in, bytes and decisions out.
-var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/ftdi", "bridge/internal/zigbeeframe", "bridge/internal/modbus", "bridge/internal/uart", "registry", "bridge/capture", "cmd/serialspan/internal/journal", "cmd/serialspan/internal/turns"}
+var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "bridge/internal/uart", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
 
 // impure is what a pure package imports none of.
 var impure = []string{"net", "os", "os/exec", "syscall", "log", "log/slog", "golang.org/x/sys/unix"}
 
 // ttyPackages are the only ones that make ioctls on terminals.
-var ttyPackages = []string{"bridge/internal/port", "bridge/internal/pty", "bridge/internal/ptyuart", "cmd/serialspan/internal/...", "tests/internal/..."}
+var ttyPackages = []string{"bridge/internal/port", "bridge/internal/pty", "bridge/intercept/internal/ptyuart", "cmd/serialspan/internal/...", "tests/internal/..."}
 
 // listed is what `go list -json` says of a package.
 type listed struct {

@@ -16,7 +16,7 @@ import (
 var unleaked = []exception{
 	{"mesh/meshtest", []string{"goleak"}, "the tests of mesh are its tests"},
 	{"bridge/internal/bridgetest", []string{"goleak"}, "the tests of the bridge's packages are its tests"},
-	{"cmd/serialspan/internal/standby", []string{"goleak"}, "the tests of the agent are its tests"},
+	{"cmd/serialspan/internal/agent/owner/standby", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"tests/internal/vm/guest", []string{"goleak"}, "process 1 of a virtual machine, which never ends"},
 	{"tests/internal/hostile", []string{"goleak"}, "a program that ends with the test that started it"},
 }
@@ -25,12 +25,12 @@ var unleaked = []exception{
 var unfuzzed = []exception{
 	{"mesh/internal/underlay", []string{"fuzz"}, "control messages of our own kernel, parsed by x/sys"},
 	{"mesh/internal/memwg", []string{"fuzz"}, "a length with a limit, in messages of simulations; package tunnel has checked theirs"},
-	{"cmd/serialspan/internal/registrysync", []string{"fuzz"}, "a length with a limit, before messages that the registry's targets decode"},
+	{"cmd/serialspan/internal/agent/cluster/registrysync", []string{"fuzz"}, "a length with a limit, before messages that the registry's targets decode"},
 	{"bridge/client", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
-	{"cmd/serialspan/internal/setup", []string{"fuzz"}, "encoding/json reads the file in which join keeps its own answer"},
+	{"cmd/serialspan/internal/cli/setup", []string{"fuzz"}, "encoding/json reads the file in which join keeps its own answer"},
 	{"cmd/serialspan", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
 	{"cmd/serialspan/internal/agent", []string{"fuzz"}, "encoding/json reads requests and answers of members, each with a limit"},
-	{"cmd/serialspan/internal/statefile", []string{"fuzz"}, "encoding/json reads our own state files; what is damaged is set aside"},
+	{"cmd/serialspan/internal/agent/statefile", []string{"fuzz"}, "encoding/json reads our own state files; what is damaged is set aside"},
 	{"cmd/serialspan/internal/control", []string{"fuzz"}, "encoding/json reads requests of callers whom the socket's mode lets in"},
 }
 

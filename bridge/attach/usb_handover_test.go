@@ -10,7 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/internal/vhci"
+	"github.com/serialspan/serialspan/bridge/internal/usb/vhci"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"

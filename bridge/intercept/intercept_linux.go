@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/intercept/internal/ptyuart"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
-	"github.com/serialspan/serialspan/bridge/internal/ptyuart"
 	"github.com/serialspan/serialspan/bridge/internal/seccomp"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"

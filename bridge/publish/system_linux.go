@@ -7,8 +7,8 @@ import (
 	"log/slog"
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
-	"github.com/serialspan/serialspan/bridge/internal/uevent"
 	"github.com/serialspan/serialspan/bridge/pathwatch"
+	"github.com/serialspan/serialspan/bridge/publish/internal/uevent"
 )
 
 // watchPorts calls changed for the kernel's events, until ctx is done.

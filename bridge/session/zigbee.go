@@ -1,7 +1,7 @@
 package session
 
 // In a session with Accept.Zigbee, each side ends ASH, the link protocol of Silicon Labs' sticks.
-// Package bridge/internal/ash has the rules. DATA of the consumer are always plain bytes. DATA of
+// Package bridge/internal/zigbee/ash has the rules. DATA of the consumer are always plain bytes. DATA of
 // the owner are plain too, except from KindZigbeeOn or KindZigbeeAdopted to KindZigbeeOff or
 // KindZigbeeLost: there they are records with EZSP frames. All controls of the owner have ClockMillis.
 const (

@@ -5,10 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/ash"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/wanted"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -76,7 +76,7 @@ func (a *app) attachCommand() *cobra.Command {
 			return err
 		}
 		found, missing := a.client().Resolve(c.Context(), args[0])
-		if text := wanted.ModbusProblem(spec, found.Device.Device, found.Device.Node); missing == nil && text != "" {
+		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); missing == nil && text != "" {
 			defer a.note("%s", text) // after the answer, also in JSON
 		}
 		if *asJSON {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/doctor"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/doctor"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 

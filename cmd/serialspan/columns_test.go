@@ -13,8 +13,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal/terminaltest"
 	"github.com/serialspan/serialspan/registry"
 )
 

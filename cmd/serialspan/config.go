@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/startup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry/naming"
 )

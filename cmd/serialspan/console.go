@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/console"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/console"
 )
 
 func (a *app) consoleCommand() *cobra.Command {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal/terminaltest"
 )
 
 // stickAgent is an agent whose consoles are simulated sticks.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/demo"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/logging"
 	"github.com/serialspan/serialspan/configs"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/doctor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/doctor"
 	"github.com/serialspan/serialspan/registry"
 )
 

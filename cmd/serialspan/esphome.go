@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/since"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/since"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
 // group is a group of commands in the help, in the order in which people need them.

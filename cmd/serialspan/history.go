@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/capture"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/since"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/since"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
 func (a *app) historyCommand() *cobra.Command {

@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/ser2net"
 	"github.com/serialspan/serialspan/registry/naming"

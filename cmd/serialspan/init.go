@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/configs"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 )
 
 func (a *app) joinCommand() *cobra.Command {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 )
 
 // keepTime is how long applications wait for the next agent of a container.

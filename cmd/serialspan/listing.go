@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
 // listing is a command that shows a part of the agent's state, once or after every change.

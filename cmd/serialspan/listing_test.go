@@ -10,8 +10,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal/terminaltest"
 	"github.com/serialspan/serialspan/registry"
 )
 

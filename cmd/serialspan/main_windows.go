@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/service"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/service"
 	"github.com/serialspan/serialspan/configs"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 

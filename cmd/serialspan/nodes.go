@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
 func (a *app) nodesCommand() *cobra.Command {

@@ -13,11 +13,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/run"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/launch"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 	"github.com/serialspan/serialspan/configs"
 )
 
@@ -74,7 +74,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitDone
 	}
-	if exit, ok := errors.AsType[*launch.Exit](err); ok {
+	if exit, ok := errors.AsType[*run.Exit](err); ok {
 		if exit.Err != nil {
 			a.note("%v", exit)
 		}

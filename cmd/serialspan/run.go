@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/governor"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/launch"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/run"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/governor"
 )
 
 func (a *app) runCommand() *cobra.Command {
@@ -17,7 +17,7 @@ func (a *app) runCommand() *cobra.Command {
 		Long: "run opens a device, makes a PTY for it and starts the program. It answers the program's ioctls on that PTY, " +
 			"so parity, data bits, modem lines and break reach the device:\n\n" +
 			"  serialspan run boiler -- mbpoll -m rtu -a 1 -r 100 {}\n\n" +
-			"{} in the arguments and $" + launch.PortVariable + " are the path of the PTY. With several devices write {NAME}. " +
+			"{} in the arguments and $" + run.PortVariable + " are the path of the PTY. With several devices write {NAME}. " +
 			"{{}} and {{NAME}} pass those texts on unchanged. " +
 			"Signals, the terminal and the exit code pass through, and run stays as long as a daemon that the program has started. " +
 			"It needs Linux 5.5. It is no security boundary, and setuid has no effect under it.",
@@ -33,7 +33,7 @@ func (a *app) runCommand() *cobra.Command {
 		if *force {
 			take = client.TakeForce
 		}
-		command, err := launch.NewCommand(args[:dash], *links, args[dash:], take)
+		command, err := run.NewCommand(args[:dash], *links, args[dash:], take)
 		if err == nil {
 			err = command.SetAccess(mode, *group)
 		}
@@ -46,7 +46,7 @@ func (a *app) runCommand() *cobra.Command {
 		governing, stop := context.WithCancel(context.Background())
 		defer stop()
 		go governor.Run(governing, nil)
-		return launch.Run(c.Context(), a.client(), command, launch.Notes(a.note))
+		return run.Run(c.Context(), a.client(), command, run.Notes(a.note))
 	}
 	return a.complete(c, deviceNames)
 }

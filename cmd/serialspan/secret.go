@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/startup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/secretfile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/system"

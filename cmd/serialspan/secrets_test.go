@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"

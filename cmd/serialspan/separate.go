@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/poll"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 

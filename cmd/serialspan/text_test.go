@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/logging"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/logging"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"

@@ -5,8 +5,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/setup"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/startup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
 )
 
 // newAgent makes the agent of this machine.

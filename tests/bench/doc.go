@@ -78,7 +78,7 @@
 // Import runs "import --write" on files of ser2net with up to 1,000 connections. It reads processor time
 // and peak RSS from the process's rusage.
 //
-// Scale is TestScale of cmd/serialspan/internal/registrysync: whole meshes in virtual time. Above 100
+// Scale is TestScale of cmd/serialspan/internal/agent/cluster/registrysync: whole meshes in virtual time. Above 100
 // members only the rows "pass-through" run, with mesh/internal/memwg in wireguard-go's place. Above
 // 300 it measures fewer changes and shorter pauses. Members share the results of signature checks
 // (testdata/remembered.go). Traffic includes IPv4 and UDP headers. Put TMPDIR on a RAM disk, as each

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/ash"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

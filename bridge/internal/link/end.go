@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/zigbeeframe"
+	"github.com/serialspan/serialspan/bridge/internal/zigbee/zigbeeframe"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/serialspan/serialspan/bridge/internal/ftdi"
+	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
 )
 
 // Skip says why a candidate should not be published.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/windows"
 	"golang.org/x/sys/windows/registry"
 
-	"github.com/serialspan/serialspan/bridge/internal/wincom"
+	"github.com/serialspan/serialspan/bridge/internal/port/wincom"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/windows"
 
-	"github.com/serialspan/serialspan/bridge/internal/wincom"
+	"github.com/serialspan/serialspan/bridge/internal/port/wincom"
 )
 
 // sender has the queue that a tty of Unix has in the kernel. Port.send hands its bytes to the driver.

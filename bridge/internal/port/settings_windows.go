@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/windows"
 
-	"github.com/serialspan/serialspan/bridge/internal/wincom"
+	"github.com/serialspan/serialspan/bridge/internal/port/wincom"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 

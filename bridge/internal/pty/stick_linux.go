@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/internal/ftdi"
+	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 

@@ -62,10 +62,10 @@ var light = []string{
 
 // simulated are the packages whose tests compute, or run in virtual time. The longest come first.
 var simulated = []string{
-	"./mesh", "./cmd/serialspan/internal/registrysync", "./mesh/internal/gossip", "./mesh/internal/quicnet",
+	"./mesh", "./cmd/serialspan/internal/agent/cluster/registrysync", "./mesh/internal/gossip", "./mesh/internal/quicnet",
 	"./mesh/internal/join", "./mesh/peering", "./mesh/roster", "./mesh/identity", "./bridge/session",
 	"./bridge", "./bridge/use", "./bridge/internal/device", "./bridge/internal/link", "./bridge/internal/modbus", "./bridge/internal/uart",
-	"./bridge/esphome", "./bridge/zwave", "./bridge/internal/ash", "./bridge/profile", "./configs", "./configs/profiles", "./configs/ser2net", "./cmd/serialspan/internal/turns",
+	"./bridge/esphome", "./bridge/zwave", "./bridge/internal/zigbee/ash", "./bridge/profile", "./configs", "./configs/profiles", "./configs/ser2net", "./cmd/serialspan/internal/agent/owner/standby/takeover",
 }
 
 // slowUnits are the other packages whose tests take longest. They start first.

@@ -33,7 +33,7 @@ func TestQuickPart(t *testing.T) {
 			t.Errorf("%s runs %d times under the race detector", name, n)
 		}
 	}
-	for _, arg := range []string{"-test.run=^TestNew$", "./mesh (race)", "./bridge/internal/ptyuart (race)", "./bridge/use (386)"} {
+	for _, arg := range []string{"-test.run=^TestNew$", "./mesh (race)", "./bridge/intercept/internal/ptyuart (race)", "./bridge/use (386)"} {
 		if runs[arg] != 0 {
 			t.Errorf("the quick gate has %s", arg)
 		}

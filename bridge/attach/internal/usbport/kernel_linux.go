@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
-	"github.com/serialspan/serialspan/bridge/internal/vhci"
+	"github.com/serialspan/serialspan/bridge/internal/usb/vhci"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 

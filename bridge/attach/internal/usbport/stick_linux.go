@@ -10,8 +10,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
-	"github.com/serialspan/serialspan/bridge/internal/ftdi"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
+	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"

@@ -17,25 +17,25 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/board"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/catchup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/board"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/catchup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/secretfile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/esphome"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/historydir"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability/narrow"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability/outdated"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability/silence"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/eventlog"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/historydir"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/narrow"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/offers"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/outdated"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/problems"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/resolver"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/secretfile"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/servicemanager"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/silence"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/standby"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/wanted"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -85,7 +85,7 @@ type Options struct {
 	// IsApp says that this is the Home Assistant app; see publish.Config.OnlyAsked.
 	IsApp bool
 	// Clock gives the events of earlier runs their age; default this machine's.
-	Clock eventlog.Clock
+	Clock events.Clock
 }
 
 // Agent is one node. It implements control.Agent; its methods are safe for
@@ -111,16 +111,16 @@ type Agent struct {
 	handovers  *statefile.File[savedHandovers]
 	choices    choiceFiles
 	histories  *historydir.Dir
-	wanted     *wanted.Set
+	wanted     *attachments.Set
 	standby    *standby.Gateways
-	offers     *offers.Set        // to Home Assistant
+	offers     *esphome.Set       // to Home Assistant
 	settings   *settings.Settings // the configuration in use
 	changes    changes            // wakes those who watch the state of the agent
 	silent     *silence.Tracker   // nodes that do not answer
 	outdated   *outdated.Members  // members that are too old
 	board      *board.Record      // tells a cloned disk
 	separated  atomic.Bool        // Separate has given up the identity; the next agent makes a new one
-	events     *eventlog.Log
+	events     *events.Log
 	waits      *waits.Tracker // programs whose bytes do not flow
 	narrow     *narrow.Paths
 	sparing    *sparing // of metered lines
@@ -211,7 +211,7 @@ func (a *Agent) openMesh() (err error) {
 	a.mesh, err = mesh.New(mesh.Config{
 		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.board.IsOther(),
 		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise, WebSocket: a.webSocket, Wall: a.options.Wall,
-		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, offers.Protocol, reportProtocol, accessProtocol, witnessProtocol, standby.Protocol},
+		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, esphome.Protocol, reportProtocol, accessProtocol, witnessProtocol, standby.Protocol},
 		Admit:       a.settings.Admits,
 		Admins:      a.settings.Admins,
 		OnSecret:    a.secretFile.Keep,

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/silence"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability/silence"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"

@@ -9,9 +9,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/historydir"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/wanted"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/historydir"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -62,7 +62,7 @@ func (a *Agent) openBridge() {
 		Logger:   a.log,
 	})
 	a.openOffers()
-	a.wanted = wanted.Open(wanted.Config{Dir: a.store.Dir(), Attacher: a.attacher, Resolve: a.resolver.Resolve, Logger: a.log}, config)
+	a.wanted = attachments.Open(attachments.Config{Dir: a.store.Dir(), Attacher: a.attacher, Resolve: a.resolver.Resolve, Logger: a.log}, config)
 }
 
 // publishDevices tells the cluster which devices this node has.

@@ -7,14 +7,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/offers"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/esphome"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // openOffers makes the part that offers devices to Home Assistant.
 func (a *Agent) openOffers() {
-	a.offers = offers.Open(offers.Config{
+	a.offers = esphome.Open(esphome.Config{
 		Dir: a.store.Dir(), Cluster: a.secret.Cluster, Mesh: a.mesh, Logger: a.log,
 		Settings: a.settings.Current, Policy: a.settings.Policy, Resolve: a.resolver.Resolve,
 		Peers: func() []identity.NodeID { return *a.peers.Load() }, NameOf: a.nameOf, OnChange: a.changes.tell,

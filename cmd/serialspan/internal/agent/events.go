@@ -7,9 +7,9 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/eventlog"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 
 // openEvents reads the stored events.
 func (a *Agent) openEvents() {
-	a.events = eventlog.Open(eventlog.Config{
+	a.events = events.Open(events.Config{
 		Dir: a.store.Dir(), Self: a.mesh.Self(), Name: a.options.Config.Node.Name, NameOf: a.nameOf, Clock: a.options.Clock, Logger: a.log,
 	})
 }

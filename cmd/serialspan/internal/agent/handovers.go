@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/eventlog"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
 )
 
 // handoversFile has the state of the Zigbee assist for each stick, from a clean stop to the next start.
@@ -33,7 +33,7 @@ func (m moment) follows(stop moment) bool {
 }
 
 func (a *Agent) moment() moment {
-	boot, uptime := cmp.Or[eventlog.Clock](a.options.Clock, eventlog.HostClock{}).Boot()
+	boot, uptime := cmp.Or[events.Clock](a.options.Clock, events.HostClock{}).Boot()
 	return moment{boot, uptime, a.store.Epoch()}
 }
 

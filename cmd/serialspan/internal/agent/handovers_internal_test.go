@@ -7,13 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/eventlog"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
 	"github.com/serialspan/serialspan/mesh"
 )
 
 // stoppedClock shows one time of one boot.
 type stoppedClock struct {
-	eventlog.Clock
+	events.Clock
 	boot   string
 	uptime time.Duration
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/configs"
 )
 

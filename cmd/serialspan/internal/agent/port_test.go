@@ -23,7 +23,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/simstick"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/tests/wait"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/standby"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"

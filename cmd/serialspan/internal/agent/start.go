@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/catchup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/catchup"
 )
 
 // portsTime is how long after the start a list of ports waits for the first listing.
 const portsTime = time.Second
 
-// noteNeeded keeps the devices that the agent needs at its start. startFacts must not ask package wanted
+// noteNeeded keeps the devices that the agent needs at its start. startFacts must not ask package attachments
 // for them: that looks names up while it holds its lock.
 func (a *Agent) noteNeeded() {
 	a.needed = slices.Clone(a.options.Config.ESPHome.Devices)

@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/catchup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/catchup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )

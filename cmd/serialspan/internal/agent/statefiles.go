@@ -1,7 +1,7 @@
 package agent
 
 import (
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/problem"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/journal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )

@@ -14,8 +14,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/view"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )

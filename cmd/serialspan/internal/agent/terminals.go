@@ -2,7 +2,7 @@ package agent
 
 import (
 	"github.com/serialspan/serialspan/bridge/attach"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
 )
 
 // terminalsFile has the attach.Memory: the rules' line settings and the links of PTY attachments.

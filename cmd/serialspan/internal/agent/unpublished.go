@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/registrysync"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"

@@ -10,8 +10,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/waits"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )

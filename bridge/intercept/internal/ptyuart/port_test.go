@@ -1,0 +1,579 @@
+package ptyuart_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+	"unsafe"
+
+	"go.uber.org/goleak"
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/intercept/internal/ptyuart"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/seccomp"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// longTime outlasts each wait of a test, so that no timer of the port ends one.
+const longTime = 2 * wait.Limit
+
+// owner is the far end of the session. It has no driver that takes mark parity.
+type owner struct {
+	link *link.Link
+
+	mu      sync.Mutex
+	changed *sync.Cond
+	saw     []string // bytes in quotes, and controls
+	line    string
+	stalled bool // it takes no bytes and carries out no controls
+	late    bool // the write deadline has passed
+}
+
+func (o *owner) note(text string) {
+	o.saw = append(o.saw, text)
+	o.changed.Broadcast()
+}
+
+func (o *owner) TryWrite([]byte) (int, error) { return 0, nil }
+
+func (o *owner) Write(b []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for o.stalled && !o.late {
+		o.changed.Wait()
+	}
+	if o.late {
+		return 0, os.ErrDeadlineExceeded
+	}
+	if last := len(o.saw) - 1; last >= 0 && strings.HasPrefix(o.saw[last], "'") {
+		o.saw[last] += string(b)
+		o.changed.Broadcast()
+	} else {
+		o.note("'" + string(b))
+	}
+	return len(b), nil
+}
+
+func (o *owner) SetWriteDeadline(t time.Time) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.late = !t.IsZero()
+	o.changed.Broadcast()
+	return nil
+}
+
+func (o *owner) Purge(bits uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.note(fmt.Sprint("purge ", bits))
+}
+
+func (o *owner) Apply(_ context.Context, c session.Control) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case c.AtOpen && c.Mask == 0: // an owner of 0.2.0 has nothing to do
+		return
+	case c.Kind == session.KindLine && strings.Contains(c.Line, "m"):
+		o.link.OfferControl(session.Control{Kind: session.KindFailed, Line: o.line})
+		defer o.link.Flush()
+	case c.Kind == session.KindLine:
+		o.line = c.Line
+		o.note(c.Line)
+	case c.Kind == session.KindModem && c.AtClose && c.Mask == 0: // an owner of 0.1.0 would drop the lines in Mask
+		o.note("close")
+	case c.Kind == session.KindModem && c.Mask != 0:
+		o.note(fmt.Sprintf("%v of %v", line.ModemLines(c.Bits), line.ModemLines(c.Mask)))
+	case c.Kind == session.KindRequest: // the unit repeats it
+		o.link.OfferControl(session.Control{Kind: session.KindAnswer, Number: c.Number, Frame: c.Frame})
+		o.link.Flush()
+	case c.Kind == session.KindBreak:
+		o.note(fmt.Sprintf("break %d %dms", c.Bits, c.Millis))
+	}
+	for o.stalled {
+		o.changed.Wait()
+	}
+}
+
+func (o *owner) stall(is bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.stalled = is
+	o.changed.Broadcast()
+}
+
+func (o *owner) setInputs(on line.ModemLines) {
+	_ = o.link.Ask(context.Background(), session.Control{Kind: session.KindModem, Mask: 0x3f, Bits: uint64(on | line.ModemOutputs)})
+}
+
+// serve serves one stream. A new session needs a value of grants. A session outlasts its stream, which
+// breaks if the test stalls for two seconds.
+func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready chan<- struct{}) {
+	frames := link.NewFrameReader(conn)
+	f, err := frames.Next()
+	if err != nil {
+		return
+	}
+	open, _ := session.ParseOpen(f.Payload)
+	if !open.Resume {
+		select {
+		case <-grants:
+			o.link = link.New(open.ID, 0, o, slog.New(slog.DiscardHandler))
+		default:
+			_ = conn.Close()
+			return
+		}
+	}
+	o.mu.Lock()
+	l, inForce := o.link, o.line
+	o.mu.Unlock()
+	accept, _ := session.AppendAccept(nil, session.Accept{
+		Protocol: session.Protocol, ID: open.ID, Window: session.DefaultWindow, Line: inForce, Capabilities: can,
+		Modbus: slices.Contains(can, session.CapabilityModbus), Resumed: open.Resume, Next: l.Next(conn),
+	})
+	_, _ = conn.Write(accept)
+	_ = l.Connect(conn, open.Next, open.Window)
+	if !open.Resume {
+		if can != nil {
+			l.OfferControl(session.Control{Kind: session.KindModem, Mask: 0x3f, Bits: uint64(line.ModemOutputs)})
+		}
+		ready <- struct{}{}
+	}
+	if _, isClosed := errors.AsType[*session.CloseError](l.Serve(conn, frames)); isClosed {
+		l.Close(session.CloseError{Code: session.CodeNormal})
+	}
+	l.Wait()
+}
+
+// rig is a Port between an owner and threads of the test, which play the program.
+type rig struct {
+	*testing.T
+	*owner
+	port  *ptyuart.Port
+	fd    int
+	main  *thread
+	notes chan string
+	dials chan struct{} // has a value for each session that the owner grants
+	ready chan struct{} // gets a value when one has begun
+}
+
+func newRig(t *testing.T, can ...string) *rig {
+	r := &rig{T: t, owner: &owner{line: "9600e71"}, notes: make(chan string, 100), dials: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
+	r.changed = sync.NewCond(&r.mu)
+	var serving sync.WaitGroup
+	r.dials <- struct{}{}
+	uses := use.Config{
+		Resolve: func(context.Context, string) (use.Target, error) {
+			return use.Target{Owner: bridgetest.Owner, Device: "dev"}, nil
+		},
+		Opened: func(string, use.Target) {},
+		Watch:  func() (<-chan struct{}, func()) { return nil, func() {} },
+		Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
+			near, far := bridgetest.NewStreams(65536)
+			serving.Go(func() { r.serve(far, can, r.dials, r.ready) })
+			return near, nil
+		},
+		Hold: longTime, Window: session.DefaultWindow,
+	}
+	var err error
+	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{
+		Uses:    func() (use.Config, func()) { return uses, func() {} },
+		Options: use.Options{Device: "dev", AnswerWithin: longTime}, Note: func(err error) { r.notes <- err.Error() },
+		// With a link the PTY gets a high number. Agents of other tests try to open the low ones that they have lost.
+		Terminal: pty.BareConfig{Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")}, Mode: 0o640},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-r.ready
+	t.Cleanup(func() {
+		r.stall(false)
+		r.port.Close(context.Background())
+		r.link.Close(session.CloseError{Code: session.CodeNormal})
+		serving.Wait()
+		r.link.Wait()
+	})
+	r.main = r.newThread(false)
+	if slices.Equal(can, []string{session.CapabilityModem}) {
+		r.want("close") // this owner has raised the lines for the session
+		r.open()
+		r.want("dtr+rts of dtr+rts")
+	} else {
+		r.open()
+	}
+	t.Cleanup(func() { _ = unix.Close(r.fd) })
+	return r
+}
+
+func (r *rig) open() {
+	var err error
+	if r.fd, err = unix.Open(r.port.Path(), unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0); err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *rig) write(text string) {
+	if n, err := unix.Write(r.fd, []byte(text)); n != len(text) {
+		r.Fatalf("write: %d, %v", n, err)
+	}
+}
+
+// read returns the next n bytes for the program.
+func (r *rig) read(n int) string {
+	b := make([]byte, n)
+	if _, err := io.ReadFull(bridgetest.ReadFunc(func(b []byte) (int, error) {
+		for {
+			if n, err := unix.Read(r.fd, b); err != unix.EINTR {
+				return max(n, 0), err
+			}
+		}
+	}), b); err != nil {
+		r.Fatal(err)
+	}
+	return string(b)
+}
+
+// want waits until the owner has seen as many events, and compares them.
+func (r *rig) want(events ...string) {
+	r.Helper()
+	wait.For(r, "the owner's events", func() error {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if len(strings.Join(r.saw, "")) < len(strings.Join(events, "")) {
+			return fmt.Errorf("it saw %.24q, want %.24q", r.saw, events)
+		}
+		return nil
+	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !slices.Equal(r.saw, events) {
+		r.Fatalf("the owner saw %.24q, want %.24q", r.saw, events)
+	}
+	r.saw = nil
+}
+
+// thread is a thread with the filter.
+type thread struct {
+	*seccomp.Listener
+	rig   *rig
+	id    int
+	calls chan struct{} // has a value for each call that was served
+}
+
+func (r *rig) newThread(interruptible bool) *thread {
+	l, err := seccomp.Listen(seccomp.Config{Requests: ptyuart.Requests(), Interruptible: interruptible})
+	if err != nil {
+		r.Fatal(err)
+	}
+	t := &thread{Listener: l, rig: r, calls: make(chan struct{}, 1)}
+	l.Do(func() { t.id = unix.Gettid() })
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		for call, err := l.Receive(); err == nil; call, err = l.Receive() {
+			if file, _ := call.File(); !r.port.Serve(call, file) {
+				call.Continue()
+			}
+			select {
+			case t.calls <- struct{}{}:
+			default:
+			}
+		}
+	})
+	r.Cleanup(func() {
+		l.Close()
+		serving.Wait()
+	})
+	return t
+}
+
+// try makes an ioctl with a number.
+func (t *thread) try(request uint, argument int) (err error) {
+	t.Do(func() { err = unix.IoctlSetInt(t.rig.fd, request, argument) })
+	return err
+}
+
+// tryAt makes an ioctl with an address.
+func tryAt[T any](t *thread, request uint, argument *T) (err error) {
+	t.Do(func() {
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(t.rig.fd), uintptr(request), uintptr(unsafe.Pointer(argument))); errno != 0 {
+			err = errno
+		}
+	})
+	return err
+}
+
+// begin starts a call, and returns when it waits.
+func (t *thread) begin(request uint, argument int) <-chan error {
+	result := make(chan error, 1)
+	go func() { result <- t.try(request, argument) }()
+	<-t.calls
+	return result
+}
+
+// interrupt sends the thread a signal, and waits until the kernel has repeated the call.
+func (t *thread) interrupt() {
+	handled := make(chan os.Signal, 1)
+	signal.Notify(handled, unix.SIGUSR1)
+	defer signal.Stop(handled)
+	t.rig.must(unix.Tgkill(os.Getpid(), t.id, unix.SIGUSR1))
+	wait.Receive(t.rig, "the signal's handler", handled)
+	<-t.calls
+}
+
+func (r *rig) must(err error) {
+	r.Helper()
+	if err != nil {
+		r.Fatal(err)
+	}
+}
+
+func (r *rig) modes() (modes unix.Termios) {
+	r.must(tryAt(r.main, unix.TCGETS2, &modes))
+	return modes
+}
+
+// setModes replaces c_cflag, and sets a rate that has no constant.
+func (r *rig) setModes(request uint, cflag uint32) error {
+	modes := r.modes()
+	modes.Cflag, modes.Ospeed = cflag|unix.CREAD, 250000
+	return tryAt(r.main, request, &modes)
+}
+
+func (r *rig) drive(request uint, bits int32) error { return tryAt(r.main, request, &bits) }
+
+func (r *rig) lines() (bits int32) {
+	r.must(tryAt(r.main, unix.TIOCMGET, &bits))
+	return bits
+}
+
+func TestLineSettings(t *testing.T) {
+	r := newRig(t)
+	const shown = unix.CBAUD | unix.CSIZE | unix.PARENB | unix.PARODD | unix.CMSPAR | unix.CSTOPB | unix.CRTSCTS
+	if got := r.modes().Cflag & shown; got != unix.B9600|unix.CS7|unix.PARENB {
+		t.Errorf("the terminal starts with %#o, not with the device's 9600e71", got)
+	}
+	for _, row := range []struct {
+		request uint
+		cflag   uint32
+		want    string
+	}{
+		{unix.TCSETS, unix.B19200 | unix.CS8 | unix.PARENB, "19200e81"},
+		{unix.TCSETSW, unix.B300 | unix.CS7 | unix.PARENB | unix.PARODD | unix.CSTOPB, "300o72"},
+		{unix.TCSETS2, unix.BOTHER | unix.CS8 | unix.CRTSCTS, "250000n81/rtscts"},
+		{unix.TCSETSW2, unix.B50 | unix.CS5 | unix.CSTOPB | unix.PARENB | unix.CMSPAR, "50s51.5"},
+	} {
+		r.write("a")
+		r.must(r.setModes(row.request, row.cflag))
+		r.must(r.setModes(row.request, row.cflag)) // the same again is no control
+		r.write("b")
+		r.want("'a", row.want, "'b")
+		if got := r.modes().Cflag & shown; got != row.cflag {
+			t.Errorf("%s reads back as %#o, want %#o", row.want, got, row.cflag)
+		}
+	}
+}
+
+// TestOldStructures also checks that no answer is longer than its structure.
+func TestOldStructures(t *testing.T) {
+	r := newRig(t)
+	for request, size := range map[uint]int{unix.TCGETA: 18, unix.TCGETS: 36, unix.TCGETS2: 44, unix.TIOCGSERIAL: 48 + 3*int(unsafe.Sizeof(uintptr(0)))} {
+		b := [100]byte(bytes.Repeat([]byte{0xa5}, 100))
+		r.must(tryAt(r.main, request, &b))
+		if got := len(bytes.TrimRight(b[:], "\xa5")); got != size {
+			t.Errorf("ioctl %#x writes %d bytes, want %d", request, got, size)
+		}
+	}
+	var termio [9]uint16
+	r.must(tryAt(r.main, unix.TCGETA, &termio))
+	termio[2] |= unix.PARODD
+	r.must(tryAt(r.main, unix.TCSETA, &termio))
+	r.want("9600o71")
+}
+
+func TestRefusedSettingsFailTheCall(t *testing.T) {
+	r := newRig(t)
+	before := r.modes()
+	if err := r.setModes(unix.TCSETS, unix.B1200|unix.CS8|unix.PARENB|unix.PARODD|unix.CMSPAR); err != unix.EINVAL {
+		t.Errorf("mark parity: %v, want EINVAL", err)
+	}
+	if now := r.modes(); now != before {
+		t.Errorf("the modes are %+v, want the earlier %+v", now, before)
+	}
+	if note := <-r.notes; !strings.Contains(note, "refused the line settings 1200m81 and has 9600e71") {
+		t.Errorf("the note is %q", note)
+	}
+	r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS8))
+	r.want("9600e71", "1200n81")
+}
+
+func TestWrongCalls(t *testing.T) {
+	r := newRig(t)
+	for name, row := range map[string]struct{ got, want error }{
+		"no modem lines to set":     {r.drive(unix.TIOCMBIS, unix.TIOCM_DTR), unix.ENOTTY},
+		"no modem lines to read":    {r.drive(unix.TIOCMGET, 0), unix.ENOTTY},
+		"no modem lines to wait on": {r.main.try(unix.TIOCMIWAIT, unix.TIOCM_CTS), unix.ENOTTY},
+		"no break":                  {r.main.try(unix.TCSBRK, 0), unix.ENOTTY},
+		"modes from nowhere":        {r.main.try(unix.TCSETS, 0), unix.EFAULT},
+		"modes to nowhere":          {r.main.try(unix.TCGETS, 0), unix.EFAULT},
+		"no such queue":             {r.main.try(unix.TCFLSH, 3), unix.EINVAL},
+		"low latency":               {tryAt(r.main, unix.TIOCSSERIAL, &[18]int32{4: 0x2000}), nil},
+	} {
+		if row.got != row.want {
+			t.Errorf("%s: %v, want %v", name, row.got, row.want)
+		}
+	}
+}
+
+func TestBytesLeaveBeforeAnIoctlActs(t *testing.T) {
+	r := newRig(t, session.CapabilityModem)
+	for i := range 100 {
+		text := strings.Repeat("x", 1+i*i)
+		r.write(text)
+		r.must(r.drive(unix.TIOCMBIC, unix.TIOCM_RTS))
+		r.write("y")
+		r.must(r.main.try(unix.TCSBRKP, 3))
+		r.want("'"+text, "none of rts", "'y", "break 0 300ms")
+	}
+}
+
+func TestOpenAndClose(t *testing.T) {
+	r := newRig(t, session.CapabilityModem)
+	first := r.fd
+	r.open()
+	r.must(unix.Close(first)) // not the last close
+	r.must(r.drive(unix.TIOCMSET, unix.TIOCM_DTR))
+	r.must(r.main.try(unix.TIOCSBRK, 0))
+	r.must(r.main.try(unix.TIOCEXCL, 0))
+	r.want("dtr of dtr+rts", "break 1 0ms")
+	r.write("bye")
+	r.must(unix.Close(r.fd))
+	r.open()
+	if got := r.lines(); got != unix.TIOCM_DTR|unix.TIOCM_RTS {
+		t.Errorf("the lines are %#x after the open", got)
+	}
+	r.want("'bye", "break 0 0ms", "close", "dtr+rts of dtr+rts")
+
+	r.must(r.setModes(unix.TCSETS, unix.B0|unix.CS8))
+	r.must(r.setModes(unix.TCSETS, unix.B9600|unix.CS8)) // without HUPCL
+	r.must(unix.Close(r.fd))
+	r.open()
+	r.must(r.main.try(unix.TCSBRK, 0))
+	r.want("none of dtr+rts", "9600n81", "dtr+rts of dtr+rts", "break 0 250ms")
+}
+
+func TestRestartedCallActsOnce(t *testing.T) {
+	for _, interruptible := range []bool{false, true} {
+		r := newRig(t, session.CapabilityModem)
+		thread := r.newThread(interruptible)
+		r.stall(true)
+		result := thread.begin(unix.TCSBRK, 0)
+		for range 3 {
+			thread.interrupt()
+		}
+		r.stall(false)
+		r.must(<-result)
+		r.write("x")
+		r.must(thread.try(unix.TCSBRK, 0))
+		r.must(thread.try(unix.TCSBRK, 0))
+		r.want("break 0 250ms", "'x", "break 0 250ms", "break 0 250ms")
+	}
+}
+
+func TestWaitForInputs(t *testing.T) {
+	for _, interruptible := range []bool{false, true} {
+		r := newRig(t, session.CapabilityModem)
+		waiter := r.newThread(interruptible)
+		result := waiter.begin(unix.TIOCMIWAIT, unix.TIOCM_CD|unix.TIOCM_RI)
+		waiter.interrupt()
+		r.write("x")
+		r.must(r.drive(unix.TIOCMBIC, unix.TIOCM_DTR))
+		r.want("'x", "none of dtr")
+		r.setInputs(line.CTS)
+		if got := r.lines(); got != unix.TIOCM_RTS|unix.TIOCM_CTS || len(result) > 0 {
+			t.Errorf("the lines are %#x, and %d waits have ended", got, len(result))
+		}
+		r.setInputs(line.CTS | line.DCD)
+		r.setInputs(line.CTS) // a pulse counts
+		r.must(<-result)
+		var counts [20]int32
+		if r.must(tryAt(r.main, unix.TIOCGICOUNT, &counts)); counts != [20]int32{0: 1, 3: 2, 5: 1} {
+			t.Errorf("the counts are %v", counts)
+		}
+	}
+}
+
+func TestDrainWaitsForTheDevice(t *testing.T) {
+	r := newRig(t, session.CapabilityModem)
+	thread := r.newThread(false)
+	r.stall(true)
+	r.write("x")
+	result := thread.begin(unix.TCSBRK, 1)
+	if thread.interrupt(); len(result) > 0 {
+		t.Fatal("the drain has ended before the device took the byte")
+	}
+	r.stall(false)
+	r.must(<-result)
+	r.want("'x")
+}
+
+func TestFlushInput(t *testing.T) {
+	r := newRig(t)
+	r.must(r.main.try(unix.TCSBRK, 1))                      // the Port has seen the open
+	_, _ = r.link.Send(bytes.Repeat([]byte("old"), 50_000)) // more than the PTY holds
+	r.read(1)
+	r.must(r.main.try(unix.TCFLSH, unix.TCIFLUSH))
+	r.write("?")
+	r.want("purge 1", "'?")
+	_, _ = r.link.Send([]byte("new"))
+	if got := r.read(3); got != "new" {
+		t.Errorf("the program reads %q after the flush", got)
+	}
+}
+
+func TestFlushEndsAJam(t *testing.T) {
+	r := newRig(t)
+	r.stall(true)
+	r.write(strings.Repeat("x", session.DefaultWindow))
+	r.must(r.main.try(unix.TCFLSH, unix.TCOFLUSH))
+	r.want("purge 2")
+	r.must(r.main.try(unix.TCFLSH, unix.TCOFLUSH))
+	r.want("purge 2")
+}
+
+func TestCloseThatGivesUpStillDropsTheLines(t *testing.T) {
+	r := newRig(t, session.CapabilityModem)
+	r.stall(true)
+	r.write("x")
+	r.lines() // the byte has left
+	late, cancel := context.WithCancel(t.Context())
+	cancel()
+	var closing sync.WaitGroup
+	defer closing.Wait()
+	closing.Go(func() { r.port.Close(late) })
+	r.want("purge 2", "close")
+	r.stall(false)
+	if note := <-r.notes; !strings.Contains(note, "dropped") {
+		t.Errorf("the note is %q", note)
+	}
+}

@@ -1,0 +1,349 @@
+// Package attachments decides which attachments a node shall have, and who may change them. Package
+// attach makes and runs them.
+//
+// kept.go stores those made by command, may.go has the rights of users, usual.go the defaults of
+// "serialspan attach", and missing.go notices devices that cannot be found.
+//
+// It starts no goroutine. The agent calls Retry regularly.
+package attachments
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Config has the arguments of Open. All are required.
+type Config struct {
+	Dir      string           // the state directory
+	Attacher *attach.Attacher // makes the attachments
+	Logger   *slog.Logger     // gets warnings
+	// Resolve finds a device without asking its node.
+	Resolve func(query string) (registry.Status, error)
+}
+
+// Set has the attachments that this node shall have: those of the configuration and
+// those made by command. Each path or address belongs to one of them only. An attachment that
+// cannot be made stays wanted, and is tried again.
+//
+// It is safe for concurrent use.
+type Set struct {
+	attacher *attach.Attacher
+	kept     *statefile.File[keptList]
+	keptV2   *statefile.File[keptV2]
+	dir      string // the state directory
+	control  configs.Control
+	resolve  func(query string) (registry.Status, error)
+	log      *slog.Logger
+	missing  missing
+
+	mu  sync.Mutex
+	all []*wanted // in the order of their making
+	// made has those that are made, by path or address. Those with a free port are not in it.
+	made map[string]*wanted
+}
+
+// Open makes the attachments of the configuration file, and then those that were made by command.
+// The section control of file stays in force.
+func Open(config Config, file *configs.Config) *Set {
+	s := &Set{
+		made: map[string]*wanted{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
+		kept:   statefile.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
+		keptV2: statefile.Open[keptV2](config.Dir, keptV2File, "attachments made by command are lost", config.Logger),
+	}
+	s.SetFile(file)
+	s.load()
+	return s
+}
+
+// Files returns the state files.
+func (s *Set) Files() []statefile.Keeper { return []statefile.Keeper{s.kept, s.keptV2} }
+
+// wanted is one wanted attachment.
+type wanted struct {
+	spec   client.AttachmentSpec
+	who    control.Caller // the user who asked for it; if it is in the file, the file's owner
+	origin client.Origin
+	key    string // "attachments[1]" if it is in the file
+	place  string // file, line and key
+	id     string // from the attacher; empty: it is not made
+	err    error  // why it is not made
+	off    bool   // it is in the file and was detached by command, until it changes there
+}
+
+// same reports whether two specs make the same attachment.
+func same(a, b client.AttachmentSpec) bool { return essence(a) == essence(b) }
+
+// essence returns spec without the fields that do not change the attachment.
+func essence(spec client.AttachmentSpec) client.AttachmentSpec {
+	spec.Expose, spec.Take, spec.Ephemeral = false, client.TakeNormal, false
+	return spec
+}
+
+// isSamePlace reports whether two specs have the same device at the same place.
+func isSamePlace(a, b client.AttachmentSpec) bool {
+	return a.Where() == b.Where() && a.Device == b.Device && a.Kind() == b.Kind()
+}
+
+// SetFile replaces the attachments of the configuration. It leaves unchanged ones alone.
+func (s *Set) SetFile(config *configs.Config) {
+	who := control.Caller{User: config.Owner()}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var before []*wanted
+	unchanged := map[client.AttachmentSpec][]*wanted{} // several may have a free port
+	s.all = slices.DeleteFunc(s.all, func(w *wanted) bool {
+		if w.origin != client.OriginFile {
+			return false
+		}
+		if before = append(before, w); w.who.User == who.User {
+			unchanged[essence(w.spec)] = append(unchanged[essence(w.spec)], w)
+		}
+		return true
+	})
+	var next []*wanted
+	stays := map[*wanted]bool{}
+	for i, a := range config.Attachments {
+		key := fmt.Sprintf("attachments[%d]", i)
+		a = s.withLink(a)
+		w := &wanted{spec: a, who: who, origin: client.OriginFile}
+		if old := unchanged[essence(a)]; len(old) > 0 {
+			w, unchanged[essence(a)] = old[0], old[1:]
+			stays[w] = true
+		}
+		w.key, w.place = key, config.Place(key)
+		next = append(next, w)
+	}
+	for _, w := range before {
+		if !stays[w] {
+			s.unmake(w)
+		}
+	}
+	s.all = append(next, s.all...)
+	s.makeMissing()
+}
+
+// makeMissing makes all wanted attachments that are not made. mu is held.
+func (s *Set) makeMissing() {
+	for _, w := range s.all {
+		if w.id != "" || w.off {
+			continue
+		}
+		if err := s.make(w); err != nil {
+			if w.err == nil || w.err.Error() != err.Error() {
+				s.log.Warn("attachment cannot be made, retrying", "attachment", w.spec.Where(), "err", err)
+			}
+			w.err = err
+		}
+	}
+}
+
+// make hands w to the attacher. mu is held.
+func (s *Set) make(w *wanted) error {
+	if err := cmp.Or(w.mayListen(), w.mayPlug()); err != nil {
+		return err
+	}
+	spec, by := w.spec, attach.Requester{User: w.who.User, Groups: w.who.Groups}
+	if file := spec.File(); file != nil {
+		if s.control.IsShared(file.Link) || filepath.Dir(file.Link) == s.usualDir() {
+			by = attach.Requester{MakeDirs: true} // folders in /run are gone after a boot
+		}
+		if w.origin != client.OriginFile && w.who.User > 0 && os.Geteuid() == 0 {
+			file.Owner = strconv.Itoa(w.who.User) // so that this user can open it
+		}
+	}
+	if other := s.at(w); other != nil {
+		return fmt.Errorf("attach %q at %s: %w, of %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
+	}
+	status, err := s.attacher.Attach(spec, by)
+	if err != nil {
+		return err
+	}
+	w.id, w.err = status.ID, nil
+	s.place(w)
+	return nil
+}
+
+// at returns another attachment that has the path or address of w, nil if there is none.
+func (s *Set) at(w *wanted) *wanted {
+	if w.spec.HasFreePort() {
+		return nil
+	}
+	if other := s.made[w.spec.Where()]; other != w {
+		return other
+	}
+	return nil
+}
+
+// place notes the path or address of w, which is made. mu is held.
+func (s *Set) place(w *wanted) {
+	if !w.spec.HasFreePort() {
+		s.made[w.spec.Where()] = w
+	}
+}
+
+// source says where an attachment comes from, for errors.
+func (w *wanted) source() string {
+	if w.origin == client.OriginFile {
+		return w.place
+	}
+	return fmt.Sprintf("%q, made by command of user %d", w.spec.Device, w.who.User)
+}
+
+// unmake detaches w. mu is held.
+func (s *Set) unmake(w *wanted) {
+	if w.id == "" {
+		return
+	}
+	if err := s.attacher.Detach(w.id); err != nil && !errors.Is(err, attach.ErrNoAttachment) {
+		s.log.Warn("attachment cannot be removed", "attachment", w.id, "err", err)
+	}
+	w.id = ""
+	delete(s.made, w.spec.Where())
+}
+
+// Attach makes an attachment by command, or changes its options. It returns an error if the
+// attachment cannot be made now.
+func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	spec = s.withLink(spec)
+	w := s.find(spec)
+	fresh := w == nil
+	if fresh {
+		if f := spec.File(); f != nil && f.Mode == 0 && f.Group == "" {
+			f.Mode, f.Group = usualAccess(who)
+		}
+		w = &wanted{spec: spec, who: who, origin: client.OriginCommand}
+		if spec.Ephemeral {
+			w.origin = client.OriginEphemeral
+		}
+	} else if err := w.mayChange("attach", who); err != nil {
+		if w.id != "" && spec.Take == client.TakeNormal && (isOf010(spec) || same(merged(w.spec, spec), w.spec)) {
+			return s.status(w), nil // it exists already
+		}
+		return client.Attachment{}, err
+	} else {
+		if w.origin == client.OriginEphemeral && !spec.Ephemeral {
+			w.origin = client.OriginCommand
+		}
+		if err := s.change(w, spec); err != nil {
+			return client.Attachment{}, err
+		}
+		if spec.Take == client.TakeForce && s.idle(w) {
+			s.unmake(w)
+		}
+		w.spec.Take, w.off = spec.Take, false
+	}
+	if w.id == "" {
+		if err := s.make(w); err != nil {
+			if spec.File() != nil && errors.Is(err, fs.ErrPermission) {
+				err = client.Errorf(client.Refused, "or use one of control.link_dirs: "+strings.Join(s.control.LinkDirs, ", "), "%v", err)
+			}
+			return client.Attachment{}, err
+		}
+	}
+	status := s.status(w)
+	if fresh {
+		if spec.HasFreePort() {
+			w.spec.SetWhere(status.Where) // the same port after a restart
+			s.place(w)
+		}
+		s.all = append(s.all, w)
+	}
+	if err := s.save(); err != nil && w.origin == client.OriginCommand {
+		status.Error = "it will not be there after a restart of the agent: " + err.Error()
+	}
+	return status, nil
+}
+
+// change gives w the options in spec. If they are different, it makes the attachment again.
+func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
+	next := merged(w.spec, spec)
+	switch {
+	case next == w.spec:
+		return nil
+	case next.Err() != nil:
+		return fmt.Errorf("%w; to drop the options that it has: serialspan detach %s", next.Err(), naming.ShellWord(w.spec.Where()))
+	case w.origin == client.OriginFile:
+		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s has it with other options", spec.Device, w.spec.Where(), w.place)
+	case w.id != "" && !s.idle(w):
+		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application uses it, and would lose it with other options", spec.Device, w.spec.Where())
+	}
+	s.unmake(w)
+	before := w.spec
+	w.spec = next
+	err := s.make(w)
+	if err != nil {
+		w.spec = before
+		s.makeMissing()
+	}
+	return err
+}
+
+// find returns the wanted attachment with the place and device of spec, nil if there is none.
+func (s *Set) find(spec client.AttachmentSpec) *wanted {
+	if spec.HasFreePort() {
+		return nil
+	}
+	for _, w := range s.all {
+		if isSamePlace(w.spec, spec) {
+			return w
+		}
+	}
+	return nil
+}
+
+// idle reports whether no application would notice if w is made anew.
+func (s *Set) idle(w *wanted) bool {
+	state := s.status(w).State
+	return state != client.AttachmentConnected && state != client.AttachmentHolding
+}
+
+// Detach removes an attachment by the ID that List returns. One that is in the file stays away
+// until its entry there changes or the agent restarts.
+func (s *Set) Detach(id string, who control.Caller) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	i := slices.IndexFunc(s.all, func(w *wanted) bool { return w.listedID() == id })
+	if i < 0 {
+		return fmt.Errorf("detach %q: %w", id, attach.ErrNoAttachment)
+	}
+	w := s.all[i]
+	if err := w.mayChange("detach", who); err != nil {
+		return err
+	}
+	s.unmake(w)
+	w.err = nil
+	if w.origin == client.OriginFile {
+		w.off = true
+	} else {
+		s.all = slices.Delete(s.all, i, i+1)
+	}
+	_ = s.save()    // the status reports the error
+	s.makeMissing() // another may have waited for the place
+	return nil
+}
+
+// Retry tries again to make the attachments that are not made.
+func (s *Set) Retry() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.makeMissing()
+}

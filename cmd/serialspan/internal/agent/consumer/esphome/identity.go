@@ -1,0 +1,145 @@
+package esphome
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// identitiesFile has the identities of the entries of offeredFile.
+const identitiesFile = "esphome-identities.json"
+
+// identitiesState is the content of identitiesFile.
+type identitiesState struct {
+	Version int                     `json:"version"` // 1
+	Entries map[string]keptIdentity `json:"entries"` // by entry of esphome.devices
+}
+
+// offerIdentity is what Home Assistant stores of a stick. It finds the ESPHome device by the MAC,
+// and ZHA finds the port by a name that is made of USB. So neither may change.
+type offerIdentity struct {
+	MAC [6]byte      `json:"mac"`
+	USB registry.USB `json:"usb,omitzero"` // zero for a stick that release 0.1.0 has offered
+	// Name and Hardware are those of the stick when it got the identity.
+	Name     string            `json:"name,omitempty"`
+	Hardware registry.Hardware `json:"hardware,omitzero"`
+}
+
+// keptIdentity is the identity of an entry.
+type keptIdentity struct {
+	offerIdentity
+	Rank int `json:"rank"` // of two entries with one MAC, that with the lower rank keeps it
+}
+
+// isOf reports whether the identity was made for the stick.
+func (id offerIdentity) isOf(stick registry.Device) bool {
+	return stick.IsSameStick(registry.Device{Hardware: id.Hardware}) || id.Name == stick.Name && id.Hardware == stick.Hardware
+}
+
+// keepIdentity sets the identity of an entry. It gets the highest rank.
+func (o *Set) keepIdentity(entry string, id offerIdentity) {
+	o.identities.Set(func(s identitiesState) (identitiesState, bool) {
+		next, rank := identitiesState{Version: 1, Entries: map[string]keptIdentity{}}, 0
+		for other, kept := range s.Entries {
+			next.Entries[other], rank = kept, max(rank, kept.Rank+1)
+		}
+		next.Entries[entry] = keptIdentity{id, rank}
+		return next, true
+	})
+}
+
+// keepOldIdentities gives each entry of offeredFile that has no identity the one of release 0.1.0.
+// Of two entries with one MAC, that release offered the one that is listed first.
+func (o *Set) keepOldIdentities(listed []string) {
+	stored := o.state.Get().Devices
+	for _, entry := range slices.Concat(listed, slices.Sorted(maps.Keys(stored))) {
+		_, has := o.identities.Get().Entries[entry]
+		if old, ok := stored[entry]; ok && !has {
+			mac := homeassistant.IdentityOf(o.config.Cluster.Label(), old.Stick).MAC
+			o.keepIdentity(entry, offerIdentity{MAC: mac, Name: old.Stick.Name, Hardware: old.Stick.Hardware})
+		}
+	}
+}
+
+// keepFirstIdentity gives a new entry its identity. If Home Assistant may know the stick already,
+// from another entry or another agent, that identity is used.
+func (o *Set) keepFirstIdentity(entry string, stick registry.Device) {
+	own := o.identities.Get().Entries
+	var known []offerIdentity
+	for _, other := range slices.Concat([]string{entry}, slices.Sorted(maps.Keys(own))) {
+		if kept, ok := own[other]; ok {
+			known = append(known, kept.offerIdentity)
+		}
+	}
+	for _, other := range o.others {
+		known = append(known, other.identity)
+	}
+	if at := slices.IndexFunc(known, func(id offerIdentity) bool { return id.isOf(stick) }); at >= 0 {
+		o.keepIdentity(entry, known[at])
+		return
+	}
+	id := o.identityByName(stick, stick.Name)
+	if stick.HasUniqueSerial() {
+		id.MAC = homeassistant.IdentityOf(o.config.Cluster.Label(), stick).MAC
+	}
+	if other, is := o.others[id.MAC]; is {
+		id.USB = other.identity.USB // an agent of release 0.1.0 sends only the MAC
+	}
+	o.keepIdentity(entry, id)
+}
+
+func (o *Set) identityByName(stick registry.Device, name string) offerIdentity {
+	mac := homeassistant.IdentityOf(o.config.Cluster.Label(), registry.Device{Name: name}).MAC
+	return offerIdentity{MAC: mac, USB: stick.USB, Name: stick.Name, Hardware: stick.Hardware}
+}
+
+// identitiesOf returns the identities of entries, all with different MACs. If two entries have the
+// same MAC and are twins, the later one gets another. If they are one stick, the later one is in
+// refused, with the reason.
+func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]string) {
+	kept := o.identities.Get().Entries
+	entries = slices.Clone(entries)
+	slices.SortStableFunc(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
+	all, refused = map[string]offerIdentity{}, map[string]string{}
+	taken := map[[6]byte]string{}
+	for _, entry := range entries {
+		id := kept[entry].offerIdentity
+		if first := taken[id.MAC]; first != "" {
+			twin, is := o.twinOf(first, entry)
+			if !is {
+				refused[entry] = fmt.Sprintf("%q is the same stick; remove one of them from esphome.devices", first)
+				continue
+			}
+			if id = o.identityByName(twin.Device, twin.Device.Name); taken[id.MAC] != "" {
+				id = o.identityByName(twin.Device, twin.Device.Name+"@"+twin.Owner.String())
+			}
+			o.keepIdentity(entry, id)
+		}
+		all[entry], taken[id.MAC] = id, entry
+	}
+	return all, refused
+}
+
+// twinOf returns the device of the entry second, if that is certainly another stick than first's.
+func (o *Set) twinOf(first, second string) (registry.Status, bool) {
+	one, err := o.deviceOf(first)
+	two, secondErr := o.deviceOf(second)
+	if err != nil || secondErr != nil || one.Owner == two.Owner && one.Device.Name == two.Device.Name {
+		return two, false
+	}
+	return two, !one.Device.IsSameStick(two.Device) || one.Device.State != registry.StateAway && two.Device.State != registry.StateAway
+}
+
+// deviceOf returns the device of an entry, also if it is away.
+func (o *Set) deviceOf(entry string) (registry.Status, error) {
+	status, err := o.config.Resolve(entry)
+	if away, is := errors.AsType[*registry.AwayError](err); is && !away.Device.IsUnpublished() {
+		return away.Device, nil
+	}
+	return status, err
+}

@@ -1,0 +1,361 @@
+package esphome
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/esphome"
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/mdns"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// offeredFile has the key and the ports that the entries in Home Assistant use.
+const offeredFile = "esphome.json"
+
+// homeAssistantPort is the port on which Home Assistant itself listens for ESPHome devices.
+const homeAssistantPort = 6054
+
+// offeredState is the content of offeredFile.
+type offeredState struct {
+	Key     string                  `json:"key"`     // used if the configuration has none
+	Devices map[string]offeredStick `json:"devices"` // by entry of esphome.devices
+}
+
+// offeredStick is a device as it was when this agent first saw it.
+type offeredStick struct {
+	Port  uint16          `json:"port"`
+	Stick registry.Device `json:"stick"`
+}
+
+// Mesh is what a Set needs of mesh.Mesh.
+type Mesh interface {
+	Self() identity.NodeID
+	Members() []mesh.Member
+	YieldedTo() (addresses []netip.Addr, yielded bool)
+	Watch() (changes <-chan struct{}, stop func())
+	Dial(ctx context.Context, to identity.NodeID, protocol string) (net.Conn, error)
+	Accept(ctx context.Context, protocol string) (net.Conn, identity.NodeID, error)
+}
+
+// Config has the arguments of Open. All are required.
+type Config struct {
+	Dir     string             // the state directory
+	Cluster identity.ClusterID // MACs are derived from it
+	Mesh    Mesh               // carries Protocol
+	Logger  *slog.Logger       // gets warnings
+	// Server says how the devices are reached. Open sets its State, Announce and Logger.
+	Server homeassistant.Config
+
+	Settings func() configs.Config                       // the configuration in use
+	Policy   func() profile.Policy                       // the profiles in use
+	Resolve  func(query string) (registry.Status, error) // finds a device without asking its node
+	Peers    func() []identity.NodeID                    // the other members that are alive
+	NameOf   func(identity.NodeID) string                // a member's name for people
+	OnChange func()                                      // is called when the problems change; must not block
+}
+
+// Set has the devices that this agent offers to Home Assistant. It is safe for concurrent use.
+type Set struct {
+	config     Config
+	start      time.Time
+	state      *statefile.File[offeredState]
+	identities *statefile.File[identitiesState]
+	server     *homeassistant.Server
+	mdns       *mdns.Responder
+	wanted     chan struct{} // wakes followOffers at the first need
+	metered    meteredAnswers
+
+	mu     sync.Mutex
+	asked  bool                    // the other agents were asked, or there are none
+	others map[[6]byte]otherOffer  // their devices, by MAC
+	since  map[[6]byte]time.Time   // this agent's devices, by MAC, and since when it offers them
+	why    map[string]offerProblem // entries that are not offered
+	known  map[string]offeredStick // unchanged since the start, since clients read it only once
+}
+
+// offerProblem is why an entry is not offered.
+type offerProblem struct {
+	silent bool // another agent offers the device
+	text   string
+	lookup error // why the device is not found; nil: it is
+}
+
+// Open reads the state files. Nothing is offered before Run.
+func Open(config Config) *Set {
+	o := &Set{config: config, start: time.Now(), wanted: make(chan struct{}, 1), mdns: mdns.New(config.Logger)}
+	o.state = statefile.Open[offeredState](config.Dir, offeredFile, "entries in Home Assistant lose their key or port", config.Logger)
+	o.identities = statefile.Open[identitiesState](config.Dir, identitiesFile, "Home Assistant may not recognise its sticks", config.Logger)
+	server := config.Server
+	server.State, server.Announce, server.Logger = o.lookForHome, o.mdns.Set, config.Logger
+	o.server = homeassistant.New(server)
+	return o
+}
+
+// Run serves Home Assistant and the other agents, until ctx is done or the mesh fails.
+func (o *Set) Run(ctx context.Context) error {
+	parts, ctx := errgroup.WithContext(ctx)
+	parts.Go(func() error { return o.serveOffers(ctx) })
+	parts.Go(func() error { return o.server.Run(ctx) })
+	parts.Go(func() error { o.followOffers(ctx); return nil })
+	parts.Go(func() error { o.mdns.Run(ctx); return nil })
+	return parts.Wait()
+}
+
+// Files returns the state files.
+func (o *Set) Files() []statefile.Keeper { return []statefile.Keeper{o.state, o.identities} }
+
+// Update decides which devices are offered. This depends on the configuration, the
+// registry, and the offers of other agents.
+func (o *Set) Update() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	config := o.config.Settings().ESPHome // with mu held, so that an older one cannot replace a newer one
+	if len(config.Devices) == 0 {
+		o.asked = false // followOffers stops asking, so its answers get old
+	}
+	if !o.asked && len(config.Devices) > 0 { // first ask whether another agent offers them
+		select {
+		case o.wanted <- struct{}{}:
+		default:
+		}
+		return
+	}
+	host, first, err := config.Port()
+	key, keyErr := config.PSK(o.offerKey(config))
+	if err = errors.Join(err, keyErr); err != nil {
+		return // the configuration was checked
+	}
+	var all []homeassistant.Offer
+	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]offeredStick{}
+	o.keepOldIdentities(config.Devices)
+	var found []string
+	for _, entry := range config.Devices {
+		stick, err := o.stickOf(entry, first, config.Devices)
+		if resolver.IsEarly(err) {
+			continue
+		}
+		if err != nil {
+			why[entry] = offerProblem{text: err.Error(), lookup: err}
+			continue
+		}
+		if _, twice := known[entry]; !twice {
+			known[entry], found = stick, append(found, entry)
+		}
+	}
+	identities, refused := o.identitiesOf(found)
+	_, isCopy := o.config.Mesh.YieldedTo()
+	for _, entry := range found {
+		if isCopy { // it has the original's MACs and key, so Home Assistant would switch to its sticks
+			why[entry] = offerProblem{silent: true, text: "this host counts as a copy of the one that offers it; to make it a member of its own: serialspan separate"}
+			continue
+		}
+		stick, id := known[entry], identities[entry]
+		if text := refused[entry]; text != "" {
+			why[entry] = offerProblem{text: text}
+			continue
+		}
+		stick.Stick.USB = id.USB
+		if other, is := o.others[id.MAC]; is && yields(age(o.since[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
+			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent takes over if that one stops", o.config.NameOf(other.node))}
+			continue
+		}
+		if since[id.MAC] = o.since[id.MAC]; since[id.MAC].IsZero() {
+			since[id.MAC] = time.Now()
+		}
+		coordinator, radio := o.coordinator(entry, stick.Stick)
+		all = append(all, homeassistant.Offer{
+			Coordinator: coordinator.Port(), CoordinatorAddress: coordinator.Addr(), Radio: radio,
+			Device: entry, Listen: host, Port: stick.Port, Key: string(key), Assist: assistFor(stick.Stick.Kind, config.Assist), Announce: config.MDNS, Identity: homeassistant.Identity{MAC: id.MAC}, Stick: stick.Stick,
+		})
+	}
+	if !maps.Equal(why, o.why) {
+		defer o.config.OnChange()
+	}
+	o.why, o.since, o.known = why, since, known
+	o.server.Set(all)
+}
+
+// offerKey returns the key of the configuration. If there is none, it returns the agent's own
+// key, and makes that first if necessary. The key has no '+' and '/', so that it can be part of
+// a URL.
+func (o *Set) offerKey(config configs.ESPHome) string {
+	if config.Key != "" || len(config.Devices) == 0 {
+		return cmp.Or(config.Key, configs.NoKey)
+	}
+	o.state.Set(func(s offeredState) (offeredState, bool) {
+		if s.Key != "" {
+			return s, false
+		}
+		for s.Key == "" || strings.ContainsAny(s.Key, "+/") {
+			key := make([]byte, esphome.KeySize)
+			_, _ = rand.Read(key) // never fails (crypto/rand)
+			s.Key = base64.StdEncoding.EncodeToString(key)
+		}
+		return s, true
+	})
+	return o.state.Get().Key
+}
+
+// stickOf returns the kept stick and port of an entry. When the device is seen for the first
+// time, stickOf keeps it. The port then follows from the entry's place in the list; if that
+// port is taken, the next free one is used.
+func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick, error) {
+	stick, ok := o.state.Get().Devices[entry]
+	status, err := o.deviceOf(entry)
+	if err != nil && !ok {
+		return stick, fmt.Errorf("it waits for the device: %w", err)
+	}
+	now, isOffered := o.known[entry]
+	fresh, d := stick, status.Device
+	switch before := stick.Stick; {
+	case !ok:
+		o.keepFirstIdentity(entry, d)
+		fresh.Stick = storedOf(d)
+	case err != nil:
+	case d.IsSameStick(before), d.Hardware == before.Hardware && d.Name == before.Name:
+		fresh.Stick = storedOf(d)
+		if isOffered && d.RuleLine == "" {
+			fresh.Stick.Line = before.Line // each session may change d.Line
+		}
+		if slices.Contains(before.Capabilities, session.CapabilityModem) && !slices.Contains(d.Capabilities, session.CapabilityModem) {
+			fresh.Stick.Capabilities = before.Capabilities // its owner may learn them only at the next open
+		}
+	}
+	o.state.Set(func(s offeredState) (offeredState, bool) {
+		before := s.Devices[entry]
+		s.Devices = maps.Clone(s.Devices)
+		if s.Devices == nil {
+			s.Devices = map[string]offeredStick{}
+		}
+		place := first + uint16(slices.Index(listed, entry)) // does not depend on which device is seen first
+		for port := place; fresh.Port < first || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
+			fresh.Port = port
+		}
+		s.Devices[entry] = fresh
+		return s, !reflect.DeepEqual(before, fresh)
+	})
+	if isOffered {
+		return now, nil
+	}
+	return fresh, nil
+}
+
+// storedOf returns the part of a device that offeredFile has.
+func storedOf(d registry.Device) registry.Device {
+	return registry.Device{
+		Name: d.Name, Kind: d.Kind, Line: cmp.Or(d.RuleLine, d.Line), Hardware: d.Hardware, Product: d.Product, Profile: d.Profile, Capabilities: d.Capabilities,
+	}
+}
+
+// isPortTaken reports whether another entry of the list has the port.
+func isPortTaken(all map[string]offeredStick, listed []string, entry string, port uint16) bool {
+	for _, other := range listed {
+		if stick, ok := all[other]; ok && other != entry && stick.Port == port {
+			return true
+		}
+	}
+	return false
+}
+
+// coordinator returns the address of an attachment through which other machines reach the Zigbee
+// stick without the ESPHome protocol. Its port is 0 if there is none that mDNS can announce, and its
+// IP address is the zero value if it listens on all. radio is the stick's protocol.
+func (o *Set) coordinator(entry string, stick registry.Device) (at netip.AddrPort, radio string) {
+	config, policy := o.config.Settings(), o.config.Policy()
+	for _, spec := range config.Attachments {
+		text := spec.TCP
+		if strings.HasPrefix(text, ":") {
+			text = "0.0.0.0" + text
+		}
+		switch address, err := netip.ParseAddrPort(text); {
+		case err != nil || spec.Device != entry || !spec.Expose:
+		case address.Addr().IsUnspecified():
+			at = netip.AddrPortFrom(netip.Addr{}, address.Port())
+		case address.Addr().Is4() && !address.Addr().IsLoopback():
+			at = address
+		}
+	}
+	for _, known := range policy.Profiles {
+		if known.Name == stick.Profile {
+			radio = known.Radio
+		}
+	}
+	return at, radio
+}
+
+// assistFor returns the assist for a device of this kind, under the value of esphome.assist.
+func assistFor(kind, setting string) session.Assist {
+	switch isAsked := setting == kind || setting == "all"; {
+	case isAsked && kind == "zigbee":
+		return session.AssistZigbee
+	case isAsked && kind == "zwave":
+		return session.AssistBoth
+	}
+	return session.AssistStick
+}
+
+// lookForHome returns the present state of a device, for Home Assistant.
+func (o *Set) lookForHome(entry string) homeassistant.DeviceState {
+	seen := homeassistant.DeviceState{Connected: true, Link: homeassistant.Lost}
+	status, err := o.config.Resolve(entry)
+	if away, is := errors.AsType[*registry.AwayError](err); is {
+		status = away.Device
+		seen.Connected = !status.OwnerAlive // an unreachable node may still have it
+	} else if err != nil {
+		return seen
+	}
+	seen.HasModemLines = slices.Contains(status.Device.Capabilities, session.CapabilityModem)
+	if d := status.Device; status.OwnerAlive {
+		seen.Connected = d.State == registry.StateAvailable || d.State == registry.StateInUse
+		seen.IsSilent = d.Silent != ""
+		if d.State == registry.StateInUse {
+			seen.User, seen.IsHere = cmp.Or(status.UserName, d.User.Short()), d.User == o.config.Mesh.Self()
+			if d.User == (identity.NodeID{}) {
+				seen.User = "a program of " + o.config.NameOf(status.Owner)
+			}
+		}
+	}
+	for _, m := range o.config.Mesh.Members() {
+		if m.ID != status.Owner || !status.OwnerAlive {
+			continue
+		}
+		switch seen.RoundTrip = m.RoundTrip; {
+		case m.Path == "":
+		case strings.HasPrefix(m.Path, "via "):
+			seen.Link = homeassistant.Relayed
+		default:
+			seen.Link = homeassistant.Direct
+		}
+	}
+	return seen
+}
+
+func age(since time.Time) time.Duration {
+	if since.IsZero() {
+		return 0
+	}
+	return time.Since(since)
+}

@@ -1,0 +1,144 @@
+package esphome
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// neighbour is a mesh with one other agent, which gives the same answer to each question.
+type neighbour struct{ answer atomic.Pointer[string] }
+
+func (*neighbour) Self() identity.NodeID            { return identity.NodeID{1} }
+func (*neighbour) Members() []mesh.Member           { return nil }
+func (*neighbour) YieldedTo() ([]netip.Addr, bool)  { return nil, false }
+func (*neighbour) Watch() (<-chan struct{}, func()) { return nil, func() {} }
+
+func (*neighbour) Accept(ctx context.Context, _ string) (net.Conn, identity.NodeID, error) {
+	<-ctx.Done()
+	return nil, identity.NodeID{}, ctx.Err()
+}
+
+func (n *neighbour) Dial(context.Context, identity.NodeID, string) (net.Conn, error) {
+	here, there := net.Pipe()
+	go func() {
+		defer there.Close()
+		_, _ = io.WriteString(there, *n.answer.Load()) // the reader may stop early
+	}()
+	return here, nil
+}
+
+// open returns a Set that finds each device, and whose neighbour offers none. Its server does not run.
+func open(t *testing.T, settings func() configs.Config) (*Set, *neighbour) {
+	n := new(neighbour)
+	n.answer.Store(new("{}"))
+	return Open(Config{
+		Dir: t.TempDir(), Mesh: n, Logger: slog.New(slog.DiscardHandler),
+		Settings: settings, Policy: func() profile.Policy { return profile.Policy{} },
+		Resolve: func(query string) (registry.Status, error) {
+			return registry.Status{Device: registry.Device{Name: query}}, nil
+		},
+		Peers:  func() []identity.NodeID { return []identity.NodeID{{2}} },
+		NameOf: identity.NodeID.Short, OnChange: func() {},
+	}), n
+}
+
+// listing returns a configuration with entries in esphome.devices.
+func listing(entries ...string) configs.Config {
+	config := configs.Default()
+	config.ESPHome.Devices = entries
+	return config
+}
+
+// FuzzAnswer: whatever another agent answers, a device is offered here, or the status says who offers it.
+func FuzzAnswer(f *testing.F) {
+	mac, _ := json.Marshal(homeassistant.IdentityOf(identity.ClusterID{}.Label(), registry.Device{Name: "lock"}).MAC)
+	f.Add(`{"offers": [{"mac": ` + string(mac) + `, "age_s": 60}]}`)
+	f.Add(`{"offers": [{"mac": [2, 0, 0, 0, 0, 1], "name": "lock", "age_s": -1}]}`)
+	f.Add(`{"offers": [`)
+	f.Fuzz(func(t *testing.T, answer string) {
+		synctest.Test(t, func(t *testing.T) {
+			o, n := open(t, func() configs.Config { return listing("lock") })
+			n.answer.Store(&answer)
+			go o.followOffers(t.Context())
+			synctest.Wait()
+			d := o.Answer().Devices[0]
+			if d.State != client.ESPHomeOffered && (d.State != client.ESPHomeSilent || len(o.Problems()) != 1) {
+				t.Errorf("%+v, problems %q", d, o.Problems())
+			}
+		})
+	})
+}
+
+// The configuration is reloaded just after another Update has read it. The newer one stays in force.
+func TestUpdatesKeepTheirOrder(t *testing.T) {
+	var o *Set
+	var reload sync.WaitGroup
+	var isReloaded atomic.Bool
+	o, _ = open(t, func() configs.Config {
+		if isReloaded.Swap(true) {
+			return listing("new")
+		}
+		if o.mu.TryLock() { // the reload's Update can overtake this one
+			o.mu.Unlock()
+			o.Update()
+		} else {
+			reload.Go(o.Update)
+		}
+		return listing("old")
+	})
+	o.asked = true
+	o.Update()
+	reload.Wait()
+	var offered []string
+	for _, s := range o.Statuses() {
+		offered = append(offered, s.Offer.Device)
+	}
+	if !slices.Equal(offered, []string{"new"}) {
+		t.Errorf("offered: %q", offered)
+	}
+}
+
+// esphome.devices is emptied, another agent takes the device over, and the entry comes back.
+func TestOthersAreAskedAfterAnEmptyList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var config atomic.Pointer[configs.Config]
+		config.Store(new(listing("lock")))
+		o, n := open(t, func() configs.Config { return *config.Load() })
+		go o.followOffers(t.Context())
+		synctest.Wait()
+		mac, _ := json.Marshal(o.Statuses()[0].Offer.MAC)
+		reload := func(entries ...string) {
+			config.Store(new(listing(entries...)))
+			o.Update()
+			time.Sleep(time.Minute + time.Second)
+		}
+		reload()
+		n.answer.Store(new(`{"offers": [{"mac": ` + string(mac) + `, "age_s": 60}]}`))
+		reload("lock")
+		if d := o.Answer().Devices[0]; d.State != client.ESPHomeSilent {
+			t.Errorf("the device is %s here, although the other agent offers it", d.State)
+		}
+	})
+}

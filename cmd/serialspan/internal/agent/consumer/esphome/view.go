@@ -1,0 +1,169 @@
+package esphome
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/esphome"
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/system"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Answer returns all that Home Assistant is told, and why the other entries are not offered.
+func (o *Set) Answer() client.ESPHomeAnswer {
+	config := o.config.Settings().ESPHome
+	answer := client.ESPHomeAnswer{API: client.Version, Key: o.offerKey(config), Devices: []client.ESPHomeDevice{}}
+	if answer.Key == configs.NoKey {
+		answer.Key = ""
+	}
+	o.mu.Lock()
+	why := o.why
+	o.mu.Unlock()
+	offered := map[string]homeassistant.Status{}
+	for _, s := range o.Statuses() {
+		offered[s.Offer.Device] = s
+	}
+	for _, entry := range config.Devices {
+		if s, ok := offered[entry]; ok {
+			answer.Devices = append(answer.Devices, esphomeDevice(s, answer.Key))
+			continue
+		}
+		d := client.ESPHomeDevice{Device: entry, State: client.ESPHomeWaiting, Why: why[entry].text}
+		if why[entry].silent {
+			d.State = client.ESPHomeSilent
+		}
+		answer.Devices = append(answer.Devices, d)
+	}
+	for i := range answer.Devices {
+		d := &answer.Devices[i]
+		d.Clients, d.Entities, d.Records = append([]string{}, d.Clients...), append([]client.ESPHomeEntity{}, d.Entities...), append([]client.ESPHomeRecord{}, d.Records...)
+	}
+	return answer
+}
+
+// Statuses returns the state of each device that is offered.
+func (o *Set) Statuses() []homeassistant.Status { return o.server.Statuses() }
+
+func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
+	o := s.Offer
+	d := client.ESPHomeDevice{
+		Device: o.Device, State: client.ESPHomeOffered, Kind: o.Stick.Kind, Title: o.Stick.Name, Host: o.Host(), MAC: net.HardwareAddr(o.MAC[:]).String(),
+		Port: o.Port, Hidden: s.Hidden, Clients: s.Clients,
+	}
+	if s.Problem != "" {
+		d.State, d.Why = client.ESPHomeFailed, s.Problem
+	}
+	if s.Err != nil {
+		d.State, d.Why = client.ESPHomeFailed, s.Err.Error()+"; set esphome.listen to an address of this host and a port that the agent may use"
+		if errors.Is(s.Err, system.AddressInUse) {
+			d.Why = fmt.Sprintf("another program uses TCP port %d; stop it, or set esphome.listen to another port", o.Port)
+		}
+	}
+	for _, ip := range reachable(o.Listen) {
+		d.Addresses = append(d.Addresses, net.JoinHostPort(ip, strconv.Itoa(int(o.Port))))
+	}
+	if len(d.Addresses) > 0 {
+		query := url.Values{}
+		at := url.URL{Scheme: "esphome", Host: d.Addresses[0]}
+		if o.Stick.Kind != kindZWave {
+			at.Path = "/"
+			query.Set("port_name", homeassistant.PortName)
+		}
+		if key != "" {
+			query.Set("key", key)
+		}
+		at.RawQuery = query.Encode()
+		d.URL = at.String()
+	}
+	if s.HomeID != 0 {
+		d.Network = fmt.Sprintf("%08x", s.HomeID)
+	}
+	kinds := map[esphome.EntityKind]string{
+		esphome.EntityBinary: "binary_sensor", esphome.EntityNumber: "sensor", esphome.EntityText: "text_sensor", esphome.EntityButton: "button",
+	}
+	for _, e := range s.Entities {
+		d.Entities = append(d.Entities, client.ESPHomeEntity{ID: e.ID, Name: e.Name, Kind: kinds[e.Kind], Unit: e.Unit, State: s.States[e.ID]})
+	}
+	for _, r := range s.Records {
+		d.Records = append(d.Records, client.ESPHomeRecord{Service: r.Type, Name: r.Name, Host: r.Host + ".local", Port: r.Port, Text: r.Text})
+	}
+	return d
+}
+
+// kindZWave is the kind of Z-Wave sticks.
+const kindZWave = "zwave"
+
+// reachable returns the addresses at which other machines may reach a listener. The address
+// with the route to the internet comes first, since Docker and others add addresses that other
+// machines can't reach. Then come IPv4 and IPv6.
+func reachable(listen string) []string {
+	if listen != "" {
+		if ip, err := netip.ParseAddr(listen); err != nil || !ip.IsUnspecified() {
+			return []string{listen}
+		}
+	}
+	var first, four, six []string
+	out := outgoing()
+	addresses, _ := net.InterfaceAddrs() // none: it is not known
+	for _, address := range addresses {
+		prefix, err := netip.ParsePrefix(address.String())
+		switch ip := prefix.Addr(); {
+		case err != nil || ip.IsLoopback() || ip.IsLinkLocalUnicast():
+		case ip == out:
+			first = append(first, ip.String())
+		case ip.Is4():
+			four = append(four, ip.String())
+		default:
+			six = append(six, ip.String())
+		}
+	}
+	return slices.Concat(first, four, six)
+}
+
+// outgoing returns the address with which this machine reaches the internet, the zero value if
+// there is no route. It sends nothing.
+func outgoing() netip.Addr {
+	conn, err := net.Dial("udp4", "192.0.2.1:9") // an address for documentation only (RFC 5737)
+	if err != nil {
+		return netip.Addr{}
+	}
+	defer conn.Close()
+	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
+}
+
+// Problems lists the devices that are not offered to Home Assistant.
+func (o *Set) Problems() []problem.Problem {
+	var all []problem.Problem
+	config := o.config.Settings()
+	o.mu.Lock()
+	why := o.why
+	o.mu.Unlock()
+	for i, d := range o.Answer().Devices {
+		if d.State != client.ESPHomeOffered && d.Why != "" {
+			p := problem.Newf(problem.ESPHomeNotOffered, config.Place(fmt.Sprintf("esphome.devices[%d]", i)), "%q is not offered to Home Assistant here: %s", d.Device, d.Why)
+			if err := why[d.Device].lookup; err != nil {
+				p.Affects, p.Subject = "Home Assistant", resolver.Problem(err, o.config.Mesh.Self()).Subject
+			}
+			all = append(all, p)
+		}
+	}
+	for _, s := range o.Statuses() {
+		if s.Silent {
+			all = append(all, problem.Newf(problem.ESPHomeNoZWave, "device "+s.Offer.Device, "it does not answer as a Z-Wave stick, so Home Assistant does not see it; check its kind and line settings, or try: serialspan replug %s", naming.ShellWord(s.Offer.Device)))
+		}
+	}
+	if err := o.mdns.Err(); err != nil {
+		all = append(all, problem.Newf(problem.ESPHomeNoMDNS, config.Place("esphome.mdns"), "Home Assistant cannot find the devices by itself: %v; free UDP port 5353, or add them by address and set esphome.mdns to false", err))
+	}
+	return all
+}

@@ -1,0 +1,219 @@
+// Package resolver finds the device that a query means on this machine. It remembers the stick and
+// node of each name that the machine has opened, as ssh remembers a host key. If both change, the name
+// waits for Accept. Package registry has the rules for that, and no memory.
+//
+// It starts no goroutine but that of a timer, which calls Config.Doubt.
+package resolver
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// openedFile has the names that this machine opened, each with its stick and node.
+const openedFile = "opened.json"
+
+// openedStick is the stick that a name meant when this machine last opened it.
+type openedStick struct {
+	Node     string            `json:"node"` // for people
+	NodeID   identity.NodeID   `json:"node_id"`
+	Device   string            `json:"device"` // its name there
+	Hardware registry.Hardware `json:"hardware"`
+	Trusts   *registry.Nodes   `json:"standby,omitempty"` // as in registry.Opened
+}
+
+func (s openedStick) opened() registry.Opened {
+	return registry.Opened{Owner: s.NodeID, Name: s.Device, Hardware: s.Hardware, Trusts: s.Trusts}
+}
+
+// Config has the arguments of Open. All are required.
+type Config struct {
+	Dir      string             // the state directory
+	Registry *registry.Registry // has the devices
+	Logger   *slog.Logger       // gets warnings
+
+	NodeID    func(alias string) (id string, ok bool)     // as cluster.nodes says
+	NameOf    func(identity.NodeID) string                // a member's name for people
+	Answers   func(context.Context, identity.NodeID) bool // pings a node, with a timeout
+	SilentFor func(identity.NodeID) time.Duration         // 0 unless a node did not answer lately
+	Doubt     func(name string)                           // tells the hosts of a gateway with standby that a consumer waits; must not block
+	Refuses   func(identity.NodeID) bool                  // this machine repeats a refusal of that metered node
+
+	IsStarting func() bool             // the agent has not heard its members yet
+	HasSession func(query string) bool // a consumer of this machine has a session by this query
+}
+
+// Resolver finds devices by queries. It is safe for concurrent use.
+type Resolver struct {
+	config Config
+	opened *statefile.File[map[string]openedStick] // by query
+}
+
+// Open reads the names that this machine has opened.
+func Open(config Config) *Resolver {
+	opened := statefile.Open[map[string]openedStick](config.Dir, openedFile, "this host may open another stick under a name that it knows", config.Logger)
+	return &Resolver{config: config, opened: opened}
+}
+
+// known returns the stick that this machine last opened by a query, nil if it never did.
+func (r *Resolver) known(query string) *registry.Opened {
+	stick, ok := r.opened.Get()[strings.TrimSpace(query)]
+	if !ok {
+		return nil
+	}
+	return new(stick.opened())
+}
+
+// How much a machine remembers at most. A local user can write a query in many ways.
+const (
+	maxOpened = 1000
+	maxQuery  = 1000 // bytes
+)
+
+// Remember notes which stick a query meant.
+func (r *Resolver) Remember(query string, target use.Target) {
+	if query = strings.TrimSpace(query); registry.NamesNodeID(r.withNodeID(query)) {
+		return // the query has the NodeID
+	}
+	now := openedStick{Node: r.config.NameOf(target.Owner), NodeID: target.Owner, Device: target.Device, Hardware: target.Stick}
+	now.Trusts = r.config.Registry.Trusts(now.opened())
+	r.opened.Set(func(all map[string]openedStick) (map[string]openedStick, bool) {
+		if before, ok := all[query]; ok && before.NodeID == now.NodeID && before.Device == now.Device && before.Hardware == now.Hardware {
+			return all, false
+		} else if !ok && (len(all) >= maxOpened || len(query) > maxQuery) {
+			r.config.Logger.Warn("this name may mean another stick later, since too many names are remembered; stop the agent and remove unused names from "+openedFile+"", "device", query[:min(len(query), maxQuery)])
+			return all, false
+		}
+		all = maps.Clone(all)
+		if all == nil {
+			all = map[string]openedStick{}
+		}
+		all[query] = now
+		return all, true
+	})
+}
+
+// withNodeID replaces NODE in NAME@NODE by its NodeID, if cluster.nodes has that name. Such a
+// name is safe, while any member can call itself by any name.
+func (r *Resolver) withNodeID(query string) string {
+	name, node, _ := strings.Cut(query, "@")
+	if id, ok := r.config.NodeID(strings.TrimSpace(node)); ok {
+		return name + "@" + id
+	}
+	return query
+}
+
+// Target finds the device and its owner for a session. Gossip may be late, or a lie. So Target
+// asks a node itself if gossip calls it dead, or if another node claims to have its stick. A
+// node that doesn't answer, but that gossip calls alive, keeps its stick: it may be out of
+// reach for some seconds only.
+func (r *Resolver) Target(ctx context.Context, query string) (use.Target, error) {
+	return judge(r, query, func() (use.Target, error) { return r.target(ctx, query) })
+}
+
+func (r *Resolver) target(ctx context.Context, query string) (use.Target, error) {
+	places, err := r.config.Registry.Find(r.withNodeID(query), r.known(query))
+	if standby := standbyIn(places, err); standby != nil {
+		return r.gatewayTarget(ctx, query, standby.Name)
+	}
+	if err != nil {
+		return use.Target{}, err
+	}
+	for _, place := range places {
+		if len(places) == 1 && place.OwnerAlive || r.config.Answers(ctx, place.Owner) {
+			return targetOf(place), nil
+		}
+		if place.OwnerAlive {
+			break
+		}
+	}
+	return use.Target{}, r.config.Registry.Offline(r.withNodeID(query), places[0])
+}
+
+// Unplugged returns the device that a query means, if it is away and its node is alive. That node
+// still has its history.
+func (r *Resolver) Unplugged(query string) (use.Target, bool) {
+	_, err := r.config.Registry.Find(r.withNodeID(query), r.known(query))
+	if away, ok := errors.AsType[*registry.AwayError](err); ok && away.Device.OwnerAlive {
+		return targetOf(away.Device), true
+	}
+	return use.Target{}, false
+}
+
+func targetOf(s registry.Status) use.Target {
+	settings, err := line.Parse(s.Device.Line)
+	if err != nil {
+		settings = line.Settings{} // from a newer version; the session then starts with the device's
+	}
+	rule, _ := line.Parse(s.Device.RuleLine) // zero if it is empty
+	return use.Target{
+		Owner: s.Owner, Node: s.OwnerName, Device: s.Device.Name, Stick: s.Device.Hardware,
+		Line: settings, RuleLine: rule, InUse: s.Device.State == registry.StateInUse, Kind: s.Device.Kind, Profile: s.Device.Profile,
+	}
+}
+
+// Resolve returns the device that a query means on this machine. It asks no node, and its errors
+// are those of registry.Registry.Resolve, or an EarlyError.
+func (r *Resolver) Resolve(query string) (registry.Status, error) {
+	return judge(r, query, func() (registry.Status, error) {
+		return r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
+	})
+}
+
+// Accept makes a name mean the stick that has it now. NAME@NODE accepts the stick for NAME too.
+func (r *Resolver) Accept(name string) (registry.Status, error) {
+	status, err := r.config.Registry.Resolve(r.withNodeID(name), nil)
+	if err != nil {
+		return registry.Status{}, err
+	}
+	r.Remember(name, targetOf(status))
+	if bare, _, at := strings.Cut(name, "@"); at {
+		r.Remember(bare, targetOf(status))
+	}
+	r.acceptElsewhere(status)
+	return status, nil
+}
+
+// acceptElsewhere accepts a stick for the other queries that wait for it: they fit the stick, and
+// led to one of its name on a node that does not answer.
+func (r *Resolver) acceptElsewhere(accepted registry.Status) {
+	as := &registry.Opened{Owner: accepted.Owner, Name: accepted.Device.Name, Hardware: accepted.Device.Hardware}
+	for query, was := range r.opened.Get() {
+		if was.Device != as.Name || was.NodeID == as.Owner {
+			continue
+		}
+		now, err := r.config.Registry.Resolve(r.withNodeID(query), as)
+		if err == nil && now.Owner == as.Owner && now.Device.Name == as.Name && !r.config.Answers(context.Background(), was.NodeID) {
+			r.Remember(query, targetOf(accepted))
+		}
+	}
+}
+
+// Forget forgets the names that meant sticks of a node.
+func (r *Resolver) Forget(node identity.NodeID) {
+	opened := maps.Clone(r.opened.Get())
+	maps.DeleteFunc(opened, func(_ string, s openedStick) bool { return s.NodeID == node })
+	_ = r.opened.Put(opened) // Put logs a failure
+}
+
+// Problems reports that no more names can be remembered.
+func (r *Resolver) Problems() []problem.Problem {
+	if len(r.opened.Get()) < maxOpened {
+		return nil
+	}
+	return []problem.Problem{problem.Newf(problem.StateNamesFull, openedFile, "it has %d names, so further names may come to mean another stick unnoticed; stop the agent, and remove unused names from that file in %s", maxOpened, r.config.Dir)}
+}
+
+// File returns the state file.
+func (r *Resolver) File() statefile.Keeper { return r.opened }

@@ -1,0 +1,228 @@
+package waits_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// wire is a connection that drops what is written, and whose Read returns next.
+type wire struct {
+	net.Conn
+	next []byte
+}
+
+func (w *wire) Write(p []byte) (int, error) { return len(p), nil }
+func (w *wire) Close() error                { return nil }
+
+func (w *wire) Read(p []byte) (int, error) {
+	n := copy(p, w.next)
+	w.next = w.next[n:]
+	return n, nil
+}
+
+// observed is a stream whose two ends are played by the test.
+type observed struct {
+	net.Conn
+	wire *wire
+}
+
+func dial(tracker *waits.Tracker) observed {
+	w := &wire{}
+	config := tracker.Observe(waits.Key{Consumer: "user 1", Device: "lock"}, use.Config{
+		Dial: func(context.Context, identity.NodeID) (net.Conn, error) { return w, nil },
+	})
+	conn, _ := config.Dial(context.Background(), identity.NodeID{1})
+	return observed{conn, w}
+}
+
+// fromOwner passes bytes in pieces that cut the frames.
+func (o observed) fromOwner(p []byte) {
+	for o.wire.next = p; len(o.wire.next) > 0; {
+		o.Read(make([]byte, 5))
+	}
+}
+
+// begin plays OPEN, ACCEPT and the PONG of the first PING.
+func begin(t testing.TB, tracker *waits.Tracker, wanted, inForce string) (o observed, open, accept []byte) {
+	o, id := dial(tracker), session.ID{1}
+	open, openErr := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "lock", ID: id, Window: 1024, Line: wanted})
+	accept, acceptErr := session.AppendAccept(nil, session.Accept{Protocol: session.Protocol, ID: id, Window: 1024, Line: inForce})
+	if err := errors.Join(openErr, acceptErr); err != nil {
+		t.Fatal(err)
+	}
+	o.Write(open)
+	o.fromOwner(append(accept, pong...))
+	return o, open, accept
+}
+
+var (
+	pong     = []byte{byte(session.TypePong), 0, 8, 0, 0, 0, 0, 0, 0, 0, 1}
+	oneByte  = []byte{byte(session.TypeData), 0, 9, 0, 0, 0, 0, 0, 0, 0, 0, 'x'}
+	ackOfOne = []byte{byte(session.TypeAck), 0, 8, 0, 0, 0, 0, 0, 0, 0, 1}
+)
+
+// idle lets time pass on a stream whose owner answers PINGs.
+func (o observed) idle(d time.Duration) {
+	for range d / time.Second {
+		time.Sleep(time.Second)
+		o.fromOwner(pong)
+	}
+}
+
+func TestOtherSpeed(t *testing.T) {
+	for inForce, isWrong := range map[string]bool{"9600n81": true, "115200e71": false, "115384n81": false} {
+		synctest.Test(t, func(t *testing.T) {
+			tracker := waits.New()
+			o, _, _ := begin(t, tracker, "115200n81", inForce)
+			o.idle(waits.Limit)
+			all := tracker.Waits()
+			if isWrong != (len(all) == 1 && all[0].IsProblem && all[0].Cause.Error() == "the program has set 115200n81, but the device runs with "+inForce) {
+				t.Errorf("with %s: %+v", inForce, all)
+			}
+		})
+	}
+}
+
+// A slow line needs minutes for the bytes in its driver, and is not stuck meanwhile.
+func TestStuckDependsOnTheSpeed(t *testing.T) {
+	for settings, after := range map[string]time.Duration{"115200n81": waits.Limit, "9600n81": waits.Limit, "1200n81": 82 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			tracker := waits.New()
+			o, _, _ := begin(t, tracker, "", settings)
+			o.Write(oneByte)
+			o.idle(after - time.Second)
+			if all := tracker.Waits(); len(all) > 0 {
+				t.Errorf("%s, early: %+v", settings, all)
+			}
+			o.idle(time.Second)
+			if all := tracker.Waits(); len(all) != 1 || !errors.Is(all[0].Cause, waits.ErrStuck) {
+				t.Errorf("%s, after %v: %+v", settings, after, all)
+			}
+			o.fromOwner(ackOfOne)
+			if all := tracker.Waits(); len(all) > 0 {
+				t.Errorf("%s, after an ACK: %+v", settings, all)
+			}
+		})
+	}
+}
+
+// A program in another container has the port. Only an open shows it, so the first check that
+// finds the port free is wrong, and there is no second one.
+func TestHiddenProgramKeepsTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracker := waits.New()
+		_, open, _ := begin(t, waits.New(), "", "")
+		for range 3 {
+			o := dial(tracker)
+			o.Write(open)
+			o.fromOwner(session.AppendClose(nil, session.CloseError{Code: session.CodeOccupied}))
+			time.Sleep(8 * time.Second)
+			if all := tracker.Waits(); all[0].Idle {
+				tracker.Checked(all[0], nil)
+			}
+		}
+		if all := tracker.Waits(); len(all) != 1 || !all[0].IsProblem || all[0].For != 24*time.Second {
+			t.Errorf("waits %+v", all)
+		}
+	})
+}
+
+// With busy "wait" the owner holds an OPEN for 3 s. The program is hung up meanwhile. That does not
+// show that the owner is silent, but a whole attempt without an answer does.
+func TestQueueIsNoSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracker := waits.New()
+		_, open, _ := begin(t, waits.New(), "", "")
+		o := dial(tracker)
+		o.Write(open)
+		time.Sleep(3 * time.Second)
+		o.fromOwner(session.AppendClose(nil, session.CloseError{Code: session.CodeBusy}))
+		for i, want := range []error{session.CodeBusy, use.ErrNoAnswer} {
+			o, lasts := dial(tracker), []time.Duration{2900 * time.Millisecond, 5 * time.Second}[i]
+			o.Write(open)
+			time.Sleep(lasts)
+			o.Close()
+			if all := tracker.Waits(); len(all) != 1 || !errors.Is(all[0].Cause, want) {
+				t.Errorf("after an attempt of %v: %+v", lasts, all)
+			}
+		}
+	})
+}
+
+func TestWaitsAreBoundedAndEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracker := waits.New()
+		for i := range 1500 {
+			tracker.Observe(waits.Key{Consumer: "user 1", Device: fmt.Sprint(i)}, use.Config{
+				Resolve: func(context.Context, string) (use.Target, error) { return use.Target{}, errors.New("no such device") },
+			}).Resolve(t.Context(), "")
+		}
+		if n := len(tracker.Waits()); n != 1024 {
+			t.Errorf("%d waits", n)
+		}
+		time.Sleep(2 * time.Minute)
+		if n := len(tracker.Waits()); n != 0 {
+			t.Errorf("%d waits of programs that have given up", n)
+		}
+	})
+}
+
+// FuzzStream: whatever the two ends send, the stream passes it on, and nothing is left of a
+// closed stream but one wait.
+func FuzzStream(f *testing.F) {
+	_, open, accept := begin(f, waits.New(), "9600n81", "9600n81")
+	f.Add(open, accept, oneByte, ackOfOne)
+	f.Add(oneByte, pong, open, session.AppendClose(nil, session.CloseError{Code: session.CodeBusy}))
+	f.Fuzz(func(t *testing.T, out1, in1, out2, in2 []byte) {
+		tracker := waits.New()
+		o := dial(tracker)
+		for _, turn := range [][2][]byte{{out1, in1}, {out2, in2}} {
+			if n, err := o.Write(turn[0]); n != len(turn[0]) || err != nil {
+				t.Fatalf("wrote %d of %d bytes: %v", n, len(turn[0]), err)
+			}
+			o.fromOwner(turn[1])
+		}
+		o.Close()
+		if all := tracker.Waits(); len(all) > 1 {
+			t.Errorf("waits %+v", all)
+		}
+	})
+}
+
+// On a narrow path each new stream answers a PING, and has no bytes at first: the old ones were stale.
+func TestDroppedBytesEndNoWait(t *testing.T) {
+	for _, pause := range []time.Duration{100 * time.Millisecond, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			tracker := waits.New()
+			for began := time.Now(); time.Since(began) < waits.Limit+pause; {
+				o, _, _ := begin(t, tracker, "", "115200n81")
+				time.Sleep(pause)
+				if all := tracker.Waits(); pause > session.PingAfter && len(all) > 0 {
+					t.Errorf("on a stream at rest: %+v", all)
+				}
+				o.Write(oneByte)
+				time.Sleep(session.UnackedDeadAfter)
+				o.Close()
+			}
+			if all := tracker.Waits(); len(all) != 1 || !all[0].IsProblem {
+				t.Errorf("with a pause of %v: %+v", pause, all)
+			}
+			o, _, _ := begin(t, tracker, "", "115200n81")
+			o.Write(oneByte)
+			o.fromOwner(ackOfOne)
+			if all := tracker.Waits(); len(all) > 0 {
+				t.Errorf("after an ACK: %+v", all)
+			}
+		})
+	}
+}

@@ -1,0 +1,202 @@
+package journal_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// house is two nodes besides this one, of which garage has a stick.
+type house struct {
+	view journal.View
+	now  time.Time
+	j    *journal.Journal
+}
+
+func newHouse() *house {
+	h := &house{now: time.Now()}
+	h.j = journal.New(journal.Host{Name: "server"}, h.now)
+	h.j.Start()
+	h.view = journal.View{
+		Nodes:   []client.Node{{Name: "server", Self: true, State: client.NodeAlive}, h.node("garage", 1), h.node("attic", 2)},
+		Devices: []registry.Status{device("garage", 1, "zwave")},
+		Traffic: map[string]client.Traffic{"meter": {}},
+	}
+	h.look(0)
+	h.look(2 * time.Minute)
+	return h
+}
+
+func (h *house) node(name string, id byte) client.Node {
+	return client.Node{Name: name, ID: identity.NodeID{id}, State: client.NodeAlive, Path: "direct"}
+}
+
+func device(node string, owner byte, name string) registry.Status {
+	return registry.Status{
+		Owner: identity.NodeID{owner}, OwnerName: node, OwnerAlive: true,
+		Device: registry.Device{Name: name, Hardware: registry.Hardware{VID: "0658", PID: "0200", Serial: "A53X7K", Port: "1-1"}},
+	}
+}
+
+// look returns what happened in the time that passes.
+func (h *house) look(passes time.Duration) (texts []string) {
+	h.now = h.now.Add(passes)
+	for _, e := range h.j.Look(h.view, h.now) {
+		texts = append(texts, string(e.Kind)+": "+e.Text)
+	}
+	return texts
+}
+
+func TestEvents(t *testing.T) {
+	for _, test := range []struct {
+		name   string
+		change func(h *house)
+		want   []string
+	}{
+		{"nothing", func(*house) {}, nil},
+		{"a node vanishes with its stick", func(h *house) {
+			h.view.Nodes[1].State = client.NodeDead
+			h.view.Devices[0].OwnerAlive, h.view.Devices[0].Device.State = false, registry.StateAway
+		}, []string{"lost: garage does not answer any more, so zwave cannot be used; check that it is on and that its network works"}},
+		{"a stick falls silent", func(h *house) { h.view.Devices[0].Device.Silent = "it has not answered several writes" },
+			[]string{"silent: zwave on garage is silent: it has not answered several writes; check its power and cable, or try: serialspan replug zwave"}},
+		{"a stick sends again", func(h *house) {
+			h.view.Devices[0].Device.Silent = "it has not answered several writes"
+			h.look(time.Second)
+			h.view.Devices[0].Device.Silent = ""
+		}, []string{"back: zwave on garage is not silent any more"}},
+		{"a node says goodbye", func(h *house) { h.view.Nodes[2].State = client.NodeLeft },
+			[]string{"stopped: the agent on attic was stopped; check that it is on and that its network works"}},
+		{"a node is removed", func(h *house) { h.view.Nodes[2].State, h.view.Nodes[2].RemovedBy = client.NodeRemoved, "server" },
+			[]string{"removed: attic was removed from the cluster by server"}},
+		{"a node comes", func(h *house) { h.view.Nodes = append(h.view.Nodes, h.node("shed", 3)) }, []string{"joined: shed is online"}},
+		{"many nodes come", func(h *house) {
+			for i := range byte(9) {
+				h.view.Nodes = append(h.view.Nodes, h.node(fmt.Sprint("n", i), 10+i))
+			}
+		}, []string{"joined: 9 hosts are online: n0, n1, n2, n3 and 5 more"}},
+		{"unplugged", func(h *house) { h.view.Devices[0].Device.State = registry.StateAway },
+			[]string{"unplugged: zwave was unplugged from garage; plug it in again, there or at another host"}},
+		{"a gateway is away", func(h *house) {
+			d := &h.view.Devices[0].Device
+			d.State, d.Detail, d.Hardware.Path = registry.StateAway, "the gateway refused the connection", "tcp://192.0.2.1:4196"
+		}, []string{"unplugged: zwave on garage has lost its gateway: the gateway refused the connection; check the gateway's power and network"}},
+		{"moved", func(h *house) {
+			h.view.Devices[0].Device.State = registry.StateAway
+			h.view.Devices = append(h.view.Devices, device("attic", 2, "zwave"))
+		}, []string{"unplugged: zwave was unplugged from garage; plug it in again, there or at another host", "moved: zwave was moved from garage to attic"}},
+		{"a fault", func(h *house) {
+			h.view.Devices[0].Device.State, h.view.Devices[0].Device.Detail = registry.StateFault, "permission denied"
+		}, []string{"fault: zwave on garage cannot be used: permission denied"}},
+		{"the old fault of a stick that is back", func(h *house) {
+			for _, state := range []registry.State{registry.StateAway, registry.StateFault} {
+				h.view.Devices[0].Device.State = state
+				h.look(time.Second)
+			}
+			h.view.Devices[0].Device.State = registry.StateAvailable
+		}, []string{"back: zwave is plugged in again at garage"}},
+		{"a new stick", func(h *house) {
+			d := device("attic", 2, "meter2")
+			d.Device.Hardware.Serial = "B77"
+			h.view.Devices = append(h.view.Devices, d)
+		}, []string{"published: attic has a new device, meter2"}},
+		{"withdrawn", func(h *house) { h.view.Devices = nil }, []string{"withdrawn: garage does not publish zwave any more"}},
+		{"one name for two", func(h *house) {
+			other := device("attic", 2, "zwave")
+			other.Device.Hardware.Serial = "C99XYZ"
+			h.view.Devices = append(h.view.Devices, other)
+			h.view.Devices[0].Conflict, h.view.Devices[1].Conflict = true, true
+		}, []string{"published: attic has a new device, zwave",
+			"conflict: 2 devices have the name zwave, on garage and attic; give one another name on its host: serialspan publish zwave --name OTHER"}},
+	} {
+		h := newHouse()
+		test.change(h)
+		if have := h.look(time.Second); !slices.Equal(have, test.want) {
+			t.Errorf("%s:\nhave %s\nwant %s", test.name, strings.Join(have, "\n     "), strings.Join(test.want, "\n     "))
+		}
+		if again := h.look(10 * time.Second); len(again) > 0 {
+			t.Errorf("%s: told again: %q", test.name, again)
+		}
+	}
+}
+
+func TestTaken(t *testing.T) {
+	h := newHouse()
+	h.view.Devices[0].Device.User, h.view.Devices[0].UserName = identity.NodeID{2}, "attic"
+	if have := h.look(time.Second); have != nil {
+		t.Errorf("whoever uses a free device is news: %q", have)
+	}
+	h.view.Devices[0].Device.User, h.view.Devices[0].UserName = identity.NodeID{9}, "server"
+	if have := h.look(time.Second); !slices.Equal(have, []string{"taken: server took zwave from attic"}) {
+		t.Errorf("%q", have)
+	}
+	h.view.Devices[0].Device.State = registry.StateAway
+	h.look(time.Second)
+	h.view.Devices[0].Device.State = registry.StateInUse
+	if have := h.look(time.Second); !slices.Equal(have, []string{"back: zwave is plugged in again at garage"}) {
+		t.Errorf("%q", have)
+	}
+}
+
+// TestPath: a path is told when it has stayed for a while.
+func TestPath(t *testing.T) {
+	h := newHouse()
+	for _, step := range []struct {
+		path   string
+		passes time.Duration
+		want   []string
+	}{
+		{"via cloud", time.Second, nil},
+		{"direct", time.Second, nil},
+		{"via cloud", time.Second, nil},
+		{"via cloud", 10 * time.Second, []string{"path: garage is now reached through cloud"}},
+		{"", time.Minute, nil},
+		{"via cloud", time.Minute, nil},
+		{"kubespan", 0, nil},
+		{"kubespan", 10 * time.Second, []string{"path: garage is now reached through KubeSpan"}},
+	} {
+		h.view.Nodes[1].Path = step.path
+		if have := h.look(step.passes); !slices.Equal(have, step.want) {
+			t.Errorf("%q after %v: %q", step.path, step.passes, have)
+		}
+	}
+}
+
+// TestKept: an event that repeats is counted. Many events elsewhere don't push out those of this node's
+// devices.
+func TestKept(t *testing.T) {
+	h := newHouse()
+	for range 3 {
+		h.view.Nodes[1].State = client.NodeDead
+		h.look(time.Second)
+		h.view.Nodes[1].State = client.NodeAlive
+		h.look(time.Second)
+	}
+	all := h.j.Events(0, h.now.Add(time.Hour))
+	if last := all[len(all)-1]; last.Text != "garage is online again" || last.Times != 3 || time.Duration(last.Ago) != time.Hour {
+		t.Errorf("%+v", last)
+	}
+	if after := h.j.Events(all[len(all)-2].Number, h.now); len(after) != 1 {
+		t.Errorf("%d events after the last but one", len(after))
+	}
+	h.j.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: "meter", Text: "bytes were lost"}, Node: "server"}, h.now)
+	for i := range 2000 {
+		h.view.Nodes[2].Name = fmt.Sprint("x", i)
+		h.view.Nodes[2].State = map[bool]client.NodeState{true: client.NodeDead, false: client.NodeAlive}[i%2 == 0]
+		h.look(time.Second)
+	}
+	if n := len(h.j.Events(0, h.now)); n != 500 {
+		t.Errorf("%d events are kept", n)
+	}
+	if own := h.j.Own("meter", h.now); len(own) != 1 || own[0].Kind != client.EventGap {
+		t.Errorf("of this node's device: %+v", own)
+	}
+}

@@ -1,0 +1,64 @@
+package journal_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
+)
+
+func hangup(device, text string) journal.Incident {
+	return journal.Incident{Node: "shed", Incident: use.Incident{Kind: "hangup", Device: device, Text: text, Wrong: true}}
+}
+
+// TestFloodLeavesItsCause: after the cause, a program tries again every two minutes for a day, each time
+// from another port. That is too seldom for a repeat.
+func TestFloodLeavesItsCause(t *testing.T) {
+	h := newHost(t)
+	h.boot(0)
+	h.AddIncident(hangup("lock", "the cause"), h.now)
+	for i := range 720 {
+		h.pass(2 * time.Minute)
+		h.AddIncident(hangup("lock", fmt.Sprintf("port %d was refused", 40000+i)), h.now)
+		h.write()
+	}
+	for _, when := range []string{"before a restart", "after it"} {
+		own := h.Own("lock", h.now)
+		if len(own) < 490 || len(own) > 500 {
+			t.Fatalf("%s: %d events", when, len(own))
+		}
+		have := []string{own[0].Text, own[1].Text, own[2].Text, own[len(own)-1].Text}
+		if want := "lock: the cause, lock: port 40000 was refused, lock: port 40030 was refused, lock: port 40719 was refused"; strings.Join(have, ", ") != want {
+			t.Errorf("%s: %q", when, have)
+		}
+		h.start(0)
+	}
+}
+
+// TestUserAddsFewEvents: a user sends a thousand different events at once, about devices that don't exist.
+func TestUserAddsFewEvents(t *testing.T) {
+	h := newHost(t)
+	h.boot(0)
+	h.AddIncident(hangup("lock", "the cause"), h.now)
+	send := func(user string, n int) int {
+		i := hangup(fmt.Sprint("a", n), "it is made up")
+		i.Reporter, i.IsUntrusted = user, true
+		return len(h.AddIncident(i, h.now))
+	}
+	taken := 0
+	for n := range 1000 {
+		taken += send("user 1000", n)
+	}
+	if repeat, other := send("user 1000", 0), send("user 1001", 999); taken != 30 || repeat != 1 || other != 1 {
+		t.Errorf("taken: %d of the flood, %d repeat, %d of another user; want 30, 1 and 1", taken, repeat, other)
+	}
+	if recent := h.Recent(h.now); recent[0].Device != "lock" {
+		t.Errorf("status lacks the real device: %v", recent)
+	}
+	if h.pass(time.Minute); send("user 1000", 999) != 1 {
+		t.Error("a minute later no event is taken")
+	}
+}

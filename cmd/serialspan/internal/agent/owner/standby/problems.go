@@ -1,0 +1,93 @@
+package standby
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby/takeover"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// maxNamed is how many devices a note names.
+const maxNamed = 8
+
+// Problems says why this host would not take a gateway over. Its notes recommend standby where several hosts dial
+// one address.
+func (g *Gateways) Problems() (all []problem.Problem) {
+	g.mu.Lock()
+	if g.refused != nil {
+		for line := range strings.SplitSeq(g.refused.Error(), "\n") {
+			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("use standby for fewer gateways, or list fewer members"))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(g.all)) {
+		if p := g.problemOf(g.all[name].orders); !p.IsZero() {
+			p.Object = "device " + name + " at " + g.all[name].orders.Own.Address
+			all = append(all, p)
+		}
+	}
+	g.mu.Unlock()
+	return append(all, dialledTwice(g.config.Registry.Devices())...)
+}
+
+// problemOf returns the problem of a gateway of this node, without its object; zero: it has none.
+func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
+	switch by := o.BarredBy; {
+	case o.Own.Role == registry.RoleBarred:
+		node := cmp.Or(by.NodeName, by.Node.Short())
+		p := problem.Problem{Code: problem.GatewayNoTakeover}
+		if by.Trusts.Has(g.config.Self) {
+			p.Cause = "this host does not take over, since its rule lets members use the device that the rule on host " + node + " keeps out"
+			p.Next = "write the same allow and allow_read on both"
+		} else {
+			p.Cause = "this host does not take over, since standby on host " + node + " does not list it"
+			p.Next = fmt.Sprintf("add %s to that list, or remove the rule here", g.config.Self)
+		}
+		if !by.IsAlive {
+			p.Next += fmt.Sprintf(", or if %s is gone for good: serialspan nodes remove %s", node, by.Node)
+		}
+		return p
+	case o.IsContested:
+		return problem.New(problem.GatewayUnsteady, "", "the gateway has closed the connection while another host does not answer, so that host may dial it too, and this one pauses; check the network between the hosts: serialspan nodes")
+	}
+	for _, h := range g.config.Registry.StandbyHosts(o.Own.Name) {
+		if h.Node == o.Dialler && h.Role == registry.RolePlain {
+			return problem.Newf(problem.GatewayNoTakeover, "", "host %s dials it without standby, so programs do not follow a takeover; add standby to the rule there, after an update if it has 0.2.0 or older", g.config.NameOf(h.Node))
+		}
+	}
+	return problem.Problem{}
+}
+
+// dialledTwice returns a note for each address that several hosts publish. It is no problem, since they may be at
+// different sites.
+func dialledTwice(devices []registry.Status) (all []problem.Problem) {
+	byAddress := map[string][]registry.Status{}
+	for _, s := range devices {
+		if path := s.Device.Hardware.Path; s.OwnerAlive && profile.IsGateway(path) {
+			if g, err := profile.ParseGateway(path); err == nil && !g.IsLocal() {
+				byAddress[g.Address] = append(byAddress[g.Address], s)
+			}
+		}
+	}
+	for _, address := range slices.Sorted(maps.Keys(byAddress)) {
+		some := byAddress[address]
+		if !slices.ContainsFunc(some, func(s registry.Status) bool { return s.Owner != some[0].Owner }) {
+			continue
+		}
+		var places []string
+		for _, s := range some[:min(len(some), maxNamed)] {
+			places = append(places, s.Device.Name+"@"+cmp.Or(s.OwnerName, s.Owner.Short()))
+		}
+		next := "if it is one gateway, give their rules one name and standby: true, so that only one dials"
+		if !slices.ContainsFunc(some, func(s registry.Status) bool { return s.Standby == nil }) {
+			next = "if it is one gateway, give their rules one name, and let standby on each list the others"
+		}
+		all = append(all, problem.Problem{Code: problem.NoteGatewayTwice, Object: "gateway " + address, Cause: "several hosts dial it, as " + strings.Join(places, ", "), Next: next})
+	}
+	return all
+}

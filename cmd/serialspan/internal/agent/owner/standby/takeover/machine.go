@@ -1,0 +1,394 @@
+package takeover
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+const (
+	// listenTime is how long a new Machine listens at least. Hosts that start together hear each other in it.
+	listenTime = 2 * time.Second
+	// silentAfter is the limit of a round. A program notices an outage after 2 s, and a takeover may take 10.
+	silentAfter = 3 * time.Second
+	// dialAfter is the limit of the round before a dial. Users learn of a lost connection after 2 s.
+	dialAfter = 1500 * time.Millisecond
+	// leastWait is how long that round waits even for a host that was silent before.
+	leastWait = 200 * time.Millisecond
+	// askAgain is the time between the rounds of a host that waits for others to act.
+	askAgain = time.Second
+	// pingEvery is how often a host that stands by pings the one that dials.
+	pingEvery = 15 * time.Second
+
+	// A host's first turn is short, since the fault may be its own. Further ones are long: all have failed,
+	// and each new turn costs messages to the whole cluster.
+	firstTurn, laterTurn = 3 * time.Second, 30 * time.Second
+	// The pauses between the dials of a turn. A host that hears no other one dials rarely. It may be the one that is
+	// cut off, and a dial at the moment of its return would take the gateway back.
+	firstPause, laterPause, lonelyPause = 500 * time.Millisecond, 5 * time.Second, 15 * time.Second
+
+	// contestTime: a connection that ends so soon may have been replaced by that of a silent host.
+	contestTime = 10 * time.Second
+	// The pause after that doubles from firstContest to longestContest.
+	firstContest, longestContest = 30 * time.Second, 5 * time.Minute
+)
+
+// Facts are what a host knows at one moment.
+type Facts struct {
+	Rule       registry.Standby       // its own; Role, Term and Turn are ignored
+	Hosts      []registry.StandbyHost // with the gateway's name; those with another address are ignored
+	IsStarting bool                   // the agent has not heard its members yet
+	Failed     uint64                 // the last Orders.Dial whose dial has failed, or whose connection has ended
+	IsUp       bool                   // it has a connection to the gateway
+	InUse      bool                   // a program uses the device here
+	Cost       Cost
+}
+
+// Orders say what a host shall do until the next Step. It must publish Own before it asks a host.
+type Orders struct {
+	Own       registry.Standby
+	Publishes bool   // it has the device's entry
+	Dial      uint64 // allows one dial and its connection; each has another number. 0: no dial and no connection
+
+	Round uint64            // for Answered
+	Ask   []identity.NodeID // ask these until they answer in this round
+	Ping  identity.NodeID   // ping this host once, and call Doubt if it is silent; zero: none
+	Wake  time.Duration     // call Step at this time at the latest
+
+	Dialler     identity.NodeID      // another host that has the gateway; zero: none is known to
+	Silent      identity.NodeID      // a silent host that had the gateway; zero: none
+	BarredBy    registry.StandbyHost // with registry.RoleBarred
+	IsContested bool                 // it makes a pause, since a silent host may dial too
+}
+
+// Machine is one host's part for one gateway. Times are monotonic, from any origin. It is not safe for concurrent use.
+type Machine struct {
+	self  identity.NodeID
+	round round
+
+	role       registry.Role
+	since      time.Duration // when the role began
+	term, turn uint64
+	publishes  bool
+	dial       uint64 // as in Orders
+	dials      uint64 // the last number
+
+	notBefore time.Duration // of the next dial, or the end of listening
+	turnEnds  time.Duration
+	nextPing  time.Duration
+	doubts    bool
+	hasFailed bool          // a turn has ended without a connection, and no host has had one since
+	failedAt  time.Duration // when hasFailed last began
+	calmSince time.Duration // when Facts.Cost last changed, or the hosts that are alive
+	contest   time.Duration // the last pause after a contest; 0: the last connection has lasted
+
+	// Those of the present Step.
+	now, wake time.Duration
+	facts     Facts
+	hosts     []registry.StandbyHost // the others that this host trusts
+}
+
+// New returns the Machine of a host that has just got its rule.
+func New(self identity.NodeID, now time.Duration) *Machine {
+	return &Machine{self: self, role: registry.RoleListening, since: now, notBefore: now + listenTime}
+}
+
+// Doubt says that the host that dials may be gone. Call Step afterwards.
+func (m *Machine) Doubt() { m.doubts = true }
+
+// Answered says that a host has answered in a round. The Facts of the next Step must have its answer.
+func (m *Machine) Answered(round uint64, host identity.NodeID) { m.round.noteAnswer(round, host) }
+
+// Step decides. Call it after each change of the facts, and at Orders.Wake.
+func (m *Machine) Step(now time.Duration, f Facts) Orders {
+	cost, hosts := m.facts.Cost, m.hosts
+	m.now, m.wake, m.facts = now, now+pingEvery, f
+	m.hosts = slices.DeleteFunc(slices.Clone(f.Hosts), func(h registry.StandbyHost) bool {
+		return h.Node == m.self || h.Address != f.Rule.Address || !f.Rule.Trusts.Has(h.Node)
+	})
+	if cost != f.Cost || !slices.EqualFunc(hosts, m.hosts, isSameLife) {
+		m.calmSince = now
+	}
+	m.round.follow(now, m.hosts)
+	var o Orders
+	for range maxChanges {
+		before, number := m.role, m.round.number
+		if m.decide(&o); m.role == before && m.round.number == number {
+			break
+		}
+	}
+	if h, ok := m.find(hasGateway); ok {
+		o.Dialler, m.hasFailed = h.Node, false
+	}
+	m.handOver()
+	for _, h := range m.hosts {
+		if hasGateway(h) && m.round.isSilent(h.Node) && h.Term >= max(m.term, m.above(termOf)-1) {
+			o.Silent = h.Node
+		}
+	}
+	if isOpen := !m.isDue(m.round.ends); isOpen || m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
+		// A host without a connection goes on asking, so that it hears a silent host as soon as that is back.
+		o.Ask = m.round.unanswered()
+		if !isOpen && m.isCalm() {
+			o.Ask = nil
+		}
+	}
+	o.Own, o.Publishes, o.Dial, o.Round, o.Wake = m.own().Standby, m.publishes, m.dial, m.round.number, m.wake
+	o.IsContested = m.role == registry.RoleListening && m.contest > 0
+	return o
+}
+
+// maxChanges bounds the changes of role and round in one Step. A lone host has the most: from Listening to a dial.
+const maxChanges = 8
+
+func (m *Machine) decide(o *Orders) {
+	if m.facts.IsUp && m.dials == 0 { // the connection is older than the rule's standby
+		m.dials, m.dial = 1, 1
+		m.connect()
+	}
+	by, isBarred := m.barredBy()
+	if isBarred && m.role != registry.RoleListening && m.role != registry.RoleConnected && m.role != registry.RoleRedialling {
+		m.become(registry.RoleBarred)
+		o.BarredBy = by
+		return
+	}
+	switch m.role {
+	case registry.RoleListening:
+		m.listen()
+	case registry.RoleBarred:
+		m.become(registry.RoleWaiting)
+	case registry.RoleWaiting:
+		m.wait(o)
+	case registry.RoleReady:
+		m.awaitTurn()
+	case registry.RoleTrying, registry.RoleRedialling:
+		m.try()
+	case registry.RoleConnected:
+		m.keep()
+	}
+}
+
+// become changes the role, and begins the round that tells the others.
+func (m *Machine) become(role registry.Role) {
+	if role == m.role {
+		return
+	}
+	m.role, m.since, m.nextPing = role, m.now, m.now+pingEvery
+	if role != registry.RoleConnected {
+		m.dial = 0
+	}
+	m.ask()
+}
+
+// ask begins a round.
+func (m *Machine) ask() {
+	limit := silentAfter
+	if m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
+		limit = dialAfter
+	}
+	m.round.begin(m.now, limit, m.hosts)
+	m.doubts = false
+}
+
+// askAfter begins a round if the last one is over, and began at least so long ago.
+func (m *Machine) askAfter(pause time.Duration) {
+	if m.round.isSettled(m.now) && m.isDue(m.round.began+pause) {
+		m.ask()
+	}
+}
+
+// isDue reports whether a time has come. If not, the Machine wakes then.
+func (m *Machine) isDue(at time.Duration) bool {
+	if at > m.now {
+		m.wake = min(m.wake, at)
+	}
+	return at <= m.now
+}
+
+func (m *Machine) isDialling() bool { return m.dial != 0 && m.role != registry.RoleConnected }
+
+// own returns this host as the others see it.
+func (m *Machine) own() registry.StandbyHost {
+	s := m.facts.Rule
+	s.Role, s.Term, s.Turn = m.role, m.term, m.turn
+	return registry.StandbyHost{Standby: s, Node: m.self}
+}
+
+// find returns the first host that is not silent, and for which is returns true.
+func (m *Machine) find(is func(registry.StandbyHost) bool) (registry.StandbyHost, bool) {
+	for _, h := range m.hosts {
+		if is(h) && !m.round.isSilent(h.Node) {
+			return h, true
+		}
+	}
+	return registry.StandbyHost{}, false
+}
+
+// has reports whether find finds a host.
+func (m *Machine) has(is func(registry.StandbyHost) bool) bool {
+	_, ok := m.find(is)
+	return ok
+}
+
+// above returns a number above that of all other hosts.
+func (m *Machine) above(number func(registry.StandbyHost) uint64) (n uint64) {
+	for _, h := range m.hosts {
+		n = max(n, number(h))
+	}
+	return min(n, math.MaxUint64-1) + 1
+}
+
+func (m *Machine) listen() {
+	isOver := m.isDue(m.notBefore)
+	if m.contest > 0 {
+		isOver = isOver || !m.round.hasSilent() || m.has(dials) || m.doubts && m.isDue(m.since+laterPause)
+	}
+	if isOver && !m.facts.IsStarting {
+		m.become(registry.RoleWaiting)
+	}
+}
+
+func (m *Machine) wait(o *Orders) {
+	h, ok := m.find(dials)
+	isSettled := m.round.isSettled(m.now)
+	switch {
+	case !ok && isSettled && m.now <= m.round.ends:
+		m.become(registry.RoleReady)
+	case !ok && isSettled:
+		m.ask() // the last round is too old to show who is there
+	case !ok:
+	case !m.round.isAsked(h.Node) || m.doubts || !h.IsAlive:
+		m.askAfter(askAgain)
+	case m.isDue(m.nextPing):
+		o.Ping, m.nextPing = h.Node, m.now+pingEvery
+	}
+}
+
+func (m *Machine) awaitTurn() {
+	own := m.own()
+	switch {
+	case m.has(dials):
+		m.become(registry.RoleWaiting)
+	case !m.round.isSettled(m.now):
+	case m.has(func(h registry.StandbyHost) bool {
+		return m.round.isAsked(h.Node) && (h.Role == registry.RoleWaiting || h.Role == registry.RoleReady && compareTurns(h, own) < 0)
+	}):
+		m.askAfter(askAgain)
+	default:
+		m.beginTurn(registry.RoleTrying)
+	}
+}
+
+func (m *Machine) beginTurn(role registry.Role) {
+	m.notBefore, m.turnEnds = m.now, m.now+firstTurn
+	if m.hasFailed {
+		m.turnEnds = m.now + laterTurn
+	}
+	m.become(role)
+}
+
+func (m *Machine) try() {
+	own := m.own()
+	switch {
+	case m.isDialling() && m.facts.IsUp:
+		m.connect()
+	case m.has(func(h registry.StandbyHost) bool {
+		return dials(h) && (!m.isDialling() || hasGateway(h)) && beats(h, own)
+	}):
+		m.become(registry.RoleWaiting)
+	case m.isDialling() && m.facts.Failed == m.dial:
+		m.fail()
+	case m.isDialling(), !m.isDue(m.notBefore):
+	case m.round.began < m.notBefore && !m.isCalm():
+		m.ask()
+	case !m.round.isSettled(m.now), len(m.round.unanswered()) > 0 && !m.isDue(m.round.began+leastWait):
+	case m.has(dials): // it stands by when it hears this host
+		m.askAfter(askAgain)
+	default:
+		m.dials++
+		m.dial = m.dials
+	}
+}
+
+func (m *Machine) connect() {
+	m.term = max(m.term, m.above(termOf))
+	m.publishes, m.hasFailed = true, false
+	m.become(registry.RoleConnected)
+}
+
+// fail follows a dial that has failed.
+func (m *Machine) fail() {
+	m.dial = 0
+	// The device must be somewhere, so that people and programs learn the cause.
+	m.publishes = m.publishes || !m.has(func(h registry.StandbyHost) bool { return h.Publishes })
+	if !m.hasFailed && m.now >= m.turnEnds {
+		m.hasFailed, m.failedAt = true, m.now
+	}
+	if m.now >= m.turnEnds && m.has(canTry) && !m.keepsTurn() {
+		m.turn = m.above(func(h registry.StandbyHost) uint64 { return h.Turn })
+		m.become(registry.RoleReady)
+		return
+	}
+	pause := firstPause
+	if m.hasFailed {
+		pause = laterPause
+	}
+	if m.hasFailed && m.round.hasSilent() && !m.round.hasAnswer() {
+		pause = lonelyPause
+	}
+	m.notBefore = m.now + pause
+	if m.facts.Cost != Free { // there may be no round whose end wakes the Machine
+		m.wake = min(m.wake, m.notBefore)
+	}
+	m.become(registry.RoleTrying)
+}
+
+func (m *Machine) keep() {
+	if !m.facts.IsUp {
+		m.lose()
+		return
+	}
+	own := m.own()
+	isRival := func(h registry.StandbyHost) bool { return h.Role != registry.RolePlain && dials(h) }
+	switch {
+	case m.has(func(h registry.StandbyHost) bool { return isRival(h) && beats(h, own) && m.round.hasAnswered(h.Node) }):
+		m.become(registry.RoleWaiting)
+	case m.has(isRival):
+		m.askAfter(askAgain)
+	case slices.ContainsFunc(m.hosts, func(h registry.StandbyHost) bool { return isRival(h) && h.IsAlive }):
+		m.askAfter(pingEvery)
+	}
+}
+
+// lose follows the end of the connection. In a partition two hosts may replace each other at the gateway. Then the one
+// without a program lets the other have it.
+func (m *Machine) lose() {
+	isBrief := m.now-m.since < contestTime
+	if !isBrief {
+		m.contest = 0
+	}
+	if isBrief && m.round.hasSilent() && !m.facts.InUse {
+		m.contest = min(max(2*m.contest, firstContest), longestContest)
+		m.notBefore = m.now + m.contest
+		m.become(registry.RoleListening)
+		return
+	}
+	m.beginTurn(registry.RoleRedialling)
+}
+
+// handOver withdraws the device's entry if a host with a better right to it has one.
+func (m *Machine) handOver() {
+	if !m.publishes || m.role == registry.RoleConnected {
+		return
+	}
+	m.publishes = !m.has(func(h registry.StandbyHost) bool {
+		if hasGateway(h) && !m.role.Dials() {
+			return h.Term > m.term || m.round.hasAnswered(h.Node)
+		}
+		return h.Publishes && !m.role.Dials() && m.round.hasAnswered(h.Node) && cmp.Or(cmp.Compare(m.term, h.Term), h.Node.Compare(m.self)) < 0
+	})
+}

@@ -1,0 +1,94 @@
+package takeover
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+const (
+	// maxAsked bounds the hosts of a round. With more hosts, those further back wait until these have had their turn.
+	maxAsked = 16
+	// freshSilence is how long after a round its silent hosts need not be waited for again.
+	freshSilence = 2 * time.Second
+)
+
+// round is the present round, and knows which hosts are silent. The zero value is a round that is over.
+type round struct {
+	number      uint64
+	began, ends time.Duration
+	asked       []identity.NodeID
+	answered    []identity.NodeID
+	isJudged    bool // the hosts that have not answered are in silent
+
+	silent     map[identity.NodeID]registry.StandbyHost // as each was when it did not answer
+	freshUntil time.Duration                            // see freshSilence
+}
+
+// begin begins the next round.
+func (r *round) begin(now, limit time.Duration, hosts []registry.StandbyHost) {
+	r.number++
+	r.began, r.ends, r.asked, r.answered, r.isJudged = now, now+limit, nil, nil, false
+	rank := func(h registry.StandbyHost) int {
+		switch {
+		case dials(h) && !r.isSilent(h.Node):
+			return 0
+		case h.IsAlive:
+			return 1
+		}
+		return 2
+	}
+	hosts = slices.SortedFunc(slices.Values(hosts), func(a, b registry.StandbyHost) int { return cmp.Or(rank(a)-rank(b), compareTurns(a, b)) })
+	for _, h := range hosts[:min(len(hosts), maxAsked)] {
+		r.asked = append(r.asked, h.Node)
+	}
+}
+
+// follow updates the silent hosts. A host is no longer silent if it has published something, or if gossip says that it is back.
+func (r *round) follow(now time.Duration, hosts []registry.StandbyHost) {
+	isOver := !r.isJudged && now >= r.ends
+	silent := map[identity.NodeID]registry.StandbyHost{}
+	for _, h := range hosts {
+		was, wasSilent := r.silent[h.Node]
+		isMissing := isOver && r.isAsked(h.Node) && !r.hasAnswered(h.Node)
+		if isMissing || wasSilent && was.Version == h.Version && (was.IsAlive || !h.IsAlive) {
+			silent[h.Node] = h
+		}
+		if isMissing {
+			r.freshUntil = now + freshSilence
+		}
+	}
+	r.silent, r.isJudged = silent, r.isJudged || isOver
+}
+
+func (r *round) noteAnswer(number uint64, host identity.NodeID) {
+	delete(r.silent, host)
+	if number == r.number && !r.hasAnswered(host) {
+		r.answered = append(r.answered, host)
+	}
+}
+
+// isSettled reports whether no further answer is worth waiting for. A host that was silent before is not, if that
+// was a moment ago, or if another host has answered: the answer would have told of a host that dials.
+func (r *round) isSettled(now time.Duration) bool {
+	return r.isJudged || !slices.ContainsFunc(r.unanswered(), func(id identity.NodeID) bool {
+		return !r.isSilent(id) || !r.hasAnswer() && (r.freshUntil == 0 || now > r.freshUntil)
+	})
+}
+
+func (r *round) unanswered() []identity.NodeID {
+	return slices.DeleteFunc(slices.Clone(r.asked), r.hasAnswered)
+}
+
+func (r *round) isAsked(id identity.NodeID) bool     { return slices.Contains(r.asked, id) }
+func (r *round) hasAnswered(id identity.NodeID) bool { return slices.Contains(r.answered, id) }
+func (r *round) hasAnswer() bool                     { return len(r.answered) > 0 }
+func (r *round) hasSilent() bool                     { return len(r.silent) > 0 }
+
+func (r *round) isSilent(id identity.NodeID) bool {
+	_, is := r.silent[id]
+	return is
+}

@@ -1,0 +1,301 @@
+package takeover_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby/takeover"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// running returns a world in which all hosts have started together, and the one that dials.
+func running(t *testing.T, seed uint64, hosts int, kind gatewayKind) (*world, *host) {
+	w := newWorld(t, seed, hosts, kind)
+	w.start(w.hosts...)
+	first := w.await(4*time.Second, nil)
+	w.pass(contestOver + time.Duration(w.random.Int64N(int64(20*time.Second))))
+	if w.accepted != 1 {
+		w.fail("the start has made %d connections", w.accepted)
+	}
+	return w, first
+}
+
+// contestOver is longer than a connection that counts as brief.
+const contestOver = 11 * time.Second
+
+// TestOneFault has the promised times. Each takeover costs one connection, and a host that returns none.
+func TestOneFault(t *testing.T) {
+	kill := func(w *world, h *host) func() { w.kill(h); return func() { w.start(h) } }
+	cut := func(w *world, h *host) func() {
+		w.isolate(h, true)
+		w.setWay(h, false)
+		return func() { w.isolate(h, false); w.pass(4 * tick); w.setWay(h, true) }
+	}
+	noWay := func(w *world, h *host) func() { w.setWay(h, false); return func() { w.setWay(h, true) } }
+	for _, row := range []struct {
+		name   string
+		fault  func(*world, *host) (mend func())
+		kinds  []gatewayKind
+		doubts bool // a program writes, and its agent tells the hosts
+		limit  time.Duration
+	}{
+		{"killed in use", kill, []gatewayKind{kicks, refuses, shares}, true, 4500 * time.Millisecond},
+		{"killed at rest", kill, []gatewayKind{kicks, refuses, shares}, false, 25 * time.Second},
+		{"cut off in use", cut, []gatewayKind{kicks, shares}, true, 4500 * time.Millisecond},
+		{"cut off at rest", cut, []gatewayKind{kicks, shares}, false, 25 * time.Second},
+		{"no way to the gateway", noWay, []gatewayKind{kicks, shares}, false, 32 * time.Second},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			for seed := range seeds.Few(t, 24) {
+				w, first := running(t, seed, 2+int(seed%4), row.kinds[seed%uint64(len(row.kinds))])
+				mend := row.fault(w, first)
+				if row.doubts {
+					w.doubt(w.hosts...)
+				}
+				second := w.await(row.limit, first)
+				w.pass(time.Duration(w.random.Int64N(int64(time.Minute))))
+				mend()
+				if w.wantCalm(second); w.accepted != 2 {
+					w.fail("the gateway has seen %d connections", w.accepted)
+				}
+			}
+		})
+	}
+}
+
+// TestAnyHistory plays starts, deaths, partitions and returns. checkDial judges each dial. When the faults end, one
+// host has the gateway and keeps it.
+func TestAnyHistory(t *testing.T) {
+	for seed := range seeds.Few(t, 200) {
+		w := newWorld(t, seed, 2+int(seed%4), []gatewayKind{kicks, refuses, shares}[seed%3])
+		for range 25 {
+			h, other := w.hosts[w.random.IntN(len(w.hosts))], w.hosts[w.random.IntN(len(w.hosts))]
+			switch is := w.random.IntN(2) == 0; w.random.IntN(10) {
+			case 0:
+				w.kill(h)
+			case 1, 2, 3:
+				w.kill(h)
+				w.start(h)
+			case 4:
+				w.isolate(h, is)
+			case 5:
+				w.isolate(h, is)
+				w.setWay(h, !is)
+			case 6:
+				w.note("hosts %d and %d split: %v", h.n, other.n, is)
+				w.split[pair(h, other)] = is
+			case 7:
+				w.setWay(h, is)
+			case 8:
+				w.note("gateway off: %v", is)
+				w.isOff, w.clients = is, nil
+			case 9:
+				h.inUse = is
+				w.doubt(w.hosts...)
+			}
+			w.pass(time.Duration(w.random.Int64N(int64(50*time.Millisecond) << w.random.IntN(11))))
+		}
+		clear(w.split[:])
+		w.isOff = false
+		w.note("the network works")
+		for _, h := range w.hosts {
+			if h.noWay = false; h.machine == nil && (h.n == 0 || w.random.IntN(2) == 0) {
+				w.start(h)
+			} else if h.machine == nil {
+				w.hangUp(h)
+			}
+		}
+		w.pass(40 * time.Second)
+		if w.dialler() == nil && w.pass(5*time.Minute, func() bool { return w.dialler() != nil }) > 0 && !w.hasDead() {
+			w.fail("no host had the gateway 40 s after the last fault") // beside a dead host, one may make a pause
+		}
+		w.wantCalm(w.await(0, nil))
+	}
+}
+
+func (w *world) hasDead() bool {
+	for _, h := range w.hosts {
+		if h.machine == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// A host that alone cannot reach the one that dials leaves the gateway to it.
+func TestWitnessKeepsTheDialler(t *testing.T) {
+	for seed := range seeds.Few(t, 8) {
+		w, first := running(t, seed, 3, kicks)
+		w.split[pair(first, w.hosts[(first.n+1+int(seed%2))%3])] = true
+		w.doubt(w.hosts...)
+		if w.pass(5 * time.Minute); w.dialler() != first || w.accepted != 1 {
+			w.fail("the gateway has seen %d connections", w.accepted)
+		}
+	}
+}
+
+// Two hosts that reach the gateway and not each other do not fight for it all the time. The one with a program has it.
+func TestPartitionIsNoFight(t *testing.T) {
+	for seed := range seeds.Few(t, 8) {
+		w, first := running(t, seed, 2, kicks)
+		used := w.hosts[seed%2]
+		used.inUse = true
+		w.isolate(first, true)
+		if w.pass(10 * time.Minute); w.accepted > 14 {
+			w.fail("the gateway has seen %d connections", w.accepted)
+		}
+		if w.pass(2*time.Second, func() bool { return w.dialler() == used }); w.dialler() != used {
+			w.fail("host %d has a program, and not the gateway", used.n)
+		}
+		w.isolate(first, false)
+		w.wantCalm(used)
+	}
+}
+
+// A gateway keeps the connection of a host that is cut off. The others name that host, and it goes on when it is back.
+func TestGatewayKeepsTheOldConnection(t *testing.T) {
+	for seed := range seeds.Few(t, 8) {
+		w, first := running(t, seed, 3, refuses)
+		w.isolate(first, true)
+		w.setWay(first, false)
+		w.doubt(w.hosts...)
+		w.pass(15 * time.Second)
+		publishing := 0
+		for _, h := range w.hosts {
+			if h != first && h.orders.Silent != first.id {
+				w.fail("host %d blames %v", h.n, h.orders.Silent)
+			}
+			if h != first && h.orders.Publishes {
+				publishing++
+			}
+		}
+		w.isolate(first, false)
+		w.setWay(first, true)
+		if w.wantCalm(first); publishing != 1 || w.accepted != 1 {
+			w.fail("%d other hosts published the device, and the gateway has accepted %d connections", publishing, w.accepted)
+		}
+	}
+}
+
+// While the gateway is off all hosts try in turn, so the only one that reaches it later finds it.
+func TestAllTryInTurn(t *testing.T) {
+	for seed := range seeds.Few(t, 8) {
+		w, _ := running(t, seed, 4, kicks)
+		for _, h := range w.hosts {
+			w.setWay(h, false)
+		}
+		w.pass(5 * time.Minute)
+		lucky := w.hosts[seed%4]
+		w.setWay(lucky, true)
+		w.await(2*time.Minute, nil)
+		w.wantCalm(lucky)
+	}
+}
+
+// A gateway that is off for long causes few messages on a metered line, and is found as soon as it is back.
+func TestLongOutageOnAMeteredLine(t *testing.T) {
+	for _, cost := range []takeover.Cost{takeover.Records, takeover.Rounds} {
+		w, _ := running(t, seeds.One(t), 3, kicks)
+		w.cost, w.isOff, w.clients = cost, true, nil
+		w.pass(2 * time.Hour)
+		w.kill(w.hosts[0])
+		w.pass(10 * time.Minute)
+		w.records, w.exchanges = 0, 0
+		w.pass(time.Hour)
+		if w.records > 20 || cost == takeover.Rounds && w.exchanges > 50 {
+			w.fail("%d records and %d exchanges in an hour", w.records, w.exchanges)
+		}
+		if w.pass(10*time.Second, func() bool { return !w.asks() }); cost == takeover.Rounds && w.asks() {
+			w.fail("the dead host is still asked")
+		}
+		w.isOff = false
+		w.wantCalm(w.await(12*time.Second, nil))
+
+		// The next outage begins with short turns, and a host that starts gets its turn soon.
+		w.setWay(w.hosts[1], false)
+		w.setWay(w.hosts[2], false)
+		before := w.records
+		if w.pass(3 * time.Minute); w.records-before < 12 {
+			w.fail("only %d records in the first minutes", w.records-before)
+		}
+		w.pass(time.Hour)
+		w.start(w.hosts[0])
+		w.wantCalm(w.await(time.Minute, nil))
+	}
+}
+
+func (w *world) asks() bool {
+	return slices.ContainsFunc(w.hosts, func(h *host) bool { return h.machine != nil && len(h.orders.Ask) > 0 })
+}
+
+func TestWhoMayTakeOver(t *testing.T) {
+	only := func(ids ...identity.NodeID) registry.Nodes { return registry.Nodes{IDs: ids} }
+	x, y := identity.NodeID{100}, identity.NodeID{101}
+	allow := func(h *host, ids ...identity.NodeID) { h.rule.Allow, h.rule.AllowRead = only(ids...), only(ids...) }
+	for name, row := range map[string]struct {
+		rules func(first, second *host)
+		may   bool
+	}{
+		"the same allow":   {func(a, b *host) { allow(a, x); allow(b, x) }, true},
+		"a narrower allow": {func(a, b *host) { allow(a, x, y); allow(b, x) }, true},
+		"a wider allow":    {func(a, b *host) { allow(a, x); allow(b, x, y) }, false},
+		"no allow":         {func(a, b *host) { allow(a, x) }, false},
+		"another allow":    {func(a, b *host) { allow(a, x); allow(b, y) }, false},
+		"more readers":     {func(a, b *host) { allow(a, x); allow(b, x); b.rule.AllowRead = everybody }, false},
+		"listed":           {func(a, b *host) { a.rule.Trusts = only(b.id) }, true},
+		"not listed":       {func(a, b *host) { a.rule.Trusts = only(x) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, seeds.One(t), 2, kicks)
+			first, second := w.hosts[0], w.hosts[1]
+			row.rules(first, second)
+			w.start(first)
+			w.await(3*time.Second, nil)
+			w.start(second)
+			w.wantCalm(first)
+			if isBarred := second.orders.BarredBy.Node == first.id; isBarred == row.may {
+				w.fail("barred: %v", isBarred)
+			}
+			w.kill(first)
+			if w.pass(2 * time.Minute); (w.dialler() == second) != row.may || !row.may && w.accepted != 1 {
+				w.fail("the gateway has seen %d connections", w.accepted)
+			}
+		})
+	}
+}
+
+// A host ignores one that it does not trust, and one with another address. It waits for one without standby.
+func TestOtherHosts(t *testing.T) {
+	self, other := identity.NodeID{1}, identity.NodeID{2}
+	rule := registry.Standby{Name: "zwave", Address: "tcp://esp:23", Trusts: everybody, Allow: everybody, AllowRead: everybody}
+	for name, row := range map[string]struct {
+		change func(*takeover.Facts)
+		dials  bool
+	}{
+		"trusted":         {func(*takeover.Facts) {}, false},
+		"not trusted":     {func(f *takeover.Facts) { f.Rule.Trusts = registry.Nodes{IDs: []identity.NodeID{{3}}} }, true},
+		"another address": {func(f *takeover.Facts) { f.Hosts[0].Address = "tcp://esp:24" }, true},
+		"without standby": {func(f *takeover.Facts) { f.Hosts[0].Standby = registry.Standby{Address: rule.Address} }, false},
+		"no host":         {func(f *takeover.Facts) { f.Hosts = nil }, true},
+		"still starting":  {func(f *takeover.Facts) { f.Hosts, f.IsStarting = nil, true }, false},
+		"the key is added to a rule with a connection": {func(f *takeover.Facts) { f.Hosts[0].Role, f.IsUp = registry.RoleWaiting, true }, true},
+	} {
+		f := takeover.Facts{Rule: rule, Hosts: []registry.StandbyHost{{Standby: rule, Node: other, IsAlive: true}}}
+		f.Hosts[0].Role, f.Hosts[0].Term = registry.RoleConnected, 7
+		row.change(&f)
+		m, dials := takeover.New(self, 0), false
+		for now := time.Duration(0); now < time.Minute; now += tick {
+			o := m.Step(now, f)
+			m.Answered(o.Round, other)
+			if dials = o.Dial != 0; dials && now < 2*time.Second && !f.IsUp || !dials && f.IsUp {
+				t.Fatalf("%s: at %v the orders are %+v", name, now, o)
+			}
+		}
+		if dials != row.dials {
+			t.Errorf("%s: it dials: %v", name, dials)
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package settings_test
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// To open a named pipe blocks, and Reload holds the lock that each status needs.
+func TestNamedPipeIsNoProfile(t *testing.T) {
+	config := configs.Default()
+	config.Devices.ProfilesDir = t.TempDir()
+	s, err := settings.New(settings.Config{
+		Start: config, Reload: func() (configs.Config, error) { return config, nil }, Logger: slog.New(slog.DiscardHandler),
+		OnConfig: func(*configs.Config) {},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	pipe := filepath.Join(config.Devices.ProfilesDir, "pipe.yaml")
+	if err := unix.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan struct{})
+	go func() { s.FollowProfiles(); close(done) }()
+	wait.Receive(t, "the reload to end", done)
+	if all := problem.Texts(s.Problems()); len(all) != 1 || !strings.HasPrefix(all[0], pipe+": it is a named pipe") {
+		t.Errorf("problems: %q", all)
+	}
+	if err := os.Remove(pipe); err != nil {
+		t.Fatal(err)
+	}
+	if s.FollowProfiles(); len(s.Problems()) > 0 {
+		t.Errorf("problems without the pipe: %q", s.Problems())
+	}
+}

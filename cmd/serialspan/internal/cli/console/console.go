@@ -1,0 +1,310 @@
+// Package console connects a terminal or a pipe to a device, with the keys of picocom(1).
+// Run starts all goroutines. It joins them, except the one that reads the input.
+package console
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/signal"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+)
+
+// Config says how a console runs.
+type Config struct {
+	output.Streams
+	Take   bool          // take the device from its present user
+	Echo   bool          // show typed bytes
+	Linger time.Duration // how long the device must be silent after the end of a pipe
+
+	Log        string // file to which the device's bytes are appended; empty: none
+	Timestamps bool   // put the time before each line, in Out and in Log
+	Escape     Escape // begins each command
+}
+
+// Run opens a device and connects the streams to it. If In is a terminal, Run makes it raw, obeys the
+// Keys, and waits for a device that is away. Run returns nil when the user quits, In ends, or ctx is done.
+func Run(ctx context.Context, agent *client.Client, name string, config Config) (err error) {
+	c := &console{in: config.In, out: config.Out, linger: config.Linger, opened: time.Now(), restore: func() {}, notes: make(chan client.PortEvent, 64)}
+	c.say = &speaker{to: config.Err, terminal: config.In}
+	var logStamps stamper
+	if config.Timestamps {
+		c.stamper.layout, logStamps.layout = screenLayout, logLayout
+	}
+	if config.Echo {
+		c.echo = config.Out
+	}
+	if config.Log != "" {
+		if c.log, err = openLog(config.Log, logStamps); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, c.log.close()) }()
+	}
+	right := client.TakePolite // looking at a device must not end its present use
+	if config.Take {
+		right = client.TakeForce
+	}
+	c.device = &device{agent: agent, name: name, waits: terminal.Is(config.In), options: client.PortOptions{Take: right, Kind: client.KindConsole, Event: c.note}}
+	past := pastOf(ctx, config.In, agent, name)
+	if err := c.device.open(ctx); err != nil {
+		return view.Reason(name, err)
+	}
+	defer c.device.close()
+	if c.device.waits {
+		// Restore the terminal also after a signal and a panic.
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGQUIT)
+		defer stop()
+		// SIGPIPE also comes when the agent's socket breaks, so only the error of the write counts.
+		brokenPipes := make(chan os.Signal, 1)
+		signal.Notify(brokenPipes, syscall.SIGPIPE)
+		defer signal.Stop(brokenPipes)
+		defer ignoreSuspend()()
+		if c.restore, err = terminal.MakeRaw(config.In.(*os.File)); err != nil {
+			return err
+		}
+		defer c.restore()
+		c.in = terminal.Keys(config.In.(*os.File))
+		c.keys = &consoleKeys{
+			say: c.say, escape: config.Escape, port: c.device,
+			status: func() string { return c.status(ctx) },
+			file:   &consoleFile{port: c.device, say: c.say, sent: c.count, restoreOnPanic: c.restoreOnPanic},
+		}
+		if len(past) > 0 {
+			fmt.Fprintf(config.Out, "%s\r\n", past)
+		}
+		if port, _ := c.device.current(); port != nil {
+			fmt.Fprint(c.say, c.say.lines("", connectedText(port)))
+		}
+		fmt.Fprint(c.say, config.Escape.rename("Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H helps\r\n"))
+		defer fmt.Fprint(c.say, "\r\n")
+	}
+	return view.Reason(name, c.run(ctx))
+}
+
+// statusTimeout is how long the status line waits for the agent.
+const statusTimeout = time.Second
+
+// status is the line that Ctrl-A Ctrl-V shows.
+func (c *console) status(ctx context.Context) string {
+	text := c.device.name
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	if found, err := c.device.agent.Resolve(ctx, c.device.name); err != nil {
+		text += ": " + err.Error()
+	} else {
+		d := found.Device
+		text = fmt.Sprintf("%s on %s, %s", d.Name, d.Node, d.State)
+		if d.User != "" {
+			text += " by " + d.User
+		}
+	}
+	known, on := c.device.Modem()
+	text += fmt.Sprintf("; %s, %s; open for %s, %s sent, %s received", output.Dash(c.device.Line().String()), modemText(known, on),
+		output.Since(time.Since(c.opened)), output.Size(c.sent.Load()), output.Size(c.received.Load()))
+	if lost := c.device.losses(); lost.Gaps > 0 {
+		text += fmt.Sprintf("; %d gaps, %s lost", lost.Gaps, output.Size(lost.FromDevice+lost.ToDevice))
+		if lost.Unknown {
+			text += " or more"
+		}
+	}
+	if _, note := c.device.condition(); note != "" {
+		text += "; " + note
+	}
+	return text
+}
+
+// console copies between a user and a device until either ends.
+type console struct {
+	device  *device
+	in      io.Reader
+	out     io.Writer
+	echo    io.Writer             // for typed bytes; nil: none
+	keys    *consoleKeys          // Ctrl-A commands; nil: every byte is sent
+	linger  time.Duration         // how long the device must be silent after the end of in
+	restore func()                // restores the terminal before a panic ends the process
+	stamper stamper               // of out
+	log     *logFile              // nil: none
+	say     *speaker              // for messages to the user
+	notes   chan client.PortEvent // to be shown to the user
+
+	opened         time.Time
+	sent, received atomic.Uint64 // bytes
+	discarded      atomic.Uint64 // typed bytes, since the device was last connected
+}
+
+// joinTimeout is how long to wait at the end for a terminal that is stuck.
+const joinTimeout = time.Second
+
+// run returns nil when the user quits, in ends, or ctx is done.
+//
+// It starts three goroutines: one copies from in to the device, one from the device to out,
+// and one shows events. A fourth sends a file while there is one. On return the one that
+// reads the device has ended, unless out is stuck. The one that reads in may still block in
+// Read, which cannot be interrupted for a terminal. It ends with the process.
+func (c *console) run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	typed := make(chan error, 1) // nil: end of input or quit
+	go func() {
+		defer c.restoreOnPanic()
+		typed <- c.send()
+	}()
+	received := make(chan error, 1)
+	activity := make(chan struct{}, 1)
+	go func() {
+		defer c.restoreOnPanic()
+		defer close(received)
+		received <- c.receive(ctx, activity)
+	}()
+	over, shown := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer c.restoreOnPanic()
+		defer close(shown)
+		c.showNotes(over)
+	}()
+	err := c.wait(ctx, typed, received, activity)
+	close(over)
+	cancel()
+	c.device.close()
+	select {
+	case <-received:
+	case <-time.After(joinTimeout): // out is stuck
+	}
+	if c.keys != nil {
+		c.keys.file.join(joinTimeout)
+	}
+	select {
+	case <-shown:
+	case <-time.After(joinTimeout): // the terminal is stuck
+	}
+	return err
+}
+
+// restoreOnPanic restores the terminal before a panic is shown on it.
+func (c *console) restoreOnPanic() {
+	if failure := recover(); failure != nil {
+		c.restore()
+		panic(failure)
+	}
+}
+
+func (c *console) wait(ctx context.Context, typed, received <-chan error, activity <-chan struct{}) error {
+	var idle <-chan time.Time
+	ended := func(err error) error {
+		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
+			return nil
+		}
+		return err
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case err := <-received:
+			return ended(err)
+		case err := <-typed:
+			typed = nil
+			if errors.Is(err, errQuit) || c.keys != nil && err == nil {
+				return nil
+			}
+			if err != nil { // the reader of the device has the better error
+				return ended(<-received)
+			}
+			idle = time.After(c.linger)
+		case <-activity:
+			if idle != nil {
+				idle = time.After(c.linger)
+			}
+		case <-idle:
+			return nil
+		}
+	}
+}
+
+// errQuit means that the user typed Ctrl-A Ctrl-X.
+var errQuit = errors.New("quit")
+
+// send copies from the user to the device; the error is nil at the end of in.
+func (c *console) send() error {
+	buf := make([]byte, 4096)
+	for {
+		n, readErr := c.in.Read(buf)
+		for p := buf[:n]; len(p) > 0; {
+			send, action, rest := p, sendOnly, []byte(nil)
+			if c.keys != nil {
+				send, action, rest = c.keys.feed(p)
+			}
+			if err := c.write(send); err != nil {
+				return err
+			}
+			if action == quit {
+				return errQuit
+			}
+			if c.keys != nil {
+				c.keys.do(action)
+			}
+			p = rest
+		}
+		if readErr != nil {
+			return nil // whatever ended it, there is no more input
+		}
+	}
+}
+
+func (c *console) write(p []byte) error {
+	if len(p) == 0 {
+		return nil
+	}
+	n := 0
+	err := c.device.with(func(port *client.Port) (err error) {
+		if c.echo != nil {
+			c.echo.Write(bytes.ReplaceAll(p, []byte("\r"), []byte("\r\n")))
+		}
+		n, err = port.Write(p)
+		return err
+	})
+	c.count(n)
+	if c.device.waits { // the reader of the device decides whether the console ends
+		c.discarded.Add(uint64(len(p) - n))
+		return nil
+	}
+	return err
+}
+
+func (c *console) count(n int) { c.sent.Add(uint64(max(n, 0))) }
+
+// receive copies from the device to the user and returns what ended it.
+func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
+	buf := make([]byte, 32<<10)
+	for {
+		n, err := c.device.read(ctx, buf)
+		if n > 0 {
+			c.received.Add(uint64(n))
+			c.logged(c.log.write(buf[:n]))
+			if _, err := c.out.Write(c.stamper.stamp(buf[:n])); errors.Is(err, syscall.EPIPE) {
+				return io.EOF // the reader has enough, as head(1)
+			} else if err != nil {
+				return fmt.Errorf("write output: %w", err)
+			}
+			select {
+			case activity <- struct{}{}:
+			default:
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

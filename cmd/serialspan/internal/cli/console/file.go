@@ -1,0 +1,180 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+const (
+	// fileStep is how many bytes of a file may be on their way to the device at once. It is
+	// small, so that the progress is right and Ctrl-C acts soon.
+	fileStep = 16 << 10
+	// progressGap is the time between two lines of progress.
+	progressGap = 500 * time.Millisecond
+)
+
+// filePort has the methods of a port that are needed to send a file.
+type filePort interface {
+	io.Writer
+	Drain() error             // waits until the device has all written bytes
+	ResetOutputBuffer() error // drops those that it doesn't have yet
+}
+
+// consoleFile sends files to the device, one at a time, as fast as the device takes them.
+// A nil consoleFile sends none.
+type consoleFile struct {
+	port filePort
+	say  io.Writer
+	sent func(n int) // counts sent bytes
+
+	restoreOnPanic func() // of the terminal; deferred by the goroutine that sends
+
+	mu      sync.Mutex
+	sending bool
+	ended   chan struct{} // closed after the last message about the last file; nil: no file yet
+	aborted bool
+}
+
+// busy reports whether a file is being sent.
+func (f *consoleFile) busy() bool {
+	if f == nil {
+		return false
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sending
+}
+
+// start sends a file in a new goroutine. The goroutine ends after the file, after abort, or
+// when the port is closed. A path that begins with ~/ is below the home directory.
+func (f *consoleFile) start(path string) error {
+	if rest, ok := strings.CutPrefix(path, "~/"); ok {
+		if home, err := os.UserHomeDir(); err == nil {
+			path = filepath.Join(home, rest)
+		}
+	}
+	info, err := os.Stat(path) // before the open, which would block on a FIFO
+	if err == nil && !info.Mode().IsRegular() {
+		err = errors.New("not a regular file")
+	}
+	var file *os.File
+	if err == nil {
+		file, err = os.Open(path)
+	}
+	if err != nil {
+		return fmt.Errorf("send file %q: %w", path, err)
+	}
+	ended := make(chan struct{})
+	f.mu.Lock()
+	before := f.ended
+	f.sending, f.ended, f.aborted = true, ended, false
+	f.mu.Unlock()
+	go func() {
+		defer f.restoreOnPanic()
+		defer close(ended)
+		defer file.Close()
+		if before != nil {
+			<-before
+		}
+		outcome := f.send(file, filepath.Base(path), info.Size())
+		f.mu.Lock()
+		f.sending = false // before the message, after which the user may type the next file
+		f.mu.Unlock()
+		fmt.Fprint(f.say, outcome)
+	}()
+	return nil
+}
+
+// abort stops sending, and drops bytes that the device doesn't have yet.
+func (f *consoleFile) abort() {
+	f.mu.Lock()
+	f.aborted = true
+	f.mu.Unlock()
+	f.port.ResetOutputBuffer() // unblocks Write; if this fails, Write fails too
+}
+
+// join waits until no file is being sent, at most as long as patience.
+func (f *consoleFile) join(patience time.Duration) {
+	if f == nil {
+		return
+	}
+	f.mu.Lock()
+	ended := f.ended
+	f.mu.Unlock()
+	if ended == nil {
+		return
+	}
+	select {
+	case <-ended:
+	case <-time.After(patience):
+	}
+}
+
+// send copies the file and shows the progress. It returns the last message. Lines end with
+// CR LF, since the terminal is in raw mode.
+func (f *consoleFile) send(file io.Reader, name string, total int64) (outcome string) {
+	began, shown := time.Now(), time.Time{}
+	var done uint64
+	buf := make([]byte, 1024)
+	for {
+		step, err := f.step(file, buf)
+		done += uint64(step)
+		took := time.Since(began)
+		switch {
+		case errors.Is(err, io.EOF):
+			return fmt.Sprintf("\r\n*** sent %s: %s in %s\r\n", naming.Printable(name), output.Size(done), took.Round(100*time.Millisecond))
+		case errors.Is(err, errAborted):
+			return fmt.Sprintf("\r\n*** stopped: the device has %s of %s\r\n", output.Size(done), output.Size(uint64(total)))
+		case err != nil:
+			return fmt.Sprintf("\r\n*** send file %s: %s after %s\r\n", naming.Printable(name), naming.Printable(err.Error()), output.Size(done))
+		}
+		if time.Since(shown) >= progressGap {
+			shown = time.Now()
+			fmt.Fprintf(f.say, "\r*** %s: %s of %s, %d %% ", naming.Printable(name), output.Size(done), output.Size(uint64(total)), done*100/uint64(max(total, 1)))
+		}
+	}
+}
+
+// errAborted means that the user stopped it.
+var errAborted = errors.New("aborted")
+
+// step sends up to fileStep bytes, and waits until the device has them. It returns their
+// number, and io.EOF with the last ones.
+func (f *consoleFile) step(file io.Reader, buf []byte) (done int, err error) {
+	for done < fileStep && err == nil {
+		var n int
+		if n, err = file.Read(buf); n == 0 {
+			continue
+		}
+		wrote, failed := f.port.Write(buf[:n])
+		done += wrote
+		f.sent(wrote)
+		f.mu.Lock()
+		aborted := f.aborted
+		f.mu.Unlock()
+		if aborted {
+			failed = errAborted
+		}
+		if failed != nil {
+			return 0, failed
+		}
+	}
+	if failed := f.port.Drain(); failed != nil {
+		return 0, failed
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.aborted {
+		return 0, errAborted
+	}
+	return done, err
+}

@@ -1,0 +1,167 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// note queues an event of the port, which is then shown beside the bytes. It does not
+// block: if the terminal is stuck, events are dropped. The status still counts them.
+func (c *console) note(e client.PortEvent) {
+	e.Offset += c.device.offset.Load()
+	select {
+	case c.notes <- e:
+	default:
+	}
+}
+
+// showNotes shows the queued events until over is closed. In a pipe it shows only gaps.
+func (c *console) showNotes(over <-chan struct{}) {
+	var before consoleSeen
+	for {
+		select {
+		case e := <-c.notes:
+			text := before.text(e)
+			if e.Kind == client.PortNote {
+				text = c.change(&before)
+			}
+			if text != "" && (c.keys != nil || e.Kind == client.PortGap) && !c.keys.asked(e) {
+				c.logged(c.log.note(naming.Printable(text)))
+				c.tell(text)
+			}
+		case <-over:
+			return
+		}
+	}
+}
+
+// tell shows a message beside the bytes.
+func (c *console) tell(text string) {
+	if c.keys != nil {
+		c.say.tell(text)
+	} else {
+		output.Streams{Err: c.say}.Note("%s", text)
+	}
+}
+
+// logged shows the error of a write to the log. The console goes on.
+func (c *console) logged(err error) {
+	if err != nil {
+		c.tell(err.Error())
+	}
+}
+
+// change describes how the condition of the device differs from the one that was shown. It is
+// empty if nothing changed.
+func (c *console) change(seen *consoleSeen) string {
+	was, wasNote := seen.reach, seen.note
+	now, note := c.device.condition()
+	if now == interrupted && was == away { // a reconnect is no news while the device is away
+		return ""
+	}
+	seen.reach, seen.note = now, note
+	switch {
+	case now == was && (note == wasNote || now == away && note == unknownReason):
+		seen.note = wasNote
+		return ""
+	case now == away && was != away:
+		return note + "; waiting for it, and discarding what you type"
+	case now != connected:
+		return note
+	case was == interrupted:
+		return strings.TrimSuffix("the connection is back; "+note, "; ")
+	case was == connected && note == "":
+		return "the warning from before no longer applies"
+	case was == connected:
+		return note
+	}
+	text := "connected"
+	if port, _ := c.device.current(); port != nil {
+		text = connectedText(port)
+	}
+	if n := c.discarded.Swap(0); n > 0 {
+		text += fmt.Sprintf("; %s that you typed did not reach it", output.Size(n))
+	}
+	return strings.TrimSuffix(text+"; "+note, "; ")
+}
+
+func connectedText(port *client.Port) string {
+	return fmt.Sprintf("connected to %s, %s", view.StickText(port.Stick()), output.Dash(port.Line().String()))
+}
+
+// unknownReason is the note for a device that is away for a reason that only a programmer understands.
+const unknownReason = "the device cannot be reached"
+
+// condition returns how far the device is, and a note on that. The note is empty if all is normal.
+func (d *device) condition() (reach, string) {
+	port, now, why := d.state()
+	switch now {
+	case interrupted:
+		return now, "the connection to the device is broken; trying again"
+	case connected:
+		if users := port.Status().Users; users != "" {
+			return now, "used by others too: " + users
+		}
+		return now, ""
+	}
+	if errors.Is(why, client.ErrNoAgent) {
+		return now, "the agent of this host does not run"
+	}
+	if told := client.AsError(view.Reason(d.name, why)); told != nil && told.Code != client.Failed {
+		cause, _, _ := strings.Cut(told.Text, "; ") // without the next step
+		return now, cause
+	}
+	return now, unknownReason
+}
+
+// consoleSeen is the last state that was shown. The first state of each kind is not shown.
+type consoleSeen struct {
+	line      line.Settings
+	known, on line.ModemLines
+	reach     reach
+	note      string // of device.condition
+}
+
+// text describes an event. It is empty if nothing changed. It leaves out DTR and RTS, which
+// mostly this console sets itself.
+func (s *consoleSeen) text(e client.PortEvent) string {
+	switch e.Kind {
+	case client.PortGap:
+		return gapText(e)
+	case client.PortLine:
+		was := s.line
+		s.line = e.Line
+		if !was.IsZero() && was != e.Line && s.reach != away { // the note that it is back has the line
+			return fmt.Sprintf("line settings changed from %v to %v", was, e.Line)
+		}
+	case client.PortModem:
+		was := *s
+		s.known, s.on = e.Known, e.On
+		if was.known == e.Known && (was.on^e.On)&^line.ModemOutputs != 0 {
+			return "modem lines: " + modemText(e.Known, e.On)
+		}
+	}
+	return ""
+}
+
+func gapText(e client.PortEvent) string {
+	what := "from"
+	if e.ToDevice {
+		what = "for"
+	}
+	count := fmt.Sprintf("up to %d bytes", e.Lost)
+	switch {
+	case e.Unknown && e.Lost == 0:
+		count = "an unknown number of bytes"
+	case e.Unknown:
+		count = fmt.Sprintf("%d bytes or more", e.Lost)
+	}
+	return fmt.Sprintf("gap: %s %s the device were lost, after byte %d that it sent", count, what, e.Offset)
+}

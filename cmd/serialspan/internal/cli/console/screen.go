@@ -1,0 +1,149 @@
+package console
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+)
+
+// The layouts of timestamps. A log may cover many days, and a screen has few columns.
+const (
+	screenLayout = "[15:04:05.000] "
+	logLayout    = "[2006-01-02 15:04:05.000] "
+)
+
+// stamper puts the time before each line. Its zero value adds nothing.
+type stamper struct {
+	layout string
+	inLine bool // the last byte was no line end
+}
+
+// stamp returns p with timestamps. A timestamp comes with the first byte of its line, and again
+// after a carriage return, because the text that follows overwrites it.
+func (s *stamper) stamp(p []byte) []byte {
+	if s.layout == "" {
+		return p
+	}
+	now := time.Now().Format(s.layout)
+	stamped := make([]byte, 0, len(p)+len(now))
+	for _, b := range p {
+		isEnd := b == '\r' || b == '\n'
+		if !s.inLine && !isEnd {
+			stamped = append(stamped, now...)
+		}
+		stamped, s.inLine = append(stamped, b), !isEnd
+	}
+	return stamped
+}
+
+// logFile appends what the device sends to a file. A nil logFile writes nothing. It is safe for
+// concurrent use.
+type logFile struct {
+	mu      sync.Mutex
+	file    *os.File
+	stamper stamper
+	err     error // of the write that ended the log
+}
+
+// openLog opens or creates the file, for its owner only: a device may echo passwords.
+func openLog(path string, stamps stamper) (*logFile, error) {
+	// O_NONBLOCK: the open of a named pipe without a reader would block.
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("open log %q: %w; give --log a file that you may write", path, withoutPath(err))
+	}
+	return &logFile{file: file, stamper: stamps}, nil
+}
+
+func withoutPath(err error) error {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
+		return failed.Err
+	}
+	return err
+}
+
+// write appends bytes of the device. Only the first write that fails returns an error; later ones do nothing.
+func (l *logFile) write(p []byte) error {
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.writeLocked(p)
+}
+
+func (l *logFile) writeLocked(p []byte) error {
+	if l.err != nil {
+		return nil
+	}
+	if _, err := l.file.Write(l.stamper.stamp(p)); err != nil {
+		l.err = fmt.Errorf("write log %q: %w, so it ends early; free the disk, or name another file", l.file.Name(), withoutPath(err))
+	}
+	return l.err
+}
+
+// note appends a line of the console, if the log has timestamps. Without them it has only the
+// device's bytes. The error is that of write.
+func (l *logFile) note(text string) error {
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.stamper.layout == "" {
+		return nil
+	}
+	text = notePrefix + text + "\r\n"
+	if l.stamper.inLine {
+		text = "\r\n" + text
+	}
+	return l.writeLocked([]byte(text))
+}
+
+// close closes the file, and returns why the log is not complete.
+func (l *logFile) close() error {
+	if l == nil {
+		return nil
+	}
+	err := l.file.Close() // first, since that ends a write to a full pipe
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.err == nil && err != nil {
+		return fmt.Errorf("write log %q: %w", l.file.Name(), withoutPath(err))
+	}
+	return l.err
+}
+
+// notePrefix begins each line of the console between the bytes of the device.
+const notePrefix = "*** "
+
+// speaker writes the messages of the console. Several goroutines may write whole lines.
+type speaker struct {
+	mu       sync.Mutex
+	to       io.Writer
+	terminal io.Reader // whose width the lines have; nil: any width
+}
+
+func (s *speaker) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.to.Write(p)
+}
+
+// lines returns a text in lines that fit a raw terminal, each with the prefix.
+func (s *speaker) lines(prefix, text string) string {
+	columns, _ := terminal.Size(s.terminal)
+	return prefix + strings.Join(output.Wrap(text, columns-len(prefix)), "\r\n"+prefix) + "\r\n"
+}
+
+// tell shows a message between the bytes of the device, on a raw terminal.
+func (s *speaker) tell(text string) { io.WriteString(s, "\r\n"+s.lines(notePrefix, text)) }

@@ -1,0 +1,240 @@
+// Package demo runs three agents and a simulated stick in one process, on loopback. Run starts
+// and joins all goroutines.
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+const (
+	// demoTimeout is how long the nodes may take to find each other.
+	demoTimeout = 8 * time.Second
+	// demoDevice is the name of the simulated stick.
+	demoDevice = "demo-stick"
+)
+
+// Config has all that a demo needs. No field is optional but Once.
+type Config struct {
+	output.Streams
+	Logger *slog.Logger // for the agents
+	Once   bool         // prove a round trip through the PTY and the TCP port, and end
+
+	// NewAgent makes an agent, and does not start it.
+	NewAgent func(configs.Config, *slog.Logger) (Agent, error)
+	// OpenStick makes the PTY of the simulated stick. slave is the path that an agent opens.
+	OpenStick func() (master io.ReadWriteCloser, slave string, err error)
+}
+
+// Agent is an agent that runs until its context ends.
+type Agent interface {
+	control.Agent
+	Run(ctx context.Context) error
+}
+
+// demo is three agents and a simulated stick. All goroutines are in group and stick.
+type demo struct {
+	Config
+	dir   string          // for all files, removed at the end
+	group *errgroup.Group // the agents
+	// stick ends after the agents. When it ends, the kernel may give the number of its PTY to
+	// another program, and a running agent would open that.
+	stick errgroup.Group
+
+	cloud, edge, consumer Agent
+}
+
+// Run runs the demo until ctx is done, or with Once until the proof is made. It removes its files.
+func Run(ctx context.Context, config Config) (err error) {
+	dir, err := os.MkdirTemp("", "serialspan-demo-")
+	if err != nil {
+		return fmt.Errorf("run demo: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	running, stop := context.WithCancel(ctx)
+	group, running := errgroup.WithContext(running)
+	d := &demo{Config: config, dir: dir, group: group}
+	start := time.Now()
+	plugged, unplug := context.WithCancel(context.WithoutCancel(ctx))
+	defer unplug()
+	err = d.start(running, plugged)
+	if err == nil {
+		d.print(time.Since(start))
+		if d.Once {
+			err = d.prove(running)
+		} else {
+			<-running.Done()
+		}
+	}
+	stop()
+	ended := group.Wait()
+	unplug()
+	ended = errors.Join(ended, d.stick.Wait())
+	if ctx.Err() != nil {
+		return nil // the user pressed Ctrl-C
+	}
+	if ended != nil {
+		return ended // the cause; err only says that something waited for the agent
+	}
+	return err
+}
+
+// start starts everything and waits until the consumer can open the stick. The stick exists
+// until plugged is done.
+func (d *demo) start(ctx, plugged context.Context) error {
+	secret, err := identity.NewSecret()
+	if err != nil {
+		return err
+	}
+	if err := identity.WriteSecretFile(filepath.Join(d.dir, configs.SecretFileName), secret); err != nil {
+		return err
+	}
+	master, slave, err := d.OpenStick()
+	if err != nil {
+		return fmt.Errorf("make simulated stick: %w", err)
+	}
+	d.stick.Go(func() error {
+		defer master.Close()
+		return simstick.Serve(plugged, master)
+	})
+	cloud := d.config("cloud", "")
+	if d.cloud, err = d.run(ctx, cloud); err != nil {
+		return err
+	}
+	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errors.New("it takes too long; \"serialspan demo --verbose\" shows why"))
+	defer cancel()
+	var through string
+	err = poll.Until(wait, "the cloud host listens", func() bool {
+		through = d.cloud.Status().Listen
+		return through != ""
+	})
+	if err != nil {
+		return err
+	}
+	edge := d.config("edge", through)
+	edge.Devices.Rules = []configs.Rule{{
+		Match: profile.Match{Path: slave}, Name: demoDevice, Line: "115200n81", Busy: "kick", Hold: configs.DefaultHold,
+	}}
+	if d.edge, err = d.run(ctx, edge); err != nil {
+		return err
+	}
+	consumer := d.config("consumer", through)
+	consumer.Attachments = []client.AttachmentSpec{
+		{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}},
+		{Device: demoDevice, TCP: "127.0.0.1:0"},
+	}
+	if d.consumer, err = d.run(ctx, consumer); err != nil {
+		return err
+	}
+	return d.settle(wait)
+}
+
+// settle waits until the nodes have met and the consumer has its attachments.
+func (d *demo) settle(ctx context.Context) error {
+	err := poll.Until(ctx, "three hosts join", func() bool { return d.consumer.Status().Members == 3 && d.edge.Status().Members == 3 })
+	if err != nil {
+		return err
+	}
+	err = poll.Until(ctx, "the consumer sees the device", func() bool {
+		resolution, err := d.consumer.Resolve(demoDevice)
+		return err == nil && resolution.Device.State == client.DeviceAvailable
+	})
+	if err != nil {
+		return err
+	}
+	return poll.Until(ctx, "the consumer has the PTY and the TCP port", func() bool {
+		_, err := os.Stat(d.where(client.KindPTY))
+		return err == nil && d.where(client.KindTCP) != ""
+	})
+}
+
+// config returns the configuration of a node.
+func (d *demo) config(name, through string) configs.Config {
+	dir := filepath.Join(d.dir, name)
+	config := configs.Default()
+	config.Node.Name = name
+	config.Node.StateDir = filepath.Join(dir, "state")
+	config.Cluster.SecretFile = filepath.Join(d.dir, configs.SecretFileName)
+	config.Mesh.Listen = "127.0.0.1:0"
+	config.Mesh.LAN, config.Mesh.KubeSpan = false, "off"
+	config.Devices.Publish = "listed"
+	config.Control.Socket = filepath.Join(dir, "agent.sock")
+	config.Control.LinkDirs = nil
+	if through != "" {
+		config.Cluster.Join = []string{through}
+	}
+	return config
+}
+
+// run makes an agent and runs it in the group.
+func (d *demo) run(ctx context.Context, config configs.Config) (Agent, error) {
+	if err := config.Validate(); err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(config.Node.StateDir, 0o700); err != nil {
+		return nil, fmt.Errorf("run demo: %w", err)
+	}
+	agent, err := d.NewAgent(config, d.Logger.With("node", config.Node.Name))
+	if err != nil {
+		return nil, err
+	}
+	d.group.Go(func() error {
+		if err := agent.Run(ctx); err != nil {
+			return fmt.Errorf("run host %s: %w", config.Node.Name, err)
+		}
+		return nil
+	})
+	return agent, nil
+}
+
+// where returns the path or address of the consumer's attachment, "" if there is none yet.
+func (d *demo) where(kind client.Kind) string {
+	for _, attachment := range d.consumer.Attachments() {
+		if attachment.Kind == kind {
+			return attachment.Where
+		}
+	}
+	return ""
+}
+
+func (d *demo) print(took time.Duration) {
+	w := d.Out
+	fmt.Fprintf(w, "Three agents in this process, joined over UDP on 127.0.0.1 in %d ms:\n\n", took.Milliseconds())
+	nodes := output.Table{Header: []string{"  HOST", "ID", output.StateColumn, "LISTENS AT"}}
+	for _, agent := range []Agent{d.edge, d.cloud, d.consumer} {
+		status := agent.Status()
+		nodes.Add("  "+status.Node, status.ID.Short(), string(client.NodeAlive), status.Listen)
+	}
+	list := output.NewPage(w)
+	nodes.Write(list)
+	list.Write(w, d.Err)
+	pty, tcp := d.where(client.KindPTY), d.where(client.KindTCP)
+	fmt.Fprintf(w, "\nThe host \"edge\" has a simulated stick, %s. On the host \"consumer\" it is\n\n  PTY  %s\n  TCP  %s\n\n", demoDevice, naming.Printable(pty), naming.Printable(tcp))
+	program := "serialspan"
+	if _, err := exec.LookPath(program); err != nil { // built here, not installed
+		if own, err := os.Executable(); err == nil {
+			program = own
+		}
+	}
+	fmt.Fprintf(w, "Open it in another terminal, type HELP and Enter:\n\n  picocom -c %s\n  %s console --echo --socket %s %s\n\n",
+		naming.ShellWord(pty), naming.ShellWord(program), naming.ShellWord(filepath.Join(d.dir, "consumer", "agent.sock")), demoDevice)
+}

@@ -1,0 +1,140 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/configs"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var silent = output.Streams{Out: io.Discard, Err: io.Discard}
+
+// memoryStick is the demo's stick without a PTY.
+func memoryStick() (io.ReadWriteCloser, string, error) {
+	here, there := net.Pipe()
+	there.Close()
+	return here, "/dev/null", nil
+}
+
+func TestDemoTellsFailure(t *testing.T) {
+	broken := errors.New("broken")
+	for _, test := range []struct {
+		name  string
+		stick func() (io.ReadWriteCloser, string, error)
+		agent func(configs.Config, *slog.Logger) (Agent, error)
+		want  string
+	}{
+		{"no PTY", func() (io.ReadWriteCloser, string, error) { return nil, "", broken }, nil, "make simulated stick: broken"},
+		{"no agent", memoryStick, func(configs.Config, *slog.Logger) (Agent, error) { return nil, broken }, "broken"},
+		{"agent ends", memoryStick, func(c configs.Config, _ *slog.Logger) (Agent, error) {
+			if c.Node.Name == "edge" {
+				return &fakeRunner{end: broken}, nil
+			}
+			return &fakeRunner{}, nil
+		}, "run host edge: broken"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Setenv("TMPDIR", t.TempDir())
+			err := Run(t.Context(), Config{Streams: silent, Logger: slog.New(slog.DiscardHandler), Once: true, NewAgent: test.agent, OpenStick: test.stick})
+			if err == nil || err.Error() != test.want {
+				t.Errorf("have %v, want %q", err, test.want)
+			}
+			if left, _ := os.ReadDir(os.TempDir()); len(left) != 0 {
+				t.Errorf("left behind: %v", left)
+			}
+		})
+	}
+}
+
+// TestDemoConfigurations: what the demo tells its agents is valid, stays on
+// this machine, and keeps them apart.
+func TestDemoConfigurations(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	ctx, cancel := context.WithCancel(t.Context())
+	var all []configs.Config
+	config := Config{Streams: silent, Logger: slog.New(slog.DiscardHandler), OpenStick: memoryStick, NewAgent: func(c configs.Config, _ *slog.Logger) (Agent, error) {
+		all = append(all, c)
+		if len(all) == 3 {
+			cancel()
+		}
+		return &fakeRunner{}, nil
+	}}
+	if err := Run(ctx, config); err != nil {
+		t.Errorf("ended by the user: %v", err)
+	}
+	if len(all) != 3 {
+		t.Fatalf("%d agents", len(all))
+	}
+	sockets, states := map[string]bool{}, map[string]bool{}
+	for i, c := range all {
+		if err := c.Validate(); err != nil {
+			t.Errorf("%s: %v", c.Node.Name, err)
+		}
+		if c.Mesh.Listen != "127.0.0.1:0" || (len(c.Cluster.Join) == 1) != (i > 0) {
+			t.Errorf("%s: %+v %+v", c.Node.Name, c.Mesh, c.Cluster)
+		}
+		sockets[c.Control.Socket], states[c.Node.StateDir] = true, true
+		for _, path := range []string{c.Control.Socket, c.Node.StateDir, c.Cluster.SecretFile} {
+			if !strings.HasPrefix(path, filepath.Clean(os.TempDir())+"/") {
+				t.Errorf("%s uses %s", c.Node.Name, path)
+			}
+		}
+	}
+	if len(sockets) != 3 || len(states) != 3 || len(all[2].Attachments) != 2 || len(all[1].Devices.Rules) != 1 {
+		t.Errorf("sockets %v, states %v", sockets, states)
+	}
+}
+
+// fakeRunner runs until its context ends, or ends at once with an error.
+type fakeRunner struct {
+	controltest.Agent
+	end error
+}
+
+func (f *fakeRunner) Run(ctx context.Context) error {
+	if f.end != nil {
+		return f.end
+	}
+	<-ctx.Done()
+	return nil
+}
+
+func TestRoundTrips(t *testing.T) {
+	host, stick := net.Pipe()
+	defer host.Close()
+	served := make(chan error, 1)
+	go func() { served <- simstick.Serve(t.Context(), stick) }()
+	times, err := roundTrips(host, time.Now())
+	if err != nil || len(times) != proofRounds {
+		t.Errorf("%d round trips, %v", len(times), err)
+	}
+	host.Close()
+	<-served
+
+	host, other := net.Pipe()
+	defer host.Close()
+	go func() {
+		buf := make([]byte, 100)
+		other.Read(buf)
+		io.WriteString(other, "PONG 7\n")
+		other.Close()
+	}()
+	if _, err := roundTrips(host, time.Now()); err == nil || !strings.Contains(err.Error(), `want "PONG 0", have "PONG 7"`) {
+		t.Errorf("a wrong answer: %v", err)
+	}
+}

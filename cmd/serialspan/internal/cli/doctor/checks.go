@@ -1,0 +1,300 @@
+package doctor
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// Finding is one result of doctor.
+type Finding struct {
+	What     string `json:"what"`
+	Evidence string `json:"evidence"`
+	Do       string `json:"do,omitempty"`
+	Hint     bool   `json:"hint,omitempty"` // good to know, but nothing is wrong
+	// Code is that of the problem or note in the status; empty: only doctor finds this.
+	Code problem.Code `json:"code,omitempty"`
+}
+
+// facts are all that doctor has found out. A field is zero if it could not.
+type facts struct {
+	machine   machine
+	configErr error
+	agentErr  error // why the agent does not answer
+
+	// These are only checked while no agent runs, since a running one uses all three.
+	listenErr    error  // why its UDP port cannot be opened
+	listenHolder string // who uses that port, if known
+	stateErr     error  // why its state directory cannot be used
+	secretErr    error  // why the cluster secret cannot be read
+	status       client.Status
+	nodes        []client.Node
+	devices      []client.Device
+	ports        []client.SerialPort
+	sessions     []client.Session
+	paths        []client.PathSize // of the living members that have one
+}
+
+// machine is what doctor finds out without the agent.
+type machine struct {
+	early    time.Duration // how far the wall clock is before the date of this program; 0: not at all
+	isMac    bool
+	kubeSpan bool        // there is an interface called kubespan
+	sockets  []udpSocket // all open ones
+	clock    hardwareClock
+	// userNamespace: root in this container is another user outside of it.
+	userNamespace bool
+}
+
+// udpSocket is a row of /proc/net/udp.
+type udpSocket struct {
+	port   uint16
+	drops  uint64 // datagrams that came faster than they were read
+	inode  uint64
+	holder string // who uses it; only for kubeSpanPort
+}
+
+const (
+	// kubeSpanPort is the UDP port of Talos's WireGuard.
+	kubeSpanPort = 51820
+	// oddSkew is the least difference of two clocks that is reported.
+	oddSkew = time.Minute
+)
+
+// diagnose returns the findings, hints last. It is a pure function.
+func diagnose(p facts) []Finding {
+	all := []Finding{}
+	for _, check := range []func(facts) []Finding{
+		checkConfig, checkAgent, checkProblems, checkKey, checkNodes, checkMeasuredPaths, checkPort, checkNAT, checkDevices, checkDrops, checkSessions, checkClock, checkHardwareClock, checkContainer, checkKubeSpan, checkLocalNetwork,
+	} {
+		all = append(all, check(p)...)
+	}
+	slices.SortStableFunc(all, func(a, b Finding) int {
+		switch {
+		case a.Hint == b.Hint:
+			return 0
+		case a.Hint:
+			return 1
+		}
+		return -1
+	})
+	return all
+}
+
+func checkConfig(p facts) []Finding {
+	if p.configErr == nil {
+		return nil
+	}
+	var all []Finding
+	for line := range strings.Lines(p.configErr.Error()) {
+		f := Finding{What: "configuration", Evidence: strings.TrimSpace(line), Do: "correct it; configs/REFERENCE.md lists all keys"}
+		if slices.ContainsFunc(p.status.Problems, func(text string) bool { return strings.HasPrefix(text, f.Evidence) }) {
+			continue // the agent has read the same file
+		}
+		if errors.Is(p.configErr, configs.ErrNoConfig) {
+			f.Evidence, f.Do, _ = strings.Cut(f.Evidence, "; ")
+		}
+		all = append(all, f)
+	}
+	return all
+}
+
+func checkAgent(p facts) []Finding {
+	var all []Finding
+	if p.agentErr != nil {
+		f := Finding{What: "agent", Evidence: p.agentErr.Error(), Do: "look at its log"}
+		if errors.Is(p.agentErr, client.ErrNoAgent) {
+			f.Evidence, f.Do, _ = strings.Cut(p.agentErr.Error(), ": ")
+		} else if known := client.AsError(p.agentErr); known.Next != "" {
+			f.Evidence, f.Do = known.Text, known.Next
+		}
+		all = append(all, f)
+	}
+	if p.listenErr != nil {
+		evidence := p.listenErr.Error()
+		if p.listenHolder != "" {
+			evidence += "; now it is " + p.listenHolder
+		}
+		all = append(all, Finding{What: "UDP port", Evidence: evidence, Do: "stop the program that uses it (\"" + listUDP() + "\" shows which), or set mesh.listen to a free port"})
+	}
+	if p.secretErr != nil {
+		all = append(all, Finding{What: "cluster secret", Evidence: p.secretErr.Error(), Do: "make a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file"})
+	}
+	if p.stateErr != nil {
+		all = append(all, Finding{What: "state directory", Evidence: p.stateErr.Error(), Do: "make it writable for the agent's user, free the disk, or set node.state_dir"})
+	}
+	return all
+}
+
+// checkKey finds members without the newest cluster secret.
+func checkKey(p facts) []Finding {
+	key := p.status.Key
+	if key == nil {
+		return nil
+	}
+	var all []Finding
+	for _, node := range key.Behind {
+		all = append(all, Finding{What: "cluster secret of " + node, Evidence: fmt.Sprintf("it uses an older key than %d, which is in use here", key.Number), Do: "nothing now: it gets the newer key by itself. If this doesn't change, run \"serialspan status\" there", Hint: true})
+	}
+	if key.Rotation == nil {
+		return all
+	}
+	for _, m := range key.Rotation.Missing {
+		all = append(all, Finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("key %d was not given to it: %s", key.Rotation.Number, m.Why), Do: "bring it back before you rotate the secret two more times; if it comes later, copy the secret file to it", Hint: true})
+	}
+	return all
+}
+
+func checkNodes(p facts) []Finding {
+	var all []Finding
+	for _, n := range p.nodes {
+		heard := "never heard"
+		if n.Heard != nil {
+			heard = "last heard " + output.Since(time.Duration(*n.Heard)) + " ago"
+		}
+		what := "host " + cmp.Or(n.Name, n.ID.Short())
+		isUnused := !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.NodeID == n.ID })
+		switch {
+		case n.Self:
+			continue
+		case n.Path == "" && isReported(p, what), n.State == client.NodeSilent && isReported(p, what):
+		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
+			all = append(all, Finding{
+				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another member with its name is online", n.State, heard),
+				Do: "only if you reinstalled it, forget the old member: serialspan nodes remove " + n.ID.String(),
+			})
+		case n.State == client.NodeDead || n.State == client.NodeSilent:
+			all = append(all, Finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the host is on, that its agent runs, and that its network works", Hint: isUnused})
+		case n.State == client.NodeAlive && n.Path == "":
+			all = append(all, Finding{
+				What: what, Evidence: "online, but not reachable from here, " + heard,
+				Do: "allow UDP between the two hosts, or forward a port in a router and name it in mesh.advertise, or run an agent that both can reach and that relays (mesh.relay)", Hint: isUnused,
+			})
+		case n.Path == "websocket":
+			all = append(all, Finding{
+				What: what, Evidence: "reached through a WebSocket, since UDP does not get through",
+				Do: "nothing; for less delay on a lossy line allow UDP between the two hosts", Hint: true,
+			})
+		case strings.HasPrefix(n.Path, "via "):
+			all = append(all, Finding{
+				What: what, Evidence: "reached " + n.Path + ": another host passes on the messages between the two, and cannot read them",
+				Do: "nothing; for a direct path allow UDP between the two hosts, or forward a port and name it in mesh.advertise", Hint: true,
+			})
+		}
+		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= oddSkew {
+			all = append(all, Finding{
+				What: "clock of " + strings.TrimPrefix(what, "host "), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan works with wrong clocks, but TLS and logs of other programs need correct ones",
+				Do: "set the clock that is wrong", Hint: true,
+			})
+		}
+	}
+	return all
+}
+
+// checkPort reports if no member reaches this node directly.
+func checkPort(p facts) []Finding {
+	others, straight := 0, 0
+	for _, n := range p.nodes {
+		if n.Self || n.State != client.NodeAlive {
+			continue
+		}
+		others++
+		if n.Path != "" && !strings.HasPrefix(n.Path, "via ") {
+			straight++
+		}
+	}
+	if others == 0 || straight > 0 {
+		return nil
+	}
+	return []Finding{{
+		What: "UDP port " + portOf(p.status.Listen), Evidence: fmt.Sprintf("none of %d other members reaches this host directly", others),
+		Do: "open this UDP port in the firewall here" + talosFirewall(p) + ", or forward one in the router and name it in mesh.advertise",
+	}}
+}
+
+// talosFirewall says how to open a port on Talos.
+func talosFirewall(p facts) string {
+	if p.status.KubeSpan == nil {
+		return ""
+	}
+	return " (on Talos with a NetworkRuleConfig for UDP; traffic through KubeSpan needs none)"
+}
+
+func portOf(address string) string {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return address
+	}
+	return port
+}
+
+func checkDevices(p facts) []Finding {
+	var all []Finding
+	for _, d := range p.devices {
+		switch {
+		case isReported(p, "device "+d.Name):
+		case d.State == client.DeviceFault:
+			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "in fault") + ", on " + d.Node, Do: "check the cable, the permissions of the tty, and which other program has it open, on " + d.Node})
+		case d.State == client.DeviceAway && d.NodeID == p.status.ID:
+			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "away"), Do: "plug it in, or remove its rule", Hint: true})
+		}
+	}
+	for _, one := range p.ports {
+		if one.Why != "" && (one.IsUndecided() || one.Skip == publish.SkipNotInDev) {
+			all = append(all, Finding{What: "port " + filepath.Base(one.Path), Evidence: "not published: " + one.Why, Do: one.Next, Hint: true})
+		}
+	}
+	return all
+}
+
+// checkDrops finds datagrams that got lost inside this machine.
+func checkDrops(p facts) []Finding {
+	var all []Finding
+	for _, s := range p.machine.sockets {
+		if s.drops > 0 && fmt.Sprint(s.port) == portOf(p.status.Listen) {
+			all = append(all, Finding{What: fmt.Sprintf("UDP port %d", s.port), Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops), Do: "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the processor is always busy, reduce its load"})
+		}
+	}
+	for _, counter := range []struct{ name, what string }{
+		{"datagrams_dropped", "streams were read too slowly"}, {"control_dropped", "probes and join messages came too fast"},
+	} {
+		if n := p.status.Counters[counter.name]; n > 0 {
+			all = append(all, Finding{What: "counter " + counter.name, Evidence: fmt.Sprintf("%d datagrams dropped by the agent: %s", n, counter.what), Do: "nothing: sessions send lost datagrams again. If the number grows, check the load of this host", Hint: true})
+		}
+	}
+	if n := p.status.Counters["send_errors"]; n > 0 {
+		all = append(all, Finding{What: "counter send_errors", Evidence: fmt.Sprintf("the kernel refused %d datagrams", n), Do: "if the number grows, check the routes and the output rules of the firewall", Hint: true})
+	}
+	return all
+}
+
+func checkSessions(p facts) []Finding {
+	var all []Finding
+	for _, s := range p.sessions {
+		if s.Gaps > 0 {
+			all = append(all, Finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer), Do: "the logs of both hosts say why", Hint: true})
+		}
+	}
+	return all
+}
+
+func checkClock(p facts) []Finding {
+	if p.machine.early <= 0 {
+		return nil
+	}
+	return []Finding{{
+		What: "clock of this host", Evidence: "it is " + output.Since(p.machine.early) + " before the date of this program, so it is wrong; SerialSpan works anyway, but TLS in other programs fails",
+		Do: "set it, or use NTP; if it is wrong again after a restart, replace the clock's battery",
+	}}
+}

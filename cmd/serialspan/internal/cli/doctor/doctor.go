@@ -1,0 +1,113 @@
+// Package doctor finds out what is wrong on this host, and packs bug reports. It first gathers
+// facts from the host and its agent; pure functions then turn the facts into findings.
+package doctor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// doctorTimeout is how long the questions to the agent may take.
+const doctorTimeout = 10 * time.Second
+
+// Answer is what doctor --json prints.
+type Answer struct {
+	API      string    `json:"api"`
+	Findings []Finding `json:"findings"`
+}
+
+// Config says which agent and which configuration to check.
+type Config struct {
+	Agent     *client.Client // required; the agent need not run
+	File      string         // of the configuration; empty: the usual places
+	HasSocket bool           // the user has named the agent's socket, so a configuration may be missing
+	Version   string         // of this program, for a bug report
+	Built     string         // date of this program in RFC 3339; empty: that of the build information
+}
+
+// Examine runs all checks. It waits at most 10 s for the agent, and before that for the end of its start.
+func Examine(ctx context.Context, c Config) Answer {
+	awaitStart(ctx, c.Agent)
+	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
+	defer cancel()
+	return Answer{API: client.Version, Findings: diagnose(examine(ctx, c))}
+}
+
+// awaitStart waits while the agent has not heard its members: until then they seem unreachable.
+func awaitStart(ctx context.Context, agent *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
+	defer cancel()
+	_ = poll.Until(ctx, "the agent has heard its members", func() bool { // examine reports an agent that fails
+		status, err := agent.StatusAnswer(ctx)
+		return err != nil || !status.Starting
+	})
+}
+
+// Print adds the findings to a page.
+func Print(p *output.Page, findings []Finding) {
+	for i, f := range findings {
+		if i > 0 {
+			fmt.Fprintln(&p.Out)
+		}
+		mark := ""
+		if f.Hint {
+			mark = " (hint)"
+		}
+		fmt.Fprintln(&p.Out, naming.Printable(f.What+mark))
+		p.Entry(len("  evidence"), "  evidence", "", f.Evidence)
+		if f.Do != "" {
+			p.Entry(len("  evidence"), "  to do", "", f.Do)
+		}
+		if f.Code != "" {
+			p.Entry(len("  evidence"), "  code", "", string(f.Code))
+		}
+	}
+	if len(findings) == 0 {
+		fmt.Fprintln(&p.Out, "nothing is wrong")
+	}
+}
+
+// examine gathers the facts for diagnose, as far as possible.
+func examine(ctx context.Context, c Config) facts {
+	p := facts{machine: look(c.Built)}
+	config, err := configs.Load(c.File)
+	p.configErr = err
+	if errors.Is(err, configs.ErrNoConfig) && c.HasSocket {
+		p.configErr = nil // --socket is enough to find the agent
+	}
+	agent := c.Agent
+	seen, err := agent.StatusAnswer(ctx)
+	if err != nil {
+		p.agentErr = err
+		p.ports, _ = publish.LocalPorts()
+		// A running agent uses its port and its files itself, so these checks would fail.
+		if errors.Is(err, client.ErrNoAgent) && p.configErr == nil && config.Mesh.Listen != "" {
+			if p.listenErr = tryListen(config.Mesh.Listen); p.listenErr != nil {
+				p.listenHolder = p.machine.holder(portOf(config.Mesh.Listen))
+			}
+			p.stateErr = tryState(config.Node.StateDir)
+			var secret identity.Secret
+			secret, p.secretErr = identity.ReadSecretFile(config.Cluster.SecretFile)
+			p.status.ProblemDetails = problems.Details(mesh.DiagnoseStateDir(config.Node.StateDir, secret.Cluster))
+		}
+		return p
+	}
+	p.status, p.nodes, p.devices, p.ports = seen.Status, seen.Nodes, seen.Devices, seen.Ports
+	var sessionsErr, pathsErr error
+	p.sessions, sessionsErr = agent.Sessions(ctx)
+	p.paths, pathsErr = agent.PathSizes(ctx)
+	p.agentErr = errors.Join(sessionsErr, pathsErr)
+	return p
+}

@@ -1,0 +1,123 @@
+package doctor
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+)
+
+// checkPaths finds paths on which small datagrams arrive and large ones get lost.
+func checkPaths(p facts) []Finding {
+	var all []Finding
+	for _, s := range p.paths {
+		switch {
+		case s.There == 0: // no answer at all; checkNodes and ping report that
+		case s.There < s.Full:
+			all = append(all, narrow(s, "to", s.There, "get there"))
+		case s.Back > 0 && s.Back < s.Full:
+			all = append(all, narrow(s, "from", s.Back, "come back"))
+		}
+	}
+	return append(all, checkFragments(p)...)
+}
+
+// narrow returns the finding for a path that loses datagrams of more than most bytes in one
+// direction.
+func narrow(s client.PathSize, way string, most int, arrive string) Finding {
+	f := narrowNetwork(s, way, most, arrive)
+	if s.TooOld && s.Path != "kubespan" {
+		f.Do = "update SerialSpan on " + s.Node + ", which then needs an MTU of only 1280; or " + f.Do
+	}
+	return f
+}
+
+// narrowNetwork is narrow with advice about the network alone.
+func narrowNetwork(s client.PathSize, way string, most int, arrive string) Finding {
+	f := Finding{What: "path " + way + " " + s.Node, Hint: most >= s.Data}
+	lost, whose := s.Data, "the largest that SerialSpan sends"
+	if f.Hint {
+		lost, whose = s.Full, "the largest that a relay sends"
+	}
+	f.Evidence = fmt.Sprintf("%s: datagrams of up to %d bytes %s, but not those of %d bytes, %s", wayOf(s), most, arrive, lost, whose)
+	if s.Headers == 0 {
+		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s: it shows on which side of the relay large packets get lost", strings.TrimPrefix(s.Path, "via "), s.Node)
+		return f
+	}
+	packet := most + s.Headers
+	f.Evidence += fmt.Sprintf("; IP packets of more than %d bytes get lost on the way without an error", packet)
+	sender := "here"
+	if way == "from" {
+		sender = "on " + s.Node
+	}
+	f.Do = fmt.Sprintf("allow ICMP in the firewalls on the way (\"fragmentation needed\", \"packet too big\"), or make packets smaller: %s set the MTU of the interface or route to the other host to %d", sender, packet)
+	if way == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel sends fragments already
+		f.Do = fmt.Sprintf("allow IP fragments in the firewalls on the way, or use a link with an MTU of at least %d", lost+s.Headers)
+	}
+	if s.Path == "kubespan" {
+		f.Do = fmt.Sprintf("set kubespan mtu in Talos on both nodes to the MTU of the uplink minus 80, at most %d", packet)
+	}
+	return f
+}
+
+// wayOf describes a path: its kind and its endpoint.
+func wayOf(s client.PathSize) string {
+	if s.Endpoint == "" {
+		return s.Path
+	}
+	return s.Path + " " + s.Endpoint
+}
+
+// checkFragments finds paths on which our datagrams are sent in fragments. They arrive, but
+// a firewall that drops fragments would change that.
+func checkFragments(p facts) []Finding {
+	type link struct{ mtu, packet int }
+	nodes := make(map[link][]string)
+	for _, s := range p.paths {
+		if packet := s.Full + s.Headers; s.MTU > 0 && packet > s.MTU && s.There == s.Full {
+			l := link{s.MTU, packet}
+			nodes[l] = append(nodes[l], s.Node)
+		}
+	}
+	var all []Finding
+	for l, to := range nodes {
+		all = append(all, Finding{
+			What: "packet size", Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments, since the MTU on the way is %[3]d; they arrive", output.Few(to), l.packet, l.mtu),
+			Do: "nothing, as long as they arrive; a firewall that drops fragments would lose large datagrams", Hint: true,
+		})
+	}
+	slices.SortFunc(all, func(a, b Finding) int { return strings.Compare(a.Evidence, b.Evidence) })
+	return all
+}
+
+// checkNAT says what kind of router this machine is behind. It compares the addresses at
+// which members behind other routers see this machine (RFC 4787, section 4.1).
+func checkNAT(p facts) []Finding {
+	var seen []string
+	var addrs []netip.AddrPort
+	for _, s := range p.paths {
+		if s.Translated {
+			seen = append(seen, fmt.Sprintf("%s sees it at %s", s.Node, s.Seen))
+			addrs = append(addrs, s.Seen)
+		}
+	}
+	const most = 3
+	evidence := strings.Join(seen[:min(len(seen), most)], ", ")
+	kinds := slices.Clone(addrs)
+	slices.SortFunc(kinds, netip.AddrPort.Compare)
+	switch kinds = slices.Compact(kinds); {
+	case len(addrs) == 0:
+		return nil
+	case len(addrs) == 1:
+		return []Finding{{What: "router of this host", Evidence: "it translates addresses: " + evidence + "; a second member behind another router would show of which kind it is", Do: "nothing", Hint: true}}
+	case len(kinds) == 1:
+		return []Finding{{What: "router of this host", Evidence: "it translates addresses, to the same one for all members (endpoint-independent): " + evidence, Do: "nothing; members find each other through such routers", Hint: true}}
+	}
+	return []Finding{{
+		What: "router of this host", Evidence: "it translates addresses, to a different one for each member (symmetric): " + evidence,
+		Do: fmt.Sprintf("nothing, if all paths are direct. Members behind such a router themselves are only reached through a relay; for direct paths forward UDP port %s in the router and name it in mesh.advertise", portOf(p.status.Listen)), Hint: true,
+	}}
+}

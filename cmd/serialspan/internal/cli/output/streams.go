@@ -1,0 +1,38 @@
+package output
+
+import (
+	"context"
+	"io"
+	"strings"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Streams are the standard input, output and error of a command.
+type Streams struct {
+	In       io.Reader
+	Out, Err io.Writer
+}
+
+// Note writes a note to standard error.
+func (s Streams) Note(format string, args ...any) {
+	p := NewPage(s.Err)
+	p.Note(format, args...)
+	_ = writeAll(s.Err, p.Notes.Bytes()) // there is no other place to say it
+}
+
+// Confirm asks the user. otherwise is the answer if the user only presses Enter.
+func (s Streams) Confirm(ctx context.Context, question string, otherwise bool) (bool, error) {
+	answer, err := terminal.Ask(ctx, s.In, s.Err, naming.Printable(question))
+	if err != nil {
+		return false, err
+	}
+	switch strings.ToLower(strings.TrimSpace(answer)) {
+	case "":
+		return otherwise, nil
+	case "y", "yes":
+		return true, nil
+	}
+	return false, nil
+}

@@ -1,0 +1,113 @@
+package plaintext_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/plaintext"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// decode returns the lines of bytes that arrive in pieces of a size.
+func decode(data string, size int) (texts []string) {
+	var d plaintext.Decoder
+	var lines []plaintext.Line
+	for piece := range slices.Chunk([]byte(data), size) {
+		lines = append(lines, d.Decode(0, piece)...)
+	}
+	for _, line := range append(lines, d.Flush()...) {
+		texts = append(texts, line.Text)
+	}
+	return texts
+}
+
+var cases = []struct{ name, in, want string }{
+	{"line ends", "a\r\nb\nc\n\rd\r\r\n\r\ne", "a|b|c|d||e"},
+	{"colours", "[\x1b[0;32m  OK  \x1b[0m] Started\r\n", "[  OK  ] Started"},
+	{"progress", "go\nLoad  10%\rLoad 100%\r\n", "go|Load 100%"},
+	{"lines that end with a carriage return", "ELM327 v1.5\r\r>0100\r41 00\r\r>", "ELM327 v1.5|>0100|41 00|>"},
+	{"such lines after a boot loader", "boot\r\n12.50 kg\r9.5 kg\r7 kg", "boot|12.50 kg|9.5 kg|7 kg"},
+	{"such lines between noise", "x\n" + strings.Repeat("long\ra\r", 200) + "\ny", "x|" + strings.Repeat("long|a|", 200) + "y"},
+	{"a prompt before the cursor returns", "x\nlogin:\b\b\r", "x|login:"},
+	{"a shorter text over a longer one", "go\nabcdef\rxy\r\n", "go|xycdef"},
+	{"erased line", "go\na job is running\r\x1b[Kdone\r\nabc\x1b[2K\rx\r\nabcd\b\b\x1b[1K", "go|done|x|   d"},
+	{"countdown of U-Boot", "autoboot:  2 \b\b\b 1 \b\b\b 0 \r\n", "autoboot:  0"},
+	{"corrected typo", "# lz\b \bs\r\n# lz\b\x1b[Ks\r\n# lz\b\x1b[Js", "# ls|# ls|# ls"},
+	{"edits of readline", "# eho\x1b[2D\x1b[1@c\r\n# eccho\b\b\b\x1b[P\r\nabcd\x1b[2G\x1b[2X", "# echo|# echo|a  d"},
+	{"tabs and moves", "a\tb\x1b[2Cc", "a       b  c"},
+	{"backspace in the first column", "\b\ba", "a"},
+	{"window title", "\x1b]0;root@pi\a$ \x1b]8;;http://x\x1b\\ls", "$ ls"},
+	{"modes and character sets", "\x1b[?2004h\x1b(B\x1b=\x1b7a", "a"},
+	{"a menu", "\x1b[2J\x1b[1;1HBoot\x1b[2;3HDisk\x1b[Bx\x1b[2Jy\x1bcz", "Boot|  Disk|      x|y|z"},
+	{"question for the terminal's size", "\x1b[999;999H\x1b[6n\rlogin:", "login:"},
+	{"UTF-8", "grün €\b$", "grün $"},
+	{"wrong baud rate", "a\xff\xe2\x82b\x00\x7f\xc3", "a\ufffd\ufffdb\ufffd"},
+	{"characters that a terminal obeys", "a\u009b\u202e\u2028b", "ab"},
+	{"noise that begins a string", "a\x1b]lost\nb\x1b[1\nc\x1b[\x18d", "a|b|cd"},
+	{"a string without an end", "\x1bP" + strings.Repeat("x", 511) + "abc", "abc"},
+	{"a long line", strings.Repeat("x", plaintext.MaxLine) + "y", strings.Repeat("x", plaintext.MaxLine) + "|y"},
+}
+
+func TestLines(t *testing.T) {
+	for _, test := range cases {
+		for _, size := range []int{1, len(test.in)} {
+			if have := strings.Join(decode(test.in, size), "|"); have != test.want {
+				t.Errorf("%s, in pieces of %d: %q, want %q", test.name, size, have, test.want)
+			}
+		}
+	}
+}
+
+// TestTimes: a line has the time of its first character.
+func TestTimes(t *testing.T) {
+	var d plaintext.Decoder
+	var have []plaintext.Line
+	for i, piece := range []string{"\x1b[0m", "a", "b\r\n", "\r\n", "old", "\r\x1b[Knew", "\n", "c\r", "d", "e\r"} {
+		have = append(have, d.Decode(time.Duration(i), []byte(piece))...)
+	}
+	if want := []plaintext.Line{{At: 1, Text: "ab"}, {At: 3}, {At: 5, Text: "new"}, {At: 7, Text: "c"}, {At: 8, Text: "de"}}; !slices.Equal(append(have, d.Flush()...), want) {
+		t.Errorf("have %v, want %v", have, want)
+	}
+}
+
+// TestCarriageReturnEndsAtOnce: "history --follow" must not wait for the next line of such a device.
+func TestCarriageReturnEndsAtOnce(t *testing.T) {
+	var d plaintext.Decoder
+	if have := d.Decode(0, []byte("OK\r")); len(have) != 1 || have[0].Text != "OK" {
+		t.Errorf("have %v", have)
+	}
+}
+
+// TestFlush: a gap in a sequence does not swallow the text after it.
+func TestFlush(t *testing.T) {
+	var d plaintext.Decoder
+	d.Decode(0, []byte("\x1b]0;tit"))
+	if have := append(d.Flush(), d.Decode(0, []byte("text\n"))...); len(have) != 1 || have[0].Text != "text" {
+		t.Errorf("have %v", have)
+	}
+}
+
+// FuzzDecode: lines are bounded and only graphic, and the pieces in which bytes arrive do not matter.
+func FuzzDecode(f *testing.F) {
+	for _, test := range cases {
+		f.Add(test.in)
+	}
+	f.Fuzz(func(t *testing.T, in string) {
+		lines := decode(in, len(in)+1)
+		if len(lines) > len(in) || !slices.Equal(lines, decode(in, 1)) {
+			t.Fatalf("%q in one piece, %q byte by byte", lines, decode(in, 1))
+		}
+		for _, line := range lines {
+			if !utf8.ValidString(line) || utf8.RuneCountInString(line) > plaintext.MaxLine || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) {
+				t.Fatalf("line %q", line)
+			}
+		}
+	})
+}

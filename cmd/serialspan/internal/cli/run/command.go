@@ -1,0 +1,110 @@
+package run
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/intercept"
+)
+
+// PortVariable is the environment variable with the path of the first device.
+const PortVariable = "SERIALSPAN_PORT"
+
+// Command is a program with its devices.
+type Command struct {
+	Devices []intercept.Device
+	Program []string // its name and arguments, with {} and {NAME}; {{}} and {{NAME}} stand for those texts
+}
+
+// NewCommand checks a command line. A link is PATH or NAME=PATH.
+func NewCommand(names, links, program []string, take client.Take) (Command, error) {
+	wrong := func(next, format string, args ...any) (Command, error) {
+		return Command{}, client.Errorf(client.Invalid, next, "run: "+format, args...)
+	}
+	if len(names) == 0 || len(program) == 0 || slices.Contains(names, "") {
+		return wrong("write: serialspan run NAME -- PROGRAM ARGS...", "a device or the program is missing")
+	}
+	c := Command{Program: program}
+	for i, name := range names {
+		if slices.Contains(names[:i], name) {
+			return wrong("name it once", "device %q is named twice", name)
+		}
+		c.Devices = append(c.Devices, intercept.Device{Name: name, Take: take})
+	}
+	for _, link := range links {
+		d, path := c.deviceOfLink(link)
+		if d == nil {
+			return wrong("write --link NAME=PATH", "link %q names none of the devices", link)
+		}
+		absolute, err := filepath.Abs(path)
+		switch {
+		case path == "" || err != nil:
+			return wrong("give an absolute path", "link %q has no path that can be used", link)
+		case d.Link != "":
+			return wrong("give one for each device", "device %q has two links", d.Name)
+		case slices.ContainsFunc(c.Devices, func(d intercept.Device) bool { return d.Link == absolute }):
+			return wrong("give one for each device", "two devices have the link %q", path)
+		}
+		d.Link = absolute
+	}
+	if len(names) > 1 && slices.ContainsFunc(program[1:], func(a string) bool { return a == "{}" || strings.HasSuffix(a, "={}") }) {
+		return wrong("write {"+names[0]+"} or {"+names[1]+"}", "{} does not say which device it means")
+	}
+	return c, nil
+}
+
+// deviceOfLink returns the device that a value of --link is for, and the path; nil: none.
+func (c Command) deviceOfLink(link string) (*intercept.Device, string) {
+	for i := range c.Devices {
+		for _, name := range c.namesOf(i) {
+			if path, ok := strings.CutPrefix(link, name+"="); ok {
+				return &c.Devices[i], path
+			}
+		}
+	}
+	if len(c.Devices) == 1 {
+		return &c.Devices[0], link
+	}
+	return nil, ""
+}
+
+// namesOf returns the name of a device as it was typed, and also without @NODE if no other has that.
+func (c Command) namesOf(device int) []string {
+	typed := c.Devices[device].Name
+	short, _, hasNode := strings.Cut(typed, "@")
+	for i, d := range c.Devices {
+		if other, _, _ := strings.Cut(d.Name, "@"); i != device && other == short {
+			hasNode = false
+		}
+	}
+	if hasNode {
+		return []string{typed, short}
+	}
+	return []string{typed}
+}
+
+// arguments returns the program's name and its arguments with the paths of the devices.
+func (c Command) arguments(paths []string) []string {
+	pairs := []string{"{{}}", "{}"}
+	if len(paths) == 1 {
+		pairs = append(pairs, "{}", paths[0])
+	}
+	for i, path := range paths {
+		for _, name := range c.namesOf(i) {
+			pairs = append(pairs, "{{"+name+"}}", "{"+name+"}", "{"+name+"}", path)
+		}
+	}
+	replacer, all := strings.NewReplacer(pairs...), slices.Clone(c.Program)
+	for i := 1; i < len(all); i++ {
+		all[i] = replacer.Replace(all[i])
+	}
+	return all
+}
+
+// withPort returns an environment with PortVariable set to path.
+func withPort(environment []string, path string) []string {
+	rest := slices.DeleteFunc(environment, func(v string) bool { return strings.HasPrefix(v, PortVariable+"=") })
+	return append(rest, PortVariable+"="+path)
+}

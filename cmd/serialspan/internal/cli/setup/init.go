@@ -1,0 +1,61 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Init makes a new cluster with this host as its first member, and offers to start the agent.
+func Init(ctx context.Context, config Config) error {
+	s := &setup{config}
+	if err := s.check("init"); err != nil {
+		return err
+	}
+	for _, path := range []string{s.configFile(), s.secretFile()} {
+		if _, err := os.Lstat(path); err == nil {
+			return client.Errorf(client.Exists, "\"serialspan invite\" lets another host in, \"serialspan join\" takes this one into another cluster",
+				"init: this host is in a cluster already: %s exists", path)
+		}
+	}
+	secret, err := identity.NewSecret()
+	if err != nil {
+		return err
+	}
+	if err := s.write(secret, nil); err != nil {
+		return err
+	}
+	fmt.Fprintf(s.Out, `made a cluster; this host is its first member, %q
+  configuration  %s
+  secret         %s (%s)
+`, s.Name, naming.Printable(s.configFile()), naming.Printable(s.secretFile()), secret.Fingerprint())
+	if !hasPublicAddress(ownAddresses()) {
+		p := output.NewPage(s.Out)
+		fmt.Fprintln(&p.Out)
+		p.Say("This host has no public address, so only hosts in the same network can reach it. If all your hosts are in this network, that is fine. If not, run \"serialspan init\" on a host with a public address instead, such as a cloud server, and join from here. Or let your router forward UDP port %d to this host.", configs.DefaultPort)
+		if err := p.Write(s.Out, s.Err); err != nil {
+			return err
+		}
+	}
+	sticksFound := func(s client.StatusAnswer) bool { return len(s.Devices) > 0 || time.Duration(s.Uptime) > time.Second }
+	if err := s.run(ctx, sticksFound); err != nil {
+		return err
+	}
+	fmt.Fprintf(s.Out, "\nlet another host in:\n\n  serialspan invite%s\n", s.flags())
+	return nil
+}
+
+// flags returns the flags with which other commands find this agent.
+func (s *setup) flags() string {
+	if s.Dir == configs.DefaultDir() {
+		return ""
+	}
+	return " --config " + naming.ShellWord(s.configFile())
+}

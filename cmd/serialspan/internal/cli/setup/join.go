@@ -1,0 +1,230 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+const (
+	// SecretVariable holds the text of the secret for "join".
+	SecretVariable = "SERIALSPAN_SECRET"
+	// askTimeout is how long join waits for the member that made the invitation.
+	askTimeout = 8 * time.Second
+)
+
+// JoinConfig says how this host joins.
+type JoinConfig struct {
+	Config
+	SecretFrom string // file with the cluster secret; empty: the environment, or ask
+	Via        string // URL of the inviting member's WebSocket; empty: none
+	Leave      bool   // leave the present cluster without asking
+	Named      bool   // the user has chosen Name
+}
+
+// joining is one run of "join".
+type joining struct {
+	*setup
+	secretFrom string // --secret-file
+	via        string // --via
+	leave      bool   // --leave
+	named      bool   // --name was given
+}
+
+// Join adds this host to a cluster. to is an invitation token or the address of a member. If it is
+// empty, Join asks for a token.
+func Join(ctx context.Context, to string, config JoinConfig) error {
+	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, via: config.Via, leave: config.Leave, named: config.Named}
+	if err := j.check("join"); err != nil {
+		return err
+	}
+	if to == "" {
+		var err error
+		if to, err = terminal.Ask(ctx, j.In, j.Err, "paste the invitation that \"serialspan invite\" printed on a host of the cluster: "); err != nil {
+			return fmt.Errorf("read invitation: %w", err)
+		}
+		if to == "" {
+			return wrongUsage("join: no invitation; run \"serialspan invite\" on a host of the cluster, and paste here what it prints")
+		}
+	}
+	if token, url, pasted := strings.Cut(to, " --via "); pasted { // the whole command, at the prompt
+		to, j.via = token, strings.Trim(url, " '\"")
+	}
+	if _, err := configs.JoinAddress(j.via); j.via != "" && (err != nil || !mesh.IsURL(j.via)) {
+		return wrongUsage("join: --via needs a URL wss://HOST[:PORT]/PATH; copy the whole command that \"serialspan invite\" printed")
+	}
+	secret, address, err := j.admission(ctx, to)
+	if err != nil {
+		return err
+	}
+	if mesh.IsURL(address) && os.Getenv("HTTPS_PROXY")+os.Getenv("https_proxy") != "" {
+		j.Note("the agent needs HTTPS_PROXY too; if it runs as a service, set the variable there")
+	}
+	if _, err := os.Lstat(j.configFile()); err == nil {
+		return j.change(ctx, secret, address)
+	}
+	if err := j.write(secret, []string{address}); err != nil {
+		return err
+	}
+	j.dropExchanged()
+	fmt.Fprintf(j.Out, `this host is a member of the cluster now, as %q
+  configuration  %s
+  secret         %s (%s)
+`, j.Name, naming.Printable(j.configFile()), naming.Printable(j.secretFile()), secret.Fingerprint())
+	return j.run(ctx, othersSeen())
+}
+
+// admission returns the cluster secret and the address of a member. The secret is zero if
+// this machine has it already and only gets another address.
+func (j *joining) admission(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
+	i, err := identity.ParseInvitation(to)
+	if whole, cutErr := identity.ParseInvitation("ssi1" + to); cutErr == nil {
+		i, err = whole, nil // somebody copied the invitation without its beginning
+	}
+	switch {
+	case err == nil:
+		return j.exchangeOnce(ctx, i)
+	case strings.Contains(strings.ToLower(to), "ssi1"):
+		return secret, "", wrongUsage("%v; copy the whole invitation again", err)
+	case strings.Contains(strings.ToLower(to), "ssp1"):
+		return secret, "", wrongUsage("join: this is the cluster secret, not an invitation. Run \"serialspan join HOST\" and paste the secret when asked: other users can read a command line")
+	case errors.Is(err, identity.ErrLater): // check this last: a secret can contain "ssi2" by chance
+		return secret, "", wrongUsage("%v", err)
+	}
+	if j.via != "" {
+		return secret, "", wrongUsage("join: --via goes with an invitation; with the cluster secret, run \"serialspan join URL\"")
+	}
+	if strings.ContainsAny(to, " \t") {
+		return secret, "", wrongUsage("join %q: this is neither an invitation nor HOST[:PORT] of a host of the cluster", to)
+	}
+	if address, err = configs.JoinAddress(to); err != nil {
+		return secret, "", wrongUsage("%v", err)
+	}
+	host, _, _ := mesh.SplitAddress(address)
+	if ip, err := netip.ParseAddr(host); err == nil {
+		j.sayElsewhere([]netip.Addr{ip})
+	}
+	if _, err := os.Lstat(j.configFile()); err == nil && j.secretFrom == "" && os.Getenv(SecretVariable) == "" {
+		return secret, address, nil
+	}
+	if j.secretFrom == "" && terminal.Is(j.In) {
+		j.Note("%q is the address of a host, not an invitation. To join through it, paste the secret of its cluster, which \"sudo serialspan secret show\" prints there. It is simpler to run \"serialspan invite\" there, and here the command that it prints", to)
+	}
+	secret, err = j.readSecret(ctx)
+	return secret, address, err
+}
+
+// exchange sends the invitation to the member that made it, and returns the cluster secret
+// that comes back.
+func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity.Secret, string, error) {
+	fail := func(err error) (identity.Secret, string, error) { return identity.Secret{}, "", err }
+	socket, err := mesh.ListenUDP(":0")
+	if err != nil {
+		return fail(err)
+	}
+	defer socket.Close()
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	secret, address, err := j.ask(ctx, socket, i)
+	if errors.Is(err, mesh.ErrNoAnswer) {
+		var addrs []netip.Addr
+		var names []string
+		for _, a := range i.Addrs {
+			addrs, names = append(addrs, a.Addr()), append(names, a.String())
+		}
+		j.sayElsewhere(addrs)
+		return fail(client.Errorf(client.Away, "", "join: no answer from %s. If the invitation is older than 15 minutes, or the agent there was restarted since, make a new one. Otherwise open that UDP port in the firewall there, or set mesh.websocket there if only HTTPS gets out of here",
+			strings.Join(names, " or ")))
+	}
+	if _, statErr := os.Lstat(j.configFile()); errors.Is(err, mesh.ErrInvitationUsed) && statErr == nil {
+		return fail(client.Errorf(client.Refused, "if it is the wrong cluster, make a new invitation",
+			"join: the invitation was used already, and this host is in a cluster: \"serialspan status\" shows it"))
+	}
+	if err != nil {
+		return fail(err)
+	}
+	return secret, address, nil
+}
+
+// ask shows the invitation by UDP, and with --via through a WebSocket too.
+func (j *joining) ask(ctx context.Context, socket mesh.Socket, i identity.Invitation) (secret identity.Secret, address string, err error) {
+	if j.via == "" {
+		secret, from, err := mesh.AskSecret(ctx, socket, i, j.Name)
+		return secret, from.String(), err
+	}
+	secret, address, err = mesh.AskSecretVia(ctx, socket, i, j.via, j.Name)
+	if err != nil && address == "" {
+		err = client.Errorf(client.Away, "", "join: %s", naming.Printable(err.Error()))
+	}
+	return secret, address, err
+}
+
+// sayElsewhere tells on which machine to begin the cluster, if all addresses are in another
+// private network.
+func (j *joining) sayElsewhere(addrs []netip.Addr) {
+	own := ownAddresses()
+	if len(addrs) == 0 || slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !isElsewhere(a, own) }) {
+		return
+	}
+	which := "a host with a public address, such as a cloud server"
+	if hasPublicAddress(own) {
+		which = "this host, which has a public address"
+	}
+	j.Note("%s is in another private network. If this host can't reach that, begin the cluster on %s: run \"serialspan init\" there, and join from the others", addrs[0], which)
+}
+
+// isHere reports whether the agent of this machine listens on address.
+func (j *joining) isHere(ctx context.Context, address string) bool {
+	to, err := netip.ParseAddrPort(address)
+	if err != nil || !slices.ContainsFunc(ownAddresses(), func(own netip.Prefix) bool { return own.Addr() == to.Addr() }) {
+		return false
+	}
+	agent := client.New(client.Config{Socket: configs.SocketIn(j.configFile())})
+	status, err := agent.StatusAnswer(ctx)
+	if err != nil {
+		return false
+	}
+	listen, err := netip.ParseAddrPort(status.Listen)
+	return err == nil && listen.Port() == to.Port()
+}
+
+// devicesDelay is how long to wait for devices after the first other member was seen.
+const devicesDelay = time.Second
+
+// othersSeen returns a function that reports whether the agent has met another member, and
+// knows its devices or has waited long enough for them.
+func othersSeen() func(client.StatusAnswer) bool {
+	var met time.Time
+	return func(s client.StatusAnswer) bool {
+		if s.Members > 1 && met.IsZero() {
+			met = time.Now()
+		}
+		return s.Members > 1 && (len(s.Devices) > 0 || time.Since(met) > devicesDelay)
+	}
+}
+
+func (j *joining) readSecret(ctx context.Context) (identity.Secret, error) {
+	if j.secretFrom != "" {
+		return identity.ReadSecretFile(j.secretFrom)
+	}
+	text := os.Getenv(SecretVariable)
+	if text == "" {
+		var err error
+		if text, err = terminal.AskSecret(ctx, j.In, j.Err, "cluster secret (ssp1…): "); err != nil {
+			return identity.Secret{}, fmt.Errorf("read cluster secret: %w", err)
+		}
+	}
+	return identity.ParseSecret(text)
+}

@@ -1,0 +1,210 @@
+// Package setup makes this host a member of a cluster, for "init" and "join". It writes the
+// configuration and the secret, and starts or restarts the agent.
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/system"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Config is what Init and Join have in common.
+type Config struct {
+	output.Streams
+	Dir   string // for the configuration and the secret
+	Name  string // of this node
+	Start bool   // start the service without asking
+}
+
+// setup is the common part of "init" and "join": it writes the files and starts the agent.
+type setup struct{ Config }
+
+// wrongUsage returns an error with exit code 2.
+func wrongUsage(format string, args ...any) error {
+	return client.Errorf(client.Invalid, "", format, args...)
+}
+
+func (s *setup) configFile() string { return configs.OrYML(filepath.Join(s.Dir, configs.FileName)) }
+func (s *setup) secretFile() string { return filepath.Join(s.Dir, configs.SecretFileName) }
+
+// check makes the directory absolute, and refuses an invalid name. If the agent is a service
+// that runs as root, it also refuses other users: without sudo they would make a second
+// agent.
+func (s *setup) check(command string) (err error) {
+	if !naming.Valid(s.Name) {
+		return wrongUsage("name %q: write 1 to 63 letters, digits, '.', '_' or '-'", s.Name)
+	}
+	if s.Dir, err = filepath.Abs(s.Dir); err != nil {
+		return fmt.Errorf("make configuration: %w", err)
+	}
+	if _, installed := client.FindService(client.FindSocket()); installed && !system.IsAdmin() && s.Dir == configs.DefaultDir() {
+		return client.Errorf(client.Refused, asAdmin("serialspan "+command), "%s: the agent of this host is a service of %s's", command, system.Admin)
+	}
+	return nil
+}
+
+// write makes the configuration and the file with the secret. The latter may exist if it has
+// the same secret.
+func (s *setup) write(secret identity.Secret, join []string) error {
+	if err := system.MakeSharedDir(s.Dir); err != nil {
+		return fmt.Errorf("make configuration: %w", err)
+	}
+	err := identity.WriteSecretFile(s.secretFile(), secret)
+	made := err == nil
+	if errors.Is(err, fs.ErrExist) {
+		kept, readErr := identity.ReadSecretFile(s.secretFile())
+		switch {
+		case readErr != nil:
+			return readErr
+		case kept != secret:
+			return client.Errorf(client.Exists, "remove that file if this host is to change its cluster", "make configuration: %s holds another secret, %s", s.secretFile(), kept.Fingerprint())
+		}
+		err = nil
+	}
+	if err != nil {
+		return err
+	}
+	starter := configs.Starter{Name: s.Name, Join: join}
+	if s.Dir != configs.DefaultDir() {
+		starter.StateDir = "state" // so that everything is in dir
+	}
+	if err := writeNew(s.configFile(), starter.File()); err != nil {
+		if made {
+			os.Remove(s.secretFile())
+		}
+		return fmt.Errorf("make configuration: %w", err)
+	}
+	return nil
+}
+
+func writeNew(path string, data []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		os.Remove(path)
+	}
+	return err
+}
+
+// StartTimeout is how long to wait after the start of the service until the agent answers
+// and has something to show.
+const StartTimeout = 10 * time.Second
+
+// run asks the user, starts the service, and shows the status as soon as seen
+// returns true. If there is no service, it says how to start the agent.
+func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (err error) {
+	service, installed := serviceToOffer()
+	if s.Dir != configs.DefaultDir() || !installed {
+		fmt.Fprintf(s.Out, "\nstart the agent, and let it run in this terminal; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
+		if runtime.GOOS == "windows" && s.Dir == configs.DefaultDir() {
+			s.Note("this agent is yours alone; for one that starts with Windows, remove %s and %s", s.Dir, asAdmin("serialspan init")+", or join there")
+		}
+		return nil
+	}
+	const what = "start the agent now, and whenever this host starts"
+	if !s.Start && terminal.Is(s.In) {
+		fmt.Fprintln(s.Err)
+		if s.Start, err = s.Confirm(ctx, what+"? [Y/n] ", true); err != nil {
+			return err
+		}
+	}
+	if !s.Start {
+		fmt.Fprintf(s.Out, "\n%s:\n\n  %s\n", what, naming.Printable(service.Enable))
+		return nil
+	}
+	if err := s.enable(ctx, service); err != nil {
+		return err
+	}
+	return s.show(ctx, client.New(client.Config{Socket: client.DefaultSocket()}), seen)
+}
+
+// show waits for the agent that was just started, and prints its status.
+func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client.StatusAnswer) bool) error {
+	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
+	defer cancel()
+	var status client.StatusAnswer
+	err := poll.Until(ctx, "the agent answers", func() (enough bool) {
+		now, err := agent.StatusAnswer(ctx)
+		if err == nil {
+			status = now
+		}
+		return err == nil && seen(now)
+	})
+	if err != nil && status.API == "" {
+		if service, ok := client.FindService(agent.Socket()); ok {
+			return fmt.Errorf("%w; %q says why", err, service.Log)
+		}
+		return fmt.Errorf("%w; its log says why", err)
+	}
+	p := output.NewPage(s.Out)
+	fmt.Fprintln(&p.Out)
+	view.Status(p, status)
+	for _, d := range status.Devices {
+		if d.NodeID != status.ID && d.State == client.DeviceAvailable && !d.Conflict {
+			fmt.Fprintf(&p.Out, "\nopen a device here:\n\n  serialspan attach %s\n", naming.ShellWord(d.Name))
+			break
+		}
+	}
+	return p.Write(s.Out, io.Discard)
+}
+
+// ownAddresses returns the addresses of this machine, each with its network.
+func ownAddresses() (all []netip.Prefix) {
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		return nil
+	}
+	for _, address := range addresses {
+		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
+			all = append(all, prefix)
+		}
+	}
+	return all
+}
+
+// hasPublicAddress reports whether machines in other networks can reach this one. IPv6
+// addresses don't count, since home routers block connections to them from outside.
+func hasPublicAddress(own []netip.Prefix) bool {
+	for _, prefix := range own {
+		if prefix.Addr().Is4() && mesh.IsPublic(prefix.Addr()) {
+			return true
+		}
+	}
+	return false
+}
+
+// isElsewhere reports whether an address is in a private network to which this machine
+// doesn't belong.
+func isElsewhere(to netip.Addr, own []netip.Prefix) bool {
+	if !to.IsValid() || mesh.IsPublic(to) || to.IsLoopback() {
+		return false
+	}
+	for _, prefix := range own {
+		if prefix.Contains(to) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,56 @@
+package startup_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// TestKeepSecret: the secret of the environment replaces a stored one only if a person allows that, and never
+// one of the same cluster, which a rotation may have made.
+func TestKeepSecret(t *testing.T) {
+	given := identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{1}).Text() + "\n"
+	rotated := identity.SecretOf(identity.ClusterID{1}, 2, [32]byte{2}).Text() + "\n"
+	other := identity.SecretOf(identity.ClusterID{2}, 1, [32]byte{3}).Text() + "\n"
+	for name, test := range map[string]struct{ stored, leave, want, refusal string }{
+		"first start":         {want: given},
+		"rotated":             {stored: rotated, leave: "true", want: rotated},
+		"other cluster":       {stored: other, want: other, refusal: "SERIALSPAN_LEAVE=true"},
+		"other, not to leave": {stored: other, leave: "false", want: other, refusal: "agent.secretName"},
+		"other, to leave":     {stored: other, leave: "true", want: given},
+		"damaged":             {stored: other[:20], want: other[:20], refusal: "SERIALSPAN_LEAVE=true"},
+		"damaged, to leave":   {stored: other[:20], leave: "true", want: given},
+		"unknown word":        {stored: other, leave: "maybe", want: other, refusal: "neither true nor false"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := filepath.Join(t.TempDir(), "cluster.secret")
+			t.Setenv("SERIALSPAN_SECRET", given)
+			t.Setenv("SERIALSPAN_CLUSTER_SECRET_FILE", file)
+			t.Setenv("SERIALSPAN_LEAVE", test.leave)
+			if test.stored != "" {
+				if err := os.WriteFile(file, []byte(test.stored), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			var notes strings.Builder
+			err := startup.KeepSecret(&notes)
+			if (err != nil) != (test.refusal != "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
+				t.Errorf("error %v, want %q", err, test.refusal)
+			}
+			if now, err := os.ReadFile(file); string(now) != test.want {
+				t.Errorf("the file has %q, %v; want %q", now, err, test.want)
+			}
+			isReplaced := test.stored != "" && test.stored != test.want
+			if previous, _ := os.ReadFile(file + identity.PreviousSuffix); isReplaced && string(previous) != test.stored {
+				t.Errorf("the former secret is lost: %q", previous)
+			}
+			if isReplaced != (notes.Len() > 0) {
+				t.Errorf("notes %q, though replaced is %v", notes.String(), isReplaced)
+			}
+		})
+	}
+}

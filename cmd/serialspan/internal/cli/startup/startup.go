@@ -1,0 +1,148 @@
+// Package startup reads what an agent starts with: the configuration, and the options and the secret
+// that a container gives it in the environment. "serialspan agent" and "serialspan config" share it,
+// so that both see the same. It starts no goroutine.
+package startup
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/spelling"
+)
+
+// optionsVariable has the path of a file with the options from the page of the Home Assistant
+// app.
+const optionsVariable = "SERIALSPAN_OPTIONS"
+
+// IsApp reports whether this process is the Home Assistant app.
+func IsApp() bool { return os.Getenv(optionsVariable) != "" }
+
+// maxOptions is the greatest size of that file, in bytes.
+const maxOptions = 2 << 20
+
+// ReadOptions sets a variable of the environment for each option in the JSON file that
+// $SERIALSPAN_OPTIONS names: cluster_join becomes SERIALSPAN_CLUSTER_JOIN.
+func ReadOptions() error {
+	file := os.Getenv(optionsVariable)
+	if file == "" {
+		return nil
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return fmt.Errorf("read options: %w", err)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, maxOptions+1))
+	if err != nil {
+		return fmt.Errorf("read options: %w", err)
+	}
+	variables, err := variablesOf(text)
+	if err != nil {
+		return fmt.Errorf("read options %q: %w", file, err)
+	}
+	for name, value := range variables {
+		if err := os.Setenv(name, value); err != nil {
+			return fmt.Errorf("read options %q: %q: %w", file, name, err)
+		}
+	}
+	return nil
+}
+
+// variablesOf returns the variables for a file of options.
+func variablesOf(text []byte) (map[string]string, error) {
+	if len(text) > maxOptions {
+		return nil, fmt.Errorf("longer than %d bytes; make it shorter", maxOptions)
+	}
+	var options map[string]json.RawMessage
+	if err := json.Unmarshal(spelling.Text(text), &options); err != nil {
+		return nil, err
+	}
+	variables := map[string]string{}
+	for name, value := range options {
+		text := string(value) // a list in JSON is also one in YAML
+		if word := ""; json.Unmarshal(value, &word) == nil {
+			text = word
+		}
+		variables["SERIALSPAN_"+strings.ToUpper(name)] = text
+	}
+	return variables, nil
+}
+
+// leaveVariable lets the secret of the environment replace a file that has the secret of another cluster,
+// or that is damaged. It is for machines on which nobody can remove that file.
+const leaveVariable = "SERIALSPAN_LEAVE"
+
+// KeepSecret writes the secret from the environment of a container to the file that the
+// environment names, if there is no such file yet. From then on the file counts, since it
+// gets the new secret after a rotation. With leaveVariable, only a file of the same cluster counts.
+// KeepSecret writes a line to notes if it has replaced a file.
+func KeepSecret(notes io.Writer) error {
+	secret, file, err := newSecret()
+	if file == "" {
+		return err
+	}
+	if _, err := os.Lstat(file); err == nil {
+		if err := identity.ReplaceSecretFile(file, secret); err != nil {
+			return err
+		}
+		fmt.Fprintf(notes, "this host is in the cluster %s now, as $%s allows; its former secret is in %s\n", secret.Fingerprint(), leaveVariable, file+identity.PreviousSuffix)
+		return nil
+	}
+	return identity.WriteSecretFile(file, secret)
+}
+
+// newSecret returns the secret of the environment and its file, if that has to be written.
+func newSecret() (secret identity.Secret, file string, err error) {
+	text, file := os.Getenv(setup.SecretVariable), strings.TrimRight(os.Getenv(configs.SecretFileVariable), "\r\n")
+	if text == "" || file == "" {
+		return secret, "", nil
+	}
+	if secret, err = identity.ParseSecret(text); err != nil {
+		return secret, "", fmt.Errorf("read $%s: %w", setup.SecretVariable, err)
+	}
+	mayLeave, ok := spelling.Bool(cmp.Or(strings.TrimSpace(os.Getenv(leaveVariable)), "false"))
+	if !ok {
+		return secret, "", fmt.Errorf("read $%s: it is neither true nor false; write one of them", leaveVariable)
+	}
+	const next = "to take that secret, set " + leaveVariable + "=true or remove the file; with the Helm chart, name the Secret in agent.secretName"
+	kept, err := identity.ReadSecretFile(file)
+	isDamaged, isOther := errors.Is(err, identity.ErrSecret), err == nil && kept.Cluster != secret.Cluster
+	switch {
+	case errors.Is(err, fs.ErrNotExist), mayLeave && (isDamaged || isOther):
+		return secret, file, nil
+	case isDamaged:
+		err = fmt.Errorf("%w; $%s is sound: %s", err, setup.SecretVariable, next)
+	case isOther:
+		err = client.Errorf(client.Exists, next, "%s is of another cluster than $%s", file, setup.SecretVariable)
+	}
+	return secret, "", err
+}
+
+// Load returns the configuration that an agent would start with.
+func Load(path string, set []configs.Setting) (configs.Config, error) {
+	if err := ReadOptions(); err != nil {
+		return configs.Config{}, err
+	}
+	return configs.Load(path, set...)
+}
+
+// Check checks the profiles and the secret of a configuration as an agent does when it starts. It
+// writes nothing.
+func Check(config configs.Config) error {
+	_, file, err := newSecret()
+	if err == nil && file == "" {
+		_, err = identity.ReadSecretFile(config.Cluster.SecretFile)
+	}
+	return errors.Join(settings.Check(config), err, config.HTTP.CheckToken())
+}

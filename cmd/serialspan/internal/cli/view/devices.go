@@ -1,0 +1,174 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/mesh/spelling"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// Devices adds the table of the devices, and notes on those that need attention.
+func Devices(p *output.Page, answer client.DevicesAnswer) {
+	if answer.Starting {
+		p.Note(startingNote)
+	} else if len(answer.Devices) == 0 {
+		p.Note("no devices are published; \"serialspan nodes\" shows whether the other hosts are there")
+	}
+	t := output.Table{Header: []string{"NAME", "HOST", "KIND", "PROFILE", output.StateColumn, "USER", "PRODUCT"}}
+	t.Optional = []string{"PROFILE", "PRODUCT", "KIND"}
+	conflict := false
+	for _, d := range answer.Devices {
+		name := d.Name
+		if d.Conflict {
+			name, conflict = AtNode(d, answer.Devices), true
+		}
+		t.Add(name, d.Node, output.Dash(d.Kind), output.Dash(d.Profile), d.State.String(), output.Dash(d.User), output.Dash(d.Product))
+	}
+	t.Write(p)
+	for _, d := range answer.Devices {
+		if (d.State == client.DeviceFault || d.State == client.DeviceInUse && d.User == "") && d.Detail != "" {
+			p.Note("%s@%s: %s", d.Name, d.Node, d.Detail)
+		}
+		if text := standbyText(d); text != "" {
+			p.Note("%s is %s", d.Name, text)
+		}
+		if d.Silent != "" && d.State != client.DeviceAway {
+			p.Note("%s@%s is silent: %s", d.Name, d.Node, d.Silent)
+		}
+	}
+	var left, chosen []string
+	for _, one := range answer.Ports {
+		switch {
+		case one.By == client.ByCommand && one.Device != "":
+			chosen = append(chosen, one.Device)
+		case one.IsUndecided():
+			left = append(left, one.Path)
+		}
+	}
+	if len(left) > 0 {
+		p.Note("not published on this host: %s; \"serialspan ports\" says why, and what to do", output.Few(left))
+	}
+	if len(chosen) > 0 {
+		p.Note("published by command on this host: %s; \"serialspan ports\" shows their rules", output.Few(chosen))
+	}
+	if conflict {
+		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or give it another name on its host: serialspan publish NAME --name OTHER")
+	}
+	var byNumber []string
+	for _, d := range answer.Devices {
+		if isKnownByCOMNumber(d) {
+			byNumber = append(byNumber, d.Name)
+		}
+	}
+	if len(byNumber) > 0 {
+		p.Note("known only by the COM number, for lack of a unique serial number: %s; Windows may give that number to another stick in the same USB port", output.Few(byNumber))
+	}
+	for _, names := range twins(answer.Devices) {
+		p.Note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))
+	}
+}
+
+// AtNode returns NAME@NODE for one of all devices. NODE is the short NodeID if another node with the
+// same name has such a device, as after a reinstall.
+func AtNode(d client.Device, all []client.Device) string {
+	if slices.ContainsFunc(all, func(o client.Device) bool { return o.NodeID != d.NodeID && o.Node == d.Node && o.Name == d.Name }) {
+		return d.Name + "@" + d.NodeID.Short()
+	}
+	return d.Name + "@" + d.Node
+}
+
+// twins returns groups of sticks of one model without serial numbers, by name. Only their USB
+// ports tell them apart.
+func twins(devices []client.Device) (groups [][]string) {
+	names := map[string][]string{}
+	var makes []string
+	for _, d := range devices {
+		if !isKnownByPort(d) || isKnownByCOMNumber(d) {
+			continue
+		}
+		model := d.NodeID.String() + d.Hardware.VID + d.Hardware.PID + d.Hardware.Interface
+		if names[model] == nil {
+			makes = append(makes, model)
+		}
+		names[model] = append(names[model], d.Name)
+	}
+	for _, model := range makes {
+		if len(names[model]) > 1 {
+			groups = append(groups, names[model])
+		}
+	}
+	return groups
+}
+
+// Device prints the properties of one device, one a line.
+func Device(w io.Writer, d client.Device) {
+	p := output.NewPage(w)
+	hardware := hardwareText(d.Hardware)
+	if isKnownByCOMNumber(d) {
+		hardware += " (known by its COM number)"
+	} else if isKnownByPort(d) {
+		hardware += " (known by its port)"
+	}
+	state := d.State.String()
+	if d.User != "" {
+		state += " by " + d.User
+	}
+	for _, line := range [][2]string{
+		{"device", d.Name}, {"host", d.Node + " (" + d.NodeID.Short() + ")"}, {"kind", d.Kind}, {"state", state},
+		{"line", d.Line}, {"hardware", hardware}, {"profile", d.Profile}, {"resets", resets(d)}, {"detail", d.Detail}, {"silent", d.Silent},
+	} {
+		if line[1] != "" {
+			p.Line(line[0], "%s", line[1])
+		}
+	}
+	_ = p.Write(w, w)
+}
+
+// StickText describes the stick of a device, and where it is.
+func StickText(d client.Device) string {
+	if d.Node == "" {
+		return d.Name
+	}
+	return fmt.Sprintf("%s: the stick %s at %s (%s)", d.Name, hardwareText(d.Hardware), d.Node, d.NodeID.Short())
+}
+
+func hardwareText(h registry.Hardware) string {
+	if h.VID == "" {
+		return h.Path
+	}
+	text := h.VID + ":" + h.PID
+	for _, part := range []string{h.Serial, h.Interface, h.Port} {
+		if part != "" {
+			text += " " + part
+		}
+	}
+	return text
+}
+
+// isKnownByPort reports whether only the USB port tells the stick from others of its model.
+func isKnownByPort(d client.Device) bool {
+	return d.Hardware.VID != "" && !d.HasUniqueSerial()
+}
+
+// isKnownByCOMNumber reports whether the device is at a Windows host, and only its COM number tells it from others.
+func isKnownByCOMNumber(d client.Device) bool {
+	_, isCOM := spelling.COMPort(cmp.Or(d.Hardware.Port, d.Hardware.Path))
+	return isCOM && !d.HasUniqueSerial()
+}
+
+// resets lists the reset recipes of a device.
+func resets(d client.Device) string {
+	var names []string
+	for _, capability := range d.Capabilities {
+		if name, ok := strings.CutPrefix(capability, "reset:"); ok {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, ", ")
+}

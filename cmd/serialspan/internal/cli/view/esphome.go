@@ -1,0 +1,69 @@
+package view
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// ESPHome adds the table of the offered devices, and what to enter in Home Assistant.
+func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
+	if len(answer.Devices) == 0 {
+		p.Note("no device is offered to Home Assistant; list some in the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists them")
+		return
+	}
+	t := output.Table{Header: []string{"DEVICE", "KIND", output.StateColumn, "HOST", "PORT", "CLIENTS"}}
+	var offered []client.ESPHomeDevice
+	for _, d := range answer.Devices {
+		host, port := "-", "-"
+		if d.Port != 0 {
+			port = fmt.Sprint(d.Port)
+		}
+		if len(d.Addresses) > 0 {
+			host = strings.TrimSuffix(d.Addresses[0], ":"+port)
+		}
+		if d.State == client.ESPHomeOffered {
+			offered = append(offered, d)
+		}
+		t.Add(d.Device, output.Dash(d.Kind), string(d.State), host, port, output.Dash(strings.Join(d.Clients, ", ")))
+		switch {
+		case d.Why != "":
+			p.Note("%s: %s", d.Device, d.Why)
+		case d.Hidden && d.Network == "":
+			p.Note("%s: Home Assistant does not see this Z-Wave stick before its network ID is known; the agent asks the stick every 30 s while no program uses it", d.Device)
+		case d.Hidden:
+			p.Note("%s: another program uses it, so it is not announced to Home Assistant", d.Device)
+		}
+	}
+	t.Write(p)
+	if len(offered) == 0 {
+		return
+	}
+	fmt.Fprintln(&p.Out)
+	p.Say("In Home Assistant, open Settings, Devices & services. If a device is listed there as found, click Add.")
+	p.Say("If it is not, click Add integration, choose ESPHome, and type HOST and PORT from above.")
+	if answer.Key != "" {
+		fmt.Fprintf(&p.Out, "When it asks for the encryption key, paste:\n\n    %s\n", naming.Printable(answer.Key))
+	}
+	for _, kind := range [][2]string{
+		{"zwave", "Z-Wave JS UI takes this as its serial port:"},
+		{"zigbee", "ZHA in Home Assistant lists the port by itself. Elsewhere it takes this as its serial port:"},
+	} {
+		first := true
+		for _, d := range offered {
+			if d.Kind != kind[0] || d.URL == "" {
+				continue
+			}
+			if first {
+				fmt.Fprintln(&p.Out)
+				p.Say("%s", kind[1])
+				fmt.Fprintln(&p.Out)
+				first = false
+			}
+			fmt.Fprintf(&p.Out, "    %s  %s\n", naming.Printable(d.Device), naming.Printable(d.URL))
+		}
+	}
+}

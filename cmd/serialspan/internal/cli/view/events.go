@@ -1,0 +1,66 @@
+package view
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+)
+
+// maxHost is how many characters of a host's name stand before an event.
+const maxHost = 16
+
+// Events adds a line for each event, and the answer's note. now is the time of the answer.
+func Events(p *output.Page, answer client.EventsAnswer, now time.Time) {
+	width := len(time.Stamp)
+	for _, e := range answer.Events {
+		if e.Host != "" {
+			width = max(width, len(time.Stamp)+2+min(len(e.Host), maxHost))
+		}
+	}
+	for _, e := range answer.Events {
+		at := now.Add(-time.Duration(e.Ago))
+		head, text, state := stamp(at, now), e.Text, ""
+		switch {
+		case e.Undated:
+			head, text = "?", "before "+head+": "+text
+		case e.Within >= client.Seconds(time.Second):
+			earliest := at.Add(-time.Duration(e.Within))
+			head, text = "?", "between "+stamp(earliest, now)+" and "+stampBeside(at, earliest, now)+": "+text
+		}
+		switch {
+		case e.Times > 1 && e.Over > 0 && head != "?":
+			text += fmt.Sprintf(" (%d times since %s)", e.Times, stampBeside(at.Add(-time.Duration(e.Over)), at, now))
+		case e.Times > 1:
+			text += fmt.Sprintf(" (%d times)", e.Times)
+		}
+		if e.Wrong {
+			state = string(client.NodeDead)
+		}
+		if e.Host != "" {
+			head += strings.Repeat(" ", max(0, len(time.Stamp)-len(head))+2) + output.Cut(e.Host, maxHost)
+		}
+		p.Entry(width, head, state, text)
+	}
+	if answer.Note != "" {
+		p.Note("%s", answer.Note)
+	}
+}
+
+// stamp writes a time. One that is older than 300 days has its year, and no minutes.
+func stamp(t, now time.Time) string {
+	if now.Sub(t) > 300*24*time.Hour {
+		return t.Format("2006-01-02 15h")
+	}
+	return t.Format(time.Stamp)
+}
+
+// stampBeside is stamp without the date, if another time in the same line has the same.
+func stampBeside(t, other, now time.Time) string {
+	if t.Format(time.DateOnly) == other.Format(time.DateOnly) {
+		return t.Format(time.TimeOnly)
+	}
+	return stamp(t, now)
+}

@@ -1,0 +1,133 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Ports adds the table of the serial ports, and says why one is not published.
+func Ports(p *output.Page, answer client.PortsAnswer) {
+	t := output.Table{Header: []string{"PORT", "DEVICE", "USED BY", "PRODUCT"}}
+	var rules, empty []string
+	unseen := ""
+	for _, one := range answer.Ports {
+		if one.Skip != "" && one.Next+one.Device == "" {
+			empty = append(empty, one.Path) // a machine may have 32 placeholders
+			continue
+		}
+		if one.Unseen != "" {
+			unseen, one.User = one.Unseen, "unknown"
+		}
+		t.Add(one.Path, output.Dash(one.Device), output.Dash(one.User), output.Dash(ProductOf(one)))
+		if one.Rule != "" {
+			rules = append(rules, one.Rule)
+		}
+	}
+	t.Write(p)
+	gateways(p, answer.Gateways)
+	portSettings(p, answer.Ports)
+	if len(rules) > 0 {
+		fmt.Fprintln(&p.Out)
+		p.Say("published by command; to write this into the configuration instead, add below devices.rules:")
+		for _, rule := range rules {
+			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(rule))
+		}
+	}
+	for _, one := range answer.Ports {
+		switch {
+		case one.Why == "" || one.Skip != "" && one.Next+one.Device == "":
+		case one.Device == "" && answer.Unasked == "":
+			p.Note("%s is not published: %s", one.ShortPath(), WhyAndNext(one))
+		default:
+			p.Note("%s: %s", one.ShortPath(), WhyAndNext(one))
+		}
+	}
+	if unseen != "" {
+		p.Note("a port whose user is unknown may be in use: %s", unseen)
+	}
+	if len(empty) > 0 {
+		p.Note("%s: no hardware is connected to them", output.Few(empty))
+	}
+	if answer.Unasked != "" {
+		p.Note("whether they are published is not known: %s", answer.Unasked)
+	}
+}
+
+// portSettings adds the settings of the published ports, in one line for each place that they come from.
+func portSettings(p *output.Page, ports []client.SerialPort) {
+	for _, one := range ports {
+		var places []string
+		settings := map[string][]string{}
+		for key, s := range one.Settings.All() {
+			if s.Value == "" {
+				continue
+			}
+			if settings[s.By] == nil {
+				places = append(places, s.By)
+			}
+			text := key + " " + s.Value
+			if s.Overrides != "" {
+				text += " (its rule says " + s.Overrides + ")"
+			}
+			settings[s.By] = append(settings[s.By], text)
+		}
+		if len(places) > 0 {
+			fmt.Fprintln(&p.Out)
+			p.Say("settings of %s", one.Device)
+		}
+		for _, by := range places {
+			indent := "  "
+			for _, text := range output.Wrap("by "+by+": "+strings.Join(settings[by], ", "), p.Columns-4) {
+				fmt.Fprintln(&p.Out, naming.Printable(indent+text))
+				indent = "    "
+			}
+		}
+	}
+}
+
+// gateways adds the table of the gateways on the network, and how to publish them.
+func gateways(p *output.Page, all []client.Gateway) {
+	if len(all) == 0 {
+		return
+	}
+	t := output.Table{Header: []string{"GATEWAY", "DEVICE", "IP", "ANNOUNCED AS"}}
+	for _, g := range all {
+		t.Add(g.Address, output.Dash(g.Device), g.IP, strings.TrimSpace(g.Name+" "+g.Serial))
+	}
+	fmt.Fprintln(&p.Out)
+	t.Write(p)
+	for _, g := range all {
+		if g.Device == "" {
+			p.Note("to publish %s: serialspan publish %s --name NAME --kind %s", naming.Printable(g.Name), naming.ShellWord(g.Address), naming.ShellWord(cmp.Or(g.Kind, "serial")))
+		}
+	}
+}
+
+// WhyAndNext returns what is wrong with a port, and the next step if there is one.
+func WhyAndNext(p client.SerialPort) string {
+	if p.Next == "" {
+		return p.Why
+	}
+	return p.Why + "; " + p.Next
+}
+
+// ProductOf describes a port, with the names that the device itself has.
+func ProductOf(p client.SerialPort) string {
+	text := p.Product
+	if !strings.HasPrefix(strings.ToLower(text), strings.ToLower(p.Manufacturer)) {
+		text = strings.TrimSpace(p.Manufacturer + " " + text)
+	}
+	switch ids := p.Hardware.VID + ":" + p.Hardware.PID; {
+	case ids == ":":
+		return cmp.Or(text, p.Driver)
+	case text == "":
+		return ids
+	default:
+		return text + " (" + ids + ")"
+	}
+}

@@ -1,0 +1,38 @@
+package view
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+)
+
+// Sessions adds the table of the sessions.
+func Sessions(p *output.Page, answer client.SessionsAnswer) {
+	if len(answer.Sessions) == 0 {
+		p.Note("nobody uses a device of this host, and this host uses none")
+	}
+	t := output.Table{Header: []string{"ID", "DEVICE", "ROLE", "PEER", output.StateColumn, "SINCE", "SENT", "RECEIVED", "RTT", "RESUMED", "GAPS"}}
+	t.Optional = []string{"ID", "RESUMED", "RTT", "SENT", "RECEIVED", "SINCE"}
+	for _, s := range answer.Sessions {
+		t.Add(output.Cut(s.ID, 8), s.Device, s.Role, s.Peer, s.State, output.Since(time.Duration(s.Since)), output.Size(s.Sent), output.Size(s.Received), rtt(s.RTT), fmt.Sprint(s.Resumed), gaps(s.Gaps, s.Lost))
+	}
+	t.Write(p)
+}
+
+// rtt writes a round trip of so many milliseconds.
+func rtt(ms float64) string {
+	if ms <= 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1fms", ms)
+}
+
+// gaps writes the number of gaps, and how much was lost at most.
+func gaps(n int, lost uint64) string {
+	if n == 0 {
+		return "0"
+	}
+	return fmt.Sprintf("%d (%s)", n, output.Size(lost))
+}

@@ -1,0 +1,237 @@
+// Package view shows the answers of the agent to people: the status, the listings, and the
+// events of a monitor. It asks the agent nothing, and knows no flags.
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// meetTime is how long a new agent may need to meet the other members.
+const meetTime = 10 * time.Second
+
+// startingNote is for a list from an agent that has not heard its members yet.
+const startingNote = "the agent has just started and has not heard all members yet, so this may be incomplete; look again in a few seconds"
+
+// Status shows each machine with its devices, this one first, and the problems.
+func Status(p *output.Page, s client.StatusAnswer) {
+	devices := map[string][]client.Device{}
+	width := 0
+	for _, d := range s.Devices {
+		devices[d.NodeID.String()] = append(devices[d.NodeID.String()], d)
+		width = max(width, len(d.Name)+len("  "))
+	}
+	missed := slices.DeleteFunc(slices.Clone(s.Ports), func(p client.SerialPort) bool { return !p.IsUndecided() })
+	for _, one := range missed {
+		width = max(width, len(one.ShortPath())+len("  "))
+	}
+	nodes := slices.DeleteFunc(slices.Clone(s.Nodes), func(n client.Node) bool { return n.State == client.NodeRemoved })
+	for _, n := range nodes {
+		width = max(width, len(n.Name))
+	}
+	slices.SortStableFunc(nodes, func(x, y client.Node) int {
+		switch {
+		case x.Self:
+			return -1
+		case y.Self:
+			return 1
+		}
+		return 0
+	})
+	for _, n := range nodes {
+		if s.Starting && !n.Self && n.Heard == nil && (n.State == client.NodeKnown || n.State == client.NodeAlive && n.Path == "") {
+			p.Entry(width, n.Name, string(n.State), "not heard yet")
+			continue
+		}
+		p.Entry(width, n.Name, string(n.State), nodeText(n, time.Duration(s.Uptime))+meteredText(n))
+		for _, d := range devices[n.ID.String()] {
+			p.Entry(width, "  "+d.Name, d.State.String(), deviceText(d, n, s.Node))
+			if text := standbyText(d); text != "" {
+				p.Entry(width, "", "", text)
+			}
+		}
+		for _, one := range missed {
+			if n.Self {
+				p.Entry(width, "  "+one.ShortPath(), "", "not published; \"serialspan ports\" says why, and what to do")
+			}
+		}
+	}
+	if k := s.Key; k != nil && (k.Next > 0 || len(k.Behind) > 0 || k.Rotation != nil && len(k.Rotation.Missing) > 0) {
+		fmt.Fprintln(&p.Out)
+		p.Entry(width, "cluster secret", "", "key "+keyText(*k))
+	}
+	fmt.Fprintln(&p.Out)
+	if len(s.Problems) == 0 {
+		fmt.Fprintln(&p.Out, "nothing is wrong")
+	}
+	printProblems(p, s.Status)
+	if s.Starting {
+		p.Note(startingNote)
+	} else if len(s.Devices) == 0 {
+		p.Note("no serial device is published; run \"serialspan ports\" on the host that has one")
+	}
+	isCopy := slices.ContainsFunc(s.ProblemDetails, func(f client.Problem) bool {
+		return f.Code == problem.IdentityIsCopy || f.Code == problem.IdentityRemoved
+	})
+	if len(nodes) == 1 && !isCopy && time.Duration(s.Uptime) > meetTime {
+		p.Note("there is no other host yet; \"serialspan invite\" adds one")
+	}
+}
+
+// nodeText says whether a machine is online, and if not, for how long.
+func nodeText(n client.Node, up time.Duration) string {
+	switch {
+	case n.Self:
+		return "this host"
+	case n.HeardBy != "":
+		return "online, but this host has no path to it"
+	case n.State == client.NodeAlive && n.Path == "" && n.Heard == nil:
+		return "online, but this host does not reach it"
+	case n.State == client.NodeAlive && n.Path == "":
+		return "not reached for " + output.Since(time.Duration(*n.Heard))
+	case n.State == client.NodeAlive && strings.HasPrefix(n.Path, "via "):
+		return "online, relayed by " + strings.TrimPrefix(n.Path, "via ")
+	case n.State == client.NodeAlive && n.Path == "websocket":
+		return "online, reached through a WebSocket"
+	case n.State == client.NodeAlive && n.Path == "kubespan":
+		return "online, reached through KubeSpan"
+	case n.State == client.NodeAlive && n.Path == "direct":
+		return "online, reached directly"
+	case n.State == client.NodeAlive:
+		return "online"
+	case n.Heard == nil:
+		return "offline for more than " + output.Since(up)
+	case n.State == client.NodeSilent:
+		return "has not answered for " + output.Since(time.Duration(*n.Heard))
+	}
+	return "offline for " + output.Since(time.Duration(*n.Heard))
+}
+
+// meteredText says how old the state of an online machine may be that is pinged rarely.
+func meteredText(n client.Node) string {
+	if !n.Metered || n.State != client.NodeAlive || n.Path == "" {
+		return ""
+	}
+	if n.Heard == nil {
+		return "; metered, not heard lately"
+	}
+	if time.Duration(*n.Heard) < time.Minute {
+		return "; metered, heard in the last minute"
+	}
+	return "; metered, heard " + output.Since(time.Duration(*n.Heard).Truncate(time.Minute)) + " ago"
+}
+
+// deviceText says who uses a device, or why nobody can use it.
+func deviceText(d client.Device, on client.Node, here string) string {
+	note := ""
+	if profile.IsGateway(d.Hardware.Path) && d.Detail != "" { // such as line settings that it does not get
+		note = "; " + d.Detail
+	}
+	if why := d.Silent; why != "" && d.State != client.DeviceAway {
+		d.Silent = ""
+		return deviceText(d, on, here) + ", but silent: " + why
+	}
+	switch {
+	case d.State == client.DeviceInUse && d.User == here:
+		return "used by this host" + note
+	case d.State == client.DeviceInUse && d.User != "":
+		return "used by " + d.User + note
+	case d.State == client.DeviceInUse:
+		_, program, _ := strings.Cut(d.Detail, " is in use by ")
+		return "used by " + cmp.Or(program, "another program") + " there"
+	case d.State == client.DeviceAway && on.HeardBy != "":
+		return "out of reach"
+	case d.State == client.DeviceAway && on.State != client.NodeAlive:
+		return "its host is offline"
+	}
+	return cmp.Or(d.Detail, d.State.String())
+}
+
+// Agent shows the state of the agent itself.
+func Agent(p *output.Page, s client.Status) {
+	p.Line("host", "%s", s.Node)
+	p.Line("id", "%s", s.ID)
+	p.Line("mesh address", "%s", s.MeshAddress)
+	p.Line("cluster", "%s", output.Dash(s.Cluster))
+	if s.Key != nil {
+		p.Line("key", "%s", keyText(*s.Key))
+	}
+	p.Line("listen", "%s", output.Dash(s.Listen))
+	if k := s.KubeSpan; k != nil {
+		printKubeSpan(p, k)
+	}
+	p.Line("members", "%d alive", s.Members)
+	p.Line("up", "%s, start %d", output.Since(time.Duration(s.Uptime)), s.Epoch)
+	if t := s.Traffic; t != (client.WireTraffic{}) {
+		metered := ""
+		if t.Metered {
+			metered = ", metered"
+		}
+		p.Line("traffic", "%s a day%s; %s sent and %s received since the start", output.Size(t.PerDay), metered, output.Size(t.Sent), output.Size(t.Received))
+	}
+	p.Line("version", "%s", s.Version)
+	printModbus(p, s.Modbus)
+	for _, name := range slices.Sorted(maps.Keys(s.Counters)) {
+		if s.Counters[name] > 0 {
+			p.Line("counter", "%s %d", name, s.Counters[name])
+		}
+	}
+}
+
+// keyText describes the state of the cluster secret in one line.
+func keyText(k client.Key) string {
+	text := fmt.Sprintf("%d in use", k.Number)
+	if k.Oldest < k.Number && k.Oldest > 0 {
+		text += fmt.Sprintf(", accepted from %d on", k.Oldest)
+	}
+	if k.Next > 0 {
+		text += fmt.Sprintf(", %d is handed out", k.Next)
+	}
+	if len(k.Behind) > 0 {
+		text += ", behind: " + strings.Join(k.Behind, ", ")
+	}
+	if r := k.Rotation; r != nil && len(r.Missing) > 0 {
+		var names []string
+		for _, m := range r.Missing {
+			names = append(names, m.Node)
+		}
+		text += ", not yet given to: " + strings.Join(names, ", ")
+	}
+	return text
+}
+
+// printKubeSpan prints the state of this machine's KubeSpan, for status.
+func printKubeSpan(p *output.Page, k *client.KubeSpan) {
+	if !k.Present {
+		p.Line("kubespan", "not used: %s", k.Detail)
+		return
+	}
+	p.Line("kubespan", "%s, link %d, MTU %d", k.Address, k.Link, k.MTU)
+	if k.Rights != AddressOnly {
+		alive := 0
+		for _, peer := range k.Peers {
+			if peer.State == "alive" {
+				alive++
+			}
+		}
+		p.Line("span rights", "%s: %d of %d peers are heard", k.Rights, alive, len(k.Peers))
+	} else {
+		p.Line("span rights", "%s: %s", k.Rights, cmp.Or(k.Detail, "its peers are not known"))
+	}
+	p.Line("span bypass", "%s", map[string]string{
+		"mark":  "mark 0x20: if KubeSpan fails, the tunnel goes around it",
+		"relay": "no right to set marks: if KubeSpan fails, a relay outside of it is used",
+	}[k.Bypass])
+}
+
+// AddressOnly is the value of KubeSpan.Rights for an agent that may not read the peers.
+const AddressOnly = "address only"

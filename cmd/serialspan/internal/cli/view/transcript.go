@@ -1,0 +1,48 @@
+package view
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/plaintext"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Transcript prints what a device sent as a console showed it, with a time before each line. Lines
+// that begin with *** are no text of the device: they say where text may be missing.
+type Transcript struct {
+	out     *bufio.Writer
+	timeOf  func(at time.Duration) string
+	decoder plaintext.Decoder
+}
+
+// NewTranscript returns a Transcript. timeOf writes the time of an event.
+func NewTranscript(to io.Writer, timeOf func(at time.Duration) string) *Transcript {
+	return &Transcript{out: bufio.NewWriter(to), timeOf: timeOf}
+}
+
+// Show prints the lines that an event ends.
+func (t *Transcript) Show(e capture.Event) error {
+	switch {
+	case e.Kind == capture.FromDevice:
+		return t.print(t.decoder.Decode(e.At, e.Data))
+	case e.Kind == capture.Gap && e.Direction == capture.FromDevice, e.Kind == capture.Port,
+		e.Kind == capture.Note && strings.HasPrefix(e.Text, capture.RestartNote):
+		return t.print(append(t.decoder.Flush(), plaintext.Line{At: e.At, Text: "*** " + eventText(e)}))
+	}
+	return nil
+}
+
+// Flush prints the line that has not ended, such as a prompt.
+func (t *Transcript) Flush() error { return t.print(t.decoder.Flush()) }
+
+func (t *Transcript) print(lines []plaintext.Line) error {
+	for _, line := range lines {
+		fmt.Fprintln(t.out, naming.Printable(strings.TrimRight(t.timeOf(line.At)+" "+line.Text, " ")))
+	}
+	return t.out.Flush()
+}

@@ -1,0 +1,107 @@
+// Package logging makes the logger of the program: text or JSON, with control characters
+// escaped, and with a rate limit for each event.
+package logging
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/configs"
+)
+
+// New returns the logger that the configuration asks for, at a level that
+// can be changed.
+func New(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Logger, error) {
+	var start slog.Level
+	if err := start.UnmarshalText([]byte(config.Level)); err != nil {
+		return nil, fmt.Errorf("read log level: %w", err)
+	}
+	level.Set(start)
+	w = output.Escaping(w)
+	options := slog.HandlerOptions{Level: level}
+	if config.Format == "json" {
+		return slog.New(&pacedHandler{slog.NewJSONHandler(w, &options), new(pace)}), nil
+	}
+	return slog.New(&pacedHandler{slog.NewTextHandler(w, &options), new(pace)}), nil
+}
+
+// Of each event paceBurst are written at once, and then one every paceGap.
+const (
+	paceBurst = 100
+	paceGap   = time.Second
+)
+
+// pacedHandler leaves out events that come too often: another node can cause thousands a
+// second, and the flash of a small machine would wear out. At level debug it writes all.
+type pacedHandler struct {
+	slog.Handler
+	pace *pace
+}
+
+// pace counts events by their text, which is a constant in the code.
+type pace struct {
+	mu     sync.Mutex
+	events map[string]*paced
+}
+
+// paced is the state of one event.
+type paced struct {
+	refilled time.Time // when paceBurst events may be written at once again
+	omitted  int       // events left out since the last written one
+}
+
+// Handle writes the event, unless it comes too often. The next written event has the number
+// of those left out.
+func (h *pacedHandler) Handle(ctx context.Context, r slog.Record) error {
+	if !h.Enabled(ctx, slog.LevelDebug) {
+		omitted, ok := h.pace.take(r.Message)
+		if !ok {
+			return nil
+		}
+		if omitted > 0 {
+			r = r.Clone()
+			r.AddAttrs(slog.Int("omitted", omitted))
+		}
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+// WithAttrs returns a handler that shares its counts with h.
+func (h *pacedHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &pacedHandler{h.Handler.WithAttrs(attrs), h.pace}
+}
+
+// WithGroup returns a handler that shares its counts with h.
+func (h *pacedHandler) WithGroup(name string) slog.Handler {
+	return &pacedHandler{h.Handler.WithGroup(name), h.pace}
+}
+
+// take reports whether the event may be written, and how many were left out before.
+func (p *pace) take(event string) (omitted int, ok bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e := p.events[event]
+	if e == nil {
+		if p.events == nil {
+			p.events = map[string]*paced{}
+		}
+		e = new(paced)
+		p.events[event] = e
+	}
+	now := time.Now()
+	if e.refilled.Before(now) {
+		e.refilled = now
+	}
+	if e.refilled.Sub(now) > (paceBurst-1)*paceGap {
+		e.omitted++
+		return 0, false
+	}
+	e.refilled = e.refilled.Add(paceGap)
+	omitted, e.omitted = e.omitted, 0
+	return omitted, true
+}

@@ -1,0 +1,90 @@
+package servicemanager_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// keepVariable lists names of files that the child gives to the manager. It drops those with a "-" before
+// the name.
+const keepVariable = "SERVICEMANAGER_TEST_KEEP"
+
+func keepSome(m *servicemanager.Manager, names []string) {
+	for _, name := range names {
+		r, w, err := os.Pipe()
+		if err == nil {
+			_, err = w.WriteString("text of " + name)
+		}
+		if dropped, drop := strings.CutPrefix(name, "-"); drop {
+			err = errors.Join(err, m.Drop(dropped))
+		} else {
+			err = errors.Join(err, m.Keep(name, r))
+		}
+		if err != nil {
+			fmt.Println(err)
+		}
+	}
+}
+
+// startKeeper starts a keeper and returns the variable that names it. It ends with stop.
+func startKeeper(t *testing.T, patience time.Duration) (variable string, stop func()) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "keeper")
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- servicemanager.Keep(ctx, path, patience, slog.New(slog.DiscardHandler)) }()
+	wait.For(t, "the keeper's socket", func() error { _, err := os.Stat(path); return err })
+	return servicemanager.KeeperVariable + "=" + path, func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+const emptyHanded = "listens true\nerr <nil>\n"
+
+// TestKeeper hands files from one agent to the next.
+func TestKeeper(t *testing.T) {
+	t.Parallel()
+	variable, stop := startKeeper(t, time.Minute)
+	if said := start(t, nil, variable, keepVariable+"=one,two,three,-two"); said != emptyHanded {
+		t.Errorf("the first agent says %s", said)
+	}
+	for _, text := range []string{"text of ", ""} { // the next one gets the same pipes, which were read
+		want := emptyHanded
+		for _, name := range []string{"one", "three"} {
+			left := text
+			if text != "" {
+				left += name
+			}
+			want += fmt.Sprintf("%q has %q, <nil>, close-on-exec true\n%q again 0\n", name, left, name)
+		}
+		if said := start(t, nil, variable); said != want {
+			t.Errorf("the next agent says %s, want %s", said, want)
+		}
+	}
+	stop()
+	if said := start(t, nil, variable); !strings.Contains(said, "find keeper") {
+		t.Errorf("without a keeper the agent says %s", said)
+	}
+}
+
+// TestKeeperGivesUp: if no agent comes, the keeper closes the files.
+func TestKeeperGivesUp(t *testing.T) {
+	t.Parallel()
+	variable, stop := startKeeper(t, time.Millisecond)
+	defer stop()
+	start(t, nil, variable, keepVariable+"=one")
+	wait.Until(t, "the keeper to close the file", func() bool { return start(t, nil, variable) == emptyHanded })
+}
