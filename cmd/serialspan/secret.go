@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/secretfile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -59,7 +59,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 			config, err := startup.Load(a.configPath, nil)
 			var secret identity.Secret
 			if err == nil {
-				secret, err = secretfile.Newest(config.Cluster.SecretFile, config.Node.StateDir)
+				secret, err = cluster.NewestSecret(config.Cluster.SecretFile, config.Node.StateDir)
 			}
 			switch {
 			case errors.Is(err, fs.ErrPermission) && runtime.GOOS == "windows":

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,44 +8,36 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/serialspan/serialspan/bridge/attach"
-	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/board"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/catchup"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/secretfile"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/esphome"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/historydir"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability/narrow"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability/outdated"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability/silence"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reports"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/kubespan"
 	"github.com/serialspan/serialspan/mesh/problem"
-	"github.com/serialspan/serialspan/mesh/system"
-	"github.com/serialspan/serialspan/registry"
 )
-
-// sessionProtocol is the stream protocol of package bridge/session.
-const sessionProtocol = "serial/1"
 
 // Options are the arguments of New.
 type Options struct {
@@ -88,201 +79,96 @@ type Options struct {
 	Clock events.Clock
 }
 
-// Agent is one node. It implements control.Agent; its methods are safe for
-// concurrent use, before and after Run too.
+// Agent is one node. It makes, runs and stops its parts. It implements control.Agent and web.Agent; its
+// methods are safe for concurrent use, before and after Run too.
 type Agent struct {
-	options Options
-	log     *slog.Logger
-	start   time.Time
-	secret  identity.Secret
+	api
 
-	store      *mesh.Store
-	socket     mesh.Socket
-	webSocket  mesh.WebSocket
-	mesh       *mesh.Mesh
-	registry   *registry.Registry
-	sync       *registrysync.Engine
-	publisher  *publish.Publisher
-	attacher   *attach.Attacher
-	own        *statefile.File[[]publish.Named] // sticks of this machine
-	resolver   *resolver.Resolver
-	terminals  *statefile.File[attach.Memory]
-	busMark    *busMark
-	handovers  *statefile.File[savedHandovers]
-	choices    choiceFiles
-	histories  *historydir.Dir
-	wanted     *attachments.Set
-	standby    *standby.Gateways
-	offers     *esphome.Set       // to Home Assistant
-	settings   *settings.Settings // the configuration in use
-	changes    changes            // wakes those who watch the state of the agent
-	silent     *silence.Tracker   // nodes that do not answer
-	outdated   *outdated.Members  // members that are too old
-	board      *board.Record      // tells a cloned disk
-	separated  atomic.Bool        // Separate has given up the identity; the next agent makes a new one
-	events     *events.Log
-	waits      *waits.Tracker // programs whose bytes do not flow
-	narrow     *narrow.Paths
-	sparing    *sparing // of metered lines
-	problems   *problems.List
-	catchup    *catchup.Start
-	needed     []string                        // devices of attachments and offers at the start
-	listed     chan struct{}                   // closed when the registry has this node's devices for the first time
-	refused    atomic.Pointer[error]           // why the registry lacks devices of this node
+	options  Options
+	log      *slog.Logger
+	settings *settings.Settings
+	cluster  *cluster.Cluster
+	events   *events.Log
+	monitor  *reachability.Monitor
+	owner    *owner.Owner
+	consumer *consumer.Consumer
+	health   *health.Checker
+	reporter *reports.Reporter
+
 	ready      atomic.Bool                     // the attachments are there
 	webProblem atomic.Pointer[problem.Problem] // why HTTP is not served
-	secretFile *secretfile.File
-
-	restrictions *statefile.File[savedRestrictions]
-
-	peers atomic.Pointer[[]identity.NodeID]          // alive, without this node
-	names atomic.Pointer[map[identity.NodeID]string] // of all known members
 }
+
+// api has the methods of the parts that commands and the web UI call.
+type api struct {
+	control.Cluster
+	control.Reachability
+	control.Owner
+	control.Consumer
+	control.Health
+	control.Reporter
+	web.DeviceReports
+}
+
+var (
+	_ control.Agent     = (*Agent)(nil)
+	_ control.Restarter = (*Agent)(nil)
+)
 
 // New reads the cluster secret, and opens the state directory and the UDP socket. Run closes
 // them. If New fails, it closes them itself.
+//
+// Each part gets the parts before it. The functions that New passes are the only calls in the other direction.
 func New(options Options) (agent *Agent, err error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
 	}
 	options.Version = fitVersion(options.Version)
-	a := &Agent{options: options, log: options.Logger, start: time.Now(), waits: waits.New(), listed: make(chan struct{})}
-	a.catchup = catchup.New(a.startFacts)
-	a.peers.Store(new([]identity.NodeID))
-	a.names.Store(new(map[identity.NodeID]string))
-	defer func() {
-		if err != nil {
-			a.close()
-		}
-	}()
+	a := &Agent{options: options, log: options.Logger}
 	if err := a.readSettings(); err != nil {
 		return nil, err
 	}
-	if err := a.openMesh(); err != nil {
+	a.cluster, err = cluster.Open(cluster.Config{
+		Settings: a.settings, Version: options.Version, MachineID: options.MachineID, Root: options.Root,
+		Socket: options.Socket, WebSocket: options.WebSocket, Wall: options.Wall, Logger: a.log,
+		Protocols: []string{owner.SignalProtocol, esphome.Protocol, reports.Protocol, owner.AccessProtocol, reachability.WitnessProtocol, standby.Protocol},
+
+		OnRemoved:        a.nodeRemoved,
+		OnMembersChanged: func() { a.monitor.Outdated.MembersChanged() },
+		OnDialFailed:     func(member identity.NodeID) { a.monitor.Narrow.Suspect(member, time.Time{}) },
+		StartFacts:       a.startFacts,
+	})
+	if err != nil {
 		return nil, err
 	}
-	if err := a.openRegistry(); err != nil {
-		return nil, err
-	}
-	a.openSparing()
-	a.openEvents()
-	a.openChecks()
-	a.openStandby()
-	a.openNames()
-	a.openBridge()
-	a.noteNeeded()
+	a.events = events.Open(events.Config{
+		Dir: a.cluster.Store.Dir(), Self: a.cluster.Mesh.Self(), Name: options.Config.Node.Name, NameOf: a.cluster.NameOf, Clock: options.Clock, Logger: a.log,
+	})
+	a.monitor = reachability.New(a.settings, a.cluster)
+	a.owner = owner.Open(owner.Config{
+		Settings: a.settings, Cluster: a.cluster, Events: a.events, Ports: options.Ports, IsApp: options.IsApp, Clock: options.Clock, Logger: a.log,
+
+		OwnAddresses:       a.ownAddresses,
+		OnPeerRulesChanged: func(member identity.NodeID) { a.consumer.Refusals.Forget(member) },
+	})
+	a.consumer = consumer.Open(consumer.Config{
+		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Files: a.fileStore(), Logger: a.log,
+	})
+	a.health = health.New(health.Config{
+		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Consumer: a.consumer,
+
+		AgentProblems: a.problems,
+	})
+	a.reporter = reports.New(reports.Config{
+		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Consumer: a.consumer, Logger: a.log,
+	})
+	a.api = api{a.cluster, a.monitor, a.owner, a.consumer, a.health, a.reporter, a.reporter}
 	return a, nil
 }
 
-func (a *Agent) openMesh() (err error) {
-	config := &a.options.Config
-	if a.secret, err = identity.ReadSecretFile(config.Cluster.SecretFile); err != nil {
-		if errors.Is(err, os.ErrNotExist) {
-			err = fmt.Errorf("%w; make a cluster with `serialspan init`, or join one with `serialspan join`", err)
-		}
-		return err
-	}
-	// Open the state directory last, since that writes the boot counter. If the port is taken,
-	// the service manager starts the agent again and again.
-	if a.socket = a.options.Socket; a.socket == nil {
-		if a.socket, err = mesh.ListenUDP(config.Mesh.Listen); err != nil {
-			return err
-		}
-	}
-	if err := a.listenForWebSockets(); err != nil {
-		return err
-	}
-	if a.store, err = mesh.OpenStore(config.Node.StateDir, cmp.Or(a.options.MachineID, system.MachineID())); err != nil {
-		return err
-	}
-	id, origin := a.store.Identity()
-	if origin == identity.Replaced {
-		a.log.Warn("state directory was copied from another host, so this host made a new identity", "path", a.store.Dir())
-	}
-	if err := a.store.EpochError(); err != nil {
-		a.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
-	}
-	a.secretFile = secretfile.New(config.Cluster.SecretFile, a.store.Dir(), a.log)
-	a.board = board.Open(a.store.Dir(), id.ID(), a.options.Root, a.log)
-	var span mesh.KubeSpan
-	if config.Mesh.KubeSpan != "off" {
-		span = kubespan.New(kubespan.Config{Logger: a.log})
-	}
-	a.mesh, err = mesh.New(mesh.Config{
-		Store: a.store, Secret: a.secret, Name: config.Node.Name, Socket: a.socket, OtherBoard: a.board.IsOther(),
-		Version: a.options.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise, WebSocket: a.webSocket, Wall: a.options.Wall,
-		Protocols:   []string{registrysync.Protocol, sessionProtocol, signalProtocol, esphome.Protocol, reportProtocol, accessProtocol, witnessProtocol, standby.Protocol},
-		Admit:       a.settings.Admits,
-		Admins:      a.settings.Admins,
-		OnSecret:    a.secretFile.Keep,
-		OnRemoved:   a.nodeRemoved,
-		LAN:         config.Mesh.LAN,
-		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
-		Metered:     config.Mesh.Metered,
-		KubeSpan:    span,
-		OnBroadcast: func(message []byte) { a.sync.OnBroadcast(message) },
-		Known:       func(message []byte) bool { return a.sync.Knows(message) },
-		Digest:      func() [8]byte { return a.sync.Digest() },
-		OnDiffer:    func(id identity.NodeID) { a.sync.OnDiffer(id) },
-		Logger:      a.log,
-	})
-	if err != nil {
-		return err
-	}
-	// The file may have an older secret than the one in use when the agent stopped.
-	if secret := a.mesh.Secret(); secret != a.secret {
-		a.secret = secret
-		a.secretFile.Keep(secret)
-	}
-	return nil
-}
-
-// compareEvery is how often the registry is compared with that of a random member, although
-// gossip carries digests that show differences sooner.
-const compareEvery = 5 * time.Minute
-
-func (a *Agent) openRegistry() error {
-	id, _ := a.store.Identity()
-	a.registry = registry.New(registry.Config{
-		Identity: id, Cluster: a.secret.Cluster, NodeName: a.options.Config.Node.Name,
-		Refuse: a.mesh.IsRemoved,
-	})
-	a.sync = registrysync.New(registrysync.Config{
-		Registry: a.registry,
-		Self:     id.ID(),
-		Peers:    func() []identity.NodeID { return *a.peers.Load() },
-		Dial: func(ctx context.Context, to identity.NodeID) (net.Conn, error) {
-			conn, err := a.mesh.Dial(ctx, to, registrysync.Protocol)
-			if err != nil {
-				a.narrow.Suspect(to, time.Time{})
-			}
-			return conn, err
-		},
-		Accept: func(ctx context.Context) (net.Conn, identity.NodeID, error) {
-			return a.mesh.Accept(ctx, registrysync.Protocol)
-		},
-		Broadcast: a.mesh.Broadcast,
-		Interval:  compareEvery,
-		IsMetered: a.mesh.IsMetered,
-		Logger:    a.log,
-	})
-	return a.sync.SetEpoch(a.store.Epoch())
-}
-
-// openChecks makes the parts that find out what is wrong with other members.
-func (a *Agent) openChecks() {
-	a.silent = silence.New(silence.Config{Mesh: a.mesh, Devices: a.registry.Devices, AskWitness: a.askWitness, IsStarting: a.IsStarting})
-	a.problems = problems.New(problems.Config{Find: a.findProblems, Confirm: a.silent.Confirm, OnBegin: a.events.ProblemBegan, OnEnd: a.events.ProblemEnded})
-	a.narrow = narrow.New(narrow.Config{Mesh: a.mesh, ShortTimeout: silence.Timeout, NameOf: a.nameOf, OnChange: a.changes.tell})
-	a.outdated = outdated.New(outdated.Config{Version: a.options.Version, Members: a.mesh.Members, Ask: a.askForReport, OnChange: a.changes.tell})
-}
-
-// now is the monotonic time since New, the clock of the registry.
-func (a *Agent) now() time.Duration { return time.Since(a.start) }
-
 // Run runs the node until ctx ends, and returns nil then.
 func (a *Agent) Run(ctx context.Context) (err error) {
-	defer a.close()
+	defer a.cluster.Close()
 	a.events.Start()
 	defer func() { a.events.Stop(err) }()
 	// The end has an order:
@@ -298,60 +184,43 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	var meshRun errgroup.Group
 	meshRun.Go(func() error {
 		defer stopUsers()
-		return a.mesh.Run(meshCtx)
+		return a.cluster.Mesh.Run(meshCtx)
 	})
 	meshRun.Go(func() error {
 		defer stopUsers()
 		select {
 		case <-ctx.Done():
-			a.mesh.Leave()
+			a.cluster.Mesh.Leave()
 		case <-meshCtx.Done():
 		}
 		return nil
 	})
 	users, usersCtx := errgroup.WithContext(usersCtx)
-	users.Go(func() error { return a.sync.Run(usersCtx) })
-	users.Go(func() error {
-		defer a.busMark.remove()
-		return a.publisher.Run(usersCtx)
-	})
-	users.Go(func() error { return a.attacher.Run(usersCtx) })
-	users.Go(func() error { return a.serveSessions(usersCtx) })
-	users.Go(func() error {
-		return serveRequests(usersCtx, a, signalProtocol, profile.MaxRun+signalPatience, a.serveSignal)
-	})
-	users.Go(func() error { return a.offers.Run(usersCtx) })
-	users.Go(func() error { return serveRequests(usersCtx, a, reportProtocol, reportTimeout, a.serveReport) })
-	users.Go(func() error { return serveRequests(usersCtx, a, accessProtocol, reportTimeout, a.serveAccess) })
-	users.Go(func() error { return serveRequests(usersCtx, a, witnessProtocol, reportTimeout, a.serveWitness) })
-	users.Go(func() error { return serveRequests(usersCtx, a, standby.Protocol, reportTimeout, a.serveStandby) })
-	users.Go(func() error { a.standby.Run(usersCtx); return nil })
+	users.Go(func() error { return a.cluster.Run(usersCtx) })
+	users.Go(func() error { return a.monitor.Run(usersCtx) })
+	users.Go(func() error { return a.owner.Run(usersCtx) })
+	users.Go(func() error { return a.consumer.Run(usersCtx) })
+	users.Go(func() error { a.health.Run(usersCtx); return nil })
+	users.Go(func() error { return a.reporter.Run(usersCtx) })
 	users.Go(func() error { a.followStart(usersCtx); return nil })
-	users.Go(func() error { a.tellRefused(usersCtx); return nil })
-	users.Go(func() error { a.followWaits(usersCtx); return nil })
-	users.Go(func() error { a.narrow.Run(usersCtx); return nil })
-	users.Go(func() error { a.problems.Run(usersCtx); return nil })
-	users.Go(func() error { a.followEvents(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
-	users.Go(func() error { a.followMembers(usersCtx); return nil })
-	users.Go(func() error { a.outdated.Run(usersCtx); return nil })
 	users.Go(func() error { a.tellManager(ctx, usersCtx); return nil })
 	users.Go(func() error { a.maintain(usersCtx); return nil })
 	if path := a.options.Config.Control.Socket; path != "" {
 		users.Go(func() error {
 			select { // commands that attach a device need the attacher
-			case <-a.attacher.Started():
+			case <-a.consumer.Attacher.Started():
 			case <-usersCtx.Done():
 				return nil
 			}
 			return control.Run(usersCtx, control.Config{
 				Agent: a, Socket: path, Mode: a.options.Config.Control.Mode.Perm(), Group: a.options.Config.Control.Group,
-				SessionKey: a.sessionKey(), LinkFor: a.wanted.LinkFor, Observe: a.observeProgram, Unplugged: a.resolver.Unplugged, Logger: a.log,
+				SessionKey: a.cluster.SessionKey(), LinkFor: a.consumer.Wanted.LinkFor, Observe: a.consumer.ObserveProgram, Unplugged: a.consumer.Resolver.Unplugged, Logger: a.log,
 			})
 		})
 	}
-	a.log.Info("agent runs", "node", a.options.Config.Node.Name, "id", a.mesh.Self().String(),
-		"listen", a.socket.LocalAddr().String(), "version", a.options.Version)
+	a.log.Info("agent runs", "node", a.options.Config.Node.Name, "id", a.cluster.Mesh.Self().String(),
+		"listen", a.cluster.Socket.LocalAddr().String(), "version", a.options.Version)
 
 	err = users.Wait()
 	a.forgetOriginal()
@@ -362,7 +231,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	if cause := meshRun.Wait(); cause != nil { // the mesh failed first, and its users after it
 		err = cause
 	}
-	a.silent.Wait()
+	a.monitor.Silence.Wait()
 	if ctx.Err() != nil && onlyEnded(err) {
 		a.log.Info("agent stopped")
 		return nil
@@ -370,26 +239,134 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	return err
 }
 
-// sessionKey is control.Config.SessionKey: a signature that only this node can make, and that it
-// never shows.
-func (a *Agent) sessionKey() []byte {
-	id, _ := a.store.Identity()
-	return id.Sign("serialspan key of local sessions v1", nil)
-}
-
 // onlyEnded reports whether err only says that the agent was stopped.
 func onlyEnded(err error) bool {
 	return err == nil || errors.Is(err, context.Canceled) || errors.Is(err, net.ErrClosed)
 }
 
-func (a *Agent) close() {
-	if a.socket != nil {
-		a.socket.Close()
+// fileStore returns the store that keeps PTYs open over a restart, nil if there is none.
+func (a *Agent) fileStore() attach.FileStore {
+	if m := a.options.Manager; m != nil && m.Listens() {
+		return m
 	}
-	if a.webSocket.Listener != nil {
-		a.webSocket.Listener.Close()
+	return nil
+}
+
+// tellManager tells the service manager when the attachments are there, so that services which
+// start after the agent find them. It also tells when the agent stops: either ctx is done, or
+// the agent fails, and users is done.
+func (a *Agent) tellManager(ctx, users context.Context) {
+	m := a.options.Manager
+	isSetUp := a.consumer.Attacher.WaitSetUp(users) == nil
+	a.ready.Store(isSetUp)
+	if m == nil {
+		return
 	}
-	if a.store != nil {
-		a.store.Close()
+	if isSetUp {
+		if err := m.Ready(); err != nil {
+			a.log.Warn("service manager could not be told that the agent runs", "err", err)
+		}
 	}
+	select {
+	case <-ctx.Done():
+	case <-users.Done():
+	}
+	if err := m.Stopping(); err != nil {
+		a.log.Debug("service manager could not be told that the agent stops", "err", err)
+	}
+}
+
+// Restart implements control.Restarter. Under systemd it fails: systemd ends a process that has
+// said that it stops, and only a restart of the unit returns the PTYs.
+func (a *Agent) Restart() error {
+	if m := a.options.Manager; a.options.Restart == nil || m != nil && m.IsSystemd() {
+		return client.Errorf(client.Unsupported, "restart its service", "restart the agent: it cannot do that itself")
+	}
+	a.log.Info("agent restarts on request")
+	select {
+	case a.options.Restart <- struct{}{}:
+	default: // somebody else has asked already
+	}
+	return nil
+}
+
+// startFacts returns what cluster.Start judges.
+func (a *Agent) startFacts() cluster.StartFacts {
+	return cluster.StartFacts{
+		HasCompared: a.cluster.Sync.HasCompared(), // first, so that the rest has all that the comparison brought
+		LacksDevice: a.consumer.LacksDevice(),
+		Searches:    a.options.Config.Mesh.LAN || a.cluster.Mesh.Status().KubeSpan.Present,
+		Members:     a.cluster.Mesh.Members(), Seeds: a.cluster.Mesh.Joins(), Owners: a.consumer.Resolver.Owners(), IsHeard: a.cluster.Registry.IsHeard,
+		HasPorts: a.cluster.HasPorts(),
+	}
+}
+
+// followStart updates what was held back during the start, when that is over.
+func (a *Agent) followStart(ctx context.Context) {
+	a.cluster.AwaitStart(ctx)
+	if ctx.Err() == nil {
+		a.consumer.Offers.Update()
+		a.cluster.Changes.Notify()
+	}
+}
+
+// nodeRemoved is mesh.Config.OnRemoved. It ends the sessions of the node and forgets its
+// devices.
+func (a *Agent) nodeRemoved(id identity.NodeID) {
+	a.owner.Publisher.EndPeer(id, session.CloseError{Code: session.CodeRemoved, Text: id.Short()})
+	a.cluster.Registry.Forget(id)
+	a.cluster.Changes.Notify()
+}
+
+// ownAddresses returns where this agent listens. None of these may be published as a gateway.
+func (a *Agent) ownAddresses() []string {
+	all := []string{a.options.Config.Control.Socket}
+	for _, s := range a.consumer.Attacher.Statuses() {
+		all = append(all, s.Where)
+	}
+	for _, s := range a.consumer.Offers.Statuses() {
+		all = append(all, net.JoinHostPort(s.Offer.Listen, strconv.Itoa(int(s.Offer.Port))))
+	}
+	return all
+}
+
+// Separate implements control.Agent.
+func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAnswer, err error) {
+	config := a.settings.Current()
+	if done.Node, err = a.cluster.GiveUpIdentity(request); err != nil {
+		return done, err
+	}
+	a.forgetOriginal()
+	defer a.cluster.Changes.Notify()
+	if done.Node != config.Node.Name {
+		err := errors.New("the agent has no configuration file")
+		if config.File != "" {
+			err = configs.SetNodeName(config.File, done.Node)
+		}
+		if err != nil {
+			done.Node = config.Node.Name
+			done.Notes = append(done.Notes, fmt.Sprintf("it keeps its name: %v; set node.name yourself, and restart the agent", err))
+		}
+	}
+	if config.Cluster.Admission == "allowlist" {
+		done.Notes = append(done.Notes, "add its new NodeID to cluster.allow on the other members")
+	}
+	a.log.Info("identity given up, the agent is a new member after its restart", "node", done.Node)
+	return done, nil
+}
+
+// forgetOriginal forgets the original's sticks after Separate. Their names would be in conflict,
+// and programs that opened them as local devices would now reach them on the original. Run calls
+// it again at its end, since the names may have been saved meanwhile.
+func (a *Agent) forgetOriginal() {
+	if !a.cluster.IsSeparated() {
+		return
+	}
+	a.consumer.Resolver.Forget(a.cluster.Mesh.Self())
+	a.owner.ForgetNames()
+}
+
+// stateFiles returns all state files of the agent.
+func (a *Agent) stateFiles() []state.AnyFile {
+	return slices.Concat(a.cluster.Files(), a.owner.Files(), a.consumer.Files())
 }

@@ -3,13 +3,20 @@ package agent
 import (
 	"context"
 	"fmt"
+
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reports"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
+
+// Store returns the open state directory.
+func (a *Agent) Store() *mesh.Store { return a.cluster.Store }
 
 // RetryNow does what the agent does every ten seconds.
 func (a *Agent) RetryNow() { a.retry() }
@@ -21,10 +28,10 @@ func (a *Agent) FollowProfilesNow() { a.followProfiles() }
 func (a *Agent) ReloadNow() { a.settings.Reload() }
 
 // ForgetDevicesOf takes the devices of a node out of the registry.
-func (a *Agent) ForgetDevicesOf(node identity.NodeID) { a.registry.Forget(node) }
+func (a *Agent) ForgetDevicesOf(node identity.NodeID) { a.cluster.Registry.Forget(node) }
 
 // Close closes an agent that was made and not run.
-func (a *Agent) Close() { a.close() }
+func (a *Agent) Close() { a.cluster.Close() }
 
 // Client returns one whose ports use devices as programs of this machine do, but for
 // the control socket.
@@ -36,30 +43,35 @@ func (a *Agent) Client() *client.Client {
 // ProgramUses returns the configuration with which a program of a user reaches a device through
 // the control socket.
 func (a *Agent) ProgramUses(user int, device string) use.Config {
-	config := a.observeProgram(control.Caller{User: user}, device, a.Uses())
-	config.Report = func(i use.Incident) { a.events.ReportProgram(i, fmt.Sprint(userConsumer, user), false) }
+	config := a.consumer.ObserveProgram(control.Caller{User: user}, device, a.Uses())
+	config.Report = func(i use.Incident) { a.events.ReportProgram(i, fmt.Sprint(waits.UserConsumer, user), false) }
 	return config
 }
 
 // AskForEvents returns what an owner answers about a device. With story 0 it asks as 0.2.0 does.
 func (a *Agent) AskForEvents(owner identity.NodeID, device string, story int) client.DeviceReport {
-	all, _ := a.reportsOf(context.Background(), owner, reportRequest{Device: device, Story: story})
+	request := map[string]any{"device": device, "story": story}
+	if story == 0 {
+		delete(request, "story")
+	}
+	var all []client.DeviceReport
+	_ = a.cluster.Ask(context.Background(), owner, reports.Protocol, request, &all)
 	return all[0]
 }
 
 // WaitsAsProblems returns the problems that the present waits will be if they last.
 func (a *Agent) WaitsAsProblems() []string {
-	all := a.waits.Waits()
+	all := a.consumer.Waits.Waits()
 	for i := range all {
 		all[i].IsProblem = true
 	}
-	return problem.Texts(a.waitProblems(all))
+	return problem.Texts(a.health.WaitProblems(all))
 }
 
 // Offers returns what the agent offers to Home Assistant, by entry.
 func (a *Agent) Offers() map[string]homeassistant.Offer {
 	all := map[string]homeassistant.Offer{}
-	for _, s := range a.offers.Statuses() {
+	for _, s := range a.consumer.Offers.Statuses() {
 		all[s.Offer.Device] = s.Offer
 	}
 	return all

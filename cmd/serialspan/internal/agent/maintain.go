@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/configs"
 )
@@ -17,8 +18,8 @@ const (
 	// retryPause is the time between two attempts to write to a full disk, or to make an
 	// attachment whose path or port is taken.
 	retryPause = 10 * time.Second
-	// longestRest bounds the pause after a look at the devices of all members.
-	longestRest = 5 * time.Second
+	// longestPause bounds the pause after a look at the devices of all members.
+	longestPause = 5 * time.Second
 )
 
 // readSettings takes over the first configuration, and says which parts get its changes.
@@ -26,14 +27,11 @@ func (a *Agent) readSettings() (err error) {
 	a.settings, err = settings.New(settings.Config{
 		Start: a.options.Config, Reload: a.options.Reload, Level: a.options.Level, Logger: a.log,
 		OnConfig: func(config *configs.Config) {
-			a.mesh.AdminsChanged()
-			a.wanted.SetFile(config)
+			a.cluster.Mesh.AdminsChanged()
+			a.consumer.Wanted.SetFile(config)
 		},
-		OnPolicy: func(policy profile.Policy) {
-			a.publisher.Update(policy)
-			a.sparing.rulesChanged()
-		},
-		OnJoin: func(seeds []string) { a.mesh.SetJoin(seeds) },
+		OnPolicy: func(policy profile.Policy) { a.owner.SetPolicy(policy) },
+		OnJoin:   func(seeds []string) { a.cluster.Mesh.SetJoin(seeds) },
 	})
 	return err
 }
@@ -52,26 +50,24 @@ func (a *Agent) maintain(ctx context.Context) {
 	defer quiet.Stop()
 	retry := time.NewTicker(retryPause)
 	defer retry.Stop()
-	members, stopMembers := a.mesh.Watch()
+	members, stopMembers := a.cluster.Mesh.Watch()
 	defer stopMembers()
-	devices, stopDevices := a.registry.Watch()
+	devices, stopDevices := a.cluster.Registry.Watch()
 	defer stopDevices()
 	look, resume := devices, (<-chan time.Time)(nil)
-	pause := rest{factor: 9, most: longestRest} // a member that changes thousands of devices costs a tenth of a core
+	throttle := cluster.Throttle{Factor: 9, Longest: longestPause} // a member that changes thousands of devices costs a tenth of a core
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-members:
-			a.changes.tell()
+			a.cluster.Changes.Notify()
 		case <-look:
 			began := time.Now()
-			a.seeOthers()
-			a.resolver.FollowStandby()
-			a.wanted.LookForMissing()
-			a.offers.Update()
-			a.changes.tell()
-			look, resume = nil, time.After(pause.after(time.Since(began)))
+			a.owner.SeeOthers()
+			a.consumer.SeeDevices()
+			a.cluster.Changes.Notify()
+			look, resume = nil, time.After(throttle.PauseAfter(time.Since(began)))
 		case <-resume:
 			look, resume = devices, nil
 		case <-changed:
@@ -81,8 +77,8 @@ func (a *Agent) maintain(ctx context.Context) {
 		case <-quiet.C:
 			if watched {
 				a.settings.Reload()
-				a.offers.Update()
-				a.changes.tell()
+				a.consumer.Offers.Update()
+				a.cluster.Changes.Notify()
 			}
 		case <-retry.C:
 			a.retry()
@@ -98,14 +94,14 @@ func (a *Agent) retry() {
 	for _, f := range a.stateFiles() {
 		f.Retry()
 	}
-	a.secretFile.Retry()
+	a.cluster.RetrySecretFile()
 	a.events.Retry()
-	a.wanted.Retry()
+	a.consumer.Wanted.Retry()
 }
 
 // followProfiles applies changes in devices.profiles_dir.
 func (a *Agent) followProfiles() {
 	if a.settings.FollowProfiles() {
-		a.changes.tell()
+		a.cluster.Changes.Notify()
 	}
 }

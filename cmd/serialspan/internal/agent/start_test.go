@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/catchup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
@@ -141,7 +141,7 @@ func TestMissingDeviceBecomesAProblem(t *testing.T) {
 			w.shed.stop()
 			w.cloud.stop()
 			return restarted(w)
-		}, 4 * time.Second, catchup.Limit + 100*time.Millisecond},
+		}, 4 * time.Second, cluster.StartLimit + 100*time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -171,7 +171,7 @@ func TestUsedDeviceIsNeverMissing(t *testing.T) {
 		w.desk.change = attachLock
 		w.start(w.desk)
 		program := w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
-		time.Sleep(catchup.Limit + time.Second)
+		time.Sleep(cluster.StartLimit + time.Second)
 		w.desk.ForgetDevicesOf(w.shed.Status().ID)
 		if _, err := w.desk.Resolve("lock"); err == nil || !strings.Contains(err.Error(), "a session with it runs") {
 			t.Errorf("resolve says %v", err)

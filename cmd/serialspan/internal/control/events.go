@@ -16,10 +16,10 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	if n := len(next.Events); n > 0 {
 		last = next.Events[n-1].Number
 	}
-	host := "" // of new events, in the story of a device
+	host := "" // of new events, in the timeline of a device
 	isMeant := func(client.Event) bool { return true }
 	if device := r.URL.Query().Get("device"); device != "" {
-		report, err := s.config.Agent.Story(r.Context(), device)
+		report, err := s.config.Agent.Timeline(r.Context(), device)
 		if err != nil {
 			refuse(w, err)
 			return

@@ -58,12 +58,6 @@ func (s *server) remove(w http.ResponseWriter, r *http.Request) {
 	answer(w, client.RemovalAnswer{API: client.Version, Removal: removal})
 }
 
-// Restarter is an Agent that can restart.
-type Restarter interface {
-	// Restart begins the restart, and returns at once.
-	Restart() error
-}
-
 func (s *server) restart(w http.ResponseWriter, _ *http.Request) {
 	var err error = client.Errorf(client.Unsupported, "", "restart the agent: it cannot do that itself")
 	if agent, ok := s.config.Agent.(Restarter); ok {

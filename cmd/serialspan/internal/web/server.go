@@ -22,23 +22,28 @@ type Agent interface {
 	Nodes() []client.Node
 	Devices() []client.Device
 	Attachments() []client.Attachment
-	// Traffic returns the byte counts of this node's devices, by name.
-	Traffic() map[string]client.Traffic
+	DeviceReports
 	// FollowNodes pings the other nodes, for less than two seconds. It sends nothing over a metered line.
 	FollowNodes(ctx context.Context)
 	// Events returns the events after the one with this number; 0: all.
 	Events(after uint64) []client.Event
+	// Watch returns a channel that signals when a result of the methods above may have changed, and
+	// a function that ends it.
+	Watch() (changes <-chan struct{}, stop func())
+	// Ready returns why the agent cannot be used yet, nil if it can.
+	Ready() error
+}
+
+// DeviceReports is the part of an Agent that reports on devices.
+type DeviceReports interface {
+	// Traffic returns the byte counts of this node's devices, by name.
+	Traffic() map[string]client.Traffic
 	// Report returns the owner's report on a device, NAME or NAME@NODE.
 	Report(ctx context.Context, device string) (client.DeviceReport, error)
 	// FollowReport is Report for a page that stays open. A metered owner's report may be old.
 	FollowReport(ctx context.Context, device string) (client.DeviceReport, error)
 	// Reports asks all nodes about their devices. Metered nodes and those that do not answer are missing in it.
 	Reports(ctx context.Context) map[identity.NodeID][]client.DeviceReport
-	// Watch returns a channel that signals when a result of the methods above may have changed, and
-	// a function that ends it.
-	Watch() (changes <-chan struct{}, stop func())
-	// Ready returns why the agent cannot be used yet, nil if it can.
-	Ready() error
 }
 
 // Config says what to serve to whom. Agent and Listen are required.

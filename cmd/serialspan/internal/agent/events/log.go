@@ -2,7 +2,7 @@
 // the log. It is the journal's clock and its file.
 //
 // The agent calls Start when it runs, Look regularly, and Stop at its end. The only goroutine is that
-// of package appendfile.
+// of its state.AppendFile.
 package events
 
 import (
@@ -17,8 +17,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/appendfile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -46,7 +46,7 @@ type Config struct {
 type Log struct {
 	*journal.Journal
 	config Config
-	file   *appendfile.File
+	file   *state.AppendFile
 	first  []client.Event // of this run, for Start
 }
 
@@ -58,7 +58,7 @@ func Open(config Config) *Log {
 	boot, uptime := config.Clock.Boot()
 	l := &Log{config: config, Journal: journal.New(journal.Host{ID: config.Self, Name: config.Name, Boot: boot, Uptime: uptime}, time.Now())}
 	var err, unread error
-	l.file, err = appendfile.Open(appendfile.Config{
+	l.file, err = state.OpenAppendFile(state.AppendConfig{
 		Path: l.path(), MaxSize: maxSize,
 		New: func() iter.Seq[[]byte] { return slices.Values(l.NewRecords(time.Now())) },
 		All: func() iter.Seq[[]byte] { return slices.Values(l.AllRecords(time.Now())) },

@@ -72,6 +72,10 @@ func New(c Config) (*Settings, error) {
 	return s, nil
 }
 
+// AtStart returns the configuration with which the agent started, for keys whose change needs a restart.
+// The caller must not change it.
+func (s *Settings) AtStart() *configs.Config { return &s.options.Start }
+
 // HasFile reports whether there is a file to read again. WatchFile, Reload and FollowProfiles need one.
 func (s *Settings) HasFile() bool { return s.options.Reload != nil && s.options.Start.File != "" }
 

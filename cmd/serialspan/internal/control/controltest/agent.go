@@ -222,8 +222,8 @@ func (a *Agent) FollowReport(ctx context.Context, device string) (client.DeviceR
 	return a.Report(ctx, device)
 }
 
-// Story is Report.
-func (a *Agent) Story(ctx context.Context, device string) (client.DeviceReport, error) {
+// Timeline is Report.
+func (a *Agent) Timeline(ctx context.Context, device string) (client.DeviceReport, error) {
 	return a.Report(ctx, device)
 }
 

@@ -22,7 +22,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry"
@@ -45,8 +45,8 @@ type Config struct {
 // It is safe for concurrent use.
 type Set struct {
 	attacher *attach.Attacher
-	kept     *statefile.File[keptList]
-	keptV2   *statefile.File[keptV2]
+	kept     *state.File[keptList]
+	keptV2   *state.File[keptV2]
 	dir      string // the state directory
 	control  configs.Control
 	resolve  func(query string) (registry.Status, error)
@@ -64,8 +64,8 @@ type Set struct {
 func Open(config Config, file *configs.Config) *Set {
 	s := &Set{
 		made: map[string]*wanted{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
-		kept:   statefile.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
-		keptV2: statefile.Open[keptV2](config.Dir, keptV2File, "attachments made by command are lost", config.Logger),
+		kept:   state.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
+		keptV2: state.Open[keptV2](config.Dir, keptV2File, "attachments made by command are lost", config.Logger),
 	}
 	s.SetFile(file)
 	s.load()
@@ -73,7 +73,7 @@ func Open(config Config, file *configs.Config) *Set {
 }
 
 // Files returns the state files.
-func (s *Set) Files() []statefile.Keeper { return []statefile.Keeper{s.kept, s.keptV2} }
+func (s *Set) Files() []state.AnyFile { return []state.AnyFile{s.kept, s.keptV2} }
 
 // wanted is one wanted attachment.
 type wanted struct {

@@ -25,7 +25,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -60,11 +60,18 @@ type Mesh interface {
 	Accept(ctx context.Context, protocol string) (net.Conn, identity.NodeID, error)
 }
 
+// Members is what a Set needs of cluster.Cluster.
+type Members interface {
+	Peers() []identity.NodeID
+	NameOf(identity.NodeID) string
+}
+
 // Config has the arguments of Open. All are required.
 type Config struct {
 	Dir     string             // the state directory
 	Cluster identity.ClusterID // MACs are derived from it
 	Mesh    Mesh               // carries Protocol
+	Members Members            // knows the other agents
 	Logger  *slog.Logger       // gets warnings
 	// Server says how the devices are reached. Open sets its State, Announce and Logger.
 	Server homeassistant.Config
@@ -72,8 +79,6 @@ type Config struct {
 	Settings func() configs.Config                       // the configuration in use
 	Policy   func() profile.Policy                       // the profiles in use
 	Resolve  func(query string) (registry.Status, error) // finds a device without asking its node
-	Peers    func() []identity.NodeID                    // the other members that are alive
-	NameOf   func(identity.NodeID) string                // a member's name for people
 	OnChange func()                                      // is called when the problems change; must not block
 }
 
@@ -81,8 +86,8 @@ type Config struct {
 type Set struct {
 	config     Config
 	start      time.Time
-	state      *statefile.File[offeredState]
-	identities *statefile.File[identitiesState]
+	state      *state.File[offeredState]
+	identities *state.File[identitiesState]
 	server     *homeassistant.Server
 	mdns       *mdns.Responder
 	wanted     chan struct{} // wakes followOffers at the first need
@@ -106,8 +111,8 @@ type offerProblem struct {
 // Open reads the state files. Nothing is offered before Run.
 func Open(config Config) *Set {
 	o := &Set{config: config, start: time.Now(), wanted: make(chan struct{}, 1), mdns: mdns.New(config.Logger)}
-	o.state = statefile.Open[offeredState](config.Dir, offeredFile, "entries in Home Assistant lose their key or port", config.Logger)
-	o.identities = statefile.Open[identitiesState](config.Dir, identitiesFile, "Home Assistant may not recognise its sticks", config.Logger)
+	o.state = state.Open[offeredState](config.Dir, offeredFile, "entries in Home Assistant lose their key or port", config.Logger)
+	o.identities = state.Open[identitiesState](config.Dir, identitiesFile, "Home Assistant may not recognise its sticks", config.Logger)
 	server := config.Server
 	server.State, server.Announce, server.Logger = o.lookForHome, o.mdns.Set, config.Logger
 	o.server = homeassistant.New(server)
@@ -125,7 +130,7 @@ func (o *Set) Run(ctx context.Context) error {
 }
 
 // Files returns the state files.
-func (o *Set) Files() []statefile.Keeper { return []statefile.Keeper{o.state, o.identities} }
+func (o *Set) Files() []state.AnyFile { return []state.AnyFile{o.state, o.identities} }
 
 // Update decides which devices are offered. This depends on the configuration, the
 // registry, and the offers of other agents.
@@ -179,7 +184,7 @@ func (o *Set) Update() {
 		}
 		stick.Stick.USB = id.USB
 		if other, is := o.others[id.MAC]; is && yields(age(o.since[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
-			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent takes over if that one stops", o.config.NameOf(other.node))}
+			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent takes over if that one stops", o.config.Members.NameOf(other.node))}
 			continue
 		}
 		if since[id.MAC] = o.since[id.MAC]; since[id.MAC].IsZero() {
@@ -334,7 +339,7 @@ func (o *Set) lookForHome(entry string) homeassistant.DeviceState {
 		if d.State == registry.StateInUse {
 			seen.User, seen.IsHere = cmp.Or(status.UserName, d.User.Short()), d.User == o.config.Mesh.Self()
 			if d.User == (identity.NodeID{}) {
-				seen.User = "a program of " + o.config.NameOf(status.Owner)
+				seen.User = "a program of " + o.config.Members.NameOf(status.Owner)
 			}
 		}
 	}

@@ -49,6 +49,9 @@ func (n *neighbour) Dial(context.Context, identity.NodeID, string) (net.Conn, er
 	return here, nil
 }
 
+func (*neighbour) Peers() []identity.NodeID         { return []identity.NodeID{{2}} }
+func (*neighbour) NameOf(id identity.NodeID) string { return id.Short() }
+
 // open returns a Set that finds each device, and whose neighbour offers none. Its server does not run.
 func open(t *testing.T, settings func() configs.Config) (*Set, *neighbour) {
 	n := new(neighbour)
@@ -59,8 +62,7 @@ func open(t *testing.T, settings func() configs.Config) (*Set, *neighbour) {
 		Resolve: func(query string) (registry.Status, error) {
 			return registry.Status{Device: registry.Device{Name: query}}, nil
 		},
-		Peers:  func() []identity.NodeID { return []identity.NodeID{{2}} },
-		NameOf: identity.NodeID.Short, OnChange: func() {},
+		Members: n, OnChange: func() {},
 	}), n
 }
 

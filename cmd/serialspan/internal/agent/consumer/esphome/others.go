@@ -74,7 +74,7 @@ func (o *Set) followOffers(ctx context.Context) {
 		switch {
 		case len(o.config.Settings().ESPHome.Devices) == 0:
 			pause, o.metered = time.Hour, meteredAnswers{}
-		case len(o.config.Peers()) == 0 && time.Since(o.start) < aloneAfter:
+		case len(o.config.Members.Peers()) == 0 && time.Since(o.start) < aloneAfter:
 			pause = aloneAfter - time.Since(o.start)
 		default:
 			others := o.askOffers(ctx)
@@ -109,7 +109,7 @@ func (o *Set) askOffers(ctx context.Context) map[[6]byte]otherOffer {
 	var asking sync.WaitGroup
 	all := map[[6]byte]otherOffer{}
 	o.metered.follow(members, o.ownOffers())
-	for _, node := range o.config.Peers() {
+	for _, node := range o.config.Members.Peers() {
 		asking.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, askTimeout+timeouts[node])
 			defer cancel()

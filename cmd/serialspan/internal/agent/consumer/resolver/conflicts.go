@@ -22,7 +22,7 @@ func (r *Resolver) isOnline(s registry.Status) bool {
 // Conflicts lists the names that several sticks have. It lists none during the start: its advice
 // would be to remove a node that is only not heard yet.
 func (r *Resolver) Conflicts() (all []problem.Problem) {
-	if r.config.IsStarting() {
+	if r.config.Cluster.IsStarting() {
 		return nil
 	}
 	sticks := map[string][]registry.Status{}
@@ -55,7 +55,7 @@ func (r *Resolver) conflictText(name string, sticks []registry.Status) string {
 		var remarks []string
 		if s.OwnerName == "" || nodes[s.OwnerName] > 1 {
 			place = name + "@" + s.Owner.String()
-			remarks = append(remarks, "host "+r.config.NameOf(s.Owner))
+			remarks = append(remarks, "host "+r.config.Cluster.NameOf(s.Owner))
 		}
 		switch known := r.known(name); {
 		case !r.isOnline(s):

@@ -38,7 +38,7 @@ func IsEarly(err error) bool {
 
 // judge returns what find returns. It makes an EarlyError of an error that cannot be trusted.
 func judge[T any](r *Resolver, query string, find func() (T, error)) (T, error) {
-	isStarting := r.config.IsStarting()
+	isStarting := r.config.Cluster.IsStarting()
 	found, err := find()
 	away, isAway := errors.AsType[*registry.AwayError](err)
 	isAbsent := errors.Is(err, registry.ErrNotFound) || isAway && !away.Device.OwnerAlive
@@ -51,7 +51,7 @@ func judge[T any](r *Resolver, query string, find func() (T, error)) (T, error) 
 	return found, err
 }
 
-// Lacks reports whether a query finds no device now. It does not call Config.IsStarting.
+// Lacks reports whether a query finds no device now. It does not call Cluster.IsStarting.
 func (r *Resolver) Lacks(query string) bool {
 	_, err := r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
 	return err != nil

@@ -15,7 +15,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/use"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -37,32 +37,36 @@ func (s openedStick) opened() registry.Opened {
 	return registry.Opened{Owner: s.NodeID, Name: s.Device, Hardware: s.Hardware, Trusts: s.Trusts}
 }
 
+// Cluster is what a Resolver needs of cluster.Cluster.
+type Cluster interface {
+	IsStarting() bool
+	NameOf(identity.NodeID) string
+	Answers(context.Context, identity.NodeID) bool
+}
+
 // Config has the arguments of Open. All are required.
 type Config struct {
 	Dir      string             // the state directory
+	Cluster  Cluster            // knows the members
 	Registry *registry.Registry // has the devices
 	Logger   *slog.Logger       // gets warnings
 
-	NodeID    func(alias string) (id string, ok bool)     // as cluster.nodes says
-	NameOf    func(identity.NodeID) string                // a member's name for people
-	Answers   func(context.Context, identity.NodeID) bool // pings a node, with a timeout
-	SilentFor func(identity.NodeID) time.Duration         // 0 unless a node did not answer lately
-	Doubt     func(name string)                           // tells the hosts of a gateway with standby that a consumer waits; must not block
-	Refuses   func(identity.NodeID) bool                  // this machine repeats a refusal of that metered node
-
-	IsStarting func() bool             // the agent has not heard its members yet
-	HasSession func(query string) bool // a consumer of this machine has a session by this query
+	NodeID     func(alias string) (id string, ok bool) // as cluster.nodes says
+	SilentFor  func(identity.NodeID) time.Duration     // 0 unless a node did not answer lately
+	Doubt      func(name string)                       // tells the hosts of a gateway with standby that a consumer waits; must not block
+	Refuses    func(identity.NodeID) bool              // this machine repeats a refusal of that metered node
+	HasSession func(query string) bool                 // a consumer of this machine has a session by this query
 }
 
 // Resolver finds devices by queries. It is safe for concurrent use.
 type Resolver struct {
 	config Config
-	opened *statefile.File[map[string]openedStick] // by query
+	opened *state.File[map[string]openedStick] // by query
 }
 
 // Open reads the names that this machine has opened.
 func Open(config Config) *Resolver {
-	opened := statefile.Open[map[string]openedStick](config.Dir, openedFile, "this host may open another stick under a name that it knows", config.Logger)
+	opened := state.Open[map[string]openedStick](config.Dir, openedFile, "this host may open another stick under a name that it knows", config.Logger)
 	return &Resolver{config: config, opened: opened}
 }
 
@@ -86,7 +90,7 @@ func (r *Resolver) Remember(query string, target use.Target) {
 	if query = strings.TrimSpace(query); registry.NamesNodeID(r.withNodeID(query)) {
 		return // the query has the NodeID
 	}
-	now := openedStick{Node: r.config.NameOf(target.Owner), NodeID: target.Owner, Device: target.Device, Hardware: target.Stick}
+	now := openedStick{Node: r.config.Cluster.NameOf(target.Owner), NodeID: target.Owner, Device: target.Device, Hardware: target.Stick}
 	now.Trusts = r.config.Registry.Trusts(now.opened())
 	r.opened.Set(func(all map[string]openedStick) (map[string]openedStick, bool) {
 		if before, ok := all[query]; ok && before.NodeID == now.NodeID && before.Device == now.Device && before.Hardware == now.Hardware {
@@ -131,7 +135,7 @@ func (r *Resolver) target(ctx context.Context, query string) (use.Target, error)
 		return use.Target{}, err
 	}
 	for _, place := range places {
-		if len(places) == 1 && place.OwnerAlive || r.config.Answers(ctx, place.Owner) {
+		if len(places) == 1 && place.OwnerAlive || r.config.Cluster.Answers(ctx, place.Owner) {
 			return targetOf(place), nil
 		}
 		if place.OwnerAlive {
@@ -194,7 +198,7 @@ func (r *Resolver) acceptElsewhere(accepted registry.Status) {
 			continue
 		}
 		now, err := r.config.Registry.Resolve(r.withNodeID(query), as)
-		if err == nil && now.Owner == as.Owner && now.Device.Name == as.Name && !r.config.Answers(context.Background(), was.NodeID) {
+		if err == nil && now.Owner == as.Owner && now.Device.Name == as.Name && !r.config.Cluster.Answers(context.Background(), was.NodeID) {
 			r.Remember(query, targetOf(accepted))
 		}
 	}
@@ -216,4 +220,4 @@ func (r *Resolver) Problems() []problem.Problem {
 }
 
 // File returns the state file.
-func (r *Resolver) File() statefile.Keeper { return r.opened }
+func (r *Resolver) File() state.AnyFile { return r.opened }

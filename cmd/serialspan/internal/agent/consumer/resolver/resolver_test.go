@@ -12,11 +12,16 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
+// shortNames is a cluster whose members have no names.
+type shortNames struct{ Cluster }
+
+func (shortNames) NameOf(id identity.NodeID) string { return id.Short() }
+
 // TestOpenedIsBounded: a local user opens a device by thousands of queries.
 func TestOpenedIsBounded(t *testing.T) {
 	r := Open(Config{
 		Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Registry: new(registry.Registry),
-		NodeID: func(string) (string, bool) { return "", false }, NameOf: identity.NodeID.Short,
+		NodeID: func(string) (string, bool) { return "", false }, Cluster: shortNames{},
 	})
 	for i := range 2 * maxOpened {
 		if all := problem.Texts(r.Problems()); (len(all) == 1 && strings.HasPrefix(all[0], "opened.json: it has 1000 names")) != (i >= maxOpened) {

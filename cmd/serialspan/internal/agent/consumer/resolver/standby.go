@@ -70,10 +70,10 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 	}
 }
 
-// answersOrDoubt is Config.Answers. If the answer is late, it tells the other hosts of the gateway.
+// answersOrDoubt is Cluster.Answers. If the answer is late, it tells the other hosts of the gateway.
 func (r *Resolver) answersOrDoubt(ctx context.Context, host identity.NodeID, name string) bool {
 	late := time.AfterFunc(doubtAfter, func() { r.config.Doubt(name) })
-	answers := r.config.Answers(ctx, host)
+	answers := r.config.Cluster.Answers(ctx, host)
 	if late.Stop() && !answers {
 		r.config.Doubt(name)
 	}

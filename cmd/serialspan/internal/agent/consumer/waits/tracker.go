@@ -57,6 +57,13 @@ func (e *LineError) Error() string {
 	return fmt.Sprintf("the program has set %s, but the device runs with %s", e.Wanted, e.InForce)
 }
 
+// The consumers in a Key. An attachment's place or a user's ID follows the first two.
+const (
+	AttachmentConsumer    = "attachment "
+	UserConsumer          = "user "
+	HomeAssistantConsumer = "Home Assistant"
+)
+
 // Key names a consumer and its device. It stays the same when the program starts again.
 type Key struct {
 	Consumer string // "attachment /run/serialspan/lock", "user 1000"

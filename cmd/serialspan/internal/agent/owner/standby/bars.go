@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby/takeover"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/statefile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -24,11 +24,11 @@ type savedBars struct {
 // bars remembers what keeps this host from taking gateways over.
 type bars struct {
 	config Config
-	file   *statefile.File[savedBars]
+	file   *state.File[savedBars]
 }
 
 func openBars(config Config) bars {
-	return bars{config, statefile.Open[savedBars](config.Dir, barsFile, "this host may take over a gateway although another host's rule allows less", config.Logger)}
+	return bars{config, state.Open[savedBars](config.Dir, barsFile, "this host may take over a gateway although another host's rule allows less", config.Logger)}
 }
 
 // complete adds the remembered host to those of the registry, unless that node has spoken since, or was removed.
@@ -67,4 +67,4 @@ func (b bars) follow(o takeover.Orders) {
 }
 
 // File returns the state file.
-func (g *Gateways) File() statefile.Keeper { return g.bars.file }
+func (g *Gateways) File() state.AnyFile { return g.bars.file }

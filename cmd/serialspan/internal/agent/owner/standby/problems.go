@@ -57,7 +57,7 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 	}
 	for _, h := range g.config.Registry.StandbyHosts(o.Own.Name) {
 		if h.Node == o.Dialler && h.Role == registry.RolePlain {
-			return problem.Newf(problem.GatewayNoTakeover, "", "host %s dials it without standby, so programs do not follow a takeover; add standby to the rule there, after an update if it has 0.2.0 or older", g.config.NameOf(h.Node))
+			return problem.Newf(problem.GatewayNoTakeover, "", "host %s dials it without standby, so programs do not follow a takeover; add standby to the rule there, after an update if it has 0.2.0 or older", g.config.Cluster.NameOf(h.Node))
 		}
 	}
 	return problem.Problem{}

@@ -32,6 +32,7 @@ const startPoll = 100 * time.Millisecond
 type Config struct {
 	Self     identity.NodeID    // this node
 	Dir      string             // the state directory
+	Cluster  Cluster            // knows the members
 	Registry *registry.Registry // has the hosts' records
 	Logger   *slog.Logger       // gets changes of the role
 
@@ -43,10 +44,14 @@ type Config struct {
 	Ask  func(context.Context, identity.NodeID, Request) (Answer, error) // by Protocol
 	Ping func(context.Context, identity.NodeID) bool                     // until the node answers, or the context ends
 
-	IsStarting func() bool                  // the agent has not heard its members yet
-	IsRemoved  func(identity.NodeID) bool   // the node was removed from the cluster
-	NameOf     func(identity.NodeID) string // a member's name for people
-	Metered    func() []identity.NodeID     // the living members on a metered line, with this node; none if it is alone
+	IsRemoved func(identity.NodeID) bool // the node was removed from the cluster
+}
+
+// Cluster is what Gateways need of cluster.Cluster.
+type Cluster interface {
+	IsStarting() bool
+	NameOf(identity.NodeID) string
+	LivingMetered() []identity.NodeID
 }
 
 // Gateways are the gateways with standby. It is safe for concurrent use.
@@ -98,8 +103,8 @@ func (g *Gateways) step() (again time.Duration) {
 	if len(rules) == 0 && len(g.all) == 0 {
 		return 0
 	}
-	isStarting, now := g.config.IsStarting(), time.Since(g.began)
-	all, metered := map[string]*gateway{}, g.config.Metered()
+	isStarting, now := g.config.Cluster.IsStarting(), time.Since(g.began)
+	all, metered := map[string]*gateway{}, g.config.Cluster.LivingMetered()
 	var records []registry.Standby
 	for _, s := range rules {
 		one := g.all[s.Rule.Name]

@@ -1,0 +1,116 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+const (
+	// maxRequest is the greatest size of a request, in bytes.
+	maxRequest = 8 << 10
+	// MaxAnswer is the greatest size of an answer, in bytes.
+	MaxAnswer = 256 << 10
+	// RequestTimeout is the usual time limit of a request, without round trips.
+	RequestTimeout = 5 * time.Second
+	// maxServed is how many requests are served at once. Others wait.
+	maxServed = 16
+)
+
+// askRoundTrips is how many round trips a request may take: a path, the handshakes of WireGuard and QUIC,
+// and the request itself.
+const askRoundTrips = 4
+
+// PingTimeout is how long a node on a fast path has to answer a short question. After that its device is looked for at other
+// nodes, or reported as away.
+const PingTimeout = time.Second
+
+// WithTimeoutFor returns a context for one request to a node. It ends after base and askRoundTrips. A dead
+// node gets only base: its late answer still makes it alive, and its stick may be waiting elsewhere.
+func (c *Cluster) WithTimeoutFor(ctx context.Context, node identity.NodeID, base time.Duration) (context.Context, context.CancelFunc) {
+	if slices.Contains(c.Peers(), node) {
+		base += askRoundTrips * c.Mesh.RoundTrip(node)
+	}
+	return context.WithTimeout(ctx, base)
+}
+
+// Ask sends a request to a member, or to this node itself, and reads the answer. Both are JSON
+// in a stream of the protocol. After the request, Ask closes its direction of the stream.
+func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol string, request, answer any) error {
+	conn, err := c.Mesh.Dial(ctx, member, protocol)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
+	defer stop()
+	if err := json.NewEncoder(conn).Encode(request); err != nil {
+		return err
+	}
+	if closer, ok := conn.(interface{ CloseWrite() error }); ok {
+		if err := closer.CloseWrite(); err != nil {
+			return err
+		}
+	}
+	return json.NewDecoder(io.LimitReader(conn, MaxAnswer)).Decode(answer)
+}
+
+// ServeRequests answers the requests of a protocol until ctx is done. timeout is the time limit
+// for each.
+func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, timeout time.Duration, serve func(ctx context.Context, request R, from identity.NodeID) any) error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	free := make(chan struct{}, maxServed)
+	c.AwaitPorts(ctx) // all requests are about devices of this node
+	for {
+		conn, from, err := c.Mesh.Accept(ctx, protocol)
+		if err != nil {
+			return err
+		}
+		running.Go(func() {
+			defer conn.Close()
+			stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
+			defer stop()
+			select {
+			case free <- struct{}{}:
+				defer func() { <-free }()
+			case <-ctx.Done():
+				return
+			}
+			if err := serveRequest(ctx, conn, from, timeout+askRoundTrips*c.Mesh.RoundTrip(from), serve); err != nil {
+				c.log.Debug("request not answered", "protocol", protocol, "node", from.Short(), "err", err)
+			}
+		})
+	}
+}
+
+func serveRequest[R any](ctx context.Context, conn net.Conn, from identity.NodeID, timeout time.Duration, serve func(ctx context.Context, request R, from identity.NodeID) any) error {
+	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
+		return err
+	}
+	var request R
+	if err := json.NewDecoder(io.LimitReader(conn, maxRequest)).Decode(&request); err != nil {
+		return fmt.Errorf("read request: %w", err)
+	}
+	return json.NewEncoder(conn).Encode(serve(ctx, request, from))
+}
+
+// DialSession opens a session stream to the owner of a device. If the owner was removed, the
+// error says that the device is gone for good.
+func (c *Cluster) DialSession(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+	conn, err := c.Mesh.Dial(ctx, owner, SessionProtocol)
+	if errors.Is(err, mesh.ErrRemoved) {
+		return nil, &session.CloseError{Code: session.CodeRemoved, Text: owner.Short()}
+	}
+	return conn, err
+}

@@ -1,0 +1,135 @@
+package cluster
+
+import (
+	"cmp"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// boardFile has the board on which the identity was first used.
+const boardFile = "board.json"
+
+// boardVersion is the version of boardFile. A file of a later version counts as no record.
+const boardVersion = 1
+
+type savedBoard struct {
+	Version int             `json:"version"`
+	NodeID  identity.NodeID `json:"node_id"`
+	board
+}
+
+// board has what the firmware says of a machine's board. Empty means unknown. There is no MAC
+// address: adapters get exchanged, and many draw a random one.
+type board struct {
+	Serial    string `json:"serial,omitempty"` // of the system on a chip
+	DMIUUID   string `json:"dmi_uuid,omitempty"`
+	DMISerial string `json:"dmi_serial,omitempty"`
+}
+
+// readBoard reads the board from sysfs and procfs below root. Only root may read DMI's numbers, and
+// containers hide the device tree.
+func readBoard(root fs.FS) board {
+	read := func(path string) string {
+		data, _ := fs.ReadFile(root, path) // unreadable means unknown
+		return string(data)
+	}
+	inCPUInfo := ""
+	for line := range strings.Lines(read("proc/cpuinfo")) {
+		if key, value, _ := strings.Cut(line, ":"); strings.TrimSpace(key) == "Serial" {
+			inCPUInfo = value
+		}
+	}
+	return board{
+		Serial:    cmp.Or(boardNumber(read("sys/firmware/devicetree/base/serial-number")), boardNumber(inCPUInfo)),
+		DMIUUID:   boardNumber(read("sys/class/dmi/id/product_uuid")),
+		DMISerial: boardNumber(read("sys/class/dmi/id/board_serial")),
+	}
+}
+
+// placeholders are numbers that firmware has for all boards, as boardNumber writes them. The first
+// two are one UUID in both byte orders.
+var placeholders = []string{
+	"3000200040005000006000700080009", "20003000400050006000700080009",
+	"123456781234567890abcddeefaabbcc",
+}
+
+// boardNumber returns the letters and digits of a number, in lower case and without leading zeros.
+// It returns "" for a placeholder: words such as "To be filled by O.E.M.", a number of two different
+// characters at most, or digits that count up.
+func boardNumber(text string) string {
+	number := strings.TrimLeft(strings.Map(func(c rune) rune {
+		if 'a' <= c && c <= 'z' || '0' <= c && c <= '9' {
+			return c
+		}
+		return -1
+	}, strings.ToLower(text)), "0")
+	characters := []byte(number)
+	slices.Sort(characters)
+	isWords := !strings.ContainsAny(number, "0123456789") && strings.Trim(number, "abcdef") != ""
+	counts := strings.Contains("12345678901234567890 123456789abcdef0123456789abcdef", number)
+	if len(slices.Compact(characters)) <= 2 || len(number) > 64 || isWords || counts || slices.Contains(placeholders, number) {
+		return ""
+	}
+	return number
+}
+
+// compare says whether two boards are the same, by the first number that both have. If there is
+// none, known is false.
+func (b board) compare(other board) (same, known bool) {
+	for _, pair := range [][2]string{{b.Serial, other.Serial}, {b.DMIUUID, other.DMIUUID}, {b.DMISerial, other.DMISerial}} {
+		if pair[0] != "" && pair[1] != "" {
+			return pair[0] == pair[1], true
+		}
+	}
+	return false, false
+}
+
+// BoardRecord records the board on which a node's identity was first used. A cloned disk has the
+// same machine-id, so only the board tells the copy from the original. It is safe for concurrent use.
+type BoardRecord struct {
+	file    *state.File[savedBoard]
+	here    savedBoard  // of the board that the agent runs on
+	isOther atomic.Bool // that is not the recorded one
+}
+
+// openBoardRecord compares this machine's board with the one recorded for a node in the state directory dir,
+// and records it if there is none. root has /sys and /proc; nil: the machine's.
+func openBoardRecord(dir string, node identity.NodeID, root fs.FS, log *slog.Logger) *BoardRecord {
+	if root == nil {
+		root = os.DirFS("/")
+	}
+	here := savedBoard{Version: boardVersion, NodeID: node, board: readBoard(root)}
+	r := &BoardRecord{here: here}
+	r.file = state.Open[savedBoard](dir, boardFile, "this host can't tell whether its disk comes from another board", log)
+	r.file.Set(func(recorded savedBoard) (savedBoard, bool) {
+		switch {
+		case recorded.Version > boardVersion || here.board == board{}:
+			return recorded, false
+		case recorded.NodeID != here.NodeID || recorded.board == board{}:
+			return here, true
+		}
+		same, known := recorded.compare(here.board)
+		r.isOther.Store(known && !same)
+		return recorded, false
+	})
+	if r.isOther.Load() {
+		log.Warn("state directory comes from another board, so only known sticks with unique serial numbers are published", "path", dir)
+	}
+	return r
+}
+
+// IsOther reports whether this machine's board is certainly not the recorded one.
+func (r *BoardRecord) IsOther() bool { return r.isOther.Load() }
+
+// Accept records this machine's board in place of the other one.
+func (r *BoardRecord) Accept() {
+	_ = r.file.Put(r.here) // the status reports a failure, and the write is tried again
+	r.isOther.Store(false)
+}

@@ -1,0 +1,56 @@
+package cluster
+
+import (
+	"sync"
+	"time"
+)
+
+// Changes signals watchers that something may have changed. Its zero value works.
+type Changes struct {
+	mu       sync.Mutex
+	watchers map[chan struct{}]struct{}
+}
+
+// Notify wakes all watchers.
+func (c *Changes) Notify() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for watcher := range c.watchers {
+		select {
+		case watcher <- struct{}{}:
+		default: // it has an unread signal
+		}
+	}
+}
+
+// Watch returns a channel that gets a signal after changes, and a function that ends this.
+func (c *Changes) Watch() (signals <-chan struct{}, stop func()) {
+	watcher := make(chan struct{}, 1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.watchers == nil {
+		c.watchers = map[chan struct{}]struct{}{}
+	}
+	c.watchers[watcher] = struct{}{}
+	return watcher, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.watchers, watcher)
+	}
+}
+
+// Throttle bounds the share of a core that a watcher of changes takes, by a pause after each round of its work.
+// The time of a round includes waits for the disk and for a processor. So one slow round alone makes no
+// long pause.
+type Throttle struct {
+	Factor  int           // the pause is so many times as long as the round
+	Longest time.Duration // bounds the pause
+	last    time.Duration // what the round before took
+}
+
+// PauseAfter returns the pause after a round that took so long.
+func (t *Throttle) PauseAfter(took time.Duration) time.Duration {
+	usual := min(took, t.last)
+	t.last = took
+	return min(time.Duration(t.Factor)*usual, t.Longest)
+}

@@ -1,0 +1,323 @@
+// Package cluster is this member, and how it speaks with the others. It opens the state directory, the
+// mesh and the registry. All other parts of the agent build on it.
+//
+//	cluster.go    the mesh and the registry
+//	members.go    the other members: names, pings, and their form in the control API
+//	ask.go        requests to members and their answers
+//	start.go      whether a new agent has heard enough to call something missing
+//	trust.go      invitations, rotation of the secret, removal of members
+//	copies.go     cloned and moved disks; board.go tells one board from another
+//	changes.go    the signal that something has changed
+//
+// Run owns the package's goroutines. The agent runs the mesh itself, because the mesh stops last.
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/kubespan"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/system"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// SessionProtocol is the stream protocol of package bridge/session.
+const SessionProtocol = "serial/1"
+
+// Config has the arguments of Open. agent.Options describes the fields that have no comment here.
+type Config struct {
+	Settings  *settings.Settings
+	Version   string // fits into a node record
+	MachineID string
+	Root      fs.FS
+	Socket    mesh.Socket
+	WebSocket mesh.WebSocket
+	Wall      func() time.Time
+	Logger    *slog.Logger
+	// Protocols are the stream protocols that the other parts serve.
+	Protocols []string
+
+	OnRemoved        func(identity.NodeID) // a member was removed
+	OnMembersChanged func()                // must not block
+	OnDialFailed     func(identity.NodeID) // the registry could not open a stream to a member
+	StartFacts       func() StartFacts     // is called only until the start is over
+}
+
+// Cluster implements control.Cluster. It is safe for concurrent use. Its exported fields are for the
+// other parts, and do not change after Open.
+type Cluster struct {
+	Version  string // of this program
+	Store    *mesh.Store
+	Socket   mesh.Socket
+	Mesh     *mesh.Mesh
+	Registry *registry.Registry
+	Sync     *registrysync.Engine
+	Board    *BoardRecord
+	Start    *Start
+	Changes  Changes
+
+	settings         *settings.Settings
+	log              *slog.Logger
+	began            time.Time
+	onMembersChanged func()
+	webSocket        mesh.WebSocket
+	secret           identity.Secret
+	secretFile       *secretFile
+
+	separated atomic.Bool           // the identity is given up; the next agent makes a new one
+	listed    chan struct{}         // closed when the registry has this node's devices for the first time
+	refused   atomic.Pointer[error] // why the registry lacks devices of this node
+
+	peers atomic.Pointer[[]identity.NodeID]          // alive, without this node
+	names atomic.Pointer[map[identity.NodeID]string] // of all known members
+}
+
+// Open reads the cluster secret, and opens the state directory and the sockets. If it fails, it closes them again.
+func Open(options Config) (*Cluster, error) {
+	c := &Cluster{
+		Version: options.Version, Start: NewStart(options.StartFacts),
+		settings: options.Settings, log: options.Logger, began: time.Now(), onMembersChanged: options.OnMembersChanged, listed: make(chan struct{}),
+	}
+	c.peers.Store(new([]identity.NodeID))
+	c.names.Store(new(map[identity.NodeID]string))
+	err := c.openMesh(options)
+	if err == nil {
+		err = c.openRegistry(options)
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *Cluster) openMesh(options Config) (err error) {
+	config := c.settings.AtStart()
+	if c.secret, err = identity.ReadSecretFile(config.Cluster.SecretFile); err != nil {
+		if errors.Is(err, os.ErrNotExist) {
+			err = fmt.Errorf("%w; make a cluster with `serialspan init`, or join one with `serialspan join`", err)
+		}
+		return err
+	}
+	// Open the state directory last, since that writes the boot counter. If the port is taken,
+	// the service manager starts the agent again and again.
+	if c.Socket = options.Socket; c.Socket == nil {
+		if c.Socket, err = mesh.ListenUDP(config.Mesh.Listen); err != nil {
+			return err
+		}
+	}
+	if err := c.listenForWebSockets(options.WebSocket); err != nil {
+		return err
+	}
+	if c.Store, err = mesh.OpenStore(config.Node.StateDir, cmp.Or(options.MachineID, system.MachineID())); err != nil {
+		return err
+	}
+	id, origin := c.Store.Identity()
+	if origin == identity.Replaced {
+		c.log.Warn("state directory was copied from another host, so this host made a new identity", "path", c.Store.Dir())
+	}
+	if err := c.Store.EpochError(); err != nil {
+		c.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
+	}
+	c.secretFile = newSecretFile(config.Cluster.SecretFile, c.Store.Dir(), c.log)
+	c.Board = openBoardRecord(c.Store.Dir(), id.ID(), options.Root, c.log)
+	var span mesh.KubeSpan
+	if config.Mesh.KubeSpan != "off" {
+		span = kubespan.New(kubespan.Config{Logger: c.log})
+	}
+	c.Mesh, err = mesh.New(mesh.Config{
+		Store: c.Store, Secret: c.secret, Name: config.Node.Name, Socket: c.Socket, OtherBoard: c.Board.IsOther(),
+		Version: c.Version, Join: config.Cluster.Join, Advertise: config.Mesh.Advertise, WebSocket: c.webSocket, Wall: options.Wall,
+		Protocols:   append([]string{registrysync.Protocol, SessionProtocol}, options.Protocols...),
+		Admit:       c.settings.Admits,
+		Admins:      c.settings.Admins,
+		OnSecret:    c.secretFile.Keep,
+		OnRemoved:   options.OnRemoved,
+		LAN:         config.Mesh.LAN,
+		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
+		Metered:     config.Mesh.Metered,
+		KubeSpan:    span,
+		OnBroadcast: func(message []byte) { c.Sync.OnBroadcast(message) },
+		Known:       func(message []byte) bool { return c.Sync.Knows(message) },
+		Digest:      func() [8]byte { return c.Sync.Digest() },
+		OnDiffer:    func(id identity.NodeID) { c.Sync.OnDiffer(id) },
+		Logger:      c.log,
+	})
+	if err != nil {
+		return err
+	}
+	// The file may have an older secret than the one in use when the agent stopped.
+	if secret := c.Mesh.Secret(); secret != c.secret {
+		c.secret = secret
+		c.secretFile.Keep(secret)
+	}
+	return nil
+}
+
+// listenForWebSockets opens mesh.websocket.listen, if it is set.
+func (c *Cluster) listenForWebSockets(given mesh.WebSocket) (err error) {
+	config := c.settings.AtStart()
+	c.webSocket = given
+	if c.webSocket.URL = config.Mesh.WebSocket.URL; config.Mesh.WebSocket.Listen == "" {
+		return nil
+	}
+	if c.webSocket.Listener, err = net.Listen("tcp", config.Mesh.WebSocket.Listen); err != nil {
+		return fmt.Errorf("%s: %w; write a free port there, at an address of this host", config.Place("mesh.websocket.listen"), err)
+	}
+	return nil
+}
+
+// compareEvery is how often the registry is compared with that of a random member, although
+// gossip carries digests that show differences sooner.
+const compareEvery = 5 * time.Minute
+
+func (c *Cluster) openRegistry(options Config) error {
+	id, _ := c.Store.Identity()
+	c.Registry = registry.New(registry.Config{
+		Identity: id, Cluster: c.secret.Cluster, NodeName: c.settings.AtStart().Node.Name,
+		Refuse: c.Mesh.IsRemoved,
+	})
+	c.Sync = registrysync.New(registrysync.Config{
+		Registry: c.Registry,
+		Self:     id.ID(),
+		Peers:    c.Peers,
+		Dial: func(ctx context.Context, to identity.NodeID) (net.Conn, error) {
+			conn, err := c.Mesh.Dial(ctx, to, registrysync.Protocol)
+			if err != nil {
+				options.OnDialFailed(to)
+			}
+			return conn, err
+		},
+		Accept: func(ctx context.Context) (net.Conn, identity.NodeID, error) {
+			return c.Mesh.Accept(ctx, registrysync.Protocol)
+		},
+		Broadcast: c.Mesh.Broadcast,
+		Interval:  compareEvery,
+		IsMetered: c.Mesh.IsMetered,
+		Logger:    c.log,
+	})
+	return c.Sync.SetEpoch(c.Store.Epoch())
+}
+
+// Run keeps the registry and the list of members up to date, until ctx is done.
+func (c *Cluster) Run(ctx context.Context) error {
+	running, ctx := errgroup.WithContext(ctx)
+	running.Go(func() error { return c.Sync.Run(ctx) })
+	running.Go(func() error { c.followMembers(ctx); return nil })
+	return running.Wait()
+}
+
+// Close closes the sockets and the state directory.
+func (c *Cluster) Close() {
+	if c.Socket != nil {
+		c.Socket.Close()
+	}
+	if c.webSocket.Listener != nil {
+		c.webSocket.Listener.Close()
+	}
+	if c.Store != nil {
+		c.Store.Close()
+	}
+}
+
+// Uptime is the monotonic time since New, the clock of the registry.
+func (c *Cluster) Uptime() time.Duration { return time.Since(c.began) }
+
+// SessionKey is control.Config.SessionKey: a signature that only this node can make, and that it
+// never shows.
+func (c *Cluster) SessionKey() []byte {
+	id, _ := c.Store.Identity()
+	return id.Sign("serialspan key of local sessions v1", nil)
+}
+
+// ID returns the ID of the cluster.
+func (c *Cluster) ID() identity.ClusterID { return c.secret.Cluster }
+
+// PublishDevices tells the members which devices this node has. Only one goroutine may call it.
+func (c *Cluster) PublishDevices(devices []registry.Device) {
+	err := c.Sync.Publish(devices)
+	c.noteRefused(err)
+	if err != nil {
+		c.log.Warn("not all devices could be published", "err", err)
+	}
+	if !c.HasPorts() {
+		close(c.listed)
+	}
+}
+
+// noteRefused keeps the error of the last attempt to sign this node's devices.
+func (c *Cluster) noteRefused(err error) {
+	if err == nil {
+		c.refused.Store(nil)
+	} else {
+		c.refused.Store(&err)
+	}
+}
+
+// PublishErr returns why the registry lacks devices of this node, nil if it has them all.
+func (c *Cluster) PublishErr() error {
+	if err := c.refused.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// HasPorts reports whether the agent has listed its own ports.
+func (c *Cluster) HasPorts() bool {
+	select {
+	case <-c.listed:
+		return true
+	default:
+		return false
+	}
+}
+
+// AwaitPorts returns when the agent has listed its own ports, or when ctx is done.
+func (c *Cluster) AwaitPorts(ctx context.Context) {
+	select {
+	case <-c.listed:
+	case <-ctx.Done():
+	}
+}
+
+// Entry returns the registry's entry of a device, the zero value if there is none.
+func (c *Cluster) Entry(owner identity.NodeID, name string) registry.Status {
+	status, err := c.Registry.Resolve(name+"@"+owner.String(), nil)
+	if away, ok := errors.AsType[*registry.AwayError](err); ok {
+		status = away.Device
+	}
+	return status
+}
+
+// meshFiles are the files of the mesh, as a state.AnyFile.
+type meshFiles struct {
+	mesh  *mesh.Mesh
+	store *mesh.Store
+}
+
+func (f meshFiles) Retry() { f.mesh.SaveAgain() }
+
+func (f meshFiles) Close() { f.mesh.SaveAgain() }
+
+func (f meshFiles) Problems() []problem.Problem { return f.store.Diagnose() }
+
+// Files returns the state files of this part.
+func (c *Cluster) Files() []state.AnyFile {
+	return []state.AnyFile{meshFiles{c.Mesh, c.Store}, c.Board.file}
+}

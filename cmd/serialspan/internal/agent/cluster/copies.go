@@ -1,0 +1,112 @@
+package cluster
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/roster"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// CopyProblems names the machines that run with a cloned or moved disk, this one first.
+func (c *Cluster) CopyProblems() (all []problem.Problem) {
+	const (
+		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
+		choose   = "if you moved the disk to a replacement board: serialspan accept --board, or if it is a copy: serialspan separate"
+	)
+	if c.separated.Load() {
+		return []problem.Problem{problem.New(problem.IdentitySeparated, "identity", "this host has given it up; restart the agent, which then is a new member")}
+	}
+	if at, yielded := c.Mesh.YieldedTo(); yielded {
+		all = append(all, problem.Newf(problem.IdentityIsCopy, "identity "+c.Mesh.Self().Short(), "another host%s runs with it, so this one counts as the copy and stays out of the cluster until that one is gone; to make this one a member of its own: serialspan separate", atText(at)).About(problem.Membership))
+	} else if c.Board.IsOther() {
+		all = append(all, problem.New(problem.IdentityOtherBoard, "this host", withheld+"; "+choose))
+	}
+	for _, clone := range c.Mesh.Copies() {
+		all = append(all, problem.Newf(problem.IdentityHasCopy, "host "+c.NameOf(clone.Of), "a copy%s runs with its identity %s, and stays out of the cluster while the original answers; switch the copy off, or make it a member of its own by running there: serialspan separate", atText(clone.Addresses), clone.Of.Short()))
+	}
+	for _, m := range c.Mesh.Members() {
+		if m.OtherBoard && m.State == mesh.Alive && !m.Self {
+			all = append(all, problem.Newf(problem.IdentityOtherBoard, "host "+m.Name, "%s; run there, %s", withheld, choose))
+		}
+	}
+	return all
+}
+
+// atText returns " at 192.0.2.1" for the first two addresses, "" for none.
+func atText(addresses []netip.Addr) string {
+	var texts []string
+	for _, a := range addresses[:min(len(addresses), 2)] {
+		texts = append(texts, a.String())
+	}
+	if len(texts) == 0 {
+		return ""
+	}
+	return " at " + strings.Join(texts, " and ")
+}
+
+// AdoptBoard records this host's board in place of another one. changed is false if there was no other one.
+func (c *Cluster) AdoptBoard() (changed bool, err error) {
+	if !c.Board.IsOther() {
+		return false, nil
+	}
+	if at, yielded := c.Mesh.YieldedTo(); yielded {
+		return false, client.Errorf(client.Refused, "switch that one off and wait half a minute, or make this one a member of its own: serialspan separate",
+			"accept board: another host%s runs with this host's identity", atText(at))
+	}
+	c.Board.Accept()
+	c.Mesh.AcceptBoard()
+	return true, nil
+}
+
+// GiveUpIdentity sets this node's identity aside, so that the next agent makes a new one. It returns the
+// name that the new member should have.
+func (c *Cluster) GiveUpIdentity(request client.SeparateRequest) (name string, err error) {
+	config := c.settings.Current()
+	name = cmp.Or(request.Name, c.freeName(config.Node.Name))
+	if !naming.Valid(name) {
+		return name, client.Errorf(client.Invalid, "write 1 to 63 letters, digits, '.', '_' or '-'", "separate: %q cannot be a host's name", name)
+	}
+	if _, yielded := c.Mesh.YieldedTo(); !yielded && !c.Board.IsOther() && !request.Force {
+		return name, client.Errorf(client.Refused, "run it on the copy; if this host is the copy, add --force",
+			"separate: this host is the member %s, and nothing shows that it is a copy", config.Node.Name)
+	}
+	if c.isNodeName(name) {
+		return name, client.Errorf(client.Refused, "choose another name, or leave out --name", "separate: a member has the name %s", name)
+	}
+	key := filepath.Join(c.Store.Dir(), "identity")
+	if err := os.Rename(key, key+".from-another-machine"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return name, fmt.Errorf("separate: give up the identity: %w", err)
+	}
+	c.separated.Store(true)
+	return name, nil
+}
+
+// IsSeparated reports whether GiveUpIdentity has succeeded.
+func (c *Cluster) IsSeparated() bool { return c.separated.Load() }
+
+func (c *Cluster) isNodeName(name string) bool {
+	return slices.Contains(slices.Collect(maps.Values(*c.names.Load())), name)
+}
+
+// freeName returns a name with a number that no member has.
+func (c *Cluster) freeName(name string) string {
+	for n := 2; ; n++ {
+		number := "-" + strconv.Itoa(n)
+		if free := name[:min(len(name), roster.MaxName-len(number))] + number; !c.isNodeName(free) {
+			return free
+		}
+	}
+}

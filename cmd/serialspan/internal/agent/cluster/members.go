@@ -1,0 +1,254 @@
+package cluster
+
+import (
+	"context"
+	"math"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/kubespan"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// followMembers hands changes of the members to the registry and to the rest of the agent.
+func (c *Cluster) followMembers(ctx context.Context) {
+	changes, stop := c.Mesh.Watch()
+	defer stop()
+	epoch := c.Store.Epoch()
+	c.takeMembers(c.Mesh.Members())
+	for seen := uint64(0); ; {
+		if now := c.Mesh.Status().Epoch; now != epoch {
+			epoch = now
+			if err := c.Sync.SetEpoch(epoch); err != nil {
+				c.log.Error("devices cannot be signed again", "err", err)
+				c.noteRefused(err)
+			}
+		}
+		if now := c.Mesh.Membership(); now != seen {
+			seen = now
+			c.takeMembers(c.Mesh.Members())
+		}
+		looked := time.Now()
+		select {
+		case <-ctx.Done():
+			return
+		case <-changes:
+		}
+		// If many nodes start at once, don't look at all members for each of them.
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(max(0, max(followGap, time.Duration(len(c.Peers()))*followEach)-time.Since(looked))):
+		}
+	}
+}
+
+// The least time between two looks at all members is followGap, or followEach for each member
+// if that is more. A look takes microseconds a member.
+const (
+	followGap  = 100 * time.Millisecond
+	followEach = time.Millisecond
+)
+
+func (c *Cluster) takeMembers(members []mesh.Member) {
+	views := make(map[identity.NodeID]registry.MemberView)
+	names := make(map[identity.NodeID]string)
+	var peers []identity.NodeID
+	for _, m := range members {
+		views[m.ID] = registry.MemberView{Name: m.Name, Alive: m.State == mesh.Alive}
+		names[m.ID] = m.Name
+		if m.State == mesh.Alive && m.Verified && !m.Self { // gossip may tell of members that don't exist
+			peers = append(peers, m.ID)
+		}
+	}
+	c.names.Store(&names)
+	c.peers.Store(&peers)
+	c.Registry.SetMembers(views)
+	c.Sync.MembersChanged()
+	c.onMembersChanged()
+}
+
+// Peers returns the other members that are alive. The caller must not change the slice.
+func (c *Cluster) Peers() []identity.NodeID { return *c.peers.Load() }
+
+// NameOf returns a member's name for people, its short NodeID if it has none.
+func (c *Cluster) NameOf(id identity.NodeID) string {
+	if name := (*c.names.Load())[id]; name != "" {
+		return name
+	}
+	if id.IsZero() {
+		return ""
+	}
+	return id.Short()
+}
+
+// IsMetered reports whether it costs money to reach a member.
+func (c *Cluster) IsMetered(id identity.NodeID) bool {
+	return id != c.Mesh.Self() && c.Mesh.IsMetered(id)
+}
+
+// LivingMetered returns the living members on a metered line, including this node. It returns none if this node is alone.
+func (c *Cluster) LivingMetered() (ids []identity.NodeID) {
+	alive := slices.DeleteFunc(c.Mesh.Members(), func(m mesh.Member) bool { return m.State != mesh.Alive })
+	for _, m := range alive {
+		if m.Metered && len(alive) > 1 {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// member finds a member for a command. While the agent is starting, it first waits until that member
+// is alive.
+func (c *Cluster) member(ctx context.Context, node string) (mesh.Member, error) {
+	c.Start.Await(ctx, func() bool {
+		m, err := c.findMember(node)
+		return err == nil && m.State == mesh.Alive
+	})
+	return c.findMember(node)
+}
+
+// findMember finds a member by name or NodeID. If several have the name, it returns the one that is
+// alive.
+func (c *Cluster) findMember(node string) (mesh.Member, error) {
+	id, _ := identity.ParseNodeID(node)
+	var found []mesh.Member
+	alive := 0
+	for _, m := range c.Mesh.Members() {
+		switch {
+		case m.ID == id:
+			return m, nil
+		case m.Name != node:
+		case m.State == mesh.Alive:
+			found = append([]mesh.Member{m}, found...)
+			alive++
+		default:
+			found = append(found, m)
+		}
+	}
+	switch {
+	case len(found) == 0:
+		return mesh.Member{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "find host %q: no such member", node)
+	case alive > 1:
+		return mesh.Member{}, client.Errorf(client.Ambiguous, "name one of them by its id; \"serialspan nodes --json\" shows it", "find host %q: %d members have the name", node, alive)
+	}
+	return found[0], nil
+}
+
+// Answers reports whether a node answers a ping.
+func (c *Cluster) Answers(ctx context.Context, node identity.NodeID) bool {
+	if node == c.Mesh.Self() {
+		return true
+	}
+	ctx, cancel := c.WithTimeoutFor(ctx, node, PingTimeout)
+	defer cancel()
+	return c.Mesh.Ping(ctx, node, 1, 0, func(mesh.Pong) bool { return true }) == nil
+}
+
+// Ping implements control.Cluster.
+func (c *Cluster) Ping(ctx context.Context, node string) (client.Pong, error) {
+	m, err := c.member(ctx, node)
+	if err != nil {
+		return client.Pong{}, err
+	}
+	pong := client.Pong{Node: m.Name, ID: m.ID, Path: "self"}
+	if m.Self {
+		return pong, nil
+	}
+	err = c.Mesh.Ping(ctx, m.ID, 1, 0, func(p mesh.Pong) bool {
+		pong.RTT, pong.Skew = Milliseconds(p.RoundTrip), client.Seconds(p.Skew)
+		pong.Path, pong.Endpoint, pong.Lost = p.Path, p.Endpoint, lost(p.Lost)
+		return true
+	})
+	if err != nil {
+		return client.Pong{}, client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "ping %q: %v", node, err)
+	}
+	return pong, nil
+}
+
+// NodeOf returns a member in the form of the control API.
+func (c *Cluster) NodeOf(m mesh.Member) client.Node {
+	states := map[mesh.State]client.NodeState{
+		mesh.Known: client.NodeKnown, mesh.Alive: client.NodeAlive, mesh.Left: client.NodeLeft, mesh.Dead: client.NodeDead,
+	}
+	n := client.Node{
+		Name: m.Name, ID: m.ID, State: states[m.State], Path: m.Path, Endpoint: m.Endpoint,
+		RTT: Milliseconds(m.RoundTrip), Lost: lost(m.Lost), Version: m.Version, Self: m.Self, Class: classOf(m.Endpoint), KubeSpan: m.KubeSpan,
+		Metered: c.IsMetered(m.ID),
+	}
+	if m.SkewKnown {
+		n.Skew = new(client.Seconds(m.Skew))
+	}
+	if m.Heard >= 0 && !m.Self {
+		n.Heard = new(client.Seconds(m.Heard))
+	}
+	return n
+}
+
+func lost(l mesh.Loss) client.Loss {
+	return client.Loss{To: int(math.Round(100 * l.To)), From: int(math.Round(100 * l.From))}
+}
+
+// Milliseconds returns a round trip in the unit of the control API.
+func Milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
+
+// KubeSpan returns the state of this machine's KubeSpan, nil if it has none.
+func (c *Cluster) KubeSpan(s mesh.KubeSpanStatus) *client.KubeSpan {
+	if s.Link == 0 {
+		return nil
+	}
+	k := &client.KubeSpan{
+		Present: s.Present, Address: s.Address, Link: s.Link, MTU: s.MTU, Rights: "address only", Bypass: "relay",
+		Rule: s.Rule, Forced: s.Forced, Detail: s.Why,
+	}
+	if s.Privileged {
+		k.Rights = "NET_ADMIN"
+	}
+	if s.Marked {
+		k.Bypass = "mark"
+	}
+	names := make(map[netip.Addr]string)
+	for _, m := range c.Mesh.Members() {
+		if !m.Self && m.KubeSpan.IsValid() {
+			names[m.KubeSpan] = m.Name
+		}
+	}
+	own := c.Mesh.Address(c.Mesh.Self())
+	for _, p := range s.Peers {
+		peer := client.KubeSpanPeer{
+			Address: p.Address, Node: names[p.Address], State: p.Alive.String(), Received: p.RxBytes, Sent: p.TxBytes, Tunnel: p.Tunnel,
+			Mesh: slices.ContainsFunc(p.NodeAddresses, func(n netip.Prefix) bool { return n.Contains(own) }),
+		}
+		if p.Endpoint.IsValid() {
+			peer.Endpoint, peer.Class = p.Endpoint.String(), classOf(p.Endpoint.String())
+		}
+		k.Peers = append(k.Peers, peer)
+	}
+	return k
+}
+
+// classOf returns the class of an endpoint's address, for people. It says from where the address
+// can be reached.
+func classOf(endpoint string) string {
+	e, err := netip.ParseAddrPort(endpoint)
+	if err != nil {
+		return ""
+	}
+	switch a := e.Addr(); {
+	case a.IsLoopback():
+		return "loopback"
+	case a.IsLinkLocalUnicast():
+		return "link-local"
+	case kubespan.IsULA(a):
+		return "kubespan"
+	case a.IsPrivate():
+		return "private"
+	case !mesh.IsPublic(a):
+		return "shared"
+	}
+	return "public"
+}

@@ -1,0 +1,133 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// secretFile writes a rotated secret to the file that cluster.secret_file names. Some files cannot be written,
+// such as a secret that Kubernetes mounts. Then secretFile writes a copy into the state
+// directory, which a person has to copy to where the file comes from. The agent itself doesn't
+// need the copy, since the mesh keeps its keys in a file of its own.
+//
+// It is safe for concurrent use.
+type secretFile struct {
+	path string // of the configuration
+	dir  string // the state directory
+	log  *slog.Logger
+
+	mu   sync.Mutex
+	want identity.Secret
+	err  error // why the file does not have the secret; nil: it does
+}
+
+// newSecretFile returns the secretFile at path. dir is the state directory. newSecretFile reads and writes nothing.
+func newSecretFile(path, dir string, log *slog.Logger) *secretFile {
+	return &secretFile{path: path, dir: dir, log: log}
+}
+
+// NewestSecret returns the secret in the file at path, or the newer one in the state directory dir. That is there
+// after a rotation, if the file cannot be written.
+func NewestSecret(path, dir string) (identity.Secret, error) {
+	secret, err := identity.ReadSecretFile(path)
+	if err != nil {
+		return secret, err
+	}
+	if kept, err := identity.ReadSecretFile(newSecretFile(path, dir, nil).copyPath()); err == nil && kept.Cluster == secret.Cluster && kept.Compare(secret) > 0 {
+		return kept, nil
+	}
+	return secret, nil
+}
+
+// Keep writes a secret to the file. It is mesh.Config.OnSecret.
+func (s *secretFile) Keep(secret identity.Secret) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.want = secret
+	s.writeLocked()
+}
+
+// Retry writes the secret if that failed before.
+func (s *secretFile) Retry() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err != nil {
+		s.writeLocked()
+	}
+}
+
+// copyPath is the path of the copy in the state directory.
+func (s *secretFile) copyPath() string { return filepath.Join(s.dir, configs.SecretFileName) }
+
+func (s *secretFile) writeLocked() {
+	have, err := identity.ReadSecretFile(s.path)
+	if err == nil && have == s.want {
+		s.written()
+		return
+	}
+	if err = identity.ReplaceSecretFile(s.path, s.want); err == nil {
+		s.log.Info("cluster secret written", "path", s.path, "fingerprint", s.want.Fingerprint())
+		s.written()
+		return
+	}
+	if s.err == nil {
+		s.log.Warn("cluster secret cannot be written where the configuration says", "err", err)
+	}
+	s.err = err
+	if have, readErr := identity.ReadSecretFile(s.copyPath()); readErr == nil && have == s.want {
+		return
+	}
+	if spareErr := identity.ReplaceSecretFile(s.copyPath(), s.want); spareErr != nil {
+		s.err = errors.Join(err, spareErr)
+	}
+}
+
+// written notes that the file has the secret, and removes the copy.
+func (s *secretFile) written() {
+	s.err = nil
+	if s.copyPath() == s.path {
+		return
+	}
+	for _, path := range []string{s.copyPath(), s.copyPath() + identity.PreviousSuffix} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			s.log.Warn("copy of the cluster secret not removed", "err", err)
+		}
+	}
+}
+
+// Problems returns those for the status, and zero values. inUse is the cluster in which the agent is.
+func (s *secretFile) Problems(inUse identity.ClusterID) []problem.Problem {
+	const key = "cluster.secret_file"
+	return []problem.Problem{problem.New(problem.SecretOtherCluster, key, s.otherClusterProblem(inUse)), problem.New(problem.SecretNotWritten, key, s.problem())}
+}
+
+// problem describes the problem for the status, "" if there is none.
+func (s *secretFile) problem() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.err == nil {
+		return ""
+	}
+	return fmt.Sprintf("the new secret (key %d) is in use, but not in this file: %v; copy %s to where the file comes from (a Kubernetes secret, a provisioning system), then restart the agent",
+		s.want.KeyNumber, s.err, s.copyPath())
+}
+
+// otherClusterProblem reports that the file of the secret is of another cluster than the one in
+// use, "" if it is not.
+func (s *secretFile) otherClusterProblem(inUse identity.ClusterID) string {
+	secret, err := identity.ReadSecretFile(s.path)
+	if err != nil || secret.Cluster == inUse {
+		return ""
+	}
+	return fmt.Sprintf("%s has the secret of another cluster now, %s, but the agent is still in the former one; restart the agent",
+		s.path, secret.Fingerprint())
+}

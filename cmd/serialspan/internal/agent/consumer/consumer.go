@@ -1,0 +1,235 @@
+// Package consumer is this host's use of devices, its own and those of other members. It finds devices by
+// name, and runs the attachments and the offers to Home Assistant. Its packages are:
+//
+//	resolver       what a name means on this host
+//	attachments    which attachments there should be: those of the file, and those made by command
+//	esphome        which devices this host offers to Home Assistant
+//	waits          programs whose bytes do not flow
+//
+// Consumer.Run owns all goroutines.
+package consumer
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/esphome"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// terminalsFile has the attach.Memory: the rules' line settings and the links of PTY attachments.
+const terminalsFile = "terminals.json"
+
+// Config has the arguments of Open.
+type Config struct {
+	Settings *settings.Settings
+	Cluster  *cluster.Cluster
+	Events   *events.Log
+	Monitor  *reachability.Monitor
+	Owner    *owner.Owner
+	Files    attach.FileStore // keeps PTYs open over a restart; nil: nothing does
+	Logger   *slog.Logger
+}
+
+// Consumer implements control.Consumer. It is safe for concurrent use.
+type Consumer struct {
+	Resolver *resolver.Resolver
+	Attacher *attach.Attacher
+	Wanted   *attachments.Set // tells the Attacher what to make
+	Offers   *esphome.Set
+	Waits    *waits.Tracker
+	Refusals *metered.Refusals // by metered owners
+
+	cluster   *cluster.Cluster
+	mesh      *mesh.Mesh
+	registry  *registry.Registry
+	events    *events.Log
+	monitor   *reachability.Monitor
+	terminals *state.File[attach.Memory]
+	// needed has the devices of the attachments and offers at the start. LacksDevice must not ask Wanted for
+	// them, because Wanted looks names up while it holds its lock.
+	needed []string
+}
+
+// Open reads the state files of names, attachments and offers.
+func Open(config Config) *Consumer {
+	cl, dir, log := config.Cluster, config.Cluster.Store.Dir(), config.Logger
+	c := &Consumer{cluster: cl, mesh: cl.Mesh, registry: cl.Registry, events: config.Events, monitor: config.Monitor, Waits: waits.New()}
+	c.Refusals = metered.NewRefusals(metered.RefusalsConfig{Dial: cl.DialSession, Entry: cl.Entry})
+	c.Resolver = resolver.Open(resolver.Config{
+		Dir: dir, Cluster: cl, Registry: c.registry, Logger: log,
+		NodeID: config.Settings.NodeID, SilentFor: c.monitor.Silence.Of, Doubt: config.Owner.Standby.Doubt,
+		HasSession: c.Waits.HasSession, Refuses: c.Refusals.Refuses,
+	})
+	c.terminals = state.Open[attach.Memory](dir, terminalsFile, "PTYs show 115200n81 until their devices are found", log)
+	c.Attacher = attach.New(attach.Config{
+		Resolve:  c.target,
+		Opened:   c.Resolver.Remember,
+		Watch:    c.registry.Watch,
+		Dial:     c.dialOwner,
+		Report:   c.events.ReportConsumer,
+		Observe:  c.observeAttachment,
+		Files:    config.Files,
+		Memory:   c.terminals.Get(),
+		OnMemory: c.keepTerminals,
+		Logger:   log,
+	})
+	c.openOffers(config.Settings, log)
+	start := config.Settings.AtStart()
+	c.Wanted = attachments.Open(attachments.Config{Dir: dir, Attacher: c.Attacher, Resolve: c.Resolver.Resolve, Logger: log}, start)
+	c.needed = slices.Clone(start.ESPHome.Devices)
+	for _, x := range c.Wanted.Places() {
+		c.needed = append(c.needed, x.Device)
+	}
+	return c
+}
+
+// openOffers makes the part that offers devices to Home Assistant.
+func (c *Consumer) openOffers(s *settings.Settings, log *slog.Logger) {
+	c.Offers = esphome.Open(esphome.Config{
+		Dir: c.cluster.Store.Dir(), Cluster: c.cluster.ID(), Mesh: c.mesh, Members: c.cluster, Logger: log,
+		Settings: s.Current, Policy: s.Policy, Resolve: c.Resolver.Resolve, OnChange: c.cluster.Changes.Notify,
+		Server: homeassistant.Config{
+			Use:     use.Config{Resolve: c.timedTarget, Opened: c.Resolver.Remember, Watch: c.registry.Watch, Dial: c.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
+			Observe: c.observeHomeAssistant, Watch: c.cluster.Changes.Watch, Version: c.cluster.Version,
+			Reset: func(ctx context.Context, device, recipe string) error {
+				_, err := c.Signal(ctx, device, []string{"reset=" + recipe})
+				return err
+			},
+		},
+	})
+}
+
+// Run runs the attachments and the offers until ctx is done.
+func (c *Consumer) Run(ctx context.Context) error {
+	running, ctx := errgroup.WithContext(ctx)
+	running.Go(func() error { return c.Attacher.Run(ctx) })
+	running.Go(func() error { return c.Offers.Run(ctx) })
+	return running.Wait()
+}
+
+// SeeDevices looks names up again, after the devices of the cluster have changed.
+func (c *Consumer) SeeDevices() {
+	c.Resolver.FollowStandby()
+	c.Wanted.LookForMissing()
+	c.Offers.Update()
+}
+
+// LacksDevice reports whether a device that this host needed at its start is not found.
+func (c *Consumer) LacksDevice() bool { return slices.ContainsFunc(c.needed, c.Resolver.Lacks) }
+
+// Attachments implements control.Consumer.
+func (c *Consumer) Attachments() []client.Attachment {
+	all := c.Wanted.List()
+	why, _ := c.Wanted.LookForMissing()
+	for i, x := range all {
+		if err := why[x.Device]; err != nil && x.State == client.AttachmentReady {
+			all[i].State, all[i].Error = client.AttachmentWaiting, err.Error()
+		}
+	}
+	return all
+}
+
+// Attach implements control.Consumer.
+func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
+	defer c.cluster.Changes.Notify()
+	if err := c.Attacher.WaitSetUp(ctx); err != nil { // after a start it may exist, and have no link yet
+		return client.Attachment{}, err
+	}
+	made, err := c.Wanted.Attach(spec, control.CallerOf(ctx))
+	return made, control.APIError(err)
+}
+
+// Detach implements control.Consumer.
+func (c *Consumer) Detach(ctx context.Context, id string) error {
+	defer c.cluster.Changes.Notify()
+	return control.APIError(c.Wanted.Detach(id, control.CallerOf(ctx)))
+}
+
+func (c *Consumer) keepTerminals(m attach.Memory) {
+	c.terminals.Set(func(attach.Memory) (attach.Memory, bool) { return m, true })
+}
+
+// ESPHome implements control.Consumer.
+func (c *Consumer) ESPHome() client.ESPHomeAnswer { return c.Offers.Answer() }
+
+func (c *Consumer) observeAttachment(where, device string, config use.Config) use.Config {
+	return c.Waits.Observe(waits.Key{Consumer: waits.AttachmentConsumer + where, Device: device}, config)
+}
+
+// ObserveProgram lets Waits follow a program's use of a device. config comes from Uses, whose Resolve
+// returns errors of the control API. Those lack the facts that a problem needs, so Waits gets the errors of target.
+func (c *Consumer) ObserveProgram(who control.Caller, device string, config use.Config) use.Config {
+	config.Resolve = c.target
+	config = c.Waits.Observe(waits.Key{Consumer: fmt.Sprint(waits.UserConsumer, who.User), Device: device}, config)
+	observed := config.Resolve
+	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
+		target, err := observed(ctx, query)
+		return target, control.APIError(err)
+	}
+	return config
+}
+
+func (c *Consumer) observeHomeAssistant(device string, config use.Config) use.Config {
+	config.Report = c.events.ReportConsumer
+	return c.Waits.Observe(waits.Key{Consumer: waits.HomeAssistantConsumer, Device: device}, config)
+}
+
+// AddIncident implements control.Consumer.
+func (c *Consumer) AddIncident(ctx context.Context, i use.Incident) {
+	who := control.CallerOf(ctx)
+	c.events.ReportProgram(i, fmt.Sprint(waits.UserConsumer, who.User), who.Governs())
+}
+
+// Problems returns the problems of attachments, offers and names.
+func (c *Consumer) Problems() []problem.Problem {
+	return slices.Concat(
+		c.Wanted.Problems(c.mesh.Self()),
+		c.Attacher.Diagnose(),
+		c.assistProblems(),
+		c.Offers.Problems(),
+		c.Resolver.Problems(),
+	)
+}
+
+// assistProblems lists the attachments whose assist the owner has refused.
+func (c *Consumer) assistProblems() (all []problem.Problem) {
+	for _, x := range c.Wanted.List() {
+		switch {
+		case x.State != client.AttachmentConnected || x.Assist != use.AssistRefused.String():
+		case x.AssistReason != "":
+			all = append(all, problem.New(problem.AttachmentNoAssist, "attachment "+x.Where, "it has no Zigbee assist: "+x.AssistReason))
+		default:
+			all = append(all, problem.Newf(problem.AttachmentNoAssist, "attachment "+x.Where, "it has no Z-Wave assist, since %q is shared (busy: share) or its host has an older version; update that host, or remove one of the two settings", x.Device))
+		}
+	}
+	return all
+}
+
+// Files returns the state files of this part.
+func (c *Consumer) Files() []state.AnyFile {
+	return slices.Concat([]state.AnyFile{c.Resolver.File(), c.terminals}, c.Wanted.Files(), c.Offers.Files())
+}

@@ -1,0 +1,172 @@
+package consumer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// Devices implements control.Consumer.
+func (c *Consumer) Devices() []client.Device {
+	var all []client.Device
+	hosts := map[string][]registry.StandbyHost{}
+	for _, s := range c.registry.Devices() {
+		d := c.monitor.Silence.Mark(device(s))
+		if s.Standby != nil {
+			d = c.withStandby(d, hosts)
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+func device(s registry.Status) client.Device {
+	out := client.Device{Device: s.Device, Node: s.OwnerName, NodeID: s.Owner, Conflict: s.Conflict}
+	if out.Node == "" {
+		out.Node = s.Owner.Short()
+	}
+	if user := s.Device.User; !user.IsZero() {
+		out.User = cmp.Or(s.UserName, user.Short())
+	}
+	return out
+}
+
+// withStandby returns a device with the hosts of its gateway, its own node first. named has the results of
+// registry.Registry.StandbyHosts so far.
+func (c *Consumer) withStandby(d client.Device, named map[string][]registry.StandbyHost) client.Device {
+	if named[d.Name] == nil {
+		named[d.Name] = c.registry.StandbyHosts(d.Name)
+	}
+	for _, h := range named[d.Name] {
+		switch {
+		case h.Address != d.Hardware.Path || h.Role == registry.RolePlain:
+		case h.Node == d.NodeID:
+			d.Standby = slices.Insert(d.Standby, 0, h)
+		case len(d.Standby) < registry.MaxNodes:
+			d.Standby = append(d.Standby, h)
+		}
+	}
+	return d
+}
+
+// Resolve implements control.Consumer.
+func (c *Consumer) Resolve(name string) (client.Resolution, error) {
+	status, err := c.Resolver.Resolve(name)
+	if err != nil {
+		return client.Resolution{}, control.APIError(err)
+	}
+	return client.Resolution{Query: name, Device: device(status)}, nil
+}
+
+// Accept implements control.Consumer.
+func (c *Consumer) Accept(name string) (client.Resolution, error) {
+	defer c.cluster.Changes.Notify()
+	status, err := c.Resolver.Accept(name)
+	if ambiguous, ok := errors.AsType[*registry.AmbiguousError](err); ok {
+		return client.Resolution{}, client.Errorf(client.Ambiguous, "accept one of them by NAME@NODE", "accept %q: %v", name, ambiguous)
+	}
+	if err != nil {
+		return client.Resolution{}, control.APIError(err)
+	}
+	return client.Resolution{Query: name, Device: device(status)}, nil
+}
+
+// AwaitDevice implements control.Consumer.
+func (c *Consumer) AwaitDevice(ctx context.Context, name string) {
+	c.cluster.Start.Await(ctx, func() bool {
+		_, err := c.Resolver.Resolve(name)
+		return err == nil
+	})
+}
+
+// Uses implements control.Consumer.
+func (c *Consumer) Uses() use.Config {
+	return use.Config{
+		Resolve: func(ctx context.Context, query string) (use.Target, error) {
+			target, err := c.target(ctx, query)
+			return target, control.APIError(err)
+		},
+		Opened: c.Resolver.Remember, Watch: c.registry.Watch, Dial: c.dialOwner,
+	}
+}
+
+// target finds the device for a session. A client may connect before the agent has listed its
+// own ports. Then a name that is not found yet waits for that list.
+func (c *Consumer) target(ctx context.Context, query string) (use.Target, error) {
+	if !c.cluster.HasPorts() {
+		if target, err := c.timedTarget(ctx, query); err == nil {
+			return target, nil
+		}
+		c.cluster.AwaitPorts(ctx)
+	}
+	return c.timedTarget(ctx, query)
+}
+
+// timedTarget finds a device, and the round trip to its owner.
+func (c *Consumer) timedTarget(ctx context.Context, query string) (use.Target, error) {
+	target, err := c.Resolver.Target(ctx, query)
+	target.RoundTrip = c.mesh.RoundTrip(target.Owner)
+	return target, err
+}
+
+// dialOwner opens a session stream to the owner of a device. A metered owner's refusal is repeated locally.
+func (c *Consumer) dialOwner(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+	if c.cluster.IsMetered(owner) {
+		return c.Refusals.Dial(ctx, owner)
+	}
+	return c.cluster.DialSession(ctx, owner)
+}
+
+// MayOpen reports whether the owner allows this node to open a device. It returns false if the
+// owner does not answer, or is too old to.
+func (c *Consumer) MayOpen(ctx context.Context, target use.Target) bool {
+	ctx, cancel := c.cluster.WithTimeoutFor(ctx, target.Owner, cluster.PingTimeout)
+	defer cancel()
+	var answer owner.AccessAnswer
+	return c.cluster.Ask(ctx, target.Owner, owner.AccessProtocol, owner.AccessRequest{Device: target.Device}, &answer) == nil && answer.Allowed
+}
+
+// Signal implements control.Consumer.
+func (c *Consumer) Signal(ctx context.Context, device string, words []string) (note string, err error) {
+	if _, _, err := profile.ParseSignal(words); err != nil {
+		return "", control.APIError(err)
+	}
+	c.AwaitDevice(ctx, device)
+	target, err := c.Resolver.Target(ctx, device)
+	if err != nil {
+		return "", control.APIError(err)
+	}
+	ctx, cancel := c.cluster.WithTimeoutFor(ctx, target.Owner, profile.MaxRun+owner.SignalMargin)
+	defer cancel()
+	note, err = c.askSignal(ctx, target.Owner, owner.SignalRequest{Device: target.Device, Words: words})
+	if _, answered := errors.AsType[*client.Error](err); err == nil || answered {
+		return note, err
+	}
+	if errors.Is(err, mesh.ErrUnknownProtocol) {
+		return "", client.Errorf(client.Failed, "update it", "signal %q: the agent of %s is too old for this", device, c.cluster.NameOf(target.Owner))
+	}
+	return "", client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "signal %q: %v", device, err)
+}
+
+func (c *Consumer) askSignal(ctx context.Context, node identity.NodeID, request owner.SignalRequest) (note string, err error) {
+	var answer client.ErrorAnswer
+	if err := c.cluster.Ask(ctx, node, owner.SignalProtocol, request, &answer); err != nil {
+		return "", err
+	}
+	if answer.Error != nil {
+		return "", answer.Error
+	}
+	return answer.Note, nil
+}

@@ -1,0 +1,147 @@
+package journal
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+)
+
+// Subject is the device of a timeline.
+type Subject struct {
+	Device, Node string
+	// IsShared: devices of other nodes have its name. Otherwise their events count too, since it is the
+	// same stick before a move.
+	IsShared bool
+}
+
+func (s Subject) hasDevice(e *entry) bool {
+	return e.Device == s.Device && (!s.IsShared || e.Node == "" || e.Node == s.Node)
+}
+
+// Timeline returns this host's events about a device, about its node, and about the ends and starts of
+// this agent.
+func (j *Journal) Timeline(s Subject, now time.Time) []client.Event {
+	return j.list(now, func(e *entry) bool {
+		return s.hasDevice(e) || e.Device == "" && (e.Group == agentGroup || e.Node != "" && e.Node == s.Node)
+	})
+}
+
+// Own returns the events about a device of this node.
+func (j *Journal) Own(device string, now time.Time) []client.Event {
+	return j.list(now, Subject{device, j.host.Name, true}.hasDevice)
+}
+
+// Public returns those events of Own that each member may have: they name no program, and none is from
+// an earlier run.
+func (j *Journal) Public(device string, now time.Time) []client.Event {
+	return j.list(now, func(e *entry) bool {
+		return e.IsPublic && e.Run == j.runs.present().Number && e.Device == device && e.Node == j.host.Name
+	})
+}
+
+// LastNode returns the node of the last event about a device that names one. ok is false if no event is
+// about the device. Unless at is empty, only events of that node count.
+func (j *Journal) LastNode(device, at string) (node string, ok bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for _, e := range slices.Backward(j.entries) {
+		if e.Device == device && device != "" && (at == "" || e.Node == at) {
+			if ok = true; e.Node != "" {
+				return e.Node, true
+			}
+		}
+	}
+	return "", ok
+}
+
+// echoWithin is how far apart two hosts may note the same thing: one of them may be cut off for a hold time.
+const echoWithin = 30 * time.Second
+
+// Merge returns one timeline of this host's events and those of a device's owner, the oldest first. Each
+// host's events keep their order. What both have noted is told once: a gap by the program's host, and all
+// else by the owner.
+func Merge(self string, own []client.Event, owner string, owners []client.Event) []client.Event {
+	owners = slices.DeleteFunc(owners, func(e client.Event) bool { return e.Kind == client.EventGap && e.Consumer == self && hasEcho(own, e) })
+	own = slices.DeleteFunc(own, func(e client.Event) bool {
+		return e.Kind != client.EventGap && e.Node == owner && isSeenByAll(e.Kind) && hasEcho(owners, e)
+	})
+	all := make([]client.Event, 0, len(own)+len(owners))
+	for len(own)+len(owners) > 0 {
+		var e client.Event
+		if len(own) == 0 || len(owners) > 0 && owners[0].Ago >= own[0].Ago {
+			e, owners = owners[0], owners[1:]
+			e.Host, e.Ago = owner, min(max(0, e.Ago), client.Seconds(maxAge))
+		} else {
+			e, own = own[0], own[1:]
+			e.Host = self
+		}
+		all = append(all, e)
+	}
+	return all
+}
+
+// isSeenByAll reports whether each member notes events of this kind, when gossip tells it.
+func isSeenByAll(kind client.EventKind) bool {
+	return slices.Contains([]client.EventKind{
+		client.EventStopped, client.EventBack, client.EventPublished, client.EventWithdrawn, client.EventUnplugged,
+		client.EventFault, client.EventSilent, client.EventMoved, client.EventTaken,
+	}, kind)
+}
+
+// hasEcho reports whether another host has noted the same as e, at about the same time.
+func hasEcho(others []client.Event, e client.Event) bool {
+	const slack = client.Seconds(echoWithin)
+	return slices.ContainsFunc(others, func(o client.Event) bool {
+		return o.Kind == e.Kind && o.Device == e.Device && o.Direction == e.Direction && o.Within+e.Within == 0 && !o.Undated && !e.Undated &&
+			o.Ago <= e.Ago+e.Over+slack && e.Ago <= o.Ago+o.Over+slack
+	})
+}
+
+const (
+	// recentTime is how long Recent counts an event.
+	recentTime = time.Hour
+	// maxRecent is how many devices Recent returns at most.
+	maxRecent = 8
+)
+
+// Trouble says what has happened to a device recently: "1 hang-up and 2 gaps".
+type Trouble struct{ Device, Text string }
+
+// Recent counts for each device the hang-ups, gaps, resets and other faults that the bridge has reported
+// in the last hour, with their earlier repeats. Devices that only programs have named come last.
+func (j *Journal) Recent(now time.Time) (all []Trouble) {
+	kinds := []client.EventKind{client.EventHangup, client.EventGap, client.EventReset, client.EventAssist, client.EventModbus}
+	words := []string{"hang-up", "gap", "reset", "fault of its assist", "fault on its bus"}
+	plurals := []string{"hang-ups", "gaps", "resets", "faults of its assist", "faults on its bus"}
+	counts, rank := map[string][]int{}, map[string]int{}
+	for _, e := range j.list(now, func(e *entry) bool {
+		if e.Group == deviceGroup(e.Device) {
+			rank[e.Device] = -1
+		}
+		return e.Kind == client.EventGap || e.Kind == client.EventReset || e.Wrong && slices.Contains(kinds, e.Kind)
+	}) {
+		if time.Duration(e.Ago+e.Within) < recentTime && !e.Undated {
+			if counts[e.Device] == nil {
+				counts[e.Device] = make([]int, len(kinds))
+			}
+			counts[e.Device][slices.Index(kinds, e.Kind)] += max(1, e.Times)
+		}
+	}
+	devices := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(rank[a]-rank[b], cmp.Compare(a, b)) })
+	for _, device := range devices[:min(len(devices), maxRecent)] {
+		var parts []string
+		for i, n := range counts[device] {
+			if n == 1 {
+				parts = append(parts, "1 "+words[i])
+			} else if n > 1 {
+				parts = append(parts, fmt.Sprint(n, " ", plurals[i]))
+			}
+		}
+		all = append(all, Trouble{device, few(parts)})
+	}
+	return all
+}

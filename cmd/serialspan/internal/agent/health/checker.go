@@ -1,0 +1,175 @@
+// Package health makes the list of problems in the status, and finds out why a program waits.
+//
+// Each part of the agent returns its own problems. findProblems collects them, and package problems
+// decides which hides which. waits.go keeps the cause of each wait up to date, and wait_problems.go turns
+// a cause into a problem.
+//
+// Checker.Run owns all goroutines.
+package health
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Config has the arguments of New.
+type Config struct {
+	Settings *settings.Settings
+	Cluster  *cluster.Cluster
+	Events   *events.Log
+	Monitor  *reachability.Monitor
+	Owner    *owner.Owner
+	Consumer *consumer.Consumer
+	// AgentProblems returns the problems of the state files, the web UI and the service manager.
+	AgentProblems func() []problem.Problem
+}
+
+// Checker implements control.Health. It is safe for concurrent use.
+type Checker struct {
+	List *problems.List
+
+	settings      *settings.Settings
+	cluster       *cluster.Cluster
+	mesh          *mesh.Mesh
+	registry      *registry.Registry
+	events        *events.Log
+	monitor       *reachability.Monitor
+	owner         *owner.Owner
+	consumer      *consumer.Consumer
+	agentProblems func() []problem.Problem
+}
+
+// New returns a Checker for the parts of an agent.
+func New(c Config) *Checker {
+	h := &Checker{
+		settings: c.Settings, cluster: c.Cluster, mesh: c.Cluster.Mesh, registry: c.Cluster.Registry, events: c.Events,
+		monitor: c.Monitor, owner: c.Owner, consumer: c.Consumer, agentProblems: c.AgentProblems,
+	}
+	h.List = problems.New(problems.Config{Find: h.findProblems, Confirm: h.monitor.Silence.Confirm, OnBegin: h.events.ProblemBegan, OnEnd: h.events.ProblemEnded})
+	return h
+}
+
+// Run follows waits and problems until ctx is done.
+func (h *Checker) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	running.Go(func() { h.followWaits(ctx) })
+	h.List.Run(ctx)
+}
+
+// findProblems asks all parts for their problems and notes. Package problems orders them.
+func (h *Checker) findProblems() []problem.Problem {
+	s := h.mesh.Status()
+	all := slices.Concat(
+		h.cluster.CopyProblems(),
+		h.settings.Problems(),
+		h.settings.ProfilesProblems(),
+		h.cluster.TrustProblems(),
+		h.monitor.NetworkProblems(s),
+		h.consumer.Waits.ThinProblems(h.cluster.NameOf),
+		h.monitor.MemberProblems(s),
+		h.monitor.RegistryProblems(),
+		h.owner.Problems(),
+		h.deviceProblems(),
+		h.owner.Standby.Problems(),
+		h.WaitProblems(h.consumer.Waits.Waits()),
+		h.consumer.Problems(),
+		h.events.Problems(),
+		h.agentProblems(),
+	)
+	for i, p := range all {
+		if p.Code == problem.DeviceNotFound { // a node that is not in the cluster knows only its own devices
+			all[i] = p.HiddenBy(problem.Membership, reachability.Joining)
+		}
+	}
+	// The problem of a node comes before those that only show its effects, so that it hides them.
+	effects := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code != problem.NodeOffline })
+	causes := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
+	return slices.Concat(causes, h.monitor.Silence.Problems(all), effects)
+}
+
+// deviceProblems returns the devices that are silent or in fault, and the names that several devices have.
+func (h *Checker) deviceProblems() []problem.Problem {
+	self := h.mesh.Self()
+	devices := h.consumer.Devices()
+	all := h.consumer.Wanted.SilentProblems(devices, self, h.consumer.Waits.Used())
+	for _, d := range devices {
+		if d.State != client.DeviceFault {
+			continue
+		}
+		p := problem.New(problem.DeviceUnusable, "device "+d.Name, cmp.Or(naming.Printable(d.Detail), "in fault")).OrNext("check the device and its cable, and read the kernel's log")
+		if d.NodeID != self {
+			p.Cause, p.Next = "host "+d.Node+" cannot use it: "+p.Cause, "on "+d.Node+": "+p.Next
+		}
+		all = append(all, p.About(resolver.Subject(d.NodeID, d.Name, self)).HiddenBy(problem.OfNode(d.NodeID)))
+	}
+	return append(all, h.consumer.Resolver.Conflicts()...)
+}
+
+// AskNodes implements control.Health.
+func (h *Checker) AskNodes(ctx context.Context) {
+	h.monitor.Silence.Ask(ctx, h.monitor.CheckNarrow, h.askDead)
+}
+
+// FollowNodes implements control.Health.
+func (h *Checker) FollowNodes(ctx context.Context) {
+	h.monitor.Silence.Follow(ctx, h.monitor.CheckNarrow, h.askDead)
+}
+
+// askDead asks the dead members that a problem names: seeds, and owners of devices.
+// Otherwise the mesh tries them only twice a minute, and the problem would outlast its cause.
+// askDead returns when those that answer count as alive, when ctx is done, or after reachability.AnswerTimeout.
+func (h *Checker) askDead(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, reachability.AnswerTimeout)
+	defer cancel()
+	named := map[identity.NodeID]bool{}
+	for _, j := range h.mesh.Joins() {
+		named[j.Node] = named[j.Node] || j.Err != nil
+	}
+	why, _ := h.consumer.Wanted.LookForMissing()
+	for _, err := range why {
+		if away, ok := errors.AsType[*registry.AwayError](err); ok {
+			named[away.Device.Owner] = true
+		}
+	}
+	for _, d := range h.registry.Devices() {
+		named[d.Owner] = true
+	}
+	var dead []identity.NodeID
+	for _, m := range h.mesh.Members() {
+		if named[m.ID] && m.State == mesh.Dead && !h.monitor.Silence.IsSpared(m.ID) && len(dead) < reachability.MostAsked {
+			dead = append(dead, m.ID)
+		}
+	}
+	if len(dead) == 0 {
+		return
+	}
+	changes, stop := h.registry.Watch()
+	defer stop()
+	h.mesh.Ask(ctx, dead)
+	for slices.ContainsFunc(dead, func(id identity.NodeID) bool { return !slices.Contains(h.cluster.Peers(), id) }) {
+		select {
+		case <-changes:
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,162 @@
+package health
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// WaitProblems lists the programs whose bytes have not flowed for waits.Limit.
+func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
+	var all []problem.Problem
+	var attachments []client.Attachment
+	var missing map[string]error
+	for _, w := range waiting {
+		if !w.IsProblem {
+			continue
+		}
+		object, who, affects := "program", programName(w), programName(w)
+		if where, isAttachment := strings.CutPrefix(w.Consumer, waits.AttachmentConsumer); isAttachment {
+			if missing == nil {
+				attachments = h.consumer.Wanted.Places()
+				missing, _ = h.consumer.Wanted.LookForMissing()
+			}
+			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == where && x.Device == w.Device })
+			if !isWanted || missing[w.Device] != nil && !resolver.IsEarly(missing[w.Device]) {
+				continue // wanted.Problems has the second
+			}
+			object, who = w.Consumer, "its program"
+		}
+		var p problem.Problem
+		if _, ok := errors.AsType[*waits.LineError](w.Cause); ok {
+			p = problem.Newf(problem.DeviceSpeed, "", "%s uses %q at another speed: %v; set a speed that the device supports, and the same one in all programs that share it", who, w.Device, w.Cause)
+		} else {
+			p = h.explain(w)
+			p.Cause = fmt.Sprintf("%s has waited %v for %q: %s", who, w.For.Round(time.Second), w.Device, p.Cause)
+		}
+		p.Object, p.Affects, p.Since = object, affects, time.Now().Add(-w.For)
+		all = append(all, p)
+	}
+	return all
+}
+
+// programName names a consumer for people.
+func programName(w waits.Wait) string {
+	switch {
+	case !strings.HasPrefix(w.Consumer, waits.UserConsumer):
+		return w.Consumer
+	case w.Claim != "":
+		return "the pod with claim " + w.Claim
+	case w.Kind == string(client.KindConsole):
+		return "a console of " + w.Consumer
+	}
+	return "a program of " + w.Consumer
+}
+
+// explain returns the problem of a wait, without its object.
+func (h *Checker) explain(w waits.Wait) problem.Problem {
+	self := h.mesh.Self()
+	if target, ok := errors.AsType[*use.TargetError](w.Cause); ok {
+		return resolver.Problem(target.Err, self)
+	}
+	found, err := h.consumer.Resolver.Resolve(w.Device)
+	if away, ok := errors.AsType[*registry.AwayError](err); ok {
+		found = away.Device
+	}
+	p := h.causeOf(w, found.Device)
+	device := resolver.Subject(w.Owner, cmp.Or(found.Device.Name, w.Device), self)
+	switch p.Code {
+	case problem.NodeOffline, problem.PathNarrow:
+		return p.About(problem.OfNode(w.Owner))
+	case problem.PathUnsteady:
+		return p.About("connection to " + problem.OfNode(w.Owner)).HiddenBy(problem.OfNode(w.Owner))
+	case problem.DeviceBusy, problem.DeviceRefused: // others can use the device
+		return p.About(problem.Subject(p.Code) + " " + device).HiddenBy(problem.OfNode(w.Owner))
+	}
+	return p.About(device).HiddenBy(problem.OfNode(w.Owner))
+}
+
+// causeOf returns the code, the cause and the next step of a wait for a device that was found.
+func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem {
+	node := cmp.Or(h.cluster.NameOf(w.Owner), "of the device")
+	if away, ok := errors.AsType[*use.AwayError](w.Cause); ok {
+		if device.State == registry.StateInUse && device.User.IsZero() { // a program there took the port while the session was held
+			return closeProblem(node, &session.CloseError{Code: session.CodeOccupied, Text: device.Detail})
+		}
+		return goneProblem(node, cmp.Or(h.cluster.Entry(w.Owner, away.Device).Device.Detail, away.Text)) // the session has only the first reason
+	}
+	if closed, ok := errors.AsType[*session.CloseError](w.Cause); ok {
+		if closed.Code == session.CodeBusy || closed.Code == session.CodeKicked {
+			return h.busyProblem(w, device, cmp.Or(closed.Text, "busy"))
+		}
+		return closeProblem(node, closed)
+	}
+	switch {
+	case h.monitor.Narrow.Cause(w.Owner) != "":
+		return problem.New(problem.PathNarrow, "", h.monitor.Narrow.Cause(w.Owner))
+	case errors.Is(w.Cause, waits.ErrStuck):
+		return problem.Newf(problem.DeviceStuck, "", "the device at host %s takes no bytes; check its flow control and its cable, or restart it: serialspan replug %s", node, naming.ShellWord(w.Device))
+	case errors.Is(w.Cause, session.ErrProtocol):
+		return problem.Newf(problem.DeviceSessionFails, "", "the session with host %s fails: %v; update SerialSpan on both hosts", node, w.Cause)
+	case errors.Is(w.Cause, waits.ErrBroken):
+		return problem.Newf(problem.PathUnsteady, "", "the connection to host %s breaks again and again; check the network between the two hosts: serialspan doctor", node)
+	}
+	return problem.Newf(problem.NodeOffline, "", "host %s does not answer; check that it is on, that its agent runs, and that UDP gets through to it", node)
+}
+
+// busyProblem says who has a device, and how both programs can have it. state is the owner's text.
+func (h *Checker) busyProblem(w waits.Wait, device registry.Device, state string) problem.Problem {
+	p := problem.Problem{Code: problem.DeviceBusy, Cause: "another program has the device, it is " + state, Next: "stop that program"}
+	if holder, ok := h.consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
+		p.Cause = programName(holder) + " on this host has the device"
+	}
+	if !slices.Contains(radios, device.Kind) {
+		p.Next = "if one program only reads, attach it with --read-only; if both write, set busy: share in the device's rule; else " + p.Next
+	}
+	if strings.HasPrefix(w.Consumer, waits.AttachmentConsumer) {
+		p.Next += ", or run `serialspan attach` for this attachment again with --take"
+	}
+	return p
+}
+
+// radios are the kinds of devices whose protocols have one host, so that programs cannot share them.
+var radios = []string{"zwave", "zigbee", "thread"}
+
+// closeProblem explains why the owner has ended or refused a session.
+func closeProblem(node string, closed *session.CloseError) problem.Problem {
+	switch closed.Code {
+	case session.CodeOccupied:
+		return problem.Newf(problem.DeviceOccupied, "", "on host %s, %s; stop that program there", node, closed.Text)
+	case session.CodeGone:
+		return goneProblem(node, closed.Text)
+	case session.CodeRefused:
+		return problem.Newf(problem.DeviceRefused, "", "host %s refuses it: %s", node, closed.Text).OrNext("check allow in the device's rule there")
+	case session.CodeFull:
+		return problem.Newf(problem.DeviceBusy, "", "host %s has too many sessions: %s; end some of them, `serialspan sessions` there lists them", node, closed.Text)
+	case session.CodeRemoved:
+		return problem.Newf(problem.DeviceRefused, "", "host %s or this one was removed from the cluster; plug the device into a member, or join the cluster with a new identity", node)
+	case session.CodeProtocol:
+		return problem.Newf(problem.DeviceSessionFails, "", "host %s does not understand the session: %s; update SerialSpan on both hosts", node, closed.Text)
+	}
+	return problem.Newf(problem.DeviceSessionFails, "", "host %s ends the session: %s; run `serialspan status` there", node, strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": "))
+}
+
+// goneProblem explains why the owner has no port for a device. why is the owner's text.
+func goneProblem(node, why string) problem.Problem {
+	if resolver.AwayCode(why) == problem.DeviceUnplugged {
+		return problem.Newf(problem.DeviceUnplugged, "", "it is unplugged from host %s; plug it in there, or into any other host", node)
+	}
+	return problem.Newf(problem.DeviceUnusable, "", "host %s cannot use it: %s", node, why).OrNext("check the device and its cable there")
+}

@@ -1,0 +1,141 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+const (
+	// waitPoll is how often waits are looked at, while there are any.
+	waitPoll = 500 * time.Millisecond
+	// suspectAfter is how long a consumer waits for its node until the path to it is measured.
+	suspectAfter = 5 * time.Second
+	// checksAtOnce bounds the idle waits that are checked at the same time.
+	checksAtOnce = 16
+)
+
+// followWaits keeps the causes of waits up to date, until ctx is done.
+func (h *Checker) followWaits(ctx context.Context) {
+	for problems := 0; ; {
+		all, before := h.consumer.Waits.Waits(), problems
+		problems = 0
+		var checks errgroup.Group
+		checks.SetLimit(checksAtOnce)
+		for _, w := range all {
+			if w.IsProblem {
+				problems++
+			}
+			if _, isMissing := errors.AsType[*use.TargetError](w.Cause); isMissing || isSilence(w.Cause) {
+				h.mesh.Expect(w.Owner)
+			}
+			if w.For >= suspectAfter && (isSilence(w.Cause) || errors.Is(w.Cause, waits.ErrStuck)) {
+				h.monitor.Narrow.Suspect(w.Owner, time.Now().Add(-w.For))
+			}
+			if queued := h.queuedBehind(w); queued != nil {
+				checks.Go(func() error {
+					if h.answersWait(ctx, w.Owner, w) {
+						h.consumer.Waits.Checked(w, queued)
+					}
+					return nil
+				})
+			} else if w.Idle {
+				checks.Go(func() error { h.consumer.Waits.Checked(w, h.causeNow(ctx, w)); return nil })
+			}
+		}
+		if problems != before {
+			h.cluster.Changes.Notify()
+		}
+		_ = checks.Wait() // none fails
+		began, again := h.consumer.Waits.Began(), (<-chan time.Time)(nil)
+		if len(all) > 0 {
+			began, again = nil, time.After(waitPoll)
+		}
+		select {
+		case <-began:
+		case <-again:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// isSilence reports whether a cause says only that the owner is not heard.
+func isSilence(cause error) bool {
+	_, isClose := errors.AsType[*session.CloseError](cause)
+	return !isClose && (errors.Is(cause, use.ErrNoAnswer) || errors.Is(cause, waits.ErrBroken))
+}
+
+// isTaken reports whether a cause says that others have the device.
+func isTaken(cause error) bool {
+	return errors.Is(cause, session.CodeBusy) || errors.Is(cause, session.CodeKicked) || errors.Is(cause, session.CodeFull)
+}
+
+// queuedBehind returns a refusal for a consumer that has got no answer while another one has its device,
+// and otherwise nil. With busy "wait" an owner answers late, and the program may give up before that.
+func (h *Checker) queuedBehind(w waits.Wait) error {
+	if !errors.Is(w.Cause, use.ErrNoAnswer) || w.For < time.Second {
+		return nil
+	}
+	found, err := h.consumer.Resolver.Resolve(w.Device)
+	if err != nil || found.Owner != w.Owner || found.Device.State != registry.StateInUse || found.Device.User.IsZero() || h.monitor.Narrow.Cause(w.Owner) != "" {
+		return nil
+	}
+	if _, isHere := h.consumer.Waits.Holder(waits.Device{Owner: found.Owner, Name: found.Device.Name}, w.Key); !isHere && found.Device.User == h.mesh.Self() {
+		return nil // the owner still holds the consumer's own session
+	}
+	return &session.CloseError{Code: session.CodeBusy, Text: "held by " + h.cluster.NameOf(found.Device.User)}
+}
+
+// causeNow returns why the consumer would wait if it tried now, nil if it would get its device. It
+// does not open the device: that would take it from others, and move DTR and RTS.
+func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
+	target, err := h.consumer.Resolver.Target(ctx, w.Device)
+	if err != nil {
+		return &use.TargetError{Err: err}
+	}
+	device := h.cluster.Entry(target.Owner, target.Device).Device
+	inUse := device.State == registry.StateInUse
+	switch {
+	case device.State == registry.StateFault:
+		return &session.CloseError{Code: session.CodeGone, Text: device.Detail}
+	case inUse && device.User.IsZero():
+		return &session.CloseError{Code: session.CodeOccupied, Text: device.Detail}
+	case inUse && isTaken(w.Cause), errors.Is(w.Cause, session.ErrProtocol), errors.Is(w.Cause, session.CodeProtocol):
+		return w.Cause
+	case errors.Is(w.Cause, session.CodeRefused):
+		if !h.monitor.MayCheck(target.Owner) || !h.consumer.MayOpen(ctx, target) {
+			return w.Cause
+		}
+	case isSilence(w.Cause) && h.monitor.IsNarrow(ctx, target.Owner): // a ping is small
+		return w.Cause
+	case !h.answersWait(ctx, target.Owner, w):
+		return use.ErrNoAnswer
+	}
+	return nil
+}
+
+// meteredHeard is how long a metered member counts as answering without a ping. Gossip pings it
+// after a minute of silence.
+const meteredHeard = 2 * time.Minute
+
+// answersWait reports whether the owner of a wait answers. If it may not be asked, it must have been heard
+// lately, and since the wait began.
+func (h *Checker) answersWait(ctx context.Context, owner identity.NodeID, w waits.Wait) bool {
+	if h.monitor.MayCheck(owner) {
+		return h.cluster.Answers(ctx, owner)
+	}
+	return slices.ContainsFunc(h.mesh.Members(), func(m mesh.Member) bool {
+		return m.ID == owner && m.Path != "" && m.Heard >= 0 && m.Heard < min(w.For, meteredHeard)
+	})
+}

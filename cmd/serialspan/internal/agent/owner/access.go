@@ -1,0 +1,91 @@
+package owner
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// AccessProtocol asks a node whether the asking node may open one of its devices. The request is
+// an AccessRequest, the answer an AccessAnswer (see cluster.Cluster.Ask).
+const AccessProtocol = "access/1"
+
+// AccessRequest is the request of AccessProtocol.
+type AccessRequest struct {
+	Device string `json:"device"` // the name under which the node publishes it
+	// RulesChanged makes the request a notice: the sender has refused the receiver, and has other rules now.
+	// Releases up to 0.2.0 neither send nor read it.
+	RulesChanged bool `json:"rules_changed,omitempty"`
+}
+
+// AccessAnswer is the answer of AccessProtocol.
+type AccessAnswer struct {
+	Allowed bool `json:"allowed"`
+}
+
+func (o *Owner) serveAccess(_ context.Context, request AccessRequest, from identity.NodeID) any {
+	if request.RulesChanged {
+		o.onPeerRulesChanged(from)
+	}
+	return AccessAnswer{Allowed: o.Publisher.Allows(request.Device, from)}
+}
+
+// noteRefusal remembers a metered member whose session this node has refused. That member repeats the
+// refusal by itself, so it must be told when the rules change.
+func (o *Owner) noteRefusal(member identity.NodeID, err error) {
+	if closed, ok := errors.AsType[*session.CloseError](err); ok && o.cluster.IsMetered(member) {
+		o.refused.Add(member, closed.Code)
+	}
+}
+
+// rulesSettle is how long the publisher gets to apply new rules, before refused members hear of them.
+const rulesSettle = time.Second
+
+// tellRefused tells the members that this node has refused when its rules change, until ctx is done.
+func (o *Owner) tellRefused(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.newRules:
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(rulesSettle):
+		}
+		var telling sync.WaitGroup
+		for _, member := range o.refused.Take() {
+			telling.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, time.Minute)
+				defer cancel()
+				if err := o.cluster.Ask(ctx, member, AccessProtocol, AccessRequest{RulesChanged: true}, new(AccessAnswer)); err != nil {
+					o.log.Debug("refused host was not told of new rules", "node", member.Short(), "err", err)
+				}
+			})
+		}
+		telling.Wait()
+	}
+}
+
+// restrictionsFile has the rules with allow, and the sticks that they have matched.
+const (
+	restrictionsFile = "restrictions.json"
+	restrictionsLoss = "it is not known which sticks the rules with allow have matched"
+)
+
+// savedRestrictions is the content of restrictionsFile. Later versions only add keys.
+type savedRestrictions struct {
+	Version int                   `json:"version"`
+	Rules   []publish.Restriction `json:"rules"`
+}
+
+// keepRestrictions writes at once, since a power cut must not open a device. The status reports an error.
+func (o *Owner) keepRestrictions(all []publish.Restriction) {
+	_ = o.restrictions.Put(savedRestrictions{Version: 1, Rules: all})
+}

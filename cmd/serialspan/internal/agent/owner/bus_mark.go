@@ -1,0 +1,42 @@
+package owner
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/system"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// busMark is an empty file that exists from the first Modbus bus of an agent until its clean stop. If the
+// next agent finds it, answers to requests of the last one may still come. It needs no sync: after a loss
+// of power they have come long ago. Only the publisher's goroutine uses it.
+type busMark struct {
+	path  string
+	isSet bool
+}
+
+// openBusMark also reports whether the last agent may have crashed. It could leave no mark on a disk that
+// is read-only.
+func openBusMark(dir string) (m *busMark, mayHaveCrashed bool) {
+	m = &busMark{path: filepath.Join(dir, "modbus.running")}
+	_, err := os.Stat(m.path)
+	m.isSet = err == nil
+	return m, m.isSet || !system.MayWrite(dir)
+}
+
+// follow makes the file if one of the devices is a Modbus bus. After a failure the next call tries again.
+func (m *busMark) follow(devices []registry.Device) {
+	if !m.isSet && slices.ContainsFunc(devices, func(d registry.Device) bool { return slices.Contains(d.Capabilities, session.CapabilityModbus) }) {
+		m.isSet = os.WriteFile(m.path, nil, 0o600) == nil
+	}
+}
+
+// remove says that the buses have stopped in good order. A file that stays costs the next start a wait.
+func (m *busMark) remove() {
+	if m.isSet {
+		_ = os.Remove(m.path)
+	}
+}

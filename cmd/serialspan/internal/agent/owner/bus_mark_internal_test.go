@@ -1,0 +1,24 @@
+package owner
+
+import (
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/registry"
+)
+
+func TestOnlyACrashWithABusCostsAWait(t *testing.T) {
+	dir, bus := t.TempDir(), registry.Device{Capabilities: []string{session.CapabilityModbus}}
+	for i, run := range []struct {
+		device            registry.Device
+		stops, findsCrash bool
+	}{{registry.Device{}, false, false}, {bus, true, false}, {bus, false, false}, {bus, true, true}, {bus, true, false}} {
+		mark, crashed := openBusMark(dir)
+		if crashed != run.findsCrash {
+			t.Errorf("start %d finds a crash: %v", i, crashed)
+		}
+		if mark.follow([]registry.Device{run.device}); run.stops {
+			mark.remove()
+		}
+	}
+}

@@ -1,0 +1,210 @@
+// Package owner has the devices of this host. It runs the publisher, stores what the publisher must
+// remember, and answers the members that want to use a device.
+//
+//	owner.go           the publisher and its sessions
+//	ports.go           publish and unpublish, and their state files
+//	access.go          who may open a device
+//	signal.go          modem lines and resets on request
+//	standby.go         connects package standby, for gateways that several hosts can dial
+//	problems.go        devices that should be published and are not
+//	zigbee_state.go, history_dir.go, bus_mark.go    other files in the state directory
+//
+// Owner.Run owns all goroutines.
+package owner
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// namesFile has the names of this machine's own sticks.
+const namesFile = "names.json"
+
+// Config has the arguments of Open. agent.Options describes the fields that have no comment here.
+type Config struct {
+	Settings *settings.Settings
+	Cluster  *cluster.Cluster
+	Events   *events.Log
+	Ports    publish.Ports
+	IsApp    bool
+	Clock    events.Clock
+	Logger   *slog.Logger
+
+	OwnAddresses       func() []string       // where this agent listens; see publish.Config
+	OnPeerRulesChanged func(identity.NodeID) // a member that has refused this node has other rules now
+}
+
+// Owner implements control.Owner. It is safe for concurrent use.
+type Owner struct {
+	Publisher *publish.Publisher
+	Standby   *standby.Gateways
+
+	settings           *settings.Settings
+	cluster            *cluster.Cluster
+	mesh               *mesh.Mesh
+	registry           *registry.Registry
+	log                *slog.Logger
+	ports              publish.Ports
+	onPeerRulesChanged func(identity.NodeID)
+
+	names        *state.File[[]publish.Named]
+	choices      choiceFiles
+	restrictions *state.File[savedRestrictions]
+	histories    *HistoryDir
+	zigbee       zigbeeState
+	busMark      *busMark
+
+	refused  metered.Refused // the members to tell of new rules
+	newRules chan struct{}   // capacity 1
+}
+
+// Open reads the state files of this host's devices, and makes the publisher.
+func Open(config Config) *Owner {
+	c, dir, log := config.Cluster, config.Cluster.Store.Dir(), config.Logger
+	o := &Owner{
+		settings: config.Settings, cluster: c, mesh: c.Mesh, registry: c.Registry, log: log, ports: config.Ports,
+		onPeerRulesChanged: config.OnPeerRulesChanged, newRules: make(chan struct{}, 1),
+	}
+	o.openStandby()
+	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
+	o.choices = openChoiceFiles(dir, log)
+	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
+	o.histories = NewHistoryDir(dir)
+	mark, mayHaveCrashed := openBusMark(dir)
+	o.busMark = mark
+	o.zigbee = openZigbeeState(c.Store, config.Clock, log)
+	policy := o.settings.Policy()
+	policy.Choices = o.choices.get()
+	o.Publisher = publish.New(publish.Config{
+		NodeName:     o.settings.AtStart().Node.Name,
+		Policy:       policy,
+		Ports:        config.Ports,
+		OwnAddresses: config.OwnAddresses,
+		Names:        o.names.Get(),
+		OnlyKnown:    c.Board.IsOther(),
+		OnNames:      o.keepOwnNames,
+		OnChoices:    o.choices.put,
+		Handovers:    o.zigbee.take(),
+		AfterCrash:   mayHaveCrashed,
+		OnHandovers:  o.zigbee.put,
+		Histories:    o.histories,
+		Report:       config.Events.ReportOwner,
+		OnDevices:    o.publishDevices,
+		OnStandby:    o.Standby.Changed,
+		NameOf:       c.NameOf,
+		Logger:       log,
+
+		OnlyAsked:        config.IsApp,
+		Restrictions:     o.restrictions.Get().Rules,
+		RestrictionsLost: o.restrictions.WasLost(),
+		OnRestrictions:   o.keepRestrictions,
+	})
+	return o
+}
+
+// Run publishes the devices, and serves sessions and requests, until ctx is done.
+func (o *Owner) Run(ctx context.Context) error {
+	running, ctx := errgroup.WithContext(ctx)
+	running.Go(func() error {
+		defer o.busMark.remove()
+		return o.Publisher.Run(ctx)
+	})
+	running.Go(func() error { return o.serveSessions(ctx) })
+	running.Go(func() error {
+		return cluster.ServeRequests(ctx, o.cluster, SignalProtocol, profile.MaxRun+SignalMargin, o.serveSignal)
+	})
+	running.Go(func() error {
+		return cluster.ServeRequests(ctx, o.cluster, AccessProtocol, cluster.RequestTimeout, o.serveAccess)
+	})
+	running.Go(func() error {
+		return cluster.ServeRequests(ctx, o.cluster, standby.Protocol, cluster.RequestTimeout, o.serveStandby)
+	})
+	running.Go(func() error { o.Standby.Run(ctx); return nil })
+	running.Go(func() error { o.tellRefused(ctx); return nil })
+	return running.Wait()
+}
+
+// SetPolicy applies new rules and profiles.
+func (o *Owner) SetPolicy(policy profile.Policy) {
+	o.Publisher.Update(policy)
+	select {
+	case o.newRules <- struct{}{}:
+	default:
+	}
+}
+
+// publishDevices gets this node's devices from the publisher's goroutine, after each change.
+func (o *Owner) publishDevices(devices []registry.Device) {
+	o.busMark.follow(devices)
+	o.Standby.Update()
+	o.cluster.PublishDevices(devices)
+}
+
+// SeeOthers tells the publisher the devices of other nodes, since a stick may have moved there.
+func (o *Owner) SeeOthers() {
+	self := o.mesh.Self()
+	o.Publisher.UpdateOthers(slices.DeleteFunc(o.registry.Devices(), func(s registry.Status) bool { return s.Owner == self }))
+}
+
+// serveSessions hands the session streams of consumers to the publisher.
+func (o *Owner) serveSessions(ctx context.Context) error {
+	var sessions sync.WaitGroup
+	defer sessions.Wait()
+	o.cluster.AwaitPorts(ctx) // until then the publisher would answer that it has no such device
+	for {
+		conn, from, err := o.mesh.Accept(ctx, cluster.SessionProtocol)
+		if err != nil {
+			return err
+		}
+		sessions.Go(func() {
+			if err := o.Publisher.Serve(ctx, conn, from); err != nil {
+				if _, isClose := errors.AsType[*session.CloseError](err); !isClose {
+					o.mesh.Expect(from) // its program cannot say that it waits
+				}
+				o.log.Debug("session ended", "node", from.Short(), "err", err)
+				o.noteRefusal(from, err)
+			}
+		})
+	}
+}
+
+func (o *Owner) keepOwnNames(names []publish.Named) {
+	o.names.Set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
+}
+
+// ForgetNames forgets the names of this host's sticks. The status reports a failed write.
+func (o *Owner) ForgetNames() { _ = o.names.Put(nil) }
+
+// AcceptBoard implements control.Owner.
+func (o *Owner) AcceptBoard() (changed bool, err error) {
+	if changed, err = o.cluster.AdoptBoard(); !changed {
+		return false, err
+	}
+	defer o.cluster.Changes.Notify()
+	o.Publisher.AcceptAll()
+	o.log.Info("board accepted as this host's own")
+	return true, nil
+}
+
+// Files returns the state files of this part.
+func (o *Owner) Files() []state.AnyFile {
+	return []state.AnyFile{o.names, o.choices.plain, o.choices.options, o.restrictions, o.histories, o.zigbee.file, o.Standby.File()}
+}

@@ -1,0 +1,136 @@
+package owner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+)
+
+// portsTime is how long after the start a list of ports waits for the first listing.
+const portsTime = time.Second
+
+// Ports implements control.Owner.
+func (o *Owner) Ports() []client.SerialPort {
+	ctx, cancel := context.WithTimeout(context.Background(), portsTime-o.cluster.Uptime())
+	defer cancel()
+	o.cluster.AwaitPorts(ctx)
+	all := o.Publisher.Ports()
+	for i := range all {
+		all[i] = o.withPlace(all[i])
+	}
+	return all
+}
+
+// withPlace adds file and line of the rule that publishes a port, or sets something for it.
+func (o *Owner) withPlace(port client.SerialPort) client.SerialPort {
+	if strings.HasPrefix(port.By, "devices.") {
+		port.By = o.settings.Current().Place(port.By)
+	}
+	for _, s := range port.Settings.All() {
+		if strings.HasPrefix(s.By, "devices.") {
+			s.By = o.settings.Current().Place(s.By)
+		}
+	}
+	return port
+}
+
+// Gateways implements control.Owner. With mesh.lan off it sends no multicast.
+func (o *Owner) Gateways(ctx context.Context) ([]client.Gateway, error) {
+	if !o.settings.AtStart().Mesh.LAN {
+		return nil, nil
+	}
+	return o.Publisher.Gateways(ctx)
+}
+
+// Publish implements control.Owner.
+func (o *Owner) Publish(ctx context.Context, request client.PublishRequest) (client.SerialPort, error) {
+	port, err := o.Publisher.Publish(ctx, request.Port, request.Choice())
+	return o.decided(port, err)
+}
+
+// Unpublish implements control.Owner.
+func (o *Owner) Unpublish(ctx context.Context, port string) (client.SerialPort, error) {
+	return o.decided(o.Publisher.Unpublish(ctx, port))
+}
+
+func (o *Owner) decided(port client.SerialPort, err error) (client.SerialPort, error) {
+	o.cluster.Changes.Notify()
+	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Key != "" {
+		wrong.Text = strings.Replace(wrong.Text, wrong.Key, o.settings.Current().Place(wrong.Key), 1)
+	}
+	if err != nil {
+		return port, control.APIError(err)
+	}
+	if text := cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem()); text != "" {
+		port.Why = text
+	}
+	return o.withPlace(port), nil
+}
+
+const (
+	// choicesFile has the ports that were published and unpublished by command, without their profile.Options.
+	choicesFile = "published.json"
+	// optionsFile has the same choices with their profile.Options, once there are any. Version 0.2.0 would drop
+	// the options from choicesFile when it writes that.
+	optionsFile = "published-options.json"
+)
+
+// savedOptions is the content of optionsFile. Later versions only add keys.
+type savedOptions struct {
+	Version int              `json:"version"`
+	Choices []profile.Choice `json:"choices"`
+}
+
+// choiceFiles keep what "serialspan publish" and "serialspan unpublish" have decided. choicesFile alone says which
+// choices there are, since 0.2.0 may have changed it.
+type choiceFiles struct {
+	plain   *state.File[[]profile.Choice]
+	options *state.File[savedOptions]
+}
+
+func openChoiceFiles(dir string, log *slog.Logger) choiceFiles {
+	return choiceFiles{
+		plain:   state.Open[[]profile.Choice](dir, choicesFile, "devices published by command are no longer published", log),
+		options: state.Open[savedOptions](dir, optionsFile, "devices published by command keep only their name, kind and line", log),
+	}
+}
+
+// get returns the choices with their options.
+func (f choiceFiles) get() []profile.Choice {
+	all, saved := slices.Clone(f.plain.Get()), f.options.Get().Choices
+	for i, c := range all {
+		at := slices.IndexFunc(saved, func(s profile.Choice) bool { return s.Match == c.Match })
+		if at < 0 { // 0.2.0 has followed the stick to another USB port
+			at = slices.IndexFunc(saved, func(s profile.Choice) bool {
+				hasLeft := !slices.ContainsFunc(all, func(other profile.Choice) bool { return other.Match == s.Match })
+				s.Match.Port, s.Options = c.Match.Port, c.Options
+				return hasLeft && s == c
+			})
+		}
+		if at >= 0 && !c.Unpublished {
+			all[i].Options = saved[at].Options
+		}
+	}
+	return all
+}
+
+// put writes the choices at once. The status reports an error.
+func (f choiceFiles) put(all []profile.Choice) {
+	plain := slices.Clone(all)
+	for i := range plain {
+		plain[i].Options = profile.Options{}
+	}
+	if !slices.Equal(plain, all) || f.options.Get().Version != 0 {
+		_ = f.options.Put(savedOptions{Version: 1, Choices: all}) // first, so that a power cut leaves no new choice without its options
+	}
+	_ = f.plain.Put(plain)
+}

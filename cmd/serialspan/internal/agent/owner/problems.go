@@ -1,0 +1,117 @@
+package owner
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// Problems returns the devices that this node should publish and does not, and the rules that have no effect.
+func (o *Owner) Problems() []problem.Problem {
+	return append(o.unpublishedProblems(), o.missingPathProblems()...)
+}
+
+// unpublishedProblems lists the devices that this node should publish and does not.
+func (o *Owner) unpublishedProblems() []problem.Problem {
+	all := o.Publisher.Diagnose()
+	if refused := o.cluster.PublishErr(); refused != nil {
+		for line := range strings.SplitSeq(refused.Error(), "\n") {
+			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("shorten or correct that in the device's rule or in node.labels, or publish fewer devices"))
+		}
+		return all // ruleProblems would name the same devices
+	}
+	return append(all, o.ruleProblems()...)
+}
+
+// ruleProblems lists the rules with a literal name that no device has. The device may be at any
+// node, since several nodes may share one configuration.
+func (o *Owner) ruleProblems() []problem.Problem {
+	config := o.settings.Current()
+	if len(config.Devices.Rules) == 0 || o.cluster.Uptime() < waits.Limit {
+		return nil
+	}
+	names := map[string]bool{}
+	for _, d := range o.registry.Devices() {
+		names[d.Device.Name] = true
+	}
+	var all []problem.Problem
+	var ports []client.SerialPort
+	for i, rule := range config.Devices.Rules {
+		isPathMissing := rule.Match.Path != "" && !o.portExists(rule.Match.Path) // missingPathProblems has it
+		if rule.Name == "" || strings.Contains(rule.Name, "{{") || names[rule.Name] || isPathMissing || rule.Connect != "" {
+			continue
+		}
+		if ports == nil {
+			ports = o.Publisher.Ports()
+		}
+		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
+		at := slices.IndexFunc(ports, func(p client.SerialPort) bool { return rule.Match.Matches(p.Candidate) })
+		switch {
+		case at < 0:
+			all = append(all, problem.Newf(problem.RuleUnmatched, place, "no serial port matches it, so there is no device %q; plug the stick in, or correct the rule: `serialspan ports` lists the IDs", rule.Name).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+		case strings.HasPrefix(ports[at].By, "devices.rules[") && ports[at].By != fmt.Sprintf("devices.rules[%d]", i):
+			all = append(all, problem.Newf(problem.RuleShadowed, place, "%s comes first and takes %s, so there is no device %q; put this rule before that one", ports[at].By, ports[at].Path, rule.Name).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+		}
+	}
+	return all
+}
+
+// missingPathProblems lists the rules whose match.path is no tty.
+func (o *Owner) missingPathProblems() (all []problem.Problem) {
+	config := o.settings.Current()
+	for i, rule := range config.Devices.Rules {
+		if path := rule.Match.Path; path != "" && !o.portExists(path) {
+			all = append(all, problem.New(problem.RulePathMissing, config.Place(fmt.Sprintf("devices.rules[%d].match.path", i)), pathProblem(path)).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+		}
+	}
+	return all
+}
+
+// ruleSubject returns the subject of the device that a rule names.
+func ruleSubject(rule configs.Rule) problem.Subject {
+	if rule.Name == "" || strings.Contains(rule.Name, "{{") {
+		return ""
+	}
+	return problem.OfDevice(rule.Name)
+}
+
+// portExists reports whether the path of a rule is a tty. It agrees with the publisher.
+func (o *Owner) portExists(path string) bool {
+	if o.ports.Exists != nil {
+		return o.ports.Exists(path)
+	}
+	return publish.PortExists(path)
+}
+
+func pathProblem(path string) string {
+	if runtime.GOOS == "windows" { // where os.Stat would open the port
+		return path + ` is not there; plug the device in, or write another port of "serialspan ports"`
+	}
+	info, err := os.Stat(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		text := fmt.Sprintf("%q is not there; plug the device in, or write the path of another tty", path)
+		if near, _ := filepath.Glob("/dev/serial/by-id/*"); len(near) > 0 {
+			text += ", such as " + near[0]
+		}
+		return text
+	case err != nil:
+		return err.Error()
+	case info.IsDir():
+		return fmt.Sprintf("%q is a directory; write the path of a tty", path)
+	case info.Mode()&fs.ModeCharDevice == 0:
+		return fmt.Sprintf("%q is a file and no tty; write the path of a tty", path)
+	}
+	return fmt.Sprintf("%q cannot be used", path)
+}

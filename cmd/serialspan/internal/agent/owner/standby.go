@@ -1,0 +1,38 @@
+package owner
+
+import (
+	"context"
+	"errors"
+
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// openStandby makes the part for gateways with standby. The publisher is made later, since it needs that part.
+func (o *Owner) openStandby() {
+	c := o.cluster
+	o.Standby = standby.Open(standby.Config{
+		Self: c.Mesh.Self(), Dir: c.Store.Dir(), Cluster: c, Registry: c.Registry, Logger: o.log,
+		Gateways: func() []publish.Standby { return o.Publisher.Standby() },
+		Obey:     func(name string, order publish.Order) { o.Publisher.Obey(name, order) },
+		Publish:  c.Sync.SetStandby, Merge: c.Sync.OnBroadcast, Ask: o.askStandby,
+		Ping: func(ctx context.Context, node identity.NodeID) bool {
+			// On a metered line gossip finds a dead host, or a program that waits for it.
+			return c.IsMetered(node) || len(c.Mesh.Ask(ctx, []identity.NodeID{node})) == 0
+		},
+		IsRemoved: c.Mesh.IsRemoved,
+	})
+}
+
+func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (answer standby.Answer, err error) {
+	if err = o.cluster.Ask(ctx, host, standby.Protocol, request, &answer); errors.Is(err, mesh.ErrUnknownProtocol) {
+		return standby.Answer{}, nil // an older version, which is there
+	}
+	return answer, err
+}
+
+func (o *Owner) serveStandby(_ context.Context, request standby.Request, _ identity.NodeID) any {
+	return o.Standby.Serve(request)
+}

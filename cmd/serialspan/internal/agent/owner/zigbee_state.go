@@ -1,0 +1,67 @@
+package owner
+
+import (
+	"cmp"
+	"log/slog"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/mesh"
+)
+
+// zigbeeFile has the state of the Zigbee assist for each stick, from a clean stop to the next start.
+// It is a secret: an undelivered answer of a stick may have the network's key.
+const zigbeeFile = "zigbee.json"
+
+// savedZigbee is the content of zigbeeFile.
+type savedZigbee struct {
+	Stop   moment            `json:"stop,omitzero"`
+	Sticks map[string][]byte `json:"sticks,omitempty"`
+}
+
+// moment is a point in time that needs no wall clock: the host's boot ID, its uptime, and the agent's epoch.
+type moment struct {
+	Boot   string        `json:"boot"`
+	Uptime time.Duration `json:"uptime_ns"`
+	Epoch  uint64        `json:"epoch"`
+}
+
+// follows reports whether m is the first start after stop, and came soon after it. Otherwise the sticks may
+// have lost their power, or another program may have used them, such as an older release.
+func (m moment) follows(stop moment) bool {
+	return m.Boot == stop.Boot && m.Epoch == stop.Epoch+1 && m.Uptime-stop.Uptime <= session.AssistHold
+}
+
+// zigbeeState carries the state of the Zigbee assist over a restart of the agent.
+type zigbeeState struct {
+	file  *state.File[savedZigbee]
+	store *mesh.Store // has the epoch
+	clock events.Clock
+}
+
+// openZigbeeState reads the file. A nil clock is this host's.
+func openZigbeeState(store *mesh.Store, clock events.Clock, log *slog.Logger) zigbeeState {
+	file := state.Open[savedZigbee](store.Dir(), zigbeeFile, "Zigbee programs with assist reset their sticks", log)
+	return zigbeeState{file, store, cmp.Or[events.Clock](clock, events.HostClock{})}
+}
+
+func (z zigbeeState) now() moment {
+	boot, uptime := z.clock.Boot()
+	return moment{boot, uptime, z.store.Epoch()}
+}
+
+// take removes the states from the file, and returns those that are still valid. If they stayed there, the
+// start after a crash would go on with outdated frame numbers.
+func (z zigbeeState) take() map[string][]byte {
+	saved := z.file.Get()
+	if len(saved.Sticks) == 0 || z.file.Put(savedZigbee{}) != nil || !z.now().follows(saved.Stop) {
+		return nil
+	}
+	return saved.Sticks
+}
+
+func (z zigbeeState) put(all map[string][]byte) {
+	_ = z.file.Put(savedZigbee{z.now(), all}) // the file logs a failure
+}

@@ -1,0 +1,194 @@
+// Package reachability knows which members answer, and why the others don't.
+//
+//	silence.go             members that do not answer now; silence_problems.go has their problems
+//	witness.go             asks other members whether they hear a silent one
+//	seeds.go               why a join fails
+//	narrow.go              paths that drop large datagrams
+//	outdated.go            members that are too old to share devices
+//	monitor.go             all of them together, and the other problems of members
+//
+// Monitor.Run owns the goroutines, apart from late questions to witnesses, which Silence.Wait joins.
+package reachability
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// A metered owner is asked about idle waits checkBurst times in a row, and then once in checkEvery.
+const checkBurst, checkEvery = 20, time.Hour
+
+// Monitor implements control.Reachability. It is safe for concurrent use.
+type Monitor struct {
+	Silence  *Silence
+	Narrow   *NarrowPaths
+	Outdated *OutdatedMembers
+
+	settings *settings.Settings
+	cluster  *cluster.Cluster
+	mesh     *mesh.Mesh
+	checks   metered.Allowance // of idle waits
+}
+
+// New returns a Monitor for which all members answer.
+func New(s *settings.Settings, c *cluster.Cluster) *Monitor {
+	mon := &Monitor{settings: s, cluster: c, mesh: c.Mesh, checks: metered.Allowance{Burst: checkBurst, Every: checkEvery}}
+	mon.Silence = NewSilence(SilenceConfig{Mesh: c.Mesh, Devices: c.Registry.Devices, AskWitness: mon.askWitness, IsStarting: c.IsStarting})
+	mon.Narrow = NewNarrowPaths(NarrowConfig{Mesh: c.Mesh, ShortTimeout: AnswerTimeout, NameOf: c.NameOf, OnChange: c.Changes.Notify})
+	mon.Outdated = newOutdatedMembers(c)
+	return mon
+}
+
+// Run serves WitnessProtocol, measures suspect paths and asks members of other versions, until ctx is done.
+func (mon *Monitor) Run(ctx context.Context) error {
+	running, ctx := errgroup.WithContext(ctx)
+	running.Go(func() error {
+		return cluster.ServeRequests(ctx, mon.cluster, WitnessProtocol, cluster.RequestTimeout, mon.serveWitness)
+	})
+	running.Go(func() error { mon.Narrow.Run(ctx); return nil })
+	running.Go(func() error { mon.Outdated.Run(ctx); return nil })
+	return running.Wait()
+}
+
+// Nodes implements control.Reachability.
+func (mon *Monitor) Nodes() []client.Node {
+	var all []client.Node
+	for _, m := range mon.mesh.Members() {
+		n := mon.cluster.NodeOf(m)
+		if n.State == client.NodeAlive && mon.Silence.Of(m.ID) > 0 {
+			n.State = client.NodeSilent
+		}
+		if witness := mon.Silence.HeardBy(m); !witness.IsZero() {
+			n.HeardBy = mon.cluster.NameOf(witness)
+		}
+		all = append(all, n)
+	}
+	all = append(all, mon.cluster.RemovedNodes()...)
+	slices.SortFunc(all, func(x, y client.Node) int { return cmp.Or(strings.Compare(x.Name, y.Name), x.ID.Compare(y.ID)) })
+	return all
+}
+
+// PathSizes implements control.Reachability.
+func (mon *Monitor) PathSizes(ctx context.Context) []client.PathSize { return mon.Narrow.Sizes(ctx) }
+
+// CheckNarrow measures the narrow paths again. It runs beside Silence.Ask or Silence.Follow.
+func (mon *Monitor) CheckNarrow(ctx context.Context) { mon.Narrow.Check(ctx, mon.Silence.IsSpared) }
+
+// MayCheck reports whether an owner may be asked about an idle wait now.
+func (mon *Monitor) MayCheck(owner identity.NodeID) bool {
+	return !mon.cluster.IsMetered(owner) || mon.checks.Take(owner)
+}
+
+// IsNarrow reports whether the path to the owner of an idle wait drops large datagrams.
+func (mon *Monitor) IsNarrow(ctx context.Context, owner identity.NodeID) bool {
+	if mon.cluster.IsMetered(owner) { // each measurement sends large ones
+		return mon.Narrow.Cause(owner) != ""
+	}
+	return mon.Narrow.IsNarrow(ctx, owner)
+}
+
+// NetworkProblems returns the problems with joining, with old members, and with metered and narrow lines.
+func (mon *Monitor) NetworkProblems(s mesh.Status) []problem.Problem {
+	return slices.Concat(
+		mon.contactProblems(s),
+		mon.Outdated.Problems(),
+		mon.meteredProblems(),
+		metered.BudgetProblems(s.Traffic, uint64(mon.settings.Current().Mesh.MeteredBudget)),
+		mon.Narrow.Problems(),
+	)
+}
+
+// contactProblems says why this node does not find other members.
+func (mon *Monitor) contactProblems(s mesh.Status) []problem.Problem {
+	peers := mon.cluster.Peers()
+	all := JoinProblems(mon.mesh.Joins(), mon.mesh.Members(), peers)
+	if s.BeaconErr != nil && len(peers) == 0 && len(mon.settings.Current().Cluster.Join) == 0 {
+		all = append(all, problem.Newf(problem.JoinNoLAN, "local network", "other hosts are not found on it: %v; write the address of one into cluster.join, or set mesh.lan to false", s.BeaconErr))
+	}
+	return all
+}
+
+// meteredProblems names the members that do not spare this node's metered line.
+func (mon *Monitor) meteredProblems() []problem.Problem {
+	if !mon.settings.AtStart().Mesh.Metered {
+		return nil
+	}
+	var old []string
+	for _, m := range mon.mesh.Members() {
+		if m.TooOld && m.State == mesh.Alive {
+			old = append(old, m.Name)
+		}
+	}
+	if len(old) == 0 {
+		return nil
+	}
+	slices.Sort(old)
+	const most = 5
+	if len(old) > most {
+		old = append(old[:most], fmt.Sprintf("%d more", len(old)-most))
+	}
+	return []problem.Problem{problem.Newf(problem.VersionMetered, "mesh.metered", "an older version runs on %s, and sends as much as on any line; update SerialSpan there", strings.Join(old, ", "))}
+}
+
+// MemberProblems returns the problems with the names, versions and identities of nodes.
+func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
+	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
+		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have another secret (compare `serialspan secret id`)", source.Junk))
+	}
+	names := make(map[string]identity.NodeID)
+	for _, m := range mon.mesh.Members() {
+		if m.State != mesh.Alive || mon.Silence.Of(m.ID) > 0 {
+			continue
+		}
+		if other, taken := names[m.Name]; taken {
+			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s have it; set node.name on one of them, in its serialspan.yaml", other.Short(), m.ID.Short()))
+		}
+		names[m.Name] = m.ID
+		if m.TooNew {
+			all = append(all, problem.Newf(problem.VersionTooNew, "host "+m.Name, "its SerialSpan %s cannot speak with this host's %s any more; update this host", m.Version, mon.cluster.Version))
+		}
+	}
+	if _, origin := mon.cluster.Store.Identity(); origin == identity.Replaced {
+		all = append(all, problem.Newf(problem.IdentityReplaced, "identity", "the state directory came from another host, so this one made its own, %s; correct allow lists that name the old one", s.ID))
+	}
+	return all
+}
+
+// maxTroubles is how many members with registry troubles the status names.
+const maxTroubles = 3
+
+// RegistryProblems lists the members whose devices this node may not know.
+func (mon *Monitor) RegistryProblems() []problem.Problem {
+	troubles := mon.cluster.Sync.Troubles()
+	var all []problem.Problem
+	for _, t := range troubles[:min(len(troubles), maxTroubles)] {
+		node := mon.cluster.NameOf(t.Peer)
+		switch {
+		case slices.ContainsFunc(mon.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && mon.Outdated.Has(m) }): // outdated.Problems has it
+		case errors.Is(t.Err, registrysync.ErrNotUnderstood):
+			all = append(all, problem.Newf(problem.RegistryNotUnderstood, "registry", "messages of host %s are not understood, so devices may be missing here: %v; update SerialSpan on both hosts, or remove that host", node, t.Err))
+		case errors.Is(t.Err, registry.ErrFull):
+			all = append(all, problem.Newf(problem.RegistryFull, "registry", "it has no room for all devices that host %s knows: %v; publish fewer devices, or remove the host that publishes too many", node, t.Err))
+		case mon.Narrow.Cause(t.Peer) == "":
+			all = append(all, problem.Newf(problem.RegistryDiffers, "registry", "it differs from that of other members, and comparing it with host %s fails: %v; check the network between the two hosts: serialspan doctor", node, t.Err).HiddenBy(problem.OfNode(t.Peer)))
+		}
+	}
+	return all
+}

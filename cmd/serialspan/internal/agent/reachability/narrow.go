@@ -1,0 +1,280 @@
+package reachability
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+const (
+	// narrowPoll is how often the members are searched for suspect paths.
+	narrowPoll = 10 * time.Second
+	// maxTrialPause is the longest pause between two measurements of a suspect path. Each sends
+	// some dozen datagrams of full size, and the line may be metered.
+	maxTrialPause = 5 * time.Minute
+	// trialTimeout bounds one measurement.
+	trialTimeout = 10 * time.Second
+)
+
+// NarrowMesh is what NarrowPaths needs of mesh.Mesh.
+type NarrowMesh interface {
+	Members() []mesh.Member
+	TryPathSize(ctx context.Context, id identity.NodeID) (mesh.PathSize, error)
+}
+
+// NarrowConfig has the arguments of NewNarrowPaths. All are required.
+type NarrowConfig struct {
+	Mesh         NarrowMesh                   // measures the paths
+	ShortTimeout time.Duration                // bounds IsNarrow and Check
+	NameOf       func(identity.NodeID) string // a member's name for people
+	OnChange     func()                       // is called after each measurement of Run
+}
+
+// NarrowPaths finds the paths that carry small datagrams and drop large ones. Probes are small, so
+// such a path looks fine, and no stream works on it. With an MTU of 1280 or more this happens only
+// to members that are too old to join halves of datagrams. A path is only measured while something
+// fails on it, or when a person asks.
+//
+// It is safe for concurrent use. Each method joins its goroutines before it returns.
+type NarrowPaths struct {
+	config NarrowConfig
+	wake   chan struct{} // signals that a program waits for a measurement
+
+	mu    sync.Mutex
+	paths map[identity.NodeID]*suspectPath
+}
+
+// NewNarrowPaths returns NarrowPaths of which none is suspect.
+func NewNarrowPaths(config NarrowConfig) *NarrowPaths {
+	return &NarrowPaths{config: config, wake: make(chan struct{}, 1), paths: map[identity.NodeID]*suspectPath{}}
+}
+
+// suspectPath is the path to a member with which something fails.
+type suspectPath struct {
+	first, last time.Time // when something failed
+	due         time.Time // of the next measurement
+	path        string    // as in mesh.Member, when it was measured
+	cause       string    // "cause; what to do"; empty: it is not known to be narrow
+}
+
+// Suspect notes that a member does not answer on a stream. since is when that began; zero: not
+// known.
+func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	now, p := time.Now(), n.paths[id]
+	if p == nil {
+		p = &suspectPath{first: now}
+		n.paths[id] = p
+	}
+	if p.last = now; since.After(p.first) && p.cause == "" { // earlier measurements were of another fault
+		p.first, p.due = now, now
+	}
+	if !since.IsZero() && !now.Before(p.due) {
+		select {
+		case n.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Cause returns the text about the narrow path to a member, "" if it has none.
+func (n *NarrowPaths) Cause(id identity.NodeID) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if p := n.paths[id]; p != nil {
+		return p.cause
+	}
+	return ""
+}
+
+// causes returns the texts about all narrow paths.
+func (n *NarrowPaths) causes() map[identity.NodeID]string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	all := map[identity.NodeID]string{}
+	for id, p := range n.paths {
+		if p.cause != "" {
+			all[id] = p.cause
+		}
+	}
+	return all
+}
+
+// due returns the members whose paths are to be measured now. paths are the present ones, by
+// member. It forgets suspects with which nothing fails any more.
+func (n *NarrowPaths) due(paths map[identity.NodeID]string) (ids []identity.NodeID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	now := time.Now()
+	for id, p := range n.paths {
+		if path := paths[id]; path != "" && path != p.path {
+			p.due = now
+		}
+		switch {
+		case p.cause == "" && now.Sub(p.last) > 2*narrowPoll:
+			delete(n.paths, id)
+		case paths[id] == "" && now.Sub(p.due) > maxTrialPause:
+			p.cause = ""
+		case paths[id] != "" && !now.Before(p.due) && len(ids) < sizesAtOnce:
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// measured notes the result of a measurement. The longer a path is suspect, the longer is the
+// pause until the next one.
+func (n *NarrowPaths) measured(id identity.NodeID, path, cause string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	p := n.paths[id]
+	if p == nil {
+		return
+	}
+	if cause == "" && p.cause != "" {
+		p.first = time.Now()
+	}
+	pause := min(time.Since(p.first), maxTrialPause)
+	if cause != "" {
+		pause = maxTrialPause
+	}
+	p.path, p.cause, p.due = path, cause, time.Now().Add(pause)
+}
+
+// Run measures suspect paths until ctx is done. A member that has a path and is not alive
+// is suspect too: it has joined, but its first stream fails.
+func (n *NarrowPaths) Run(ctx context.Context) {
+	poll := time.NewTicker(narrowPoll)
+	defer poll.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-n.wake:
+		case <-poll.C:
+		}
+		paths := map[identity.NodeID]string{}
+		for _, m := range n.config.Mesh.Members() {
+			if m.Self || m.Path == "" || m.LineIsFull { // a measurement would fill that line for seconds
+				continue
+			}
+			if paths[m.ID] = m.Path; m.State == mesh.Known || m.State == mesh.Dead {
+				n.Suspect(m.ID, time.Time{})
+			}
+		}
+		var trials sync.WaitGroup
+		for _, id := range n.due(paths) {
+			trials.Go(func() { n.measured(id, paths[id], n.measurePath(ctx, id)); n.config.OnChange() })
+		}
+		trials.Wait()
+	}
+}
+
+// measurePath returns the text about the path to a member, "" unless the path is narrow.
+func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) string {
+	trial, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	size, err := n.config.Mesh.TryPathSize(trial, id)
+	if err != nil || size.There == 0 || isWide(size) || !n.IsNarrow(ctx, id) {
+		return ""
+	}
+	way, most := "to", size.There
+	if most >= size.Data {
+		way, most = "from", size.Back
+	}
+	node := n.config.NameOf(id)
+	update := ""
+	if size.TooOld {
+		update = "update SerialSpan on " + node + ", which then needs an MTU of only 1280, or "
+	}
+	if size.Headers == 0 {
+		return fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls between %s and both hosts, or forward a UDP port for a direct path, which needs less",
+			way, node, size.Path, most, size.Data, update, strings.TrimPrefix(size.Path, "via "))
+	}
+	return fmt.Sprintf("large datagrams %s host %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls on the way and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
+		way, node, size.Path, most+size.Headers, size.Data+size.Headers, update)
+}
+
+// isWide reports whether the largest datagrams of a stream get through.
+func isWide(s mesh.PathSize) bool { return s.There >= s.Data && (s.Back == 0 || s.Back >= s.Data) }
+
+// IsNarrow is a short measurement, which does not search for the largest size.
+func (n *NarrowPaths) IsNarrow(ctx context.Context, id identity.NodeID) bool {
+	ctx, cancel := context.WithTimeout(ctx, n.config.ShortTimeout)
+	defer cancel()
+	size, err := n.config.Mesh.TryPathSize(ctx, id)
+	return err == nil && size.There > 0 && !isWide(size)
+}
+
+// Check forgets the narrow paths that are wide now, or gone. It leaves out the members that isSpared
+// names, and takes ShortTimeout at most.
+func (n *NarrowPaths) Check(ctx context.Context, isSpared func(identity.NodeID) bool) {
+	var trials sync.WaitGroup
+	defer trials.Wait()
+	for id := range n.causes() {
+		trials.Go(func() {
+			if !isSpared(id) && !n.IsNarrow(ctx, id) && ctx.Err() == nil {
+				n.measured(id, "", "")
+			}
+		})
+	}
+}
+
+// Problems lists the narrow paths.
+func (n *NarrowPaths) Problems() []problem.Problem {
+	causes := n.causes()
+	var all []problem.Problem
+	for id, cause := range causes {
+		all = append(all, problem.New(problem.PathNarrow, "path to "+n.config.NameOf(id), cause).About(problem.OfNode(id)))
+	}
+	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Object, b.Object) })
+	return all
+}
+
+// sizesAtOnce is how many paths are tried at the same time. Each try sends some datagrams of
+// full size at once.
+const sizesAtOnce = 8
+
+// Sizes measures the paths to all members, suspect or not.
+func (n *NarrowPaths) Sizes(ctx context.Context) []client.PathSize {
+	all := []client.PathSize{}
+	var mu sync.Mutex // guards all
+	var trying sync.WaitGroup
+	room := make(chan struct{}, sizesAtOnce)
+	for _, m := range n.config.Mesh.Members() {
+		if m.Self || m.State == mesh.Left || m.Path == "" {
+			continue
+		}
+		trying.Go(func() {
+			select {
+			case room <- struct{}{}:
+				defer func() { <-room }()
+			case <-ctx.Done():
+				return
+			}
+			s, err := n.config.Mesh.TryPathSize(ctx, m.ID)
+			if err != nil {
+				return // it has no path any more
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, client.PathSize{
+				Node: m.Name, ID: m.ID, Path: s.Path, Endpoint: s.Endpoint,
+				Data: s.Data, Full: s.Full, There: s.There, Back: s.Back, Headers: s.Headers, MTU: s.MTU, Seen: s.Seen, Translated: s.Translated, TooOld: s.TooOld,
+			})
+		})
+	}
+	trying.Wait()
+	slices.SortFunc(all, func(x, y client.PathSize) int { return cmp.Or(strings.Compare(x.Node, y.Node), x.ID.Compare(y.ID)) })
+	return all
+}

@@ -1,0 +1,123 @@
+package reachability
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// OutdatedMembers knows the members that run the release before 0.1.0. Such a member joins the cluster,
+// but its registry messages have another format, so no device crosses. Its version is a commit's
+// hash or "dev", which says nothing about its age. So the agent asks it.
+//
+// It is safe for concurrent use.
+type OutdatedMembers struct {
+	cluster *cluster.Cluster
+	wake    chan struct{} // capacity 1: the members have changed
+
+	mu     sync.Mutex
+	epochs map[identity.NodeID]uint64 // of the outdated processes
+}
+
+func newOutdatedMembers(c *cluster.Cluster) *OutdatedMembers {
+	return &OutdatedMembers{cluster: c, wake: make(chan struct{}, 1), epochs: map[identity.NodeID]uint64{}}
+}
+
+// ask sends a request that each release from 0.1.0 on understands: it asks for a report on a device that cannot
+// exist, so that the answer is short. An outdated member causes mesh.ErrUnknownProtocol.
+func (o *OutdatedMembers) ask(ctx context.Context, member identity.NodeID) error {
+	ctx, cancel := o.cluster.WithTimeoutFor(ctx, member, cluster.RequestTimeout)
+	defer cancel()
+	return o.cluster.Ask(ctx, member, "report/1", map[string]string{"device": "@"}, new([]client.DeviceReport))
+}
+
+// askOutdatedAgain is the pause before members that did not answer are asked again.
+const askOutdatedAgain = 5 * time.Second
+
+// MembersChanged makes Run look at the members. It does not block.
+func (o *OutdatedMembers) MembersChanged() {
+	select {
+	case o.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Has reports whether the present process of a member is outdated.
+func (o *OutdatedMembers) Has(m mesh.Member) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	epoch, ok := o.epochs[m.ID]
+	return ok && epoch == m.Epoch
+}
+
+func (o *OutdatedMembers) add(m mesh.Member) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.epochs[m.ID] = m.Epoch
+}
+
+// build tells programs apart: members with equal ones run the same program.
+type build struct {
+	version string
+	node    identity.NodeID // with epoch, only for programs without a version of their own
+	epoch   uint64
+}
+
+func buildOf(m mesh.Member) build {
+	if m.Version == "dev" {
+		return build{m.Version, m.ID, m.Epoch}
+	}
+	return build{version: m.Version}
+}
+
+// Run asks one member of each other version whether it is outdated, and all members of
+// an outdated version. It runs until ctx is done.
+func (o *OutdatedMembers) Run(ctx context.Context) {
+	current := map[build]bool{{version: o.cluster.Version}: true}
+	var again <-chan time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-o.wake:
+		case <-again:
+		}
+		again = nil
+		inUse := map[build]bool{{version: o.cluster.Version}: true}
+		for _, m := range o.cluster.Mesh.Members() {
+			b := buildOf(m)
+			if !current[b] && m.State == mesh.Alive && m.Verified && !m.Self && !o.Has(m) {
+				switch err := o.ask(ctx, m.ID); {
+				case err == nil:
+					current[b] = true
+				case errors.Is(err, mesh.ErrUnknownProtocol):
+					o.add(m)
+					o.cluster.Changes.Notify()
+				default:
+					again = time.After(askOutdatedAgain)
+				}
+			}
+			if current[b] {
+				inUse[b] = true
+			}
+		}
+		current = inUse
+	}
+}
+
+// Problems names the outdated members that are alive.
+func (o *OutdatedMembers) Problems() (all []problem.Problem) {
+	for _, m := range o.cluster.Mesh.Members() {
+		if m.State == mesh.Alive && o.Has(m) {
+			all = append(all, problem.Newf(problem.VersionTooOld, "host "+m.Name, "its SerialSpan %s is older than 0.1.0, so it and this host cannot use each other's devices; update SerialSpan on %s", m.Version, m.Name))
+		}
+	}
+	return all
+}

@@ -1,0 +1,162 @@
+package reachability
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// maxNamed is how many devices or nodes a problem names.
+const maxNamed = 8
+
+// Problems returns one problem for each node that cannot be reached and is missed. A node is missed if it
+// has devices, if one of the other problems says that it is offline, or if it was the relay to such a node.
+func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
+	members := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool { return m.Self })
+	devices := map[identity.NodeID][]string{}
+	for _, d := range s.config.Devices() {
+		devices[d.Owner] = append(devices[d.Owner], d.Device.Name)
+	}
+	symptoms, explained := map[problem.Subject]time.Duration{}, map[problem.Subject]bool{}
+	for _, p := range others {
+		switch {
+		case p.Code != problem.NodeOffline:
+			explained[p.Subject] = explained[p.Subject] || p.Code.Rank() <= problem.NodeOffline.Rank()
+		case p.Since.IsZero():
+			symptoms[p.Subject] = max(symptoms[p.Subject], 0)
+		default:
+			symptoms[p.Subject] = max(symptoms[p.Subject], time.Since(p.Since))
+		}
+	}
+	relayOf := s.noteRelays(members)
+	missed, lost := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
+	for _, m := range members {
+		_, hasSymptom := symptoms[problem.OfNode(m.ID)]
+		isFailed := m.State == mesh.Dead || s.Of(m.ID) > 0 || len(s.witnesses.of(m)) > 0
+		lost[m.ID] = isFailed || hasSymptom || m.State != mesh.Alive
+		missed[m.ID] = hasSymptom || isFailed && len(devices[m.ID]) > 0
+	}
+	for id, relay := range relayOf {
+		missed[relay] = missed[relay] || missed[id] && lost[relay]
+	}
+	var unexplained []string
+	for _, m := range members {
+		if !missed[m.ID] {
+			continue
+		}
+		p := s.nodeProblem(m, members, devices[m.ID], symptoms[problem.OfNode(m.ID)])
+		relay, isRelayed := relayOf[m.ID]
+		if isRelayed {
+			p = p.HiddenBy(problem.OfNode(relay))
+		}
+		if m.Heard < 0 {
+			p = p.HiddenBy(Joining)
+		}
+		if p = p.HiddenBy(problem.Membership); !explained[p.Subject] && m.State != mesh.Left &&
+			!slices.ContainsFunc(p.DependsOn, func(by problem.Subject) bool { return explained[by] }) && !(isRelayed && missed[relay]) {
+			p, unexplained = p.HiddenBy(network), append(unexplained, m.Name)
+		}
+		all = append(all, p)
+	}
+	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Object, b.Object) })
+	if len(unexplained) > 1 && !slices.ContainsFunc(members, func(m mesh.Member) bool { return !lost[m.ID] && m.Path != "" }) {
+		all = append(all, problem.Problem{
+			Code: problem.NodeIsolated, Object: "this host", Subject: network, Cause: "no other member answers",
+			Next: "check this host's network first, and then whether the others are on",
+		})
+	}
+	s.noteMissed(missed)
+	return all
+}
+
+// network is the subject of this node's own connection.
+const network problem.Subject = "network"
+
+// noteRelays returns the relay through which each member was last reached, if it was one.
+func (s *Silence) noteRelays(members []mesh.Member) map[identity.NodeID]identity.NodeID {
+	byPath := map[string]identity.NodeID{}
+	for _, m := range members {
+		if _, isTaken := byPath["via "+m.Name]; !isTaken || m.State == mesh.Alive {
+			byPath["via "+m.Name] = m.ID
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	relays := map[identity.NodeID]identity.NodeID{}
+	for _, m := range members {
+		relay, isRelayed := byPath[m.Path]
+		if m.Path == "" {
+			relay, isRelayed = s.relays[m.ID]
+		}
+		if isRelayed {
+			relays[m.ID] = relay
+		}
+	}
+	s.relays = relays
+	return relays
+}
+
+// nodeProblem describes a member that cannot be reached. waited is for how long something has waited for it.
+func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []string, waited time.Duration) problem.Problem {
+	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and that its network works"}
+	p.Affects = p.Object
+	lasted := max(waited, m.Heard, s.Of(m.ID))
+	if p.Cause = "no answer"; m.State != mesh.Alive {
+		p.Cause = "offline"
+	}
+	if lasted > 0 {
+		p.Since, p.Cause = time.Now().Add(-lasted), fmt.Sprintf("%s for %v", p.Cause, lasted.Round(time.Second))
+	}
+	namesake := slices.IndexFunc(members, func(o mesh.Member) bool {
+		return o.ID != m.ID && o.Name == m.Name && o.State == mesh.Alive && s.Of(o.ID) == 0
+	})
+	switch heardBy := s.witnesses.of(m); {
+	case len(heardBy) > 0:
+		p.Code = problem.PathMissing
+		p.Cause, p.Next = missingPath(m, slices.DeleteFunc(slices.Clone(members), func(o mesh.Member) bool { return !slices.Contains(heardBy, o.ID) }))
+	case namesake >= 0:
+		p.Next = fmt.Sprintf("another member with its name is online (%s); only if you reinstalled it, forget the old member: serialspan nodes remove %s", members[namesake].ID.Short(), m.ID)
+		for _, name := range devices {
+			p = p.HiddenBy(problem.OfName(name))
+		}
+	case m.State == mesh.Left:
+		p.Next = "its agent was stopped, so start it, or switch that host on"
+	}
+	if len(devices) > 0 {
+		p.Cause += ", so " + few(devices) + " cannot be used"
+	}
+	return p
+}
+
+// missingPath returns the cause and the next step for a member that only witnesses hear.
+func missingPath(m mesh.Member, witnesses []mesh.Member) (cause, next string) {
+	const forward = "forward a UDP port to one of the two hosts and name it in mesh.advertise"
+	if len(witnesses) == 0 { // they were forgotten since
+		return "it is on, but this host has no path to it", forward
+	}
+	w := witnesses[max(0, slices.IndexFunc(witnesses, func(w mesh.Member) bool { return w.Relays }))]
+	cause = fmt.Sprintf("it is on and %s hears it, but this host has no path to it", w.Name)
+	switch {
+	case w.Relays:
+		return cause + ", not even through that relay", fmt.Sprintf("run `serialspan doctor` on %s and on %s, or %s", w.Name, m.Name, forward)
+	case w.Metered:
+		next = fmt.Sprintf("on %s remove mesh.metered and set mesh.relay: on", w.Name)
+	default:
+		next = fmt.Sprintf("on %s set mesh.relay: on", w.Name)
+	}
+	return fmt.Sprintf("%s, and %s does not relay", cause, w.Name), next + ", or " + forward
+}
+
+// few lists the first names.
+func few(names []string) string {
+	text := strings.Join(names[:min(len(names), maxNamed)], ", ")
+	if more := len(names) - maxNamed; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}

@@ -1,0 +1,108 @@
+package reachability_test
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var garage = identity.NodeID{1}
+
+// oneMember is a mesh whose only other member, garage, answers after a round trip.
+type oneMember struct {
+	roundTrip time.Duration
+	asked     int
+	isNew     bool // it was never heard
+}
+
+func (m *oneMember) Members() []mesh.Member {
+	if m.isNew {
+		return []mesh.Member{{ID: garage, Name: "garage", State: mesh.Alive, Heard: -1}}
+	}
+	return []mesh.Member{{ID: garage, Name: "garage", State: mesh.Alive, Heard: 3 * time.Second}}
+}
+
+func (m *oneMember) Ask(ctx context.Context, ids []identity.NodeID) []identity.NodeID {
+	m.asked++
+	select {
+	case <-time.After(m.roundTrip):
+		return nil
+	case <-ctx.Done():
+		return ids
+	}
+}
+
+func newTracker(m *oneMember) *reachability.Silence {
+	return reachability.NewSilence(reachability.SilenceConfig{
+		Mesh: m,
+		Devices: func() []registry.Status {
+			return []registry.Status{{Owner: garage, Device: registry.Device{Name: "lock"}}}
+		},
+	})
+}
+
+func TestAnswersAreReusedAndForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &oneMember{roundTrip: time.Hour}
+		s := newTracker(m)
+		besides := 0
+		for range 2 {
+			s.Ask(t.Context(), func(context.Context) { besides++ })
+		}
+		if m.asked != 1 || besides != 1 {
+			t.Errorf("two calls at once asked %d times, and ran the other check %d times", m.asked, besides)
+		}
+		want := []string{"host garage: no answer for 4s, so lock cannot be used; check that it is on and that its network works"}
+		if have := problem.Texts(s.Problems(nil)); !slices.Equal(have, want) {
+			t.Errorf("problems: %q", have)
+		}
+		time.Sleep(6 * time.Second)
+		if have := s.Of(garage); have != 0 {
+			t.Errorf("silent for %v, although nobody has asked lately", have)
+		}
+	})
+}
+
+// A command is interrupted, or a browser drops its request, before the answer can be there.
+func TestCallerThatLeavesMakesNoNodeSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &oneMember{roundTrip: 100 * time.Millisecond}
+		s := newTracker(m)
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		s.Ask(ctx)
+		if all := s.Problems(nil); len(all) > 0 {
+			t.Errorf("problems: %q", all)
+		}
+		if s.Ask(t.Context()); m.asked != 2 {
+			t.Error("the next caller does not ask")
+		}
+	})
+}
+
+func TestFirstContactMayTakeTheWholeStart(t *testing.T) {
+	for _, isStarting := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := reachability.NewSilence(reachability.SilenceConfig{
+				Mesh:       &oneMember{roundTrip: time.Hour, isNew: true},
+				Devices:    func() []registry.Status { return []registry.Status{{Owner: garage}} },
+				IsStarting: func() bool { return isStarting },
+			})
+			if s.Ask(t.Context()); (s.Of(garage) == 0) != isStarting {
+				t.Errorf("starting %v: silent for %v", isStarting, s.Of(garage))
+			}
+		})
+	}
+}

@@ -1,0 +1,96 @@
+package reachability_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// withWitness is a mesh in which cloud hears garage.
+type withWitness struct {
+	oneMember
+	garage    mesh.Member
+	testifies time.Duration // how long cloud needs for an answer
+	questions atomic.Int32
+}
+
+func (m *withWitness) Members() []mesh.Member {
+	g := m.garage
+	g.ID, g.Name = garage, "garage"
+	return []mesh.Member{g, {ID: identity.NodeID{2}, Name: "cloud", State: mesh.Alive, Path: "direct"}}
+}
+
+// watch looks every 3 s for a time, as an open web UI does, and returns the last problems.
+func (m *withWitness) watch(ctx context.Context, lasts time.Duration) (last []problem.Problem) {
+	s := reachability.NewSilence(reachability.SilenceConfig{
+		Mesh:    m,
+		Devices: func() []registry.Status { return []registry.Status{{Owner: garage}} },
+		AskWitness: func(ctx context.Context, _, _ identity.NodeID) bool {
+			m.questions.Add(1)
+			select {
+			case <-time.After(m.testifies):
+				return true
+			case <-ctx.Done():
+				return false
+			}
+		},
+	})
+	for began := time.Now(); time.Since(began) < lasts; time.Sleep(3 * time.Second) {
+		s.Ask(ctx)
+		last = s.Problems(nil)
+	}
+	s.Wait()
+	return last
+}
+
+func TestWitnessesSpareSlowAndMeteredLines(t *testing.T) {
+	const slow = 500 * time.Millisecond
+	for name, c := range map[string]struct {
+		garage    mesh.Member
+		roundTrip time.Duration
+		questions int32
+	}{
+		"healthy":              {mesh.Member{State: mesh.Alive, Path: "direct", Heard: time.Second}, time.Millisecond, 0},
+		"slow":                 {mesh.Member{State: mesh.Alive, Path: "direct", Heard: time.Second, RoundTrip: slow}, slow, 0},
+		"radio wakes":          {mesh.Member{State: mesh.Alive, Path: "direct", Heard: time.Second, Metered: true}, slow, 0},
+		"metered without path": {mesh.Member{State: mesh.Dead, Heard: -1, Metered: true}, time.Hour, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := &withWitness{oneMember: oneMember{roundTrip: c.roundTrip}, garage: c.garage}
+				if m.watch(t.Context(), 10*time.Minute); m.questions.Load() != c.questions {
+					t.Errorf("%d questions in ten minutes, want %d", m.questions.Load(), c.questions)
+				}
+			})
+		})
+	}
+}
+
+func TestWitnessOnSlowLinesCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &withWitness{oneMember: oneMember{roundTrip: time.Hour}, garage: mesh.Member{State: mesh.Dead, Heard: -1}, testifies: 600 * time.Millisecond}
+		if all := m.watch(t.Context(), time.Minute); len(all) != 1 || all[0].Code != problem.PathMissing {
+			t.Errorf("the problems are %q", problem.Texts(all))
+		}
+	})
+}
+
+// TestSlowWitnessCounts: its answer comes long after a look has ended, and holds between its answers.
+func TestSlowWitnessCounts(t *testing.T) {
+	for _, lasts := range []time.Duration{15 * time.Second, 18 * time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &withWitness{oneMember: oneMember{roundTrip: time.Hour}, garage: mesh.Member{State: mesh.Dead, Heard: -1}, testifies: 6 * time.Second}
+			if all := m.watch(t.Context(), lasts); len(all) != 1 || all[0].Code != problem.PathMissing {
+				t.Errorf("after %v the problems are %q", lasts, problem.Texts(all))
+			}
+		})
+	}
+}

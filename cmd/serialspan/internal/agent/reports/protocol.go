@@ -1,0 +1,137 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// Protocol asks a node about its own devices. The request is a reportRequest, the answer
+// a list of client.DeviceReport (see cluster.Cluster.Ask).
+const Protocol = "report/1"
+
+type reportRequest struct {
+	// Device is the name under which the node publishes it. Empty: all devices, without events.
+	Device string `json:"device"`
+	// Timeline asks for so many events about the device and about the owner's agent, and for the device's day.
+	// 0: the last events about the device alone. Releases up to 0.2.0 neither send nor read it.
+	Timeline int `json:"story,omitempty"`
+}
+
+// maxReports is how many devices are in an answer at most, and how many nodes are asked.
+const maxReports = 64
+
+// reportsOf asks a node about one of its devices, or about all.
+func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, request reportRequest) (all []client.DeviceReport, err error) {
+	if owner == rep.mesh.Self() {
+		return rep.reportsHere(request, owner), nil
+	}
+	ctx, cancel := rep.cluster.WithTimeoutFor(ctx, owner, cluster.RequestTimeout)
+	defer cancel()
+	err = rep.cluster.Ask(ctx, owner, Protocol, request, &all)
+	for i := range all { // don't trust its word for this
+		all[i].API, all[i].Node, all[i].Age = client.Version, rep.cluster.NameOf(owner), nil
+	}
+	return all, err
+}
+
+// Reports implements web.DeviceReports.
+func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.DeviceReport {
+	owners := map[identity.NodeID]bool{}
+	for _, d := range rep.registry.Devices() {
+		if d.OwnerAlive && rep.monitor.Silence.Of(d.Owner) == 0 && !rep.cluster.IsMetered(d.Owner) {
+			owners[d.Owner] = true
+		}
+	}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	all := map[identity.NodeID][]client.DeviceReport{}
+	for _, owner := range slices.Collect(maps.Keys(owners))[:min(len(owners), maxReports)] {
+		asking.Go(func() {
+			reports, err := rep.reportsOf(ctx, owner, reportRequest{})
+			if err != nil {
+				rep.log.Debug("host does not report on its devices", "node", owner.Short(), "err", err)
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			all[owner] = reports
+		})
+	}
+	asking.Wait()
+	return all
+}
+
+// serveReport answers any member.
+func (rep *Reporter) serveReport(_ context.Context, request reportRequest, from identity.NodeID) any {
+	return rep.reportsHere(request, from)
+}
+
+// reportsHere returns the reports about one device of this node, or about all, as far as the
+// rules show them to the asking member.
+func (rep *Reporter) reportsHere(request reportRequest, from identity.NodeID) []client.DeviceReport {
+	device := request.Device
+	sessions := map[string][]client.Session{}
+	for _, s := range rep.Sessions() {
+		if s.Role == "owner" {
+			sessions[s.Device] = append(sessions[s.Device], s)
+		}
+	}
+	traffic := rep.Traffic()
+	all := []client.DeviceReport{}
+	for _, name := range slices.Sorted(maps.Keys(traffic)) {
+		if device != "" && device != name || len(all) == maxReports {
+			continue
+		}
+		r := client.DeviceReport{
+			API: client.Version, Device: name, Node: rep.settings.AtStart().Node.Name,
+			Traffic: new(traffic[name]), Hour: new(rep.events.Hour(name)), Sessions: sessions[name],
+		}
+		r.Restricted = from != rep.mesh.Self() && !rep.owner.Publisher.Shows(name, from)
+		if r.Restricted {
+			for i := range r.Sessions {
+				r.Sessions[i].User = ""
+			}
+		}
+		if device != "" {
+			rep.addEvents(&r, request)
+			r.Modbus = slices.DeleteFunc(rep.owner.Publisher.ModbusUnits(), func(u client.ModbusUnit) bool { return u.Device != name })
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// addEvents adds to the report on a device of this node the events that a member asks for.
+func (rep *Reporter) addEvents(r *client.DeviceReport, request reportRequest) {
+	now := time.Now()
+	switch {
+	case r.Restricted:
+		r.Events = rep.events.Public(r.Device, now)
+	case request.Timeline > 0:
+		r.Events = rep.events.Timeline(journal.Subject{Device: r.Device, Node: r.Node, IsShared: true}, now)
+		r.Day = new(rep.events.Day(r.Device, r.Node, now))
+	default:
+		r.Events = rep.events.Own(r.Device, now)
+	}
+	r.Events = lastOf(r.Events, cmp.Or(max(0, request.Timeline), maxOwnEvents))
+	for size := jsonSize(r.Events); size > cluster.MaxAnswer/2; size = jsonSize(r.Events) {
+		r.Events = lastOf(r.Events, len(r.Events)*3/4)
+	}
+}
+
+func lastOf(events []client.Event, most int) []client.Event { return events[max(0, len(events)-most):] }
+
+func jsonSize(events []client.Event) int {
+	text, _ := json.Marshal(events) // the types of the API can be encoded
+	return len(text)
+}

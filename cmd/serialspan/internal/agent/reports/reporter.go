@@ -1,0 +1,162 @@
+// Package reports tells people what goes on with a device: its sessions, its traffic and its events.
+//
+// A device's owner answers Protocol with a report. The asking host merges its own events into that
+// report, which gives the device's timeline (timeline.go).
+//
+// Reporter.Run owns all goroutines.
+package reports
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// Config has the arguments of New.
+type Config struct {
+	Settings *settings.Settings
+	Cluster  *cluster.Cluster
+	Events   *events.Log
+	Monitor  *reachability.Monitor
+	Owner    *owner.Owner
+	Consumer *consumer.Consumer
+	Logger   *slog.Logger
+}
+
+// Reporter implements control.Reporter and web.DeviceReports. It is safe for concurrent use.
+type Reporter struct {
+	settings *settings.Settings
+	cluster  *cluster.Cluster
+	mesh     *mesh.Mesh
+	registry *registry.Registry
+	events   *events.Log
+	monitor  *reachability.Monitor
+	owner    *owner.Owner
+	consumer *consumer.Consumer
+	log      *slog.Logger
+	metered  *metered.Reports // the last reports of metered owners
+}
+
+// New returns a Reporter for the parts of an agent.
+func New(c Config) *Reporter {
+	return &Reporter{
+		settings: c.Settings, cluster: c.Cluster, mesh: c.Cluster.Mesh, registry: c.Cluster.Registry, events: c.Events,
+		monitor: c.Monitor, owner: c.Owner, consumer: c.Consumer, log: c.Logger, metered: metered.NewReports(),
+	}
+}
+
+// Run serves Protocol, and turns changes of members and devices into events, until ctx is done.
+func (rep *Reporter) Run(ctx context.Context) error {
+	running, ctx := errgroup.WithContext(ctx)
+	running.Go(func() error {
+		return cluster.ServeRequests(ctx, rep.cluster, Protocol, cluster.RequestTimeout, rep.serveReport)
+	})
+	running.Go(func() error { rep.followEvents(ctx); return nil })
+	return running.Wait()
+}
+
+// Sessions implements control.Reporter.
+func (rep *Reporter) Sessions() []client.Session {
+	state := map[bool]string{true: "open", false: "holding"}
+	paths := map[identity.NodeID]string{}
+	for _, m := range rep.mesh.Members() {
+		paths[m.ID] = m.Path
+	}
+	var all []client.Session
+	for _, s := range rep.owner.Publisher.Sessions() {
+		all = append(all, client.Session{
+			ID: s.ID.String(), Device: s.Device, Role: "owner", Peer: rep.cluster.NameOf(s.Peer), PeerID: s.Peer,
+			Path: paths[s.Peer], State: state[s.Connected], Line: s.Line.String(), Modem: s.Modem, Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
+			Kind: client.Kind(s.Kind), User: s.User, ReadOnly: s.ReadOnly, RTT: cluster.Milliseconds(s.RoundTrip), Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost,
+		})
+	}
+	for _, s := range rep.consumer.Attacher.Statuses() {
+		if s.Session == (session.ID{}) {
+			continue
+		}
+		use := client.Session{
+			ID: s.Session.String(), Device: s.Device, Role: "consumer", Peer: rep.cluster.NameOf(s.Owner), PeerID: s.Owner,
+			Path: paths[s.Owner], State: state[s.State == use.Connected], Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
+			Kind: client.Kind(s.Kind), RTT: cluster.Milliseconds(s.RoundTrip), Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost,
+		}
+		if !s.Line.IsZero() {
+			use.Line = s.Line.String()
+		}
+		all = append(all, use)
+	}
+	slices.SortFunc(all, func(x, y client.Session) int {
+		return cmp.Or(strings.Compare(x.Device, y.Device), strings.Compare(x.ID, y.ID))
+	})
+	return all
+}
+
+// Traffic implements web.DeviceReports.
+func (rep *Reporter) Traffic() map[string]client.Traffic {
+	all := map[string]client.Traffic{}
+	for name, t := range rep.owner.Publisher.Totals() {
+		all[name] = client.Traffic(t)
+	}
+	return all
+}
+
+// Events implements control.Reporter.
+func (rep *Reporter) Events(after uint64) []client.Event { return rep.events.Events(after, time.Now()) }
+
+const (
+	// eventGap is the least time between two looks for events.
+	eventGap = time.Second
+	// eventPoll is how often it looks for events without a signal, such as a path that has lasted.
+	eventPoll = 10 * time.Second
+)
+
+// followEvents looks for events until ctx is done.
+func (rep *Reporter) followEvents(ctx context.Context) {
+	changes, stop := rep.cluster.Changes.Watch()
+	defer stop()
+	poll := time.NewTicker(eventPoll)
+	defer poll.Stop()
+	throttle := cluster.Throttle{Factor: 99, Longest: eventPoll} // a hundredth of a core
+	for {
+		began := time.Now()
+		rep.events.Look(rep.look())
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(max(eventGap, throttle.PauseAfter(time.Since(began)))):
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-changes:
+		case <-poll.C:
+		}
+	}
+}
+
+func (rep *Reporter) look() journal.View {
+	held := map[string]bool{}
+	for _, s := range rep.owner.Publisher.Sessions() {
+		held[s.Device] = held[s.Device] || !s.Connected
+	}
+	return journal.View{Starting: rep.cluster.IsStarting(), Nodes: rep.monitor.Nodes(), Devices: rep.registry.Devices(), Traffic: rep.Traffic(), Held: held}
+}

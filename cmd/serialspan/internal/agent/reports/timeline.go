@@ -1,0 +1,110 @@
+package reports
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+const (
+	// shortTimeline is how many events Report asks for. The web UI asks every two seconds.
+	shortTimeline = 20
+	// wholeTimeline is more events than a journal has.
+	wholeTimeline = 1000
+	// maxOwnEvents is how many events a member gets that asks for no timeline.
+	maxOwnEvents = 50
+)
+
+// Report implements web.DeviceReports. It is Timeline with the last events only.
+func (rep *Reporter) Report(ctx context.Context, device string) (client.DeviceReport, error) {
+	return rep.report(ctx, device, rep.metered.Open)
+}
+
+// FollowReport implements web.DeviceReports.
+func (rep *Reporter) FollowReport(ctx context.Context, device string) (client.DeviceReport, error) {
+	return rep.report(ctx, device, rep.metered.Follow)
+}
+
+// report returns the short timeline of a device. If the owner is metered, kept decides whether to ask it
+// or to return a stored report.
+func (rep *Reporter) report(ctx context.Context, device string, kept func(context.Context, registry.Status, metered.Ask) (client.DeviceReport, error)) (client.DeviceReport, error) {
+	ask := func(ctx context.Context) (client.DeviceReport, error) {
+		return rep.timeline(ctx, device, shortTimeline)
+	}
+	subject, owner, err := rep.findSubject(ctx, device)
+	switch {
+	case err != nil:
+		return client.DeviceReport{}, err
+	case owner.IsZero() || !rep.cluster.IsMetered(owner):
+		return ask(ctx)
+	}
+	return kept(ctx, rep.cluster.Entry(owner, subject.Device), ask)
+}
+
+// Timeline implements control.Reporter.
+func (rep *Reporter) Timeline(ctx context.Context, device string) (client.DeviceReport, error) {
+	return rep.timeline(ctx, device, wholeTimeline)
+}
+
+// timeline returns the owner's report on a device, with the last events of both hosts.
+func (rep *Reporter) timeline(ctx context.Context, device string, most int) (client.DeviceReport, error) {
+	subject, owner, err := rep.findSubject(ctx, device)
+	if err != nil {
+		return client.DeviceReport{}, err
+	}
+	report := client.DeviceReport{API: client.Version, Device: subject.Device, Node: subject.Node}
+	var all []client.DeviceReport
+	if !owner.IsZero() {
+		all, err = rep.reportsOf(ctx, owner, reportRequest{Device: subject.Device, Timeline: most})
+	}
+	self := rep.settings.AtStart().Node.Name
+	switch {
+	case owner.IsZero():
+		report.Note = fmt.Sprintf("no host publishes %s now, so these are only the events of %s", subject.Device, self)
+	case err != nil || len(all) != 1:
+		rep.log.Debug("owner does not report on its device", "device", report.Device, "node", owner.Short(), "err", err)
+		report.Note = fmt.Sprintf("%s does not answer, so these are only the events of %s", subject.Node, self)
+	default:
+		report = all[0]
+		report.Device, report.Note = subject.Device, ""
+		if report.Restricted {
+			report.Note = fmt.Sprintf("%s is not in allow of the device's rule, so %s leaves out programs and its stored events", self, subject.Node)
+		}
+	}
+	if owner == rep.mesh.Self() {
+		report.Events, report.Day = nil, nil // this host's own have them
+	}
+	now := time.Now()
+	report.Events = lastOf(journal.Merge(self, rep.events.Timeline(subject, now), subject.Node, report.Events), most)
+	report.Day = new(journal.MergeDays(rep.events.Day(subject.Device, subject.Node, now), report.Day))
+	return report, nil
+}
+
+// findSubject returns the device that NAME or NAME@NODE means, and its owner. The owner is zero if only
+// this host's events know the name, as after a restart while the owner is off.
+func (rep *Reporter) findSubject(ctx context.Context, device string) (journal.Subject, identity.NodeID, error) {
+	rep.consumer.AwaitDevice(ctx, device)
+	status, err := rep.consumer.Resolver.Resolve(device)
+	if away, ok := errors.AsType[*registry.AwayError](err); ok {
+		status, err = away.Device, nil
+	}
+	if err == nil {
+		return journal.Subject{Device: status.Device.Name, Node: rep.cluster.NameOf(status.Owner), IsShared: status.Conflict}, status.Owner, nil
+	}
+	err = control.APIError(err)
+	name, node, hasNode := strings.Cut(device, "@")
+	last, isKnown := rep.events.LastNode(name, node)
+	if !isKnown || !errors.Is(err, client.NotFound) && !errors.Is(err, client.Away) {
+		return journal.Subject{}, identity.NodeID{}, err
+	}
+	return journal.Subject{Device: name, Node: last, IsShared: hasNode}, identity.NodeID{}, nil
+}

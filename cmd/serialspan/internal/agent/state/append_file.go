@@ -1,0 +1,330 @@
+package state
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/system"
+)
+
+// gatherTime is how long a write waits for more changes: one cause often makes several.
+const gatherTime = 100 * time.Millisecond
+
+// AppendConfig says where the records are. All fields are required. The two functions are never called at
+// the same time, and never by Changed. AppendFile skips a record that is larger than MaxRecord.
+type AppendConfig struct {
+	// Path is that of the file, which gets the mode 0600. Its directory must exist.
+	Path string
+	// MaxSize bounds the file, in bytes.
+	MaxSize int64
+	// New returns the records that neither New nor All has returned yet, the oldest first.
+	New func() iter.Seq[[]byte]
+	// All returns the records that replace the file, when it is full or a write has failed. They
+	// should fill about half of MaxSize at most. Those beyond MaxSize are left out.
+	All func() iter.Seq[[]byte]
+}
+
+// AppendFile keeps records in a bounded file, and spares the flash below it. It makes 20
+// writes at once, then one a minute, and none while nothing changes. A write appends all new records,
+// and waits until they are on the disk. When the file is full, it is replaced by a shorter one.
+//
+// The caller has the records in memory. An AppendFile asks for them when it may write, and keeps no copy.
+//
+// The file is a sequence of records:
+//
+//	f5 fe | size, 4 bytes | inverted CRC-32 of the content, 4 bytes | content      (big-endian)
+//
+// A power cut can leave half a record at the end, and worn flash can damage any. Reading skips those,
+// and goes on at the next whole record.
+//
+// A timer's goroutine makes the writes. Close and Remove wait for it.
+// An AppendFile is safe for concurrent use.
+type AppendFile struct {
+	config AppendConfig
+
+	writing  sync.Mutex // held during a write; guards the next two fields; taken before mu
+	size     int64
+	replaces bool // the next write replaces the file, whose end is no whole record
+
+	mu       sync.Mutex
+	timer    *time.Timer // of the next write; nil: nothing has changed
+	refilled time.Time   // when writeBurst writes may be made at once again
+	closed   bool
+	err      error // of the last write
+}
+
+// ErrDamaged says that records are missing before the end of the file.
+var ErrDamaged = errors.New("some of its records are damaged")
+
+// OpenAppendFile calls each with the stored records, the oldest first; each may keep them. It reads the last
+// MaxSize bytes at most, and writes nothing. The AppendFile works even after an error, which says why records
+// are missing. A missing file is no error, and neither is a write that was cut short.
+func OpenAppendFile(config AppendConfig, each func(record []byte)) (*AppendFile, error) {
+	f := &AppendFile{config: config, refilled: time.Now()}
+	content, size, err := readEnd(config.Path, config.MaxSize)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	skipped, isDamaged := decode(content, each)
+	f.size, f.replaces = size, size == 0 || err != nil || skipped > 0
+	if err == nil && isDamaged && size <= config.MaxSize {
+		err = fmt.Errorf("read %s: %w", config.Path, ErrDamaged)
+	}
+	return f, err
+}
+
+// openRegular opens a file, but no link and no FIFO, which would block.
+func openRegular(path string, flag int) (*os.File, int64, error) {
+	file, err := os.OpenFile(path, flag|system.NoFollow|syscall.O_NONBLOCK, 0o600)
+	if err != nil {
+		return nil, 0, err
+	}
+	info, err := file.Stat()
+	if err == nil && !info.Mode().IsRegular() {
+		err = fmt.Errorf("open %s: it is no regular file", path)
+	}
+	if err != nil {
+		file.Close()
+		return nil, 0, err
+	}
+	return file, info.Size(), nil
+}
+
+func readEnd(path string, most int64) (content []byte, size int64, err error) {
+	file, size, err := openRegular(path, os.O_RDONLY)
+	if err != nil {
+		return nil, 0, err
+	}
+	defer file.Close()
+	content = make([]byte, min(size, most))
+	n, err := file.ReadAt(content, size-int64(len(content)))
+	if err == io.EOF {
+		err = nil
+	}
+	return content[:n], size, err
+}
+
+// Changed says that AppendConfig.New has records. It never waits for the disk, and the caller may hold any lock.
+func (f *AppendFile) Changed() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.scheduleLocked(gatherTime)
+}
+
+func (f *AppendFile) scheduleLocked(least time.Duration) {
+	if f.timer == nil && !f.closed {
+		f.timer = time.AfterFunc(max(least, time.Until(f.refilled)-(writeBurst-1)*writeGap), f.Flush)
+	}
+}
+
+// Flush writes now, if something has changed, however many writes there were.
+func (f *AppendFile) Flush() {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if !f.beginWrite() {
+		return
+	}
+	err := f.write()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.err = err
+	if err != nil {
+		f.refilled = f.refilled.Add(-writeGap) // a disk that refuses the write does not wear
+		f.scheduleLocked(writeGap)
+	}
+}
+
+// beginWrite reports whether something has changed. If so, it stops the timer and counts a write.
+func (f *AppendFile) beginWrite() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.timer == nil {
+		return false
+	}
+	f.timer.Stop()
+	f.timer = nil
+	if now := time.Now(); f.refilled.Before(now) {
+		f.refilled = now
+	}
+	f.refilled = f.refilled.Add(writeGap)
+	return true
+}
+
+// write appends to the file, or else replaces it. writing is held.
+func (f *AppendFile) write() (err error) {
+	if f.replaces || f.append() != nil {
+		err = f.replace()
+	}
+	f.replaces = err != nil
+	return err
+}
+
+var errFull = errors.New("the file is full")
+
+func (f *AppendFile) append() error {
+	file, size, err := openRegular(f.config.Path, os.O_WRONLY|os.O_APPEND)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if size != f.size {
+		return errors.New("another program has changed the file")
+	}
+	return f.fill(file, f.config.New())
+}
+
+func (f *AppendFile) replace() error {
+	next := f.nextPath()
+	_ = os.Remove(next) // left by a power cut
+	file, _, err := openRegular(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
+	if err != nil {
+		return err
+	}
+	f.size = 0
+	if err = f.fill(file, f.config.All()); err == errFull {
+		err = file.Sync()
+	}
+	if err = cmp.Or(err, file.Close()); err == nil {
+		err = system.Rename(next, f.config.Path)
+	}
+	if err != nil {
+		_ = os.Remove(next)
+		return err
+	}
+	return system.SyncDir(filepath.Dir(next))
+}
+
+// nextPath is where the file that replaces the present one is written.
+func (f *AppendFile) nextPath() string { return f.config.Path + ".new" }
+
+// fill writes records to the disk. errFull: it has stopped before one that does not fit.
+func (f *AppendFile) fill(file *os.File, records iter.Seq[[]byte]) error {
+	out := bufio.NewWriterSize(file, 32<<10)
+	for record := range records {
+		size := int64(Overhead + len(record))
+		switch {
+		case len(record) > MaxRecord:
+		case f.size+size > f.config.MaxSize:
+			if err := out.Flush(); err != nil {
+				return err
+			}
+			return errFull
+		default:
+			f.size += size
+			_, _ = out.Write(appendRecord(out.AvailableBuffer(), record)) // Flush returns its error
+		}
+	}
+	if err := out.Flush(); err != nil {
+		return err
+	}
+	return file.Sync()
+}
+
+// Err returns why the last write has failed; nil: it has not. AppendFile tries again each minute.
+func (f *AppendFile) Err() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.err
+}
+
+// Retry repeats a failed write at once, if there were few writes lately.
+func (f *AppendFile) Retry() {
+	f.mu.Lock()
+	isDue := f.err != nil && time.Until(f.refilled) <= (writeBurst-1)*writeGap
+	f.mu.Unlock()
+	if isDue {
+		f.Flush()
+	}
+}
+
+// Close writes what has changed, however many writes there were. Later changes are not written.
+func (f *AppendFile) Close() {
+	f.stop()
+	f.Flush()
+}
+
+// Remove deletes the file. Later changes are not written.
+func (f *AppendFile) Remove() error {
+	f.stop()
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	f.beginWrite() // drops the changes
+	_ = os.Remove(f.nextPath())
+	if err := os.Remove(f.config.Path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+func (f *AppendFile) stop() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.closed = true
+}
+
+// MaxRecord is the size of the largest record, in bytes.
+const MaxRecord = 128 << 10
+
+const (
+	// marker begins each record. Neither of its bytes occurs in UTF-8.
+	marker = "\xf5\xfe"
+	// Overhead is how many bytes the file needs for a record besides its content.
+	Overhead = len(marker) + 4 + 4
+	// maxFalseStarts is how many damaged records decode steps over. It bounds the time for a file
+	// that is full of markers.
+	maxFalseStarts = 256
+)
+
+func appendRecord(to, record []byte) []byte {
+	to = append(to, marker...)
+	to = binary.BigEndian.AppendUint32(to, uint32(len(record)))
+	to = binary.BigEndian.AppendUint32(to, checksum(record))
+	return append(to, record...)
+}
+
+// checksum is not 0 for an empty record, because a power cut can leave zeros behind a marker.
+func checksum(record []byte) uint32 { return ^crc32.ChecksumIEEE(record) }
+
+// decode calls each with the whole records of content, which they alias. skipped is the number of all
+// other bytes. isDamaged says that some of them lie before a whole record, so that they are more than a
+// write that was cut short.
+func decode(content []byte, each func(record []byte)) (skipped int, isDamaged bool) {
+	for falseStarts := 0; len(content) > 0; {
+		if record, ok := firstRecord(content); ok {
+			each(record)
+			content, isDamaged = content[Overhead+len(record):], skipped > 0
+			continue
+		}
+		next := bytes.Index(content[1:], []byte(marker))
+		if falseStarts++; next < 0 || falseStarts > maxFalseStarts {
+			return skipped + len(content), isDamaged
+		}
+		content, skipped = content[1+next:], skipped+1+next
+	}
+	return skipped, isDamaged
+}
+
+func firstRecord(content []byte) (record []byte, ok bool) {
+	if len(content) < Overhead || string(content[:len(marker)]) != marker {
+		return nil, false
+	}
+	size, sum := binary.BigEndian.Uint32(content[len(marker):]), binary.BigEndian.Uint32(content[len(marker)+4:])
+	if size > MaxRecord || int(size) > len(content)-Overhead {
+		return nil, false
+	}
+	record = content[Overhead : Overhead+int(size)]
+	return record, checksum(record) == sum
+}

@@ -1,0 +1,61 @@
+package agent
+
+import (
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// Status implements control.Agent.
+func (a *Agent) Status() client.Status {
+	isStarting := a.cluster.IsStarting() // first, so that the rest is complete if it is false
+	s := a.cluster.Mesh.Status()
+	shown, notes := a.health.List.Look()
+	return client.Status{
+		Version: a.options.Version, Node: s.Name, ID: s.ID, MeshAddress: s.Address,
+		Cluster: a.cluster.Mesh.Secret().Fingerprint(), Key: a.cluster.Key(), Epoch: s.Epoch, Uptime: client.Seconds(a.cluster.Uptime()),
+		Listen: s.Listen.String(), Members: len(a.cluster.Peers()) + 1, Starting: isStarting,
+		Counters: map[string]uint64{
+			"join_answered":      s.Joins.Answered,
+			"join_completed":     s.Joins.Completed,
+			"join_refused":       s.Joins.Refused,
+			"join_junk":          s.Joins.Junk,
+			"join_stray":         s.Joins.Stray + s.Joins.Repeated + s.Joins.Replayed,
+			"join_limited":       s.Joins.Limited,
+			"junk_datagrams":     s.Strangers,
+			"control_dropped":    s.Dropped,
+			"datagrams_dropped":  s.PlaneDropped,
+			"datagrams_no_route": s.NoRoute,
+			"send_errors":        s.SendErrors,
+			"websocket_full":     s.WebSocketFull,
+			"kubespan_refused":   s.BareRefused,
+			"kubespan_unknown":   s.BareUnknown,
+			"cookies_met":        s.CookiesMet,
+			"relay_passed":       s.RelayPassed,
+			"relay_limited":      s.RelayLimited,
+			"relay_refused":      s.RelayRefused,
+			"browsers_refused":   a.consumer.Attacher.Browsers(),
+		},
+		Traffic:  client.WireTraffic{Sent: s.Traffic.Sent, Received: s.Traffic.Received, PerDay: s.Traffic.PerDay, Metered: a.options.Config.Mesh.Metered},
+		KubeSpan: a.cluster.KubeSpan(s.KubeSpan),
+		Modbus:   a.owner.Publisher.ModbusUnits(),
+		Problems: problem.Texts(shown), ProblemDetails: problems.Details(shown), Notes: problems.Details(notes),
+	}
+}
+
+// Watch implements control.Agent.
+func (a *Agent) Watch() (signals <-chan struct{}, stop func()) { return a.cluster.Changes.Watch() }
+
+// problems returns the problems of the state files, the web UI and the service manager.
+func (a *Agent) problems() (all []problem.Problem) {
+	for _, f := range a.stateFiles() {
+		all = append(all, f.Problems()...)
+	}
+	if p := a.webProblem.Load(); p != nil {
+		all = append(all, *p)
+	}
+	if err := a.options.ManagerErr; err != nil {
+		all = append(all, problem.Newf(problem.AgentServiceManager, "service manager", "it is not understood, so a restart of the agent hangs up programs: %v; check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment", err))
+	}
+	return all
+}

@@ -1,0 +1,347 @@
+package agent_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// hostClock is the clock of a host in virtual time, which begins in the year 2000.
+type hostClock struct {
+	hasBattery bool // otherwise each boot begins in 2016
+
+	mu     sync.Mutex
+	booted time.Time
+}
+
+func (c *hostClock) boot() *hostClock {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.booted = time.Now()
+	return c
+}
+
+func (c *hostClock) Boot() (string, time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return fmt.Sprint(c.booted.UnixNano()), time.Since(c.booted)
+}
+
+func (c *hostClock) Wall() int64 {
+	if c.hasBattery {
+		return time.Now().AddDate(26, 0, 0).UnixMilli()
+	}
+	_, uptime := c.Boot()
+	return time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC).Add(uptime).UnixMilli()
+}
+
+// storyWorld is a lawWorld at 03:00, in which a program has used the lock for a minute. The shed's
+// clock says 2016.
+type storyWorld struct {
+	*lawWorld
+	began time.Time // 03:00
+}
+
+func newStoryWorld(t *testing.T, rule func(*configs.Rule)) *storyWorld {
+	time.Sleep(2*time.Hour + 58*time.Minute)
+	w := &storyWorld{lawWorld: newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false), began: time.Now().Truncate(time.Hour).Add(time.Hour)}
+	w.rule = rule
+	w.shed.clock, w.desk.clock = (&hostClock{}).boot(), (&hostClock{hasBattery: true}).boot()
+	for _, n := range []*node{w.shed, w.desk} {
+		n.stop()
+		if err := os.Remove(eventsFile(n)); err != nil {
+			t.Fatal(err)
+		}
+		w.start(n)
+	}
+	time.Sleep(time.Minute)
+	w.app = w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+	time.Sleep(time.Until(w.began))
+	return w
+}
+
+func eventsFile(n *node) string { return filepath.Join(n.dir, "events-v1") }
+
+// cutPower ends a node at once: it tells nobody, and writes no more events.
+func (w *storyWorld) cutPower(n *node) {
+	synctest.Wait()
+	stored, err := os.ReadFile(eventsFile(n))
+	n.crash()
+	if err != nil || os.WriteFile(eventsFile(n), stored, 0o600) != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// stopAtRest ends a program a second after its last write, so that no byte is lost with it.
+func stopAtRest(p *lawProgram) {
+	size := p.size.Swap(0)
+	time.Sleep(time.Second)
+	time.AfterFunc(time.Second, func() { p.size.Store(size) }) // only a write with bytes notices the end
+	p.stop()
+}
+
+// restartBoth ends the program, and restarts both agents.
+func (w *storyWorld) restartBoth() {
+	stopAtRest(w.app)
+	for _, n := range []*node{w.shed, w.desk} {
+		time.Sleep(20 * time.Second)
+		n.stop()
+		time.Sleep(time.Second)
+		w.start(n)
+	}
+	time.Sleep(20 * time.Second)
+}
+
+// story returns what `serialspan events lock --since 03:00` prints at a node.
+func (w *storyWorld) story(at *node, columns int) (text string, report client.DeviceReport) {
+	report, err := at.Timeline(w.t.Context(), "lock")
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	events := slices.DeleteFunc(slices.Clone(report.Events), func(e client.Event) bool { return time.Duration(e.Ago) > time.Since(w.began)+time.Second })
+	page := &output.Page{Columns: columns}
+	view.Events(page, client.EventsAnswer{Events: events, Note: report.Note}, time.Now().UTC().Add(100*time.Millisecond))
+	return page.Out.String() + page.Notes.String(), report
+}
+
+// wantLines checks that the story has lines with these texts, in this order. A * stands for any text.
+func wantLines(t *testing.T, story string, want ...string) {
+	t.Helper()
+	for line := range strings.Lines(story) {
+		if len(want) > 0 && matches(line, want[0]) {
+			want = want[1:]
+		}
+	}
+	if len(want) > 0 {
+		t.Errorf("the story lacks %q:\n%s", want[0], story)
+	}
+}
+
+func matches(line, pattern string) (ok bool) {
+	for part := range strings.SplitSeq(pattern, "*") {
+		if _, line, ok = strings.Cut(line, part); !ok {
+			return false
+		}
+	}
+	return true
+}
+
+// TestStoryNamesTheCause: a program stops at 03:00, somebody restarts both agents, and then asks why.
+func TestStoryNamesTheCause(t *testing.T) {
+	cut := func(w *storyWorld, d time.Duration) {
+		shed, desk := w.uplink()
+		w.net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{desk})
+		time.Sleep(d)
+		w.net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{desk})
+	}
+	for _, test := range []struct {
+		name  string
+		cause func(w *storyWorld)
+		day   byte // is among the last states
+		want  []string
+	}{
+		{"unplugged", func(w *storyWorld) {
+			w.stick.set(false, nil)
+			time.Sleep(40 * time.Second)
+			w.stick.set(true, nil)
+		}, client.DayAway, []string{
+			"03:00:0*shed  lock was unplugged from shed, while desk used it",
+			"shed  problem: *unplugged",
+			"03:00:3*desk  lock: a program of user 1000 was hung up after an outage of 30 s: the device at shed was unplugged",
+			"03:00:4*shed  lock is plugged in again at shed",
+		}},
+		{"silent stick", func(w *storyWorld) { w.stick.hung.Store(true) }, client.DayOutage, []string{
+			"03:00:*shed  lock on shed is silent: it has not answered several writes",
+			"shed  problem: *lock*silent",
+		}},
+		{"host off", func(w *storyWorld) {
+			w.cutPower(w.shed)
+			time.Sleep(2 * time.Minute)
+			w.shed.clock.(*hostClock).boot()
+			w.start(w.shed)
+		}, client.DayAway, []string{
+			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not answer",
+			"shed  before Jan  1 03:02:00: shed lost power, crashed or was reset",
+			"03:02:00  shed  the agent on shed started",
+		}},
+		{"hang-up after an outage", func(w *storyWorld) { cut(w, 21*time.Second) }, client.DayOutage, []string{
+			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not answer",
+		}},
+		{"bridged outage", func(w *storyWorld) { cut(w, 5*time.Second) }, client.DayOutage, []string{
+			"03:00:0*desk  lock: a program of user 1000 had an outage of *, which was bridged: shed did not answer",
+			"desk  lock: up to * bytes from a program of user 1000 to the device were lost: they were too old",
+		}},
+		{"takeover", func(w *storyWorld) {
+			thief := w.run(w.desk, 1001, lawStyles[2], session.TakeForce)
+			time.Sleep(15 * time.Second)
+			stopAtRest(thief)
+		}, client.DayOutage, []string{
+			"03:00:00  shed  lock: desk (port) took the device from desk (pty)",
+			"03:00:15  desk  lock: a program of user 1000 was hung up after an outage of 15 s: the device was taken by desk (port)",
+		}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newStoryWorld(t, func(r *configs.Rule) { r.MaxStale = configs.Age(2 * time.Second) })
+				test.cause(w)
+				time.Sleep(40 * time.Second)
+				if _, report := w.story(w.desk, 0); strings.IndexByte(report.Day.States, test.day) < 0 {
+					t.Errorf("the day lacks %c: %s", test.day, report.Day.States)
+				}
+				w.restartBoth()
+				story, report := w.story(w.desk, 0)
+				wantLines(t, story, append(test.want, "shed  the agent on shed was stopped", "shed  the agent on shed started", "desk  the agent on desk was stopped", "desk  the agent on desk started")...)
+				if strings.Count(story, "lock was unplugged") > 1 || strings.Count(story, "the agent on shed was stopped") > 1 {
+					t.Errorf("both hosts tell the same:\n%s", story)
+				}
+				if day := report.Day.States; len(day) != 288 || strings.Trim(day[:280], "?") != "" || strings.IndexByte(day, client.DayAway) < 0 {
+					t.Errorf("the day lacks the restart of the shed: %s", day)
+				}
+				if test.name == "unplugged" {
+					wantLines(t, story, "shed  problem ended after *unplugged")
+				}
+				story, _ = w.story(w.desk, 80)
+				t.Logf("serialspan events lock --since 03:00\n%s", story)
+			})
+		})
+	}
+}
+
+// TestStoryWithoutTheOwner: the stick's host is still off when the program's host has restarted.
+func TestStoryWithoutTheOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newStoryWorld(t, nil)
+		w.cutPower(w.shed)
+		time.Sleep(time.Minute)
+		w.app.stop()
+		time.Sleep(time.Minute)
+		w.cutPower(w.desk)
+		time.Sleep(time.Until(w.began.Add(2*time.Hour + time.Minute)))
+		w.desk.clock.(*hostClock).boot()
+		w.start(w.desk)
+		story, _ := w.story(w.desk, 0)
+		wantLines(t, story, "03:00:1*was hung up*shed did not answer", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events of desk")
+		for name, exists := range map[string]bool{"lokc": false, "lock@shde": false, "lock@shed": true} {
+			if _, err := w.desk.Timeline(t.Context(), name); (err == nil) != exists {
+				t.Errorf("the story of %s: %v", name, err)
+			}
+		}
+		note := slices.IndexFunc(w.desk.Status().Notes, func(p client.Problem) bool { return p.Code == "note-recent-events" })
+		if note >= 0 {
+			t.Errorf("status still tells of it two hours later: %+v", w.desk.Status().Notes)
+		}
+	})
+}
+
+// TestStoryIsForListedMembers: a member outside allow gets no stored event and no program's name. A member
+// of 0.2.0 gets the events of the device alone.
+func TestStoryIsForListedMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newStoryWorld(t, nil)
+		guest := w.start(&node{name: "guest", join: w.desk.join})
+		replug := func() {
+			w.stick.set(false, nil)
+			time.Sleep(3 * time.Second)
+			w.stick.set(true, nil)
+			time.Sleep(3 * time.Second)
+		}
+		replug()
+		w.app.stop()
+		w.restartShed(func(r *configs.Rule) { r.Allow = []string{w.desk.Status().ID.String()} })
+		time.Sleep(10 * time.Second)
+		pod := w.run(w.desk, 0, lawStyles[3], session.TakeNormal)
+		time.Sleep(10 * time.Second)
+		replug()
+		for _, story := range []int{0, 100} {
+			listed, other := w.desk.AskForEvents(w.shed.Status().ID, "lock", story), guest.AskForEvents(w.shed.Status().ID, "lock", story)
+			if have := kinds(other.Events); !slices.Equal(have, []client.EventKind{client.EventUnplugged, client.EventBack}) || other.Day != nil || strings.Contains(fmt.Sprint(other), "home/zwave") {
+				t.Errorf("the guest gets %+v", other)
+			}
+			text := fmt.Sprint(listed.Events)
+			if strings.Count(text, "lock was unplugged") != 2 || !strings.Contains(text, "home/zwave") || listed.Sessions[0].User == "" || strings.Contains(text, "started") != (story > 0) {
+				t.Errorf("the desk gets %+v", listed)
+			}
+		}
+		pod.stop()
+		w.stick.set(true, occupiedError{})
+		time.Sleep(10 * time.Second)
+		if d := guest.Devices()[0]; d.State != client.DeviceInUse || strings.Contains(d.Detail, "gpsd") {
+			t.Errorf("a program on the shed has the port, and the guest sees %+v", d)
+		}
+		story, _ := w.story(guest, 0)
+		wantLines(t, story, "guest is not in allow of the device's rule")
+		if notes := fmt.Sprint(w.desk.Status().Notes); !strings.Contains(notes, "gaps recently see: serialspan events lock") {
+			t.Errorf("the notes of the desk: %s", notes)
+		}
+	})
+}
+
+// TestStateWritesAreFew counts the writes to both state directories while a stick in use drops out every
+// 5 s for an hour, and in a quiet time after it. With -short the hour has five minutes.
+func TestStateWritesAreFew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		s := newStick()
+		shed := h.start(s.node("shed", nil))
+		desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})
+		s.plug("shed")
+		h.net.WaitFor(5*time.Second, "the stick at the desk", desk.resolves("stick"))
+		uses := desk.ProgramUses(1000, "stick")
+		port, err := client.New(client.Config{Sessions: &uses}).OpenPort(t.Context(), "stick", client.PortOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer port.Close()
+		minutes := 60
+		if testing.Short() {
+			minutes = 5
+		}
+		time.Sleep(3 * time.Minute) // all 20 writes are allowed again
+		counters := map[string]func() map[string]int{"shed": countWrites(t, shed.dir), "desk": countWrites(t, desk.dir)}
+		for range 12 * minutes {
+			s.plug("")
+			time.Sleep(2 * time.Second)
+			s.plug("shed")
+			time.Sleep(3 * time.Second)
+		}
+		for name, count := range counters {
+			writes, all := count(), 0
+			for _, n := range writes {
+				all += n
+			}
+			info, _ := os.Stat(filepath.Join(map[string]*node{"shed": shed, "desk": desk}[name].dir, "events-v1"))
+			t.Logf("%s: %d writes in %d minutes: %v; events-v1 has %d bytes", name, all, minutes, writes, info.Size())
+			if n := writes["events-v1"]; n < minutes || n > 20+minutes || all > n+4 {
+				t.Errorf("%s: %v", name, writes)
+			}
+		}
+		events := slices.DeleteFunc(desk.Events(0), func(e client.Event) bool { return e.Kind != client.EventOutage })
+		if len(events) != 1 || events[0].Times != 12*minutes {
+			t.Errorf("the repeats are not merged: %v", events)
+		}
+		time.Sleep(4 * time.Minute) // past the write of the member list, ten minutes after the start
+		for _, count := range counters {
+			count()
+		}
+		time.Sleep(time.Duration(minutes) * time.Minute)
+		for name, count := range counters {
+			if writes := count(); len(writes) > 0 {
+				t.Errorf("%s, while nothing happens: %v", name, writes)
+			}
+		}
+	})
+}
