@@ -5,7 +5,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Allowance is a token bucket for each member: Burst questions at once, and then one in each
@@ -36,4 +38,16 @@ func (a *Allowance) Take(id identity.NodeID) bool {
 	}
 	a.full[id] = full.Add(a.Every)
 	return true
+}
+
+// BudgetProblems reports that a node's traffic of the last day exceeds a budget in bytes; 0 is none.
+// In the first day only the bytes since the start count: their extrapolation begins far too high.
+func BudgetProblems(t mesh.Traffic, budget uint64) []problem.Problem {
+	used := min(t.PerDay, t.Sent+t.Received)
+	if budget == 0 || used <= budget {
+		return nil
+	}
+	return []problem.Problem{problem.Newf(problem.AgentOverBudget, "mesh.metered_budget",
+		"this host has sent and received %.1f MB within a day, and its budget is %g MB; look for a busy device with `serialspan sessions`, or raise the budget",
+		float64(used)/1e6, float64(budget)/1e6)}
 }

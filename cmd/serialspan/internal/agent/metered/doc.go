@@ -1,10 +1,9 @@
 // Package metered keeps an agent from spending the bytes of a line that is paid by the byte, unless a
 // person or a program's data asks for it. A member counts as metered if its line or this node's is.
 //
-//	allowance.go   how often a member may be asked
+//	allowance.go   how often a member may be asked, and the problem of an exceeded mesh.metered_budget
 //	reports.go     the last report on each device whose page is open
 //	refusals.go    an owner's refusal, repeated here for a program that tries again
-//	budget.go      the problem of a node that exceeds mesh.metered_budget
 //
 // Packages silence and offers have their own rules for such members, and package mesh has those for
 // pings and gossip. This package starts no goroutine.

@@ -392,3 +392,93 @@ func (m *Machine) handOver() {
 		return h.Publishes && !m.role.Dials() && m.round.hasAnswered(h.Node) && cmp.Or(cmp.Compare(m.term, h.Term), h.Node.Compare(m.self)) < 0
 	})
 }
+
+func dials(h registry.StandbyHost) bool { return h.Role.Dials() }
+
+func canTry(h registry.StandbyHost) bool {
+	return h.Role == registry.RoleWaiting || h.Role == registry.RoleReady
+}
+
+func termOf(h registry.StandbyHost) uint64 { return h.Term }
+
+// hasGateway reports whether a host says that it has a connection, or had one a moment ago.
+func hasGateway(h registry.StandbyHost) bool { return dials(h) && h.Role != registry.RoleTrying }
+
+// compareTurns orders hosts as they try.
+func compareTurns(a, b registry.StandbyHost) int {
+	return cmp.Or(cmp.Compare(a.Turn, b.Turn), a.Node.Compare(b.Node))
+}
+
+// beats reports whether own has to leave the gateway to h, if both dial. The package comment has the order. A host
+// that does not trust own wins in any case, since it would never give way.
+func beats(h, own registry.StandbyHost) bool {
+	switch {
+	case !h.Trusts.Has(own.Node):
+		return true
+	case hasGateway(h) != hasGateway(own):
+		return hasGateway(h)
+	case !hasGateway(h):
+		return compareTurns(h, own) < 0
+	}
+	return cmp.Or(cmp.Compare(own.Term, h.Term), cmp.Compare(own.Role, h.Role), compareTurns(h, own)) < 0
+}
+
+// barredBy returns a host that keeps this one from taking over. Silent hosts count: a restriction does not end with
+// its host. The host that had the gateway last takes nothing over, so nobody bars it.
+//
+// This host must be within the allow of that last host. Of the others only those bar it whose allow is narrower.
+// Otherwise two hosts with different lists would bar each other.
+func (m *Machine) barredBy() (registry.StandbyHost, bool) {
+	own := m.own()
+	next := m.above(termOf)
+	if m.term >= next {
+		return registry.StandbyHost{}, false
+	}
+	for _, h := range m.hosts {
+		isLast := h.Term > 0 && h.Term == next-1
+		isWider := !own.IsWithin(h.Standby) && (isLast || h.IsWithin(own.Standby))
+		if h.Role != registry.RolePlain && (isWider || !h.Trusts.Has(m.self)) {
+			return h, true
+		}
+	}
+	return registry.StandbyHost{}, false
+}
+
+const (
+	// Beside a metered line a turn lasts a quarter of the time for which all have failed, up to longestTurn.
+	longestTurn = time.Hour
+	// A host whose questions cost money dials without a round if no host has come or gone for calmAfter.
+	calmAfter = time.Minute
+)
+
+// Cost says which messages of a host cross a metered line.
+type Cost int
+
+const (
+	// Free: none do, or the host hears no member.
+	Free Cost = iota
+	// Records: its records do, since they reach all members.
+	Records
+	// Rounds: its questions to other hosts do too.
+	Rounds
+)
+
+// keepsTurn reports whether a turn goes on to spare a metered line. A host that has had no turn does not wait for that.
+func (m *Machine) keepsTurn() bool {
+	isNew := func(h registry.StandbyHost) bool { return canTry(h) && h.Turn == 0 }
+	return m.facts.Cost != Free && m.now-m.since < min((m.since-m.failedAt)/4, longestTurn) && !m.has(isNew)
+}
+
+// isCalm reports whether the last round still counts for the next dial. Each host that has begun to dial since has
+// told this one, or gossip has called one of the two dead. A dead host need not have answered.
+func (m *Machine) isCalm() bool {
+	isMissed := func(h registry.StandbyHost) bool {
+		return h.IsAlive && m.round.isAsked(h.Node) && !m.round.hasAnswered(h.Node)
+	}
+	return m.facts.Cost == Rounds && m.role == registry.RoleTrying && m.hasFailed &&
+		m.round.began >= m.calmSince+calmAfter && !slices.ContainsFunc(m.hosts, isMissed)
+}
+
+func isSameLife(a, b registry.StandbyHost) bool {
+	return a.Node == b.Node && a.IsAlive == b.IsAlive && a.Version.Epoch == b.Version.Epoch
+}

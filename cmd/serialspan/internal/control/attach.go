@@ -1,12 +1,48 @@
 package control
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 
+	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 )
+
+func (s *server) attach(w http.ResponseWriter, r *http.Request) {
+	var spec client.AttachmentSpec
+	if err := read(r, &spec); err != nil {
+		refuse(w, client.Errorf(client.Invalid, "", "read attach request: %v", err))
+		return
+	}
+	if err := s.place(&spec); err != nil {
+		refuse(w, err)
+		return
+	}
+	if err := checkAttach(CallerOf(r.Context()), spec); err != nil {
+		refuse(w, err)
+		return
+	}
+	attachment, err := s.config.Agent.Attach(r.Context(), spec)
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	answer(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment})
+}
+
+func (s *server) detach(w http.ResponseWriter, r *http.Request) {
+	attachment, err := pick(s.config.Agent.Attachments(), r.PathValue("id"))
+	if err == nil {
+		err = s.config.Agent.Detach(r.Context(), attachment.ID)
+	}
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	answer(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment})
+}
 
 // checkAttach refuses a wrong spec. It also refuses a file for another user, or for a group in
 // which the caller is not. It checks that only if the agent runs as root. Otherwise the kernel
@@ -61,4 +97,28 @@ func pick(all []client.Attachment, which string) (client.Attachment, error) {
 		}
 	}
 	return client.Attachment{}, client.Errorf(client.NotFound, "\"serialspan attachments\" lists what is there", "detach %q: no such attachment", which)
+}
+
+// loopback is the host of the usual port, on a system without PTYs.
+const loopback = "127.0.0.1:"
+
+// place gives an attachment without a place the usual one: a PTY, or else an RFC 2217 port on
+// loopback. A second such request for a device gets the port of the first.
+func (s *server) place(spec *client.AttachmentSpec) error {
+	switch {
+	case spec.HasPlace() || s.config.LinkFor == nil:
+	case attach.HasPTYs:
+		spec.PTY.Link = s.config.LinkFor(spec.Device)
+	case spec.PTY != client.File{}:
+		return client.Errorf(client.Unsupported, "leave them out", "attach %q: a mode and a group need a PTY, which needs Linux", spec.Device)
+	default:
+		spec.RFC2217 = loopback + "0"
+		for _, a := range s.config.Agent.Attachments() {
+			if a.Device == spec.Device && a.Kind == client.KindRFC2217 && a.Origin != client.OriginFile && strings.HasPrefix(a.Where, loopback) {
+				spec.RFC2217 = a.Where
+				break
+			}
+		}
+	}
+	return nil
 }

@@ -1,8 +1,8 @@
 // Package attachments decides which attachments a node shall have, and who may change them. Package
 // attach makes and runs them.
 //
-// kept.go stores those made by command, may.go has the rights of users, usual.go the defaults of
-// "serialspan attach", and missing.go notices devices that cannot be found.
+// stored.go stores those made by command, defaults.go has the defaults of "serialspan attach", and
+// problems.go notices devices that are missing or silent.
 //
 // It starts no goroutine. The agent calls Retry regularly.
 package attachments
@@ -13,18 +13,24 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -346,4 +352,174 @@ func (s *Set) Retry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.makeMissing()
+}
+
+// firstFreePort is the first port that needs no root rights (ip(7)).
+const firstFreePort = 1024
+
+// mayListen refuses an attachment made by command if its user could not listen on that port
+// without the agent.
+func (w *wanted) mayListen() error {
+	_, text, err := net.SplitHostPort(w.spec.Where())
+	port, _ := strconv.Atoi(text)
+	if err != nil || port == 0 || port >= firstFreePort || w.origin == client.OriginFile || w.who.Governs() {
+		return nil
+	}
+	return client.Errorf(client.Refused, fmt.Sprintf("write a port from %d on, or run it as %s", firstFreePort, system.Admin),
+		"attach %q at %s: user %d may not have a port below %d", w.spec.Device, w.spec.Where(), w.who.User, firstFreePort)
+}
+
+// mayPlug refuses a virtual USB stick by command to a user who does not govern the agent. The whole
+// machine sees such a stick, and its controller has few ports.
+func (w *wanted) mayPlug() error {
+	if w.spec.Kind() != client.KindUSB || !attach.HasPTYs || w.origin == client.OriginFile || w.who.Governs() {
+		return nil
+	}
+	return client.Errorf(client.Refused, `run it as root, or use "serialspan run", which needs no rights`,
+		"attach %q as a virtual USB stick: only root and the agent's user may make one, and you are user %d", w.spec.Device, w.who.User)
+}
+
+// mayChange refuses a caller who neither made the attachment nor governs the agent. The owner of
+// the configuration file has made the attachments in it.
+func (w *wanted) mayChange(verb string, who control.Caller) error {
+	if who.Governs() || who.User >= 0 && who.User == w.who.User {
+		return nil
+	}
+	next := "run it as " + system.Admin
+	if w.who.User > 0 {
+		next += fmt.Sprintf(", or as user %d", w.who.User)
+	}
+	return client.Errorf(client.Refused, next, "%s %q at %s: it is %s, which user %d may not change", verb, w.spec.Device, w.spec.Where(), w.source(), who.User)
+}
+
+// merged returns has with the options that said sets. Both have the same place.
+func merged(has, said client.AttachmentSpec) client.AttachmentSpec {
+	said.SetWhere(*whereField(&has))
+	said.Take, said.Ephemeral = has.Take, has.Ephemeral
+	if said.Busy == cmp.Or(has.Busy, profile.BusyKick) {
+		said.Busy = has.Busy
+	}
+	if said.Busy != "" && said.Busy != has.Busy {
+		has.MaxClients = 0 // it belongs to busy: share
+	}
+	overlay(reflect.ValueOf(&has).Elem(), reflect.ValueOf(said))
+	return has
+}
+
+// whereField returns the field with the path or address of s, as it was written.
+func whereField(s *client.AttachmentSpec) *string {
+	for _, kind := range client.AttachmentKinds() {
+		if kind.Kind == s.Kind() {
+			return kind.Where(s)
+		}
+	}
+	return new(string)
+}
+
+// overlay copies the fields of from that are not zero.
+func overlay(to, from reflect.Value) {
+	for i := range from.NumField() {
+		if field := from.Field(i); field.Type() == reflect.TypeFor[client.File]() {
+			overlay(to.Field(i), field)
+		} else if !field.IsZero() {
+			to.Field(i).Set(field)
+		}
+	}
+}
+
+// isOf010 reports whether 0.1.0 knows all keys and values of s. It lists what 0.1.0 has, so a new
+// key needs no change here.
+func isOf010(s client.AttachmentSpec) bool {
+	file := func(f client.File) client.File {
+		return client.File{Link: f.Link, Mode: f.Mode, Owner: f.Owner, Group: f.Group}
+	}
+	old := client.AttachmentSpec{
+		Device: s.Device, PTY: file(s.PTY), TCP: s.TCP, RFC2217: s.RFC2217, Unix: file(s.Unix),
+		Expose: s.Expose, Line: s.Line, Take: s.Take, Ephemeral: s.Ephemeral,
+	}
+	if s.Busy == profile.BusyKick || s.Busy == profile.BusyRefuse || s.Busy == profile.BusyWait {
+		old.Busy = s.Busy
+	}
+	if s.Assist == client.AssistZWave {
+		old.Assist = s.Assist
+	}
+	return s == old
+}
+
+// listedID returns the ID that List returns. One that is not made needs an ID of its own: the
+// attacher makes IDs from the place, which may belong to another attachment.
+func (w *wanted) listedID() string {
+	switch {
+	case w.id != "":
+		return w.id
+	case w.origin == client.OriginFile:
+		return w.key
+	}
+	return "failed:" + w.spec.Where()
+}
+
+// List returns all attachments, with those that cannot be made.
+func (s *Set) List() []client.Attachment {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	made := map[string]client.Attachment{}
+	for _, status := range s.attacher.Statuses() {
+		made[status.ID] = attachment(status)
+	}
+	var all []client.Attachment
+	for _, w := range s.all {
+		if w.off {
+			continue
+		}
+		a, ok := made[w.id]
+		if !ok {
+			a = w.failed()
+		}
+		a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
+		all = append(all, a)
+	}
+	return all
+}
+
+// status returns the status of one attachment.
+func (s *Set) status(w *wanted) client.Attachment {
+	status, ok := s.attacher.Status(w.id)
+	if !ok {
+		return w.failed()
+	}
+	a := attachment(status)
+	a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
+	return a
+}
+
+func attachment(s use.Status) client.Attachment {
+	out := client.Attachment{
+		ID: s.ID, Device: s.Device, Kind: client.Kind(s.Kind), Where: s.Where, State: client.AttachmentState(s.State.String()),
+		Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
+		Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost, RTT: float64(s.RoundTrip) / float64(time.Millisecond), Users: s.Users,
+		Assist: s.Assist.String(), AssistReason: s.AssistReason, Refusals: s.Refusals, Clients: s.Clients, ClientsDropped: s.ClientsDropped,
+	}
+	if s.Modbus != (use.ModbusCounts{}) {
+		out.Modbus = new(client.ModbusRequests(s.Modbus))
+	}
+	if s.IsStarting {
+		out.State = client.AttachmentWaiting
+	}
+	if !s.Line.IsZero() {
+		out.Line = s.Line.String()
+	}
+	if s.Err != nil {
+		out.Error = s.Err.Error()
+	}
+	return out
+}
+
+func (w *wanted) failed() client.Attachment {
+	a := client.Attachment{
+		ID: w.listedID(), Device: w.spec.Device, Kind: w.spec.Kind(), Where: w.spec.Where(), State: client.AttachmentFailed, Origin: w.origin,
+	}
+	if w.err != nil {
+		a.Error = w.err.Error()
+	}
+	return a
 }

@@ -1,0 +1,148 @@
+package attachments
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// missing has the devices of attachments that can't be found, and since when.
+type missing struct {
+	mu    sync.Mutex
+	since map[string]time.Time
+}
+
+// LookForMissing finds out which devices of attachments can't be found. It returns the
+// reasons, and since when. Nobody changes the maps later.
+func (s *Set) LookForMissing() (why map[string]error, since map[string]time.Time) {
+	why = map[string]error{}
+	for _, w := range s.Places() {
+		_, err := s.resolve(w.Device)
+		if err != nil {
+			why[w.Device] = err
+		}
+	}
+	s.missing.mu.Lock()
+	defer s.missing.mu.Unlock()
+	since = map[string]time.Time{}
+	for device := range why {
+		if since[device] = s.missing.since[device]; since[device].IsZero() {
+			since[device] = time.Now()
+		}
+	}
+	s.missing.since = since
+	return why, since
+}
+
+// missingProblems lists the attachments whose devices can't be found.
+func (s *Set) missingProblems(self identity.NodeID) []problem.Problem {
+	why, since := s.LookForMissing()
+	var all []problem.Problem
+	for _, w := range s.Places() {
+		err := why[w.Device]
+		if err == nil || resolver.IsEarly(err) {
+			continue
+		}
+		p := resolver.Problem(err, self)
+		p.Object, p.Since = "attachment "+w.Where, since[w.Device]
+		p.Affects, p.Cause = p.Object, fmt.Sprintf("for %v, %s", time.Since(p.Since).Round(time.Second), p.Cause)
+		if errors.Is(err, registry.ErrNotFound) {
+			p.Next += ", or remove the attachment: serialspan detach " + naming.ShellWord(w.Where)
+		}
+		all = append(all, p)
+	}
+	return all
+}
+
+// Places returns the device and place of each attachment that is wanted.
+func (s *Set) Places() (all []client.Attachment) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.all {
+		if !w.off {
+			all = append(all, client.Attachment{Device: w.spec.Device, Where: w.spec.Where()})
+		}
+	}
+	return all
+}
+
+// SilentProblems lists the silent devices of other nodes that this node, self, uses or has attached.
+// used has the devices of its programs. Their owners report them too.
+func (s *Set) SilentProblems(devices []client.Device, self identity.NodeID, used map[waits.Device]bool) (all []problem.Problem) {
+	for _, d := range devices {
+		if d.Silent == "" || d.NodeID == self || d.State == client.DeviceAway {
+			continue
+		}
+		if d.Device.User != self && !used[waits.Device{Owner: d.NodeID, Name: d.Name}] && !s.isAttached(d) {
+			continue
+		}
+		all = append(all, problem.Newf(problem.DeviceSilent, "device "+d.Name, "silent: %s, although the network to %s is fine and the port there is open; check its power, cable and line settings, or try: serialspan replug %s", naming.Printable(d.Silent), d.Node, naming.ShellWord(d.Name+"@"+d.Node)).HiddenBy(resolver.Subject(d.NodeID, d.Name, self), problem.OfNode(d.NodeID)))
+	}
+	return all
+}
+
+func (s *Set) isAttached(d client.Device) bool {
+	for _, a := range s.Places() {
+		if found, err := s.resolve(a.Device); err == nil && found.Owner == d.NodeID && found.Device.Name == d.Name {
+			return true
+		}
+	}
+	return false
+}
+
+// modbusProblems lists the attachments that need a Modbus bus and have none, or whose line a bus ignores.
+func (s *Set) modbusProblems() (all []problem.Problem) {
+	var specs []client.AttachmentSpec
+	s.mu.Lock()
+	for _, w := range s.all {
+		if !w.off && (w.spec.Kind() == client.KindModbus || w.spec.AnswerWithin != 0 || !w.spec.Line.IsZero()) {
+			specs = append(specs, w.spec)
+		}
+	}
+	s.mu.Unlock()
+	for _, spec := range specs {
+		if found, err := s.resolve(spec.Device); err == nil {
+			if text := ModbusProblem(spec, found.Device, found.OwnerName); text != "" {
+				all = append(all, problem.New(problem.AttachmentNoEffect, "attachment "+spec.Where(), text))
+			}
+		}
+	}
+	return all
+}
+
+// ModbusProblem returns "cause; what to do" if an option of the attachment has no effect on its device.
+func ModbusProblem(spec client.AttachmentSpec, device registry.Device, owner string) string {
+	effect := ""
+	switch {
+	case slices.Contains(device.Capabilities, session.CapabilityModbus):
+		if spec.Line.IsZero() || device.RuleLine == "" || spec.Line.String() == device.RuleLine {
+			return ""
+		}
+		return fmt.Sprintf("line %v has no effect, since the Modbus bus %s keeps %s; remove it, or write it in the device's rule on host %s",
+			spec.Line, device.Name, naming.Printable(device.RuleLine), owner)
+	case spec.Kind() == client.KindModbus:
+		effect = "Modbus TCP clients get no answers"
+	case spec.AnswerWithin != 0:
+		effect = "answer_within has no effect"
+	default:
+		return ""
+	}
+	command := "serialspan publish " + naming.ShellWord(device.Name) + " --protocol modbus"
+	next := `write "protocol: modbus" in the device's rule there, or run on that host: ` + command
+	if strings.HasPrefix(device.Hardware.Path, "tcp://") {
+		next = "write modbus:// in place of tcp:// there if the gateway speaks Modbus TCP, or if it passes RTU run on that host: " + command
+	}
+	return fmt.Sprintf("%s, since host %s does not run %s as a Modbus bus; %s", effect, owner, device.Name, next)
+}

@@ -1,0 +1,299 @@
+package attachments
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// keptFile has the attachments that were made by command, and that are made again after a
+// restart. It has only those that 0.1.0 understands; see keptV2File.
+const keptFile = "attachments.json"
+
+// kept is an attachment and the user who asked for it, with the groups that the
+// user had then.
+type kept struct {
+	client.AttachmentSpec
+	User   int   `json:"user"`
+	Groups []int `json:"groups,omitempty"`
+}
+
+// load makes the attachments from both files, with the rights of the users who asked for them.
+func (s *Set) load() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	newer, isStale := s.keptV2.Get().rows, s.kept.Get().isV1
+	for i, row := range slices.Concat(newer, s.kept.Get().rows) {
+		// An attachment is in both files after a crash between the two writes of save, or if it was
+		// made again with 0.1.0. The row with the restrictions wins.
+		if i >= len(newer) && slices.ContainsFunc(newer, func(k kept) bool { return isSamePlace(k.AttachmentSpec, row.AttachmentSpec) }) {
+			isStale = true
+			continue
+		}
+		w := &wanted{spec: row.AttachmentSpec, who: control.Caller{User: row.User, Groups: row.Groups}, origin: client.OriginCommand}
+		s.all = append(s.all, w)
+	}
+	s.makeMissing()
+	if isStale {
+		_ = s.save() // so that 0.1.0 can read it too; the status reports the error
+	}
+}
+
+// save writes the attachments made by command, if they have changed. mu is held.
+func (s *Set) save() error {
+	var older, newer []kept
+	for _, w := range s.all {
+		if w.origin == client.OriginCommand {
+			row := kept{AttachmentSpec: w.spec, User: w.who.User, Groups: w.who.Groups}
+			row.Take = client.TakeNormal // --take is for one time only
+			if w.spec.Take == client.TakePolite {
+				row.Take = client.TakePolite
+			}
+			if isOf010(row.AttachmentSpec) {
+				older = append(older, row)
+			} else {
+				newer = append(newer, row)
+			}
+		}
+	}
+	err := s.keptV2.Put(keptV2{rows: newer, foreign: s.keptV2.Get().foreign})
+	return cmp.Or(err, s.kept.Put(keptList{rows: older}))
+}
+
+// Problems lists the attachments that lack their device, that cannot be made, or that an update
+// has dropped. self is this node.
+func (s *Set) Problems(self identity.NodeID) []problem.Problem {
+	return slices.Concat(s.missingProblems(self), s.modbusProblems(), s.failedProblems(), s.droppedProblems(), s.foreignProblems())
+}
+
+// failedProblems lists the attachments that cannot be made.
+func (s *Set) failedProblems() []problem.Problem {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var all []problem.Problem
+	for _, w := range s.all {
+		status := s.status(w)
+		if w.off || status.State != client.AttachmentFailed {
+			continue
+		}
+		name := "attachment " + w.spec.Where()
+		if w.origin == client.OriginFile {
+			name = w.place
+		}
+		all = append(all, problem.New(problem.AttachmentFailed, name, status.Error))
+	}
+	return all
+}
+
+// keptList is the content of keptFile. It is written as a JSON array, which is all that 0.1.0
+// reads. It is also read from the object that the release before 0.1.0 writes, keptV1.
+type keptList struct {
+	rows []kept
+	isV1 bool // it was read from a keptV1
+}
+
+// MarshalJSON implements json.Marshaler.
+func (l keptList) MarshalJSON() ([]byte, error) { return json.Marshal(l.rows) }
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (l *keptList) UnmarshalJSON(text []byte) (err error) {
+	if l.isV1 = bytes.HasPrefix(text, []byte("{")); l.isV1 {
+		l.rows, err = parseKeptV1(text)
+		return err
+	}
+	return json.Unmarshal(text, &l.rows)
+}
+
+// keptV1 is keptFile as the release before 0.1.0 writes it.
+type keptV1 struct {
+	Version     int `json:"version"`
+	Attachments []struct {
+		Device string `json:"device"`
+		PTY    struct {
+			Link  string `json:"link"`
+			Mode  uint32 `json:"mode"`
+			Group string `json:"group"`
+		} `json:"pty"`
+		TCP     string        `json:"tcp"`
+		RFC2217 string        `json:"rfc2217"`
+		Expose  bool          `json:"expose"`
+		Line    line.Settings `json:"line"`
+		Take    client.Take   `json:"take"`
+		User    int           `json:"user"`
+	} `json:"attachments"`
+}
+
+// parseKeptV1 returns the attachments of a keptV1. That format has no groups of users, so
+// each user gets those of the user database.
+func parseKeptV1(text []byte) (rows []kept, err error) {
+	var file keptV1
+	if err := json.Unmarshal(text, &file); err != nil {
+		return nil, err
+	}
+	if file.Version != 1 {
+		return nil, errors.New("it is neither a list nor of version 1")
+	}
+	for _, a := range file.Attachments {
+		rows = append(rows, kept{
+			AttachmentSpec: client.AttachmentSpec{
+				Device: a.Device, TCP: a.TCP, RFC2217: a.RFC2217, Expose: a.Expose, Line: a.Line, Take: a.Take,
+				PTY: client.File{Link: a.PTY.Link, Mode: client.FileMode(a.PTY.Mode & 0o777), Group: a.PTY.Group},
+			},
+			User: a.User, Groups: groupsOf(a.User),
+		})
+	}
+	return rows, nil
+}
+
+// groupsOf returns the groups of a user, the primary one first; nil for an unknown user.
+func groupsOf(uid int) (groups []int) {
+	u, err := user.LookupId(strconv.Itoa(uid))
+	if err != nil {
+		return nil
+	}
+	others, _ := u.GroupIds() // without them the user has the primary group
+	for _, text := range append([]string{u.Gid}, others...) {
+		if id, err := strconv.Atoi(text); err == nil && !slices.Contains(groups, id) {
+			groups = append(groups, id)
+		}
+	}
+	return groups
+}
+
+// droppedFile is where 0.1.0 moves a keptV1, which it cannot read.
+const droppedFile = keptFile + ".broken"
+
+// droppedProblems names the attachments of droppedFile whose paths and addresses are free, each
+// with the command that makes it again. The agent does not make them itself: one may open a
+// port to the network that nobody wants any more.
+func (s *Set) droppedProblems() (all []problem.Problem) {
+	var dropped keptList
+	path := filepath.Join(s.dir, droppedFile)
+	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &dropped) != nil || !dropped.isV1 {
+		return nil
+	}
+	places := s.Places()
+	for _, row := range dropped.rows {
+		if row.Err() != nil || slices.ContainsFunc(places, func(a client.Attachment) bool { return a.Where == row.Where() }) {
+			continue
+		}
+		as := ""
+		if row.User > 0 {
+			as = fmt.Sprintf(" as user %d", row.User)
+		}
+		all = append(all, problem.Newf(problem.AttachmentDropped, "attachment "+row.Where(), "the update to 0.1.0 dropped it; if you still want it, run%s: %s", as, attachCommand(row.AttachmentSpec)))
+	}
+	if len(all) > 0 {
+		all = append(all, problem.Newf(problem.AttachmentDropped, "state directory", "%s has the attachments that the update to 0.1.0 dropped; to dismiss these notices: rm %s",
+			droppedFile, naming.ShellWord(path)))
+	}
+	return all
+}
+
+// attachCommand returns the command that makes an attachment of a keptV1.
+func attachCommand(spec client.AttachmentSpec) string {
+	words := []string{"serialspan", "attach", spec.Device, "--" + string(spec.Kind()), spec.Where()}
+	switch f := spec.File(); {
+	case f == nil:
+	case f.Mode != 0:
+		words = append(words, "--mode", f.Mode.String())
+	case f.Group == "":
+		words = append(words, "--mode", "0600") // or attach would let the group of serial ports in
+	}
+	if spec.PTY.Group != "" {
+		words = append(words, "--group", spec.PTY.Group)
+	}
+	if spec.Expose {
+		words = append(words, "--expose")
+	}
+	if !spec.Line.IsZero() {
+		words = append(words, "--line", spec.Line.String())
+	}
+	for i, word := range words {
+		words[i] = naming.ShellWord(word)
+	}
+	return strings.Join(words, " ")
+}
+
+// keptV2File has the attachments made by command that use a key or value which 0.1.0 lacks. In
+// keptFile, 0.1.0 would start them without that key: without read_only, or without from.
+const keptV2File = "attachments-v2.json"
+
+// keptV2 is the content of keptV2File.
+type keptV2 struct {
+	rows []kept
+	// foreign are rows with a key that this release lacks. They stay in the file, and are not started.
+	foreign []json.RawMessage
+}
+
+// keptV2Text is a keptV2 as it is written.
+type keptV2Text struct {
+	Version     int               `json:"version"`
+	Attachments []json.RawMessage `json:"attachments"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (l keptV2) MarshalJSON() ([]byte, error) {
+	file := keptV2Text{Version: 2, Attachments: []json.RawMessage{}}
+	for _, row := range l.rows {
+		text, err := json.Marshal(row)
+		if err != nil {
+			return nil, err
+		}
+		file.Attachments = append(file.Attachments, text)
+	}
+	file.Attachments = append(file.Attachments, l.foreign...)
+	return json.Marshal(file)
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (l *keptV2) UnmarshalJSON(text []byte) error {
+	var file keptV2Text
+	if err := json.Unmarshal(text, &file); err != nil {
+		return err
+	}
+	if file.Version != 2 {
+		return fmt.Errorf("it is of version %d, not 2", file.Version)
+	}
+	*l = keptV2{}
+	for _, text := range file.Attachments {
+		if row, err := parseKept(text); err == nil {
+			l.rows = append(l.rows, row)
+		} else {
+			l.foreign = append(l.foreign, text)
+		}
+	}
+	return nil
+}
+
+// parseKept reads a row, and refuses unknown keys. It returns the known keys also then.
+func parseKept(text []byte) (row kept, err error) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	err = d.Decode(&row)
+	return row, err
+}
+
+// foreignProblems names the stored attachments that this release cannot start.
+func (s *Set) foreignProblems() (all []problem.Problem) {
+	for _, text := range s.keptV2.Get().foreign {
+		row, err := parseKept(text)
+		all = append(all, problem.Newf(problem.AttachmentUnreadable, fmt.Sprintf("attachment of %q", row.Device), "it is not started, since this version cannot read it: %s; update SerialSpan, or stop the agent and remove it from %s", naming.Printable(err.Error()), filepath.Join(s.dir, keptV2File)))
+	}
+	return all
+}
