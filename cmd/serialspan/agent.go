@@ -19,7 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/doctor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/governor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/logging"
@@ -39,14 +39,14 @@ func (a *app) agentCommand() *cobra.Command {
 	}
 	set := setFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		if err := startup.ReadOptions(); err != nil {
+		if err := setup.ReadAppOptions(); err != nil {
 			return err
 		}
 		settings, err := a.settings(*set)
 		if err != nil {
 			return err
 		}
-		if err := startup.KeepSecret(a.err); err != nil {
+		if err := setup.KeepEnvironmentSecret(a.err); err != nil {
 			return err
 		}
 		config, err := configs.Load(a.configPath, settings...)

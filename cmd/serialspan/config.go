@@ -9,7 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -40,7 +40,7 @@ func (a *app) configCheckCommand() *cobra.Command {
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		config, err := load()
 		if err == nil {
-			err = startup.Check(config)
+			err = setup.CheckAgentConfig(config)
 		}
 		if err != nil {
 			var lines []error // without a client.Code, which would choose another exit code
@@ -102,7 +102,7 @@ func (a *app) configLoader(c *cobra.Command) func() (configs.Config, error) {
 		if err != nil {
 			return configs.Config{}, err
 		}
-		return startup.Load(a.configPath, settings)
+		return setup.LoadAgentConfig(a.configPath, settings)
 	}
 }
 

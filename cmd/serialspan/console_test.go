@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 )
@@ -18,7 +18,7 @@ func stickAgent() *controltest.Agent {
 	agent := &controltest.Agent{}
 	agent.Open = func() io.ReadWriteCloser {
 		host, stick := net.Pipe()
-		go simstick.Serve(context.Background(), stick) // until the port is closed
+		go demo.ServeStick(context.Background(), stick) // until the port is closed
 		return host
 	}
 	return agent

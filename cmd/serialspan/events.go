@@ -10,7 +10,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/since"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
@@ -25,8 +24,8 @@ func (a *app) eventsCommand() *cobra.Command {
 	}
 	asJSON := jsonFlag(c)
 	follow := c.Flags().BoolP("follow", "f", false, "then show what this host sees from now on, until Ctrl-C; with --json one object per line")
-	var ago since.Flag
-	c.Flags().Var(&ago, "since", since.Usage)
+	var ago view.SinceFlag
+	c.Flags().Var(&ago, "since", view.SinceUsage)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		device := ""
 		if len(args) > 0 {
@@ -67,7 +66,7 @@ func (a *app) eventsCommand() *cobra.Command {
 }
 
 // eventsSince drops the events that are older than ago for sure.
-func eventsSince(events []client.Event, ago since.Flag) []client.Event {
+func eventsSince(events []client.Event, ago view.SinceFlag) []client.Event {
 	return slices.DeleteFunc(events, func(e client.Event) bool { return ago > 0 && e.Ago > client.Seconds(ago) })
 }
 

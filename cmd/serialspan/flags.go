@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/since"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -33,7 +33,7 @@ type spelled struct{ pflag.Value }
 func (s spelled) Set(text string) error {
 	if s.Type() == "duration" {
 		d, ok := spelling.Duration(text)
-		if _, takesTimes := s.Value.(*since.Flag); takesTimes && !ok && strings.Trim(text, "0123456789. ") != "" {
+		if _, takesTimes := s.Value.(*view.SinceFlag); takesTimes && !ok && strings.Trim(text, "0123456789. ") != "" {
 			return s.Value.Set(text) // a bare number gets the advice about its unit
 		}
 		if !ok {

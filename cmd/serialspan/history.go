@@ -8,7 +8,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/capture"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/since"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
@@ -23,8 +22,8 @@ func (a *app) historyCommand() *cobra.Command {
 			"text that the device has overwritten. With --follow, a line appears when it ends.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
-	var ago since.Flag
-	c.Flags().Var(&ago, "since", since.Usage)
+	var ago view.SinceFlag
+	c.Flags().Var(&ago, "since", view.SinceUsage)
 	follow := c.Flags().BoolP("follow", "f", false, "then show what happens from now on, until Ctrl-C")
 	hex := c.Flags().Bool("hex", false, "print bytes in hexadecimal and as text")
 	text := c.Flags().Bool("text", false, "print the device's text as a console showed it, with a time on each line")

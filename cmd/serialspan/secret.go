@@ -10,7 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/system"
@@ -56,7 +56,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 			"token. Only root and the agent's user can read it. Whoever has the secret can join the cluster, so keep it like a password.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			config, err := startup.Load(a.configPath, nil)
+			config, err := setup.LoadAgentConfig(a.configPath, nil)
 			var secret identity.Secret
 			if err == nil {
 				secret, err = cluster.NewestSecret(config.Cluster.SecretFile, config.Node.StateDir)

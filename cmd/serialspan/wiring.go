@@ -6,7 +6,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
 )
 
 // newAgent makes the agent of this machine.
@@ -18,7 +17,7 @@ func newAgent(options agentOptions) (runner, error) {
 	}
 	a, err := agent.New(agent.Options{
 		Config: options.Config, Logger: options.Logger, Level: options.Level, Version: options.Version, Reload: options.Reload,
-		Hangups: options.Hangups, Manager: options.Manager, Restart: restart, ManagerErr: options.ManagerErr, IsApp: startup.IsApp(),
+		Hangups: options.Hangups, Manager: options.Manager, Restart: restart, ManagerErr: options.ManagerErr, IsApp: setup.IsHomeAssistantApp(),
 	})
 	if err != nil {
 		return nil, err

@@ -23,7 +23,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -57,7 +57,7 @@ func ttyStick(t *testing.T) string {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
-	go func() { served <- simstick.Serve(ctx, master) }()
+	go func() { served <- demo.ServeStick(ctx, master) }()
 	t.Cleanup(func() {
 		cancel()
 		<-served

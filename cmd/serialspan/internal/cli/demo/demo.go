@@ -19,7 +19,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -114,7 +113,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	}
 	d.stick.Go(func() error {
 		defer master.Close()
-		return simstick.Serve(plugged, master)
+		return ServeStick(plugged, master)
 	})
 	cloud := d.config("cloud", "")
 	if d.cloud, err = d.run(ctx, cloud); err != nil {

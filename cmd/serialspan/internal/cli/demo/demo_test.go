@@ -15,7 +15,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/configs"
 )
@@ -118,7 +117,7 @@ func TestRoundTrips(t *testing.T) {
 	host, stick := net.Pipe()
 	defer host.Close()
 	served := make(chan error, 1)
-	go func() { served <- simstick.Serve(t.Context(), stick) }()
+	go func() { served <- ServeStick(t.Context(), stick) }()
 	times, err := roundTrips(host, time.Now())
 	if err != nil || len(times) != proofRounds {
 		t.Errorf("%d round trips, %v", len(times), err)

@@ -1,5 +1,9 @@
 // Package setup makes this host a member of a cluster, for "init" and "join". It writes the
 // configuration and the secret, and starts or restarts the agent.
+//
+// It also reads what an agent starts with: the configuration, and the options and the secret that a
+// container gives it in the environment. "serialspan agent" and "serialspan config" share that code
+// (startup.go), so that both see the same. That code starts no goroutine.
 package setup
 
 import (

@@ -1,5 +1,6 @@
 // Package view shows the answers of the agent to people: the status, the listings, and the
-// events of a monitor. It asks the agent nothing, and knows no flags.
+// events of a monitor. It asks the agent nothing. It also decodes a device's terminal output to plain
+// text (TextDecoder), and parses the flag --since (SinceFlag).
 package view
 
 import (

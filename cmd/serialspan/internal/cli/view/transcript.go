@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/capture"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/plaintext"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -17,7 +16,7 @@ import (
 type Transcript struct {
 	out     *bufio.Writer
 	timeOf  func(at time.Duration) string
-	decoder plaintext.Decoder
+	decoder TextDecoder
 }
 
 // NewTranscript returns a Transcript. timeOf writes the time of an event.
@@ -32,7 +31,7 @@ func (t *Transcript) Show(e capture.Event) error {
 		return t.print(t.decoder.Decode(e.At, e.Data))
 	case e.Kind == capture.Gap && e.Direction == capture.FromDevice, e.Kind == capture.Port,
 		e.Kind == capture.Note && strings.HasPrefix(e.Text, capture.RestartNote):
-		return t.print(append(t.decoder.Flush(), plaintext.Line{At: e.At, Text: "*** " + eventText(e)}))
+		return t.print(append(t.decoder.Flush(), TextLine{At: e.At, Text: "*** " + eventText(e)}))
 	}
 	return nil
 }
@@ -40,7 +39,7 @@ func (t *Transcript) Show(e capture.Event) error {
 // Flush prints the line that has not ended, such as a prompt.
 func (t *Transcript) Flush() error { return t.print(t.decoder.Flush()) }
 
-func (t *Transcript) print(lines []plaintext.Line) error {
+func (t *Transcript) print(lines []TextLine) error {
 	for _, line := range lines {
 		fmt.Fprintln(t.out, naming.Printable(strings.TrimRight(t.timeOf(line.At)+" "+line.Text, " ")))
 	}

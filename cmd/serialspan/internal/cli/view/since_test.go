@@ -1,11 +1,11 @@
-package since_test
+package view_test
 
 import (
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/since"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
 var now = time.Date(2026, time.January, 2, 8, 30, 0, 0, time.FixedZone("", 3600))
@@ -19,7 +19,7 @@ func TestParse(t *testing.T) {
 		"2026-01-01": day + 510*time.Minute, "2026-01-01 08:30": day, "2026-01-02T07:00:00Z": 30 * time.Minute,
 		"Jan  2 08:00:00": 30 * time.Minute, "Dec 31 08:30": 2 * day,
 	} {
-		if have, err := since.Parse(text, now); have != want || err != nil {
+		if have, err := view.ParseSince(text, now); have != want || err != nil {
 			t.Errorf("%q: %v, %v; want %v", text, have, err, want)
 		}
 	}
@@ -27,7 +27,7 @@ func TestParse(t *testing.T) {
 		"": "write a duration", "3": "write a duration", "25:00": "write a duration", "soon": "write a duration", "2d-1h": "write a duration",
 		"yesterday noon": "write a duration", "99999d": "write a duration", "today 09:00": "30m0s in the future", "2027-01-01": "in the future",
 	} {
-		if _, err := since.Parse(text, now); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := view.ParseSince(text, now); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", text, err, want)
 		}
 	}
@@ -38,7 +38,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if ago, err := since.Parse(text, now); err == nil && ago < 0 && !strings.Contains(text, "-") {
+		if ago, err := view.ParseSince(text, now); err == nil && ago < 0 && !strings.Contains(text, "-") {
 			t.Errorf("%q is %v ago", text, ago)
 		}
 	})

@@ -1,4 +1,4 @@
-package plaintext_test
+package view_test
 
 import (
 	"slices"
@@ -8,17 +8,13 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"go.uber.org/goleak"
-
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/plaintext"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // decode returns the lines of bytes that arrive in pieces of a size.
 func decode(data string, size int) (texts []string) {
-	var d plaintext.Decoder
-	var lines []plaintext.Line
+	var d view.TextDecoder
+	var lines []view.TextLine
 	for piece := range slices.Chunk([]byte(data), size) {
 		lines = append(lines, d.Decode(0, piece)...)
 	}
@@ -52,7 +48,7 @@ var cases = []struct{ name, in, want string }{
 	{"characters that a terminal obeys", "a\u009b\u202e\u2028b", "ab"},
 	{"noise that begins a string", "a\x1b]lost\nb\x1b[1\nc\x1b[\x18d", "a|b|cd"},
 	{"a string without an end", "\x1bP" + strings.Repeat("x", 511) + "abc", "abc"},
-	{"a long line", strings.Repeat("x", plaintext.MaxLine) + "y", strings.Repeat("x", plaintext.MaxLine) + "|y"},
+	{"a long line", strings.Repeat("x", view.MaxTextLine) + "y", strings.Repeat("x", view.MaxTextLine) + "|y"},
 }
 
 func TestLines(t *testing.T) {
@@ -67,19 +63,19 @@ func TestLines(t *testing.T) {
 
 // TestTimes: a line has the time of its first character.
 func TestTimes(t *testing.T) {
-	var d plaintext.Decoder
-	var have []plaintext.Line
+	var d view.TextDecoder
+	var have []view.TextLine
 	for i, piece := range []string{"\x1b[0m", "a", "b\r\n", "\r\n", "old", "\r\x1b[Knew", "\n", "c\r", "d", "e\r"} {
 		have = append(have, d.Decode(time.Duration(i), []byte(piece))...)
 	}
-	if want := []plaintext.Line{{At: 1, Text: "ab"}, {At: 3}, {At: 5, Text: "new"}, {At: 7, Text: "c"}, {At: 8, Text: "de"}}; !slices.Equal(append(have, d.Flush()...), want) {
+	if want := []view.TextLine{{At: 1, Text: "ab"}, {At: 3}, {At: 5, Text: "new"}, {At: 7, Text: "c"}, {At: 8, Text: "de"}}; !slices.Equal(append(have, d.Flush()...), want) {
 		t.Errorf("have %v, want %v", have, want)
 	}
 }
 
 // TestCarriageReturnEndsAtOnce: "history --follow" must not wait for the next line of such a device.
 func TestCarriageReturnEndsAtOnce(t *testing.T) {
-	var d plaintext.Decoder
+	var d view.TextDecoder
 	if have := d.Decode(0, []byte("OK\r")); len(have) != 1 || have[0].Text != "OK" {
 		t.Errorf("have %v", have)
 	}
@@ -87,7 +83,7 @@ func TestCarriageReturnEndsAtOnce(t *testing.T) {
 
 // TestFlush: a gap in a sequence does not swallow the text after it.
 func TestFlush(t *testing.T) {
-	var d plaintext.Decoder
+	var d view.TextDecoder
 	d.Decode(0, []byte("\x1b]0;tit"))
 	if have := append(d.Flush(), d.Decode(0, []byte("text\n"))...); len(have) != 1 || have[0].Text != "text" {
 		t.Errorf("have %v", have)
@@ -105,7 +101,7 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("%q in one piece, %q byte by byte", lines, decode(in, 1))
 		}
 		for _, line := range lines {
-			if !utf8.ValidString(line) || utf8.RuneCountInString(line) > plaintext.MaxLine || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) {
+			if !utf8.ValidString(line) || utf8.RuneCountInString(line) > view.MaxTextLine || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) {
 				t.Fatalf("line %q", line)
 			}
 		}

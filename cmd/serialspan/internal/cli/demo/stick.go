@@ -1,4 +1,17 @@
-// Package simstick is a simulated serial stick. It answers simple text commands, which people can
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+)
+
+// maxStickCommand is the longest command in bytes, without its end.
+const maxStickCommand = 1024
+
+// ServeStick runs a simulated serial stick. It answers simple text commands, which people can
 // type and programs can use in tests. The demo connects it to a PTY.
 //
 // A command is a line that ends in LF, CR or CR LF. Upper and lower case of its first word are the
@@ -15,29 +28,16 @@
 // For a line of more than 1024 bytes the answer is "ERR line too long". An empty line gets no answer,
 // so that CR LF counts as one end.
 //
-// The package opens nothing, and its goroutines end with Serve.
-package simstick
-
-import (
-	"context"
-	"errors"
-	"fmt"
-	"io"
-	"strings"
-)
-
-// maxLine is the longest command in bytes, without its end.
-const maxLine = 1024
-
-// Serve answers commands read from rw until ctx ends or reading fails. If rw
+// ServeStick answers commands read from rw until ctx ends or reading fails. If rw
 // is an io.Closer it is closed when ctx ends, which is what unblocks a read.
 // The error is nil if ctx ended or rw did with io.EOF.
-func Serve(ctx context.Context, rw io.ReadWriter) error {
+// ServeStick opens nothing, and leaves no goroutine behind.
+func ServeStick(ctx context.Context, rw io.ReadWriter) error {
 	if closer, ok := rw.(io.Closer); ok {
 		stop := context.AfterFunc(ctx, func() { closer.Close() })
 		defer stop()
 	}
-	var s stick
+	var s simulatedStick
 	buf := make([]byte, 4096)
 	for {
 		n, err := rw.Read(buf)
@@ -53,22 +53,22 @@ func Serve(ctx context.Context, rw io.ReadWriter) error {
 	}
 }
 
-// stick is the state of the stick, without I/O.
-type stick struct {
+// simulatedStick is the state of the stick, without I/O.
+type simulatedStick struct {
 	line     []byte
 	tooLong  bool
 	readings int
 }
 
 // feed takes bytes from the line and returns what the stick sends.
-func (s *stick) feed(p []byte) []byte {
+func (s *simulatedStick) feed(p []byte) []byte {
 	var out []byte
 	for _, b := range p {
 		switch {
 		case b == '\r' || b == '\n':
 			out = append(out, s.end()...)
 			s.line, s.tooLong = s.line[:0], false
-		case len(s.line) == maxLine:
+		case len(s.line) == maxStickCommand:
 			s.tooLong = true
 		default:
 			s.line = append(s.line, b)
@@ -78,7 +78,7 @@ func (s *stick) feed(p []byte) []byte {
 }
 
 // end returns the answer to a complete line.
-func (s *stick) end() string {
+func (s *simulatedStick) end() string {
 	if s.tooLong {
 		return "ERR line too long\r\n"
 	}

@@ -1,24 +1,4 @@
-// Package plaintext turns what a device sent to a terminal into lines of plain text.
-//
-// It keeps one line, as a terminal does, and obeys what edits that line: carriage return, backspace,
-// tab, and the control sequences that move the cursor in the line, or erase, delete or insert
-// characters. A sequence that moves the cursor to another line ends the line. All other control
-// sequences and control characters are dropped. The text is UTF-8; a byte that is not becomes U+FFFD.
-//
-//	text ──ESC──▶ escape ──[──────────▶ sequence ──final byte──▶ text
-//	                 │    ──] P X ^ _──▶ string ────BEL, ESC \──▶ text
-//	                 └────final byte──▶ text
-//
-// Some devices end their lines with a carriage return alone, and others draw a progress bar with it.
-// Only a line feed tells them apart. So a carriage return ends a line until the device sends a line
-// feed. From then on, overwritten texts are held back. The next line feed drops them. If it does not
-// come within maxOverwritten texts or before Flush, they were lines.
-//
-// Noise on a serial line may begin a sequence that never ends. So a line feed ends each sequence,
-// and so does a length of maxSequence. The package does no I/O.
-//
-// References: ECMA-48, sections 5.4 to 5.6 and 8.3; console_codes(4).
-package plaintext
+package view
 
 import (
 	"slices"
@@ -29,8 +9,8 @@ import (
 )
 
 const (
-	// MaxLine is the most characters in a line. Further text begins the next line.
-	MaxLine = 4096
+	// MaxTextLine is the most characters in a line. Further text begins the next line.
+	MaxTextLine = 4096
 	// maxSequence is the most bytes in a control sequence or a control string, such as a window's title.
 	maxSequence = 512
 	// maxMove is the last column to which a sequence moves the cursor beyond the text. Programs
@@ -49,25 +29,46 @@ const (
 	escape     = 0x1b
 )
 
-type state int
+type decoderState int
 
 const (
-	inText state = iota
+	inText decoderState = iota
 	inEscape
 	inEscapeRest // after an intermediate byte, as in ESC ( B
 	inSequence
 	inString
 )
 
-// Line is a line of text, without its end. Each of its characters is graphic.
-type Line struct {
+// TextLine is a line of text, without its end. Each of its characters is graphic.
+type TextLine struct {
 	At   time.Duration // the time of its first character, or of its end if it has none
 	Text string
 }
 
-// Decoder decodes the bytes of one device. The zero value is ready. It is not safe for concurrent use.
-type Decoder struct {
-	state   state
+// TextDecoder turns what a device sent to a terminal into lines of plain text.
+//
+// It keeps one line, as a terminal does, and obeys what edits that line: carriage return, backspace,
+// tab, and the control sequences that move the cursor in the line, or erase, delete or insert
+// characters. A sequence that moves the cursor to another line ends the line. All other control
+// sequences and control characters are dropped. The text is UTF-8; a byte that is not becomes U+FFFD.
+//
+//	text ──ESC──▶ escape ──[──────────▶ sequence ──final byte──▶ text
+//	                 │    ──] P X ^ _──▶ string ────BEL, ESC \──▶ text
+//	                 └────final byte──▶ text
+//
+// Some devices end their lines with a carriage return alone, and others draw a progress bar with it.
+// Only a line feed tells them apart. So a carriage return ends a line until the device sends a line
+// feed. From then on, overwritten texts are held back. The next line feed drops them. If it does not
+// come within maxOverwritten texts or before Flush, they were lines.
+//
+// Noise on a serial line may begin a sequence that never ends. So a line feed ends each sequence,
+// and so does a length of maxSequence. The decoder does no I/O.
+//
+// A TextDecoder decodes the bytes of one device. The zero value is ready. It is not safe for concurrent use.
+//
+// References: ECMA-48, sections 5.4 to 5.6 and 8.3; console_codes(4).
+type TextDecoder struct {
+	state   decoderState
 	length  int    // of the present sequence, in bytes
 	numbers [2]int // its first parameters
 	number  int    // index of the parameter that is being read
@@ -77,17 +78,17 @@ type Decoder struct {
 	column int
 	began  time.Duration // time of the first character in cells
 	now    time.Duration
-	ended  []Line
+	ended  []TextLine
 
 	feeds       bool          // the device ends its lines with a line feed
 	hasReturned bool          // a carriage return has ended the last line, and no text has followed
-	overwritten []Line        // the texts of this line that a carriage return has followed
+	overwritten []TextLine    // the texts of this line that a carriage return has followed
 	written     int           // column after the last character since the carriage return; 0: there is none
 	writtenAt   time.Duration // time of the first of these characters
 }
 
 // Decode takes bytes that arrived at a time, and returns the lines that they end.
-func (d *Decoder) Decode(at time.Duration, p []byte) []Line {
+func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
 	d.now, d.ended = at, nil
 	for _, b := range p {
 		d.take(b)
@@ -97,7 +98,7 @@ func (d *Decoder) Decode(at time.Duration, p []byte) []Line {
 
 // Flush returns the line that has not ended, if there is one, and forgets an incomplete sequence.
 // Call it after the last byte, and where bytes are missing.
-func (d *Decoder) Flush() []Line {
+func (d *TextDecoder) Flush() []TextLine {
 	d.ended, d.state = nil, inText
 	d.dropPartial()
 	d.holdBack()
@@ -108,7 +109,7 @@ func (d *Decoder) Flush() []Line {
 	return d.ended
 }
 
-func (d *Decoder) take(b byte) {
+func (d *TextDecoder) take(b byte) {
 	if d.length++; d.length > maxSequence || b == '\n' || b == cancel || b == substitute {
 		d.state, d.length = inText, 0
 	}
@@ -143,7 +144,7 @@ func (d *Decoder) take(b byte) {
 	}
 }
 
-func (d *Decoder) control(b byte) {
+func (d *TextDecoder) control(b byte) {
 	switch b {
 	case '\n':
 		if !d.hasReturned {
@@ -157,11 +158,11 @@ func (d *Decoder) control(b byte) {
 	case '\b':
 		d.moveTo(d.column - 1)
 	case '\t':
-		d.column = min(d.column/tabWidth*tabWidth+tabWidth, MaxLine)
+		d.column = min(d.column/tabWidth*tabWidth+tabWidth, MaxTextLine)
 	}
 }
 
-func (d *Decoder) carriageReturn() {
+func (d *TextDecoder) carriageReturn() {
 	d.holdBack()
 	d.column = 0
 	switch {
@@ -175,20 +176,20 @@ func (d *Decoder) carriageReturn() {
 }
 
 // holdBack notes the text since the last carriage return, without the rest of a longer one before it.
-func (d *Decoder) holdBack() {
+func (d *TextDecoder) holdBack() {
 	if text := strings.TrimRight(string(d.cells[:min(d.written, len(d.cells))]), " "); text != "" {
-		d.overwritten = append(d.overwritten, Line{At: d.writtenAt, Text: text})
+		d.overwritten = append(d.overwritten, TextLine{At: d.writtenAt, Text: text})
 	}
 	d.written = 0
 }
 
 // release ends a line for each text that was held back.
-func (d *Decoder) release() {
+func (d *TextDecoder) release() {
 	d.ended, d.overwritten, d.cells = append(d.ended, d.overwritten...), nil, d.cells[:0]
 }
 
 // text takes a byte of a character.
-func (d *Decoder) text(b byte) {
+func (d *TextDecoder) text(b byte) {
 	d.partial = append(d.partial, b)
 	for len(d.partial) > 0 && utf8.FullRune(d.partial) {
 		r, size := utf8.DecodeRune(d.partial)
@@ -200,7 +201,7 @@ func (d *Decoder) text(b byte) {
 }
 
 // dropPartial ends a character whose last bytes are missing.
-func (d *Decoder) dropPartial() {
+func (d *TextDecoder) dropPartial() {
 	if len(d.partial) > 0 {
 		d.partial = d.partial[:0]
 		d.put(utf8.RuneError)
@@ -208,8 +209,8 @@ func (d *Decoder) dropPartial() {
 }
 
 // put writes a character at the cursor.
-func (d *Decoder) put(r rune) {
-	if d.column >= MaxLine {
+func (d *TextDecoder) put(r rune) {
+	if d.column >= MaxTextLine {
 		d.endLine()
 	}
 	if len(d.cells) == 0 {
@@ -227,10 +228,10 @@ func (d *Decoder) put(r rune) {
 }
 
 // sequence takes a byte after ESC [.
-func (d *Decoder) sequence(b byte) {
+func (d *TextDecoder) sequence(b byte) {
 	switch {
 	case b >= '0' && b <= '9' && d.number < len(d.numbers):
-		d.numbers[d.number] = min(d.numbers[d.number]*10+int(b-'0'), MaxLine)
+		d.numbers[d.number] = min(d.numbers[d.number]*10+int(b-'0'), MaxTextLine)
 	case b == ';':
 		d.number++
 	case b >= '@' && b <= '~':
@@ -240,7 +241,7 @@ func (d *Decoder) sequence(b byte) {
 }
 
 // obey carries out the sequence with this final byte.
-func (d *Decoder) obey(final byte) {
+func (d *TextDecoder) obey(final byte) {
 	n, at := max(d.numbers[0], 1), min(d.column, len(d.cells))
 	end := min(at+n, len(d.cells))
 	switch final {
@@ -274,12 +275,12 @@ func (d *Decoder) obey(final byte) {
 	case '@':
 		if at < len(d.cells) {
 			d.cells = slices.Insert(d.cells, at, slices.Repeat([]rune{' '}, min(n, maxMove))...)
-			d.cells = d.cells[:min(len(d.cells), MaxLine)]
+			d.cells = d.cells[:min(len(d.cells), MaxTextLine)]
 		}
 	}
 }
 
-func (d *Decoder) eraseInLine(at int) {
+func (d *TextDecoder) eraseInLine(at int) {
 	switch d.numbers[0] {
 	case 0:
 		d.cells = d.cells[:at]
@@ -296,18 +297,18 @@ func blank(cells []rune) {
 	}
 }
 
-func (d *Decoder) moveTo(column int) { d.column = max(0, min(column, max(len(d.cells), maxMove))) }
+func (d *TextDecoder) moveTo(column int) { d.column = max(0, min(column, max(len(d.cells), maxMove))) }
 
 // leaveLine ends the line unless it is empty.
-func (d *Decoder) leaveLine() {
+func (d *TextDecoder) leaveLine() {
 	if len(d.cells) > 0 {
 		d.endLine()
 	}
 	d.column, d.overwritten, d.written = 0, nil, 0
 }
 
-func (d *Decoder) endLine() {
-	line := Line{At: d.began, Text: strings.TrimRight(string(d.cells), " ")}
+func (d *TextDecoder) endLine() {
+	line := TextLine{At: d.began, Text: strings.TrimRight(string(d.cells), " ")}
 	if len(d.cells) == 0 {
 		line.At = d.now
 	}

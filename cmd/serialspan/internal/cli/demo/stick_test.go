@@ -1,4 +1,4 @@
-package simstick_test
+package demo_test
 
 import (
 	"bufio"
@@ -9,12 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"go.uber.org/goleak"
-
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/simstick"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // session is a host that sends its commands and keeps the answers.
 type session struct {
@@ -27,7 +23,7 @@ func (s *session) Read(p []byte) (int, error) { return s.Reader.Read(p) }
 func answers(t *testing.T, input io.Reader) string {
 	t.Helper()
 	s := &session{Reader: input}
-	if err := simstick.Serve(t.Context(), s); err != nil {
+	if err := demo.ServeStick(t.Context(), s); err != nil {
 		t.Fatal(err)
 	}
 	return s.Buffer.String()
@@ -60,7 +56,7 @@ func TestServeEndsWithContext(t *testing.T) {
 	host, stick := net.Pipe()
 	defer host.Close()
 	ended := make(chan error, 1)
-	go func() { ended <- simstick.Serve(ctx, stick) }()
+	go func() { ended <- demo.ServeStick(ctx, stick) }()
 	io.WriteString(host, "PING 1\n")
 	if line, err := bufio.NewReader(host).ReadString('\n'); err != nil || line != "PONG 1\r\n" {
 		t.Errorf("have %q, %v", line, err)
@@ -74,7 +70,7 @@ func TestServeEndsWithContext(t *testing.T) {
 func TestServeTellsFailure(t *testing.T) {
 	reader, writer := io.Pipe()
 	writer.CloseWithError(io.ErrUnexpectedEOF)
-	if err := simstick.Serve(t.Context(), &session{Reader: reader}); err == nil {
+	if err := demo.ServeStick(t.Context(), &session{Reader: reader}); err == nil {
 		t.Error("no error")
 	}
 }

@@ -1,4 +1,4 @@
-package startup
+package setup
 
 import (
 	"strings"
@@ -10,7 +10,7 @@ import (
 func FuzzOptions(f *testing.F) {
 	f.Add([]byte("\ufeff{\"cluster_join\": [\"a\"],\r\n\"node_name\": \"b\", \"mesh_lan\": false}"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		variables, _ := variablesOf(text)
+		variables, _ := variablesOfOptions(text)
 		for name := range variables {
 			if !strings.HasPrefix(name, "SERIALSPAN_") {
 				t.Errorf("sets %q", name)

@@ -1,7 +1,4 @@
-// Package startup reads what an agent starts with: the configuration, and the options and the secret
-// that a container gives it in the environment. "serialspan agent" and "serialspan config" share it,
-// so that both see the same. It starts no goroutine.
-package startup
+package setup
 
 import (
 	"cmp"
@@ -15,7 +12,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/spelling"
@@ -25,15 +21,15 @@ import (
 // app.
 const optionsVariable = "SERIALSPAN_OPTIONS"
 
-// IsApp reports whether this process is the Home Assistant app.
-func IsApp() bool { return os.Getenv(optionsVariable) != "" }
+// IsHomeAssistantApp reports whether this process is the Home Assistant app.
+func IsHomeAssistantApp() bool { return os.Getenv(optionsVariable) != "" }
 
 // maxOptions is the greatest size of that file, in bytes.
 const maxOptions = 2 << 20
 
-// ReadOptions sets a variable of the environment for each option in the JSON file that
+// ReadAppOptions sets a variable of the environment for each option in the JSON file that
 // $SERIALSPAN_OPTIONS names: cluster_join becomes SERIALSPAN_CLUSTER_JOIN.
-func ReadOptions() error {
+func ReadAppOptions() error {
 	file := os.Getenv(optionsVariable)
 	if file == "" {
 		return nil
@@ -47,7 +43,7 @@ func ReadOptions() error {
 	if err != nil {
 		return fmt.Errorf("read options: %w", err)
 	}
-	variables, err := variablesOf(text)
+	variables, err := variablesOfOptions(text)
 	if err != nil {
 		return fmt.Errorf("read options %q: %w", file, err)
 	}
@@ -59,8 +55,8 @@ func ReadOptions() error {
 	return nil
 }
 
-// variablesOf returns the variables for a file of options.
-func variablesOf(text []byte) (map[string]string, error) {
+// variablesOfOptions returns the variables for a file of options.
+func variablesOfOptions(text []byte) (map[string]string, error) {
 	if len(text) > maxOptions {
 		return nil, fmt.Errorf("longer than %d bytes; make it shorter", maxOptions)
 	}
@@ -83,12 +79,12 @@ func variablesOf(text []byte) (map[string]string, error) {
 // or that is damaged. It is for machines on which nobody can remove that file.
 const leaveVariable = "SERIALSPAN_LEAVE"
 
-// KeepSecret writes the secret from the environment of a container to the file that the
+// KeepEnvironmentSecret writes the secret from the environment of a container to the file that the
 // environment names, if there is no such file yet. From then on the file counts, since it
 // gets the new secret after a rotation. With leaveVariable, only a file of the same cluster counts.
-// KeepSecret writes a line to notes if it has replaced a file.
-func KeepSecret(notes io.Writer) error {
-	secret, file, err := newSecret()
+// KeepEnvironmentSecret writes a line to notes if it has replaced a file.
+func KeepEnvironmentSecret(notes io.Writer) error {
+	secret, file, err := environmentSecret()
 	if file == "" {
 		return err
 	}
@@ -102,14 +98,14 @@ func KeepSecret(notes io.Writer) error {
 	return identity.WriteSecretFile(file, secret)
 }
 
-// newSecret returns the secret of the environment and its file, if that has to be written.
-func newSecret() (secret identity.Secret, file string, err error) {
-	text, file := os.Getenv(setup.SecretVariable), strings.TrimRight(os.Getenv(configs.SecretFileVariable), "\r\n")
+// environmentSecret returns the secret of the environment and its file, if that has to be written.
+func environmentSecret() (secret identity.Secret, file string, err error) {
+	text, file := os.Getenv(SecretVariable), strings.TrimRight(os.Getenv(configs.SecretFileVariable), "\r\n")
 	if text == "" || file == "" {
 		return secret, "", nil
 	}
 	if secret, err = identity.ParseSecret(text); err != nil {
-		return secret, "", fmt.Errorf("read $%s: %w", setup.SecretVariable, err)
+		return secret, "", fmt.Errorf("read $%s: %w", SecretVariable, err)
 	}
 	mayLeave, ok := spelling.Bool(cmp.Or(strings.TrimSpace(os.Getenv(leaveVariable)), "false"))
 	if !ok {
@@ -122,25 +118,25 @@ func newSecret() (secret identity.Secret, file string, err error) {
 	case errors.Is(err, fs.ErrNotExist), mayLeave && (isDamaged || isOther):
 		return secret, file, nil
 	case isDamaged:
-		err = fmt.Errorf("%w; $%s is sound: %s", err, setup.SecretVariable, next)
+		err = fmt.Errorf("%w; $%s is sound: %s", err, SecretVariable, next)
 	case isOther:
-		err = client.Errorf(client.Exists, next, "%s is of another cluster than $%s", file, setup.SecretVariable)
+		err = client.Errorf(client.Exists, next, "%s is of another cluster than $%s", file, SecretVariable)
 	}
 	return secret, "", err
 }
 
-// Load returns the configuration that an agent would start with.
-func Load(path string, set []configs.Setting) (configs.Config, error) {
-	if err := ReadOptions(); err != nil {
+// LoadAgentConfig returns the configuration that an agent would start with.
+func LoadAgentConfig(path string, set []configs.Setting) (configs.Config, error) {
+	if err := ReadAppOptions(); err != nil {
 		return configs.Config{}, err
 	}
 	return configs.Load(path, set...)
 }
 
-// Check checks the profiles and the secret of a configuration as an agent does when it starts. It
+// CheckAgentConfig checks the profiles and the secret of a configuration as an agent does when it starts. It
 // writes nothing.
-func Check(config configs.Config) error {
-	_, file, err := newSecret()
+func CheckAgentConfig(config configs.Config) error {
+	_, file, err := environmentSecret()
 	if err == nil && file == "" {
 		_, err = identity.ReadSecretFile(config.Cluster.SecretFile)
 	}

@@ -1,6 +1,4 @@
-// Package since parses the flag --since: a duration, or a time on this host's clock. The result is
-// always a duration, so no other host's clock matters.
-package since
+package view
 
 import (
 	"errors"
@@ -10,26 +8,28 @@ import (
 	"time"
 )
 
-// Usage is the help text of the flag.
-const Usage = "begin at `WHEN`: a duration such as 10m or 2d, or a time such as 03:00, yesterday or \"2026-01-31 03:00\" (default: show everything)"
+// SinceUsage is the help text of the flag --since.
+const SinceUsage = "begin at `WHEN`: a duration such as 10m or 2d, or a time such as 03:00, yesterday or \"2026-01-31 03:00\" (default: show everything)"
 
-// maxDays keeps a number of days within the range of time.Duration.
-const maxDays = 36500
+// maxSinceDays keeps a number of days within the range of time.Duration.
+const maxSinceDays = 36500
 
-var errForm = errors.New(`write a duration such as 10m or 2d, or a time such as 03:00, yesterday or "2026-01-31 03:00"`)
+var errSinceForm = errors.New(`write a duration such as 10m or 2d, or a time such as 03:00, yesterday or "2026-01-31 03:00"`)
 
-// Flag is the value of the flag: how long ago to begin; 0: show everything. It implements pflag.Value.
-type Flag time.Duration
+// SinceFlag is the value of the flag --since: how long ago to begin; 0: show everything. It implements pflag.Value.
+// The user gives a duration, or a time on this host's clock. The value is always a duration, so no other
+// host's clock matters.
+type SinceFlag time.Duration
 
-// Set parses the text, as Parse does.
-func (f *Flag) Set(text string) error {
-	ago, err := Parse(text, time.Now())
-	*f = Flag(ago)
+// Set parses the text, as ParseSince does.
+func (f *SinceFlag) Set(text string) error {
+	ago, err := ParseSince(text, time.Now())
+	*f = SinceFlag(ago)
 	return err
 }
 
 // String returns the duration, or "0".
-func (f *Flag) String() string {
+func (f *SinceFlag) String() string {
 	if *f == 0 {
 		return "0"
 	}
@@ -37,46 +37,46 @@ func (f *Flag) String() string {
 }
 
 // Type returns "duration".
-func (f *Flag) Type() string { return "duration" }
+func (f *SinceFlag) Type() string { return "duration" }
 
-// Parse returns how long before now the text is. A time without a date is its last occurrence, and so
+// ParseSince returns how long before now the text is. A time without a date is its last occurrence, and so
 // is a date without a year, as the commands print it. Times are in the zone of now, unless they name
 // one (RFC 3339). A time in the future is an error.
-func Parse(text string, now time.Time) (time.Duration, error) {
+func ParseSince(text string, now time.Time) (time.Duration, error) {
 	text = strings.Join(strings.Fields(text), " ")
-	if ago, ok := duration(text); ok {
+	if ago, ok := parseDuration(text); ok {
 		return ago, nil
 	}
-	at, ok := moment(text, now)
+	at, ok := parseTime(text, now)
 	switch {
 	case !ok:
-		return 0, errForm
+		return 0, errSinceForm
 	case at.After(now):
 		return 0, fmt.Errorf("that is %v in the future; check the clock of this host", at.Sub(now).Round(time.Second))
 	}
 	return max(now.Sub(at), time.Nanosecond), nil // 0 would mean everything
 }
 
-// duration parses what time.ParseDuration does, with days in front: "2d", "1d12h".
-func duration(text string) (time.Duration, bool) {
+// parseDuration parses what time.ParseDuration does, with days in front: "2d", "1d12h".
+func parseDuration(text string) (time.Duration, bool) {
 	number, rest, hasDays := strings.Cut(text, "d")
 	if !hasDays {
 		d, err := time.ParseDuration(text)
 		return d, err == nil
 	}
 	days, err := strconv.ParseUint(number, 10, 16)
-	if err != nil || days > maxDays {
+	if err != nil || days > maxSinceDays {
 		return 0, false
 	}
 	var more time.Duration
 	if rest != "" {
 		more, err = time.ParseDuration(rest)
 	}
-	return time.Duration(days)*24*time.Hour + more, err == nil && more >= 0 && more <= maxDays*24*time.Hour
+	return time.Duration(days)*24*time.Hour + more, err == nil && more >= 0 && more <= maxSinceDays*24*time.Hour
 }
 
-// moment parses a time, a date, or both.
-func moment(text string, now time.Time) (time.Time, bool) {
+// parseTime parses a time, a date, or both.
+func parseTime(text string, now time.Time) (time.Time, bool) {
 	zone := now.Location()
 	parse := func(text string, layouts ...string) (time.Time, bool) {
 		for _, layout := range layouts {

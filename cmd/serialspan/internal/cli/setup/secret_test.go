@@ -1,4 +1,4 @@
-package startup_test
+package setup_test
 
 import (
 	"os"
@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/startup"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -37,7 +37,7 @@ func TestKeepSecret(t *testing.T) {
 				}
 			}
 			var notes strings.Builder
-			err := startup.KeepSecret(&notes)
+			err := setup.KeepEnvironmentSecret(&notes)
 			if (err != nil) != (test.refusal != "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
 				t.Errorf("error %v, want %q", err, test.refusal)
 			}
