@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/doctor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
@@ -66,7 +67,7 @@ func (a *app) agentCommand() *cobra.Command {
 			return err
 		}
 		file := config.File
-		agent, err := a.newAgent(agentOptions{
+		made, err := a.newAgent(agentOptions{
 			Config: config, Logger: logger, Level: level, Version: version(), Manager: manager, ManagerErr: managerErr,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: hangups(a.in),
@@ -80,7 +81,7 @@ func (a *app) agentCommand() *cobra.Command {
 			return err
 		}
 		a.mustCleanUp.Store(true)
-		return govern(c.Context(), agent.Run)
+		return govern(c.Context(), made.Run)
 	}
 	a.adaptAgent(c)
 	return c
@@ -139,4 +140,45 @@ func (a *app) settings(set []string) ([]configs.Setting, error) {
 		all = append(all, configs.Setting{Source: "flag --socket", Key: "control.socket", Value: socket})
 	}
 	return all, nil
+}
+
+// newAgent makes the agent of this machine.
+func newAgent(options agentOptions) (runner, error) {
+	var restart chan struct{}
+	if options.Reload != nil { // the demo has several agents in its process
+		setup.ForgetLeftCluster(options.Config)
+		restart = make(chan struct{}, 1)
+	}
+	a, err := agent.New(agent.Options{
+		Config: options.Config, Logger: options.Logger, Level: options.Level, Version: options.Version, Reload: options.Reload,
+		Hangups: options.Hangups, Manager: options.Manager, Restart: restart, ManagerErr: options.ManagerErr, IsApp: setup.IsHomeAssistantApp(),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return restartable{a, restart}, nil
+}
+
+// restartable is an agent whose process starts anew when the agent asks for it.
+type restartable struct {
+	runner
+	asked <-chan struct{}
+}
+
+// Run runs the agent. For a restart it stops the agent and calls startAgain.
+func (r restartable) Run(ctx context.Context) error {
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	ended := make(chan error, 1)
+	go func() { ended <- r.runner.Run(running) }()
+	select {
+	case err := <-ended:
+		return err
+	case <-r.asked:
+	}
+	stop()
+	if err := <-ended; err != nil || ctx.Err() != nil {
+		return err
+	}
+	return startAgain()
 }

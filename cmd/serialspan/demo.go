@@ -1,10 +1,12 @@
 package main
 
 import (
+	"io"
 	"log/slog"
 
 	"github.com/spf13/cobra"
 
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/logging"
 	"github.com/serialspan/serialspan/configs"
@@ -38,4 +40,9 @@ func (a *app) demoCommand() *cobra.Command {
 		})
 	}
 	return c
+}
+
+// openStick makes the PTY for the simulated stick of the demo.
+func openStick() (master io.ReadWriteCloser, slave string, err error) {
+	return publish.OpenSimulatedPTY()
 }

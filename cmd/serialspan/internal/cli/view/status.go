@@ -236,3 +236,43 @@ func printKubeSpan(p *output.Page, k *client.KubeSpan) {
 
 // AddressOnly is the value of KubeSpan.Rights for an agent that may not read the peers.
 const AddressOnly = "address only"
+
+// printProblems prints the problems, and then the notes.
+func printProblems(p *output.Page, s client.Status) {
+	const width = len("problem")
+	for _, f := range s.Details() {
+		p.Entry(width, "problem", string(client.NodeDead), f.Summary)
+		if f.Next != "" {
+			p.Entry(width, "  to do", "", f.Next)
+		}
+		if f.Code != "" {
+			p.Entry(width, "  code", "", string(f.Code)+", for "+output.Since(time.Duration(f.Since)))
+		}
+	}
+	for _, f := range s.Notes {
+		p.Entry(width, "note", "", f.Summary)
+		if f.Next != "" {
+			p.Entry(width, "  to do", "", f.Next)
+		}
+	}
+}
+
+// printModbus prints a line for each unit on this node's Modbus buses.
+func printModbus(p *output.Page, units []client.ModbusUnit) {
+	for _, u := range units {
+		text := fmt.Sprintf("%s unit %d: requests %d, timeouts %d, CRC errors %d, expired %d", u.Device, u.Unit, u.Requests, u.Timeouts, u.CRCErrors, u.Expired)
+		text += unlessZero("cancelled", u.Cancelled) + unlessZero("refused", u.Refused) + unlessZero("late answers", u.Late)
+		if u.Answers > 0 {
+			text += fmt.Sprintf(", answers in %.1f ms", 1000*time.Duration(u.AnswerTime).Seconds()/float64(u.Answers))
+		}
+		p.Line("modbus", "%s", text)
+	}
+}
+
+// unlessZero returns a count for the end of a list; "" for 0.
+func unlessZero(name string, n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", %s %d", name, n)
+}
