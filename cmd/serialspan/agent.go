@@ -142,10 +142,10 @@ func (a *app) settings(set []string) ([]configs.Setting, error) {
 	return all, nil
 }
 
-// newAgent makes the agent of this machine.
+// newAgent makes the agent of this host.
 func newAgent(options agentOptions) (runner, error) {
 	var restart chan struct{}
-	if options.Reload != nil { // the demo has several agents in its process
+	if options.Reload != nil { // nil in the demo, which runs several agents in one process
 		setup.ForgetLeftCluster(options.Config)
 		restart = make(chan struct{}, 1)
 	}
@@ -159,7 +159,7 @@ func newAgent(options agentOptions) (runner, error) {
 	return restartable{a, restart}, nil
 }
 
-// restartable is an agent whose process starts anew when the agent asks for it.
+// restartable is an agent whose process restarts when the agent asks for it.
 type restartable struct {
 	runner
 	asked <-chan struct{}

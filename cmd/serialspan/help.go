@@ -110,7 +110,7 @@ func addFlags(p *output.Page, title, usages string) {
 	}
 }
 
-// addExamples gives c and the commands below it the examples that their help and the reference show.
+// addExamples sets the examples of c and its subcommands. The help and the reference show them.
 // A line must fit a terminal of 80 columns.
 func addExamples(c *cobra.Command) {
 	for _, line := range examplesOf(strings.TrimPrefix(c.CommandPath(), "serialspan ")) {

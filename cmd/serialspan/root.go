@@ -184,8 +184,8 @@ func (a *app) streams() output.Streams { return output.Streams{In: a.in, Out: a.
 // note writes a note to standard error.
 func (a *app) note(format string, args ...any) { a.streams().Note(format, args...) }
 
-// acceptSpellings lets the booleans and durations of c and of all commands below it take the forms
-// that the configuration takes.
+// acceptSpellings makes the boolean and duration flags of c and its subcommands accept the same
+// spellings as the configuration file.
 func acceptSpellings(c *cobra.Command) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if kind := f.Value.Type(); kind == "bool" || kind == "duration" {
@@ -198,7 +198,7 @@ func acceptSpellings(c *cobra.Command) {
 	}
 }
 
-// spelled is a boolean or a duration.
+// spelled wraps a boolean or duration flag, and converts its text to the form that the flag parses.
 type spelled struct{ pflag.Value }
 
 // Set implements pflag.Value.

@@ -315,7 +315,7 @@ func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 const (
 	// pastShown is how many earlier bytes a console shows at its start: about a screen.
 	pastShown = 2000
-	// pastSince is the greatest age of these bytes, pastTimeout how long to wait for them.
+	// pastSince is the maximum age of these bytes. pastTimeout limits the wait for them.
 	pastSince, pastTimeout = 24 * time.Hour, 2 * time.Second
 )
 
@@ -329,7 +329,7 @@ func pastOf(ctx context.Context, in io.Reader, agent *client.Client, device stri
 	defer cancel()
 	found, err := agent.Resolve(ctx, device)
 	if err != nil || !slices.Contains(found.Device.Capabilities, session.CapabilityHistory) {
-		return nil // the open reports errors
+		return nil // opening the device will report the error
 	}
 	history, err := agent.OpenHistory(ctx, device, pastSince)
 	if err != nil {

@@ -249,15 +249,16 @@ func onOff(on bool) string {
 	return "off"
 }
 
-// Escape is the key that begins each command of a console. The zero value is Ctrl-A. The command
-// whose own key it is moves to Ctrl-A, because the key typed twice is sent to the device.
+// Escape is the key that begins each command of a console. The zero value is Ctrl-A. Typing the
+// key twice sends it to the device, so a command that has the same key moves to Ctrl-A. For example,
+// with the escape key Ctrl-T, Ctrl-T Ctrl-A toggles DTR.
 type Escape struct{ key byte }
 
-// escapeKeys are the keys that may follow Ctrl. The others are Enter, Tab, Backspace and Esc, and
-// Ctrl-C, which stops a file.
+// escapeKeys are the keys that form an escape key together with Ctrl. The missing ones would give Enter,
+// Tab, Backspace, Esc, or Ctrl-C, which stops the sending of a file.
 const escapeKeys = `ABDEFGKLNOPQRSTUVWXYZ\]^_`
 
-// controlBit is the bit that Ctrl takes from the code of a key.
+// controlBit is the bit that Ctrl clears in the code of a key.
 const controlBit = 0x40
 
 // Set reads a key such as ctrl-t, ^T or t. It implements pflag.Value.
@@ -285,7 +286,7 @@ func (e Escape) String() string { return "Ctrl-" + string(rune(e.code()|controlB
 // code returns the byte that a terminal sends for the key.
 func (e Escape) code() byte { return max(e.key, ctrlA) }
 
-// swap returns the key of Keys that a typed key stands for.
+// swap exchanges the escape key and Ctrl-A, which turns a typed key into the one that Keys lists.
 func (e Escape) swap(typed byte) byte {
 	switch typed {
 	case e.code():
@@ -296,7 +297,7 @@ func (e Escape) swap(typed byte) byte {
 	return typed
 }
 
-// rename changes a text about the keys of Keys into one about the keys to type.
+// rename exchanges the names of the escape key and Ctrl-A in a help text such as Keys.
 func (e Escape) rename(text string) string {
 	return strings.NewReplacer("Ctrl-A", e.String(), e.String(), "Ctrl-A").Replace(text)
 }

@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// maxStickCommand is the longest command in bytes, without its end.
+// maxStickCommand is the longest command in bytes, without the line end.
 const maxStickCommand = 1024
 
 // ServeStick runs a simulated serial stick. It answers simple text commands, which people can
 // type and programs can use in tests. The demo connects it to a PTY.
 //
-// A command is a line that ends in LF, CR or CR LF. Upper and lower case of its first word are the
-// same. The stick answers each command with one line that ends in CR LF. It doesn't echo, and sends
+// A command is a line that ends in LF, CR or CR LF. Its first word is case-insensitive.
+// The stick answers each command with one line that ends in CR LF. It doesn't echo, and sends
 // nothing else.
 //
 //	PING [text]   PONG [text]
@@ -26,11 +26,11 @@ const maxStickCommand = 1024
 //	anything else ERR unknown command …
 //
 // For a line of more than 1024 bytes the answer is "ERR line too long". An empty line gets no answer,
-// so that CR LF counts as one end.
+// so that CR LF counts as one line end.
 //
-// ServeStick answers commands read from rw until ctx ends or reading fails. If rw
-// is an io.Closer it is closed when ctx ends, which is what unblocks a read.
-// The error is nil if ctx ended or rw did with io.EOF.
+// ServeStick answers the commands that it reads from rw, until ctx ends or I/O fails. If rw is an
+// io.Closer, ServeStick closes it when ctx ends, to unblock the read. It returns nil if ctx has
+// ended or rw has returned io.EOF.
 // ServeStick opens nothing, and leaves no goroutine behind.
 func ServeStick(ctx context.Context, rw io.ReadWriter) error {
 	if closer, ok := rw.(io.Closer); ok {
@@ -60,7 +60,7 @@ type simulatedStick struct {
 	readings int
 }
 
-// feed takes bytes from the line and returns what the stick sends.
+// feed takes received bytes and returns the stick's answers.
 func (s *simulatedStick) feed(p []byte) []byte {
 	var out []byte
 	for _, b := range p {

@@ -299,8 +299,8 @@ func checkClock(p facts) []Finding {
 	}}
 }
 
-// checkProblems turns the problems and notes of the agent's status into findings. A narrow path gets
-// the evidence of doctor's own measurement.
+// checkProblems turns the problems and notes of the agent's status into findings. For a path that
+// loses large datagrams, the finding has doctor's own measurement as its evidence.
 func checkProblems(p facts) (all []Finding) {
 	for _, one := range p.status.Details() {
 		f := findingOf(one)
@@ -324,7 +324,7 @@ func findingOf(one client.Problem) Finding {
 	return Finding{What: cmp.Or(one.Object, "agent"), Evidence: strings.TrimPrefix(one.Summary, one.Object+": "), Do: one.Next, Code: one.Code}
 }
 
-// checkMeasuredPaths is checkPaths without the paths that checkProblems has.
+// checkMeasuredPaths returns the findings of checkPaths that checkProblems does not report already.
 func checkMeasuredPaths(p facts) []Finding {
 	return slices.DeleteFunc(checkPaths(p), func(measured Finding) bool {
 		return slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return isOfPath(measured, one) })
@@ -336,7 +336,8 @@ func isOfPath(measured Finding, one client.Problem) bool {
 	return !measured.Hint && strings.Replace(measured.What, "path from ", "path to ", 1) == one.Object
 }
 
-// isReported reports whether the agent's status has a problem of an object, shown or hidden.
+// isReported reports whether the agent's status has a problem about the object, even one that
+// another problem hides.
 func isReported(p facts, object string) bool {
 	isOfObject := func(one client.Problem) bool { return one.Object == object }
 	return slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool {

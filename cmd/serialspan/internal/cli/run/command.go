@@ -1,8 +1,8 @@
-// Package run is "serialspan run": it opens devices, starts a program, and stands in for that
-// program towards its parent. Signals, stops and the exit status pass through. The program stays
-// in our process group and gets our standard files, so it has the terminal itself.
+// Package run is "serialspan run": it opens devices, starts a program, and acts as a proxy for that
+// program towards our parent process. Signals, stops and the exit status pass through. The program stays
+// in our process group and gets our standard files, so it uses the terminal directly.
 //
-// Run makes this process a subreaper and waits for all its children, so only one may run.
+// Run makes this process a subreaper and waits for all its children, so only one Run may be active.
 package run
 
 import (
@@ -129,8 +129,8 @@ func (e *Exit) Error() string {
 	return e.Err.Error()
 }
 
-// Notes returns a function that passes each text to print once in a row: a program may repeat a
-// refused setting for ever.
+// Notes returns a function that passes an error's text to print, unless it equals the previous one.
+// A program may repeat a refused setting for ever.
 func Notes(print func(format string, args ...any)) func(error) {
 	var mu sync.Mutex
 	last := ""

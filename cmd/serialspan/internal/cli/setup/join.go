@@ -237,8 +237,8 @@ func (j *joining) readSecret(ctx context.Context) (identity.Secret, error) {
 	return identity.ParseSecret(text)
 }
 
-// exchanged is what this machine got for an invitation. A member answers an invitation only once.
-// So join keeps the answer in a file of mode 0600 until it has succeeded, and the user can repeat
+// exchanged is the answer that this host got for an invitation token. A member answers an invitation only once.
+// So join stores the answer in a file of mode 0600 until it has succeeded. The user can then repeat
 // the command after a refusal or an error.
 type exchanged struct {
 	Version    int    `json:"version"`    // 1
@@ -249,7 +249,8 @@ type exchanged struct {
 
 func (j *joining) exchangedFile() string { return filepath.Join(j.Dir, "invitation.json") }
 
-// exchangeOnce is exchange, but returns the same answer again if this machine has one.
+// exchangeOnce returns the stored answer to the invitation. If there is none, it calls exchange and
+// stores the answer.
 func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secret identity.Secret, address string, err error) {
 	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(i.Text())))
 	var kept exchanged
@@ -286,16 +287,16 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	return secret, address, nil
 }
 
-// dropExchanged removes the kept answer, which has the cluster secret.
+// dropExchanged removes the stored answer, which contains the cluster secret.
 func (j *joining) dropExchanged() { os.Remove(j.exchangedFile()) }
 
-// The files of the state directory that hold statements about the members of one cluster.
+// These files of the state directory list the members of a cluster, and its removed members.
 const (
 	membersFile = "members"
 	removedFile = "removed"
 )
 
-// change is "join" on a machine that has a configuration: the machine moves to another
+// change carries out "join" on a host that already has a configuration. The host moves to another
 // cluster, or it gets one more address to join through.
 func (j *joining) change(ctx context.Context, secret identity.Secret, address string) error {
 	config, err := configs.Load(j.configFile())
@@ -360,7 +361,7 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 	return j.show(ctx, agent, func(s client.StatusAnswer) bool { return s.Cluster == have.Fingerprint() && seen(s) })
 }
 
-// askToLeave returns nil if the user wants this machine to leave its cluster.
+// askToLeave returns nil if the user wants this host to leave its cluster.
 func (j *joining) askToLeave(ctx context.Context, have identity.Secret) error {
 	if !terminal.Is(j.In) {
 		return client.Errorf(client.Exists, "give --leave to leave that one; the same invitation or secret still works here", "join: this host is in another cluster, %s", have.Fingerprint())
@@ -371,7 +372,8 @@ func (j *joining) askToLeave(ctx context.Context, have identity.Secret) error {
 	return nil
 }
 
-// previousSecret returns the secret that the file had before its last change; zero: none.
+// previousSecret returns the secret that the secret file had before its last change, or the zero
+// value if there is none.
 func previousSecret(config configs.Config) identity.Secret {
 	path, err := filepath.EvalSymlinks(config.Cluster.SecretFile)
 	if err != nil {
@@ -381,8 +383,8 @@ func previousSecret(config configs.Config) identity.Secret {
 	return secret
 }
 
-// knownMembers returns how many other members of the secret's cluster the state directory lists,
-// -1 if the list is not of that cluster or cannot be read.
+// knownMembers returns how many other members of the secret's cluster the state directory lists.
+// It returns -1 if the list belongs to another cluster or cannot be read.
 func knownMembers(config configs.Config, secret identity.Secret) int {
 	data, err := os.ReadFile(filepath.Join(config.Node.StateDir, membersFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -398,7 +400,7 @@ func knownMembers(config configs.Config, secret identity.Secret) int {
 	return len(records)
 }
 
-// ForgetLeftCluster removes the lists of a cluster that this machine has left. The agent would
+// ForgetLeftCluster removes the member lists of a cluster that this host has left. The agent would
 // report them as damaged, since their signatures are for that cluster.
 func ForgetLeftCluster(config configs.Config) {
 	now, err := identity.ReadSecretFile(config.Cluster.SecretFile)

@@ -17,17 +17,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// optionsVariable has the path of a file with the options from the page of the Home Assistant
-// app.
+// optionsVariable names the environment variable with the path of the options file. That file has the
+// settings that the user has made for the app in Home Assistant's UI.
 const optionsVariable = "SERIALSPAN_OPTIONS"
 
 // IsHomeAssistantApp reports whether this process is the Home Assistant app.
 func IsHomeAssistantApp() bool { return os.Getenv(optionsVariable) != "" }
 
-// maxOptions is the greatest size of that file, in bytes.
+// maxOptions is the size limit of the options file, in bytes.
 const maxOptions = 2 << 20
 
-// ReadAppOptions sets a variable of the environment for each option in the JSON file that
+// ReadAppOptions sets an environment variable for each option in the JSON file that
 // $SERIALSPAN_OPTIONS names: cluster_join becomes SERIALSPAN_CLUSTER_JOIN.
 func ReadAppOptions() error {
 	file := os.Getenv(optionsVariable)
@@ -55,7 +55,7 @@ func ReadAppOptions() error {
 	return nil
 }
 
-// variablesOfOptions returns the variables for a file of options.
+// variablesOfOptions returns the environment variables for the text of an options file.
 func variablesOfOptions(text []byte) (map[string]string, error) {
 	if len(text) > maxOptions {
 		return nil, fmt.Errorf("longer than %d bytes; make it shorter", maxOptions)
@@ -75,14 +75,14 @@ func variablesOfOptions(text []byte) (map[string]string, error) {
 	return variables, nil
 }
 
-// leaveVariable lets the secret of the environment replace a file that has the secret of another cluster,
-// or that is damaged. It is for machines on which nobody can remove that file.
+// leaveVariable allows the environment's secret to replace a secret file that is damaged or belongs to
+// another cluster. It is for hosts on which nobody can remove that file.
 const leaveVariable = "SERIALSPAN_LEAVE"
 
-// KeepEnvironmentSecret writes the secret from the environment of a container to the file that the
-// environment names, if there is no such file yet. From then on the file counts, since it
-// gets the new secret after a rotation. With leaveVariable, only a file of the same cluster counts.
-// KeepEnvironmentSecret writes a line to notes if it has replaced a file.
+// KeepEnvironmentSecret writes the secret from a container's environment to the secret file that the
+// environment names, unless that file exists. An existing file takes precedence, because a rotation
+// updates only the file. If leaveVariable is true, a file that is damaged or belongs to another cluster
+// is replaced, and a line in notes says so.
 func KeepEnvironmentSecret(notes io.Writer) error {
 	secret, file, err := environmentSecret()
 	if file == "" {
@@ -98,7 +98,8 @@ func KeepEnvironmentSecret(notes io.Writer) error {
 	return identity.WriteSecretFile(file, secret)
 }
 
-// environmentSecret returns the secret of the environment and its file, if that has to be written.
+// environmentSecret returns the secret from the environment, and the file to write it to.
+// file is "" if nothing has to be written.
 func environmentSecret() (secret identity.Secret, file string, err error) {
 	text, file := os.Getenv(SecretVariable), strings.TrimRight(os.Getenv(configs.SecretFileVariable), "\r\n")
 	if text == "" || file == "" {

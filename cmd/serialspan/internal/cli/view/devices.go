@@ -201,8 +201,8 @@ func standbyText(d client.Device) string {
 	return strings.Join(parts, "; ")
 }
 
-// isReplaced reports whether a host says that it has the gateway, although the device's node has taken it over. Such a
-// host does not answer, which gossip learns later.
+// isReplaced reports whether a host still claims the gateway, although the device's node has taken it over.
+// Such a host is offline, but gossip has not noticed that yet.
 func isReplaced(h registry.StandbyHost, d client.Device) bool {
 	return h.Role == registry.RoleConnected && h.Term < d.Standby[0].Term
 }

@@ -9,15 +9,15 @@ import (
 )
 
 const (
-	// MaxTextLine is the most characters in a line. Further text begins the next line.
+	// MaxTextLine is the maximum number of characters in a line. Further text begins the next line.
 	MaxTextLine = 4096
-	// maxSequence is the most bytes in a control sequence or a control string, such as a window's title.
+	// maxSequence is the maximum length in bytes of a control sequence or string, such as a window title.
 	maxSequence = 512
-	// maxMove is the last column to which a sequence moves the cursor beyond the text. Programs
-	// move it to column 999 to learn the terminal's width.
+	// maxMove limits the column to which a sequence can move the cursor past the end of the text.
+	// Programs move the cursor to column 999 to learn the terminal's width.
 	maxMove  = 256
 	tabWidth = 8
-	// maxOverwritten is the most states of a progress bar: one for each percent, with room to spare.
+	// maxOverwritten limits the held-back texts. A progress bar needs one for each percent.
 	maxOverwritten = 256
 )
 
@@ -39,7 +39,7 @@ const (
 	inString
 )
 
-// TextLine is a line of text, without its end. Each of its characters is graphic.
+// TextLine is a line of text, without the line end. All its characters satisfy unicode.IsGraphic.
 type TextLine struct {
 	At   time.Duration // the time of its first character, or of its end if it has none
 	Text string
@@ -50,7 +50,7 @@ type TextLine struct {
 // It keeps one line, as a terminal does, and obeys what edits that line: carriage return, backspace,
 // tab, and the control sequences that move the cursor in the line, or erase, delete or insert
 // characters. A sequence that moves the cursor to another line ends the line. All other control
-// sequences and control characters are dropped. The text is UTF-8; a byte that is not becomes U+FFFD.
+// sequences and control characters are dropped. The text is UTF-8; an invalid byte becomes U+FFFD.
 //
 //	text ──ESC──▶ escape ──[──────────▶ sequence ──final byte──▶ text
 //	                 │    ──] P X ^ _──▶ string ────BEL, ESC \──▶ text
@@ -58,11 +58,11 @@ type TextLine struct {
 //
 // Some devices end their lines with a carriage return alone, and others draw a progress bar with it.
 // Only a line feed tells them apart. So a carriage return ends a line until the device sends a line
-// feed. From then on, overwritten texts are held back. The next line feed drops them. If it does not
-// come within maxOverwritten texts or before Flush, they were lines.
+// feed. From then on, overwritten texts are held back. The next line feed drops them. If no line feed
+// comes within maxOverwritten texts or before Flush, the decoder returns them as lines.
 //
-// Noise on a serial line may begin a sequence that never ends. So a line feed ends each sequence,
-// and so does a length of maxSequence. The decoder does no I/O.
+// Noise on a serial line may begin a sequence that never ends. So a sequence also ends at a line
+// feed, or after maxSequence bytes. The decoder does no I/O.
 //
 // A TextDecoder decodes the bytes of one device. The zero value is ready. It is not safe for concurrent use.
 //
@@ -72,7 +72,7 @@ type TextDecoder struct {
 	length  int    // of the present sequence, in bytes
 	numbers [2]int // its first parameters
 	number  int    // index of the parameter that is being read
-	partial []byte // the begin of a character
+	partial []byte // the first bytes of an incomplete UTF-8 character
 
 	cells  []rune
 	column int
@@ -87,7 +87,7 @@ type TextDecoder struct {
 	writtenAt   time.Duration // time of the first of these characters
 }
 
-// Decode takes bytes that arrived at a time, and returns the lines that they end.
+// Decode takes the bytes p, which arrived at the time at, and returns the lines that they complete.
 func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
 	d.now, d.ended = at, nil
 	for _, b := range p {
@@ -96,7 +96,7 @@ func (d *TextDecoder) Decode(at time.Duration, p []byte) []TextLine {
 	return d.ended
 }
 
-// Flush returns the line that has not ended, if there is one, and forgets an incomplete sequence.
+// Flush returns the unfinished line, if there is one, and forgets an incomplete sequence.
 // Call it after the last byte, and where bytes are missing.
 func (d *TextDecoder) Flush() []TextLine {
 	d.ended, d.state = nil, inText
@@ -175,7 +175,8 @@ func (d *TextDecoder) carriageReturn() {
 	}
 }
 
-// holdBack notes the text since the last carriage return, without the rest of a longer one before it.
+// holdBack adds the text written since the last carriage return to overwritten. It leaves out what
+// remains on the line of an earlier, longer text.
 func (d *TextDecoder) holdBack() {
 	if text := strings.TrimRight(string(d.cells[:min(d.written, len(d.cells))]), " "); text != "" {
 		d.overwritten = append(d.overwritten, TextLine{At: d.writtenAt, Text: text})
@@ -200,7 +201,7 @@ func (d *TextDecoder) text(b byte) {
 	}
 }
 
-// dropPartial ends a character whose last bytes are missing.
+// dropPartial replaces an incomplete UTF-8 character by U+FFFD.
 func (d *TextDecoder) dropPartial() {
 	if len(d.partial) > 0 {
 		d.partial = d.partial[:0]

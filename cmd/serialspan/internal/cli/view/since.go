@@ -16,9 +16,9 @@ const maxSinceDays = 36500
 
 var errSinceForm = errors.New(`write a duration such as 10m or 2d, or a time such as 03:00, yesterday or "2026-01-31 03:00"`)
 
-// SinceFlag is the value of the flag --since: how long ago to begin; 0: show everything. It implements pflag.Value.
+// SinceFlag is the value of the flag --since: how long ago the output begins. 0 shows everything.
 // The user gives a duration, or a time on this host's clock. The value is always a duration, so no other
-// host's clock matters.
+// host's clock matters. SinceFlag implements pflag.Value.
 type SinceFlag time.Duration
 
 // Set parses the text, as ParseSince does.
@@ -39,9 +39,9 @@ func (f *SinceFlag) String() string {
 // Type returns "duration".
 func (f *SinceFlag) Type() string { return "duration" }
 
-// ParseSince returns how long before now the text is. A time without a date is its last occurrence, and so
-// is a date without a year, as the commands print it. Times are in the zone of now, unless they name
-// one (RFC 3339). A time in the future is an error.
+// ParseSince parses a duration or a time, and returns how long before now that is. A time without a date
+// means its latest occurrence. So does a date without a year, which is the form that the commands print.
+// Times are in the zone of now, unless they name one (RFC 3339). A time in the future is an error.
 func ParseSince(text string, now time.Time) (time.Duration, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	if ago, ok := parseDuration(text); ok {
@@ -57,7 +57,7 @@ func ParseSince(text string, now time.Time) (time.Duration, error) {
 	return max(now.Sub(at), time.Nanosecond), nil // 0 would mean everything
 }
 
-// parseDuration parses what time.ParseDuration does, with days in front: "2d", "1d12h".
+// parseDuration is like time.ParseDuration, but also accepts a leading number of days: "2d", "1d12h".
 func parseDuration(text string) (time.Duration, bool) {
 	number, rest, hasDays := strings.Cut(text, "d")
 	if !hasDays {

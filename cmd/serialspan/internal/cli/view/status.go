@@ -269,7 +269,7 @@ func printModbus(p *output.Page, units []client.ModbusUnit) {
 	}
 }
 
-// unlessZero returns a count for the end of a list; "" for 0.
+// unlessZero returns ", NAME N" to append to a list, or "" if n is 0.
 func unlessZero(name string, n uint64) string {
 	if n == 0 {
 		return ""

@@ -135,15 +135,15 @@ func set(wide bool) {
 	}
 }
 
-// little is the memory that the Go runtime may take in any case, in bytes. An agent in normal use stays below.
+// little is the lowest memory limit for the Go runtime, in bytes. An agent in normal use stays below it.
 // The program's own pages add about 20 MB to the resident memory.
 const little = 32 << 20
 
 // MemoryLimit returns how much memory the runtime may take before it collects garbage. Without a limit
 // it waits until there is as much garbage as memory in use. heap is the size of the objects in use.
-// other is the rest that the runtime needs, such as stacks. Both are in bytes. The limit is always above
-// their sum: else the runtime would do nothing but collect. A quarter is enough room, since under load heap
-// also counts the garbage that was made during the last collection.
+// other is all other memory of the runtime, such as stacks. Both are in bytes. The limit is always above
+// their sum, or the runtime would do nothing but collect. A quarter of heap is enough headroom, since under
+// load heap also includes the garbage that was made during the last collection.
 func MemoryLimit(heap, other uint64) int64 { return int64(max(little, other+heap+heap/4)) }
 
 // setMemoryLimit sets the limit, unless the user has set GOMEMLIMIT.
