@@ -26,13 +26,13 @@ type State struct {
 
 // Last returns the settings of the last event from Read, or the initial settings before the
 // first one. It must not be called at the same time as Read.
-func (p *PTY) Last() Event { return p.last }
+func (p *PTY) Last() Event { return p.reader.last }
 
 // LastAtClose is Last after Close. It also has settings that Read has not returned any more.
 func (p *PTY) LastAtClose() Event {
-	event := p.last
+	event := p.reader.last
 	if p.closedModes != nil {
-		p.describe(p.closedModes, &event)
+		p.reader.describe(p.closedModes, &event)
 	}
 	return event
 }
@@ -59,7 +59,7 @@ func (p *PTY) Suspend() (State, error) {
 	if err != nil {
 		return State{}, err
 	}
-	return State{Opened: p.attached, Fresh: p.noBytesYet, Last: p.last}, nil
+	return State{Opened: p.reader.attached, Fresh: p.reader.noBytesYet, Last: p.reader.last}, nil
 }
 
 // Adopt continues with a terminal that another process opened by Open. It takes over the
@@ -115,11 +115,11 @@ func (p *PTY) adopt(c Config, s *State) error {
 		_ = p.closeWatch()
 		return err
 	}
-	if !p.attached {
+	if !p.reader.attached {
 		return nil
 	}
 	return p.control(func(fd int) error {
-		p.order.begin(fd, p.path, p.usualFirst())
+		p.order.begin(fd, p.path, p.reader.usualFirst())
 		p.order.settle(fd, new(unix.Termios)) // Read has not read the modes yet
 		return nil
 	})
@@ -132,17 +132,17 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	if err := unix.IoctlSetPointerInt(fd, unix.TIOCPKT, 1); err != nil { // keeps waiting reports, since it is on already
 		return err
 	}
-	now := Event{Line: p.framing} // its baud rate counts if an app has set B0
-	if err := p.snapshot(fd, &now); err != nil {
+	now := Event{Line: p.reader.framing} // its baud rate counts if an app has set B0
+	if err := p.reader.snapshot(fd, &now); err != nil {
 		return fmt.Errorf("read terminal: %w", err)
 	}
-	if p.last = now; s != nil {
-		p.last = s.Last
-		p.last.Line = s.Last.Line.WithFrameOf(p.framing)
-		p.last.WantedParity = now.WantedParity
+	if p.reader.last = now; s != nil {
+		p.reader.last = s.Last
+		p.reader.last.Line = s.Last.Line.WithFrameOf(p.reader.framing)
+		p.reader.last.WantedParity = now.WantedParity
 	}
 	if s != nil && s.Opened {
-		p.attached, p.noBytesYet = true, s.Fresh
+		p.reader.attached, p.reader.noBytesYet = true, s.Fresh
 		p.opened.Store(true)
 		return nil
 	}
@@ -243,10 +243,11 @@ func newPTY(c *Config) (*PTY, error) {
 	if err := c.Line.Check(); err != nil {
 		return nil, err
 	}
-	p := &PTY{link: c.Link, framing: c.Line}
+	p := &PTY{link: c.Link}
+	p.reader = reader{pty: p, framing: c.Line}
 	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = p.writeMaster(fd, p.tryBytes) }
 	p.writePark = p.writeAttempt
-	p.readPark = p.readAttempt
+	p.reader.readPark = p.reader.readAttempt
 	p.order.openSlave = func(master int) (int, error) { return p.openSlave(master, unix.O_RDONLY) }
 	p.framed.Store(hasFrame(c.Line))
 	return p, nil

@@ -40,6 +40,6 @@ type Event struct {
 // heldEvent is a change of settings that Read returns after bytes that were written before
 // it.
 type heldEvent struct {
-	bytes int // how many of PTY.held come first, after those of earlier heldEvents
+	bytes int // how many of reader.held come first, after those of earlier heldEvents
 	event Event
 }

@@ -64,7 +64,7 @@ type PTY struct {
 	// mu is held during each write system call, so that none begins after opened became
 	// false. It is also held while the modes of a closed terminal are changed or examined.
 	// The fields below are arguments and results of tryOnce. All closures here are
-	// made only once, so that reads and writes allocate nothing.
+	// made only once, so that writes allocate nothing.
 	mu       sync.Mutex
 	tryBytes []byte
 	tryN     int
@@ -78,20 +78,7 @@ type PTY struct {
 	writeErr  error
 	writePark func(fd uintptr) bool
 
-	// Only the goroutine that calls Read uses these.
-	readBytes  []byte
-	readN      int
-	readErr    error
-	readPark   func(fd uintptr) bool
-	framing    line.Settings // has the data bits and parity of the events
-	last       Event         // the settings of the last event
-	touched    bool          // an app has set the modes
-	modes      unix.Termios  // the modes that Read found last
-	modesSince time.Time     // when the modes last changed, or an app opened the terminal
-	held       []byte        // bytes that Read returns before the last of heldEvents
-	heldEvents []heldEvent   // changes of settings that Read will return
-	attached   bool          // Read has returned Opened, and not Closed since
-	noBytesYet bool          // Read has returned no bytes since Opened
+	reader reader
 }
 
 // Open makes a pseudoterminal: raw, without echo, in packet mode with EXTPROC. The link comes
@@ -170,7 +157,7 @@ func (p *PTY) prepare(c Config) error {
 	if err := setNode(p.path, c); err != nil {
 		return err
 	}
-	if err := p.control(func(fd int) error { return p.snapshot(fd, &p.last) }); err != nil {
+	if err := p.control(func(fd int) error { return p.reader.snapshot(fd, &p.reader.last) }); err != nil {
 		return fmt.Errorf("read terminal: %w", err)
 	}
 	return p.openWatch()

@@ -57,19 +57,3 @@ func (p *PTY) repairIf(fd int, condition func(*unix.Termios) bool) error {
 	p.explained.Store(true)
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }
-
-// noteModes starts repairDelay again if the modes have changed. It also sets p.polled.
-func (p *PTY) noteModes(t *unix.Termios) {
-	if *t != p.modes {
-		p.modes, p.modesSince = *t, time.Now()
-	}
-	p.polled.Store(needsRepair(t) || isLineMode(t))
-}
-
-// modesPoll returns how often Read reads the modes while p.polled is set.
-func (p *PTY) modesPoll() time.Duration {
-	if needsRepair(&p.modes) {
-		return repairPoll
-	}
-	return lineModePoll
-}

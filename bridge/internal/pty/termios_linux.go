@@ -60,41 +60,6 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see repaired
 }
 
-// snapshot reads the slave's settings into the event, and notes whether the modes need a repair.
-func (p *PTY) snapshot(fd int, event *Event) error {
-	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
-	if err != nil {
-		return err
-	}
-	p.noteModes(t)
-	p.describe(t, event)
-	return nil
-}
-
-// describe writes the settings of t into the event.
-func (p *PTY) describe(t *unix.Termios, event *Event) {
-	s := line.Settings{Baud: t.Ospeed, DataBits: p.framing.DataBits, Parity: p.framing.Parity}
-	event.LinesOff = t.Cflag&unix.CBAUD == unix.B0
-	if event.LinesOff || s.Baud == 0 {
-		s.Baud = event.Line.Baud
-	}
-	if t.Cflag&unix.CSTOPB != 0 {
-		s.StopBits = line.StopTwo
-		if s.DataBits == 5 {
-			s.StopBits = line.StopOneAndHalf
-		}
-	}
-	switch {
-	case t.Cflag&unix.CRTSCTS != 0:
-		s.Flow = line.FlowRTSCTS
-	case t.Iflag&(unix.IXON|unix.IXOFF) != 0:
-		s.Flow = line.FlowXONXOFF
-	}
-	event.Line = s
-	event.HangUpOnClose = t.Cflag&unix.HUPCL != 0
-	event.WantedParity = wantedParity(t)
-}
-
 // wantedParity returns the parity to which the modes point. The kernel clears PARENB, but keeps
 // the bits that only have a meaning with it.
 func wantedParity(t *unix.Termios) line.Parity {

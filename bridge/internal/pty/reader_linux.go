@@ -1,0 +1,479 @@
+package pty
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/rawio"
+)
+
+// MinRead is the size of the smallest buffer for Read: one byte and the kernel's control byte.
+const MinRead = 2
+
+// reader turns what the master returns into bytes and events. It has no lock: while a goroutine
+// calls Read, only that goroutine uses it.
+type reader struct {
+	pty *PTY
+
+	// The argument and the results of readPark. That closure is made only once, so that reads
+	// allocate nothing.
+	readBytes []byte
+	readN     int
+	readErr   error
+	readPark  func(fd uintptr) bool
+
+	framing    line.Settings // has the data bits and parity of the events
+	last       Event         // the settings of the last event
+	touched    bool          // an app has set the modes
+	modes      unix.Termios  // the modes that Read found last
+	modesSince time.Time     // when the modes last changed, or an app opened the terminal
+	held       []byte        // bytes that Read returns before the last of heldEvents
+	heldEvents []heldEvent   // changes of settings that Read will return
+	attached   bool          // Read has returned Opened, and not Closed since
+	noBytesYet bool          // Read has returned no bytes since Opened
+}
+
+// Read waits until an app does something. It returns either bytes (n > 0) or one event
+// (What != 0); the package comment explains their order. It returns at most 4095 bytes at once.
+// It may also overwrite b beyond n, so a buffer of 4096 bytes is best. Errors: ErrClosed after
+// Close; ErrExclusive; io.ErrShortBuffer if len(b) < MinRead.
+func (p *PTY) Read(b []byte) (n int, event Event, err error) {
+	if len(b) < MinRead {
+		return 0, Event{}, io.ErrShortBuffer
+	}
+	r := &p.reader
+	for {
+		switch {
+		case !r.attached:
+			event, err = r.awaitOpen()
+		case len(r.heldEvents) > 0:
+			n, event = r.readHeld(b)
+		case r.noBytesYet || p.polled.Load():
+			n, event, err = r.readChecked(b)
+		default:
+			n, err = r.readMaster(b)
+			n, event, err = r.interpret(b, n, err)
+		}
+		if n > 0 || event.What != 0 || err != nil {
+			return n, event, err
+		}
+	}
+}
+
+// Dedicate saves Read a system call each time. From then on, no goroutine that is locked to its thread
+// may call Read.
+func (p *PTY) Dedicate() { p.master.Dedicate() }
+
+// readMaster waits until the master has something to read.
+func (r *reader) readMaster(b []byte) (int, error) {
+	r.readBytes = b
+	r.pty.isReading.Store(false)
+	err := r.pty.master.Read(r.readPark)
+	r.readBytes = nil
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded): // Interrupt was called
+		return 0, err
+	case err != nil:
+		return 0, ErrClosed
+	}
+	return r.readN, r.readErr
+}
+
+// readAttempt tries one read. It returns false if there is nothing yet; then readMaster waits
+// and tries again.
+func (r *reader) readAttempt(fd uintptr) bool {
+	r.pty.isReading.Store(true)
+	if r.readN, r.readErr = r.readOnce(fd, r.readBytes); r.readErr != unix.EAGAIN {
+		return true
+	}
+	r.pty.isReading.Store(false)
+	return false
+}
+
+// readOnce is one read that does not block.
+func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
+	n, err := rawio.Read(fd, b)
+	switch {
+	case err != nil || n == 0:
+	case b[0] == unix.TIOCPKT_DATA:
+		if r.pty.order.afterBytes(int(fd)) {
+			r.pty.master.Drained()
+		}
+	case purges(b[0]) != 0:
+		r.pty.order.since.flushed = true
+		if b[0]&unix.TIOCPKT_IOCTL == 0 { // else checkSettings needs the calls
+			r.pty.order.settle(int(fd), &r.modes)
+		}
+	}
+	return n, err
+}
+
+// readChecked waits for the master, then checks the settings, and only then reads. So it finds
+// each change that an app made before it wrote, even if the kernel did not report that change.
+// It also repairs the modes after repairDelay. It may return no bytes and no event.
+func (r *reader) readChecked(b []byte) (int, Event, error) {
+	ready, err := r.awaitReadable()
+	if err != nil {
+		return 0, Event{}, err
+	}
+	if ready&unix.POLLPRI == 0 { // POLLPRI: the kernel has a report, and we must read that first
+		if event, err := r.checkSettings(false); err != nil || len(r.heldEvents) > 0 {
+			return 0, event, err
+		}
+	}
+	n := 0
+	err = r.pty.control(func(fd int) (err error) {
+		if needsRepair(&r.modes) && time.Since(r.modesSince) >= repairDelay {
+			err = r.pty.repairIf(fd, func(t *unix.Termios) bool { return *t == r.modes })
+		}
+		if err == nil && ready != 0 {
+			n, err = r.readOnce(uintptr(fd), b)
+		} else if err == nil {
+			r.pty.order.settle(fd, &r.modes) // an app may have set modes that make no event
+		}
+		return err
+	})
+	if err == unix.EAGAIN {
+		return 0, Event{}, nil
+	}
+	return r.interpret(b, n, err)
+}
+
+// awaitReadable waits until the master has something to read, and returns the result of poll(2).
+// While PTY.polled is set, it returns 0 after modesPoll.
+func (r *reader) awaitReadable() (ready int16, err error) {
+	if r.pty.polled.Load() {
+		r.pty.setReadDeadline(time.Now().Add(r.modesPoll()))
+		defer r.pty.setReadDeadline(time.Time{})
+	}
+	r.pty.isReading.Store(false)
+	defer r.pty.isReading.Store(true)
+	waitErr := r.pty.master.Read(func(fd uintptr) bool {
+		ready, err = poll(int(fd))
+		return ready != 0 || err != nil
+	})
+	switch {
+	case errors.Is(waitErr, os.ErrDeadlineExceeded):
+		return 0, r.pty.watch.reason() // nil, unless Interrupt or Close was called
+	case waitErr != nil:
+		return 0, ErrClosed
+	}
+	return ready, err
+}
+
+// setReadDeadline sets the master's deadline, but never undoes an Interrupt.
+func (p *PTY) setReadDeadline(t time.Time) {
+	_ = p.master.SetReadDeadline(t) // fails only if closed, and then Read ends too
+	if p.watch.reason() != nil {
+		_ = p.master.SetReadDeadline(time.Unix(1, 0)) // in the past
+	}
+}
+
+// awaitOpen blocks until an app opens the terminal. An app that has opened, written and closed
+// it already counts too.
+func (r *reader) awaitOpen() (Event, error) {
+	if err := r.pty.watch.reason(); err != nil {
+		return Event{}, err // after Interrupt, an open is left to the process that adopts the terminal
+	}
+	var events int16
+	current := r.last
+	r.pty.mu.Lock() // the report of prepareOpen is no sign of an app
+	err := r.pty.control(func(fd int) error {
+		var err error
+		if events, err = poll(fd); err == nil {
+			// An app may have changed the settings and closed already. Without EXTPROC the
+			// kernel does not report that, and refresh may have taken the report.
+			err = r.snapshot(fd, &current)
+		}
+		return err
+	})
+	r.pty.mu.Unlock()
+	if err != nil {
+		return Event{}, err
+	}
+	if !isIdle(events) || current != r.last {
+		return r.attach()
+	}
+	if err := r.pty.control(r.pty.checkExclusive); err != nil {
+		return Event{}, err
+	}
+	if s := r.pty.toShow.Load(); s != nil && !r.touched && *s != r.last.Line {
+		return r.refresh(*s)
+	}
+	// The watch began in Open, so it also reports an open right after the poll. It reports
+	// our own opens of the slave too, and those of second apps. So after each report the
+	// loop in Read polls again, and only the poll decides.
+	return Event{}, r.pty.watch.await()
+}
+
+func (r *reader) attach() (Event, error) {
+	event := r.last
+	r.noBytesYet = true
+	r.pty.watch.catchUp() // order gets the slave only once the open is reported
+	if err := r.pty.control(func(fd int) error {
+		r.pty.order.begin(fd, r.pty.path, callSet)
+		defer r.pty.order.settle(fd, &r.modes)
+		return r.snapshot(fd, &event)
+	}); err != nil {
+		return Event{}, err
+	}
+	if event != r.last {
+		r.touched = true
+		r.pty.explained.Store(true)
+	}
+	r.last = event
+	r.attached = true
+	r.modesSince = time.Now() // delays the repair: apps set their modes right after they open
+	r.pty.setOpened(true)
+	event.What = Opened
+	return event, nil
+}
+
+// usualFirst returns the call that most likely came first. Apps open, set, and then write. Later they
+// write, drain, and then set; or they flush, set, and then write.
+func (r *reader) usualFirst() call {
+	if r.noBytesYet || r.pty.order.since.flushed {
+		return callSet
+	}
+	return callWrite
+}
+
+// detach notes the last close. It drops the bytes that no app has read, so that the next app
+// does not get them.
+func (r *reader) detach() (Event, error) {
+	r.attached = false
+	r.pty.setOpened(false)
+	if err := r.pty.control(func(fd int) error { r.pty.order.end(); return r.pty.tidy(fd) }); err != nil {
+		return Event{}, err
+	}
+	event := r.last
+	event.What = Closed
+	return event, nil
+}
+
+func (p *PTY) setOpened(is bool) {
+	p.mu.Lock()
+	p.opened.Store(is)
+	p.mu.Unlock()
+}
+
+// readHeld returns first the bytes that were written before a change of settings, then the
+// change.
+func (r *reader) readHeld(b []byte) (int, Event) {
+	first := &r.heldEvents[0]
+	if first.bytes > 0 {
+		n := copy(b, r.held[:first.bytes])
+		r.held = r.held[n:]
+		first.bytes -= n
+		return n, Event{}
+	}
+	event := first.event
+	r.heldEvents = r.heldEvents[1:]
+	if len(r.heldEvents) == 0 {
+		r.held, r.heldEvents = nil, nil
+	}
+	return 0, event
+}
+
+// interpret interprets what one read of the master returned. The kernel puts a control byte in
+// front.
+func (r *reader) interpret(b []byte, n int, err error) (int, Event, error) {
+	switch {
+	case errors.Is(err, unix.EIO):
+		event, err := r.detach()
+		return 0, event, err
+	case errors.Is(err, ErrClosed):
+		return 0, Event{}, ErrClosed
+	case err != nil:
+		return 0, Event{}, fmt.Errorf("read pseudoterminal: %w", err)
+	case n == 0:
+		return 0, Event{}, nil
+	}
+	if b[0] == unix.TIOCPKT_DATA {
+		r.noBytesYet = false
+		return copy(b, b[1:n]), Event{}, nil
+	}
+	event, err := r.report(b[0])
+	return 0, event, err
+}
+
+// report handles a control byte. It returns purges and repeated settings at once. Changes of
+// settings wait until Read has returned the bytes before them.
+func (r *reader) report(bits byte) (event Event, err error) {
+	event = r.last
+	if bits&unix.TIOCPKT_IOCTL != 0 {
+		event, err = r.checkSettings(true)
+	}
+	event.What |= purges(bits)
+	return event, err
+}
+
+// checkSettings reads the settings. If they have changed, it queues that after the bytes written
+// before. isReported: the kernel has reported that they were set.
+func (r *reader) checkSettings(isReported bool) (Event, error) {
+	var what What
+	byApp := isReported && !r.pty.explained.Swap(false)
+	event := r.last // a purge comes before the change, so it has the old settings
+	err := r.pty.control(func(fd int) error {
+		changed, err := r.noteSettings(fd, byApp)
+		if !changed && !isReported {
+			return err
+		}
+		defer r.pty.order.settle(fd, &r.modes)
+		first, doubt := r.pty.order.cameFirst(fd)
+		if doubt != nil && !r.noBytesYet && r.last.Line != event.Line && pollNow(fd)&unix.POLLIN != 0 {
+			r.pty.order.doubt.Store(&doubt)
+		}
+		switch {
+		case changed && cmp.Or(first, r.usualFirst()) == callWrite:
+			what, err = r.readQueued(fd)
+			r.pty.order.since = history{}
+		case !changed && byApp:
+			what = LineRepeated
+		}
+		return err
+	})
+	event.What = what
+	return event, err
+}
+
+// readQueued reads all bytes that were queued when the kernel reported a change of settings. To
+// count them (FIONREAD) is not enough: a worker of the kernel may not have moved the last of them
+// to where they count. A read that finds nothing waits for that worker (n_tty_read).
+func (r *reader) readQueued(fd int) (purged What, err error) {
+	var scratch [4096]byte
+	for range maxReadQueued {
+		n, err := unix.Read(fd, scratch[:])
+		switch {
+		case err == unix.EINTR:
+		case err != nil || n <= 0:
+			return purged, nil // EAGAIN, or EIO, which the next Read sees too
+		case scratch[0] == unix.TIOCPKT_DATA:
+			r.noBytesYet = false
+			r.held = append(r.held, scratch[1:n]...)
+			r.heldEvents[len(r.heldEvents)-1].bytes += n - 1
+		default:
+			purged |= purges(scratch[0])
+			if scratch[0]&unix.TIOCPKT_IOCTL == 0 {
+				continue
+			}
+			if _, err := r.noteSettings(fd, !r.pty.explained.Swap(false)); err != nil {
+				return purged, err
+			}
+		}
+	}
+	return purged, nil
+}
+
+// maxReadQueued bounds the reads of one collect, for an app that goes on writing. 16 reads of up to
+// 4095 bytes are enough for what was queued before: the kernel queues about 20 KiB.
+const maxReadQueued = 16
+
+func purges(bits byte) What {
+	var w What
+	if bits&unix.TIOCPKT_FLUSHREAD != 0 {
+		w |= PurgeInput
+	}
+	if bits&unix.TIOCPKT_FLUSHWRITE != 0 {
+		w |= PurgeOutput
+	}
+	return w
+}
+
+// noteSettings reads the settings, and queues an event if they have changed. The first settings
+// of an app count as a change, even if they are equal: the device may have had others.
+func (r *reader) noteSettings(fd int, byApp bool) (bool, error) {
+	event := r.last
+	if err := r.snapshot(fd, &event); err != nil || event == r.last && (r.touched || !byApp) {
+		return false, err
+	}
+	r.last, r.touched = event, true
+	event.What = LineChanged
+	r.heldEvents = append(r.heldEvents, heldEvent{event: event})
+	return true, nil
+}
+
+// refresh gives an untouched, closed terminal the settings s. It returns no event if an app has
+// opened the terminal meanwhile.
+//
+// Linux can't hold back an open. If an app opens and sets the terminal between two system calls
+// of refresh, its settings are lost, as in a repair.
+func (r *reader) refresh(s line.Settings) (event Event, err error) {
+	modes := r.modes
+	makeInitial(&modes, s)
+	r.pty.mu.Lock()
+	defer r.pty.mu.Unlock()
+	err = r.pty.control(func(fd int) error {
+		if events, err := poll(fd); err != nil || !isIdle(events) {
+			return err
+		}
+		if err := unix.IoctlSetTermios(fd, unix.TCSETS2, &modes); err != nil {
+			return fmt.Errorf("set terminal: %w", err)
+		}
+		takeReport(fd)
+		r.framing = s
+		r.describe(&modes, &r.last)
+		event = r.last
+		event.What = LineShown
+		return nil
+	})
+	return event, err
+}
+
+// snapshot reads the slave's settings into the event, and notes whether the modes need a repair.
+func (r *reader) snapshot(fd int, event *Event) error {
+	t, err := unix.IoctlGetTermios(fd, unix.TCGETS2)
+	if err != nil {
+		return err
+	}
+	r.noteModes(t)
+	r.describe(t, event)
+	return nil
+}
+
+// describe writes the settings of t into the event.
+func (r *reader) describe(t *unix.Termios, event *Event) {
+	s := line.Settings{Baud: t.Ospeed, DataBits: r.framing.DataBits, Parity: r.framing.Parity}
+	event.LinesOff = t.Cflag&unix.CBAUD == unix.B0
+	if event.LinesOff || s.Baud == 0 {
+		s.Baud = event.Line.Baud
+	}
+	if t.Cflag&unix.CSTOPB != 0 {
+		s.StopBits = line.StopTwo
+		if s.DataBits == 5 {
+			s.StopBits = line.StopOneAndHalf
+		}
+	}
+	switch {
+	case t.Cflag&unix.CRTSCTS != 0:
+		s.Flow = line.FlowRTSCTS
+	case t.Iflag&(unix.IXON|unix.IXOFF) != 0:
+		s.Flow = line.FlowXONXOFF
+	}
+	event.Line = s
+	event.HangUpOnClose = t.Cflag&unix.HUPCL != 0
+	event.WantedParity = wantedParity(t)
+}
+
+// noteModes starts repairDelay again if the modes have changed. It also sets PTY.polled.
+func (r *reader) noteModes(t *unix.Termios) {
+	if *t != r.modes {
+		r.modes, r.modesSince = *t, time.Now()
+	}
+	r.pty.polled.Store(needsRepair(t) || isLineMode(t))
+}
+
+// modesPoll returns how often Read reads the modes while PTY.polled is set.
+func (r *reader) modesPoll() time.Duration {
+	if needsRepair(&r.modes) {
+		return repairPoll
+	}
+	return lineModePoll
+}
