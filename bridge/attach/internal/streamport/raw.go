@@ -11,17 +11,17 @@ import (
 
 // serveRaw serves one client of a TCP port or UNIX socket.
 func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.WaitGroup) {
-	at := p.takeSeat(ctx, conn, newRawSink(conn), workers, func() { _ = conn.Close() })
+	access := p.grantAccess(ctx, conn, newRawSink(conn), workers, func() { _ = conn.Close() })
 	buf := make([]byte, session.MaxData)
 	var err error
 	for err == nil {
 		var n int
 		if n, err = conn.Read(buf); n > 0 {
-			err = at.inTurn(func() error { return at.send(buf[:n]) }) // fails if the use is over
-			at.caughtUp()
+			err = access.inTurn(func() error { return access.send(buf[:n]) }) // fails if the use is over
+			access.caughtUp()
 		}
 	}
-	at.leave(err)
+	access.leave(err)
 	_ = conn.Close()
 }
 

@@ -32,8 +32,8 @@ const rfcBreak = 250 * time.Millisecond
 func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync.WaitGroup) {
 	c := &rfcClient{conn: conn}
 	c.changed = sync.NewCond(&c.mu)
-	c.seat = p.takeSeat(ctx, conn, c, workers, c.close)
-	c.use = c.seat.use
+	c.access = p.grantAccess(ctx, conn, c, workers, c.close)
+	c.use = c.access.use
 	var err error
 	if early, ok := c.await(workers); ok {
 		c.start()
@@ -43,10 +43,10 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	if err != io.EOF {
 		c.close()
 	}
-	if c.breaking && c.seat.member != nil { // the owner ends a break only with the session
-		_ = c.seat.inTurn(func() error { return c.do(rfc2217.Request{Kind: rfc2217.KindBreak}) })
+	if c.breaking && c.access.member != nil { // the owner ends a break only with the session
+		_ = c.access.inTurn(func() error { return c.do(rfc2217.Request{Kind: rfc2217.KindBreak}) })
 	}
-	c.seat.leave(err)
+	c.access.leave(err)
 	c.close()
 }
 
@@ -54,8 +54,8 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 // One goroutine reads the connection, another writes to it.
 type rfcClient struct {
 	conn     net.Conn
-	seat     seat
-	use      *use.Use // of seat
+	access   clientAccess
+	use      *use.Use // of access
 	breaking bool     // it has begun a break and not ended it; only read uses it
 
 	// telling is held from reading the use's UART until the machine has that state. Lock it before mu.
@@ -175,13 +175,13 @@ func (c *rfcClient) read(early []byte) error {
 	for {
 		for p := buf[:n]; len(p) > 0; {
 			request, taken, ok := c.next(p)
-			if !ok || c.seat.inTurn(func() error { return c.do(request) }) != nil {
+			if !ok || c.access.inTurn(func() error { return c.do(request) }) != nil {
 				return net.ErrClosed
 			}
 			c.sent()
 			p = p[taken:]
 		}
-		c.seat.caughtUp()
+		c.access.caughtUp()
 		var err error
 		if n, err = c.conn.Read(buf); n == 0 && err != nil {
 			return err
@@ -226,7 +226,7 @@ func (c *rfcClient) sent() {
 func (c *rfcClient) do(r rfc2217.Request) error {
 	switch r.Kind {
 	case rfc2217.KindData:
-		return c.seat.send(r.Data)
+		return c.access.send(r.Data)
 	case rfc2217.KindLine:
 		c.use.SetLine(r.State.Line)
 	case rfc2217.KindOutputs:
@@ -247,7 +247,7 @@ func (c *rfcClient) do(r rfc2217.Request) error {
 		if r.Purge&rfc2217.PurgeTransmit != 0 {
 			bits |= session.PurgeTransmit
 		}
-		c.seat.purge(bits)
+		c.access.purge(bits)
 	}
 	return nil
 }

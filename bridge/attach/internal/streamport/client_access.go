@@ -19,101 +19,101 @@ const (
 	replyPoll    = 20 * time.Millisecond
 )
 
-// seat is a client's access to the device: a use of its own, or a part in that of a group. Only the
+// clientAccess is a client's access to the device: a use of its own, or a part in that of a group. Only the
 // client's goroutine calls its methods.
-type seat struct {
+type clientAccess struct {
 	conn    *clientConn
 	use     *use.Use
 	member  *member      // nil: the use is the client's own
 	program *use.Program // of member: on a Modbus bus it gets only its own answers
 }
 
-// takeSeat gives a client the device. Its bytes go to the Sink. ended is called when the device or
+// grantAccess gives a client the device. Its bytes go to the Sink. ended is called when the device or
 // the agent ends the client; it must close the connection.
-func (p *Port) takeSeat(ctx context.Context, conn *clientConn, to link.Sink, workers *sync.WaitGroup, ended func()) seat {
+func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, workers *sync.WaitGroup, ended func()) clientAccess {
 	if conn.sharing == nil {
-		return seat{conn: conn, use: p.startUse(ctx, workers, to, func(error) { ended() })}
+		return clientAccess{conn: conn, use: p.startUse(ctx, workers, to, func(error) { ended() })}
 	}
 	m := conn.sharing.join(conn, to, ended)
-	return seat{conn: conn, use: m.group.use, member: m, program: m.group.use.NewProgram(m.put)}
+	return clientAccess{conn: conn, use: m.group.use, member: m, program: m.group.use.NewProgram(m.put)}
 }
 
 // send sends bytes of the client. It fails if the use is over.
-func (s seat) send(p []byte) error {
-	if s.member == nil {
-		return s.use.Send(p)
+func (a clientAccess) send(p []byte) error {
+	if a.member == nil {
+		return a.use.Send(p)
 	}
-	return s.program.Send(p)
+	return a.program.Send(p)
 }
 
 // inTurn calls send, which passes one write or one request of the client to the use.
-func (s seat) inTurn(send func() error) error {
-	if s.member == nil {
+func (a clientAccess) inTurn(send func() error) error {
+	if a.member == nil {
 		return send()
 	}
-	for ahead := s.conn.Ahead(); ahead != nil; ahead = s.conn.Ahead() {
+	for ahead := a.conn.Ahead(); ahead != nil; ahead = a.conn.Ahead() {
 		<-ahead
 	}
-	s.member.group.sending.Lock()
-	defer s.member.group.sending.Unlock()
+	a.member.group.sending.Lock()
+	defer a.member.group.sending.Unlock()
 	return send()
 }
 
 // caughtUp says that all that was read from the client is sent. Later clients then go on, unless
 // this one has closed: its remaining bytes go first.
-func (s seat) caughtUp() {
-	if c := s.conn; !c.HasPassed() && c.HasSpoken() && !c.HasClosed() {
+func (a clientAccess) caughtUp() {
+	if c := a.conn; !c.HasPassed() && c.HasSpoken() && !c.HasClosed() {
 		c.Pass()
 	}
 }
 
 // purge drops waiting bytes. A member of a group drops only those that wait for itself.
-func (s seat) purge(bits uint64) {
-	if s.member == nil {
-		s.use.Purge(bits)
+func (a clientAccess) purge(bits uint64) {
+	if a.member == nil {
+		a.use.Purge(bits)
 		return
 	}
 	if bits&session.PurgeReceive != 0 {
-		s.program.Flush()
+		a.program.Flush()
 	}
-	s.member.purge(bits)
+	a.member.purge(bits)
 }
 
 // leave returns when the client's bytes are delivered, and it has had time for the reply. readErr
 // is why its connection is not read any more.
-func (s seat) leave(readErr error) {
-	s.conn.Pass()
-	listens := readErr == io.EOF && s.conn.HasSpoken()
+func (a clientAccess) leave(readErr error) {
+	a.conn.Pass()
+	listens := readErr == io.EOF && a.conn.HasSpoken()
 	switch {
-	case s.member != nil:
-		s.program.End()
-		s.member.stopSending()
+	case a.member != nil:
+		a.program.End()
+		a.member.stopSending()
 		if listens {
-			s.awaitReply()
+			a.awaitReply()
 		}
-		s.member.leave()
+		a.member.leave()
 	case listens:
-		s.use.FinishListening(s.use.HoldTime(), s.conn.next, s.awaitReply)
+		a.use.FinishListening(a.use.HoldTime(), a.conn.next, a.awaitReply)
 	default:
-		s.use.Finish(s.use.HoldTime(), s.conn.next)
+		a.use.Finish(a.use.HoldTime(), a.conn.next)
 	}
 }
 
 // awaitReply waits until the device is silent, the client is gone, or another client needs its place.
-func (s seat) awaitReply() {
+func (a clientAccess) awaitReply() {
 	tick := time.NewTicker(replyPoll)
 	defer tick.Stop()
-	l := s.use.Link()
+	l := a.use.Link()
 	written, _ := l.Offsets()
-	began, received := time.Now(), s.use.View().Received
-	for heard := began; time.Since(heard) < replySilence && time.Since(began) < replyTime && !s.conn.IsHurried() && !s.conn.IsGone(); {
+	began, received := time.Now(), a.use.View().Received
+	for heard := began; time.Since(heard) < replySilence && time.Since(began) < replyTime && !a.conn.IsHurried() && !a.conn.IsGone(); {
 		select {
 		case <-tick.C:
-		case <-s.conn.next:
+		case <-a.conn.next:
 			return
 		}
 		_, delivered := l.Offsets()
-		if now := s.use.View().Received; now != received || s.member != nil && delivered < written {
+		if now := a.use.View().Received; now != received || a.member != nil && delivered < written {
 			heard, received = time.Now(), now
 		}
 	}
