@@ -100,7 +100,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		return nil, false, why
 	}
 	// The history needs no port, and its last bytes may say why there is none.
-	if err := a.keeper.request(ctx); err != nil && (ctx.Err() != nil || !isReplay(open) || under.History == 0) {
+	if err := a.portManager.request(ctx); err != nil && (ctx.Err() != nil || !isReplay(open) || under.History == 0) {
 		return nil, false, err
 	}
 	leases = a.endListeners(leases, open, under.Busy)

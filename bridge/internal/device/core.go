@@ -17,7 +17,7 @@ type core struct {
 	config  Config
 	log     *slog.Logger
 	name    string
-	current atomic.Pointer[Want] // only keeper.follow replaces it
+	current atomic.Pointer[Want] // only portManager.follow replaces it
 	slot    *slot.Slot
 	leases  *leaseSet
 	queue   queue

@@ -70,11 +70,11 @@ type Device struct {
 // parts are the parts of a device that the roles of its leases work with.
 type parts struct {
 	*core
-	settings *settings
-	modem    *modem
-	signals  *signals
-	keeper   *keeper
-	bus      *bus // idle unless the rule says "protocol: modbus"
+	settings    *settings
+	modem       *modem
+	signals     *signals
+	portManager *portManager
+	bus         *bus // idle unless the rule says "protocol: modbus"
 }
 
 // New returns a device that does nothing until Run. cancel must cancel the context
@@ -83,7 +83,7 @@ func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
 	c := newCore(config, w)
 	p := parts{core: c, settings: &settings{core: c}, modem: newModem(c), bus: newBus(c)}
 	p.signals = &signals{core: c, settings: p.settings, modem: p.modem, running: make(chan struct{}, 1)}
-	p.keeper = &keeper{core: c, settings: p.settings, modem: p.modem, pump: newPump(c, p.bus), recheck: make(chan struct{}, 1), useChanged: make(chan struct{}, 1)}
+	p.portManager = &portManager{core: c, settings: p.settings, modem: p.modem, pump: newPump(c, p.bus), recheck: make(chan struct{}, 1), useChanged: make(chan struct{}, 1)}
 	return &Device{parts: p, arbiter: &arbiter{parts: p}, cancel: cancel}
 }
 
@@ -105,7 +105,7 @@ func (d *Device) Update(w Want, eventful bool) {
 	if w.Present {
 		d.hasMoved.Store(false)
 	}
-	d.keeper.follow(w, eventful)
+	d.portManager.follow(w, eventful)
 	d.arbiter.follow(old, w.Rule)
 }
 
@@ -114,9 +114,9 @@ func (d *Device) Update(w Want, eventful bool) {
 func (d *Device) Run(ctx context.Context) {
 	d.leases.spawn(func() { tellUsers(ctx, d.leases, d.config.NameOf) })
 	d.leases.spawn(func() { d.silence.watch(ctx, d.config.Changed, d.replugSilent) })
-	d.keeper.run(ctx)
+	d.portManager.run(ctx)
 	d.leases.close(closing(ctx))
-	d.keeper.answerRequests()
+	d.portManager.answerRequests()
 	d.endAll(closing(ctx))
 	d.bus.stop()
 	d.leases.workers.Wait()
@@ -172,13 +172,13 @@ func (d *Device) IsGateway() bool { return d.want().isGateway() }
 // Redial ends the connection to the gateway, if there is one, and waits for the next dial. Sessions
 // go on. The error is a *session.CloseError that says why there is no connection, or that of ctx.
 func (d *Device) Redial(ctx context.Context) error {
-	d.keeper.hangUp()
+	d.portManager.hangUp()
 	return d.AwaitDial(ctx)
 }
 
 // AwaitDial dials the gateway unless it is connected, and waits for the result. Errors: see Redial.
 func (d *Device) AwaitDial(ctx context.Context) error {
-	return d.keeper.requestWithin(ctx, dialPatience)
+	return d.portManager.requestWithin(ctx, dialPatience)
 }
 
 // NoteReplug says that the device is being replugged. Unless the device itself has asked for that,
@@ -219,9 +219,9 @@ func (d *Device) Reset(ctx context.Context, recipe string) error {
 
 // signal runs the steps of a person, for whom the port is opened if necessary.
 func (d *Device) signal(ctx context.Context, steps []profile.Step) error {
-	defer d.keeper.pin()()
+	defer d.portManager.pin()()
 	missing := error(session.CodeGone)
-	if why, ok := errors.AsType[*session.CloseError](d.keeper.request(ctx)); ok && why.Text != "" {
+	if why, ok := errors.AsType[*session.CloseError](d.portManager.request(ctx)); ok && why.Text != "" {
 		missing = fmt.Errorf("%w: %s", why.Code, why.Text)
 	}
 	if ctx.Err() != nil {

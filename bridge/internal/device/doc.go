@@ -50,20 +50,20 @@
 //
 // Device only connects its parts. Each uses the parts below it, and core:
 //
-//	arbiter    who gets the device; its queue
-//	roles      one for each lease
-//	keeper     opens, dials and closes the port; why there is none
-//	pump, bus  read the port; run Modbus
-//	signals    move DTR, RTS and break
-//	settings   line settings and outputs beyond the rule; drains
-//	modem      the modem lines as last seen; capabilities
-//	core       the Want, the slot, the leaseSet, history and silence
+//	arbiter      who gets the device; its queue
+//	roles        one for each lease
+//	portManager  opens, dials and closes the port; why there is none
+//	pump, bus    read the port; run Modbus
+//	signals      move DTR, RTS and break
+//	settings     line settings and outputs beyond the rule; drains
+//	modem        the modem lines as last seen; capabilities
+//	core         the Want, the slot, the leaseSet, history and silence
 //
 // Locks are taken in this order. A goroutine may skip any, and never takes an earlier one:
 //
 //  1. leaseSet.gate, or pump.reading
 //  2. signals.running, or the lock under which a link calls TryWrite and Purge
-//  3. bus.mu, assistant.mu, keeper.mu or modem.telling
+//  3. bus.mu, assistant.mu, portManager.mu or modem.telling
 //  4. settings.mu
 //  5. the mu of leaseSet, modem, arbiter, queue, history, silence or EndedSessions
 //  6. the locks of the slot, of a port and of a link

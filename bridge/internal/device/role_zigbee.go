@@ -122,7 +122,7 @@ func (a *zigbeeAssistant) Write(p []byte) (int, error) {
 func (a *zigbeeAssistant) Apply(ctx context.Context, c session.Control) {
 	switch c.Kind {
 	case session.KindZigbeeCommand:
-		a.keeper.awaitRedial()
+		a.portManager.awaitRedial()
 		fallthrough
 	case session.KindZigbeeOff:
 		a.step(func(time.Duration) { a.far.Control(c) })

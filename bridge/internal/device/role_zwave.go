@@ -64,7 +64,7 @@ func (a *assistant) fromDevice(p []byte) { a.writer.fromDevice(a.fromStick(p)) }
 func (a *assistant) TryWrite([]byte) (int, error) { return 0, nil }
 
 func (a *assistant) Write(p []byte) (int, error) {
-	a.keeper.awaitRedial() // without a port the assistant makes the program's command fail
+	a.portManager.awaitRedial() // without a port the assistant makes the program's command fail
 	if n, err := a.writer.Write(a.fromConsumer(p)); err != nil {
 		return min(n, len(p)), err
 	}

@@ -20,7 +20,7 @@ import (
 func (d *Device) View() registry.Device {
 	port := d.slot.Current()
 	w := d.want()
-	why, unused := d.keeper.status()
+	why, unused := d.portManager.status()
 	v := registry.Device{
 		Name: d.name, Kind: w.Kind, Profile: w.Profile.Name, Hardware: hardwareOf(w.Candidate),
 		Labels: maps.Clone(w.Labels), Line: d.settings.inForce().String(), RuleLine: w.ruleLine().String(),
@@ -171,7 +171,7 @@ func (d *Device) ThinProblem() string {
 // GatewayProblem returns a code and "cause; next step" while a gateway is away, is in the wrong Modbus mode,
 // is unsteady or does not carry out settings, else "".
 func (d *Device) GatewayProblem() (problem.Code, string) {
-	code, text := d.keeper.gatewayProblem()
+	code, text := d.portManager.gatewayProblem()
 	if mode := d.bus.modeProblem(); mode != "" && code != problem.GatewayAway && code != problem.GatewayKept {
 		return problem.GatewayMode, mode
 	}

@@ -31,149 +31,149 @@ var errUnused = errors.New("nobody uses it")
 
 // request makes run open the port, unless it is open, and waits for the result. If there
 // is no port, the error is a *session.CloseError that says why.
-func (k *keeper) request(ctx context.Context) error {
-	return k.requestWithin(ctx, k.openPatience())
+func (m *portManager) request(ctx context.Context) error {
+	return m.requestWithin(ctx, m.openPatience())
 }
 
-func (k *keeper) requestWithin(ctx context.Context, limit time.Duration) error {
+func (m *portManager) requestWithin(ctx context.Context, limit time.Duration) error {
 	outcome := make(chan error, 1)
-	k.mu.Lock()
-	if k.release != nil || !k.want().Openable() || k.leases.closeReason() != nil || time.Now().Before(k.noOpenBefore) {
-		defer k.mu.Unlock()
-		return k.portErrorLocked()
+	m.mu.Lock()
+	if m.release != nil || !m.want().Openable() || m.leases.closeReason() != nil || time.Now().Before(m.noOpenBefore) {
+		defer m.mu.Unlock()
+		return m.portErrorLocked()
 	}
-	k.isRequested = true
-	k.requests = append(k.requests, outcome)
-	k.mu.Unlock()
-	wake(k.recheck)
+	m.isRequested = true
+	m.requests = append(m.requests, outcome)
+	m.mu.Unlock()
+	wake(m.recheck)
 	patience := time.NewTimer(limit)
 	defer patience.Stop()
 	select {
 	case err := <-outcome:
 		return err
 	case <-patience.C:
-		return &session.CloseError{Code: session.CodeGone, Text: k.whyGone()}
+		return &session.CloseError{Code: session.CodeGone, Text: m.whyGone()}
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
 // portErrorLocked returns why there is no port, or nil if there is one. mu is held.
-func (k *keeper) portErrorLocked() error {
-	why := session.CloseError{Code: session.CodeGone, Text: k.whyGoneLocked()}
-	switch closed := k.leases.closeReason(); {
+func (m *portManager) portErrorLocked() error {
+	why := session.CloseError{Code: session.CodeGone, Text: m.whyGoneLocked()}
+	switch closed := m.leases.closeReason(); {
 	case closed != nil:
 		why = *closed
-	case k.release != nil:
+	case m.release != nil:
 		return nil
-	case k.fault.busy && k.want().Openable():
+	case m.fault.busy && m.want().Openable():
 		why.Code = session.CodeOccupied
 	}
 	return &why
 }
 
 // answerRequests gives all callers of request their result.
-func (k *keeper) answerRequests() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.answerRequestsLocked()
+func (m *portManager) answerRequests() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.answerRequestsLocked()
 }
 
-func (k *keeper) answerRequestsLocked() {
-	for _, outcome := range k.requests {
-		outcome <- k.portErrorLocked()
+func (m *portManager) answerRequestsLocked() {
+	for _, outcome := range m.requests {
+		outcome <- m.portErrorLocked()
 	}
-	k.requests = nil
+	m.requests = nil
 }
 
 // wantsOpen reports whether the port shall be open, and whether there is one to open.
-func (k *keeper) wantsOpen() (asked, openable bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if !k.want().Openable() {
-		k.answerRequestsLocked()
+func (m *portManager) wantsOpen() (asked, openable bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.want().Openable() {
+		m.answerRequestsLocked()
 	}
 	// A history also has what the device sends while nobody uses it.
-	keeps := k.want().Rule.History > 0 && !time.Now().Before(k.noOpenBefore)
-	keeps = keeps || k.want().isGateway() && !k.want().Rule.CloseUnused
-	return k.isRequested || keeps, k.want().Openable()
+	keeps := m.want().Rule.History > 0 && !time.Now().Before(m.noOpenBefore)
+	keeps = keeps || m.want().isGateway() && !m.want().Rule.CloseUnused
+	return m.isRequested || keeps, m.want().Openable()
 }
 
 // inspect checks, without opening the port, whether it could be opened.
-func (k *keeper) inspect() error {
-	k.mu.Lock()
-	path, spared := k.want().Candidate.Path, time.Now().Before(k.noOpenBefore) || time.Now().Before(k.busyUntil)
-	k.mu.Unlock()
+func (m *portManager) inspect() error {
+	m.mu.Lock()
+	path, spared := m.want().Candidate.Path, time.Now().Before(m.noOpenBefore) || time.Now().Before(m.busyUntil)
+	m.mu.Unlock()
 	if spared {
 		return port.ErrBusy
 	}
 	var err error
 	if !profile.IsGateway(path) {
-		err = k.config.Look(path)
+		err = m.config.Look(path)
 	}
-	k.mu.Lock()
-	changed := k.setFaultLocked(err)
-	k.mu.Unlock()
+	m.mu.Lock()
+	changed := m.setFaultLocked(err)
+	m.mu.Unlock()
 	if changed && err != nil {
-		k.log.Warn("port cannot be opened now", "err", err)
+		m.log.Warn("port cannot be opened now", "err", err)
 	}
 	if changed {
-		k.config.Changed()
+		m.config.Changed()
 	}
 	return err
 }
 
 // awaitRelease returns when ctx, which belongs to the open port, is done. If the rule says so, it
 // releases the port itself once nobody uses it.
-func (k *keeper) awaitRelease(ctx context.Context, port slot.Port) {
+func (m *portManager) awaitRelease(ctx context.Context, port slot.Port) {
 	for ctx.Err() == nil {
-		_, changed := k.leases.watch()
-		if _, unused := k.status(); unused {
-			k.releaseUnused(ctx, port)
+		_, changed := m.leases.watch()
+		if _, unused := m.status(); unused {
+			m.releaseUnused(ctx, port)
 			continue
 		}
 		select {
 		case <-changed:
-		case <-k.useChanged:
+		case <-m.useChanged:
 		case <-ctx.Done():
 		}
 	}
 }
 
 // isUnusedLocked reports whether the port shall be closed for lack of users. mu is held.
-func (k *keeper) isUnusedLocked() bool {
-	return k.want().Rule.CloseUnused && len(k.leases.all()) == 0 && k.pins == 0
+func (m *portManager) isUnusedLocked() bool {
+	return m.want().Rule.CloseUnused && len(m.leases.all()) == 0 && m.pins == 0
 }
 
 // releaseUnused lets the driver send the last bytes, and releases the port unless it has a user by
 // then. It takes the gate, because a session that begins has the port before it has its lease.
-func (k *keeper) releaseUnused(ctx context.Context, port slot.Port) {
-	_ = k.settings.drain(ctx, port, likeDriver, func() bool { return false }) // Close reports bytes that it drops
+func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
+	_ = m.settings.drain(ctx, port, likeDriver, func() bool { return false }) // Close reports bytes that it drops
 	select {
-	case k.leases.gate <- struct{}{}:
-		defer func() { <-k.leases.gate }()
+	case m.leases.gate <- struct{}{}:
+		defer func() { <-m.leases.gate }()
 	case <-ctx.Done():
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.isUnusedLocked() && k.release != nil {
-		k.release(errUnused)
-		k.release, k.isRequested = nil, false
-		k.settings.forgetSessions()
-		k.log.Info("port closed, nobody uses it")
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isUnusedLocked() && m.release != nil {
+		m.release(errUnused)
+		m.release, m.isRequested = nil, false
+		m.settings.forgetSessions()
+		m.log.Info("port closed, nobody uses it")
 	}
 }
 
 // pin keeps the port open without a lease, until unpin.
-func (k *keeper) pin() (unpin func()) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.pins++
+func (m *portManager) pin() (unpin func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.pins++
 	return func() {
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.pins--
-		wake(k.useChanged)
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.pins--
+		wake(m.useChanged)
 	}
 }

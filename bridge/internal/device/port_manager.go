@@ -31,8 +31,8 @@ var (
 	errDisplaced = fmt.Errorf("another stick has its path: %w", port.ErrGone)
 )
 
-// keeper opens the port when it is wanted, and again whenever it was lost. It knows why there is none.
-type keeper struct {
+// portManager opens the port when it is wanted, and again whenever it was lost. It knows why there is none.
+type portManager struct {
 	*core
 	settings   *settings
 	modem      *modem
@@ -65,64 +65,64 @@ type fault struct {
 
 // follow makes w the device's Want, and closes the port if w needs another one. It holds mu, so that no
 // open sees the new rule with the settings that were kept for the old one.
-func (k *keeper) follow(w Want, eventful bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	old, lineBefore := k.want(), k.settings.inForce()
-	k.current.Store(&w)
+func (m *portManager) follow(w Want, eventful bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	old, lineBefore := m.want(), m.settings.inForce()
+	m.current.Store(&w)
 	if !w.Present { // also if the port is not open
-		k.unfinished.portAway(&w)
+		m.unfinished.portAway(&w)
 	}
-	wake(k.useChanged)
+	wake(m.useChanged)
 	if old.Rule.Standby != w.Rule.Standby {
-		k.orders = orders{}
-		wake(k.recheck)
-		k.config.Changed()
+		m.orders = orders{}
+		wake(m.recheck)
+		m.config.Changed()
 	}
 	if old.Rule.Line != w.Rule.Line {
-		k.settings.followRule(lineBefore)
+		m.settings.followRule(lineBefore)
 	}
 	if old.Openable() == w.Openable() && old.port() == w.port() {
-		if eventful && k.release == nil {
-			wake(k.recheck)
+		if eventful && m.release == nil {
+			wake(m.recheck)
 		}
-		if k.release != nil && k.slot.IsDead() {
-			k.release(errWritesFail) // its reader does not notice while it waits for a consumer
+		if m.release != nil && m.slot.IsDead() {
+			m.release(errWritesFail) // its reader does not notice while it waits for a consumer
 		}
 		return
 	}
-	if k.release != nil {
-		k.release(errUnwanted)
+	if m.release != nil {
+		m.release(errUnwanted)
 	}
-	k.noOpenBefore, k.busyUntil = time.Time{}, time.Time{}
-	wake(k.recheck)
-	k.config.Changed()
+	m.noOpenBefore, m.busyUntil = time.Time{}, time.Time{}
+	wake(m.recheck)
+	m.config.Changed()
 }
 
 // run keeps the port open while it is wanted, until ctx is done.
-func (k *keeper) run(ctx context.Context) {
+func (m *portManager) run(ctx context.Context) {
 	pause := backoff.Backoff{First: reopenFirst, Most: reopenMost}
 	hold := time.NewTimer(time.Hour)
 	hold.Stop()
 	for ctx.Err() == nil {
 		var again <-chan time.Time
-		switch asked, openable := k.wantsOpen(); {
+		switch asked, openable := m.wantsOpen(); {
 		case !openable:
-		case k.want().Rule.Standby:
-			again = k.serveOrder(ctx, hold)
+		case m.want().Rule.Standby:
+			again = m.serveOrder(ctx, hold)
 		case asked:
 			began := time.Now()
-			wasOpen, err := k.serve(ctx, hold)
+			wasOpen, err := m.serve(ctx, hold)
 			if ctx.Err() != nil || errors.Is(err, errUnused) {
 				continue
 			}
 			if time.Since(began) > reopenMost {
 				pause.Reset()
 			}
-			k.noteNotOpen(wasOpen, err)
+			m.noteNotOpen(wasOpen, err)
 			again = time.After(pause.Next())
 		default:
-			if err := k.inspect(); errors.Is(err, port.ErrBusy) {
+			if err := m.inspect(); errors.Is(err, port.ErrBusy) {
 				again = time.After(inspectAgain)
 			} else if err != nil {
 				again = time.After(pause.Next())
@@ -130,10 +130,10 @@ func (k *keeper) run(ctx context.Context) {
 		}
 		select {
 		case <-again:
-		case <-k.recheck:
+		case <-m.recheck:
 			pause.Reset()
 		case <-hold.C:
-			k.endAll(session.CloseError{Code: session.CodeGone, Text: k.whyGone()})
+			m.endAll(session.CloseError{Code: session.CodeGone, Text: m.whyGone()})
 		case <-ctx.Done():
 		}
 	}
@@ -143,54 +143,54 @@ func (k *keeper) run(ctx context.Context) {
 // openAndServe opens the port with the settings in force, and lets the sessions use it until
 // it is lost, ctx is done, or follow wants another port. Then it starts the timer
 // hold. It reports whether the port was open.
-func (k *keeper) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
-	k.mu.Lock()
-	wanted := k.want().port()
-	spec := k.settings.over(wanted)
-	k.mu.Unlock()
-	port, err := k.open(ctx, spec)
+func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
+	m.mu.Lock()
+	wanted := m.want().port()
+	spec := m.settings.over(wanted)
+	m.mu.Unlock()
+	port, err := m.open(ctx, spec)
 	if err != nil {
 		return false, err
 	}
-	k.modem.probe(port)
+	m.modem.probe(port)
 	inner, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	if !k.install(ctx, wanted, spec, port, cancel) {
+	if !m.install(ctx, wanted, spec, port, cancel) {
 		_ = port.Close()
 		return false, errUnwanted
 	}
 	hold.Stop()
-	k.silence.portOpened()
-	defer k.silence.portClosed()
-	k.leases.spawn(func() { cancel(k.pump.run(inner, port)) })
-	if m, ok := port.(modemWatcher); ok {
-		k.leases.spawn(func() { k.modem.watch(inner, m) })
+	m.silence.portOpened()
+	defer m.silence.portClosed()
+	m.leases.spawn(func() { cancel(m.pump.run(inner, port)) })
+	if watcher, ok := port.(modemWatcher); ok {
+		m.leases.spawn(func() { m.modem.watch(inner, watcher) })
 	}
-	k.awaitRelease(inner, port)
+	m.awaitRelease(inner, port)
 	if ctx.Err() != nil {
-		k.pump.bus.settle()
-		k.endAll(closing(ctx)) // while the sessions still have the port
+		m.pump.bus.settle()
+		m.endAll(closing(ctx)) // while the sessions still have the port
 	}
-	k.slot.Remove()
-	k.mu.Lock()
-	k.release = nil
-	k.mu.Unlock()
-	k.modem.forget()
+	m.slot.Remove()
+	m.mu.Lock()
+	m.release = nil
+	m.mu.Unlock()
+	m.modem.forget()
 	_ = port.Close() // unblocks its reader
-	hold.Reset(k.portHoldTime())
+	hold.Reset(m.portHoldTime())
 	return true, context.Cause(inner)
 }
 
 // openTTY opens the stick's tty. The Want may be seconds old, and the kernel gives a free path to the next
 // stick that comes. The look before the open spares that stick's DTR and RTS. The look after it makes sure
 // that no bytes reach it.
-func (k *keeper) openTTY(spec PortSpec) (slot.Port, error) {
-	stick := k.want().Candidate
-	if k.config.IsDisplaced(stick) {
+func (m *portManager) openTTY(spec PortSpec) (slot.Port, error) {
+	stick := m.want().Candidate
+	if m.config.IsDisplaced(stick) {
 		return nil, errDisplaced
 	}
-	opened, err := k.config.Open(spec)
-	if err == nil && k.config.IsDisplaced(stick) {
+	opened, err := m.config.Open(spec)
+	if err == nil && m.config.IsDisplaced(stick) {
 		_ = opened.Close()
 		return nil, errDisplaced
 	}
@@ -199,59 +199,59 @@ func (k *keeper) openTTY(spec PortSpec) (slot.Port, error) {
 
 // install gives the newly opened port to the sessions. It returns false if the device
 // was ended, or wants another port, since the open began.
-func (k *keeper) install(ctx context.Context, wanted, opened PortSpec, port slot.Port, release context.CancelCauseFunc) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if ctx.Err() != nil || k.want().port() != wanted || !k.want().Openable() || !k.mayConnectLocked() {
+func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port slot.Port, release context.CancelCauseFunc) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if ctx.Err() != nil || m.want().port() != wanted || !m.want().Openable() || !m.mayConnectLocked() {
 		return false
 	}
-	k.setFaultLocked(nil)
-	k.release = release
-	k.opens.Add(1)
-	k.settings.install(port, opened, func() { release(errWritesFail) })
-	k.answerRequestsLocked() // after install: callers of request use the slot at once
-	k.log.Info("port opened", "path", wanted.Path)
-	k.config.Changed()
+	m.setFaultLocked(nil)
+	m.release = release
+	m.opens.Add(1)
+	m.settings.install(port, opened, func() { release(errWritesFail) })
+	m.answerRequestsLocked() // after install: callers of request use the slot at once
+	m.log.Info("port opened", "path", wanted.Path)
+	m.config.Changed()
 	return true
 }
 
 // noteNotOpen notes why the port is not open. If it was open until now, the users of the
 // device are told that it is away.
-func (k *keeper) noteNotOpen(wasOpen bool, err error) {
-	k.mu.Lock()
-	isNew := k.setFaultLocked(err)
-	text, users, openable := k.fault.text, k.leases.all(), k.want().Openable()
-	if k.fault.busy && len(users) == 0 {
-		k.isRequested = false // no further tries until somebody asks again
+func (m *portManager) noteNotOpen(wasOpen bool, err error) {
+	m.mu.Lock()
+	isNew := m.setFaultLocked(err)
+	text, users, openable := m.fault.text, m.leases.all(), m.want().Openable()
+	if m.fault.busy && len(users) == 0 {
+		m.isRequested = false // no further tries until somebody asks again
 	}
-	k.busyUntil = time.Time{}
+	m.busyUntil = time.Time{}
 	if taken, ok := errors.AsType[*port.BusyError](err); ok {
 		if taken.MovedLines {
-			k.noOpenBefore = time.Now().Add(inspectAgain)
+			m.noOpenBefore = time.Now().Add(inspectAgain)
 		}
 		if taken.By == "" {
-			k.busyUntil = time.Now().Add(unseenUserTime)
+			m.busyUntil = time.Now().Add(unseenUserTime)
 		}
 	}
 	if !wasOpen && !errors.Is(err, errUnwanted) {
-		k.answerRequestsLocked()
+		m.answerRequestsLocked()
 	}
-	k.mu.Unlock()
+	m.mu.Unlock()
 	if wasOpen && len(users) > 0 {
-		k.log.Warn("device is away, its sessions are held", "hold", k.portHoldTime(), "err", text)
+		m.log.Warn("device is away, its sessions are held", "hold", m.portHoldTime(), "err", text)
 	} else if wasOpen || openable && isNew {
-		k.log.Warn("port is not open", "err", text)
+		m.log.Warn("port is not open", "err", text)
 	}
 	if wasOpen {
-		k.history.add(capture.Event{Kind: capture.Port, Text: text})
-		k.config.Lost()
-		k.unfinished.portAway(k.want())
+		m.history.add(capture.Event{Kind: capture.Port, Text: text})
+		m.config.Lost()
+		m.unfinished.portAway(m.want())
 		for _, l := range users {
 			l.role.portAway()
 			l.link.OfferControl(session.Control{Kind: session.KindPort, Bits: session.PortAway, Text: clip(text)})
 		}
 	}
-	k.config.Changed()
+	m.config.Changed()
 }
 
 // isAway reports whether err means that the hardware is not there, or that the port must be
@@ -262,49 +262,49 @@ func isAway(err error) bool {
 
 // setFaultLocked notes why the port is not open; nil: it is open, or nobody has asked
 // for it. It reports whether the text has changed. mu is held.
-func (k *keeper) setFaultLocked(err error) (changed bool) {
+func (m *portManager) setFaultLocked(err error) (changed bool) {
 	text := ""
 	switch {
 	case err == nil:
-	case !k.want().Present:
+	case !m.want().Present:
 		text = "unplugged"
 	case errors.Is(err, errUnwanted):
 		text = "being opened again"
 	default:
 		text = err.Error()
 	}
-	changed = k.fault.text != text
-	k.fault = fault{text, isAway(err), errors.Is(err, port.ErrBusy)}
+	changed = m.fault.text != text
+	m.fault = fault{text, isAway(err), errors.Is(err, port.ErrBusy)}
 	return changed
 }
 
 // status returns why the port is not open, and whether it shall be closed for lack of users.
-func (k *keeper) status() (why fault, unused bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	why = k.fault
-	if kept := k.keptLocked(); kept != nil {
+func (m *portManager) status() (why fault, unused bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	why = m.fault
+	if kept := m.keptLocked(); kept != nil {
 		why.text = kept.Cause
 	}
-	return why, k.isUnusedLocked()
+	return why, m.isUnusedLocked()
 }
 
 // whyGone returns the reason for consumers whose sessions waited in vain for the port.
-func (k *keeper) whyGone() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.whyGoneLocked()
+func (m *portManager) whyGone() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.whyGoneLocked()
 }
 
 // whyGoneLocked is whyGone while mu is held.
-func (k *keeper) whyGoneLocked() string {
+func (m *portManager) whyGoneLocked() string {
 	switch {
-	case k.want().Candidate.Skip != "":
-		return "left alone: " + k.want().Candidate.Skip
-	case !k.want().Present:
+	case m.want().Candidate.Skip != "":
+		return "left alone: " + m.want().Candidate.Skip
+	case !m.want().Present:
 		return "unplugged"
-	case k.fault.text == "":
+	case m.fault.text == "":
 		return "being opened"
 	}
-	return k.fault.text
+	return m.fault.text
 }

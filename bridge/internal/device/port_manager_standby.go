@@ -40,7 +40,7 @@ type Standby struct {
 // errStandsBy is why a device has no port while it has no Order to dial.
 var errStandsBy = &gateway.AwayError{Cause: "this host stands by, and dials the gateway only in its turn", Next: "see `serialspan status`"}
 
-// orders is what the keeper knows of the Orders for its gateway. keeper.mu guards it.
+// orders is what the portManager knows of the Orders for its gateway. portManager.mu guards it.
 type orders struct {
 	Order
 	hasOrder      bool
@@ -54,13 +54,13 @@ type orders struct {
 
 // Standby returns the state of the device's gateway. ok is false if its rule has no Standby.
 func (d *Device) Standby() (s Standby, ok bool) {
-	k, w := d.keeper, d.want()
+	m, w := d.portManager, d.want()
 	if !w.Rule.Standby {
 		return Standby{}, false
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return Standby{Rule: standbyOf(w.Name, w.Candidate.Path, w.Rule), Failed: k.orders.failed, IsUp: k.release != nil, InUse: len(d.leases.all()) > 0}, true
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return Standby{Rule: standbyOf(w.Name, w.Candidate.Path, w.Rule), Failed: m.orders.failed, IsUp: m.release != nil, InUse: len(d.leases.all()) > 0}, true
 }
 
 // standbyOf returns what other hosts have to know of a rule.
@@ -79,48 +79,48 @@ func standbyOf(name, address string, r profile.Rule) registry.Standby {
 
 // Obey carries an Order out. It does not block. It does nothing unless the rule has Standby.
 func (d *Device) Obey(o Order) {
-	k := d.keeper
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	s := &k.orders
-	if !k.want().Rule.Standby || s.hasOrder && s.Order == o {
+	m := d.portManager
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := &m.orders
+	if !m.want().Rule.Standby || s.hasOrder && s.Order == o {
 		return
 	}
 	s.isHandedOver = s.isHandedOver || !o.Publishes && (s.Publishes || !s.hasOrder)
 	s.Order, s.hasOrder = o, true
 	switch {
-	case o.Dial != 0 && k.release != nil:
+	case o.Dial != 0 && m.release != nil:
 		s.begun = o.Dial // the connection may be older than the rule's Standby
 	case o.Dial != 0:
-	case k.release != nil:
-		k.release(errStandsBy)
-		k.release = nil
+	case m.release != nil:
+		m.release(errStandsBy)
+		m.release = nil
 	case s.cancelDial != nil:
 		s.cancelDial()
 	}
-	wake(k.recheck)
-	k.config.Changed()
+	wake(m.recheck)
+	m.config.Changed()
 }
 
 // IsPublished reports whether the registry shall have the device. It shall not while another host has its gateway.
 func (d *Device) IsPublished() bool {
-	k := d.keeper
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return !k.want().Rule.Standby || k.orders.Publishes || !k.orders.hasOrder && k.release != nil
+	m := d.portManager
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return !m.want().Rule.Standby || m.orders.Publishes || !m.orders.hasOrder && m.release != nil
 }
 
 // mayConnectLocked reports whether a port may be used. mu is held.
-func (k *keeper) mayConnectLocked() bool {
-	return !k.want().Rule.Standby || k.orders.Dial != 0 && k.orders.Dial == k.orders.begun
+func (m *portManager) mayConnectLocked() bool {
+	return !m.want().Rule.Standby || m.orders.Dial != 0 && m.orders.Dial == m.orders.begun
 }
 
 // whileOrdered returns the context for a dial, which an Order can end.
-func (k *keeper) whileOrdered(ctx context.Context) (context.Context, context.CancelFunc) {
+func (m *portManager) whileOrdered(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.orders.cancelDial = cancel; !k.mayConnectLocked() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.orders.cancelDial = cancel; !m.mayConnectLocked() {
 		cancel()
 	}
 	return ctx, cancel
@@ -128,98 +128,98 @@ func (k *keeper) whileOrdered(ctx context.Context) (context.Context, context.Can
 
 // serveOrder is serve for a rule with Standby. It dials if an Order allows that. The channel says when to
 // call it again at the latest.
-func (k *keeper) serveOrder(ctx context.Context, hold *time.Timer) <-chan time.Time {
-	s := &k.orders
-	k.mu.Lock()
+func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan time.Time {
+	s := &m.orders
+	m.mu.Lock()
 	dial := s.Dial
 	isNew := dial != 0 && dial != s.begun
 	if isNew {
 		s.begun = dial
 	}
-	k.mu.Unlock()
+	m.mu.Unlock()
 	if isNew {
-		wasOpen, err := k.openAndServe(ctx, hold)
+		wasOpen, err := m.openAndServe(ctx, hold)
 		if ctx.Err() != nil {
 			return nil
 		}
-		k.noteDialEnded(dial, wasOpen, err)
+		m.noteDialEnded(dial, wasOpen, err)
 	}
-	k.endHandedOver()
+	m.endHandedOver()
 
-	k.mu.Lock()
+	m.mu.Lock()
 	lost, err := s.lost, s.lostErr
 	left := redialGrace - time.Since(lost)
 	if left <= 0 {
 		s.lost = time.Time{}
 	}
-	if lost.IsZero() && (k.fault.text == "" || !s.Dialler.IsZero() && !s.Publishes) {
-		k.setFaultLocked(errStandsBy)
-		k.dialError = nil
+	if lost.IsZero() && (m.fault.text == "" || !s.Dialler.IsZero() && !s.Publishes) {
+		m.setFaultLocked(errStandsBy)
+		m.dialError = nil
 	}
-	k.mu.Unlock()
+	m.mu.Unlock()
 	if left > 0 {
 		return time.After(left)
 	}
 	if !lost.IsZero() {
-		k.noteNotOpen(true, err)
+		m.noteNotOpen(true, err)
 	}
-	k.answerRequests()
+	m.answerRequests()
 	return nil
 }
 
 // noteDialEnded notes why a dial has failed, or its connection has ended. For redialGrace after a connection
 // the users are not told.
-func (k *keeper) noteDialEnded(dial uint64, wasOpen bool, err error) {
-	s := &k.orders
-	k.mu.Lock()
-	isCancelled := !wasOpen && (errors.Is(err, errUnwanted) || !k.mayConnectLocked())
+func (m *portManager) noteDialEnded(dial uint64, wasOpen bool, err error) {
+	s := &m.orders
+	m.mu.Lock()
+	isCancelled := !wasOpen && (errors.Is(err, errUnwanted) || !m.mayConnectLocked())
 	if wasOpen {
 		s.lost = time.Now()
 	}
 	if isCancelled {
-		k.dialError = nil
+		m.dialError = nil
 	} else {
 		s.lostErr = err
 	}
 	isTold := !isCancelled && s.lost.IsZero()
-	k.mu.Unlock()
+	m.mu.Unlock()
 	if isTold {
-		k.noteNotOpen(false, err)
+		m.noteNotOpen(false, err)
 	}
-	k.mu.Lock()
+	m.mu.Lock()
 	s.failed = dial // last, so that the device has its fault when it is published
-	k.mu.Unlock()
-	k.config.Changed()
+	m.mu.Unlock()
+	m.config.Changed()
 }
 
 // endHandedOver ends the sessions if another host publishes the device. Their consumers look for it there.
-func (k *keeper) endHandedOver() {
-	k.mu.Lock()
-	s := &k.orders
+func (m *portManager) endHandedOver() {
+	m.mu.Lock()
+	s := &m.orders
 	isHandedOver, to := s.isHandedOver, s.Dialler
 	if s.isHandedOver = false; isHandedOver {
 		s.lost = time.Time{}
 	}
-	k.mu.Unlock()
+	m.mu.Unlock()
 	if !isHandedOver {
 		return
 	}
 	why := session.CloseError{Code: session.CodeMoved, Text: "another host dials the gateway"}
 	if !to.IsZero() {
-		why.Text = "now at " + k.config.NameOf(to)
+		why.Text = "now at " + m.config.NameOf(to)
 	}
-	k.unfinished.portAway(k.want())
-	k.endAll(why)
+	m.unfinished.portAway(m.want())
+	m.endAll(why)
 }
 
 // keptLocked returns the fault of a gateway that refuses this host, while the host that had it does not answer.
 // Otherwise it returns nil. mu is held.
-func (k *keeper) keptLocked() *gateway.AwayError {
-	if k.orders.Silent.IsZero() || k.dialError == nil || !k.dialError.IsRefusal() || !k.fault.away {
+func (m *portManager) keptLocked() *gateway.AwayError {
+	if m.orders.Silent.IsZero() || m.dialError == nil || !m.dialError.IsRefusal() || !m.fault.away {
 		return nil
 	}
 	return &gateway.AwayError{
-		Cause: fmt.Sprintf("the gateway refuses this host, and probably keeps the connection of host %s, which does not answer", k.config.NameOf(k.orders.Silent)),
+		Cause: fmt.Sprintf("the gateway refuses this host, and probably keeps the connection of host %s, which does not answer", m.config.NameOf(m.orders.Silent)),
 		Next:  "restart the gateway, and set it to replace an old client (ser2net: kickolduser) or to close an idle one",
 	}
 }

@@ -29,40 +29,40 @@ const (
 var errRedial = &gateway.AwayError{Cause: "being dialled again", Next: "wait"}
 
 // open opens the tty, or dials the gateway.
-func (k *keeper) open(ctx context.Context, spec PortSpec) (slot.Port, error) {
+func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error) {
 	if !profile.IsGateway(spec.Path) {
-		return k.openTTY(spec)
+		return m.openTTY(spec)
 	}
 	g, err := profile.ParseGateway(spec.Path)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := k.whileOrdered(ctx)
+	ctx, cancel := m.whileOrdered(ctx)
 	defer cancel()
-	k.dialer.Dial = k.config.Dial
-	port, err := k.dialer.Open(ctx, gateway.Spec{Gateway: g, Line: spec.Line, DTR: spec.DTR, RTS: spec.RTS, Timeout: k.dialTimeout})
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.dialError, _ = errors.AsType[*gateway.AwayError](err)
-	if err == nil && k.dialer.IsUnsteady() {
-		k.unsteady = time.Now()
+	m.dialer.Dial = m.config.Dial
+	port, err := m.dialer.Open(ctx, gateway.Spec{Gateway: g, Line: spec.Line, DTR: spec.DTR, RTS: spec.RTS, Timeout: m.dialTimeout})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.dialError, _ = errors.AsType[*gateway.AwayError](err)
+	if err == nil && m.dialer.IsUnsteady() {
+		m.unsteady = time.Now()
 	}
 	return port, err
 }
 
 // serve is openAndServe. For a gateway it returns only when there has been no connection for
 // redialGrace.
-func (k *keeper) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
-	if wasOpen, err = k.openAndServe(ctx, hold); !wasOpen || !k.want().isGateway() {
+func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
+	if wasOpen, err = m.openAndServe(ctx, hold); !wasOpen || !m.want().isGateway() {
 		return wasOpen, err
 	}
-	defer func() { k.dialTimeout = 0 }()
+	defer func() { m.dialTimeout = 0 }()
 	pause := backoff.Backoff{First: redialFirst, Most: redialMost}
-	for lost := time.Now(); ctx.Err() == nil && isAway(err) && !errors.Is(err, errUnwanted) && !k.want().Rule.Standby && time.Since(lost) < redialGrace; {
-		k.log.Debug("gateway is dialled again", "err", err)
-		k.dialTimeout = max(redialGrace-time.Since(lost), redialLeast)
+	for lost := time.Now(); ctx.Err() == nil && isAway(err) && !errors.Is(err, errUnwanted) && !m.want().Rule.Standby && time.Since(lost) < redialGrace; {
+		m.log.Debug("gateway is dialled again", "err", err)
+		m.dialTimeout = max(redialGrace-time.Since(lost), redialLeast)
 		var opened bool
-		if opened, err = k.openAndServe(ctx, hold); opened {
+		if opened, err = m.openAndServe(ctx, hold); opened {
 			lost = time.Now()
 			pause.Reset()
 		} else {
@@ -73,12 +73,12 @@ func (k *keeper) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err
 }
 
 // hangUp ends the connection to the gateway, if there is one.
-func (k *keeper) hangUp() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.release != nil {
-		k.release(errRedial)
-		k.release = nil
+func (m *portManager) hangUp() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.release != nil {
+		m.release(errRedial)
+		m.release = nil
 	}
 }
 
@@ -88,22 +88,22 @@ const openDialPatience = 1500 * time.Millisecond
 
 // openPatience returns how long a request waits for the port. A gateway that is away is refused at
 // once, as an unplugged stick is. The request only brings its next dial forward.
-func (k *keeper) openPatience() time.Duration {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (m *portManager) openPatience() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	switch {
-	case !k.want().isGateway():
+	case !m.want().isGateway():
 		return waitPatience
-	case k.fault.away:
+	case m.fault.away:
 		return 0
 	}
 	return openDialPatience
 }
 
 // awaitRedial waits while a gateway is dialled again, as long as an OPEN does.
-func (k *keeper) awaitRedial() {
-	if k.slot.Current() == nil && k.want().isGateway() {
-		_ = k.request(context.Background()) // the caller finds no port then
+func (m *portManager) awaitRedial() {
+	if m.slot.Current() == nil && m.want().isGateway() {
+		_ = m.request(context.Background()) // the caller finds no port then
 	}
 }
 
@@ -111,24 +111,24 @@ func (k *keeper) awaitRedial() {
 const dialPatience = 6 * time.Second
 
 // gatewayProblem is Device.gatewayProblem.
-func (k *keeper) gatewayProblem() (problem.Code, string) {
-	port := k.slot.Current()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if kept := k.keptLocked(); kept != nil {
+func (m *portManager) gatewayProblem() (problem.Code, string) {
+	port := m.slot.Current()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if kept := m.keptLocked(); kept != nil {
 		return problem.GatewayKept, kept.Cause + "; " + kept.Next
 	}
-	if away := k.dialError; port == nil && k.fault.away && away != nil && k.want().Present {
+	if away := m.dialError; port == nil && m.fault.away && away != nil && m.want().Present {
 		return problem.GatewayAway, away.Cause + "; " + away.Next
 	}
-	if at := k.unsteady; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
+	if at := m.unsteady; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
 		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; end its other client, and check its log"
 	}
 	if c, ok := port.(*gateway.ComPort); ok {
-		if writers, _ := split(k.leases.all()); len(writers) > 0 {
-			return problem.GatewaySettings, c.Problem(k.settings.asked())
+		if writers, _ := split(m.leases.all()); len(writers) > 0 {
+			return problem.GatewaySettings, c.Problem(m.settings.asked())
 		}
-		return problem.GatewaySettings, c.Problem(k.want().ruleLine())
+		return problem.GatewaySettings, c.Problem(m.want().ruleLine())
 	}
 	return "", ""
 }
