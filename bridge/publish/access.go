@@ -1,11 +1,15 @@
 package publish
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // ruleOf returns the index of the rule that counts for a stick; -1: there is none.
@@ -93,4 +97,138 @@ func (v *inventory) restricted(s *stick, rule profile.Rule) profile.Rule {
 		rule = rule.Within(v.restrictions.rule(at))
 	}
 	return rule
+}
+
+// accessProblems lists the empty lists, and the sticks that a rule has lost or caught by accident.
+func (v *inventory) accessProblems() (all []problem.Problem) {
+	for at, rule := range v.restrictions.rules {
+		switch key := ruleKey(at) + ".allow"; {
+		case v.restrictions.isEmptied(at):
+			all = append(all, problem.New(problem.RuleAllowEmptied, key, "the list has become empty, so nobody may open "+v.devicesOf(at)+"; list a host, or write allow: none to keep it closed, or allow: all to open it"))
+		case rule.Access == profile.AccessEmpty:
+			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so every member may open "+v.devicesOf(at)+"; write allow: all or allow: none"))
+		}
+	}
+	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
+		s := v.sticks[k]
+		if !s.isHere() {
+			continue
+		}
+		stray := v.strayProblem(s)
+		if slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Subject == stray.Subject }) {
+			stray.Subject = "" // each stick needs its own rule, so none may hide another
+		}
+		all = append(all, stray, v.kindProblem(s), v.unaskedNote(s))
+	}
+	return slices.DeleteFunc(all, problem.Problem.IsZero)
+}
+
+// devicesOf names the devices of a rule, for people.
+func (v *inventory) devicesOf(rule int) string {
+	var names []string
+	for _, s := range v.sticks {
+		if s.isPublished && s.Name != "" && v.ruleOf(s) == rule {
+			names = append(names, strconv.Quote(s.Name))
+		}
+	}
+	if slices.Sort(names); len(names) == 0 || len(names) > 3 {
+		return "the rule's devices"
+	}
+	return strings.Join(names, " and ")
+}
+
+// strayProblem returns the problem of a stick that is restricted by a rule which does not count for it.
+func (v *inventory) strayProblem(s *stick) problem.Problem {
+	at := v.ruleOf(s)
+	holders := slices.DeleteFunc(v.restrictions.holders(s.Candidate), func(rule int) bool { return rule == at })
+	if len(holders) == 0 || !s.isPublished && (s.Hardware.VID == "" || v.choiceOf(s.Candidate) >= 0) {
+		return problem.Problem{}
+	}
+	holder := v.restrictions.rule(holders[0])
+	var own profile.Rule
+	cause := "no longer matches it"
+	if at >= 0 {
+		own = v.policy.Rules[at]
+	}
+	inForce := v.restricted(s, own)
+	if holder.Match.Matches(s.Candidate) {
+		if own.IsRestricted() && inForce.HasSameAccess(own.Within(own)) {
+			return problem.Problem{} // an earlier rule is stricter
+		}
+		cause = "an earlier rule matches it now"
+	}
+	return problem.Problem{
+		Code: problem.RuleLostStick, Object: "port " + s.Path, Subject: problem.OfRule(holders[0]),
+		Cause: ruleKey(holders[0]) + " has restricted this stick, but " + cause + ", so the rule's allow still holds for it",
+		Next:  "give the stick's rule this match and an allow (all opens it), or put this rule first: " + v.hardwareRule(s, inForce),
+	}
+}
+
+// hardwareRule returns an item of devices.rules that matches only s, with the lists of access. It has the
+// name of the stick's rule only if that rule has had no other stick, which could be the one that it means.
+func (v *inventory) hardwareRule(s *stick, access profile.Rule) string {
+	list := func(nodes []identity.NodeID) string {
+		var words []string
+		for _, node := range nodes {
+			words = append(words, node.String())
+		}
+		return "[" + cmp.Or(strings.Join(words, ", "), "none") + "]"
+	}
+	choice := profile.Choice{Match: profile.MatchOf(s.Candidate, v.byPort(s.Candidate))}
+	if holders := v.restrictions.holders(s.Candidate); len(holders) == 1 && len(v.restrictions.byRule[holders[0]].Sticks) == 1 {
+		choice.Name = v.restrictions.rule(holders[0]).Name
+	}
+	text := strings.TrimSuffix(choice.Rule(), "}") + ", allow: " + list(access.Allow)
+	switch {
+	case access.AllMayRead:
+		text += ", allow_read: all"
+	case len(access.AllowRead) > 0:
+		text += ", allow_read: " + list(access.AllowRead)
+	}
+	return text + "}"
+}
+
+// radioKinds are the kinds of radio sticks.
+var radioKinds = []string{"zwave", "zigbee", "thread"}
+
+// kindProblem returns the problem of a known radio that a rule for something else has caught by its path.
+func (v *inventory) kindProblem(s *stick) problem.Problem {
+	at := v.ruleOf(s)
+	if at < 0 || !s.isPublished {
+		return problem.Problem{}
+	}
+	rule := v.policy.Rules[at]
+	if !rule.Match.OnlyPath() || strings.HasPrefix(rule.Match.Path, byIDFolder) {
+		return problem.Problem{}
+	}
+	known, ok := profile.Find(v.policy.Profiles, s.Candidate)
+	if !ok || !slices.Contains(radioKinds, known.Kind) {
+		return problem.Problem{}
+	}
+	meant := v.purposeOf(rule, known.Kind)
+	if meant == known.Kind {
+		return problem.Problem{}
+	}
+	return problem.Problem{
+		Code: problem.RuleWrongKind, Object: ruleKey(at),
+		Cause: "it is for a " + meant + " device, but " + rule.Match.Path + " is a " + known.Kind + " stick (" + cmp.Or(known.Title, known.Name) + ")",
+		Next: "tty numbers change, so match the device by the IDs that `serialspan ports --json` shows, which for this stick are " +
+			profile.MatchOf(s.Candidate, v.byPort(s.Candidate)).YAML(),
+	}
+}
+
+// purposeOf returns the kind of device that a rule is for: by its protocol, kind, profile or name. If it
+// says none, the result is found.
+func (v *inventory) purposeOf(rule profile.Rule, found string) string {
+	if said := cmp.Or(string(rule.Protocol), rule.Kind); said != "" {
+		return said
+	}
+	if at := slices.IndexFunc(v.policy.Profiles, func(p profile.Profile) bool { return p.Name == rule.Profile }); at >= 0 {
+		return v.policy.Profiles[at].Kind
+	}
+	words := strings.FieldsFunc(strings.ToLower(rule.Name), func(r rune) bool { return r < 'a' || r > 'z' })
+	if at := slices.IndexFunc(words, func(word string) bool { return slices.Contains(radioKinds, word) }); at >= 0 && !slices.Contains(words, found) {
+		return words[at]
+	}
+	return found
 }

@@ -16,7 +16,7 @@
 // another, it counts as the same stick only within the hold time, and only if no other
 // stick of that model has come or gone.
 //
-// Several ttys on one USB interface are several sticks; multiport.go says how they differ.
+// Several ttys on one USB interface are several sticks; identity.go says how they differ.
 //
 // A machine remembers the twins that it has seen at its own ports. A twin at another node
 // counts while that node is alive. The registry shows both kinds as registry.Device.HasTwin,

@@ -3,39 +3,18 @@ package publish
 import (
 	"context"
 	"maps"
+	"net"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/gateway"
+	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/problem"
-	"github.com/serialspan/serialspan/registry/naming"
 )
-
-// exists reports whether the path of a rule leads to a port. A gateway always counts as plugged
-// in: its device finds out by dialling whether it is there.
-func (v *inventory) exists(path string) bool {
-	return profile.IsGateway(path) || v.config.Ports.Exists(path)
-}
-
-// gatewayNamed is portNamed for the address of a gateway.
-func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, error) {
-	g, err := profile.ParseGateway(what)
-	if err != nil {
-		return profile.Candidate{}, client.Errorf(client.Invalid, "", "%v", err)
-	}
-	c := profile.Candidate{Path: g.String()}
-	if s := v.sticks[key(c)]; !publish && (s == nil || !s.isHere() && !s.isPublished) {
-		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists those that it does", "unpublish %s: this host does not publish that gateway", c.Path)
-	}
-	for _, s := range v.sticks {
-		if other, err := profile.ParseGateway(s.Path); publish && err == nil && other != g && other.Address == g.Address && s.isHere() && s.isPublished {
-			return c, client.Errorf(client.Exists, "to change its scheme, first run: serialspan unpublish "+naming.ShellWord(s.Path), "publish %s: this gateway is published as %s", c.Path, s.Path)
-		}
-	}
-	return c, nil
-}
 
 // refuseLoop refuses to publish an address at which this agent listens.
 func (p *Publisher) refuseLoop(ctx context.Context, port string) error {
@@ -78,4 +57,100 @@ func (p *Publisher) gatewayProblemsLocked() (all []problem.Problem) {
 func gatewayText(d *device.Device) string {
 	_, text := d.GatewayProblem()
 	return text
+}
+
+// Standby is the state of a gateway whose rule has Standby.
+type Standby = device.Standby
+
+// Order says what to do about such a gateway.
+type Order = device.Order
+
+// Standby returns the gateways whose rules have Standby, sorted by name. The Publisher dials them, and
+// gives them to Config.OnDevices, only as Obey says.
+func (p *Publisher) Standby() (all []Standby) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
+		if s, ok := p.devices[name].Standby(); ok {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// Obey carries out an Order for one of the gateways of Standby. It does not block.
+func (p *Publisher) Obey(name string, o Order) {
+	if d := p.device(name); d != nil {
+		d.Obey(o)
+	}
+}
+
+// gatewayKinds has the kind of device for each type of service by which gateways announce themselves.
+var gatewayKinds = map[string]string{
+	"_zigbee-coordinator._tcp": "zigbee", "_slzb-06._tcp": "zigbee", "_uzg-01._tcp": "zigbee", "_tubeszb._tcp": "zigbee",
+	"_zwave._tcp":    "zwave",
+	"_iostream._tcp": "", // ser2net
+}
+
+// ownHosts begins the host names in the announcements of agents. Their devices are published already.
+const ownHosts = "serialspan-"
+
+// Gateways asks the networks of this machine for gateways. It connects to none and publishes none.
+func (p *Publisher) Gateways(ctx context.Context) ([]client.Gateway, error) {
+	services, err := mdns.Browse(ctx, slices.Collect(maps.Keys(gatewayKinds))...)
+	published := map[string]string{}
+	for _, port := range p.Ports() {
+		if g, err := profile.ParseGateway(port.Path); err == nil {
+			published[g.Address] = port.Device
+		}
+	}
+	return gatewaysOf(services, published), err
+}
+
+// gatewaysOf returns the services that can be published, each port once. published has the names of
+// devices by HOST:PORT.
+func gatewaysOf(services []mdns.Service, published map[string]string) (all []client.Gateway) {
+	seen := map[string]bool{}
+	for _, s := range services {
+		port := strconv.Itoa(int(s.Port))
+		byName, byIP := net.JoinHostPort(s.Host+".local", port), net.JoinHostPort(s.Address.String(), port)
+		scheme := schemeOf(s)
+		g, err := profile.ParseGateway(scheme + byName)
+		if err != nil {
+			g, err = profile.ParseGateway(scheme + byIP)
+		}
+		if err != nil || scheme == "" || seen[byIP] || strings.HasPrefix(s.Host, ownHosts) {
+			continue
+		}
+		seen[byIP] = true
+		one := client.Gateway{Address: g.String(), IP: s.Address.String(), Name: s.Name, Kind: gatewayKinds[s.Type], Serial: textOf(s, "serial_number"), Device: published[byIP]}
+		if name := published[byName]; name != "" {
+			one.Device = name
+		}
+		all = append(all, one)
+	}
+	return all
+}
+
+// schemeOf returns "tcp://" or "rfc2217://", or "" for a service that speaks something else.
+func schemeOf(s mdns.Service) string {
+	switch stack := textOf(s, "gensiostack"); {
+	case textOf(s, "protocol") == "esphome":
+		return ""
+	case stack == "" || stack == "tcp":
+		return "tcp://"
+	case stack == "telnet(rfc2217),tcp":
+		return "rfc2217://"
+	}
+	return ""
+}
+
+// textOf returns the value of a key of the TXT record; "" if there is none.
+func textOf(s mdns.Service, key string) string {
+	for _, text := range s.Text {
+		if k, value, _ := strings.Cut(text, "="); strings.EqualFold(k, key) {
+			return value
+		}
+	}
+	return ""
 }

@@ -83,14 +83,3 @@ func (o *historyOwners) follow(wanted map[string]device.Want, v *inventory) {
 	}
 	o.files.Retain(kept)
 }
-
-// keepsHistory reports whether the stick has keep_history, from its rule or from the publish command.
-// The rule also counts while a command has unpublished the stick.
-func (v *inventory) keepsHistory(s *stick) bool {
-	c := s.forRules()
-	if at := v.ruleFor(c); at >= 0 && v.policy.Rules[at].KeepHistory {
-		return true
-	}
-	w, _ := v.choose(c)
-	return w.Rule.KeepHistory
-}

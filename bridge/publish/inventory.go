@@ -2,6 +2,7 @@ package publish
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -55,8 +56,8 @@ type stick struct {
 	isLogged       bool      // logUnasked has logged it
 	elsewhere      bool      // another node has it, so it is not published until it is back
 	wasWhole       bool      // it is a main tty, and all ttys of its interface were once listed together
-	isFenced       bool      // it is a main tty, and 0.2.0 would take another in its place; see multiport.go
-	// rivals are the nodes that have a stick with the same serial number; see twins.go.
+	isFenced       bool      // it is a main tty, and 0.2.0 would take another in its place; see identity.go
+	// rivals are the nodes that have a stick with the same serial number; see identity.go.
 	rivals map[identity.NodeID]rival
 }
 
@@ -77,7 +78,7 @@ type Named struct {
 	RulePath          string `json:"rule_path,omitempty"` // by which a rule chose it when it was last here; may be a link of udev
 	profile.Candidate        // as last discovered
 	// TTY is Candidate.PortNumber. TTYs is how many ttys the USB interface has, if it has several and
-	// this is the main one among them; else 0. The saved choices have both; see multiport.go.
+	// this is the main one among them; else 0. The saved choices have both; see identity.go.
 	TTY  uint8 `json:"-"`
 	TTYs int   `json:"-"`
 }
@@ -379,4 +380,132 @@ func (v *inventory) pathsChanged() bool {
 	return slices.ContainsFunc(v.rulePaths(), func(path string) bool {
 		return v.exists(path) != slices.Contains(v.paths, path)
 	})
+}
+
+// exists reports whether the path of a rule leads to a port. A gateway always counts as plugged
+// in: its device finds out by dialling whether it is there.
+func (v *inventory) exists(path string) bool {
+	return profile.IsGateway(path) || v.config.Ports.Exists(path)
+}
+
+// keepsHistory reports whether the stick has keep_history, from its rule or from the publish command.
+// The rule also counts while a command has unpublished the stick.
+func (v *inventory) keepsHistory(s *stick) bool {
+	c := s.forRules()
+	if at := v.ruleFor(c); at >= 0 && v.policy.Rules[at].KeepHistory {
+		return true
+	}
+	w, _ := v.choose(c)
+	return w.Rule.KeepHistory
+}
+
+// inOrder returns the keys of chosen in the order in which the sticks get their names. They
+// keep their present order, so that "zwave" comes before "zwave-2" if all of them get new
+// names. Before that, each stick whose rule gives another name now loses its old one. So
+// two sticks can swap their names.
+func (v *inventory) inOrder(chosen map[string]device.Want) []string {
+	keys := slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
+		one, two := v.sticks[a].Name, v.sticks[b].Name
+		if one == "" || two == "" {
+			return cmp.Or(cmp.Compare(two, one), v.rank(a)-v.rank(b), cmp.Compare(a, b)) // sticks without a name come last
+		}
+		return cmp.Or(cmp.Compare(len(one), len(two)), cmp.Compare(one, two))
+	})
+	for _, k := range keys {
+		s := v.sticks[k]
+		if base, err := v.baseOf(chosen[k]); err == nil && s.Base != base && !v.isOfOtherProfile(s.Base, chosen[k]) {
+			s.Base, s.Name = "", ""
+		}
+	}
+	return keys
+}
+
+// rank puts the extra ttys of multiports last. So a node without saved names gives the main tty the
+// name that 0.2.0 gives it.
+func (v *inventory) rank(k string) int {
+	if isExtraTTY(v.sticks[k].Candidate) {
+		return 1
+	}
+	return 0
+}
+
+// baseOf returns the name that the rule gives, before a number such as "-2" is added.
+func (v *inventory) baseOf(w device.Want) (string, error) {
+	base, err := w.Rule.Expand(v.config.NodeName, w.Kind)
+	return tidyName(base), err
+}
+
+// isOfOtherProfile reports whether the rule gave the name base while the stick had another profile,
+// or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does
+// not become "shed-zwave". It does if a person says the kind or the profile.
+func (v *inventory) isOfOtherProfile(base string, w device.Want) bool {
+	if w.Rule.Kind != "" || w.Rule.Profile != "" {
+		return false
+	}
+	gave := func(kind string) bool {
+		w.Kind = kind
+		before, err := v.baseOf(w)
+		return err == nil && before == base
+	}
+	return gave(profile.KindSerial) || slices.ContainsFunc(v.policy.Profiles, func(p profile.Profile) bool { return gave(p.Kind) })
+}
+
+// giveName gives the stick with key k its name, if it has none. It returns false if the
+// stick has to wait: another stick has the name, and may still appear after the start.
+func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err error) {
+	base, err := v.baseOf(w)
+	if err != nil {
+		return false, err
+	}
+	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
+	if s.Name != "" {
+		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
+			s.Name, s.Opened = name, true
+		}
+		return true, nil
+	}
+	s.Opened = false
+	name := base
+	if !s.hasLiteralName {
+		if brought := v.nameFromOtherNode(s); brought != "" {
+			name, s.Opened = brought, true
+		}
+	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isHere() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {
+		if v.sticks[holder].unseen && !v.isSettled() {
+			return false, nil
+		}
+		v.config.Logger.Info("device name goes to another stick, as its rule says", "device", base, "path", s.Path)
+		delete(v.sticks, holder)
+	}
+	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {
+		name = fmt.Sprintf("%s-%d", base, n)
+	}
+	s.Base, s.Name = base, name
+	return true, nil
+}
+
+// holder returns the key of the stick that has the name; empty: it is free. A stick that is
+// no longer published loses its name here.
+func (v *inventory) holder(name string) string {
+	for k, s := range v.sticks {
+		switch {
+		case s.Name != name || name == "":
+		case s.isPublished:
+			return k
+		default:
+			s.Name, s.Base = "", ""
+		}
+	}
+	return ""
+}
+
+// tidyName replaces characters that the registry does not allow in a name.
+func tidyName(name string) string {
+	return strings.Map(func(c rune) rune {
+		switch {
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '.':
+			return c
+		}
+		return '-'
+	}, name)
 }

@@ -2,6 +2,7 @@ package publish
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"maps"
 	"reflect"
@@ -9,8 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -336,3 +341,122 @@ func signal(ch chan struct{}) {
 	default:
 	}
 }
+
+// Signal changes the outputs of one of this node's devices step by step, whether or not
+// somebody uses the device. It blocks for the waits between the steps, because only here
+// their timing is exact. If ctx is done, it ends early, and also ends a break. The last
+// state of DTR and RTS also holds after a replug, and at the begin of later sessions.
+//
+// Signal does not check who asks; see Allows. Errors wrap session.CodeNotFound, session.CodeGone,
+// session.CodeOccupied, line.ErrNoSignals or profile.ErrProfile.
+func (p *Publisher) Signal(ctx context.Context, device string, steps []profile.Step) error {
+	d := p.device(device)
+	if d == nil {
+		return fmt.Errorf("signal device %q: %w", device, session.CodeNotFound)
+	}
+	if err := d.Signal(ctx, steps); err != nil {
+		return fmt.Errorf("signal device %q: %w", device, err)
+	}
+	return nil
+}
+
+// Reset is Signal with the steps of a recipe of the device's profile. Its error may also wrap
+// profile.ErrNoRecipe.
+func (p *Publisher) Reset(ctx context.Context, device, recipe string) error {
+	d := p.device(device)
+	if d == nil {
+		return fmt.Errorf("reset device %q: %w", device, session.CodeNotFound)
+	}
+	if err := d.Reset(ctx, recipe); err != nil {
+		return fmt.Errorf("reset device %q: %w", device, err)
+	}
+	return nil
+}
+
+// Allows reports whether a member may open one of this node's devices. Then it may also
+// signal and reset it. It returns false if there is no such device.
+func (p *Publisher) Allows(device string, peer identity.NodeID) bool {
+	d := p.device(device)
+	return d != nil && d.Allows(peer)
+}
+
+// Shows reports whether a member may open or read one of this node's devices. Then it may also know which
+// programs use it, and what has happened to them.
+func (p *Publisher) Shows(device string, peer identity.NodeID) bool {
+	d := p.device(device)
+	return d != nil && d.Shows(peer)
+}
+
+// ModbusUnits returns the counts of all units on this node's Modbus buses, by device and unit.
+func (p *Publisher) ModbusUnits() (all []client.ModbusUnit) {
+	p.mu.Lock()
+	devices := maps.Clone(p.devices)
+	p.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(devices)) {
+		for _, u := range devices[name].Units() {
+			all = append(all, client.ModbusUnit{
+				Device: name, Unit: int(u.Unit), Requests: u.Requests, Answers: u.Answers, Timeouts: u.Timeouts,
+				CRCErrors: u.CRCErrors, Expired: u.Expired, Cancelled: u.Cancelled, Refused: u.Refused, Late: u.Late,
+				AnswerTime: client.Seconds(u.AnswerTime),
+			})
+		}
+	}
+	return all
+}
+
+// modbusProblems lists the faults of the buses, and the consumers that are too old to drop late answers. mu is held.
+func (p *Publisher) modbusProblems() (all []problem.Problem) {
+	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
+		all = append(all, p.devices[name].ModbusProblems()...)
+		for _, node := range p.devices[name].Unprotected() {
+			all = append(all, problem.Newf(problem.VersionModbus, "device "+name, "programs on host %s can get late Modbus answers, since they use an older SerialSpan; update it there", p.config.NameOf(node)))
+		}
+	}
+	return all
+}
+
+// takeOverLocked gives a new device its part of Config.Handovers, once. mu is held.
+func (p *Publisher) takeOverLocked(name string, d *device.Device) {
+	if state, ok := p.config.Handovers[name]; ok {
+		delete(p.config.Handovers, name)
+		d.TakeOver(state)
+	}
+}
+
+// handOver calls Config.OnHandovers, after all devices have ended.
+func (p *Publisher) handOver() {
+	all := map[string][]byte{}
+	p.mu.Lock()
+	for name, d := range p.devices {
+		if state := d.Handover(); state != nil {
+			all[name] = state
+		}
+	}
+	p.mu.Unlock()
+	if len(all) > 0 && p.config.OnHandovers != nil {
+		p.config.OnHandovers(all)
+	}
+}
+
+// Each change of a device is sent to the whole cluster, and an application may open and
+// close a device a thousand times a second. So the first 20 changes are reported at once,
+// and then one a second.
+const (
+	paceBurst = 20
+	paceGap   = time.Second
+)
+
+// pace limits how often something is reported. The zero value allows a whole burst.
+type pace struct {
+	full time.Time // when a whole burst is allowed again; may be in the past
+}
+
+// count counts a report. Changes of the hardware are reported without waiting. However many
+// they are, they use up one burst at most.
+func (p *pace) count() {
+	now := time.Now()
+	p.full = now.Add(min(max(p.full.Sub(now), 0)+paceGap, paceBurst*paceGap))
+}
+
+// wait returns how long the next report has to wait, paceGap at most; 0 or less: not at all.
+func (p *pace) wait() time.Duration { return time.Until(p.full) - (paceBurst-1)*paceGap }

@@ -1,0 +1,420 @@
+package publish
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// twinTime is how long a serial number must be plugged in here and at another node to count as
+// two sticks. One stick may seem to be at both for a moment: a node that starts again is alive
+// before its new entries arrive.
+const twinTime = 3 * time.Second
+
+// rival is another node that has a stick with the serial number of a stick of this node.
+type rival struct {
+	since  time.Time // since when both are plugged in
+	isTwin bool      // both were plugged in for twinTime
+}
+
+// start is a start of another node's agent. Its entries may arrive a moment before gossip calls it
+// alive. Its devices look away then, and no stick here may take their names.
+type start struct {
+	epoch uint64
+	heard time.Time // when its first entry arrived; zero: the node has been alive since
+}
+
+// left returns for how long the node may still turn out to be alive.
+func (s start) left() time.Duration { return max(time.Until(s.heard.Add(twinTime)), 0) }
+
+// noteStarts updates starts from others. It reports whether there is a new one that is not alive.
+func (v *inventory) noteStarts() (isNew bool) {
+	now := map[identity.NodeID]start{}
+	for _, o := range v.others {
+		s, ok := now[o.Owner]
+		if !ok {
+			s = v.starts[o.Owner]
+		}
+		if o.Version.Epoch > s.epoch {
+			s, isNew = start{o.Version.Epoch, time.Now()}, isNew || !o.OwnerAlive
+		}
+		if o.OwnerAlive {
+			s.heard = time.Time{}
+		}
+		now[o.Owner] = s
+	}
+	v.starts = now
+	return isNew
+}
+
+// noteRivals updates the rivals of all sticks. A twin at another node counts while that node is
+// alive and publishes it, also if either stick is unplugged. It is not saved: the other node may
+// have lost its power while its stick came here, or may lie.
+//
+// changed reports whether a rival has come, gone or become a twin. again says when one may become
+// a twin, or when a start is over; 0: never.
+func (v *inventory) noteRivals() (changed bool, again time.Duration) {
+	for _, s := range v.starts {
+		again = sooner(again, s.left())
+	}
+	for _, s := range v.sticks {
+		now := map[identity.NodeID]rival{}
+		for _, o := range v.others {
+			if !o.OwnerAlive || !o.Device.Hardware.IsSameStick(s.Hardware) {
+				continue
+			}
+			r, known := s.rivals[o.Owner]
+			switch {
+			case r.isTwin:
+				// The node itself says that the twin is unplugged. Its name must not come here
+				// later, when either node has forgotten the twin.
+				s.Opened = s.Opened || !isThere(o) && !s.isAutomatic
+			case !s.isHere() || !isThere(o):
+				continue
+			case !known:
+				r.since = time.Now()
+			}
+			if left := twinTime - time.Since(r.since); left > 0 {
+				again = sooner(again, left)
+			} else {
+				r.isTwin = true
+			}
+			now[o.Owner] = r
+		}
+		changed = changed || !maps.Equal(now, s.rivals)
+		s.rivals = now
+	}
+	return changed, again
+}
+
+// sooner returns the shorter of two waits. 0 means for ever.
+func sooner(a, b time.Duration) time.Duration {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
+
+// hasLocalTwin reports whether the serial number of s looks unique, but this machine had two sticks
+// with it.
+func (v *inventory) hasLocalTwin(s *stick) bool {
+	return s.Hardware.HasOwnSerial() && v.twins[key(s.Candidate)]
+}
+
+// hasTwin returns registry.Device.HasTwin for s.
+func (v *inventory) hasTwin(s *stick) bool {
+	for _, r := range s.rivals {
+		if r.isTwin {
+			return true
+		}
+	}
+	return v.hasLocalTwin(s)
+}
+
+// namesOfTwins returns the names of the sticks that have a twin.
+func (v *inventory) namesOfTwins() map[string]bool {
+	names := map[string]bool{}
+	for _, s := range v.sticks {
+		if v.hasTwin(s) {
+			names[s.Name] = true
+		}
+	}
+	return names
+}
+
+// isSameStick reports whether a device of another node is the stick s.
+func (v *inventory) isSameStick(s *stick, other registry.Device) bool {
+	return other.IsSameStick(registry.Device{Hardware: s.Hardware, HasTwin: v.hasTwin(s)})
+}
+
+// leftBeforeListing reports whether s may have moved to another node while its serial number still
+// counted as unique: no stick with that number has been here since it is listed. Such a stick
+// stays withdrawn, because its name would otherwise be ambiguous after an update.
+func (v *inventory) leftBeforeListing(s *stick, other registry.Device) bool {
+	return s.Hardware.HasListedSerial() && !v.twins[key(s.Candidate)] && key(profile.Candidate{Hardware: other.Hardware}) == key(s.Candidate)
+}
+
+// pinChoices adds the port to choices that select a twin only by its serial number. A person has
+// chosen one stick, so its twin must not get the name. Each twin that has a name already gets a
+// copy of the choice. "Unpublished" stays as it is, and holds for all twins.
+func (v *inventory) pinChoices() {
+	var choices []profile.Choice
+	for _, o := range v.policy.Choices {
+		var pinned []profile.Choice
+		if !o.Unpublished && o.Match.Serial != "" && o.Match.Port == "" {
+			for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
+				if s := v.sticks[k]; s.Name != "" && v.twins[key(s.Candidate)] && o.Match.Matches(s.Candidate) {
+					one := o
+					one.Match.Port = s.Hardware.Port
+					pinned = append(pinned, one)
+				}
+			}
+		}
+		if pinned == nil {
+			pinned = append(pinned, o)
+		}
+		choices = append(choices, pinned...)
+	}
+	v.policy.Choices = choices
+}
+
+// UpdateOthers gives the Publisher the devices of all other nodes. Call it after each change.
+// By it the Publisher notices sticks that were moved from one node to another. It can
+// recognise only sticks with a unique serial number.
+//
+// A stick that was here may now be plugged in at another node, under the same name. Then
+// its sessions here get what the stick had sent (for 2 s at most) and end with
+// session.CodeMoved, and this node stops publishing it. The stick keeps its name here for
+// the case that it comes back: other nodes may be wrong, or lie.
+//
+// A stick that came here from another node brings its name along.
+//
+// A stick that is plugged in here and at another node is two sticks: they are twins.
+func (p *Publisher) UpdateOthers(devices []registry.Status) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	moved, renames := p.inventory.updateOthers(devices)
+	for stick, owner := range moved {
+		for _, d := range p.devices {
+			if d.HasStick(stick) {
+				d.Moved(owner, func() { p.markElsewhere(stick) })
+			}
+		}
+	}
+	if renames {
+		signal(p.rescan)
+	}
+}
+
+// markElsewhere stops publishing a stick that another node has.
+func (p *Publisher) markElsewhere(stick int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.inventory.markElsewhere(stick)
+	signal(p.rescan)
+}
+
+// updateOthers takes over the devices of other nodes. It returns the sticks that were here and
+// are at another node now, with their new owners. renames reports whether wanted has to run:
+// it will give a stick another name, or a twin has come or gone.
+func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]identity.NodeID, renames bool) {
+	moved = map[int]identity.NodeID{}
+	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool {
+		return !s.Device.Hardware.HasOwnSerial() && !s.Device.Hardware.HasListedSerial()
+	})
+	isNew := v.noteStarts()
+	renames, _ = v.noteRivals()
+	renames = renames || isNew
+	for _, s := range v.sticks {
+		switch {
+		case s.elsewhere:
+		case !s.isHere():
+			at := slices.IndexFunc(v.others, func(o registry.Status) bool {
+				return isThere(o) && o.Device.Name == s.Name && (v.isSameStick(s, o.Device) || v.leftBeforeListing(s, o.Device))
+			})
+			if at >= 0 {
+				moved[s.id] = v.others[at].Owner
+			}
+		case s.Name != "" && !s.Opened && !s.hasLiteralName:
+			name := v.nameFromOtherNode(s)
+			renames = renames || name != "" && name != s.Name
+		}
+	}
+	return moved, renames
+}
+
+// isThere reports whether a device of another node is plugged in at that node.
+func isThere(other registry.Status) bool { return other.Device.State != registry.StateAway }
+
+// markElsewhere marks a stick as plugged in at another node. It is not published until it is back,
+// and keeps its name.
+func (v *inventory) markElsewhere(stick int) {
+	for _, s := range v.sticks {
+		if s.id == stick && !s.isHere() {
+			s.elsewhere = true
+		}
+	}
+}
+
+// nameFromOtherNode returns the name that a stick had at the node from which it came. It returns
+// "" if the stick did not come from another node, or if the name is taken here.
+func (v *inventory) nameFromOtherNode(s *stick) (name string) {
+	for _, o := range v.others {
+		if !o.Device.Hardware.IsSameStick(s.Hardware) {
+			continue
+		}
+		if isThere(o) || v.starts[o.Owner].left() > 0 || !v.isSameStick(s, o.Device) || name != "" && name != o.Device.Name {
+			return "" // there are two sticks with this serial number, or two names for it
+		}
+		name = o.Device.Name
+	}
+	if s.isAutomatic && !slices.Contains(v.policy.Asked, name) {
+		return "" // the name would make it count as opened
+	}
+	if holder := v.holder(name); holder != "" && v.sticks[holder] != s {
+		return ""
+	}
+	return name
+}
+
+// Some adapters have several ttys on one USB interface, so the kernel gives them all the same
+// registry.Hardware. The inventory tells them apart by adding the tty's port number to the
+// interface: "00.2". Members of every release compare the interface, so none takes one of these
+// ttys for another.
+//
+// One tty of each adapter, its main tty, keeps the plain interface. Release 0.2.0 serves only that
+// one, and all that it has stored about the adapter means that one: on this node, on other members,
+// in Kubernetes and in Home Assistant. It takes the tty whose path sorts last as text, which is
+// ttyUSB9 among ttyUSB8 to ttyUSB11. The choice is saved, since the paths may change.
+//
+// After such a change, 0.2.0 would take another tty than the main one, and give it the name, the rule
+// and the Hardware of the main one. So the saved choices then begin with a fence: a choice that
+// unpublishes the plain interface. Only 0.2.0 follows it. Its name has the main tty's number: the saved
+// names keep the keys of 0.2.0, which would drop any other.
+//
+// The paths may also change with the rollback, at a reboot. So any other main tty has a fence for
+// riskyPath alone, which is the one that 0.2.0 takes in place of the highest number. A main tty that
+// has this path itself saves its number in a fence for noPath.
+const (
+	fenceName = "main-tty-%d-of-%d"
+	riskyPath = "/dev/ttyUSB9"
+	noPath    = "/dev/serialspan-none"
+)
+
+// multiport describes one USB interface with several ttys.
+type multiport struct {
+	ttys    int   // how many it has
+	main    uint8 // port number of its main tty
+	isWhole bool  // all of them are listed
+	last    uint8 // port number of the tty that 0.2.0 would take, if isWhole
+}
+
+// isUsual reports whether the main tty is the last one. If it is not, another node or an earlier
+// release may mean another tty by the same Hardware, so the name must not follow the serial number.
+func (m multiport) isUsual() bool { return m.ttys == 0 || int(m.main) == m.ttys-1 }
+
+// separateTTYs gives each tty of a multiport its own Hardware. It changes candidates in place, and
+// returns the multiports by the Hardware of their main ttys.
+func (v *inventory) separateTTYs(candidates []profile.Candidate) map[registry.Hardware]multiport {
+	byInterface := map[registry.Hardware][]profile.Candidate{}
+	var interfaces []profile.Candidate // one tty of each
+	for _, c := range candidates {
+		if c.Hardware.VID == "" {
+			continue
+		}
+		if byInterface[c.Hardware] == nil {
+			interfaces = append(interfaces, c)
+		}
+		byInterface[c.Hardware] = append(byInterface[c.Hardware], c)
+	}
+	found := map[registry.Hardware]multiport{}
+	for _, c := range interfaces {
+		var saved Named
+		if s := cmp.Or(v.sticks[v.keyOf(c)], v.sticks[v.movedFrom(c, interfaces)]); s != nil {
+			saved = s.Named
+		}
+		if m := multiportOf(byInterface[c.Hardware], saved); m.ttys > 1 {
+			found[c.Hardware] = m
+		}
+	}
+	for i, c := range candidates {
+		if m, ok := found[c.Hardware]; ok && c.PortNumber != m.main {
+			candidates[i].Hardware.Interface = c.TTYInterface()
+		}
+	}
+	return found
+}
+
+// multiportOf chooses the main tty among those of one interface. saved is the stick that has the
+// plain interface so far; zero: there is none.
+func multiportOf(ttys []profile.Candidate, saved Named) multiport {
+	byNumber := func(a, b profile.Candidate) int { return cmp.Compare(a.PortNumber, b.PortNumber) }
+	count := int(slices.MaxFunc(ttys, byNumber).PortNumber) + 1
+	if saved.TTYs > count { // some are missing while the adapter is pulled out
+		return multiport{ttys: saved.TTYs, main: saved.TTY}
+	}
+	isWhole := len(ttys) == count
+	if inDev := slices.DeleteFunc(slices.Clone(ttys), func(c profile.Candidate) bool { return c.Skip == SkipNotInDev }); len(inDev) > 0 {
+		ttys = inDev
+	}
+	last := slices.MaxFunc(ttys, func(a, b profile.Candidate) int { return strings.Compare(a.Path, b.Path) })
+	m := multiport{ttys: count, main: last.PortNumber, isWhole: isWhole, last: last.PortNumber}
+	switch {
+	case saved.TTYs == count:
+		m.main = saved.TTY
+	case saved.TTYs == 0 && saved.Path != "" && saved.Path != last.Path && !strings.HasSuffix(saved.Path, "9"):
+		// The paths have changed since 0.2.0 saved this one. It sorted last and does not end in 9,
+		// so it had the highest number.
+		m.main = slices.MaxFunc(ttys, byNumber).PortNumber
+	}
+	return m
+}
+
+// savedChoices returns the choices as they are saved: first the fences, then those of people.
+func (v *inventory) savedChoices() []profile.Choice {
+	var all []profile.Choice
+	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
+		s := v.sticks[k]
+		if s.TTYs == 0 || !s.wasWhole {
+			continue
+		}
+		match := profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
+		switch {
+		case s.isFenced:
+		case s.Path == riskyPath:
+			match.Path = noPath
+		default:
+			match.Path = riskyPath
+		}
+		all = append(all, profile.Choice{Match: match, Name: fmt.Sprintf(fenceName, s.TTY, s.TTYs), Unpublished: true})
+	}
+	return append(all, v.policy.Choices...)
+}
+
+// takeFences moves the fences from the saved choices to their sticks.
+func (v *inventory) takeFences() {
+	v.policy.Choices = slices.DeleteFunc(v.policy.Choices, func(o profile.Choice) bool {
+		var main uint8
+		var ttys int
+		if _, err := fmt.Sscanf(o.Name, fenceName, &main, &ttys); err != nil || !o.Unpublished {
+			return false
+		}
+		isFenced := o.Match.Path == ""
+		o.Match.Path = ""
+		for _, s := range v.sticks {
+			if o.Match.Matches(s.Candidate) {
+				s.wasWhole, s.isFenced, s.PortNumber, s.TTY, s.TTYs = true, isFenced, main, main, ttys
+			}
+		}
+		return true
+	})
+}
+
+// ttyOf returns the port number in the interface of h; 0 if it has none.
+func ttyOf(h registry.Hardware) uint8 {
+	_, number, _ := strings.Cut(h.Interface, ".")
+	n, _ := strconv.ParseUint(number, 10, 8)
+	return uint8(n)
+}
+
+// isExtraTTY reports whether c is a tty of a multiport, and not its main tty.
+func isExtraTTY(c profile.Candidate) bool { return strings.Contains(c.Hardware.Interface, ".") }
+
+// areOneMultiport reports whether a and b are different ttys on one interface of one adapter.
+func areOneMultiport(a, b profile.Candidate) bool {
+	return a.Hardware != b.Hardware && wholeInterface(a.Hardware) == wholeInterface(b.Hardware)
+}
+
+// wholeInterface returns h as the kernel reports it, without a port number.
+func wholeInterface(h registry.Hardware) registry.Hardware {
+	h.Interface, _, _ = strings.Cut(h.Interface, ".")
+	return h
+}

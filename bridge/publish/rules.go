@@ -1,0 +1,270 @@
+package publish
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// kindBoard is the kind of microcontroller boards. Their tools rely on a reset at each open.
+const kindBoard = "board"
+
+// choose returns how c is published, and what publishes it, as in client.SerialPort.By. by
+// is empty if c is not published.
+func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
+	if c.Skip == string(port.SkipVirtual) {
+		return device.Want{}, "" // not even by its path: a real stick may have had that
+	}
+	var chosen profile.Rule
+	if at := v.ruleFor(c); at >= 0 {
+		chosen, by = v.policy.Rules[at], ruleKey(at)
+	}
+	if at := slices.IndexFunc(v.policy.Choices, func(o profile.Choice) bool { return mayMatch(o.Match, c) }); at >= 0 {
+		if v.policy.Choices[at].Unpublished {
+			return device.Want{}, ""
+		}
+		chosen, by = v.policy.Choices[at].Over(chosen), client.ByCommand
+		// A later rule may contradict the choice, which choiceProblems reports. The port must not be opened and closed in a loop.
+		chosen.CloseUnused = chosen.CloseUnused && chosen.History == 0 && !chosen.Standby
+		chosen.KeepHistory = chosen.KeepHistory && chosen.History > 0
+	}
+	known, ok := v.profileFor(chosen, c)
+	isKnown := ok && !known.Generic
+	kind := profile.KindSerial
+	switch {
+	case chosen.Kind != "":
+		kind = chosen.Kind
+	case isKnown:
+		kind = known.Kind
+	}
+	if kind == kindBoard && chosen.HUPCL == line.DriveUnchanged {
+		chosen.HUPCL = line.DriveOn
+	}
+	switch {
+	case by != "" || c.Skip != "":
+	case v.policy.Publish == profile.PublishAll:
+		by = client.ByPublish
+	case v.policy.Publish != profile.PublishListed && isKnown:
+		by = client.ByProfile
+	}
+	return device.Want{Kind: kind, Rule: chosen.Over(known, v.config.Hold), Profile: known, Labels: v.policy.Labels}, by
+}
+
+// mayMatch reports whether m selects c. Only a path selects a port that is to be left alone.
+func mayMatch(m profile.Match, c profile.Candidate) bool {
+	return m.Matches(c) && (c.Skip == "" || m.Path != "") && c.Skip != string(port.SkipVirtual)
+}
+
+// ruleFor returns the index of the first rule that matches c; -1: there is none.
+func (v *inventory) ruleFor(c profile.Candidate) int {
+	return slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return mayMatch(r.Match, c) })
+}
+
+// ruleKey returns the key of a rule in the configuration.
+func ruleKey(rule int) string { return fmt.Sprintf("devices.rules[%d]", rule) }
+
+// profileFor returns the profile for c, and false if there is none. The rule may name a profile, or
+// "none". If no profile matches the device itself, that of the rule's kind is used.
+func (v *inventory) profileFor(chosen profile.Rule, c profile.Candidate) (profile.Profile, bool) {
+	switch chosen.Profile {
+	case profile.ProfileNone:
+		return profile.Profile{}, false
+	case "":
+		known, ok := profile.Find(v.policy.Profiles, c)
+		if !ok || known.Generic {
+			if of, has := profile.OfKind(v.policy.Profiles, chosen.Kind); has {
+				return of, true
+			}
+		}
+		return known, ok
+	}
+	at := slices.IndexFunc(v.policy.Profiles, func(p profile.Profile) bool { return p.Name == chosen.Profile })
+	if at < 0 {
+		v.config.Logger.Warn("rule names a profile that is not known", "profile", chosen.Profile)
+		return profile.Profile{}, false
+	}
+	return v.policy.Profiles[at], true
+}
+
+// Why a port is not published while Config.OnlyKnown holds, and what to do about it.
+const (
+	whyWithheld  = "this host's disk comes from another board, so this may be another stick"
+	nextWithheld = "if the disk was moved here: serialspan accept --board"
+)
+
+// AcceptAll ends Config.OnlyKnown.
+func (p *Publisher) AcceptAll() {
+	p.mu.Lock()
+	p.inventory.config.OnlyKnown = false
+	p.mu.Unlock()
+	signal(p.rescan)
+}
+
+// withholds reports whether Config.OnlyKnown keeps a stick from being published. Such a stick keeps
+// its name if it has one, and gets none otherwise. A twin at another node does not count: a member
+// may lie.
+func (v *inventory) withholds(s *stick) bool {
+	return v.config.OnlyKnown && (s.Name == "" || !s.Hardware.HasOwnSerial() || v.hasLocalTwin(s))
+}
+
+// Why a port is not published while Config.OnlyAsked holds.
+const whyUnasked = "a program of the host may use it, which this app cannot see"
+
+// isUnasked reports whether Config.OnlyAsked keeps a stick from being published. Such a stick has a name,
+// by which the configuration can ask for it.
+func (v *inventory) isUnasked(s *stick) bool {
+	return s.isAutomatic && !s.Opened && !slices.Contains(v.policy.Asked, s.Name)
+}
+
+// unaskedNote says how to publish a stick for which isUnasked holds. For any other it is zero.
+func (v *inventory) unaskedNote(s *stick) problem.Problem {
+	if !s.isPublished || !v.isUnasked(s) {
+		return problem.Problem{}
+	}
+	return problem.Problem{
+		Code: problem.NoteStickUnasked, Object: "port " + s.Path, Cause: "not published: " + whyUnasked,
+		Next: "if none does, add to the option devices_rules: " + appRule(profile.MatchOf(s.Candidate, v.byPort(s.Candidate))),
+	}
+}
+
+// logUnasked logs that note once for each stick. The log is all that the app's page shows.
+func (v *inventory) logUnasked(s *stick) {
+	if note := v.unaskedNote(s); !note.IsZero() && s.isHere() && !s.isLogged {
+		s.isLogged = true
+		v.config.Logger.Info("stick is left alone, no option names it", "path", s.Path, "err", note.Cause+"; "+note.Next)
+	}
+}
+
+// appRule returns a rule as the options of the Home Assistant app take it, with its match in quotes.
+func appRule(m profile.Match) string {
+	return "- {match: '" + strings.ReplaceAll(m.YAML(), "'", "''") + "'}"
+}
+
+// settingValues has the values of profile.Rule.Settings by key.
+type settingValues map[string]string
+
+func valuesOf(r profile.Rule) settingValues {
+	values := settingValues{}
+	for _, s := range r.Settings() {
+		values[s.Key] = s.Value
+	}
+	return values
+}
+
+// origins are the layers from which a port gets its settings. Each layer overrides those below it.
+type origins struct {
+	inForce                settingValues
+	command, rule, profile settingValues
+	ruleAt                 int // -1: no rule matches
+}
+
+// originsOf returns the layers of a published stick.
+func (v *inventory) originsOf(s *stick) origins {
+	w, _ := v.choose(s.forRules())
+	o := origins{ruleAt: v.ruleOf(s)}
+	if at := v.choiceOf(s.forRules()); at >= 0 {
+		o.command = valuesOf(v.policy.Choices[at].Over(profile.Rule{}))
+	}
+	if o.ruleAt >= 0 {
+		rule := v.policy.Rules[o.ruleAt]
+		if name, err := rule.Expand(v.config.NodeName, w.Kind); err == nil && rule.Name != "" {
+			rule.Name = name
+		}
+		o.rule = valuesOf(rule)
+	}
+	p := w.Profile
+	o.profile = valuesOf(profile.Rule{Kind: p.Kind, Profile: p.Name, Line: p.Line, Busy: p.Busy, Hold: p.Hold})
+	w.Rule.Name, w.Rule.Kind, w.Rule.Profile = s.Name, w.Kind, cmp.Or(w.Rule.Profile, p.Name)
+	if g, err := profile.ParseGateway(s.Path); err != nil || g.RFC2217 {
+		w.Rule.Line = cmp.Or(w.Rule.Line, line.Default())
+	} else if w.Rule.Protocol == "" {
+		w.Rule.Line = line.Settings{} // only the gateway itself sets its line
+	}
+	o.inForce = valuesOf(w.Rule)
+	return o
+}
+
+// settings returns the settings in force, each with its layer.
+func (o origins) settings() (all client.PortSettings) {
+	for key, s := range all.All() {
+		switch s.Value = o.inForce[key]; {
+		case s.Value == "":
+		case o.command[key] != "":
+			s.By = client.ByCommand
+			if o.rule[key] != o.command[key] {
+				s.Overrides = o.rule[key]
+			}
+		case o.rule[key] != "":
+			s.By = ruleKey(o.ruleAt)
+		case o.profile[key] == s.Value:
+			s.By = client.ByProfile
+		default:
+			s.By = client.ByDefault
+		}
+	}
+	return all
+}
+
+// overrideProblem returns the problem of a port for which a command and its rule set the same key differently.
+func (o origins) overrideProblem(port string) problem.Problem {
+	var differences, flags []string
+	isOnlyInCommand, all := false, o.settings()
+	for key, s := range all.All() {
+		isOnlyInCommand = isOnlyInCommand || s.By == client.ByCommand && o.rule[key] == ""
+		if s.Overrides != "" {
+			differences = append(differences, key+" is "+s.Value+", not "+s.Overrides)
+			flags = append(flags, "--"+key+" "+naming.ShellWord(s.Overrides))
+		}
+	}
+	if len(differences) == 0 {
+		return problem.Problem{}
+	}
+	command := "serialspan unpublish " + naming.ShellWord(port)
+	if isOnlyInCommand { // unpublish would drop these settings too
+		command = "serialspan publish " + naming.ShellWord(port) + " " + strings.Join(flags, " ")
+	}
+	return problem.Problem{
+		Code:  problem.RuleOverridden,
+		Cause: "\"serialspan publish\" overrides " + ruleKey(o.ruleAt) + ", so " + strings.Join(differences, ", and "),
+		Next:  "change the rule, or to use the rule's settings run: " + command,
+	}
+}
+
+// choiceProblems lists the ports whose command contradicts the configuration.
+func (v *inventory) choiceProblems() (all []problem.Problem) {
+	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
+		s := v.sticks[k]
+		at, rule := v.choiceOf(s.forRules()), v.ruleOf(s)
+		switch {
+		case at < 0:
+		case v.policy.Choices[at].Unpublished:
+			if rule >= 0 && s.isHere() {
+				all = append(all, problem.Newf(problem.RuleOverridden, "port "+s.Path,
+					"\"serialspan unpublish\" overrides %s, so the port is not published; change the rule, or to use it run: serialspan publish %s", ruleKey(rule), naming.ShellWord(s.Path)))
+			}
+		case s.isPublished && s.Name != "":
+			object := "device " + s.Name
+			if p := v.originsOf(s).overrideProblem(s.Name); p.Code != "" {
+				p.Object = object
+				all = append(all, p)
+			}
+			if err := v.checkChoice(s.forRules(), v.policy.Choices[at]); err != nil {
+				all = append(all, problem.Problem{
+					Code: problem.RuleContradicted, Object: object, Cause: "an option of \"serialspan publish\" does not fit the configuration: " + err.Text,
+					Next: cmp.Or(err.Next, "change its rule") + ", or to drop all its options run: serialspan unpublish " + naming.ShellWord(s.Name),
+				})
+			}
+		}
+	}
+	return all
+}
