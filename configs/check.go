@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"runtime"
 	"strconv"
@@ -12,8 +13,13 @@ import (
 	"time"
 	"unicode"
 
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -294,3 +300,129 @@ func checkRS485(p *places, key string, r RS485) {
 // maxRS485 is the longest delay that the kernel accepts: RS485_MAX_RTS_DELAY in
 // drivers/tty/serial/serial_core.c.
 const maxRS485 = 100 * time.Millisecond
+
+// checkConnect checks the rule i, which has the key connect. first has the rules before it.
+func checkConnect(p *places, key string, rule Rule, i int, first firstRules) {
+	if rule.Match != (profile.Match{}) {
+		p.report(key+".connect", "a rule has either connect or match; remove one, or write two rules")
+	}
+	g, err := profile.ParseGateway(rule.Connect)
+	if err != nil {
+		p.report(key+".connect", "%v", err)
+		return
+	}
+	if j, ok := first.earlier(g.Address, i); ok {
+		p.report(key+".connect", "the same gateway as in devices.rules[%d]; remove one", j)
+	}
+	settings, _ := line.Parse(rule.Line) // checkRule reports the error
+	dtr, _ := line.ParseDrive(rule.DTR)
+	rts, _ := line.ParseDrive(rule.RTS)
+	var hupcl line.Drive
+	if rule.HUPCL == "on" {
+		hupcl = line.DriveOn
+	}
+	for _, one := range []struct {
+		key  string
+		rule profile.Rule
+	}{{"line", profile.Rule{Line: settings, Protocol: profile.Protocol(rule.Protocol)}}, {"dtr", profile.Rule{DTR: dtr}}, {"rts", profile.Rule{RTS: rts}}, {"hupcl", profile.Rule{HUPCL: hupcl}}, {"rs485", profile.Rule{RS485: line.RS485{On: rule.RS485.On}}}} {
+		one.rule.Match.Path = g.String()
+		if err := one.rule.CheckGateway(); err != nil {
+			p.report(key+"."+one.key, "%v", err)
+		}
+	}
+}
+
+// StandbyMembers returns what a rule's standby says. With isOn and without ids it trusts every member.
+func (c Cluster) StandbyMembers(list []string) (isOn bool, ids []identity.NodeID, err error) {
+	if len(list) == 1 {
+		if on, ok := c.standbyWord(list[0]); ok {
+			return on, nil, nil
+		}
+	}
+	ids, err = c.Members(list)
+	return len(ids) > 0, ids, err
+}
+
+// standbyWord reads an item of standby as true or false. A name of cluster.nodes comes first.
+func (c Cluster) standbyWord(item string) (on, ok bool) {
+	if _, isName := c.Nodes[item]; isName {
+		return false, false
+	}
+	return spelling.Bool(item)
+}
+
+// isStandby reports whether key is a rule's standby.
+func isStandby(key string) bool {
+	return strings.HasPrefix(key, "devices.rules[") && strings.HasSuffix(key, "].standby")
+}
+
+// checkStandby checks the standby of a rule, which is at key.
+func (c *Config) checkStandby(p *places, key string, rule Rule) {
+	if rule.Standby != nil && len(rule.Standby) == 0 {
+		p.report(key, "is empty; write true, list the members that may stand by, or remove it")
+	}
+	for i, item := range rule.Standby {
+		if _, isWord := c.Cluster.standbyWord(item); !isWord {
+			c.checkMember(p, fmt.Sprintf("%s[%d]", key, i), item)
+		} else if len(rule.Standby) > 1 {
+			p.report(key, "has %s in a list; write either true, false or members", item)
+		}
+	}
+	if _, err := profile.ParseGateway(rule.Connect); err != nil && rule.Connect != "" {
+		return // checkConnect reports it
+	}
+	r := profile.Rule{Match: profile.Match{Path: rule.Connect}, Name: rule.Name, CloseUnused: rule.CloseUnused, Hold: rule.Hold}
+	r.Standby, r.StandbyNodes, _ = c.Cluster.StandbyMembers(rule.Standby) // wrong members are reported already
+	r.Allow, _, _ = c.Cluster.RuleMembers(rule.Allow)
+	r.AllowRead, _, _ = c.Cluster.RuleMembers(rule.AllowRead)
+	if err := r.CheckStandby(); err != nil {
+		p.report(key, "%v", err)
+	}
+}
+
+func checkSilent(p *places, key string, r Rule) {
+	if r.Expect != 0 && r.Expect < profile.MinExpect {
+		p.report(key+".expect", "%v is too short; write at least %v", r.Expect, profile.MinExpect)
+	}
+	switch {
+	case r.WhenSilent == "":
+	case !profile.MayReplugUnasked(r.Kind):
+		p.report(key+".when_silent", "the agent never replugs a %s by itself; remove it", r.Kind)
+	case r.Expect == 0:
+		p.report(key+".when_silent", "has no effect without expect; add that, such as expect: 30s, or remove this")
+	}
+}
+
+// usb reads the mapping at the key usb of an attachment. Its link is optional.
+func (w *walker) usb(n *yaml.Node, t reflect.Type, key string) any {
+	file, ok := w.mapping(n, t, key).(map[string]any)
+	if !ok {
+		return nil
+	}
+	if file["link"] == nil {
+		file["link"] = client.UsualLink
+	}
+	return file
+}
+
+func (c *Config) checkAttachments(p *places) {
+	first := map[string]int{}
+	for i, a := range c.Attachments {
+		key := fmt.Sprintf("attachments[%d]", i)
+		for _, err := range a.Check() {
+			p.report(strings.TrimSuffix(key+"."+err.Key, "."), "%v", err)
+		}
+		where := a.Where()
+		if where == "" || a.HasFreePort() {
+			continue
+		}
+		if a.USB.Link == client.UsualLink {
+			where = "the usual link for " + a.Device
+		}
+		if j, twice := first[where]; twice {
+			p.report(key+"."+string(a.Kind()), "%s is also the place of attachments[%d]; remove one", where, j)
+			continue
+		}
+		first[where] = i
+	}
+}

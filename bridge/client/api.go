@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -272,3 +273,76 @@ const (
 	TakePolite = session.TakePolite
 	TakeForce  = session.TakeForce
 )
+
+// Problem is a lasting fault, or a note.
+type Problem struct {
+	Code   problem.Code `json:"code,omitempty"`   // stable; empty: the agent is of 0.2.0 or older
+	Object string       `json:"object,omitempty"` // what has the fault, such as "device lock"
+	Cause  string       `json:"cause"`            //
+	Next   string       `json:"next,omitempty"`   // what a person should do
+	// Summary is the object, the cause and what it affects, in one line.
+	Summary string  `json:"summary"`
+	Since   Seconds `json:"since_s"` // for how long it has lasted
+	// Affects has the attachments and programs that the hidden problems are about.
+	Affects []string `json:"affects,omitempty"`
+	// Hides has the problems that have this one as their cause. They are listed nowhere else.
+	Hides []Problem `json:"hides,omitempty"`
+}
+
+// Details returns ProblemDetails. For an agent that has none it splits the lines of Problems, and
+// the codes stay empty.
+func (s Status) Details() (all []Problem) {
+	if len(s.ProblemDetails) > 0 {
+		return s.ProblemDetails
+	}
+	for _, line := range s.Problems {
+		p := problem.Parse("", line)
+		all = append(all, Problem{Object: p.Object, Cause: p.Cause, Next: p.Next, Summary: p.Summary()})
+	}
+	return all
+}
+
+// KubeSpan is the state of the machine's KubeSpan, the WireGuard mesh between the nodes of a Talos
+// cluster. The agent only reads it and changes nothing.
+type KubeSpan struct {
+	Present bool       `json:"present"` // the agent reaches members by it
+	Address netip.Addr `json:"address,omitzero"`
+	Link    int        `json:"link"` // interface index
+	MTU     int        `json:"mtu"`  // bytes of an IP packet
+	// Rights is "NET_ADMIN" or "address only". With the latter, Peers are not known.
+	Rights string `json:"rights"`
+	// Bypass says how to reach members on nodes of a dead KubeSpan, although Talos still routes
+	// packets for these nodes into it. "mark": the agent's packets have Talos's mark 0x20, so they
+	// are not routed into it. "relay": the agent may not set marks, so a member outside the
+	// KubeSpan has to relay.
+	Bypass string         `json:"bypass"`
+	Rule   bool           `json:"rule"`             // Talos's routing rule is in force
+	Forced bool           `json:"forced"`           // the rule routes packets into the KubeSpan
+	Detail string         `json:"detail,omitempty"` // why KubeSpan is not present, or its peers are not known
+	Peers  []KubeSpanPeer `json:"peers,omitempty"`
+}
+
+// KubeSpanPeer is another node of the KubeSpan, a member or not.
+type KubeSpanPeer struct {
+	Address  netip.Addr `json:"address,omitzero"`
+	Node     string     `json:"node,omitempty"`     // the member that reports this address as its own
+	Endpoint string     `json:"endpoint,omitempty"` // where WireGuard sends to, IP:PORT
+	Class    string     `json:"class,omitempty"`    // of the endpoint, as in Node
+	State    string     `json:"state"`              // alive, silent or unknown, from changes of WireGuard's counters
+	Received uint64     `json:"received"`           // bytes
+	Sent     uint64     `json:"sent"`               // bytes
+	Tunnel   string     `json:"tunnel,omitempty"`   // network interface of the tunnel through which the endpoint is reached, if any
+	// Mesh: the peer's allowed IPs include mesh addresses.
+	Mesh bool `json:"mesh,omitempty"`
+}
+
+// WireTraffic is what an agent has sent to other members and received, in bytes with their IP and UDP
+// headers.
+type WireTraffic struct {
+	Sent     uint64 `json:"sent_bytes"`     // since the agent's start
+	Received uint64 `json:"received_bytes"` // since the agent's start
+	// PerDay is both together during the last day. In the first day it is extrapolated.
+	PerDay uint64 `json:"bytes_per_day"`
+	// Metered is mesh.metered.
+	Metered bool `json:"metered,omitempty"`
+}

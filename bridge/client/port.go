@@ -3,13 +3,18 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"iter"
+	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"go.bug.st/serial"
 
+	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -250,3 +255,225 @@ func (p *Port) Device() string { return p.device }
 
 // String names the port for people.
 func (p *Port) String() string { return fmt.Sprintf("device %q", p.device) }
+
+// portState is the state of a port.
+type portState struct {
+	line      line.Settings   // in force; zero: not known
+	known, on line.ModemLines // as Port.Modem returns them
+	note      string          // see Port.Note
+}
+
+func (p *Port) state() portState {
+	now := p.use.UART()
+	s := portState{line: now.Line, known: now.Known, on: now.Reported}
+	switch seen := p.use.View(); {
+	case seen.Failure != nil && seen.Connected:
+		s.note = seen.Failure.Error()
+	case seen.Failure != nil && !seen.Over:
+		s.note = fmt.Sprintf("the connection to the device is broken: %v", seen.Failure)
+	case seen.Users != "":
+		s.note = "used by others too: " + seen.Users
+	}
+	return s
+}
+
+// reportState calls event for each change of the state.
+func (p *Port) reportState() {
+	p.reporting.Lock()
+	defer p.reporting.Unlock()
+	before, now := p.reported, p.state()
+	p.reported = now
+	p.mu.Lock()
+	at := p.received
+	p.mu.Unlock()
+	if now.line != before.line && !now.line.IsZero() {
+		p.event(PortEvent{Kind: PortLine, Offset: at, Line: now.line})
+	}
+	if now.known != 0 && (now.known != before.known || now.on != before.on) {
+		p.event(PortEvent{Kind: PortModem, Offset: at, Known: now.known, On: now.on})
+	}
+	if now.note != before.note {
+		p.event(PortEvent{Kind: PortNote, Offset: at, Text: now.note})
+	}
+}
+
+// gap counts lost bytes and calls event.
+func (p *Port) gap(e PortEvent) {
+	e.Kind = PortGap
+	p.mu.Lock()
+	e.Offset = p.received
+	p.lost.Gaps++
+	p.lost.Unknown = p.lost.Unknown || e.Unknown
+	if e.ToDevice {
+		p.lost.ToDevice += e.Lost
+	} else {
+		p.lost.FromDevice += e.Lost
+	}
+	p.mu.Unlock()
+	p.reporting.Lock()
+	defer p.reporting.Unlock()
+	p.event(e)
+}
+
+// portSink is the Sink of a Port's session.
+type portSink struct {
+	sink
+	port *Port
+}
+
+var (
+	_ link.ArrivalObserver = portSink{}
+	_ use.SessionObserver  = portSink{}
+	_ use.LossObserver     = portSink{}
+	_ use.StatusObserver   = portSink{}
+)
+
+// ControlArrived reports what a control has changed in the use, and wakes Modem.
+func (s portSink) ControlArrived(session.Control) {
+	s.mu.Lock()
+	s.changed.Broadcast()
+	s.mu.Unlock()
+	s.port.reportState()
+}
+
+// Apply implements link.Sink. It counts gaps, whose place in the data matters.
+func (s portSink) Apply(_ context.Context, c session.Control) {
+	if c.Kind == session.KindGap || c.Kind == session.KindLoss {
+		s.port.gap(PortEvent{ToDevice: c.Kind == session.KindLoss, Lost: c.Lost, Unknown: c.Unknown})
+	}
+}
+
+// SessionBegins counts the bytes that the device sent between two sessions.
+func (s portSink) SessionBegins(afterGap bool) {
+	if afterGap {
+		s.port.gap(PortEvent{Unknown: true})
+	}
+}
+
+// BytesLost counts the bytes for the device that were lost with a session.
+func (s portSink) BytesLost(n uint64) { s.port.gap(PortEvent{ToDevice: true, Lost: n}) }
+
+// StatusChanged reports changes of the use's status.
+func (s portSink) StatusChanged() { s.port.reportState() }
+
+// ByDefault is the PortSetting.By of a value that nobody has set.
+const ByDefault = "default"
+
+// PortSetting is a setting of a published port, and where it comes from. Zero: the port has no such setting.
+type PortSetting struct {
+	Value string `json:"value"` // as the configuration writes it
+	By    string `json:"by"`    // ByCommand, the place of a rule, ByProfile or ByDefault
+	// Overrides is the other value that the port's rule has, if By is ByCommand.
+	Overrides string `json:"overrides,omitempty"`
+}
+
+// PortSettings are the settings of a published port that "serialspan publish" can set.
+type PortSettings struct {
+	Name        PortSetting `json:"name,omitzero"`
+	Kind        PortSetting `json:"kind,omitzero"`
+	Profile     PortSetting `json:"profile,omitzero"`
+	Line        PortSetting `json:"line,omitzero"`
+	Protocol    PortSetting `json:"protocol,omitzero"`
+	Busy        PortSetting `json:"busy,omitzero"`
+	Hold        PortSetting `json:"hold,omitzero"`
+	History     PortSetting `json:"history,omitzero"`
+	KeepHistory PortSetting `json:"keep_history,omitzero"`
+	Expect      PortSetting `json:"expect,omitzero"`
+	Standby     PortSetting `json:"standby,omitzero"`
+}
+
+// All yields each field with its key in a rule, in the order of profile.Rule.Settings.
+func (s *PortSettings) All() iter.Seq2[string, *PortSetting] {
+	return func(yield func(string, *PortSetting) bool) {
+		for _, field := range []struct {
+			key     string
+			setting *PortSetting
+		}{
+			{"name", &s.Name}, {"kind", &s.Kind}, {"profile", &s.Profile}, {"line", &s.Line}, {"protocol", &s.Protocol},
+			{"busy", &s.Busy}, {"hold", &s.Hold}, {"history", &s.History}, {"keep_history", &s.KeepHistory}, {"expect", &s.Expect},
+			{"standby", &s.Standby},
+		} {
+			if !yield(field.key, field.setting) {
+				return
+			}
+		}
+	}
+}
+
+// PortError is an error of OpenPort or a Port for which go.bug.st/serial has a code. It is not a
+// serial.PortError, because only that package can make one, but it has the same method Code. To
+// test errors of both kinds of ports, write
+//
+//	if e, ok := errors.AsType[interface {
+//		error
+//		Code() serial.PortErrorCode
+//	}](err); ok && e.Code() == serial.PortBusy { … }
+//
+// The codes, and the Code of the *Error that a PortError wraps:
+//
+//	PortBusy                  Busy, Kicked
+//	PortNotFound              NotFound, Ambiguous, Away
+//	PermissionDenied          Refused
+//	PortClosed                net.ErrClosed after Close, Stopping
+//	InvalidSpeed, InvalidDataBits, InvalidParity, InvalidStopBits
+//	                          Invalid, or Failed if the device's driver did not
+//	                          take the settings: the first that differs
+//	InvalidTimeoutValue       Invalid
+//	FunctionNotImplemented    Unsupported: no modem lines, no break
+type PortError struct {
+	code serial.PortErrorCode
+	err  error
+}
+
+// Code returns the code that go.bug.st/serial has for it.
+func (e *PortError) Code() serial.PortErrorCode { return e.code }
+
+// Error returns what happened, to which device, and what to do.
+func (e *PortError) Error() string { return e.err.Error() }
+
+// Unwrap returns an *Error, which unwraps to its Code.
+func (e *PortError) Unwrap() error { return e.err }
+
+// portError makes a PortError of an error for which go.bug.st/serial has a code. Other errors and nil
+// stay unchanged.
+func portError(err error) error {
+	if err == nil {
+		return nil
+	}
+	if _, is := errors.AsType[*PortError](err); is {
+		return err
+	}
+	for _, row := range []struct {
+		codes []Code
+		code  serial.PortErrorCode
+	}{
+		{[]Code{Busy, Kicked}, serial.PortBusy},
+		{[]Code{NotFound, Ambiguous, Away}, serial.PortNotFound},
+		{[]Code{Refused}, serial.PermissionDenied},
+		{[]Code{Stopping}, serial.PortClosed},
+		{[]Code{Unsupported}, serial.FunctionNotImplemented},
+	} {
+		if slices.ContainsFunc(row.codes, func(c Code) bool { return errors.Is(err, c) }) {
+			return &PortError{row.code, err}
+		}
+	}
+	return err
+}
+
+// closedError says that Close was called.
+func closedError(verb, device string) error {
+	return &PortError{serial.PortClosed, &closedPort{verb, device}}
+}
+
+// closedPort says that a call came after Close, or was ended by it. It unwraps to net.ErrClosed.
+type closedPort struct{ verb, device string }
+
+func (e *closedPort) Error() string {
+	return e.verb + " device \"" + e.device + "\": the port is closed"
+}
+
+func (e *closedPort) Unwrap() error { return net.ErrClosed }
+
+func (p *Port) readOnlyError(verb string) error {
+	return Errorf(Refused, "open it without ReadOnly", "%s device %q: it was opened to read along", verb, p.device)
+}

@@ -1,10 +1,14 @@
 package homeassistant
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/hex"
+	"errors"
 	"log/slog"
 	"math"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/bridge/zwave"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -294,4 +299,144 @@ func (d *device) press(ctx context.Context) {
 		return
 	}
 	d.log.Info("device was reset by Home Assistant")
+}
+
+// homeTime is how long a stick may take to answer.
+const homeTime = 3 * time.Second
+
+// A stick's answers to a frame, and how a refused frame is repeated (INS12350, 6.3).
+const (
+	ack, nak, can = 0x06, 0x15, 0x18
+
+	maxTries   = 4
+	pauseFirst = 100 * time.Millisecond
+	pauseMore  = time.Second // for each further try
+)
+
+var errSilent = errors.New("the stick does not answer")
+
+// askHomeID asks an unused Z-Wave stick for the ID of its network: Home Assistant needs it before any
+// program has used the stick.
+func (d *device) askHomeID(ctx context.Context) {
+	err := d.sendOwn(ctx, zwave.AskHome(), func(*turn) bool { return d.hasHomeID })
+	d.mu.Lock()
+	d.isSilent = err == errSilent
+	d.mu.Unlock()
+	if err != nil {
+		d.log.Info("stick did not report its Z-Wave network; asking again later", "err", err)
+	}
+}
+
+// resetZWave makes the stick restart. The stick itself tells the program that uses it.
+func (d *device) resetZWave(ctx context.Context) error {
+	d.mu.Lock()
+	if d.turn != nil {
+		d.turn.addLocked(esphome.Request{Kind: esphome.KindData, Data: zwave.SoftReset()})
+		d.changed.Broadcast()
+		d.mu.Unlock()
+		return nil
+	}
+	d.mu.Unlock()
+	return d.sendOwn(ctx, zwave.SoftReset(), func(t *turn) bool { return t.answer == ack })
+}
+
+// sendOwn sends a frame to a stick that no client has. It repeats the frame if the stick refuses it.
+// It waits until isDone returns true; mu is held then.
+func (d *device) sendOwn(ctx context.Context, frame []byte, isDone func(*turn) bool) error {
+	t := &turn{device: d, opening: true}
+	u, err := t.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { <-d.inUse }()
+	defer u.Finish(finishTime, nil)
+	if err := u.Send([]byte{nak}); err != nil { // ends a frame that an earlier program has begun
+		return err
+	}
+	isRefused := func() bool { return t.answer == nak || t.answer == can }
+	for try := range maxTries {
+		t.waitFor(pauseFirst+time.Duration(max(try-1, 0))*pauseMore, func() bool { return false })
+		d.mu.Lock()
+		t.answer = 0
+		d.mu.Unlock()
+		if err := u.Send(frame); err != nil {
+			return err
+		}
+		done, refused := false, false
+		t.waitFor(homeTime, func() bool {
+			done, refused = isDone(t), isRefused()
+			return done || refused
+		})
+		if done {
+			return nil
+		}
+		// Without any answer, a reset may still have had its effect. A question does no harm.
+		if !refused && (try > 0 || !bytes.Equal(frame, zwave.AskHome())) {
+			break
+		}
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return cmp.Or(t.ended, errSilent)
+}
+
+// waitFor waits until isOver returns true or the use ends, but at most for limit. mu is held while
+// isOver runs.
+func (t *turn) waitFor(limit time.Duration, isOver func() bool) {
+	d, late := t.device, false
+	timer := time.AfterFunc(limit, func() {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		late = true
+		d.changed.Broadcast()
+	})
+	defer timer.Stop()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for !isOver() && !late && t.ended == nil {
+		d.changed.Wait()
+	}
+}
+
+// The types of services that other programs look for.
+const (
+	serviceESPHome = "_esphomelib._tcp"         // Home Assistant
+	serviceZWave   = "_zwave._tcp"              // Z-Wave JS
+	serviceZigbee  = "_zigbee-coordinator._tcp" // ZHA, Zigbee2MQTT
+)
+
+// isCoordinator reports whether the device is announced as a Zigbee stick on the network, which ZHA
+// finds by itself. Then it is not announced as an ESPHome device too: ZHA would find the stick twice.
+func (d *device) isCoordinator() bool { return d.offer.Coordinator != 0 && d.offer.Radio != "" }
+
+// recordsLocked are the device's present announcements. There are none while another program uses the
+// device: Home Assistant would set it up a second time. mu is held.
+func (d *device) recordsLocked() []mdns.Service {
+	o := d.offer
+	if !o.Announce || d.listenError != nil || d.hidden || d.isUsedElsewhereLocked() {
+		return nil
+	}
+	mac := hex.EncodeToString(o.MAC[:])
+	at, _ := netip.ParseAddr(o.Listen) // empty: all addresses
+	if at.IsUnspecified() {
+		at = netip.Addr{}
+	}
+	if d.isCoordinator() {
+		return []mdns.Service{{
+			Type: serviceZigbee, Name: o.Stick.Name, Host: o.Host(), Port: o.Coordinator, Address: o.CoordinatorAddress,
+			Text: []string{"radio_type=" + o.Radio, "serial_number=" + cmp.Or(o.Stick.Hardware.Serial, mac)},
+		}}
+	}
+	text := []string{
+		"mac=" + mac, "friendly_name=" + o.Stick.Name, "version=" + esphome.Version, "network=ethernet",
+		"project_name=" + esphome.ProjectOf(modelOf(o.Stick)), "project_version=" + d.config.Version,
+	}
+	if o.Key != "" {
+		text = append(text, "api_encryption="+esphome.Encryption)
+	}
+	all := []mdns.Service{{Type: serviceESPHome, Name: o.Host(), Host: o.Host(), Port: o.Port, Text: text, Address: at}}
+	if d.isZWave {
+		all = append(all, mdns.Service{Type: serviceZWave, Name: o.Stick.Name, Host: o.Host(), Port: o.Port, Text: []string{"protocol=esphome"}, Address: at})
+	}
+	return all
 }

@@ -1,5 +1,7 @@
 package session
 
+import "strings"
+
 // Kind is the kind of a CONTROL frame. Numbers are append-only. A receiver ignores kinds
 // that it does not know.
 type Kind uint64
@@ -89,3 +91,63 @@ type Control struct {
 	// on the outputs that are on at the start of a session without Open.Unopened.
 	AtOpen bool `cbor:"15,keyasint,omitempty"`
 }
+
+// Cause says why the owner sends a KindFailed. Numbers are append-only.
+type Cause uint64
+
+// The values of key 14 of CONTROL.
+const (
+	// CauseRefused: the device or its rule does not do what the consumer's control asked for.
+	CauseRefused Cause = 1
+	// CauseAway: the device is not there. The owner keeps the control's line settings and outputs,
+	// and applies them when the device is back. It does not keep a break or a reset.
+	CauseAway Cause = 2
+	// CauseChanged: another consumer or the rule has changed the line settings. No control of this
+	// consumer has failed.
+	CauseChanged Cause = 3
+)
+
+// Failure returns the cause of a KindFailed, and 0 for any other control. A cause of a newer version
+// counts as CauseRefused. For an owner that sends no cause, Failure reads the texts of the releases.
+func (c Control) Failure() Cause {
+	switch {
+	case c.Kind != KindFailed:
+		return 0
+	case c.Cause == CauseAway, c.Cause == CauseChanged:
+		return c.Cause
+	case c.Cause != 0:
+		return CauseRefused
+	case strings.HasPrefix(c.Text, "set by "):
+		return CauseChanged
+	case strings.Contains(c.Text, "device is gone"):
+		return CauseAway
+	}
+	return CauseRefused
+}
+
+// In a session with Accept.Zigbee, each side ends ASH, the link protocol of Silicon Labs' sticks.
+// Package bridge/internal/zigbee/ash has the rules. DATA of the consumer are always plain bytes. DATA of
+// the owner are plain too, except from KindZigbeeOn or KindZigbeeAdopted to KindZigbeeOff or
+// KindZigbeeLost: there they are records with EZSP frames. All controls of the owner have ClockMillis.
+const (
+	// KindZigbeeOn, from the owner, stands for the last byte of the stick's RSTACK. Number identifies
+	// the run of the stick that begins here.
+	KindZigbeeOn Kind = 30
+	// KindZigbeeOff, from either side: plain bytes follow. Bits: ZigbeeBootloader.
+	KindZigbeeOff Kind = 31
+	// KindZigbeeCommand, from the consumer: Frame is an EZSP command, and Number counts the commands.
+	// The owner sends it to the stick before its clock shows ClockMillis, or never.
+	KindZigbeeCommand Kind = 32
+	// KindZigbeeDropped, from the owner: the command with this Number never reaches the stick.
+	KindZigbeeDropped Kind = 33
+	// KindZigbeeAdopt, from the consumer: go on with the run Number of an earlier session. Bits is
+	// how many of its records the consumer has. Number 0 asks whether a run was left unfinished.
+	KindZigbeeAdopt Kind = 34
+	// KindZigbeeAdopted, from the owner: the run goes on. Number is the last command that the stick got.
+	KindZigbeeAdopted Kind = 35
+	// KindZigbeeLost, from the owner: the run cannot go on, and the program has to reset the stick.
+	KindZigbeeLost Kind = 36
+)
+
+// ZigbeeBootloader is a bit of KindZigbeeOff: the stick has agreed to start its bootloader.
+const ZigbeeBootloader = 1

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -343,4 +344,132 @@ func (u *Use) failsFast(err error) bool {
 	defer u.mu.Unlock()
 	target, isTarget := errors.AsType[*TargetError](err)
 	return u.FailFast && !u.hadSession && (isClose(err) || isTarget && !target.isUndecided())
+}
+
+// SetListening says whether the application has closed its sending side, and only waits for a reply.
+// Meanwhile the owner gives the device to any consumer that asks, and the use ends with its session.
+// SetListening(false) may block like Send.
+func (u *Use) SetListening(on bool) {
+	if u.listening.Swap(on) == on || u.ReadOnly {
+		return
+	}
+	if on {
+		u.Link().OfferControl(session.Control{Kind: session.KindListens, Bits: 1}) // without room, others wait a moment
+	} else {
+		u.Control(session.Control{Kind: session.KindListens})
+	}
+}
+
+// FinishListening is Finish for an application that may still read. When its bytes are delivered,
+// FinishListening calls wait, and ends the use after that. A use with assist does not wait: it would
+// confirm frames for a program that may be gone.
+func (u *Use) FinishListening(limit time.Duration, next <-chan struct{}, wait func()) {
+	if u.assist != nil {
+		u.Finish(limit, next)
+		return
+	}
+	u.program.End()
+	if u.Link().Finish(limit, next) {
+		u.SetListening(true)
+		wait()
+	}
+	u.Cancel(ErrLocalClosed)
+	u.Wait()
+}
+
+// endSession ends the session, if there is one, and prepares the next.
+func (u *Use) endSession(why session.CloseError) {
+	if u.HasSession() {
+		u.close(why, newID())
+	}
+}
+
+// close closes the link and counts the bytes that are lost with it. next is the ID of the next
+// session; zero: there is none.
+func (u *Use) close(why session.CloseError, next session.ID) {
+	l := u.Link()
+	lost := l.Close(why)
+	u.closedLinks.Go(l.Wait)
+	stats, _ := l.View()
+	u.mu.Lock()
+	u.users = ""
+	u.uart.NewSession()
+	if !u.countsLocked() {
+		lost = 0
+	}
+	u.ledger.lose(uint64(lost))
+	if next != (session.ID{}) {
+		u.ledger.totals.Add(totalsOf(stats))
+		u.link, u.open, u.target = link.New(next, u.config.Window, u.sink(), u.log), false, Target{}
+		u.changed.Broadcast()
+	}
+	u.mu.Unlock()
+	if u.assist != nil {
+		u.assist.sessionEnds()
+	}
+	if lost > 0 {
+		u.observers.bytesLost(uint64(lost))
+		u.Report(incident.Lost(incident.ToDevice, uint64(lost), "the session ended before they were confirmed"))
+		u.log.Warn("session lost; bytes for the device may be lost with it", "session", l.ID, "lost", lost, "reason", why.Code.Error())
+	}
+}
+
+// countsLocked reports whether the application's bytes count as sent or lost. They do not if
+// FailFast ends the use before its first session: the application gets an error then. mu is
+// held.
+func (u *Use) countsLocked() bool { return u.hadSession || !u.FailFast }
+
+// finished ends the use and wakes a caller that waits in Send. A suspended use stays as it is.
+func (u *Use) finished() {
+	if u.IsSuspended() {
+		return
+	}
+	u.mu.Lock()
+	u.over = true
+	u.changed.Broadcast()
+	u.mu.Unlock()
+	u.close(session.CloseError{Code: session.CodeNormal}, session.ID{})
+}
+
+// SessionObserver is a Sink that learns of each new session. afterGap: bytes between the last session
+// and this one are lost. It must not block.
+type SessionObserver interface{ SessionBegins(afterGap bool) }
+
+// LossObserver is a Sink that learns when at most n bytes for the device are lost. It must not block.
+type LossObserver interface{ BytesLost(n uint64) }
+
+// StatusObserver is a Sink that learns when the result of View may have changed. It must not block.
+type StatusObserver interface{ StatusChanged() }
+
+// observers are the optional methods of a use's Sink. None is nil, and no lock is held while one runs.
+type observers struct {
+	sessionBegins func(afterGap bool)
+	bytesLost     func(n uint64)
+	statusChanged func()
+}
+
+func observersOf(to link.Sink) observers {
+	all := observers{func(bool) {}, func(uint64) {}, func() {}}
+	if to, ok := to.(SessionObserver); ok {
+		all.sessionBegins = to.SessionBegins
+	}
+	if to, ok := to.(LossObserver); ok {
+		all.bytesLost = to.BytesLost
+	}
+	if to, ok := to.(StatusObserver); ok {
+		all.statusChanged = to.StatusChanged
+	}
+	return all
+}
+
+func (o *Options) notifyChange() {
+	if o.OnChange != nil {
+		o.OnChange()
+	}
+}
+
+func (o *Options) notifyEvent(e Event) {
+	if o.OnEvent != nil && e.Kind != 0 {
+		o.OnEvent(e)
+	}
 }

@@ -2,7 +2,14 @@
 // It also quotes texts that are no such names, for messages and commands.
 package naming
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
 
 // MaxLen is the length of the longest name, in bytes.
 const MaxLen = 63
@@ -26,4 +33,83 @@ func Check(s string) error {
 		}
 	}
 	return nil
+}
+
+// ErrTemplate is wrapped by the errors of Expand.
+var ErrTemplate = errors.New("not a name template")
+
+// Expand expands the template of a device name. {{.Node}} becomes the node's name, and
+// {{.Kind}} the device's kind; spaces inside the braces don't matter. All other text stays
+// as it is, so the result can be an invalid name.
+//
+// Package text/template is not used, because it would make the binary larger by 3 MB: the
+// linker then keeps all exported methods of all libraries.
+func Expand(template, node, kind string) (string, error) {
+	var out strings.Builder
+	rest := template
+	for {
+		before, after, found := strings.Cut(rest, "{{")
+		out.WriteString(before)
+		if !found {
+			break
+		}
+		field, tail, closed := strings.Cut(after, "}}")
+		if !closed {
+			return "", fmt.Errorf("expand name %q: %w: \"{{\" without \"}}\"", template, ErrTemplate)
+		}
+		switch strings.TrimSpace(field) {
+		case ".Node":
+			out.WriteString(node)
+		case ".Kind":
+			out.WriteString(kind)
+		default:
+			return "", fmt.Errorf("expand name %q: %w: {{%s}} is neither {{.Node}} nor {{.Kind}}", template, ErrTemplate, field)
+		}
+		rest = tail
+	}
+	if out.Len() == 0 {
+		return "", fmt.Errorf("expand name %q: %w: the result is empty", template, ErrTemplate)
+	}
+	return out.String(), nil
+}
+
+// Printable returns text as one line that a terminal or a browser only shows. It writes control
+// characters, line ends, marks that change the direction of text, and invalid UTF-8 as escapes of Go,
+// such as \n, \x1b and \u202e.
+func Printable(text string) string {
+	var b strings.Builder
+	for len(text) > 0 {
+		r, size := utf8.DecodeRuneInString(text)
+		if unicode.IsGraphic(r) && (r != utf8.RuneError || size > 1) {
+			b.WriteRune(r)
+		} else {
+			b.WriteString(strings.Trim(strconv.Quote(text[:size]), `"`))
+		}
+		text = text[size:]
+	}
+	return b.String()
+}
+
+// ShellWord returns text as one word of a shell command that people copy. A valid name and a usual
+// path stay as they are. Other text is in single quotes. Text with a character that a terminal
+// would not show as it is, such as a newline, is in $'…' (POSIX.1-2024, 2.2.4), with octal escapes.
+func ShellWord(text string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_@%+=:,./-"
+	if text != "" && text[0] != '=' && strings.Trim(text, plain) == "" { // zsh expands =NAME
+		return text
+	}
+	hidden := func(r rune) bool { return r == utf8.RuneError || !unicode.IsPrint(r) }
+	if !strings.ContainsFunc(text, hidden) {
+		return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	}
+	// No quote stays inside, so that a shell without $'…' still reads one word and runs nothing.
+	word := []byte("$'")
+	for _, b := range []byte(text) {
+		if strings.IndexByte(plain, b) >= 0 {
+			word = append(word, b)
+		} else {
+			word = fmt.Appendf(word, `\%03o`, b)
+		}
+	}
+	return string(word) + "'"
 }

@@ -1,13 +1,22 @@
 package device
 
 import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/bridge/internal/gateway"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -195,4 +204,224 @@ func (b *bus) stop() {
 	defer b.mu.Unlock()
 	b.stopped = true
 	b.timer.Stop()
+}
+
+func (w *Want) isModbusServer() bool { return profile.IsModbusTCP(w.Candidate.Path) }
+
+// chooseWire gives the queue the framing of the device's address. mu is held.
+func (b *bus) chooseWire(w *Want) {
+	if !w.isModbusServer() {
+		b.queue.Wire = nil
+		return
+	}
+	wire, ok := b.queue.Wire.(*modbus.ServerWire)
+	if !ok { // a gateway may still bring an answer for the previous process
+		wire = &modbus.ServerWire{Number: uint16(rand.Uint32())}
+	}
+	wire.ConnectPause, wire.Pause = w.Rule.Modbus.ConnectPause, w.Rule.Modbus.Pause
+	b.queue.Wire = wire
+}
+
+// redialIfStuck ends the connection to a server that has stopped answering on it. mu is held.
+func (b *bus) redialIfStuck() {
+	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
+	if port, ok := b.slot.Current().(*gateway.Port); ok && isServer && wire.IsStuck() && b.opens.Load() == b.opened {
+		port.Reset()
+	}
+}
+
+// UnitTotals counts the requests for one Modbus unit since its device was published. Each request that has
+// ended is in one of Requests, Expired, Cancelled and Refused.
+type UnitTotals struct {
+	Unit       byte
+	Requests   uint64        // that were sent: Answers, Timeouts, CRCErrors, and broadcasts
+	Answers    uint64        // exceptions included
+	Timeouts   uint64        // requests without an answer
+	CRCErrors  uint64        // requests with a damaged answer
+	Expired    uint64        // requests that waited too long, and were not sent
+	Cancelled  uint64        // requests whose program replaced them or left before they were sent
+	Refused    uint64        // writes of consumers that may only read
+	Late       uint64        // answers that came after their requests were counted in Timeouts
+	AnswerTime time.Duration // the sum over Answers, from the write of the request to the answer's last byte
+}
+
+// unitCounts has the totals of each unit that had a request.
+type unitCounts map[byte]*UnitTotals
+
+func (c unitCounts) of(unit byte) *UnitTotals {
+	if c[unit] == nil {
+		c[unit] = &UnitTotals{Unit: unit}
+	}
+	return c[unit]
+}
+
+func (c unitCounts) add(report modbus.Report[*master]) {
+	for _, h := range report.Heard {
+		if h.Kind == modbus.HeardLate {
+			c.of(h.Frame[0]).Late++
+		}
+	}
+	for _, r := range report.Ended {
+		switch unit := c.of(r.Frame[0]); r.Outcome {
+		case modbus.Answered:
+			unit.Requests++
+			unit.Answers++
+			unit.AnswerTime += r.Took
+		case modbus.Broadcast:
+			unit.Requests++
+		case modbus.TimedOut:
+			unit.Requests++
+			unit.Timeouts++
+		case modbus.Damaged:
+			unit.Requests++
+			unit.CRCErrors++
+		case modbus.Unsent:
+			unit.Expired++
+		case modbus.Cancelled:
+			unit.Cancelled++
+		}
+	}
+}
+
+// totals is Device.Units.
+func (b *bus) totals() (all []UnitTotals) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, unit := range b.counts {
+		all = append(all, *unit)
+	}
+	slices.SortFunc(all, func(x, y UnitTotals) int { return cmp.Compare(x.Unit, y.Unit) })
+	return all
+}
+
+// tell makes events of what has happened on the bus, and decodes it for monitors and the history.
+func (b *bus) tell(report modbus.Report[*master]) {
+	for _, change := range report.Changes {
+		text := "unit %d answers again"
+		if change.IsAsleep {
+			text = "unit %d has stopped answering"
+		}
+		b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf(text, change.Unit)})
+	}
+	if b.want().Rule.History == 0 && !slices.ContainsFunc(b.leases.all(), func(l *lease) bool { _, is := l.role.(*monitor); return is }) {
+		return
+	}
+	note := func(text string) {
+		if text != "" {
+			b.record(capture.Event{Kind: capture.Note, Text: text})
+		}
+	}
+	for _, h := range report.Heard {
+		note(describeHeard(h))
+	}
+	for _, r := range report.Ended {
+		note(describeEnd(r))
+	}
+	if r := report.Sent; r != nil {
+		who := "a closed program"
+		if r.From != nil {
+			who = b.config.NameOf(r.From.lease.peer)
+		}
+		note(who + " asks " + modbus.DescribeRequest(r.Frame))
+	}
+}
+
+func rounded(d time.Duration) time.Duration { return d.Round(100 * time.Microsecond) }
+
+// describeHeard returns a frame that is no answer to the request under way as text; "" for all else.
+func describeHeard(h modbus.Heard) string {
+	switch h.Kind {
+	case modbus.HeardLate:
+		return fmt.Sprintf("unit %d answers too late, after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
+	case modbus.HeardOtherRequest:
+		return "another master asks " + modbus.DescribeRequest(h.Frame)
+	case modbus.HeardOtherAnswer:
+		return fmt.Sprintf("unit %d answers the other master after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
+	case modbus.HeardStray:
+		return fmt.Sprintf("unit %d answers no known request: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
+	case modbus.HeardAtZero:
+		return fmt.Sprintf("unit %d answers a broadcast: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
+	}
+	return ""
+}
+
+// describeEnd returns the end of a request as text; "" for a broadcast.
+func describeEnd(r modbus.Result[*master]) string {
+	switch unit := r.Frame[0]; r.Outcome {
+	case modbus.Answered:
+		return fmt.Sprintf("unit %d answers after %v: %s", unit, rounded(r.Took), modbus.DescribeAnswer(r.Answer))
+	case modbus.TimedOut:
+		return fmt.Sprintf("unit %d has not answered for %v", unit, rounded(r.Took))
+	case modbus.Damaged:
+		return fmt.Sprintf("unit %d answers with a wrong CRC, or another master spoke at the same time", unit)
+	case modbus.Unsent:
+		return "expired in the queue: " + modbus.DescribeRequest(r.Frame)
+	case modbus.Cancelled:
+		return "given up by its program: " + modbus.DescribeRequest(r.Frame)
+	}
+	return ""
+}
+
+// noteLine notes line settings that a program has set. The bus keeps those of the rule.
+func (b *bus) noteLine(text string) {
+	if wanted, err := line.Parse(text); err == nil && wanted.Baud != b.want().ruleLine().Baud {
+		b.otherBaud.Store(uint32(wanted.Baud))
+	}
+}
+
+// ModbusProblems returns the problems and notes of a Modbus bus.
+func (d *Device) ModbusProblems() (all []problem.Problem) {
+	b := d.bus
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.queue == nil || !b.want().isModbus() || b.mode.problem(time.Since(b.began)) != "" { // GatewayProblem has that
+		return nil
+	}
+	for _, f := range b.queue.Faults(time.Since(b.began)) {
+		all = append(all, b.problemOf(f).HiddenBy(problem.OfDevice(b.name)))
+	}
+	return all
+}
+
+// problemOf returns a fault in words. mu is held.
+func (b *bus) problemOf(f modbus.Fault) problem.Problem {
+	device := "device " + b.name
+	unit := fmt.Sprintf("%s unit %d", device, f.Unit)
+	switch f.Kind {
+	case modbus.NeverAnswered:
+		return problem.New(problem.ModbusNoAnswers, device, b.whyNoAnswers(f))
+	case modbus.Echoes:
+		return problem.New(problem.ModbusEcho, device, `its adapter receives each request that it sends, and that echo can pass for the answer to a write; write "modbus: {echo: true}" in the device's rule`)
+	case modbus.AnswersLate:
+		return problem.Newf(problem.ModbusUnitLate, unit, `it has answered after %v, and the timeout is %v; write "modbus: {timeout: %v}" in the device's rule`,
+			f.Took.Round(10*time.Millisecond), b.queue.Config.AnswerTimeout(), (f.Took+f.Took/4).Truncate(time.Second)+time.Second)
+	case modbus.AnswersAtZero:
+		return problem.New(problem.ModbusUnitZero, unit, `it answers requests to unit 0, and no program gets these answers; ask it by its own address, or write "modbus: {unit_zero: answers}" in the device's rule`)
+	case modbus.Garbled:
+		return problem.Newf(problem.ModbusDamaged, unit, "its answers have been damaged for more than %v; check the line settings, the cable and its terminators, and that no other unit has its address", modbus.FailingLimit)
+	case modbus.Starved:
+		return problem.Newf(problem.ModbusUnsent, unit, "its requests have found the bus busy for more than %v; poll less, and look for noise or another master with: serialspan monitor", modbus.FailingLimit)
+	case modbus.Asleep:
+		return problem.New(problem.NoteModbusAsleep, unit, "it has answered before and is silent now, so it is asked less often while others wait")
+	}
+	return problem.Newf(problem.ModbusUnitSilent, unit, "it has been asked for more than %v and has never answered; check its address, power and line settings", modbus.FailingLimit)
+}
+
+// whyNoAnswers returns "cause; next step" for a bus that has never answered.
+func (b *bus) whyNoAnswers(f modbus.Fault) string {
+	w, cause := b.want(), fmt.Sprintf("no unit has answered any of %d Modbus requests", f.Count)
+	if f.Noise {
+		cause += ", and only damaged bytes came"
+	}
+	switch baud := b.otherBaud.Load(); {
+	case w.isModbusServer():
+		return cause + "; check the units' addresses, and the gateway's line settings and wires"
+	case w.isRawGateway():
+		return cause + "; check the units' addresses, and the gateway's line settings and wires, or write modbus:// if it speaks Modbus TCP"
+	case baud != 0 && baud != uint32(w.ruleLine().Baud):
+		wanted := w.ruleLine()
+		wanted.Baud = baud
+		return fmt.Sprintf(`%s: a program has set %d baud, but the bus keeps the rule's %v; write the units' settings in the device's rule, such as "line: %v"`, cause, baud, w.ruleLine(), wanted)
+	}
+	return fmt.Sprintf("%s; check that the units use %v, their addresses, and the wires A and B", cause, w.ruleLine())
 }

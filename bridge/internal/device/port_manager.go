@@ -13,7 +13,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Pauses before a port is opened again; a change of the hardware ends one.
@@ -307,4 +309,292 @@ func (m *portManager) whyGoneLocked() string {
 		return "being opened"
 	}
 	return m.fault.text
+}
+
+// A port is opened when somebody first asks for the device, and then stays open. The
+// agent does not open ports at its start: it would take them from programs of its own
+// machine, and each open moves DTR and RTS, which resets many boards. Until the first
+// open the port is only inspected from outside. A gateway, and a port whose
+// rule has a history, are opened at once.
+
+// inspectAgain is how often a port is inspected while another program has it. If only an
+// open shows the other program, as when that runs in another container, opens are also
+// this far apart: each moves DTR and RTS, and applications ask again and again.
+const inspectAgain = 10 * time.Second
+
+// unseenUserTime is how long a port counts as in use after an open has met the lock of a program that
+// Look cannot see. A consumer that asks meanwhile gets a new try.
+const unseenUserTime = 30 * time.Second
+
+// errUnused closes a port that nobody uses, as its rule says.
+var errUnused = errors.New("nobody uses it")
+
+// request makes run open the port, unless it is open, and waits for the result. If there
+// is no port, the error is a *session.CloseError that says why.
+func (m *portManager) request(ctx context.Context) error {
+	return m.requestWithin(ctx, m.openPatience())
+}
+
+func (m *portManager) requestWithin(ctx context.Context, limit time.Duration) error {
+	outcome := make(chan error, 1)
+	m.mu.Lock()
+	if m.release != nil || !m.want().Openable() || m.leases.closeReason() != nil || time.Now().Before(m.noOpenBefore) {
+		defer m.mu.Unlock()
+		return m.portErrorLocked()
+	}
+	m.isRequested = true
+	m.requests = append(m.requests, outcome)
+	m.mu.Unlock()
+	wake(m.recheck)
+	patience := time.NewTimer(limit)
+	defer patience.Stop()
+	select {
+	case err := <-outcome:
+		return err
+	case <-patience.C:
+		return &session.CloseError{Code: session.CodeGone, Text: m.whyGone()}
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// portErrorLocked returns why there is no port, or nil if there is one. mu is held.
+func (m *portManager) portErrorLocked() error {
+	why := session.CloseError{Code: session.CodeGone, Text: m.whyGoneLocked()}
+	switch closed := m.leases.closeReason(); {
+	case closed != nil:
+		why = *closed
+	case m.release != nil:
+		return nil
+	case m.fault.busy && m.want().Openable():
+		why.Code = session.CodeOccupied
+	}
+	return &why
+}
+
+// answerRequests gives all callers of request their result.
+func (m *portManager) answerRequests() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.answerRequestsLocked()
+}
+
+func (m *portManager) answerRequestsLocked() {
+	for _, outcome := range m.requests {
+		outcome <- m.portErrorLocked()
+	}
+	m.requests = nil
+}
+
+// wantsOpen reports whether the port shall be open, and whether there is one to open.
+func (m *portManager) wantsOpen() (asked, openable bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.want().Openable() {
+		m.answerRequestsLocked()
+	}
+	// A history also has what the device sends while nobody uses it.
+	keeps := m.want().Rule.History > 0 && !time.Now().Before(m.noOpenBefore)
+	keeps = keeps || m.want().isGateway() && !m.want().Rule.CloseUnused
+	return m.isRequested || keeps, m.want().Openable()
+}
+
+// inspect checks, without opening the port, whether it could be opened.
+func (m *portManager) inspect() error {
+	m.mu.Lock()
+	path, spared := m.want().Candidate.Path, time.Now().Before(m.noOpenBefore) || time.Now().Before(m.busyUntil)
+	m.mu.Unlock()
+	if spared {
+		return port.ErrBusy
+	}
+	var err error
+	if !profile.IsGateway(path) {
+		err = m.config.Look(path)
+	}
+	m.mu.Lock()
+	changed := m.setFaultLocked(err)
+	m.mu.Unlock()
+	if changed && err != nil {
+		m.log.Warn("port cannot be opened now", "err", err)
+	}
+	if changed {
+		m.config.Changed()
+	}
+	return err
+}
+
+// awaitRelease returns when ctx, which belongs to the open port, is done. If the rule says so, it
+// releases the port itself once nobody uses it.
+func (m *portManager) awaitRelease(ctx context.Context, port slot.Port) {
+	for ctx.Err() == nil {
+		_, changed := m.leases.watch()
+		if _, unused := m.status(); unused {
+			m.releaseUnused(ctx, port)
+			continue
+		}
+		select {
+		case <-changed:
+		case <-m.useChanged:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// isUnusedLocked reports whether the port shall be closed for lack of users. mu is held.
+func (m *portManager) isUnusedLocked() bool {
+	return m.want().Rule.CloseUnused && len(m.leases.all()) == 0 && m.pins == 0
+}
+
+// releaseUnused lets the driver send the last bytes, and releases the port unless it has a user by
+// then. It takes the gate, because a session that begins has the port before it has its lease.
+func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
+	_ = m.settings.drain(ctx, port, likeDriver, func() bool { return false }) // Close reports bytes that it drops
+	select {
+	case m.leases.gate <- struct{}{}:
+		defer func() { <-m.leases.gate }()
+	case <-ctx.Done():
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isUnusedLocked() && m.release != nil {
+		m.release(errUnused)
+		m.release, m.isRequested = nil, false
+		m.settings.forgetSessions()
+		m.log.Info("port closed, nobody uses it")
+	}
+}
+
+// pin keeps the port open without a lease, until unpin.
+func (m *portManager) pin() (unpin func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.pins++
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.pins--
+		wake(m.useChanged)
+	}
+}
+
+// A gateway is dialled as soon as it is published: only a dial shows whether it is there. When its
+// connection ends, it is dialled again at once. For redialGrace nobody is told that the device is
+// away. Writers wait meanwhile, and the next connection begins with a gap.
+
+const (
+	redialGrace = 2 * time.Second
+	// Pauses between the dials within redialGrace.
+	redialFirst = 50 * time.Millisecond
+	redialMost  = 200 * time.Millisecond
+	// redialLeast is the shortest timeout of such a dial.
+	redialLeast = 250 * time.Millisecond
+)
+
+// errRedial ends a connection to a gateway on request.
+var errRedial = &gateway.AwayError{Cause: "being dialled again", Next: "wait"}
+
+// open opens the tty, or dials the gateway.
+func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error) {
+	if !profile.IsGateway(spec.Path) {
+		return m.openTTY(spec)
+	}
+	g, err := profile.ParseGateway(spec.Path)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := m.whileOrdered(ctx)
+	defer cancel()
+	m.dialer.Dial = m.config.Dial
+	port, err := m.dialer.Open(ctx, gateway.Spec{Gateway: g, Line: spec.Line, DTR: spec.DTR, RTS: spec.RTS, Timeout: m.dialTimeout})
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.dialError, _ = errors.AsType[*gateway.AwayError](err)
+	if err == nil && m.dialer.IsUnsteady() {
+		m.unsteady = time.Now()
+	}
+	return port, err
+}
+
+// serve is openAndServe. For a gateway it returns only when there has been no connection for
+// redialGrace.
+func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
+	if wasOpen, err = m.openAndServe(ctx, hold); !wasOpen || !m.want().isGateway() {
+		return wasOpen, err
+	}
+	defer func() { m.dialTimeout = 0 }()
+	pause := backoff.Backoff{First: redialFirst, Most: redialMost}
+	for lost := time.Now(); ctx.Err() == nil && isAway(err) && !errors.Is(err, errUnwanted) && !m.want().Rule.Standby && time.Since(lost) < redialGrace; {
+		m.log.Debug("gateway is dialled again", "err", err)
+		m.dialTimeout = max(redialGrace-time.Since(lost), redialLeast)
+		var opened bool
+		if opened, err = m.openAndServe(ctx, hold); opened {
+			lost = time.Now()
+			pause.Reset()
+		} else {
+			pause.Wait(ctx, 0, nil)
+		}
+	}
+	return true, err
+}
+
+// hangUp ends the connection to the gateway, if there is one.
+func (m *portManager) hangUp() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.release != nil {
+		m.release(errRedial)
+		m.release = nil
+	}
+}
+
+// openDialPatience is how long an OPEN waits for a dial. Its consumer gives up after 2 s, and would
+// blame this node for a gateway that does not answer.
+const openDialPatience = 1500 * time.Millisecond
+
+// openPatience returns how long a request waits for the port. A gateway that is away is refused at
+// once, as an unplugged stick is. The request only brings its next dial forward.
+func (m *portManager) openPatience() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case !m.want().isGateway():
+		return waitPatience
+	case m.fault.away:
+		return 0
+	}
+	return openDialPatience
+}
+
+// awaitRedial waits while a gateway is dialled again, as long as an OPEN does.
+func (m *portManager) awaitRedial() {
+	if m.slot.Current() == nil && m.want().isGateway() {
+		_ = m.request(context.Background()) // the caller finds no port then
+	}
+}
+
+// dialPatience bounds AwaitDial: the longest dial, with the negotiation of RFC 2217.
+const dialPatience = 6 * time.Second
+
+// gatewayProblem is Device.gatewayProblem.
+func (m *portManager) gatewayProblem() (problem.Code, string) {
+	port := m.slot.Current()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if kept := m.keptLocked(); kept != nil {
+		return problem.GatewayKept, kept.Cause + "; " + kept.Next
+	}
+	if away := m.dialError; port == nil && m.fault.away && away != nil && m.want().Present {
+		return problem.GatewayAway, away.Cause + "; " + away.Next
+	}
+	if at := m.unsteady; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
+		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; end its other client, and check its log"
+	}
+	if c, ok := port.(*gateway.ComPort); ok {
+		if writers, _ := split(m.leases.all()); len(writers) > 0 {
+			return problem.GatewaySettings, c.Problem(m.settings.asked())
+		}
+		return problem.GatewaySettings, c.Problem(m.want().ruleLine())
+	}
+	return "", ""
 }

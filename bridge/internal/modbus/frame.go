@@ -1,6 +1,11 @@
 package modbus
 
-import "encoding/binary"
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+)
 
 // Sizes of an RTU frame, in bytes.
 const (
@@ -166,3 +171,141 @@ func BeginsWithRequest(p []byte) int {
 }
 
 func word(p []byte, offset int) int { return int(binary.BigEndian.Uint16(p[offset:])) }
+
+// Limits of function 20, read file record (application protocol, section 6.14).
+const (
+	fileReference = 6 // the first byte of each part
+	filePart      = 7 // the size of a part
+	mostRecords   = 0x7c
+)
+
+// IsRead reports whether a request changes nothing in any unit. Many units search their input for a
+// frame, and so find one inside a frame that they do not know. So a request with surplus bytes is no
+// read, nor is one that has a write in its data. The reads other than function 20 are too short for that.
+func IsRead(request []byte) bool {
+	if requestSize(request) != len(request) {
+		return false
+	}
+	switch request[1] {
+	case 1, 2, 3, 4, 7, 11, 12, 17, 24, 43:
+		return true
+	case 20:
+		return isFileRead(request[3:len(request)-crcSize]) && !hidesWrite(request)
+	}
+	return false
+}
+
+// isFileRead reports whether the data of function 20 have the standard's form.
+func isFileRead(data []byte) bool {
+	for part := range slices.Chunk(data, filePart) {
+		if len(part) < filePart || part[0] != fileReference || word(part, 5) > mostRecords {
+			return false
+		}
+	}
+	return len(data) > 0
+}
+
+// hidesWrite reports whether a frame that is no read of the standard begins after the first byte of a
+// request. A frame of an unknown function may have any size, so an honest request can have one by
+// chance, the sooner the more parts it has. That request is no read either.
+func hidesWrite(request []byte) bool {
+	for at := 1; at+minFrame <= len(request); at++ {
+		p := request[at:]
+		switch size := BeginsWithRequest(p); {
+		case size > 0 && !IsRead(p[:size]):
+			return true
+		case requestSize(p) == sizeUnknown && p[1] != 0 && p[1]&exceptionBit == 0 && hasFrame(p):
+			return true
+		}
+	}
+	return false
+}
+
+// hasFrame reports whether p begins with a frame of any size.
+func hasFrame(p []byte) bool {
+	sum := crc(p[:minFrame-1])
+	for _, b := range p[minFrame-1:] {
+		if sum = crcAfter(sum, b); sum == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// fit says how well a frame answers a request.
+type fit uint8
+
+const (
+	noFit    fit = iota
+	oddFit       // unit and function are right, but the byte count or the written value is unusual
+	exactFit     // also an exception
+)
+
+// fitOf compares a request with p, which has at least minFrame bytes of an answer. Some units answer a
+// request to unit 0 with their own address, so any address fits that request.
+func fitOf(request, p []byte) fit {
+	function := request[1]
+	switch {
+	case p[0] != request[0] && request[0] != broadcast, p[1]&^exceptionBit != function&^exceptionBit:
+		return noFit
+	case p[1] != function, requestSize(request) != len(request):
+		return exactFit
+	}
+	switch function {
+	case 1, 2, 3, 4, 23:
+		if int(p[2]) != byteCount(request) {
+			return oddFit
+		}
+	case 5, 6, 15, 16, 22:
+		if word(p, 2) != word(request, 2) { // the address
+			return noFit
+		}
+		if n := min(len(p), AnswerSize(request)-crcSize); !bytes.Equal(p[4:n], request[4:n]) {
+			return oddFit
+		}
+	}
+	return exactFit
+}
+
+// hasSameTarget reports whether two requests have the same unit and function. An exception fits both then.
+func hasSameTarget(a, b []byte) bool {
+	return a[1] == b[1] && (a[0] == b[0] || a[0] == broadcast || b[0] == broadcast)
+}
+
+// mayMirror reports whether the answer to a request can be equal to it, and so look like an echo.
+func mayMirror(request []byte) bool {
+	switch request[1] {
+	case 5, 6, 21, 22:
+		return true
+	}
+	return requestSize(request) != len(request)
+}
+
+func isException(answer []byte) bool { return answer[1]&exceptionBit != 0 }
+
+// tcpHeader is the size of transaction, protocol and length.
+const tcpHeader = 6
+
+// ParseTCP reads the Modbus TCP request that p begins with. It returns the request as a new RTU
+// frame, and its size in p. Size 0 without an error: p has no whole request yet. After an error
+// the rest of the connection is useless.
+func ParseTCP(p []byte) (transaction uint16, request []byte, size int, err error) {
+	if len(p) < tcpHeader {
+		return 0, nil, 0, nil
+	}
+	length := word(p, 4)
+	if word(p, 2) != 0 || length+crcSize < minFrame || length+crcSize > maxFrame {
+		return 0, nil, 0, fmt.Errorf("% x is no header of Modbus TCP", p[:tcpHeader])
+	}
+	if size = tcpHeader + length; len(p) < size {
+		return 0, nil, 0, nil
+	}
+	return binary.BigEndian.Uint16(p), Seal(slices.Clone(p[tcpHeader:size])), size, nil
+}
+
+// TCP returns an RTU frame in the form of Modbus TCP.
+func TCP(transaction uint16, frame []byte) []byte {
+	body := frame[:len(frame)-crcSize]
+	p := binary.BigEndian.AppendUint16(make([]byte, 0, tcpHeader+len(body)), transaction)
+	return append(binary.BigEndian.AppendUint32(p, uint32(len(body))), body...)
+}

@@ -32,7 +32,7 @@
 //
 // # Wire
 //
-// The controls are in bridge/session/zigbee.go. During a run the owner's DATA are records, each with
+// The controls are in bridge/session/control.go. During a run the owner's DATA are records, each with
 // the escapes, the CRC and the flag of an ASH frame. Numbers are unsigned varints.
 //
 //	count | command | clock, unless command is 0 | EZSP frame
