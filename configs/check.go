@@ -332,7 +332,8 @@ func checkConnect(p *places, key string, rule Rule, i int, first firstRules) {
 	}
 }
 
-// StandbyMembers returns what a rule's standby says. With isOn and without ids it trusts every member.
+// StandbyMembers parses the standby list of a rule. If isOn is true and ids is empty, the rule trusts every
+// member.
 func (c Cluster) StandbyMembers(list []string) (isOn bool, ids []identity.NodeID, err error) {
 	if len(list) == 1 {
 		if on, ok := c.standbyWord(list[0]); ok {

@@ -273,7 +273,8 @@ func (r *Registry) offline(query string, place Status) error {
 	others = slices.DeleteFunc(others, func(s Status) bool {
 		return s.Owner == place.Owner || s.Device.State == StateAway || s.Device.IsSameStick(place.Device) && !NamesNodeID(query)
 	})
-	// A machine that was reinstalled has its old name. A stick that was moved is less likely.
+	// Prefer nodes with the owner's name: a reinstalled machine keeps its name, and that is likelier than a moved
+	// stick.
 	isElsewhere := func(s Status) bool { return s.OwnerName != place.OwnerName }
 	if namesakes := slices.DeleteFunc(slices.Clone(others), isElsewhere); len(namesakes) > 0 || NamesNodeID(query) {
 		others = namesakes

@@ -341,8 +341,8 @@ type KubeSpanPeer struct {
 type WireTraffic struct {
 	Sent     uint64 `json:"sent_bytes"`     // since the agent's start
 	Received uint64 `json:"received_bytes"` // since the agent's start
-	// PerDay is both together during the last day. In the first day it is extrapolated.
+	// PerDay is the sum of sent and received bytes in the last day. During the first day it is extrapolated.
 	PerDay uint64 `json:"bytes_per_day"`
-	// Metered is mesh.metered.
+	// Metered is the value of mesh.metered in the agent's configuration.
 	Metered bool `json:"metered,omitempty"`
 }

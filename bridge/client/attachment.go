@@ -437,8 +437,8 @@ func (s AttachmentSpec) Canonical() AttachmentSpec {
 	return s
 }
 
-// UsualLink as the Link of AttachmentSpec.USB lets the agent choose the path: the device's name in
-// the first folder of control.link_dirs.
+// UsualLink is a value for the Link of AttachmentSpec.USB. With it the agent chooses the path: the device's
+// name in the first folder of control.link_dirs.
 const UsualLink = "auto"
 
 const usbUsage = "make a real tty, with parity, modem lines and break, and a link to it at `PATH`; needs root and the kernel module vhci-hcd"

@@ -363,7 +363,7 @@ const ByDefault = "default"
 type PortSetting struct {
 	Value string `json:"value"` // as the configuration writes it
 	By    string `json:"by"`    // ByCommand, the place of a rule, ByProfile or ByDefault
-	// Overrides is the other value that the port's rule has, if By is ByCommand.
+	// Overrides is the value in the port's rule that the command has replaced. It is set only if By is ByCommand.
 	Overrides string `json:"overrides,omitempty"`
 }
 

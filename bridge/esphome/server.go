@@ -188,7 +188,7 @@ type setting[T comparable] struct {
 
 func (s *setting[T]) ask(value T) { s.asked = append(s.asked, value) }
 
-// answer ends the oldest change.
+// answer takes the result of the oldest pending change.
 func (s *setting[T]) answer(status Status) {
 	if len(s.asked) == 0 {
 		return
@@ -199,7 +199,7 @@ func (s *setting[T]) answer(status Status) {
 	s.asked = s.asked[1:]
 }
 
-// is reports whether the port certainly has this value, and keeps it.
+// is reports whether the port is known to have this value, and no change is pending.
 func (s *setting[T]) is(value T) bool { return len(s.asked) == 0 && !s.doubtful && s.value == value }
 
 // latest returns the value that the port has if all changes succeed.

@@ -114,7 +114,7 @@ func (b *builder) number(n protowire.Number, v uint64) {
 	}
 }
 
-// always is number, but also writes a default value. Some clients ignore an answer without it.
+// always writes a varint field even if its value is 0. Some clients ignore an answer that lacks the field.
 func (b *builder) always(n protowire.Number, v uint64) {
 	*b = protowire.AppendVarint(protowire.AppendTag(*b, n, protowire.VarintType), v)
 }

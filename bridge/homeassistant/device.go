@@ -370,7 +370,8 @@ func (d *device) sendOwn(ctx context.Context, frame []byte, isDone func(*turn) b
 		if done {
 			return nil
 		}
-		// Without any answer, a reset may still have had its effect. A question does no harm.
+		// A reset that got no answer may still have worked, so it is not repeated. The query for the home ID is harmless,
+		// so it gets a second try.
 		if !refused && (try > 0 || !bytes.Equal(frame, zwave.AskHome())) {
 			break
 		}

@@ -161,7 +161,8 @@ func (g Gateway) IsLocal() bool {
 	return g.Network == "unix" || err == nil && ip.IsLoopback() || host == "localhost" || strings.HasSuffix(host, ".localhost")
 }
 
-// CheckStandby refuses a rule with Standby by which several hosts cannot make one device. Check includes it.
+// CheckStandby returns an error if the rule has Standby, but several hosts could not serve one device by it. Check
+// calls it.
 func (r Rule) CheckStandby() error {
 	if !r.Standby {
 		return nil

@@ -170,7 +170,7 @@ func (r Rule) Allows(peer identity.NodeID) bool {
 	return !r.IsRestricted() || slices.Contains(r.Allow, peer)
 }
 
-// AllowsRead reports whether AllowRead or AllMayRead has the peer. Those of Allow may read too.
+// AllowsRead reports whether AllowRead or AllMayRead covers the peer. It ignores Allow, whose nodes may read too.
 func (r Rule) AllowsRead(peer identity.NodeID) bool {
 	return r.AllMayRead || slices.Contains(r.AllowRead, peer)
 }
@@ -180,8 +180,8 @@ func (r Rule) HasSameAccess(o Rule) bool {
 	return r.Access == o.Access && r.AllMayRead == o.AllMayRead && slices.Equal(r.Allow, o.Allow) && slices.Equal(r.AllowRead, o.AllowRead)
 }
 
-// Within returns r for the nodes that limit lets in too. A node may open the device if both rules
-// allow that, and read it if both allow at least that.
+// Within returns r, restricted to the nodes that limit also admits. A node may open the device if both rules allow
+// that. It may read the device if both rules allow at least reading.
 func (r Rule) Within(limit Rule) Rule {
 	if !limit.IsRestricted() {
 		return r

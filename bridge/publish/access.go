@@ -137,7 +137,8 @@ func (v *inventory) devicesOf(rule int) string {
 	return strings.Join(names, " and ")
 }
 
-// strayProblem returns the problem of a stick that is restricted by a rule which does not count for it.
+// strayProblem returns the problem of a stick that a rule still restricts, although that rule no longer applies to
+// the stick.
 func (v *inventory) strayProblem(s *stick) problem.Problem {
 	at := v.ruleOf(s)
 	holders := slices.DeleteFunc(v.restrictions.holders(s.Candidate), func(rule int) bool { return rule == at })
@@ -164,8 +165,9 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 	}
 }
 
-// hardwareRule returns an item of devices.rules that matches only s, with the lists of access. It has the
-// name of the stick's rule only if that rule has had no other stick, which could be the one that it means.
+// hardwareRule returns the text of an item of devices.rules that matches only s, with the allow lists of access.
+// The item takes the name from the restricting rule only if that rule has matched no other stick. Otherwise the
+// name might be meant for the other stick.
 func (v *inventory) hardwareRule(s *stick, access profile.Rule) string {
 	list := func(nodes []identity.NodeID) string {
 		var words []string
@@ -217,8 +219,8 @@ func (v *inventory) kindProblem(s *stick) problem.Problem {
 	}
 }
 
-// purposeOf returns the kind of device that a rule is for: by its protocol, kind, profile or name. If it
-// says none, the result is found.
+// purposeOf returns the kind of device that a rule is meant for, judging by its protocol, kind, profile or name.
+// If the rule gives no hint, purposeOf returns its argument found.
 func (v *inventory) purposeOf(rule profile.Rule, found string) string {
 	if said := cmp.Or(string(rule.Protocol), rule.Kind); said != "" {
 		return said

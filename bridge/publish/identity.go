@@ -25,8 +25,8 @@ type rival struct {
 	isTwin bool      // both were plugged in for twinTime
 }
 
-// start is a start of another node's agent. Its entries may arrive a moment before gossip calls it
-// alive. Its devices look away then, and no stick here may take their names.
+// start records that another node's agent has started. Its entries may arrive a moment before gossip reports it
+// alive. During that moment its devices seem to be away, but no stick here may take their names.
 type start struct {
 	epoch uint64
 	heard time.Time // when its first entry arrived; zero: the node has been alive since
@@ -202,9 +202,9 @@ func (p *Publisher) markElsewhere(stick int) {
 	signal(p.rescan)
 }
 
-// updateOthers takes over the devices of other nodes. It returns the sticks that were here and
-// are at another node now, with their new owners. renames reports whether wanted has to run:
-// it will give a stick another name, or a twin has come or gone.
+// updateOthers stores the list of the other nodes' devices. It returns the sticks that were here and are at
+// another node now, with their new owners. renames reports whether the caller must call inventory.wanted, because
+// a stick will get another name, or a twin has come or gone.
 func (v *inventory) updateOthers(devices []registry.Status) (moved map[int]identity.NodeID, renames bool) {
 	moved = map[int]identity.NodeID{}
 	v.others = slices.DeleteFunc(slices.Clone(devices), func(s registry.Status) bool {

@@ -279,8 +279,8 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 	return c, nil
 }
 
-// portNamed returns the port that a person means: what is a path, the name of a tty, or the
-// name of a device. To publish, it may also be a tty that discovery does not list.
+// portNamed returns the port that a person means. The argument what is a path, the name of a tty, or the name of a
+// device. With publish, it may also be a tty that discovery does not list.
 func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, err error) {
 	if profile.IsGateway(what) {
 		return v.gatewayNamed(what, publish)
@@ -351,9 +351,9 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	return nil
 }
 
-// freeName frees a name for the port c. It fails if a plugged-in stick has the name. An
-// unplugged one loses it, and the choices for that stick are removed from those that
-// freeName returns. c loses its old name, so that the next wanted gives it the new one.
+// freeName frees a name for the port c. It fails if a plugged-in stick has the name. An unplugged stick loses the
+// name, and the returned choices lack those for that stick. c loses its old name, so that the next call of
+// inventory.wanted gives it the new one.
 func (v *inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
@@ -385,7 +385,7 @@ func (v *inventory) moveChoices(from, to profile.Candidate) {
 	v.policy.Choices = choices
 }
 
-// gatewayNamed is portNamed for the address of a gateway.
+// gatewayNamed returns the port for the address of a gateway that a person has given.
 func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, error) {
 	g, err := profile.ParseGateway(what)
 	if err != nil {
@@ -436,7 +436,7 @@ func (v *inventory) checkChoice(c profile.Candidate, choice profile.Choice) *cli
 	return nil
 }
 
-// refuseChoice is checkChoice for the answer to a person.
+// refuseChoice returns the error of checkChoice, with a complete text for the person who ran the command.
 func (v *inventory) refuseChoice(c profile.Candidate, choice profile.Choice) error {
 	err := v.checkChoice(c, choice)
 	switch {

@@ -174,7 +174,7 @@ type ledger struct {
 // count counts a gap of at most n bytes; 0: its size is not known.
 func (g *ledger) count(n uint64) { g.totals.Add(Totals{Gaps: 1, Lost: n}) }
 
-// lose counts the bytes for the device that have ended with a session, if there are any.
+// lose counts n bytes for the device that were lost when their session ended. It does nothing if n is 0.
 func (g *ledger) lose(n uint64) {
 	if n > 0 {
 		g.count(n)
@@ -183,7 +183,8 @@ func (g *ledger) lose(n uint64) {
 	}
 }
 
-// report tells the owner of the gap before l. Nothing else was sent on l, so there is room.
+// report tells the owner about the bytes that were lost before the new link l. Nothing else was sent on l, so the
+// control fits.
 func (g *ledger) report(l *link.Link) {
 	if g.gap.Kind != 0 {
 		_ = l.Control(g.gap)

@@ -302,7 +302,7 @@ func (a *arbiter) withoutHUPCL() identity.NodeID {
 	return a.lacksHUPCL
 }
 
-// serve is Device.Serve.
+// serve implements Device.Serve.
 func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameReader, open session.Open, peer identity.NodeID, answered func()) error {
 	l, err := a.grant(ctx, conn, open, peer)
 	answered()

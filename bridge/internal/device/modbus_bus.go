@@ -283,7 +283,7 @@ func (c unitCounts) add(report modbus.Report[*master]) {
 	}
 }
 
-// totals is Device.Units.
+// totals returns the counts of each unit, sorted by the unit's address.
 func (b *bus) totals() (all []UnitTotals) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -294,7 +294,8 @@ func (b *bus) totals() (all []UnitTotals) {
 	return all
 }
 
-// tell makes events of what has happened on the bus, and decodes it for monitors and the history.
+// tell reports units that stop or resume answering. It also records the bus's traffic as text, for monitors and
+// the history.
 func (b *bus) tell(report modbus.Report[*master]) {
 	for _, change := range report.Changes {
 		text := "unit %d answers again"

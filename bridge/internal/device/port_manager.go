@@ -33,7 +33,8 @@ var (
 	errDisplaced = fmt.Errorf("another stick has its path: %w", port.ErrGone)
 )
 
-// portManager opens the port when it is wanted, and again whenever it was lost. It knows why there is none.
+// portManager opens the port when it is wanted, and reopens it after it was lost. While the port is not open, it
+// knows the reason.
 type portManager struct {
 	*core
 	settings   *settings
@@ -48,8 +49,8 @@ type portManager struct {
 	mu           sync.Mutex
 	release      context.CancelCauseFunc // makes run close the port; nil: it is not open
 	fault        fault
-	noOpenBefore time.Time          // no open before that: another program has the port, and each open disturbs it
-	busyUntil    time.Time          // so long a program counts as there that only an open has shown
+	noOpenBefore time.Time          // earliest next open: another program has the port, and each open disturbs it
+	busyUntil    time.Time          // until then the port counts as used by another program; see unseenUserTime
 	isRequested  bool               // somebody asked for the port: run opens it, also again when it was lost
 	requests     []chan<- error     // each gets the result of the next open
 	pins         int                // see pin
@@ -183,9 +184,9 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	return true, context.Cause(inner)
 }
 
-// openTTY opens the stick's tty. The Want may be seconds old, and the kernel gives a free path to the next
-// stick that comes. The look before the open spares that stick's DTR and RTS. The look after it makes sure
-// that no bytes reach it.
+// openTTY opens the stick's tty. The Want may be seconds old, and the kernel gives a free path to the next stick
+// that is plugged in. So openTTY checks twice which stick has the path. The check before the open leaves the other
+// stick's DTR and RTS alone. The check after the open makes sure that no bytes reach that stick.
 func (m *portManager) openTTY(spec PortSpec) (slot.Port, error) {
 	stick := m.want().Candidate
 	if m.config.IsDisplaced(stick) {
@@ -298,7 +299,7 @@ func (m *portManager) whyGone() string {
 	return m.whyGoneLocked()
 }
 
-// whyGoneLocked is whyGone while mu is held.
+// whyGoneLocked is whyGone for a caller that holds mu.
 func (m *portManager) whyGoneLocked() string {
 	switch {
 	case m.want().Candidate.Skip != "":
@@ -516,8 +517,8 @@ func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error
 	return port, err
 }
 
-// serve is openAndServe. For a gateway it returns only when there has been no connection for
-// redialGrace.
+// serve calls openAndServe. If the connection to a gateway is lost, serve redials, and gives up after redialGrace
+// without a connection.
 func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
 	if wasOpen, err = m.openAndServe(ctx, hold); !wasOpen || !m.want().isGateway() {
 		return wasOpen, err
@@ -566,7 +567,7 @@ func (m *portManager) openPatience() time.Duration {
 	return openDialPatience
 }
 
-// awaitRedial waits while a gateway is dialled again, as long as an OPEN does.
+// awaitRedial waits for the redial of a gateway that has no connection. It has the same timeout as an OPEN.
 func (m *portManager) awaitRedial() {
 	if m.slot.Current() == nil && m.want().isGateway() {
 		_ = m.request(context.Background()) // the caller finds no port then
@@ -576,7 +577,7 @@ func (m *portManager) awaitRedial() {
 // dialPatience bounds AwaitDial: the longest dial, with the negotiation of RFC 2217.
 const dialPatience = 6 * time.Second
 
-// gatewayProblem is Device.gatewayProblem.
+// gatewayProblem returns the code and text of the gateway's present problem. The text is empty if there is none.
 func (m *portManager) gatewayProblem() (problem.Code, string) {
 	port := m.slot.Current()
 	m.mu.Lock()

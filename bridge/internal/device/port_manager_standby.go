@@ -40,7 +40,7 @@ type Standby struct {
 // errStandsBy is why a device has no port while it has no Order to dial.
 var errStandsBy = &gateway.AwayError{Cause: "this host stands by, and dials the gateway only in its turn", Next: "see `serialspan status`"}
 
-// orders is what the portManager knows of the Orders for its gateway. portManager.mu guards it.
+// orders is the state of the Orders for a gateway with standby. portManager.mu guards it.
 type orders struct {
 	Order
 	hasOrder      bool
@@ -126,8 +126,8 @@ func (m *portManager) whileOrdered(ctx context.Context) (context.Context, contex
 	return ctx, cancel
 }
 
-// serveOrder is serve for a rule with Standby. It dials if an Order allows that. The channel says when to
-// call it again at the latest.
+// serveOrder replaces serve for a rule with Standby. It dials if an Order allows that. The caller must call it
+// again, at the latest when the returned channel fires.
 func (m *portManager) serveOrder(ctx context.Context, hold *time.Timer) <-chan time.Time {
 	s := &m.orders
 	m.mu.Lock()

@@ -265,10 +265,10 @@ func pieceTime(s line.Settings) time.Duration {
 type chipWait bool
 
 const (
-	// likeDriver is for tcdrain and a close, which wait for the chip on a cable too.
+	// likeDriver is for tcdrain and close. On a local port these calls wait for the chip too.
 	likeDriver chipWait = false
-	// whileSending waits as long as the line needs for the chip's bytes, and only once. It is for calls
-	// that do not wait on a cable: a program resets a hung stick by DTR and RTS while its CTS is off.
+	// whileSending waits only once, and only as long as the line needs for the chip's bytes. It is for calls that do
+	// not wait on a local port. For example, a program resets a hung stick by DTR and RTS while CTS is off.
 	whileSending chipWait = true
 )
 

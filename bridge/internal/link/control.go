@@ -124,7 +124,8 @@ func (l *Link) purgeHere(bits uint64) session.Control {
 	return session.Control{Kind: session.KindPurge, Bits: bits}
 }
 
-// receivePurged makes the ACK of the peer's purge the border between old bytes and new ones.
+// receivePurged handles a purge by the peer. Its ACK follows the bytes written so far, so the peer can tell old
+// bytes from new ones.
 func (l *Link) receivePurged() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -220,8 +220,7 @@ func Refuse(conn net.Conn, why session.CloseError, err error) error {
 	return err
 }
 
-// GiveUp ends the patience of all bytes that SendWithin has accepted so far: after an outage, they
-// are not sent any more.
+// GiveUp expires all bytes that SendWithin has accepted so far: after an outage, they are not sent any more.
 func (l *Link) GiveUp() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -268,11 +267,11 @@ func (l *Link) Save() (end []byte, born time.Duration) {
 	return l.end.Save(), system.SinceBoot() - l.now()
 }
 
-// suspend is stop, but first applies the controls that have no undelivered bytes before them.
-// Then everything before some offset is delivered and nothing after it, even if a purge
-// dropped bytes in between. So the next process can ask the peer to go on from that offset.
+// suspend applies the controls that have no undelivered bytes before them, and then stops the outlet. Everything
+// before some offset is then delivered and nothing after it, even if a purge dropped bytes in between. So the next
+// process can ask the peer to go on from that offset.
 //
-// It returns how many undelivered places are controls.
+// It returns how many of the undelivered offsets belong to controls.
 func (o *outlet) suspend() (controls int) {
 	o.mu.Lock()
 	o.suspended = true

@@ -280,7 +280,7 @@ func (b *Bus[C]) finish(now time.Duration, r Result[C]) {
 // belongs to. Requests and answers are RTU frames with their CRC, whatever the bytes are. One request at a
 // time is under way: from Begin until a HeardAnswer, a HeardDamage or GiveUp. A broadcast never is.
 type Wire interface {
-	// FreeAt returns from when on the request may be sent. The Bus calls it only for requests that wait.
+	// FreeAt returns the earliest time at which the request may be sent. The Bus calls it only for waiting requests.
 	FreeAt(now time.Duration, request []byte) time.Duration
 	// Encode returns the bytes for the port. If the port takes nothing, no Begin follows.
 	Encode(request []byte) []byte
@@ -298,7 +298,7 @@ type Wire interface {
 	Delay(now time.Duration)
 	// Reopen says that the port was opened again. No request is under way.
 	Reopen(now time.Duration)
-	// SettledAt returns from when on no answer to an earlier request can come any more.
+	// SettledAt returns the time after which no answer to an earlier request can arrive.
 	SettledAt() time.Duration
 }
 

@@ -205,9 +205,9 @@ func isFileRead(data []byte) bool {
 	return len(data) > 0
 }
 
-// hidesWrite reports whether a frame that is no read of the standard begins after the first byte of a
-// request. A frame of an unknown function may have any size, so an honest request can have one by
-// chance, the sooner the more parts it has. That request is no read either.
+// hidesWrite reports whether a request contains, after its first byte, a frame that is not a standard read. A
+// frame of an unknown function may have any size, so a harmless request can contain one by chance. The longer the
+// request, the likelier that is. Such a request does not count as a read either.
 func hidesWrite(request []byte) bool {
 	for at := 1; at+minFrame <= len(request); at++ {
 		p := request[at:]
@@ -267,7 +267,8 @@ func fitOf(request, p []byte) fit {
 	return exactFit
 }
 
-// hasSameTarget reports whether two requests have the same unit and function. An exception fits both then.
+// hasSameTarget reports whether two requests have the same unit and function. An exception response could then
+// belong to either.
 func hasSameTarget(a, b []byte) bool {
 	return a[1] == b[1] && (a[0] == b[0] || a[0] == broadcast || b[0] == broadcast)
 }

@@ -29,7 +29,7 @@ type reader struct {
 	readErr   error
 	readPark  func(fd uintptr) bool
 
-	framing    line.Settings // has the data bits and parity of the events
+	framing    line.Settings // supplies the data bits and parity of each event
 	last       Event         // the settings of the last event
 	touched    bool          // an app has set the modes
 	modes      unix.Termios  // the modes that Read found last
@@ -67,8 +67,8 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 	}
 }
 
-// Dedicate saves Read a system call each time. From then on, no goroutine that is locked to its thread
-// may call Read.
+// Dedicate saves one system call in each Read. After Dedicate, a goroutine that is locked to its thread must not
+// call Read.
 func (p *PTY) Dedicate() { p.master.Dedicate() }
 
 // readMaster waits until the master has something to read.
@@ -236,8 +236,8 @@ func (r *reader) attach() (Event, error) {
 	return event, nil
 }
 
-// usualFirst returns the call that most likely came first. Apps open, set, and then write. Later they
-// write, drain, and then set; or they flush, set, and then write.
+// usualFirst guesses whether a write or a tcsetattr came first. After an open or a flush, apps usually set the
+// modes and then write. At other times they write, drain, and then set the modes.
 func (r *reader) usualFirst() call {
 	if r.noBytesYet || r.pty.order.since.flushed {
 		return callSet
@@ -282,8 +282,8 @@ func (r *reader) readHeld(b []byte) (int, Event) {
 	return 0, event
 }
 
-// interpret interprets what one read of the master returned. The kernel puts a control byte in
-// front.
+// interpret turns the result of one read of the master into bytes or an event. The kernel puts a control byte in
+// front of the data.
 func (r *reader) interpret(b []byte, n int, err error) (int, Event, error) {
 	switch {
 	case errors.Is(err, unix.EIO):
@@ -315,8 +315,8 @@ func (r *reader) report(bits byte) (event Event, err error) {
 	return event, err
 }
 
-// checkSettings reads the settings. If they have changed, it queues that after the bytes written
-// before. isReported: the kernel has reported that they were set.
+// checkSettings reads the settings. If they have changed, it queues an event behind the bytes that the app wrote
+// before the change. isReported says that the kernel has reported a tcsetattr.
 func (r *reader) checkSettings(isReported bool) (Event, error) {
 	var what What
 	byApp := isReported && !r.pty.explained.Swap(false)
@@ -344,9 +344,9 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 	return event, err
 }
 
-// readQueued reads all bytes that were queued when the kernel reported a change of settings. To
-// count them (FIONREAD) is not enough: a worker of the kernel may not have moved the last of them
-// to where they count. A read that finds nothing waits for that worker (n_tty_read).
+// readQueued reads all bytes that were queued when the kernel reported a change of settings. FIONREAD would miss
+// the last bytes if a kernel worker has not yet moved them to the read buffer. A read that finds nothing waits for
+// that worker (n_tty_read).
 func (r *reader) readQueued(fd int) (purged What, err error) {
 	var scratch [4096]byte
 	for range maxReadQueued {
@@ -372,7 +372,7 @@ func (r *reader) readQueued(fd int) (purged What, err error) {
 	return purged, nil
 }
 
-// maxReadQueued bounds the reads of one collect, for an app that goes on writing. 16 reads of up to
+// maxReadQueued limits the reads in one call of readQueued, in case the app goes on writing. 16 reads of up to
 // 4095 bytes are enough for what was queued before: the kernel queues about 20 KiB.
 const maxReadQueued = 16
 

@@ -254,7 +254,7 @@ func (w signals) after(c session.Control, raises line.ModemLines) signals {
 	return w
 }
 
-// over returns the reported modem lines with the wanted outputs.
+// over returns the reported modem lines, with the outputs replaced by those that the program wants.
 func (w signals) over(reported, raises line.ModemLines) line.ModemLines {
 	if w.phase == phaseOpened {
 		reported |= raises

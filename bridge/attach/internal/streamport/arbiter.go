@@ -214,14 +214,15 @@ func from(c *clientConn) string {
 	return ""
 }
 
-// contestGap is the longest pause within one contest. Most clients connect again sooner.
+// contestGap is the longest pause between two attempts that count as the same contest. Most clients reconnect
+// sooner.
 const contestGap = 15 * time.Second
 
-// contest says that a client of a listener does not get the device because of another client.
+// contest records the attempts of clients that do not get the device because another client has it.
 type contest struct {
 	attempts listener.Retries
-	client   string // the address of the latest
-	rivals   bool   // they take it from each other
+	client   string // the address of the latest client
+	rivals   bool   // clients take the device from each other
 }
 
 // note counts a client that is refused, waits, or takes the device back.

@@ -19,8 +19,8 @@ const (
 	replyPoll    = 20 * time.Millisecond
 )
 
-// clientAccess is a client's access to the device: a use of its own, or a part in that of a group. Only the
-// client's goroutine calls its methods.
+// clientAccess connects one client to the device. The client has a use of its own, or shares the use of a group.
+// Only the client's goroutine calls the methods.
 type clientAccess struct {
 	conn    *clientConn
 	use     *use.Use
@@ -28,8 +28,8 @@ type clientAccess struct {
 	program *use.Program // of member: on a Modbus bus it gets only its own answers
 }
 
-// grantAccess gives a client the device. Its bytes go to the Sink. ended is called when the device or
-// the agent ends the client; it must close the connection.
+// grantAccess gives a client the device. The device's bytes go to the Sink. ended is called when the device or the
+// agent disconnects the client; it must close the connection.
 func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, workers *sync.WaitGroup, ended func()) clientAccess {
 	if conn.sharing == nil {
 		return clientAccess{conn: conn, use: p.startUse(ctx, workers, to, func(error) { ended() })}
@@ -59,8 +59,8 @@ func (a clientAccess) inTurn(send func() error) error {
 	return send()
 }
 
-// caughtUp says that all that was read from the client is sent. Later clients then go on, unless
-// this one has closed: its remaining bytes go first.
+// caughtUp notes that everything read from the client so far has been sent. Clients that connected later may then
+// send. If this client has closed, they still wait, because its remaining bytes go first.
 func (a clientAccess) caughtUp() {
 	if c := a.conn; !c.HasPassed() && c.HasSpoken() && !c.HasClosed() {
 		c.Pass()
@@ -79,8 +79,8 @@ func (a clientAccess) purge(bits uint64) {
 	a.member.purge(bits)
 }
 
-// leave returns when the client's bytes are delivered, and it has had time for the reply. readErr
-// is why its connection is not read any more.
+// leave waits until the client's bytes are delivered and the client has had time to get the reply. readErr is the
+// error that ended the reading of its connection.
 func (a clientAccess) leave(readErr error) {
 	a.conn.Pass()
 	listens := readErr == io.EOF && a.conn.HasSpoken()

@@ -8,7 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// Overlap is less than any program's timeout. A request that follows a read sooner is of another program.
+// Overlap is a time that is shorter than any program's timeout. If a request follows an unanswered read within
+// Overlap, the first program is still waiting, so a second program must have sent the request.
 const Overlap = 80 * time.Millisecond
 
 // End is how a program's request has ended.

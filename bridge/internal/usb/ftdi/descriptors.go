@@ -40,7 +40,7 @@ func NewIdentity(device, place string) Identity {
 	return Identity{name: name[:min(len(name), maxName)], serial: fmt.Sprintf("%X", sum[:4])}
 }
 
-// EntryPrefix begins the result of Entry.
+// EntryPrefix is the common prefix of all names that Entry returns.
 const EntryPrefix = "usb-" + manufacturer + "_"
 
 // Entry returns the name that udev gives the stick in /dev/serial/by-id.

@@ -339,7 +339,7 @@ func (h *Near) TakeCounts() (refusals int, reset bool) {
 	return refusals, reset
 }
 
-// leave switches off for bytes of the host, which go to the stick.
+// leave ends the run at both halves, and sends raw, which are bytes of the host, unchanged to the stick.
 func (h *Near) leave(raw []byte) {
 	h.stopFar()
 	h.s.Lost = false
