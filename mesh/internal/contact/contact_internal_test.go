@@ -15,6 +15,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/join"
+	"github.com/serialspan/serialspan/mesh/internal/paths"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
@@ -27,7 +28,7 @@ func TestSeeds(t *testing.T) {
 	var alive []identity.NodeID
 	var log bytes.Buffer
 	c := New(Config{
-		Secret: identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{2}), Roster: roster.New(roster.Signed{}),
+		Secret: identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{2}), Roster: roster.New(roster.Signed{}), Paths: &paths.Paths{},
 		Seeds: []string{"cloud", "shed:7", "[2001:db8::1]:8"}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Alive: func() []identity.NodeID { return alive },
 		Resolve: func(_ context.Context, host string) ([]netip.Addr, error) {

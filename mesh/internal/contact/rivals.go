@@ -45,7 +45,7 @@ func (c *Contact) mayGoOn(r join.Result, from netip.AddrPort, local netip.Addr) 
 		if c.cfg.MayComplete(r.Done) {
 			return true
 		}
-		c.cfg.Paths.SeenAt(r.Done.SeenAs)
+		c.cfg.Paths.Self.SeenAt(r.Done.SeenAs)
 		c.answered(r.Done.Record.ID(), from)
 		return false
 	case len(r.Reply) > 0 && r.Reply[0] == join.TypeThird:

@@ -68,8 +68,8 @@ func TestRelayQuota(t *testing.T) {
 // TestAcrossRouter tells members that see us at an address of this host from those beyond a
 // router.
 func TestAcrossRouter(t *testing.T) {
-	p := &Paths{cfg: Config{Advertise: []netip.AddrPort{netip.MustParseAddrPort("203.0.113.1:51821")}}}
-	p.own.addrs = []netip.Addr{netip.MustParseAddr("192.168.1.5")}
+	s := &Self{base: &base{cfg: Config{Advertise: []netip.AddrPort{netip.MustParseAddrPort("203.0.113.1:51821")}}}}
+	s.addrs = []netip.Addr{netip.MustParseAddr("192.168.1.5")}
 	for at, across := range map[string]bool{
 		"192.168.1.5:51821":  false,
 		"192.168.1.5:40000":  false, // the socket was opened anew
@@ -80,7 +80,7 @@ func TestAcrossRouter(t *testing.T) {
 		"[2001:db8::1]:7":    true,
 		"198.51.100.1:51821": true,
 	} {
-		if p.isAcrossRouter(netip.MustParseAddrPort(at)) != across {
+		if s.isAcrossRouter(netip.MustParseAddrPort(at)) != across {
 			t.Errorf("seen at %s: want %v", at, across)
 		}
 	}

@@ -17,9 +17,9 @@ const fullFor = 30 * time.Second
 func (p *Paths) LineIsFull(id identity.NodeID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if member := p.peers[id]; member != nil {
+	if member := p.core.peers[id]; member != nil {
 		member.fullUntil = p.now() + fullFor
-		p.plane.SetLoss(id, 0)
+		p.core.plane.SetLoss(id, 0)
 	}
 }
 
@@ -27,33 +27,33 @@ func (p *Paths) LineIsFull(id identity.NodeID) {
 func (p *Paths) LineIsFree(id identity.NodeID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if member := p.peers[id]; member != nil {
+	if member := p.core.peers[id]; member != nil {
 		member.fullUntil, member.answers.until = 0, 0
 	}
 }
 
 // SetLimits makes the datagrams to a member keep to what its line needs. Call it again every few seconds.
 func (p *Paths) SetLimits(id identity.NodeID, limits congestion.Limits) {
-	p.tunnel.SetRate(id, limits.Rate)
-	p.plane.SetAckGap(id, limits.AckGap)
+	p.core.tunnel.SetRate(id, limits.Rate)
+	p.core.plane.SetAckGap(id, limits.AckGap)
 	if limits.AckGap == 0 {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if member := p.peers[id]; member != nil {
+	if member := p.core.peers[id]; member != nil {
 		member.answers.until = p.now() + fullFor
 	}
 	// Among up to fewPeers other members, gossip repeats its news, and tells the relay too, which passes it on.
 	const fewPeers = 4
-	if len(p.peers) <= fewPeers && p.peering.Status(id).Route.IsRelay() {
-		p.plane.DropGossipRepeats(id)
+	if len(p.core.peers) <= fewPeers && p.core.peering.Status(id).Route.IsRelay() {
+		p.core.plane.DropGossipRepeats(id)
 	}
 	p.jam.note(p.now())
 }
 
 // Spread returns what the rate of SetLimits has done to the datagrams to a member; see congestion.Sample.
-func (p *Paths) Spread(id identity.NodeID) (passed, dropped uint64) { return p.tunnel.Spread(id) }
+func (p *Paths) Spread(id identity.NodeID) (passed, dropped uint64) { return p.core.tunnel.Spread(id) }
 
 // A jam begins with a long queue on any line, and lasts for jamFor. The next one can begin when no line has had
 // such a queue for jamFor, so what waits for its end does not wait for ever.
@@ -98,7 +98,7 @@ func (s *spacedAnswers) allow(now time.Duration, r peering.Route) bool {
 func (p *Paths) IsFull(id identity.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isFull(id) || p.peers[id] != nil && p.now() < p.peers[id].queue.jam.until
+	return p.core.isFull(id) || p.core.peers[id] != nil && p.now() < p.core.peers[id].queue.jam.until
 }
 
 // isThin reports whether there is a sign that long packets would queue on the line to a member.
@@ -107,10 +107,5 @@ func (p *Paths) isThin(id identity.NodeID) bool {
 	const thinHalf = 40 * time.Millisecond
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.isFull(id) || p.tunnel.HalvesApart(id) >= thinHalf
-}
-
-// isFull reports whether LineIsFull counts for a member; mu is held.
-func (p *Paths) isFull(id identity.NodeID) bool {
-	return p.peers[id] != nil && p.now() < p.peers[id].fullUntil
+	return p.core.isFull(id) || p.core.tunnel.HalvesApart(id) >= thinHalf
 }

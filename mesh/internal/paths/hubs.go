@@ -2,12 +2,15 @@ package paths
 
 import (
 	"cmp"
+	"maps"
+	"net/netip"
 	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/quota"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
+	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
@@ -32,12 +35,16 @@ const (
 	dialBurst, dialRate = 8, 0.1
 )
 
-// hubs are the hubs that this node knows; Paths.mu guards them.
-type hubs struct {
-	byID  map[identity.NodeID]*hub
-	seeds map[string]*hub // by the URLs of DialWebSocket
-	dials quota.Quota
+// Hubs knows the hubs, and opens and closes the WebSockets to them.
+type Hubs struct {
+	*base
+	core       *core
+	webSockets *websocket.Links
 
+	// base.mu guards what follows.
+	byID     map[identity.NodeID]*hub
+	seeds    map[string]*hub // by the URLs of DialWebSocket
+	dials    quota.Quota
 	expected expected
 }
 
@@ -55,19 +62,19 @@ type hub struct {
 	joinGap      time.Duration
 }
 
-func (h *hubs) get(id identity.NodeID) *hub {
-	if h.byID[id] == nil {
-		h.byID[id] = &hub{}
+func (hs *Hubs) get(id identity.NodeID) *hub {
+	if hs.byID[id] == nil {
+		hs.byID[id] = &hub{}
 	}
-	return h.byID[id]
+	return hs.byID[id]
 }
 
 // follow takes the URL in a member's newest record.
-func (h *hubs) follow(id identity.NodeID, url string) {
-	if h.byID[id] == nil && url == "" {
+func (hs *Hubs) follow(id identity.NodeID, url string) {
+	if hs.byID[id] == nil && url == "" {
 		return
 	}
-	one := h.get(id)
+	one := hs.get(id)
 	if one.announced != url && one.used == one.announced {
 		one.used = ""
 	}
@@ -75,82 +82,82 @@ func (h *hubs) follow(id identity.NodeID, url string) {
 }
 
 // urlOf returns the URL to dial for a hub, empty if there is none.
-func (p *Paths) urlOf(h *hub) string {
-	if h.used == "" || h.announced != "" && p.WebSocketErr(h.used) != nil && p.WebSocketErr(h.announced) == nil {
+func (hs *Hubs) urlOf(h *hub) string {
+	if h.used == "" || h.announced != "" && hs.WebSocketErr(h.used) != nil && hs.WebSocketErr(h.announced) == nil {
 		return h.announced
 	}
 	return h.used
 }
 
 // Miss says that a member is not alive. If it is a hub and UDP does not reach it, its URL is dialled.
-func (p *Paths) Miss(id identity.NodeID) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if h := p.hubs.byID[id]; h != nil {
-		h.missedUntil = p.now() + missedFor
+func (hs *Hubs) Miss(id identity.NodeID) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if h := hs.byID[id]; h != nil {
+		h.missedUntil = hs.now() + missedFor
 	}
 }
 
 // needsWebSocket reports whether this node needs a WebSocket with a hub: UDP does not reach the hub,
 // or does so only through a relay while the hub is needed as a relay itself. mu is held.
-func (p *Paths) needsWebSocket(id identity.NodeID, h *hub) bool {
-	switch now, r := p.now(), p.peering.Status(id).Route; {
+func (hs *Hubs) needsWebSocket(id identity.NodeID, h *hub) bool {
+	switch now, r := hs.now(), hs.core.peering.Status(id).Route; {
 	case r.IsZero():
-		return now < h.missedUntil || p.peering.IsWanted(now, id)
+		return now < h.missedUntil || hs.core.peering.IsWanted(now, id)
 	case r.IsWebSocket():
-		return now >= h.relayedUntil || p.needsAsRelay(id)
+		return now >= h.relayedUntil || hs.needsAsRelay(id)
 	case r.IsRelay():
-		return p.crossesWebSocket(id) || p.needsAsRelay(id)
+		return hs.core.crossesWebSocket(id) || hs.needsAsRelay(id)
 	}
 	return false
 }
 
 // needsAsRelay reports whether other members are reached through a hub, or have no other home
 // relay and no path; mu is held.
-func (p *Paths) needsAsRelay(id identity.NodeID) bool {
-	for other, member := range p.peers {
-		if other != p.cfg.Self && len(member.homeRelays) == 1 && member.homeRelays[0] == roster.HintOf(id) && p.peering.Status(other).Route.IsZero() {
+func (hs *Hubs) needsAsRelay(id identity.NodeID) bool {
+	for other, member := range hs.core.peers {
+		if other != hs.cfg.Self && len(member.homeRelays) == 1 && member.homeRelays[0] == roster.HintOf(id) && hs.core.peering.Status(other).Route.IsZero() {
 			return true
 		}
 	}
-	return p.peering.IsWantedAsRelay(p.now(), id)
+	return hs.core.peering.IsWantedAsRelay(hs.now(), id)
 }
 
 // lookAtHubs opens and closes WebSockets. Call it every second; mu is held.
-func (p *Paths) lookAtHubs() {
-	now, open := p.now(), 0
+func (hs *Hubs) lookAtHubs() {
+	now, open := hs.now(), 0
 	var verified, others []identity.NodeID // to dial, in random order
-	waiting := len(p.hubs.byID) > 0 && p.peering.IsWaiting(now)
-	p.forgetExpected()
-	defer p.dialSeeds()
-	for id, h := range p.hubs.byID {
-		isVerified := p.peers[id] != nil && p.peers[id].verified
-		path := p.peering.Status(id)
-		isUrgent := isVerified && path.Route.IsZero() && (waiting || p.isExpecting(path.Since))
-		if isUrgent && p.urlOf(h) != "" {
-			p.notes.wantPath(id) // the hub may be the only way to the session's other end
+	waiting := len(hs.byID) > 0 && hs.core.peering.IsWaiting(now)
+	hs.forgetExpected()
+	defer hs.dialSeeds()
+	for id, h := range hs.byID {
+		isVerified := hs.core.peers[id] != nil && hs.core.peers[id].verified
+		path := hs.core.peering.Status(id)
+		isUrgent := isVerified && path.Route.IsZero() && (waiting || hs.isExpecting(path.Since))
+		if isUrgent && hs.urlOf(h) != "" {
+			hs.notes.wantPath(id) // the hub may be the only way to the session's other end
 		}
-		if needed := p.needsWebSocket(id, h); needed != h.needed {
+		if needed := hs.needsWebSocket(id, h); needed != h.needed {
 			h.needed, h.since = needed, now
 		}
-		if p.webSockets.State(websocket.AddrOf(p.urlOf(h))).Open {
+		if hs.webSockets.State(websocket.AddrOf(hs.urlOf(h))).Open {
 			open++
 		}
-		roundTrip := p.roundTrip(id)
-		p.webSockets.SetNeed(p.urlOf(h), websocket.Need{IsUrgent: isUrgent, RoundTrip: roundTrip})
+		roundTrip := hs.core.roundTrip(id)
+		hs.webSockets.SetNeed(hs.urlOf(h), websocket.Need{IsUrgent: isUrgent, RoundTrip: roundTrip})
 		switch {
 		case !h.needed:
 			if now-h.since >= closeAfter+2*roundTrip {
 				h.relayedUntil = 0
-				p.webSockets.Close(id)
+				hs.webSockets.Close(id)
 			}
-		case p.peering.Status(id).Route.IsWebSocket():
+		case hs.core.peering.Status(id).Route.IsWebSocket():
 			h.missedUntil = now + missedFor
 			if now >= h.probeRelays {
 				h.probeRelays = now + probeRelaysEvery
-				p.apply(p.peering.ProbeRelays(now, id))
+				hs.core.apply(hs.core.peering.ProbeRelays(now, id))
 			}
-		case now-h.since < dialAfter || p.urlOf(h) == "":
+		case now-h.since < dialAfter || hs.urlOf(h) == "":
 		case isVerified:
 			verified = append(verified, id)
 		default:
@@ -158,7 +165,7 @@ func (p *Paths) lookAtHubs() {
 		}
 	}
 	for _, id := range slices.Concat(verified, others) {
-		if p.dialHub(p.hubs.byID[id], open < maxHubs) {
+		if hs.dialHub(hs.byID[id], open < maxHubs) {
 			open++
 		}
 	}
@@ -166,17 +173,17 @@ func (p *Paths) lookAtHubs() {
 
 // dialHub keeps a WebSocket to a hub open, and begins join handshakes in it. It reports whether it
 // has dialled; mu is held.
-func (p *Paths) dialHub(h *hub, hasRoom bool) (dialled bool) {
-	now, url := p.now(), p.urlOf(h)
+func (hs *Hubs) dialHub(h *hub, hasRoom bool) (dialled bool) {
+	now, url := hs.now(), hs.urlOf(h)
 	addr := websocket.AddrOf(url)
-	s := p.webSockets.State(addr)
+	s := hs.webSockets.State(addr)
 	if !s.Open {
-		if !hasRoom || s.Pausing || !s.Proven && !h.isSeed && !p.hubs.dials.Take(now, 1, dialRate, dialBurst) {
+		if !hasRoom || s.Pausing || !s.Proven && !h.isSeed && !hs.dials.Take(now, 1, dialRate, dialBurst) {
 			return false
 		}
 		h.nextJoin, h.joinGap = now, 0
 	}
-	if !p.webSockets.Dial(url) {
+	if !hs.webSockets.Dial(url) {
 		return false
 	}
 	if s.Dialling { // the first handshake waits in the link, and may be too old when that opens
@@ -186,15 +193,148 @@ func (p *Paths) dialHub(h *hub, hasRoom bool) (dialled bool) {
 	if now >= h.nextJoin {
 		h.joinGap = min(cmp.Or(2*h.joinGap, firstJoinGap), maxJoinGap)
 		h.nextJoin = now + h.joinGap
-		p.callLater(func() { p.cfg.SendJoin(addr) })
+		hs.callLater(func() { hs.cfg.SendJoin(addr) })
 	}
 	return !s.Open
 }
 
 // hubErr returns why a WebSocket that is needed with a member can't be opened; mu is held.
-func (p *Paths) hubErr(id identity.NodeID) error {
-	if h := p.hubs.byID[id]; h != nil && h.needed && !p.peering.Status(id).Route.IsWebSocket() {
-		return p.WebSocketErr(p.urlOf(h))
+func (hs *Hubs) hubErr(id identity.NodeID) error {
+	if h := hs.byID[id]; h != nil && h.needed && !hs.core.peering.Status(id).Route.IsWebSocket() {
+		return hs.WebSocketErr(hs.urlOf(h))
 	}
 	return nil
+}
+
+const (
+	// expectFor is how long Expect counts for all hubs, and for an unknown member.
+	expectFor = 5 * time.Second
+	// noticedWithin is longer than a session at rest needs to notice an outage.
+	noticedWithin = time.Minute
+	// backAfter is how long after Expect a member must have been heard to count as back. An agent that stops
+	// ends its sessions first, and is heard for a moment more.
+	backAfter = 5 * time.Second
+	// seedFor is how long a join address is remembered after DialWebSocket: longer than contact pauses.
+	seedFor = time.Minute
+)
+
+// expected has the members that a program needs and does not reach, and when that was said. The zero
+// NodeID stands for an unknown member.
+type expected map[identity.NodeID]time.Duration
+
+// Expect says that a program needs a member which it does not reach. Until the member is heard again, the
+// WebSockets that may lead there are dialled without long pauses. id is zero if the member is not known;
+// that counts for some seconds.
+func (hs *Hubs) Expect(id identity.NodeID) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if id != hs.cfg.Self && (id.IsZero() || hs.core.peers[id] != nil) {
+		hs.expected[id] = hs.now()
+	}
+}
+
+// forgetExpected forgets the members that are back or gone; mu is held.
+func (hs *Hubs) forgetExpected() {
+	maps.DeleteFunc(hs.expected, func(id identity.NodeID, since time.Duration) bool {
+		if id.IsZero() {
+			return hs.now()-since >= expectFor
+		}
+		_, heard := hs.core.tunnel.Activity(id)
+		return hs.core.peers[id] == nil || heard >= since+backAfter
+	})
+}
+
+// isExpecting reports whether a program needs a member that a hub may lead to. lost is when that hub was
+// heard last. A hub that was gone long before a session broke is not the cause. mu is held.
+func (hs *Hubs) isExpecting(lost time.Duration) bool {
+	for id, since := range hs.expected {
+		if hs.core.peering.Status(id).Route.IsZero() && (hs.now()-since < expectFor || (since-lost).Abs() < noticedWithin) {
+			return true
+		}
+	}
+	return false
+}
+
+// dialSeeds dials the URLs among the join addresses, while a program waits and no member
+// has a path. mu is held.
+func (hs *Hubs) dialSeeds() {
+	for url, h := range hs.seeds {
+		if hs.now() >= h.missedUntil {
+			delete(hs.seeds, url)
+		} else if hs.isExpecting(hs.now()) && hs.isAlone() {
+			hs.webSockets.SetNeed(url, websocket.Need{IsUrgent: true})
+			hs.dialHub(h, true)
+		}
+	}
+}
+
+// isAlone reports whether no member has a path; mu is held.
+func (hs *Hubs) isAlone() bool {
+	for _, id := range hs.core.tunnel.Peers() {
+		if !hs.core.peering.Status(id).Route.IsZero() {
+			return false
+		}
+	}
+	return true
+}
+
+// DialWebSocket asks for a WebSocket to a URL, and returns the address that stands for it. It does
+// not wait. A join handshake must follow.
+func (hs *Hubs) DialWebSocket(url string) netip.AddrPort {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	if hs.seeds[url] == nil {
+		hs.seeds[url] = &hub{used: url, isSeed: true}
+	}
+	hs.seeds[url].missedUntil = hs.now() + seedFor
+	hs.webSockets.Dial(url)
+	return websocket.AddrOf(url)
+}
+
+// WebSocketErr returns why the last dial of a URL has failed, nil if it has not.
+func (hs *Hubs) WebSocketErr(url string) error { return hs.webSockets.State(websocket.AddrOf(url)).Err }
+
+// Describe names an address for people.
+func (hs *Hubs) Describe(addr netip.AddrPort) string {
+	if IsWebSocket(addr) {
+		return hs.webSockets.Describe(addr)
+	}
+	return addr.String()
+}
+
+// proveRoute notes that a member has shown its key by a route. It reports whether the route is still
+// there; mu is held.
+func (hs *Hubs) proveRoute(id identity.NodeID, r peering.Route) bool {
+	if !r.IsWebSocket() {
+		return true
+	}
+	if !hs.webSockets.Prove(r.Remote, id) {
+		return false
+	}
+	if websocket.IsDialled(r.Remote) {
+		hs.get(id).used = hs.webSockets.Describe(r.Remote)
+	}
+	return true
+}
+
+// webSocketClosed takes away the path through a WebSocket, and dials again if that is needed.
+func (hs *Hubs) webSocketClosed(addr netip.AddrPort) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	hs.core.apply(hs.core.peering.RemoveAddress(hs.now(), addr))
+	hs.lookAtHubs()
+	hs.notes.wakeRun()
+}
+
+// takeRelayedAnswer notes what seenBy has said at the member; mu is held.
+func (hs *Hubs) takeRelayedAnswer(id, via identity.NodeID, seen netip.AddrPort) {
+	path, toRelay := hs.core.peering.Status(id).Route, hs.core.peering.Status(via).Route
+	switch h := hs.byID[id]; {
+	case path.Via == via && IsWebSocket(seen):
+		hs.core.peers[id].beyondWebSocket = via
+	case path.Via == via:
+		hs.core.peers[id].beyondWebSocket = identity.NodeID{}
+	case h != nil && path.IsWebSocket() && !IsWebSocket(seen) && toRelay.Remote.IsValid() && !toRelay.IsWebSocket():
+		h.relayedUntil = hs.now() + probeRelaysEvery
+	}
 }

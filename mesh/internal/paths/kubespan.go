@@ -1,11 +1,11 @@
 package paths
 
 import (
-	"context"
 	"errors"
 	"net/netip"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
@@ -25,6 +25,13 @@ const bypassMark = 0x20
 // arrive and large ones vanish. No probe must be answered there.
 const kubeSpanProbe = 2 + quicnet.PacketSize
 
+// HostKubeSpan knows the KubeSpan of this host, and which addresses belong to it.
+type HostKubeSpan struct {
+	*base
+	state   atomic.Pointer[kubespan.State] // never nil
+	marking marking                        // base.mu guards it
+}
+
 // marking is whether our datagrams carry bypassMark, and why not.
 type marking struct {
 	on  bool
@@ -33,103 +40,40 @@ type marking struct {
 
 // isForged reports whether a datagram claims an address in our KubeSpan as its source,
 // but came in by another interface, or to another address of ours.
-func (p *Paths) isForged(from, local netip.Addr, link int) bool {
-	state := p.kubeSpan.Load()
+func (k *HostKubeSpan) isForged(from, local netip.Addr, link int) bool {
+	state := k.state.Load()
 	return state.Present && state.Prefix.Contains(from) && (link != state.Link || local != state.Address)
 }
 
 // classify marks a route as one through our KubeSpan if the member's record says that it
 // is there too: only then it takes bare datagrams. mu is held.
-func (p *Paths) classify(id identity.NodeID, r *peering.Route) {
-	signed, ok := p.cfg.Roster.Get(id)
-	r.KubeSpan = ok && r.Remote.IsValid() && signed.Record().KubeSpan == r.Remote.Addr() && p.inOurKubeSpan(r.Remote.Addr())
+func (k *HostKubeSpan) classify(id identity.NodeID, r *peering.Route) {
+	signed, ok := k.cfg.Roster.Get(id)
+	r.KubeSpan = ok && r.Remote.IsValid() && signed.Record().KubeSpan == r.Remote.Addr() && k.contains(r.Remote.Addr())
 }
 
-// inOurKubeSpan reports whether an address is that of another node in our KubeSpan.
-func (p *Paths) inOurKubeSpan(a netip.Addr) bool {
-	state := p.kubeSpan.Load()
+// contains reports whether an address is that of another node in our KubeSpan.
+func (k *HostKubeSpan) contains(a netip.Addr) bool {
+	state := k.state.Load()
 	return state.Present && a != state.Address && state.Prefix.Contains(a)
 }
 
-// provesKubeSpan reports whether the answer to a probe counts. By a route through our
-// KubeSpan it does if the member saw us at our address there: whoever had passed our
-// request on would have shown another one. From then on bare datagrams from this address
-// are the member's. That holds even if its record does not name the address yet, because the
-// new record may come in these datagrams. mu is held.
-func (p *Paths) provesKubeSpan(id identity.NodeID, r peering.Route, seen netip.AddrPort) bool {
-	own := netip.AddrPortFrom(p.kubeSpan.Load().Address, p.cfg.Socket.LocalAddr().Port())
-	if seen == own && p.inOurKubeSpan(r.Remote.Addr()) {
-		p.tunnel.SetKubeSpanAddr(id, r.Remote)
-	} else if r.KubeSpan {
-		p.strangers.Add(1)
-		return false
-	}
-	return true
-}
-
-// askForProof probes a member whose request came from an address in our KubeSpan that it has not
-// proved. Our answer tells the member that the route works, but we drop its bare datagrams until
-// it has answered a probe of ours. mu is held.
-func (p *Paths) askForProof(id identity.NodeID, r peering.Route) {
-	if p.inOurKubeSpan(r.Remote.Addr()) && !p.tunnel.HasKubeSpanAddr(id, r.Remote) {
-		p.apply(p.peering.ProbeBack(p.now(), id, r))
-	}
-}
-
-// kubeSpanLoop follows the KubeSpan of this host.
-func (p *Paths) kubeSpanLoop(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-p.cfg.KubeSpan.Changes():
-			p.takeKubeSpan(p.cfg.KubeSpan.State())
-		}
-	}
-}
-
-func (p *Paths) takeKubeSpan(state kubespan.State) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	before := p.kubeSpan.Swap(&state)
-	p.mark(state.Link != 0)
-	if state.Address != before.Address || state.Link != before.Link || state.Present != before.Present {
-		p.tunnel.SetKubeSpan(state.Link, state.Address)
-		for _, id := range p.tunnel.Peers() {
-			if signed, ok := p.cfg.Roster.Get(id); ok {
-				p.setAddresses(id, signed.Record())
-			}
-			if p.peering.Status(id).Route.KubeSpan {
-				// The path stays, but both sides drop bare datagrams until probes have proved the
-				// addresses again.
-				effects, _ := p.peering.Check(p.now(), id)
-				p.apply(effects)
-			}
-		}
-	}
-	p.own.KubeSpan = state.Address
-	p.callLater(p.cfg.OnOwn)
-	if len(state.Peers) > len(before.Peers) || state.Address != before.Address {
-		p.callLater(p.cfg.OnKubeSpanPeers)
-	}
-}
-
 // mark puts bypassMark on our datagrams, or takes it away; mu is held.
-func (p *Paths) mark(wanted bool) {
-	if wanted == p.marking.on {
+func (k *HostKubeSpan) mark(wanted bool) {
+	if wanted == k.marking.on {
 		return
 	}
 	mark := uint32(0)
 	if wanted {
 		mark = bypassMark
 	}
-	err := p.cfg.Socket.SetMark(mark)
+	err := k.cfg.Socket.SetMark(mark)
 	if err == nil {
-		p.marking.on = wanted
-	} else if p.marking.err == nil && !errors.Is(err, os.ErrPermission) {
-		p.log.Warn("datagrams not marked to stay out of a dead KubeSpan", "err", err)
+		k.marking.on = wanted
+	} else if k.marking.err == nil && !errors.Is(err, os.ErrPermission) {
+		k.log.Warn("datagrams not marked to stay out of a dead KubeSpan", "err", err)
 	}
-	p.marking.err = err
+	k.marking.err = err
 }
 
 // KubeSpanStatus is what is known of this host's KubeSpan.
@@ -141,24 +85,24 @@ type KubeSpanStatus struct {
 	MarkErr error
 }
 
-// KubeSpan returns what is known of this host's KubeSpan.
-func (p *Paths) KubeSpan() KubeSpanStatus {
-	if p.cfg.KubeSpan == nil {
+// Status returns what is known of this host's KubeSpan.
+func (k *HostKubeSpan) Status() KubeSpanStatus {
+	if k.cfg.KubeSpan == nil {
 		return KubeSpanStatus{}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return KubeSpanStatus{State: p.cfg.KubeSpan.State(), Marked: p.marking.on, MarkErr: p.marking.err}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return KubeSpanStatus{State: k.cfg.KubeSpan.State(), Marked: k.marking.on, MarkErr: k.marking.err}
 }
 
-// kubeSpanAddrs returns the addresses of a member in the KubeSpan that we are both in,
+// addrsOf returns the addresses of a member in the KubeSpan that we are both in,
 // none if there is none: at our own port, and at the ports in its record, because it may
 // listen on another one than we.
-func (p *Paths) kubeSpanAddrs(record roster.Record) []netip.AddrPort {
-	if !record.KubeSpan.IsValid() || !p.inOurKubeSpan(record.KubeSpan) {
+func (k *HostKubeSpan) addrsOf(record roster.Record) []netip.AddrPort {
+	if !record.KubeSpan.IsValid() || !k.contains(record.KubeSpan) {
 		return nil
 	}
-	all := []netip.AddrPort{netip.AddrPortFrom(record.KubeSpan, p.cfg.Socket.LocalAddr().Port())}
+	all := []netip.AddrPort{netip.AddrPortFrom(record.KubeSpan, k.cfg.Socket.LocalAddr().Port())}
 	for _, e := range record.Endpoints {
 		if a := netip.AddrPortFrom(record.KubeSpan, e.Port()); !slices.Contains(all, a) {
 			all = append(all, a)
@@ -168,16 +112,16 @@ func (p *Paths) kubeSpanAddrs(record roster.Record) []netip.AddrPort {
 }
 
 // AddressesOf returns the addresses to try to reach a member at, as its record says.
-func (p *Paths) AddressesOf(record roster.Record) []netip.AddrPort {
-	return append(slices.Clone(record.Endpoints), p.kubeSpanAddrs(record)...)
+func (k *HostKubeSpan) AddressesOf(record roster.Record) []netip.AddrPort {
+	return append(slices.Clone(record.Endpoints), k.addrsOf(record)...)
 }
 
-// KubeSpanPeers returns the addresses of the other nodes of our KubeSpan, at our port. Some
+// Peers returns the addresses of the other nodes of our KubeSpan, at our port. Some
 // of them may be members.
-func (p *Paths) KubeSpanPeers() (all []netip.AddrPort) {
-	for _, peer := range p.kubeSpan.Load().Peers {
+func (k *HostKubeSpan) Peers() (all []netip.AddrPort) {
+	for _, peer := range k.state.Load().Peers {
 		if peer.Address.IsValid() {
-			all = append(all, netip.AddrPortFrom(peer.Address, p.cfg.Socket.LocalAddr().Port()))
+			all = append(all, netip.AddrPortFrom(peer.Address, k.cfg.Socket.LocalAddr().Port()))
 		}
 	}
 	return all

@@ -111,3 +111,15 @@ func headersTo(addr netip.Addr) int {
 	}
 	return 20 + 8
 }
+
+// CountStream counts a TCP segment that was sent or received: its bytes without the IPv4 header, 0
+// for the other direction.
+func (m *Meter) CountStream(sent, received int) {
+	const ipHeader = 20
+	if sent > 0 {
+		m.sent.Add(uint64(sent + ipHeader))
+	}
+	if received > 0 {
+		m.received.Add(uint64(received + ipHeader))
+	}
+}

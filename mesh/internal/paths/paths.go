@@ -17,7 +17,6 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
-	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/kubespan"
 	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
@@ -112,64 +111,56 @@ type Change struct {
 
 // Paths holds the paths to all members. Make one with New, then call Run once.
 type Paths struct {
-	cfg    Config
-	log    *slog.Logger
-	start  time.Time
-	tunnel *tunnel.Tunnel
-	plane  *plane.Plane
+	*base
 
-	webSockets    *websocket.Links
-	notes         notes
+	// The parts. Each uses only those above it.
+	Self     *Self
+	KubeSpan *HostKubeSpan
+	core     *core
+	Hubs     *Hubs
+	relays   *relays
+	sizes    *sizes
+
 	probes, joins chan *datagram
-	unused        sync.Pool // of *datagram
-	relay         relay
-	kubeSpan      atomic.Pointer[kubespan.State]
+	unused        sync.Pool     // of *datagram
 	dropped       atomic.Uint64 // datagrams that came faster than Run could look at them
-	strangers     atomic.Uint64 // datagrams of no known kind or member
 
-	mu          sync.Mutex // guards what follows
-	private     identity.WireGuardPrivate
-	peering     *peering.Machine
-	peers       map[identity.NodeID]*peer        // every member in the roster
-	holders     map[probe.Sender]identity.NodeID // who has which WireGuard key
-	openStreams map[identity.NodeID]int          // their number, by member
-	own         own
-	links       links
-	budget      budget
-	trials      map[uint64]chan<- sizeAnswer // by token, see TrySize
-	waiting     map[chan struct{}]struct{}   // calls of Ask that wait for answers
-	marking     marking
-	hubs        hubs
-	jam         jam
-	// relaysChanged: a path or a record has changed that may matter to relays.
-	relaysChanged bool
-	calls         []func() // of Config's functions, for Run
+	// base.mu guards what follows.
+	waiting map[chan struct{}]struct{} // calls of Ask that wait for answers
+	jam     jam
 }
 
 // New finds out the addresses of this host. Nothing is sent before Run.
 func New(cfg Config) *Paths {
+	b := &base{cfg: cfg, log: cfg.Logger, start: time.Now(), notes: newNotes()}
 	p := &Paths{
-		cfg: cfg, log: cfg.Logger, start: time.Now(), private: cfg.Private,
-		notes:       newNotes(),
-		probes:      make(chan *datagram, maxQueued),
-		joins:       make(chan *datagram, maxQueued),
-		unused:      sync.Pool{New: func() any { return new(datagram) }},
+		base:     b,
+		Self:     &Self{base: b},
+		KubeSpan: &HostKubeSpan{base: b},
+		probes:   make(chan *datagram, maxQueued),
+		joins:    make(chan *datagram, maxQueued),
+		unused:   sync.Pool{New: func() any { return new(datagram) }},
+		waiting:  make(map[chan struct{}]struct{}),
+	}
+	p.core = &core{
+		base: b, kubeSpan: p.KubeSpan, private: cfg.Private,
 		peering:     peering.New(newToken),
 		peers:       make(map[identity.NodeID]*peer),
 		holders:     make(map[probe.Sender]identity.NodeID),
 		openStreams: make(map[identity.NodeID]int),
-		trials:      make(map[uint64]chan<- sizeAnswer),
-		waiting:     make(map[chan struct{}]struct{}),
 	}
+	p.Hubs = &Hubs{base: b, core: p.core, byID: make(map[identity.NodeID]*hub), seeds: make(map[string]*hub), expected: make(expected)}
+	p.relays = &relays{base: b, self: p.Self, core: p.core}
+	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeAnswer)}
 	p.openWebSockets()
-	p.kubeSpan.Store(&kubespan.State{})
-	p.own.Relay = cfg.Relay == RelayOn
-	p.relay.offered.Store(p.own.Relay)
-	p.own.Endpoints = p.findAddresses()
-	p.tunnel = tunnel.New(tunnel.Config{
+	p.KubeSpan.state.Store(&kubespan.State{})
+	p.Self.own.Relay = cfg.Relay == RelayOn
+	p.relays.relay.offered.Store(p.Self.own.Relay)
+	p.Self.own.Endpoints = p.Self.findAddresses()
+	p.core.tunnel = tunnel.New(tunnel.Config{
 		Cluster: cfg.Cluster, Self: cfg.Self, Private: cfg.Private, Socket: p.cfg.Socket,
 		Deliver: func(from identity.NodeID, kind byte, payload []byte) {
-			p.plane.Deliver(from, plane.Kind(kind), payload)
+			p.core.plane.Deliver(from, plane.Kind(kind), payload)
 		},
 		Control:     p.receive,
 		WantPath:    p.notes.wantPath,
@@ -182,43 +173,34 @@ func New(cfg Config) *Paths {
 		NewDevice:   cfg.NewDevice,
 		Logger:      cfg.Logger,
 	})
-	p.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.send, IsThin: p.isThin, Relay: p.passOn, Relayed: p.takeRelayed})
+	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsThin: p.isThin, Relay: p.relays.passOn, Relayed: p.takeRelayed})
 	return p
 }
 
 // QUIC and Gossip return the connections on which those two reach members, by
 // plane.Addr.
-func (p *Paths) QUIC() net.PacketConn { return p.plane.QUIC() }
+func (p *Paths) QUIC() net.PacketConn { return p.core.plane.QUIC() }
 
 // Gossip is like QUIC.
-func (p *Paths) Gossip() net.PacketConn { return p.plane.Gossip() }
+func (p *Paths) Gossip() net.PacketConn { return p.core.plane.Gossip() }
 
 // Run carries datagrams until ctx ends, and then returns nil. It fails if the socket
 // does.
 func (p *Paths) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
-		if err := p.tunnel.Run(ctx); err != nil {
+		if err := p.core.tunnel.Run(ctx); err != nil {
 			return fmt.Errorf("UDP socket at %v: %w", p.cfg.Socket.LocalAddr(), err)
 		}
 		return nil
 	})
 	running.Go(func() error { p.loop(ctx); return nil })
-	running.Go(func() error { p.webSockets.Run(ctx); return nil })
+	running.Go(func() error { p.Hubs.webSockets.Run(ctx); return nil })
 	if p.cfg.KubeSpan != nil {
 		running.Go(func() error { return p.cfg.KubeSpan.Run(ctx) })
 		running.Go(func() error { p.kubeSpanLoop(ctx); return nil })
 	}
 	return running.Wait()
-}
-
-// now is the monotonic time since New.
-func (p *Paths) now() time.Duration { return time.Since(p.start) }
-
-// callLater makes Run call f, one of the functions in Config; mu is held.
-func (p *Paths) callLater(f func()) {
-	p.calls = append(p.calls, f)
-	p.notes.wakeRun()
 }
 
 // newToken draws the token of a probe.

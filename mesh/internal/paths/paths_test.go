@@ -101,7 +101,7 @@ func (n *node) newKey() identity.WireGuardPrivate {
 func (n *node) publish() {
 	n.mu.Lock()
 	n.epoch++
-	own := n.Own()
+	own := n.Self.Own()
 	signed, err := roster.Sign(n.id, identity.ClusterID{}, roster.Record{
 		Name: fmt.Sprint("node", n.socket.LocalAddr().Addr()), WireGuard: n.private.Public(), Epoch: n.epoch, Sequence: 1, Start: roster.Start{1},
 		Endpoints: own.Endpoints, HomeRelays: own.HomeRelays, Relay: own.Relay, KubeSpan: own.KubeSpan,

@@ -14,21 +14,7 @@ const slowForGossip = 2 * time.Second
 func (p *Paths) RoundTrip(id identity.NodeID) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.roundTrip(id)
-}
-
-// roundTrip is RoundTrip with mu held.
-func (p *Paths) roundTrip(id identity.NodeID) time.Duration {
-	return max(p.peering.Status(id).Latest, p.streamRoundTrip(id))
-}
-
-// streamRoundTrip returns what Config.StreamRoundTrip says, as far as a path can be so slow.
-func (p *Paths) streamRoundTrip(id identity.NodeID) time.Duration {
-	const most = 10 * time.Second
-	if p.cfg.StreamRoundTrip == nil {
-		return 0
-	}
-	return min(p.cfg.StreamRoundTrip(id), most)
+	return p.core.roundTrip(id)
 }
 
 // IsSlow reports whether a member has a path that is too slow for gossip's pings. The loss of that path
@@ -36,7 +22,7 @@ func (p *Paths) streamRoundTrip(id identity.NodeID) time.Duration {
 func (p *Paths) IsSlow(id identity.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.roundTrip(id) >= slowForGossip && !p.peering.Status(id).Route.IsZero()
+	return p.core.roundTrip(id) >= slowForGossip && !p.core.peering.Status(id).Route.IsZero()
 }
 
 // RenewAfter returns the outage after which a new QUIC connection to a member is better than the old one.
@@ -49,9 +35,9 @@ func (p *Paths) RenewAfter(id identity.NodeID) time.Duration {
 	const least = 300 * time.Millisecond
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if member := p.peers[id]; member == nil || !member.stamps {
+	if member := p.core.peers[id]; member == nil || !member.stamps {
 		return least
 	}
-	roundTrip := p.roundTrip(id)
+	roundTrip := p.core.roundTrip(id)
 	return min(least+2*roundTrip, time.Second) + roundTrip
 }

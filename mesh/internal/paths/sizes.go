@@ -3,8 +3,6 @@ package paths
 import (
 	"context"
 	"errors"
-	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"time"
@@ -58,6 +56,15 @@ const (
 	maxTrialGap = time.Second
 )
 
+// sizes measures how large datagrams may be on a path.
+type sizes struct {
+	*base
+	self   *Self
+	core   *core
+	relays *relays
+	trials map[uint64]chan<- sizeAnswer // by the token of a probe; base.mu guards it
+}
+
 // sizeAnswer is the answer to a probe of a trial.
 type sizeAnswer struct {
 	token uint64
@@ -74,51 +81,46 @@ type sizeAsk struct {
 
 // trial tries datagrams of several sizes on one path.
 type trial struct {
-	p       *Paths
-	id      identity.NodeID
-	route   peering.Route
-	answers chan sizeAnswer
-	asked   map[uint64]sizeAsk
-	got     map[sizeAsk]int // size of the largest answer
-	seen    netip.AddrPort
+	sizes      *sizes
+	id         identity.NodeID
+	route      peering.Route
+	data, full int // see PathSize
+	answers    chan sizeAnswer
+	asked      map[uint64]sizeAsk
+	got        map[sizeAsk]int // size of the largest answer
+	seen       netip.AddrPort
 }
 
-// TrySize finds out how large datagrams may be on the path to a member. It sends probes
-// that are padded as far as the largest datagrams that we send. That takes a round trip if
-// they arrive, and some seconds if they do not. When ctx ends, it returns what it knows. The
-// error wraps ErrNoPath.
-func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, error) {
-	t := &trial{p: p, id: id, answers: make(chan sizeAnswer, 16), asked: make(map[uint64]sizeAsk), got: make(map[sizeAsk]int)}
-	relays := p.relay.offered.Load()
-	p.mu.Lock()
-	status := p.status(id)
-	t.route = status.Route
-	if member := p.peers[id]; member != nil {
+// newTrial prepares a trial of a route to a member; mu is held.
+func (s *sizes) newTrial(id identity.NodeID, r peering.Route) *trial {
+	t := &trial{sizes: s, id: id, route: r, answers: make(chan sizeAnswer, 16), asked: make(map[uint64]sizeAsk), got: make(map[sizeAsk]int)}
+	relays := s.relays.relay.offered.Load()
+	if member := s.core.peers[id]; member != nil {
 		relays = relays || member.isRelay
 	}
-	longest := p.longestCut(id, t.route)
-	p.mu.Unlock()
-	if t.route.IsZero() {
-		return PathSize{}, fmt.Errorf("try datagrams to host %s: %w", id, ErrNoPath)
-	}
+	t.data, t.full = fullSizes(r, relays, s.longestCut(id, r))
+	return t
+}
+
+// run carries out the trial; mu is not held.
+func (t *trial) run(ctx context.Context, status Status) PathSize {
 	defer t.end()
-	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld}
-	size.Data, size.Full = fullSizes(t.route, relays, longest)
+	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld, Data: t.data, Full: t.full}
 	t.measure(ctx, status.RoundTrip, &size)
-	p.addMTU(t.route, &size)
+	t.sizes.addMTU(t.route, &size)
 	if !t.route.IsRelay() && !t.route.KubeSpan && !t.route.IsWebSocket() {
-		size.Seen, size.Translated = t.seen, t.seen.IsValid() && !p.isOwn(t.seen)
+		size.Seen, size.Translated = t.seen, t.seen.IsValid() && !t.sizes.self.isOwn(t.seen)
 	}
-	return size, nil
+	return size
 }
 
 // longestCut returns the size that needs the widest path if datagrams to a member are cut in halves,
 // else 0; mu is held.
-func (p *Paths) longestCut(id identity.NodeID, r peering.Route) int {
+func (s *sizes) longestCut(id identity.NodeID, r peering.Route) int {
 	switch {
-	case !p.cuts(id, r):
+	case !s.core.cuts(id, r):
 		return 0
-	case r.IsRelay() && p.cuts(r.Via, p.peering.Status(r.Via).Route):
+	case r.IsRelay() && s.core.cuts(r.Via, s.core.peering.Status(r.Via).Route):
 		return tunnel.MaxWhole - identity.NodeIDLen // a longer message goes to the relay in halves
 	}
 	return tunnel.WireSize(tunnel.MaxWhole)
@@ -223,56 +225,39 @@ func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, asks ...
 func (t *trial) send(ask sizeAsk) {
 	token := newToken()
 	t.asked[token] = ask
-	t.p.mu.Lock()
-	defer t.p.mu.Unlock()
-	t.p.trials[token] = t.answers
-	t.p.sendProbe(t.id, t.route, probe.Probe{Kind: probe.Request, Token: token, SameSize: ask.whole}, ask.size)
+	t.sizes.mu.Lock()
+	defer t.sizes.mu.Unlock()
+	t.sizes.trials[token] = t.answers
+	t.sizes.core.sendProbe(t.id, t.route, probe.Probe{Kind: probe.Request, Token: token, SameSize: ask.whole}, ask.size)
 }
 
 func (t *trial) end() {
-	t.p.mu.Lock()
-	defer t.p.mu.Unlock()
+	t.sizes.mu.Lock()
+	defer t.sizes.mu.Unlock()
 	for token := range t.asked {
-		delete(t.p.trials, token)
+		delete(t.sizes.trials, token)
 	}
 }
 
 // takeTrial takes a probe that only tries a size, ours or a member's, and reports whether
 // it was one. Paths do not depend on it. mu is held.
-func (p *Paths) takeTrial(id identity.NodeID, d *datagram, opened probe.Probe) bool {
+func (s *sizes) takeTrial(id identity.NodeID, d *datagram, opened probe.Probe) bool {
 	if opened.Kind == probe.Request {
 		if opened.SameSize {
-			p.sendProbe(id, d.route, p.answerTo(opened.Token, d.route), min(d.size, tunnel.MTU))
+			s.core.sendProbe(id, d.route, s.core.answerTo(opened.Token, d.route), min(d.size, tunnel.MTU))
 		}
 		return opened.SameSize
 	}
-	answers, ours := p.trials[opened.Token]
+	answers, ours := s.trials[opened.Token]
 	if !ours {
 		return false
 	}
-	delete(p.trials, opened.Token)
+	delete(s.trials, opened.Token)
 	select {
 	case answers <- sizeAnswer{opened.Token, d.size, opened.Seen}:
 	default: // the trial has enough other answers to look at
 	}
 	return true
-}
-
-// isOwn reports whether an address is that of our socket on one of this host's interfaces,
-// those included on which nobody reaches us from outside.
-func (p *Paths) isOwn(a netip.AddrPort) bool {
-	listen, addr := p.cfg.Socket.LocalAddr(), a.Addr().WithZone("")
-	if a.Port() != listen.Port() {
-		return false
-	}
-	if own, err := p.cfg.Addresses(); err != nil || addr == listen.Addr() || slices.Contains(own, addr) {
-		return true
-	}
-	host, err := net.InterfaceAddrs()
-	return err != nil || slices.ContainsFunc(host, func(h net.Addr) bool {
-		n, ok := h.(*net.IPNet)
-		return ok && n.IP.Equal(addr.AsSlice())
-	})
 }
 
 // mtuSocket is a Socket that knows the MTU of its routes.
@@ -281,18 +266,18 @@ type mtuSocket interface {
 }
 
 // addMTU adds what our kernel knows of a path.
-func (p *Paths) addMTU(r peering.Route, size *PathSize) {
+func (s *sizes) addMTU(r peering.Route, size *PathSize) {
 	if r.IsRelay() || r.IsWebSocket() {
 		return
 	}
 	size.Headers = headersTo(r.Remote.Addr())
-	socket, ok := p.cfg.Socket.(mtuSocket)
+	socket, ok := s.cfg.Socket.(mtuSocket)
 	if !ok {
 		return
 	}
 	mtu, err := socket.PathMTU(r.Remote)
 	if err != nil {
-		p.log.Debug("path MTU unknown", "endpoint", r.Remote, "err", err)
+		s.log.Debug("path MTU unknown", "endpoint", r.Remote, "err", err)
 		return
 	}
 	size.MTU = mtu

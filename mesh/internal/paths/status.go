@@ -2,6 +2,7 @@ package paths
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -43,8 +44,8 @@ func (p *Paths) Status(id identity.NodeID) Status {
 
 // status is Status with mu held.
 func (p *Paths) status(id identity.NodeID) Status {
-	path := p.peering.Status(id)
-	s := Status{Route: path.Route, RoundTrip: path.RoundTrip, Latest: p.roundTrip(id), Heard: -1, InUse: p.openStreams[id] > 0, WebSocketErr: p.hubErr(id)}
+	path := p.core.peering.Status(id)
+	s := Status{Route: path.Route, RoundTrip: path.RoundTrip, Latest: p.core.roundTrip(id), Heard: -1, InUse: p.core.openStreams[id] > 0, WebSocketErr: p.Hubs.hubErr(id)}
 	switch {
 	case s.Route.IsRelay():
 		s.Path = "via " + p.cfg.Roster.NameOf(s.Route.Via)
@@ -53,16 +54,16 @@ func (p *Paths) status(id identity.NodeID) Status {
 	case s.Route.IsWebSocket():
 		s.Path = "websocket"
 		if websocket.IsDialled(s.Route.Remote) { // the source of an accepted one is mostly a proxy
-			s.Endpoint = p.Describe(s.Route.Remote)
+			s.Endpoint = p.Hubs.Describe(s.Route.Remote)
 		}
 	case !s.Route.IsZero():
 		s.Path, s.Endpoint = "direct", s.Route.String()
 	}
-	s.Lost.From, s.Lost.To = p.plane.Loss(id)
-	if _, heard := p.tunnel.Activity(id); heard > 0 {
+	s.Lost.From, s.Lost.To = p.core.plane.Loss(id)
+	if _, heard := p.core.tunnel.Activity(id); heard > 0 {
 		s.Heard = p.now() - heard
 	}
-	if member := p.peers[id]; member != nil {
+	if member := p.core.peers[id]; member != nil {
 		s.Skew, s.SkewKnown, s.Verified = member.skew, member.skewKnown, member.verified
 		s.TooOld = member.probed > 0 && !(member.joinsHalves && member.rests)
 	}
@@ -91,14 +92,14 @@ type Counters struct {
 
 // Counters returns the counters.
 func (p *Paths) Counters() Counters {
-	slow, unknown := p.plane.Dropped()
-	t := p.tunnel.Stats()
+	slow, unknown := p.core.plane.Dropped()
+	t := p.core.tunnel.Stats()
 	return Counters{
-		Peers:     len(p.tunnel.Peers()),
+		Peers:     len(p.core.tunnel.Peers()),
 		Strangers: p.strangers.Load() + t.Strangers.Load(), Dropped: p.dropped.Load(), PlaneDropped: slow + unknown,
-		NoRoute: t.NoRoute.Load(), SendErrors: t.SendErrors.Load(), WebSocketFull: p.webSockets.Dropped(),
+		NoRoute: t.NoRoute.Load(), SendErrors: t.SendErrors.Load(), WebSocketFull: p.Hubs.webSockets.Dropped(),
 		BareRefused: t.BareRefused.Load(), BareUnknown: t.BareUnknown.Load(), CookiesMet: t.CookiesMet.Load(),
-		RelayPassed: p.relay.passed.Load(), RelayLimited: p.relay.limited.Load(), RelayRefused: p.relay.refused.Load(),
+		RelayPassed: p.relays.relay.passed.Load(), RelayLimited: p.relays.relay.limited.Load(), RelayRefused: p.relays.relay.refused.Load(),
 	}
 }
 
@@ -112,8 +113,8 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 	p.waiting[answers] = struct{}{}
 	begun := p.now()
 	for _, id := range ids {
-		if p.openStreams[id] > 0 { // else InUse sends a probe
-			p.apply(p.peering.ProbeOnce(begun, id))
+		if p.core.openStreams[id] > 0 { // else InUse sends a probe
+			p.core.apply(p.core.peering.ProbeOnce(begun, id))
 		}
 	}
 	p.mu.Unlock()
@@ -124,14 +125,14 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 	}()
 	for _, id := range ids {
 		defer p.InUse(id)()
-		p.tunnel.Await(id) // a path that has died at rest must get into doubt
+		p.core.tunnel.Await(id) // a path that has died at rest must get into doubt
 	}
 	silent = slices.Clone(ids)
 	for {
 		p.mu.Lock()
 		silent = slices.DeleteFunc(silent, func(id identity.NodeID) bool {
-			_, heard := p.tunnel.Activity(id)
-			return max(heard, p.peering.Status(id).Answered) >= begun
+			_, heard := p.core.tunnel.Activity(id)
+			return max(heard, p.core.peering.Status(id).Answered) >= begun
 		})
 		p.mu.Unlock()
 		if len(silent) == 0 || ctx.Err() != nil {
@@ -142,4 +143,19 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 		case <-ctx.Done():
 		}
 	}
+}
+
+// TrySize finds out how large datagrams may be on the path to a member. It sends probes
+// that are padded as far as the largest datagrams that we send. That takes a round trip if
+// they arrive, and some seconds if they do not. When ctx ends, it returns what it knows. The
+// error wraps ErrNoPath.
+func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, error) {
+	p.mu.Lock()
+	status := p.status(id)
+	t := p.sizes.newTrial(id, status.Route)
+	p.mu.Unlock()
+	if status.Route.IsZero() {
+		return PathSize{}, fmt.Errorf("try datagrams to host %s: %w", id, ErrNoPath)
+	}
+	return t.run(ctx, status), nil
 }

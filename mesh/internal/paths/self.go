@@ -20,15 +20,18 @@ type Own struct {
 	HomeRelays []roster.RelayHint
 }
 
-// own is Own and what it is made of; Paths.mu guards it.
-type own struct {
-	Own
-	addrs  []netip.Addr     // of this host's interfaces
-	seen   []netip.AddrPort // where other members see us, newest first
-	seenAt time.Duration    // when seen last changed
+// Self finds out how other members can reach this node.
+type Self struct {
+	*base
+
+	// base.mu guards what follows.
+	own         Own
+	addrs       []netip.Addr     // of this host's interfaces
+	seen        []netip.AddrPort // where other members see us, newest first
+	seenChanged time.Duration    // when seen last changed
 
 	homeRelays        []identity.NodeID // as chosen now
-	homeRelaysWritten time.Duration     // when HomeRelays last changed
+	homeRelaysWritten time.Duration     // when own.HomeRelays last changed
 }
 
 const (
@@ -40,81 +43,127 @@ const (
 )
 
 // Own returns what the record of this node should say.
-func (p *Paths) Own() Own {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.own.Own
+func (s *Self) Own() Own {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.own
 }
 
 // seenAt notes the address at which a member sees us; mu is held.
-func (p *Paths) seenAt(addr netip.AddrPort) {
+func (s *Self) seenAt(addr netip.AddrPort) {
 	// A link-local address is of no use on another link. That in a KubeSpan has a place
 	// of its own in the record.
-	if !addr.IsValid() || IsWebSocket(addr) || addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(p.own.Endpoints, addr) {
+	if !addr.IsValid() || IsWebSocket(addr) || addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(s.own.Endpoints, addr) {
 		return
 	}
-	if p.own.seenAt > 0 && p.now()-p.own.seenAt < seenEvery {
+	if s.seenChanged > 0 && s.now()-s.seenChanged < seenEvery {
 		return
 	}
-	p.own.seenAt = p.now()
-	p.own.seen = append([]netip.AddrPort{addr}, p.own.seen...)
-	p.own.seen = p.own.seen[:min(len(p.own.seen), maxSeen)]
-	p.relaysChanged = true // a member in our KubeSpan may be beyond that router
-	p.lookAtAddresses()
+	s.seenChanged = s.now()
+	s.seen = append([]netip.AddrPort{addr}, s.seen...)
+	s.seen = s.seen[:min(len(s.seen), maxSeen)]
+	s.relaysChanged = true // a member in our KubeSpan may be beyond that router
+	s.lookAtAddresses()
 }
 
 // SeenAt notes the address at which a member sees this node.
-func (p *Paths) SeenAt(addr netip.AddrPort) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.seenAt(addr)
+func (s *Self) SeenAt(addr netip.AddrPort) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.seenAt(addr)
 }
 
 // isAcrossRouter reports whether a member that sees us at this address has a router
 // between us and it, which may forget us.
-func (p *Paths) isAcrossRouter(seen netip.AddrPort) bool {
+func (s *Self) isAcrossRouter(seen netip.AddrPort) bool {
 	a := seen.Addr()
-	return !slices.Contains(p.own.addrs, a) && !a.IsLoopback() && !a.IsLinkLocalUnicast() && !slices.Contains(p.cfg.Advertise, seen)
+	return !slices.Contains(s.addrs, a) && !a.IsLoopback() && !a.IsLinkLocalUnicast() && !slices.Contains(s.cfg.Advertise, seen)
 }
 
 // lookAtAddresses finds out whether our addresses have changed; mu is held.
-func (p *Paths) lookAtAddresses() {
-	if all := p.findAddresses(); !slices.Equal(all, p.own.Endpoints) {
-		p.own.Endpoints = all
-		p.callLater(p.cfg.OnOwn)
+func (s *Self) lookAtAddresses() {
+	if all := s.findAddresses(); !slices.Equal(all, s.own.Endpoints) {
+		s.own.Endpoints = all
+		s.callLater(s.cfg.OnOwn)
 	}
 }
 
 // findAddresses returns the addresses at which others may reach this node, best first:
 // those of Config.Advertise, those of the interfaces, those that others see.
-func (p *Paths) findAddresses() []netip.AddrPort {
-	addrs, err := p.cfg.Addresses()
+func (s *Self) findAddresses() []netip.AddrPort {
+	addrs, err := s.cfg.Addresses()
 	if err != nil {
-		p.log.Warn("own addresses unknown", "err", err)
+		s.log.Warn("own addresses unknown", "err", err)
 	}
-	p.own.addrs = addrs
+	s.addrs = addrs
 	var all []netip.AddrPort
 	add := func(e netip.AddrPort, most int) {
 		if e.IsValid() && !slices.Contains(all, e) && len(all) < most {
 			all = append(all, e)
 		}
 	}
-	for _, e := range p.cfg.Advertise {
+	for _, e := range s.cfg.Advertise {
 		add(e, roster.MaxEndpoints)
 	}
-	if listen := p.cfg.Socket.LocalAddr(); !listen.Addr().IsUnspecified() {
+	if listen := s.cfg.Socket.LocalAddr(); !listen.Addr().IsUnspecified() {
 		add(listen, roster.MaxEndpoints)
 	} else {
 		for _, a := range addrs {
 			// Leave room for what others see: it is often the only address that works from
 			// outside.
-			add(netip.AddrPortFrom(a, listen.Port()), roster.MaxEndpoints-len(p.own.seen))
+			add(netip.AddrPortFrom(a, listen.Port()), roster.MaxEndpoints-len(s.seen))
 		}
 	}
-	for _, e := range p.own.seen {
+	for _, e := range s.seen {
 		add(e, roster.MaxEndpoints)
 	}
 	return all
+}
+
+// isOwn reports whether an address is that of our socket on one of this host's interfaces,
+// those included on which nobody reaches us from outside.
+func (s *Self) isOwn(a netip.AddrPort) bool {
+	listen, addr := s.cfg.Socket.LocalAddr(), a.Addr().WithZone("")
+	if a.Port() != listen.Port() {
+		return false
+	}
+	if own, err := s.cfg.Addresses(); err != nil || addr == listen.Addr() || slices.Contains(own, addr) {
+		return true
+	}
+	host, err := net.InterfaceAddrs()
+	return err != nil || slices.ContainsFunc(host, func(h net.Addr) bool {
+		n, ok := h.(*net.IPNet)
+		return ok && n.IP.Equal(addr.AsSlice())
+	})
+}
+
+// homeRelaysEvery is how often the home relays in our record may change.
+const homeRelaysEvery = time.Minute
+
+// lookAtHomeRelays puts the chosen home relays into our record, if they have changed; mu
+// is held.
+func (s *Self) lookAtHomeRelays() {
+	hints := make([]roster.RelayHint, 0, roster.MaxHomeRelays)
+	added := false
+	for _, id := range s.homeRelays {
+		hints = append(hints, roster.HintOf(id))
+		added = added || !slices.Contains(s.own.HomeRelays, roster.HintOf(id))
+	}
+	same := !added && len(hints) == len(s.own.HomeRelays) // their order does not matter
+	if same || s.homeRelaysWritten > 0 && s.now()-s.homeRelaysWritten < homeRelaysEvery {
+		return
+	}
+	s.homeRelaysWritten = s.now()
+	s.own.HomeRelays = hints
+	s.callLater(s.cfg.OnOwn)
+}
+
+// LeavesSearchToRelay reports whether this node is metered and has a path to a home relay. That relay
+// looks for missing members too, and gossip tells of those that it finds.
+func (s *Self) LeavesSearchToRelay() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.cfg.Metered && len(s.homeRelays) > 0
 }
 
 // sharedSpace are the addresses behind a provider's router (RFC 6598).

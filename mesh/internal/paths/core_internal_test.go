@@ -11,22 +11,22 @@ import (
 
 func TestWhoGetsHalves(t *testing.T) {
 	updated, old := identity.NodeID{1}, identity.NodeID{2}
-	p := &Paths{
-		start: time.Now(), peers: map[identity.NodeID]*peer{updated: {joinsHalves: true}, old: {}},
-		cfg: Config{Links: func() []netip.Prefix {
+	c := &core{
+		peers: map[identity.NodeID]*peer{updated: {joinsHalves: true}, old: {}},
+		base: &base{start: time.Now(), cfg: Config{Links: func() []netip.Prefix {
 			return []netip.Prefix{netip.MustParsePrefix("192.168.1.7/24"), netip.MustParsePrefix("fe80::7/64")}
-		}},
+		}}},
 	}
 	at := func(addr string) peering.Route { return peering.Route{Remote: netip.MustParseAddrPort(addr)} }
 	for _, addr := range []string{"192.168.1.8:1", "[fe80::8%eth0]:1", "192.168.2.8:1", "192.168.1.9:1"} {
-		p.peers[updated].noteNear(at(addr), true)
+		c.peers[updated].noteNear(at(addr), true)
 	}
-	p.peers[updated].noteNear(at("192.168.1.9:1"), false) // its router
+	c.peers[updated].noteNear(at("192.168.1.9:1"), false) // its router
 	for route, want := range map[peering.Route]bool{
 		at("192.168.1.8:1"): false, at("[fe80::8%eth0]:1"): false, at("192.168.2.8:1"): true, at("192.168.1.9:1"): true, {Via: old}: true,
 	} {
-		if p.cuts(updated, route) != want || p.cuts(old, route) {
-			t.Errorf("on %v: cut for an updated member %v, for an old one %v", route, p.cuts(updated, route), p.cuts(old, route))
+		if c.cuts(updated, route) != want || c.cuts(old, route) {
+			t.Errorf("on %v: cut for an updated member %v, for an old one %v", route, c.cuts(updated, route), c.cuts(old, route))
 		}
 	}
 }

@@ -1,11 +1,36 @@
 package paths
 
 import (
+	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 )
+
+// base is what Paths and all its parts share.
+type base struct {
+	cfg       Config
+	log       *slog.Logger
+	start     time.Time
+	notes     notes
+	strangers atomic.Uint64 // datagrams of no known kind or member
+
+	mu sync.Mutex // guards what follows, and the state of Paths and of all its parts
+	// relaysChanged: a path or a record has changed that may matter to relays.
+	relaysChanged bool
+	calls         []func() // of Config's functions, for Run
+}
+
+// now is the monotonic time since New.
+func (b *base) now() time.Duration { return time.Since(b.start) }
+
+// callLater makes Run call f, one of the functions in Config; mu is held.
+func (b *base) callLater(f func()) {
+	b.calls = append(b.calls, f)
+	b.notes.wakeRun()
+}
 
 // notes are what wireguard-go's goroutines, which must not wait, leave for Run. They are
 // safe for concurrent use.

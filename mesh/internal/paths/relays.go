@@ -9,9 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/plane"
-	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/quota"
-	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
@@ -37,6 +35,14 @@ const (
 	// makes room.
 	maxRelayPairs = 1024
 )
+
+// relays passes messages on for other members, and chooses the members that do so for this node.
+type relays struct {
+	*base
+	self  *Self
+	core  *core
+	relay relay
+}
 
 // relay counts what this node passes on. wireguard-go's goroutines use it, so its lock is
 // a leaf and held for moments only.
@@ -88,27 +94,17 @@ func (r *relay) makeRoom() {
 
 // passOn passes a message of one member on to another. It goes directly or not at all: a
 // message takes one relay at most. passOn runs on wireguard-go's goroutine.
-func (p *Paths) passOn(from, to identity.NodeID, message []byte) {
+func (rs *relays) passOn(from, to identity.NodeID, message []byte) {
 	switch {
-	case !p.relay.offered.Load() || to == p.cfg.Self || to == from:
-		p.relay.refused.Add(1)
-	case !p.relay.allow(p.now(), relayPair{from, to}, len(message)):
-		p.relay.limited.Add(1)
-	case !p.tunnel.IsDirect(to):
-		p.notes.wantDirect(to) // for the next message
-	case p.tunnel.TryRelay(to, byte(plane.Relayed), from, message) == nil:
-		p.relay.passed.Add(1)
+	case !rs.relay.offered.Load() || to == rs.cfg.Self || to == from:
+		rs.relay.refused.Add(1)
+	case !rs.relay.allow(rs.now(), relayPair{from, to}, len(message)):
+		rs.relay.limited.Add(1)
+	case !rs.core.tunnel.IsDirect(to):
+		rs.notes.wantDirect(to) // for the next message
+	case rs.core.tunnel.TryRelay(to, byte(plane.Relayed), from, message) == nil:
+		rs.relay.passed.Add(1)
 	}
-}
-
-// takeRelayed takes a message that a relay passed on to us: WireGuard's, or a probe. Both
-// are sealed by their sender, so the sender that the relay names does not matter.
-func (p *Paths) takeRelayed(via, _ identity.NodeID, message []byte) {
-	if message[0] == probe.Type {
-		p.receiveProbe(message, peering.Route{Via: via})
-		return
-	}
-	p.tunnel.Inject(message)
 }
 
 // reachable is a member to which this node has a path that goes through no relay.
@@ -120,26 +116,26 @@ type reachable struct {
 
 // chooseRelays tells peering which members may pass messages on for us, the fastest first.
 // With RelayAuto it decides whether we do so for others. mu is held.
-func (p *Paths) chooseRelays() {
+func (rs *relays) chooseRelays() {
 	var relays []reachable
 	direct := 0
-	for _, id := range p.tunnel.Peers() {
-		s := p.peering.Status(id)
+	for _, id := range rs.core.tunnel.Peers() {
+		s := rs.core.peering.Status(id)
 		if s.Route.IsZero() || s.Route.IsRelay() {
 			continue
 		}
 		direct++
-		if member := p.peers[id]; member != nil && member.isRelay {
+		if member := rs.core.peers[id]; member != nil && member.isRelay {
 			relays = append(relays, reachable{id: id, roundTrip: s.RoundTrip})
 		}
 	}
 	slices.SortFunc(relays, faster)
-	p.apply(p.peering.SetRelays(p.now(), idsOf(relays)))
-	p.chooseHomeRelays(relays)
-	if p.cfg.Relay == RelayAuto && direct >= 2 && !p.own.Relay {
-		p.own.Relay = true
-		p.relay.offered.Store(true)
-		p.callLater(p.cfg.OnOwn)
+	rs.core.apply(rs.core.peering.SetRelays(rs.now(), idsOf(relays)))
+	rs.chooseHomeRelays(relays)
+	if rs.cfg.Relay == RelayAuto && direct >= 2 && !rs.self.own.Relay {
+		rs.self.own.Relay = true
+		rs.relay.offered.Store(true)
+		rs.callLater(rs.cfg.OnOwn)
 	}
 }
 
@@ -161,61 +157,28 @@ func idsOf(all []reachable) []identity.NodeID {
 	return ids
 }
 
-// homeRelaysEvery is how often the home relays in our record may change.
-const homeRelaysEvery = time.Minute
-
 // chooseHomeRelays chooses the best relays beyond our router and keeps the paths to them
 // open. Through them members reach us that the router does not let in. mu is held.
-func (p *Paths) chooseHomeRelays(relays []reachable) {
+func (rs *relays) chooseHomeRelays(relays []reachable) {
 	var all []reachable
 	for _, r := range relays {
 		// Whether a member in our KubeSpan is beyond our router cannot be seen.
-		if !p.peers[r.id].acrossRouter && !(p.peering.Status(r.id).Route.KubeSpan && len(p.own.seen) > 0) {
+		if !rs.core.peers[r.id].acrossRouter && !(rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.seen) > 0) {
 			continue
 		}
-		if signed, ok := p.cfg.Roster.Get(r.id); ok {
+		if signed, ok := rs.cfg.Roster.Get(r.id); ok {
 			r.limited = len(signed.Record().HomeRelays) > 0
 		}
-		if slices.Contains(p.own.homeRelays, r.id) {
+		if slices.Contains(rs.self.homeRelays, r.id) {
 			r.roundTrip /= 2 // a change costs: others learn of it only after a while
 		}
 		all = append(all, r)
 	}
 	slices.SortFunc(all, faster)
 	most := roster.MaxHomeRelays
-	if p.cfg.Metered {
+	if rs.cfg.Metered {
 		most = 1
 	}
-	p.own.homeRelays = idsOf(all[:min(len(all), most)])
-	p.peering.SetKeepalive(p.own.homeRelays)
-}
-
-// lookAtHomeRelays puts the chosen home relays into our record, if they have changed; mu
-// is held.
-func (p *Paths) lookAtHomeRelays() {
-	hints := make([]roster.RelayHint, 0, roster.MaxHomeRelays)
-	added := false
-	for _, id := range p.own.homeRelays {
-		hints = append(hints, roster.HintOf(id))
-		added = added || !slices.Contains(p.own.HomeRelays, roster.HintOf(id))
-	}
-	same := !added && len(hints) == len(p.own.HomeRelays) // their order does not matter
-	if same || p.own.homeRelaysWritten > 0 && p.now()-p.own.homeRelaysWritten < homeRelaysEvery {
-		return
-	}
-	p.own.homeRelaysWritten = p.now()
-	p.own.HomeRelays = hints
-	p.callLater(p.cfg.OnOwn)
-}
-
-// homeRelaysOf returns the relays that a member's record names, best first; mu is held.
-func (p *Paths) homeRelaysOf(record roster.Record) (relays []identity.NodeID) {
-	for _, hint := range record.HomeRelays {
-		for id, member := range p.peers {
-			if member.isRelay && roster.HintOf(id) == hint && len(relays) < 2*roster.MaxHomeRelays {
-				relays = append(relays, id)
-			}
-		}
-	}
-	return relays
+	rs.self.homeRelays = idsOf(all[:min(len(all), most)])
+	rs.core.peering.SetKeepalive(rs.self.homeRelays)
 }

@@ -1,0 +1,440 @@
+package paths
+
+import (
+	"math"
+	"net"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/join"
+	"github.com/serialspan/serialspan/mesh/internal/plane"
+	"github.com/serialspan/serialspan/mesh/internal/probe"
+	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/mesh/internal/quota"
+	"github.com/serialspan/serialspan/mesh/internal/tunnel"
+	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/roster"
+)
+
+// core has the members, and the tunnel, the plane and the state machine that reach them. It
+// carries out what peering decides.
+type core struct {
+	*base
+	kubeSpan *HostKubeSpan
+	tunnel   *tunnel.Tunnel
+	plane    *plane.Plane
+
+	// base.mu guards what follows.
+	private       identity.WireGuardPrivate
+	peering       *peering.Machine
+	peers         map[identity.NodeID]*peer        // every member in the roster
+	holders       map[probe.Sender]identity.NodeID // who has which WireGuard key
+	openStreams   map[identity.NodeID]int          // their number, by member
+	localNetworks localNetworks
+	budget        budget
+}
+
+// peer is what this node knows of how to reach a member. It is a peer of the tunnel only
+// while something is sent: one of those takes some hundred kilobytes.
+type peer struct {
+	key    identity.WireGuardKey // in its record
+	probes *probe.Pair           // nil: no probe was sent or came yet
+	// verified: the member has shown that it holds key, by a probe or a join handshake.
+	// Whoever holds the cluster secret can make up others by the thousand.
+	verified     bool
+	acrossRouter bool             // it sees us at an address that this host does not have
+	isRelay      bool             // its record says that it passes messages on
+	metered      bool             // its record says that its line is paid by the byte
+	probed       time.Duration    // when its last probe came; 0: none with this key
+	joinsHalves  bool             // as its probes say
+	rests        bool             // as its probes say
+	stamps       bool             // as its probes say
+	nearAt       []netip.AddrPort // its addresses from which it takes us for near, see cuts
+	inTunnel     time.Duration    // since when it is a peer of the tunnel
+	skew         time.Duration    // how far its wall clock is ahead of ours, for people
+	skewKnown    bool
+	fullUntil    time.Duration // see LineIsFull
+	answers      spacedAnswers
+	queue        probedQueue
+
+	homeRelays []roster.RelayHint // in its record
+	// beyondWebSocket is a relay that reaches the member through a WebSocket; zero: none is known.
+	beyondWebSocket identity.NodeID
+}
+
+// send hands a datagram of the plane to the tunnel.
+func (c *core) send(to identity.NodeID, kind plane.Kind, payload []byte, wait bool) error {
+	send := c.tunnel.TrySend
+	if wait {
+		send = c.tunnel.Send
+	}
+	if !c.tunnel.HasPeer(to) {
+		c.mu.Lock()
+		ok := c.usePeer(to)
+		c.mu.Unlock()
+		if !ok {
+			return plane.ErrNotMember
+		}
+	}
+	if plane.HasData(kind, payload) {
+		c.tunnel.Await(to) // QUIC's retransmissions count too
+	}
+	return send(to, byte(kind), payload)
+}
+
+// usePeer makes a member a peer of the tunnel, if it is none. It reports whether the
+// member is one then; mu is held.
+func (c *core) usePeer(id identity.NodeID) bool {
+	if c.tunnel.HasPeer(id) {
+		return true
+	}
+	signed, known := c.cfg.Roster.Get(id)
+	member := c.peers[id]
+	if !known || member == nil || id == c.cfg.Self {
+		return false
+	}
+	record := signed.Record()
+	if err := c.tunnel.SetPeer(id, record.WireGuard); err != nil {
+		c.log.Debug("member cannot be a peer", "node", id.Short(), "err", err)
+		return false
+	}
+	c.setAddresses(id, record)
+	if s := c.peering.Status(id); !s.Route.IsZero() {
+		c.setRoute(id, s.Route) // it was a peer before, see RemoveIdle
+	}
+	member.inTunnel = c.now()
+	c.limitUnverified(id)
+	return true
+}
+
+// removeFromTunnel removes a peer from the tunnel. Peering still knows its paths; mu is
+// held.
+func (c *core) removeFromTunnel(id identity.NodeID) {
+	c.tunnel.RemovePeer(id)
+	c.plane.SetNumbered(id, false) // forgets its counts of lost datagrams
+	c.relaysChanged = true
+}
+
+// maxUnverified bounds the peers of the tunnel that are not verified.
+const maxUnverified = 16
+
+// limitUnverified makes room in the tunnel: if there are too many unverified peers
+// besides the newest, it removes the oldest of them; mu is held.
+func (c *core) limitUnverified(newest identity.NodeID) {
+	unverified := 0
+	var oldest identity.NodeID
+	for _, id := range c.tunnel.Peers() {
+		member := c.peers[id]
+		if member == nil || id == newest || member.verified || c.openStreams[id] > 0 {
+			continue
+		}
+		if unverified++; oldest.IsZero() || member.inTunnel < c.peers[oldest].inTunnel {
+			oldest = id
+		}
+	}
+	if unverified >= maxUnverified {
+		c.removeFromTunnel(oldest)
+		c.peering.Remove(oldest) // peering knows nothing of it but its record
+	}
+}
+
+// verify is Verify with mu held.
+func (c *core) verify(id identity.NodeID) {
+	if member := c.peers[id]; member != nil && !member.verified {
+		member.verified = true
+		c.callLater(func() { c.cfg.OnVerified(id) })
+	}
+}
+
+func (c *core) releaseKey(id identity.NodeID, key identity.WireGuardKey) {
+	if sender := probe.SenderOf(key); c.holders[sender] == id {
+		delete(c.holders, sender)
+	}
+}
+
+// setAddresses tells peering the addresses in a member's record; mu is held.
+func (c *core) setAddresses(id identity.NodeID, record roster.Record) {
+	c.peering.SetCandidates(id, record.Endpoints)
+	c.setPace(id)
+	c.peering.SetHomeRelays(id, c.homeRelaysOf(record))
+	c.apply(c.peering.SetKubeSpan(c.now(), id, c.kubeSpan.addrsOf(record)))
+}
+
+// homeRelaysOf returns the relays that a member's record names, best first; mu is held.
+func (c *core) homeRelaysOf(record roster.Record) (relays []identity.NodeID) {
+	for _, hint := range record.HomeRelays {
+		for id, member := range c.peers {
+			if member.isRelay && roster.HintOf(id) == hint && len(relays) < 2*roster.MaxHomeRelays {
+				relays = append(relays, id)
+			}
+		}
+	}
+	return relays
+}
+
+// setPace tells peering how closely to watch the path to a member; mu is held.
+func (c *core) setPace(id identity.NodeID) {
+	pace := peering.Resting
+	switch {
+	case !c.peers[id].rests:
+		pace = peering.Eager
+	case c.isMetered(id):
+		pace = peering.Metered
+	}
+	c.peering.SetPace(id, pace)
+}
+
+// apply carries out what peering decided; mu is held.
+func (c *core) apply(effects []peering.Effect) {
+	for _, e := range effects {
+		if e.Unverified && !c.budget.allow(c.now(), e.Route.Remote.Addr(), sizeOf(e.Kind)) {
+			continue
+		}
+		switch e.Kind {
+		case peering.SendRequest:
+			c.sendProbe(e.Peer, e.Route, probe.Probe{Kind: probe.Request, Token: e.Token, Initiate: e.Initiate, Unheard: e.Unheard}, probe.Len)
+			if e.Unheard && e.Route.IsRelay() {
+				c.tunnel.Await(e.Route.Via) // the fault may be on the way to the relay
+			}
+		case peering.SendAnswer:
+			c.sendProbe(e.Peer, e.Route, c.answerTo(e.Token, e.Route), probe.Len)
+		case peering.SendJoin:
+			c.callLater(func() { c.cfg.SendJoin(e.Route.Remote) })
+		case peering.Initiate:
+			c.tunnel.Initiate(e.Peer)
+		case peering.ReplyRoute:
+			c.setRoute(e.Peer, e.Route)
+		case peering.PathUp:
+			c.changePath(e, Up)
+		case peering.PathMoved:
+			c.changePath(e, Moved)
+		case peering.PathDown:
+			c.changePath(e, Lost)
+		case peering.PathBack:
+			c.callLater(func() { c.cfg.OnPath(Change{Member: e.Peer, Event: Answers}) })
+		}
+	}
+}
+
+// sizeOf is how many bytes an effect sends.
+func sizeOf(kind peering.EffectKind) int {
+	if kind == peering.SendJoin {
+		return join.FirstLen
+	}
+	return probe.Len
+}
+
+func (c *core) changePath(e peering.Effect, event Event) {
+	c.log.Debug("path changed", "node", e.Peer.Short(), "path", e.Route.String(), "down", e.Down)
+	c.tunnel.SetRoundTrip(e.Peer, c.peering.Status(e.Peer).Latest)
+	c.setRoute(e.Peer, e.Route)
+	if c.crossesWebSocket(e.Peer) {
+		c.plane.SetLoss(e.Peer, 0) // ends the repeats
+	}
+	c.relaysChanged = true
+	if event == Moved {
+		c.callLater(func() { c.plane.SendAgain(e.Peer) })
+	}
+	c.callLater(func() { c.cfg.OnPath(Change{Member: e.Peer, Event: event, Outage: e.Down}) })
+}
+
+// setRoute tells the tunnel the route to a member; mu is held.
+func (c *core) setRoute(id identity.NodeID, r peering.Route) {
+	c.tunnel.SetHalves(id, c.cuts(id, r))
+	c.tunnel.SetRoute(id, r)
+}
+
+// probeKeys returns the keys for probes to and from a member, nil if there can be none;
+// mu is held.
+func (c *core) probeKeys(id identity.NodeID) *probe.Pair {
+	member := c.peers[id]
+	if member == nil || id == c.cfg.Self {
+		return nil
+	}
+	if member.probes == nil {
+		keys, err := probe.NewPair(c.private, member.key)
+		if err != nil {
+			c.log.Debug("member has an unusable key", "node", id.Short(), "err", err)
+			return nil
+		}
+		member.probes = keys
+	}
+	return member.probes
+}
+
+// answerTo returns the answer to a probe that came by r; mu is held.
+func (c *core) answerTo(token uint64, r peering.Route) probe.Probe {
+	return probe.Probe{Kind: probe.Answer, Token: token, Seen: c.seenBy(r), Wall: c.cfg.Wall().UnixNano()}
+}
+
+// seenBy returns what the answer to a probe says of where that came from; mu is held. Through a relay
+// it says only whether there is a WebSocket between the relay and this node.
+func (c *core) seenBy(r peering.Route) netip.AddrPort {
+	if !r.IsRelay() {
+		return r.Remote
+	}
+	if toRelay := c.peering.Status(r.Via).Route; toRelay.IsWebSocket() {
+		return toRelay.Remote
+	}
+	return netip.AddrPort{}
+}
+
+// sendProbe sends a probe as a datagram of at least size bytes; mu is held.
+func (c *core) sendProbe(id identity.NodeID, r peering.Route, pr probe.Probe, size int) {
+	keys := c.probeKeys(id)
+	if keys == nil {
+		return
+	}
+	if r.KubeSpan {
+		size = max(size, kubeSpanProbe)
+	}
+	pr.Numbers, pr.Halves, pr.Rests, pr.Stamps, pr.Near = true, true, true, true, c.isNear(r)
+	if lost, _ := c.plane.Loss(id); c.mayRepeat(id) {
+		pr.Lost = uint8(min(255, math.Round(256*lost)))
+	}
+	data := probe.Pad(keys.Seal(pr), size)
+	// Whether it could be sent does not matter: it may get lost anyway.
+	if r.IsRelay() {
+		c.usePeer(r.Via)
+		_ = c.tunnel.TryRelay(r.Via, byte(plane.Relay), id, data)
+	} else {
+		_ = c.cfg.Socket.WriteTo(data, r.Remote, r.Local)
+	}
+}
+
+// mayRepeat reports whether small packets may be repeated on the path to a member; mu is held. TCP
+// loses nothing, and repeats would only fill its buffer.
+func (c *core) mayRepeat(id identity.NodeID) bool {
+	return !c.isMetered(id) && !c.crossesWebSocket(id) && !c.isFull(id)
+}
+
+func (c *core) isMetered(id identity.NodeID) bool {
+	return c.cfg.Metered || c.peers[id] != nil && c.peers[id].metered
+}
+
+// crossesWebSocket reports whether the path to a member is a WebSocket, or has one on either side of
+// its relay; mu is held.
+func (c *core) crossesWebSocket(id identity.NodeID) bool {
+	r := c.peering.Status(id).Route
+	if !r.IsRelay() {
+		return r.IsWebSocket()
+	}
+	return c.peering.Status(r.Via).Route.IsWebSocket() || c.peers[id] != nil && c.peers[id].beyondWebSocket == r.Via
+}
+
+// isFull reports whether LineIsFull counts for a member; mu is held.
+func (c *core) isFull(id identity.NodeID) bool {
+	return c.peers[id] != nil && c.now() < c.peers[id].fullUntil
+}
+
+// roundTrip is RoundTrip with mu held.
+func (c *core) roundTrip(id identity.NodeID) time.Duration {
+	return max(c.peering.Status(id).Latest, c.streamRoundTrip(id))
+}
+
+// streamRoundTrip returns what Config.StreamRoundTrip says, as far as a path can be so slow.
+func (c *core) streamRoundTrip(id identity.NodeID) time.Duration {
+	const most = 10 * time.Second
+	if c.cfg.StreamRoundTrip == nil {
+		return 0
+	}
+	return min(c.cfg.StreamRoundTrip(id), most)
+}
+
+// How many bytes may go to addresses that only a record or a beacon names: to one of
+// them, and to all. Anybody could have named somebody else's address.
+const (
+	oneBurst, oneRate = 8 << 10, 32
+	allBurst, allRate = 128 << 10, 1 << 10
+	// maxCounted bounds the addresses that are counted.
+	maxCounted = 1024
+)
+
+// budget counts what goes to addresses from which no member was heard.
+type budget struct {
+	all quota.Quota
+	one map[netip.Addr]*quota.Quota
+}
+
+// allow reports whether size bytes may go to an address now. If so, it counts them.
+func (b *budget) allow(now time.Duration, to netip.Addr, size int) bool {
+	one := b.one[to]
+	if one == nil {
+		if b.one == nil || len(b.one) >= maxCounted {
+			b.one = make(map[netip.Addr]*quota.Quota)
+		}
+		one = &quota.Quota{}
+		b.one[to] = one
+	}
+	n := float64(size)
+	return one.Take(now, n, oneRate, oneBurst) && b.all.Take(now, n, allRate, allBurst)
+}
+
+// localNetworksLife is how long the result of Config.Links is kept.
+const localNetworksLife = 2 * time.Second
+
+// localNetworks are the networks to which long datagrams go whole.
+type localNetworks struct {
+	prefixes []netip.Prefix
+	until    time.Duration
+}
+
+// longestPacket is the IPv6 packet with a whole QUIC packet that a relay passes on, bytes.
+func longestPacket() int {
+	return 40 + 8 + tunnel.WireSize(identity.NodeIDLen+tunnel.WireSize(quicnet.PacketSize))
+}
+
+// WideLinks returns the networks of this host's own links that carry the longest datagram in one
+// packet. Tunnels of others do not count: their MTU says little about the way below them.
+func WideLinks() (all []netip.Prefix) {
+	interfaces, _ := net.Interfaces() // after an error all long datagrams are cut, which always works
+	for _, i := range interfaces {
+		if i.Flags&net.FlagUp == 0 || i.Flags&net.FlagPointToPoint != 0 || IsVirtual(i.Name) || i.MTU < longestPacket() {
+			continue
+		}
+		addrs, _ := i.Addrs()
+		for _, a := range addrs {
+			if prefix, err := netip.ParsePrefix(a.String()); err == nil {
+				all = append(all, prefix)
+			}
+		}
+	}
+	return all
+}
+
+// isNear reports whether a route leads to an address on one of Config.Links, and has no smaller MTU
+// of its own; mu is held.
+func (c *core) isNear(r peering.Route) bool {
+	if !r.Remote.IsValid() || c.cfg.Links == nil {
+		return false
+	}
+	if now := c.now(); now >= c.localNetworks.until {
+		c.localNetworks = localNetworks{c.cfg.Links(), now + localNetworksLife}
+	}
+	addr := r.Remote.Addr().WithZone("")
+	if !slices.ContainsFunc(c.localNetworks.prefixes, func(link netip.Prefix) bool { return link.Contains(addr) }) {
+		return false
+	}
+	if socket, ok := c.cfg.Socket.(mtuSocket); ok {
+		mtu, err := socket.PathMTU(r.Remote)
+		return err == nil && mtu >= longestPacket()
+	}
+	return true
+}
+
+// noteNear notes whether the member takes us for near on the route of its probe.
+func (m *peer) noteNear(r peering.Route, near bool) {
+	m.nearAt = slices.DeleteFunc(m.nearAt, func(a netip.AddrPort) bool { return a == r.Remote })
+	if near {
+		m.nearAt = append(m.nearAt[max(0, len(m.nearAt)+1-peering.MaxCandidates):], r.Remote)
+	}
+}
+
+// cuts reports whether long datagrams go to a member in halves on a route. They go whole only if both
+// ends take each other for near: an address on our link may be that of the member's router. mu is held.
+func (c *core) cuts(id identity.NodeID, r peering.Route) bool {
+	member := c.peers[id]
+	return member != nil && member.joinsHalves && !(slices.Contains(member.nearAt, r.Remote) && c.isNear(r))
+}
