@@ -372,7 +372,7 @@ func (b *budget) allow(now time.Duration, to netip.Addr, size int) bool {
 	return one.Take(now, n, oneRate, oneBurst) && b.all.Take(now, n, allRate, allBurst)
 }
 
-// localNetworksLife is how long the result of Config.Links is kept.
+// localNetworksLife is how long the result of Config.LocalNetworks is kept.
 const localNetworksLife = 2 * time.Second
 
 // localNetworks are the networks to which long datagrams go whole.
@@ -386,9 +386,9 @@ func longestPacket() int {
 	return 40 + 8 + tunnel.WireSize(identity.NodeIDLen+tunnel.WireSize(quicnet.PacketSize))
 }
 
-// WideLinks returns the networks of this host's own links that carry the longest datagram in one
+// LocalNetworks returns the networks of this host's own links that carry the longest datagram in one
 // packet. Tunnels of others do not count: their MTU says little about the way below them.
-func WideLinks() (all []netip.Prefix) {
+func LocalNetworks() (all []netip.Prefix) {
 	interfaces, _ := net.Interfaces() // after an error all long datagrams are cut, which always works
 	for _, i := range interfaces {
 		if i.Flags&net.FlagUp == 0 || i.Flags&net.FlagPointToPoint != 0 || IsVirtual(i.Name) || i.MTU < longestPacket() {
@@ -404,17 +404,17 @@ func WideLinks() (all []netip.Prefix) {
 	return all
 }
 
-// isNear reports whether a route leads to an address on one of Config.Links, and has no smaller MTU
+// isNear reports whether a route leads to an address on one of Config.LocalNetworks, and has no smaller MTU
 // of its own; mu is held.
 func (c *core) isNear(r peering.Route) bool {
-	if !r.Remote.IsValid() || c.cfg.Links == nil {
+	if !r.Remote.IsValid() || c.cfg.LocalNetworks == nil {
 		return false
 	}
 	if now := c.now(); now >= c.localNetworks.until {
-		c.localNetworks = localNetworks{c.cfg.Links(), now + localNetworksLife}
+		c.localNetworks = localNetworks{c.cfg.LocalNetworks(), now + localNetworksLife}
 	}
 	addr := r.Remote.Addr().WithZone("")
-	if !slices.ContainsFunc(c.localNetworks.prefixes, func(link netip.Prefix) bool { return link.Contains(addr) }) {
+	if !slices.ContainsFunc(c.localNetworks.prefixes, func(network netip.Prefix) bool { return network.Contains(addr) }) {
 		return false
 	}
 	if socket, ok := c.cfg.Socket.(mtuSocket); ok {

@@ -13,7 +13,7 @@ func TestWhoGetsHalves(t *testing.T) {
 	updated, old := identity.NodeID{1}, identity.NodeID{2}
 	c := &core{
 		peers: map[identity.NodeID]*peer{updated: {joinsHalves: true}, old: {}},
-		base: &base{start: time.Now(), cfg: Config{Links: func() []netip.Prefix {
+		base: &base{start: time.Now(), cfg: Config{LocalNetworks: func() []netip.Prefix {
 			return []netip.Prefix{netip.MustParsePrefix("192.168.1.7/24"), netip.MustParsePrefix("fe80::7/64")}
 		}}},
 	}

@@ -22,7 +22,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Config is what Paths needs. All fields but KubeSpan, WebSockets, NewDevice, Metered, Links and StreamRoundTrip must be set.
+// Config is what Paths needs. All fields but KubeSpan, WebSockets, NewDevice, Metered, LocalNetworks and StreamRoundTrip must be set.
 type Config struct {
 	Self      identity.NodeID           // this node
 	Cluster   identity.ClusterID        // whose mesh addresses the members have
@@ -34,9 +34,9 @@ type Config struct {
 	Relay     RelayMode                 // whether to pass messages on for others
 	// Metered: this node's line is paid by the byte. It has one home relay and no repeats.
 	Metered bool
-	// Links returns the networks on which members get long datagrams whole; nil: there are none.
-	Links      func() []netip.Prefix
-	WebSockets WebSockets // the last resort
+	// LocalNetworks returns the networks on which members get long datagrams whole; nil: there are none.
+	LocalNetworks func() []netip.Prefix
+	WebSockets    WebSockets // the last resort
 	// Advertise are addresses, besides those of the interfaces, at which others may try
 	// to reach this node.
 	Advertise []netip.AddrPort
