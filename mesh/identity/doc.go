@@ -3,7 +3,7 @@
 // mesh address, the cluster secret and the keys derived from that.
 //
 // It has these values and their text forms. It also reads and writes the two small
-// files that keep them (identity_file.go, secret_file.go, private_file.go). It opens no
+// files that keep them (identity.go, secret.go, private_file.go). It opens no
 // socket, reads no clock and starts no goroutine.
 //
 // Derivations, all with SHA-256 (FIPS 180-4) and HKDF (RFC 5869):

@@ -3,7 +3,13 @@ package identity
 import (
 	"crypto/ed25519"
 	"crypto/rand"
+	"encoding/hex"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 )
 
 // Identity is a node's long-term Ed25519 key. It is immutable and safe for
@@ -65,4 +71,114 @@ func signed(context string, message []byte) []byte {
 	buf = append(buf, context...)
 	buf = append(buf, 0)
 	return append(buf, message...)
+}
+
+// identityFile is the name of the key file in the state directory.
+const identityFile = "identity"
+
+// Origin says where an identity came from.
+type Origin int
+
+const (
+	// Kept: read from the state directory of this machine.
+	Kept Origin = iota
+	// Created: the state directory had none.
+	Created
+	// Replaced: the state directory was made on another machine, so the copy
+	// got an identity of its own; the old key file is kept beside it.
+	Replaced
+)
+
+// Load reads the identity kept in dir, an existing directory, or makes one.
+//
+// machineID is the machine's own identifier (machine-id(5)). Its hash is kept with
+// the key, so that Load notices a state directory that was copied from another
+// machine: with the same key, both would have one NodeID. Load then renames the
+// old key file to "identity.from-another-machine" and makes a new key. If machineID
+// is empty, it does not notice copies.
+func Load(dir, machineID string) (*Identity, Origin, error) {
+	machineID = strings.TrimSpace(machineID)
+	path := filepath.Join(dir, identityFile)
+	data, err := readPrivate(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return create(path, machineID, Created)
+	case err != nil:
+		return nil, 0, fmt.Errorf("read identity %q: %w", path, err)
+	}
+	id, isForeign, err := ParseFile(data, machineID)
+	if err != nil {
+		return nil, 0, fmt.Errorf("read identity %q: %w; restore the file, or remove it to make this host a new member", path, err)
+	}
+	if !isForeign {
+		return id, Kept, nil
+	}
+	if err := os.Rename(path, path+".from-another-machine"); err != nil {
+		return nil, 0, fmt.Errorf("rename identity %q, a copy from another host: %w", path, err)
+	}
+	return create(path, machineID, Replaced)
+}
+
+func create(path, machineID string, origin Origin) (*Identity, Origin, error) {
+	id, err := Generate()
+	if err != nil {
+		return nil, 0, err
+	}
+	text := "# SerialSpan identity key. Whoever reads this file can speak as this node.\n" +
+		"seed " + hex.EncodeToString(id.Private().Seed()) + "\n"
+	if machineID != "" {
+		text += "machine " + machineHash(machineID) + "\n"
+	}
+	if err := createFile(path, []byte(text)); err != nil {
+		return nil, 0, fmt.Errorf("write identity %q: %w", path, err)
+	}
+	return id, origin, nil
+}
+
+// ParseFile returns the identity in the content of a key file. isForeign says that the file was made
+// on another machine than that of machineID; see Load.
+func ParseFile(content []byte, machineID string) (id *Identity, isForeign bool, err error) {
+	id, machine, err := parseIdentityFile(string(content))
+	machineID = strings.TrimSpace(machineID)
+	return id, machineID != "" && machine != "" && machine != machineHash(machineID), err
+}
+
+// parseIdentityFile reads lines of "word value"; '#' begins a comment line.
+func parseIdentityFile(text string) (id *Identity, machine string, err error) {
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if line == "" || line[0] == '#' {
+			continue
+		}
+		word, value, _ := strings.Cut(line, " ")
+		switch word {
+		case "seed":
+			seed, err := hex.DecodeString(value)
+			if err != nil || len(seed) != ed25519.SeedSize {
+				return nil, "", fmt.Errorf("the seed is not %d hexadecimal digits", 2*ed25519.SeedSize)
+			}
+			id = FromSeed([ed25519.SeedSize]byte(seed))
+		case "machine":
+			if hash, err := hex.DecodeString(value); err != nil || len(hash) != machineHashSize {
+				return nil, "", fmt.Errorf("the machine is not %d hexadecimal digits", 2*machineHashSize)
+			}
+			machine = value
+		default:
+			// The error must not quote the line: it may be the seed.
+			return nil, "", errors.New("a line in it is neither \"seed\" nor \"machine\"")
+		}
+	}
+	if id == nil {
+		return nil, "", errors.New("it has no line \"seed\"")
+	}
+	return id, machine, nil
+}
+
+// machineHashSize is the length of a machineHash before it is written in hexadecimal, in bytes.
+const machineHashSize = 16
+
+// machineHash hides the machine id, which machine-id(5) wants kept private.
+func machineHash(machineID string) string {
+	sum := labelled("serialspan machine v1", []byte(machineID))
+	return hex.EncodeToString(sum[:machineHashSize])
 }

@@ -231,3 +231,6 @@ func (n *Net) isExpiring(c *connection) bool {
 func endError(c *connection) error {
 	return streamError(c.node, context.Cause(c.conn.Context()))
 }
+
+// roundTrip is not smoothed: a queue fills within seconds, and one stall must not count for long.
+func (c *connection) roundTrip() time.Duration { return c.conn.ConnectionStats().LatestRTT }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/quic-go/quic-go"
 
@@ -206,4 +207,40 @@ func (n *Net) Accept(ctx context.Context, protocol string) (net.Conn, identity.N
 	case <-n.done:
 		return nil, identity.NodeID{}, fmt.Errorf("accept stream %q: %w", protocol, net.ErrClosed)
 	}
+}
+
+// tolerantConn is a PacketConn for quic-go that takes an error of WriteTo for a lost
+// datagram. By itself quic-go would close the connection after such an error, though
+// the plane may have a path again a moment later. The buffer setters do nothing;
+// without them quic-go prints a warning to the standard log.
+type tolerantConn struct {
+	net.PacketConn
+}
+
+// WriteTo fails only with net.ErrClosed.
+func (c *tolerantConn) WriteTo(p []byte, addr net.Addr) (int, error) {
+	n, err := c.PacketConn.WriteTo(p, addr)
+	if err != nil && !errors.Is(err, net.ErrClosed) {
+		return len(p), nil
+	}
+	return n, err
+}
+
+// SetReadBuffer does nothing.
+func (c *tolerantConn) SetReadBuffer(int) error { return nil }
+
+// SetWriteBuffer does nothing.
+func (c *tolerantConn) SetWriteBuffer(int) error { return nil }
+
+// RoundTrip returns the latest round trip of the connection that new streams to a member use; 0: there
+// is none. It calls nothing of Config.
+func (n *Net) RoundTrip(node identity.NodeID) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if p := n.peers[node]; p != nil {
+		if c, ok := p.pair.current(); ok {
+			return c.roundTrip()
+		}
+	}
+	return 0
 }
