@@ -229,12 +229,11 @@ func ReplaceSecretFile(path string, s Secret) error {
 	return nil
 }
 
-// ErrLater is wrapped by the errors for a secret or an invitation in the form of a later
-// version.
+// ErrLater is wrapped by the error for a secret or an invitation whose format belongs to a later version.
 var ErrLater = errors.New("a later version of SerialSpan made it; update this host")
 
-// wrongPrefix says what is wrong with a text that lacks its prefix: three letters and the
-// number of the form, such as "ssp1".
+// wrongPrefix returns the error for a text that lacks its prefix. A prefix is three letters and the number
+// of the format, such as "ssp1".
 func wrongPrefix(text, prefix string) error {
 	_, rest, found := strings.Cut(text, prefix[:3])
 	if found && len(rest) > 20 && '2' <= rest[0] && rest[0] <= '9' && !strings.ContainsAny(rest[:20], ".:- ") {

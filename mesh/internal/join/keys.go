@@ -66,7 +66,7 @@ func (m *Machine) openFirst(message []byte) (h *handshake, key Key, plain []byte
 	return nil, key, nil, err
 }
 
-// OwnKeys returns the join keys with which this node begins handshakes, that in use first.
+// OwnKeys returns the join keys with which this node begins handshakes. The key in use comes first.
 func (m *Machine) OwnKeys() (keys [][32]byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -78,8 +78,8 @@ func (m *Machine) OwnKeys() (keys [][32]byte) {
 	return keys
 }
 
-// KnownKeys returns the join keys whose messages 1 get an answer now, if only a refusal. Those of
-// invitations are among them.
+// KnownKeys returns the join keys for which a message 1 gets an answer now, even if that is a refusal. The
+// keys of invitations are among them.
 func (m *Machine) KnownKeys(now time.Duration) (keys [][32]byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -18,27 +18,27 @@ type base struct {
 	strangers atomic.Uint64 // datagrams of no known kind or member
 
 	mu sync.Mutex // guards what follows, and the state of Paths and of all its parts
-	// relaysChanged: a path or a record has changed that may matter to relays.
+	// relaysChanged is set when a path or a record has changed, so that Run chooses the relays again.
 	relaysChanged bool
-	calls         []func() // of Config's functions, for Run
+	calls         []func() // queued by callLater
 }
 
 // now is the monotonic time since New.
 func (b *base) now() time.Duration { return time.Since(b.start) }
 
-// callLater makes Run call f, one of the functions in Config; mu is held.
+// callLater makes Run call f with no lock held. The functions in Config are called this way. mu is held.
 func (b *base) callLater(f func()) {
 	b.calls = append(b.calls, f)
 	b.notes.wakeRun()
 }
 
-// notes are what wireguard-go's goroutines, which must not wait, leave for Run. They are
-// safe for concurrent use.
+// notes are requests to Run from wireguard-go's goroutines, which must not block. They are safe for
+// concurrent use.
 type notes struct {
 	wake chan struct{}
 
 	mu         sync.Mutex
-	wanted     map[identity.NodeID]bool // members to send to; true: something of our own
+	wanted     map[identity.NodeID]bool // members to send to; false: only as their relay
 	handshakes map[identity.NodeID]struct{}
 	unanswered map[identity.NodeID]time.Duration // since when
 	burnt      bool

@@ -36,26 +36,26 @@ type core struct {
 	budget        budget
 }
 
-// peer is what this node knows of how to reach a member. It is a peer of the tunnel only
-// while something is sent: one of those takes some hundred kilobytes.
+// peer is what this node knows about how to reach a member. The member is a peer of the tunnel only while
+// there is traffic, because each peer of the tunnel takes some hundred kilobytes.
 type peer struct {
 	key    identity.WireGuardKey // in its record
 	probes *probe.Pair           // nil: no probe was sent or came yet
-	// verified: the member has shown that it holds key, by a probe or a join handshake.
-	// Whoever holds the cluster secret can make up others by the thousand.
+	// verified: the member has proved by a probe or a join handshake that it holds key. Anyone with the
+	// cluster secret can invent thousands of unverified members.
 	verified     bool
 	acrossRouter bool             // it sees us at an address that this host does not have
 	isRelay      bool             // its record says that it passes messages on
 	metered      bool             // its record says that its line is paid by the byte
 	probed       time.Duration    // when its last probe came; 0: none with this key
-	joinsHalves  bool             // as its probes say
-	rests        bool             // as its probes say
-	stamps       bool             // as its probes say
-	nearAt       []netip.AddrPort // its addresses from which it takes us for near, see cuts
-	inTunnel     time.Duration    // since when it is a peer of the tunnel
+	joinsHalves  bool             // its probes have the flag Halves
+	rests        bool             // its probes have the flag Rests
+	stamps       bool             // its probes have the flag Stamps
+	nearAt       []netip.AddrPort // its addresses from which probes came with Near set, see cuts
+	inTunnel     time.Duration    // when it was added to the tunnel
 	skew         time.Duration    // how far its wall clock is ahead of ours, for people
 	skewKnown    bool
-	fullUntil    time.Duration // see LineIsFull
+	fullUntil    time.Duration // see Paths.LineIsFull
 	answers      spacedAnswers
 	queue        probedQueue
 
@@ -84,8 +84,8 @@ func (c *core) send(to identity.NodeID, kind plane.Kind, payload []byte, wait bo
 	return send(to, byte(kind), payload)
 }
 
-// usePeer makes a member a peer of the tunnel, if it is none. It reports whether the
-// member is one then; mu is held.
+// usePeer adds a member to the tunnel, unless it is there already. It reports whether the member is in the
+// tunnel afterwards; mu is held.
 func (c *core) usePeer(id identity.NodeID) bool {
 	if c.tunnel.HasPeer(id) {
 		return true
@@ -120,8 +120,8 @@ func (c *core) removeFromTunnel(id identity.NodeID) {
 // maxUnverified bounds the peers of the tunnel that are not verified.
 const maxUnverified = 16
 
-// limitUnverified makes room in the tunnel: if there are too many unverified peers
-// besides the newest, it removes the oldest of them; mu is held.
+// limitUnverified removes the oldest unverified peer from the tunnel if there are too many. The peer
+// newest and peers with an open stream do not count. mu is held.
 func (c *core) limitUnverified(newest identity.NodeID) {
 	unverified := 0
 	var oldest identity.NodeID
@@ -140,7 +140,7 @@ func (c *core) limitUnverified(newest identity.NodeID) {
 	}
 }
 
-// verify is Verify with mu held.
+// verify notes that a member has proved that it holds its key; mu is held.
 func (c *core) verify(id identity.NodeID) {
 	if member := c.peers[id]; member != nil && !member.verified {
 		member.verified = true
@@ -269,8 +269,9 @@ func (c *core) answerTo(token uint64, r peering.Route) probe.Probe {
 	return probe.Probe{Kind: probe.Answer, Token: token, Seen: c.seenBy(r), Wall: c.cfg.Wall().UnixNano()}
 }
 
-// seenBy returns what the answer to a probe says of where that came from; mu is held. Through a relay
-// it says only whether there is a WebSocket between the relay and this node.
+// seenBy returns the source address that we report in the answer to a probe that came by r. For a relayed
+// probe, it is the address of our WebSocket to the relay, or zero if we reach the relay by UDP. mu is
+// held.
 func (c *core) seenBy(r peering.Route) netip.AddrPort {
 	if !r.IsRelay() {
 		return r.Remote
@@ -295,7 +296,7 @@ func (c *core) sendProbe(id identity.NodeID, r peering.Route, pr probe.Probe, si
 		pr.Lost = uint8(min(255, math.Round(256*lost)))
 	}
 	data := probe.Pad(keys.Seal(pr), size)
-	// Whether it could be sent does not matter: it may get lost anyway.
+	// Errors are ignored, because a probe may get lost anyway.
 	if r.IsRelay() {
 		c.usePeer(r.Via)
 		_ = c.tunnel.TryRelay(r.Via, byte(plane.Relay), id, data)
@@ -324,17 +325,18 @@ func (c *core) crossesWebSocket(id identity.NodeID) bool {
 	return c.peering.Status(r.Via).Route.IsWebSocket() || c.peers[id] != nil && c.peers[id].beyondWebSocket == r.Via
 }
 
-// isFull reports whether LineIsFull counts for a member; mu is held.
+// isFull reports whether Paths.LineIsFull is still in effect for a member; mu is held.
 func (c *core) isFull(id identity.NodeID) bool {
 	return c.peers[id] != nil && c.now() < c.peers[id].fullUntil
 }
 
-// roundTrip is RoundTrip with mu held.
+// roundTrip is Paths.RoundTrip with mu held.
 func (c *core) roundTrip(id identity.NodeID) time.Duration {
 	return max(c.peering.Status(id).Latest, c.streamRoundTrip(id))
 }
 
-// streamRoundTrip returns what Config.StreamRoundTrip says, as far as a path can be so slow.
+// streamRoundTrip returns the result of Config.StreamRoundTrip, capped at the longest plausible round
+// trip.
 func (c *core) streamRoundTrip(id identity.NodeID) time.Duration {
 	const most = 10 * time.Second
 	if c.cfg.StreamRoundTrip == nil {
@@ -343,8 +345,8 @@ func (c *core) streamRoundTrip(id identity.NodeID) time.Duration {
 	return min(c.cfg.StreamRoundTrip(id), most)
 }
 
-// How many bytes may go to addresses that only a record or a beacon names: to one of
-// them, and to all. Anybody could have named somebody else's address.
+// These limit the bytes (burst, and per second) that go to addresses known only from a record or a beacon:
+// to each address, and to all together. Such an address may belong to a third party.
 const (
 	oneBurst, oneRate = 8 << 10, 32
 	allBurst, allRate = 128 << 10, 1 << 10
@@ -352,7 +354,7 @@ const (
 	maxCounted = 1024
 )
 
-// budget counts what goes to addresses from which no member was heard.
+// budget limits the bytes sent to addresses from which no member was heard.
 type budget struct {
 	all quota.Quota
 	one map[netip.Addr]*quota.Quota
@@ -375,19 +377,20 @@ func (b *budget) allow(now time.Duration, to netip.Addr, size int) bool {
 // localNetworksLife is how long the result of Config.LocalNetworks is kept.
 const localNetworksLife = 2 * time.Second
 
-// localNetworks are the networks to which long datagrams go whole.
+// localNetworks caches the result of Config.LocalNetworks.
 type localNetworks struct {
 	prefixes []netip.Prefix
 	until    time.Duration
 }
 
-// longestPacket is the IPv6 packet with a whole QUIC packet that a relay passes on, bytes.
+// longestPacket returns the size of an IPv6 packet that carries a full QUIC packet through a relay, in
+// bytes.
 func longestPacket() int {
 	return 40 + 8 + tunnel.WireSize(identity.NodeIDLen+tunnel.WireSize(quicnet.PacketSize))
 }
 
-// LocalNetworks returns the networks of this host's own links that carry the longest datagram in one
-// packet. Tunnels of others do not count: their MTU says little about the way below them.
+// LocalNetworks returns the networks of those interfaces whose MTU fits the longest datagram. It leaves
+// out the tunnels of other programs, because their MTU says little about the network below them.
 func LocalNetworks() (all []netip.Prefix) {
 	interfaces, _ := net.Interfaces() // after an error all long datagrams are cut, which always works
 	for _, i := range interfaces {
@@ -424,7 +427,7 @@ func (c *core) isNear(r peering.Route) bool {
 	return true
 }
 
-// noteNear notes whether the member takes us for near on the route of its probe.
+// noteNear records the Near flag of a probe that came from the member by r.
 func (m *peer) noteNear(r peering.Route, near bool) {
 	m.nearAt = slices.DeleteFunc(m.nearAt, func(a netip.AddrPort) bool { return a == r.Remote })
 	if near {
@@ -432,8 +435,9 @@ func (m *peer) noteNear(r peering.Route, near bool) {
 	}
 }
 
-// cuts reports whether long datagrams go to a member in halves on a route. They go whole only if both
-// ends take each other for near: an address on our link may be that of the member's router. mu is held.
+// cuts reports whether long datagrams to a member are cut in halves on a route. They go whole only if
+// isNear holds at both ends, because an address in our local network may be that of the member's router. A
+// member that can't join halves always gets them whole. mu is held.
 func (c *core) cuts(id identity.NodeID, r peering.Route) bool {
 	member := c.peers[id]
 	return member != nil && member.joinsHalves && !(slices.Contains(member.nearAt, r.Remote) && c.isNear(r))

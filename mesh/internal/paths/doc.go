@@ -16,22 +16,39 @@
 //
 //	kubespan   bare datagrams to its address in the KubeSpan that both are in
 //	direct     WireGuard to an address of the member
-//	relay      WireGuard through a third member, which cannot read it (relay.go)
+//	relay      WireGuard through a third member, which cannot read it (relays.go)
 //	websocket  WireGuard in a WebSocket (websocket.go); hubs.go says when
 //
 // # What this node says of itself
 //
 // Its record says at which addresses it may be reached, and through which home relays
-// if it is behind a router. This package finds them out (Own), package mesh signs the
+// if it is behind a router. This package finds them out (Self.Own), package mesh signs the
 // record.
+//
+// # Parts
+//
+// Each part is a field of Paths, has one file, and uses only the parts above it:
+//
+//	Self          the addresses and home relays of this node                  (self.go)
+//	HostKubeSpan  the KubeSpan of this host                                   (kubespan.go)
+//	core          members, tunnel and plane; carries out peering's effects    (core.go)
+//	Hubs          opens and closes WebSockets                                 (hubs.go)
+//	relays        relays for others, and chooses our relays                   (relays.go)
+//	sizes         measures how large datagrams may be                         (sizes.go)
+//
+// Paths itself runs the loop, hands records and probes to the parts, and reports status and line
+// quality. It and all parts embed one base, which has the configuration, the clock and the lock.
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use and may be called with a lock held: Paths.mu
-// is a leaf but for the locks of roster, tunnel and websocket. The functions of Config are called
-// by Run, one after the other, with no lock held.
+// One lock, base.mu, guards all parts, because peering is one state machine and its effects must be
+// applied in order. "mu is held" in a comment means this lock. relay.mu and notes.mu are leaves.
+//
+// All exported methods are safe for concurrent use and may be called with a lock held: under base.mu
+// only those leaves and the locks of lower packages, such as roster, tunnel and websocket, are taken.
+// Run calls SendJoin and the On functions of Config, one after the other, with no lock held.
 //
 // Functions that run on wireguard-go's goroutines (receive, passOn, the tunnel's notes)
-// must not wait: a caller that holds Paths.mu may be waiting for that goroutine. They
+// must not wait: a caller that holds base.mu may be waiting for that goroutine. They
 // leave a note for Run.
 package paths

@@ -14,15 +14,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// A hub is a member that accepts WebSockets. This file decides when to have one with it.
+// A hub is a member that accepts WebSockets. This file decides when to open a WebSocket to a hub.
 //
-// For peering an open WebSocket is better than a relay, since only so the hub can relay for this
-// node. It is still the last resort, because it is open only while needsWebSocket holds.
+// Peering prefers an open WebSocket to a relay, because the hub can relay for this node only over a path
+// without a relay. The WebSocket is still the last resort: it is open only while needsWebSocket holds.
 const (
 	// dialAfter is the head start of UDP, and closeAfter how long UDP must work before the
 	// WebSocket is closed. The hub moves its own path meanwhile, in two round trips.
 	dialAfter, closeAfter = time.Second, 5 * time.Second
-	// missedFor is how long a hub is looked for after Miss, or after its WebSocket was the path.
+	// missedFor is how long we keep dialling a hub after Miss, or after its WebSocket was last the path.
 	missedFor = time.Minute
 	// probeRelaysEvery is how often a path through a WebSocket looks for a relay that works by UDP.
 	probeRelaysEvery = 30 * time.Second
@@ -30,8 +30,8 @@ const (
 	firstJoinGap, maxJoinGap = 2 * time.Second, 30 * time.Second
 	// maxHubs bounds the hubs to which WebSockets are open.
 	maxHubs = 4
-	// Any member can write any URL into its record. So URLs that have not led to a member yet
-	// share dialBurst dials at once, and dialRate dials a second.
+	// Any member can write any URL into its record. So the URLs that have not led to a member yet share one
+	// rate limit: a burst of dialBurst dials, and then dialRate dials a second.
 	dialBurst, dialRate = 8, 0.1
 )
 
@@ -112,8 +112,8 @@ func (hs *Hubs) needsWebSocket(id identity.NodeID, h *hub) bool {
 	return false
 }
 
-// needsAsRelay reports whether other members are reached through a hub, or have no other home
-// relay and no path; mu is held.
+// needsAsRelay reports whether this node needs a hub as a relay: peering wants it as one, or it is the
+// only home relay of a member without a path. mu is held.
 func (hs *Hubs) needsAsRelay(id identity.NodeID) bool {
 	for other, member := range hs.core.peers {
 		if other != hs.cfg.Self && len(member.homeRelays) == 1 && member.homeRelays[0] == roster.HintOf(id) && hs.core.peering.Status(other).Route.IsZero() {
@@ -186,7 +186,7 @@ func (hs *Hubs) dialHub(h *hub, hasRoom bool) (dialled bool) {
 	if !hs.webSockets.Dial(url) {
 		return false
 	}
-	if s.Dialling { // the first handshake waits in the link, and may be too old when that opens
+	if s.Dialling { // the first handshake is queued, and may expire before the WebSocket opens
 		h.nextJoin, h.joinGap = now, 0
 		return false
 	}
@@ -207,19 +207,19 @@ func (hs *Hubs) hubErr(id identity.NodeID) error {
 }
 
 const (
-	// expectFor is how long Expect counts for all hubs, and for an unknown member.
+	// expectFor is how long Expect makes every hub urgent. An Expect for an unknown member ends then.
 	expectFor = 5 * time.Second
 	// noticedWithin is longer than a session at rest needs to notice an outage.
 	noticedWithin = time.Minute
 	// backAfter is how long after Expect a member must have been heard to count as back. An agent that stops
 	// ends its sessions first, and is heard for a moment more.
 	backAfter = 5 * time.Second
-	// seedFor is how long a join address is remembered after DialWebSocket: longer than contact pauses.
+	// seedFor is how long a join address is kept after DialWebSocket. Package contact tries again sooner.
 	seedFor = time.Minute
 )
 
-// expected has the members that a program needs and does not reach, and when that was said. The zero
-// NodeID stands for an unknown member.
+// expected has the time of the last Expect for each member that a program needs and does not reach. The
+// zero NodeID stands for an unknown member.
 type expected map[identity.NodeID]time.Duration
 
 // Expect says that a program needs a member which it does not reach. Until the member is heard again, the
@@ -244,8 +244,9 @@ func (hs *Hubs) forgetExpected() {
 	})
 }
 
-// isExpecting reports whether a program needs a member that a hub may lead to. lost is when that hub was
-// heard last. A hub that was gone long before a session broke is not the cause. mu is held.
+// isExpecting reports whether a program waits for a member that it may reach through a hub. lost is when
+// the path to that hub was lost. If that was long before the session broke, the hub is not the cause. mu
+// is held.
 func (hs *Hubs) isExpecting(lost time.Duration) bool {
 	for id, since := range hs.expected {
 		if hs.core.peering.Status(id).Route.IsZero() && (hs.now()-since < expectFor || (since-lost).Abs() < noticedWithin) {
@@ -302,8 +303,8 @@ func (hs *Hubs) Describe(addr netip.AddrPort) string {
 	return addr.String()
 }
 
-// proveRoute notes that a member has shown its key by a route. It reports whether the route is still
-// there; mu is held.
+// proveRoute notes that a member has proved its key on a route. It returns false if the route is a
+// WebSocket that is gone; mu is held.
 func (hs *Hubs) proveRoute(id identity.NodeID, r peering.Route) bool {
 	if !r.IsWebSocket() {
 		return true
@@ -326,7 +327,8 @@ func (hs *Hubs) webSocketClosed(addr netip.AddrPort) {
 	hs.notes.wakeRun()
 }
 
-// takeRelayedAnswer notes what seenBy has said at the member; mu is held.
+// takeRelayedAnswer takes the answer to a relayed probe. seen is the member's result of seenBy: it shows
+// whether there is a WebSocket between the relay and the member. mu is held.
 func (hs *Hubs) takeRelayedAnswer(id, via identity.NodeID, seen netip.AddrPort) {
 	path, toRelay := hs.core.peering.Status(id).Route, hs.core.peering.Status(via).Route
 	switch h := hs.byID[id]; {

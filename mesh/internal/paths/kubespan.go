@@ -20,9 +20,9 @@ import (
 // in the KubeSpan itself reach it with the mark, too: their route is in the main table.
 const bypassMark = 0x20
 
-// kubeSpanProbe is the size of a probe in the KubeSpan: that of a bare datagram with a
-// QUIC packet. If a KubeSpan's MTU is larger than its underlay carries, small packets
-// arrive and large ones vanish. No probe must be answered there.
+// kubeSpanProbe is the size of a probe in the KubeSpan, which is that of a bare datagram with a full QUIC
+// packet. If a KubeSpan's MTU is larger than its underlay carries, small packets arrive and large ones
+// vanish. Probes must vanish too, so that such a route does not become the path.
 const kubeSpanProbe = 2 + quicnet.PacketSize
 
 // HostKubeSpan knows the KubeSpan of this host, and which addresses belong to it.
@@ -32,7 +32,8 @@ type HostKubeSpan struct {
 	marking marking                        // base.mu guards it
 }
 
-// marking is whether our datagrams carry bypassMark, and why not.
+// marking says whether our datagrams carry bypassMark. err is the error of the last attempt to change
+// that.
 type marking struct {
 	on  bool
 	err error
@@ -45,8 +46,8 @@ func (k *HostKubeSpan) isForged(from, local netip.Addr, link int) bool {
 	return state.Present && state.Prefix.Contains(from) && (link != state.Link || local != state.Address)
 }
 
-// classify marks a route as one through our KubeSpan if the member's record says that it
-// is there too: only then it takes bare datagrams. mu is held.
+// classify sets r.KubeSpan if the route leads to an address in our KubeSpan that the member's record
+// names. Only then does the member accept bare datagrams. mu is held.
 func (k *HostKubeSpan) classify(id identity.NodeID, r *peering.Route) {
 	signed, ok := k.cfg.Roster.Get(id)
 	r.KubeSpan = ok && r.Remote.IsValid() && signed.Record().KubeSpan == r.Remote.Addr() && k.contains(r.Remote.Addr())
@@ -95,9 +96,8 @@ func (k *HostKubeSpan) Status() KubeSpanStatus {
 	return KubeSpanStatus{State: k.cfg.KubeSpan.State(), Marked: k.marking.on, MarkErr: k.marking.err}
 }
 
-// addrsOf returns the addresses of a member in the KubeSpan that we are both in,
-// none if there is none: at our own port, and at the ports in its record, because it may
-// listen on another one than we.
+// addrsOf returns the addresses of a member in our KubeSpan, or nil if the member is not in it. The member
+// may listen on another port than we do, so the result has our port and each port in its record.
 func (k *HostKubeSpan) addrsOf(record roster.Record) []netip.AddrPort {
 	if !record.KubeSpan.IsValid() || !k.contains(record.KubeSpan) {
 		return nil
@@ -111,7 +111,8 @@ func (k *HostKubeSpan) addrsOf(record roster.Record) []netip.AddrPort {
 	return all
 }
 
-// AddressesOf returns the addresses to try to reach a member at, as its record says.
+// AddressesOf returns the addresses at which to try a member: the endpoints in its record, and then its
+// addresses in our KubeSpan.
 func (k *HostKubeSpan) AddressesOf(record roster.Record) []netip.AddrPort {
 	return append(slices.Clone(record.Endpoints), k.addrsOf(record)...)
 }

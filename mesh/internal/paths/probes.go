@@ -106,7 +106,7 @@ func (p *Paths) MayTry(to netip.Addr, size int) bool {
 	return p.core.budget.allow(p.now(), to, size)
 }
 
-// takeAbilities notes what a member announces in a probe; mu is held.
+// takeAbilities notes the features that a member announces in a probe; mu is held.
 func (p *Paths) takeAbilities(id identity.NodeID, by peering.Route, opened probe.Probe) {
 	member := p.core.peers[id]
 	member.noteNear(by, opened.Near)
@@ -117,11 +117,10 @@ func (p *Paths) takeAbilities(id identity.NodeID, by peering.Route, opened probe
 	}
 }
 
-// provesKubeSpan reports whether the answer to a probe counts. By a route through our
-// KubeSpan it does if the member saw us at our address there: whoever had passed our
-// request on would have shown another one. From then on bare datagrams from this address
-// are the member's. That holds even if its record does not name the address yet, because the
-// new record may come in these datagrams. mu is held.
+// provesKubeSpan reports whether the answer to a probe counts. On a route through our KubeSpan, it counts
+// only if the member saw us at our KubeSpan address: a forwarded request would show another one. From then
+// on we accept bare datagrams from the route's address as the member's. We do so even if its record does
+// not name the address yet, because the new record may come in these datagrams. mu is held.
 func (p *Paths) provesKubeSpan(id identity.NodeID, r peering.Route, seen netip.AddrPort) bool {
 	own := netip.AddrPortFrom(p.KubeSpan.state.Load().Address, p.cfg.Socket.LocalAddr().Port())
 	if seen == own && p.KubeSpan.contains(r.Remote.Addr()) {

@@ -26,13 +26,12 @@ const (
 	RelayOff
 )
 
-// What one member may have passed on to another: more than a serial device ever needs,
-// and little enough to leave most of an uplink to others.
+// These limit the traffic that we relay from one member to another. The limit is more than a serial device
+// ever needs, and leaves most of an uplink to others.
 const (
 	relayRate  = 1 << 20 // bytes per second
 	relayBurst = 1 << 19 // bytes
-	// maxRelayPairs bounds the pairs that are counted. The one that was silent longest
-	// makes room.
+	// maxRelayPairs bounds the pairs that are counted. A new pair replaces the one that was silent longest.
 	maxRelayPairs = 1024
 )
 
@@ -111,7 +110,7 @@ func (rs *relays) passOn(from, to identity.NodeID, message []byte) {
 type reachable struct {
 	id        identity.NodeID
 	roundTrip time.Duration
-	limited   bool // as a home relay: it is behind a router too, so not everybody reaches it
+	limited   bool // it is behind a NAT too, so it is a worse home relay
 }
 
 // chooseRelays tells peering which members may pass messages on for us, the fastest first.
@@ -157,12 +156,12 @@ func idsOf(all []reachable) []identity.NodeID {
 	return ids
 }
 
-// chooseHomeRelays chooses the best relays beyond our router and keeps the paths to them
-// open. Through them members reach us that the router does not let in. mu is held.
+// chooseHomeRelays chooses the best relays outside our NAT, and keeps the paths to them open. Members that
+// the NAT does not let in reach us through these relays. mu is held.
 func (rs *relays) chooseHomeRelays(relays []reachable) {
 	var all []reachable
 	for _, r := range relays {
-		// Whether a member in our KubeSpan is beyond our router cannot be seen.
+		// We can't see whether a member in our KubeSpan is outside our NAT. It counts if there is a NAT at all.
 		if !rs.core.peers[r.id].acrossRouter && !(rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.seen) > 0) {
 			continue
 		}
@@ -170,7 +169,7 @@ func (rs *relays) chooseHomeRelays(relays []reachable) {
 			r.limited = len(signed.Record().HomeRelays) > 0
 		}
 		if slices.Contains(rs.self.homeRelays, r.id) {
-			r.roundTrip /= 2 // a change costs: others learn of it only after a while
+			r.roundTrip /= 2 // prefer the present ones: others learn of a change only after a while
 		}
 		all = append(all, r)
 	}

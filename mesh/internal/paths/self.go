@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Own is what this node's record says of how to reach it.
+// Own is the part of this node's record that tells others how to reach it.
 type Own struct {
 	Endpoints  []netip.AddrPort // best first
 	KubeSpan   netip.Addr       // zero: none
@@ -35,10 +35,10 @@ type Self struct {
 }
 
 const (
-	// maxSeen bounds the addresses at which others see us.
+	// maxSeen bounds the addresses that we keep of those at which other members see us.
 	maxSeen = 2
-	// seenEvery is how often such an address may change our record. Behind some routers
-	// every member sees another one.
+	// seenEvery is the shortest time between two changes of these addresses. Behind some NATs every member
+	// sees another address.
 	seenEvery = time.Minute
 )
 
@@ -51,8 +51,8 @@ func (s *Self) Own() Own {
 
 // seenAt notes the address at which a member sees us; mu is held.
 func (s *Self) seenAt(addr netip.AddrPort) {
-	// A link-local address is of no use on another link. That in a KubeSpan has a place
-	// of its own in the record.
+	// A link-local address is useless on another link. The address in a KubeSpan has its own field in the
+	// record.
 	if !addr.IsValid() || IsWebSocket(addr) || addr.Addr().IsLinkLocalUnicast() || kubespan.IsULA(addr.Addr()) || slices.Contains(s.own.Endpoints, addr) {
 		return
 	}
@@ -73,14 +73,14 @@ func (s *Self) SeenAt(addr netip.AddrPort) {
 	s.seenAt(addr)
 }
 
-// isAcrossRouter reports whether a member that sees us at this address has a router
-// between us and it, which may forget us.
+// isAcrossRouter reports whether a NAT lies between us and a member that sees us at this address. A NAT
+// may drop its mapping when the path is idle.
 func (s *Self) isAcrossRouter(seen netip.AddrPort) bool {
 	a := seen.Addr()
 	return !slices.Contains(s.addrs, a) && !a.IsLoopback() && !a.IsLinkLocalUnicast() && !slices.Contains(s.cfg.Advertise, seen)
 }
 
-// lookAtAddresses finds out whether our addresses have changed; mu is held.
+// lookAtAddresses updates our addresses, and reports a change to Config.OnOwn; mu is held.
 func (s *Self) lookAtAddresses() {
 	if all := s.findAddresses(); !slices.Equal(all, s.own.Endpoints) {
 		s.own.Endpoints = all
@@ -120,8 +120,8 @@ func (s *Self) findAddresses() []netip.AddrPort {
 	return all
 }
 
-// isOwn reports whether an address is that of our socket on one of this host's interfaces,
-// those included on which nobody reaches us from outside.
+// isOwn reports whether an address is that of our socket on any interface of this host. Virtual interfaces
+// count too.
 func (s *Self) isOwn(a netip.AddrPort) bool {
 	listen, addr := s.cfg.Socket.LocalAddr(), a.Addr().WithZone("")
 	if a.Port() != listen.Port() {
@@ -158,15 +158,15 @@ func (s *Self) lookAtHomeRelays() {
 	s.callLater(s.cfg.OnOwn)
 }
 
-// LeavesSearchToRelay reports whether this node is metered and has a path to a home relay. That relay
-// looks for missing members too, and gossip tells of those that it finds.
+// LeavesSearchToRelay reports whether this node is metered and has a path to a home relay. That relay also
+// searches for missing members, and gossip tells us of those that it finds.
 func (s *Self) LeavesSearchToRelay() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.cfg.Metered && len(s.homeRelays) > 0
 }
 
-// sharedSpace are the addresses behind a provider's router (RFC 6598).
+// sharedSpace is the address range of carrier-grade NAT (RFC 6598).
 var sharedSpace = netip.MustParsePrefix("100.64.0.0/10")
 
 // IsPublic reports whether machines elsewhere can reach an address, unless a firewall is in the
@@ -175,16 +175,15 @@ func IsPublic(a netip.Addr) bool {
 	return a.IsGlobalUnicast() && !a.IsPrivate() && !sharedSpace.Contains(a)
 }
 
-// virtual are the beginnings of the names of interfaces on which nobody reaches this node
-// from outside: bridges and pairs of containers and virtual machines, pod networks, and
-// tunnels of others, KubeSpan's among them.
+// virtual has the name prefixes of interfaces on which no other host reaches this node: bridges and veth
+// pairs of containers and virtual machines, pod networks, and the tunnels of other programs, such as
+// KubeSpan.
 var virtual = []string{
 	"docker", "br-", "veth", "cni", "flannel", "cali", "cilium", "lxc", "kube-", "kubespan", "siderolink",
 	"virbr", "vnet", "lxdbr", "podman", "nerdctl", "weave", "tailscale", "wg", "tun", "tap", "zt", "dummy",
 }
 
-// IsVirtual reports whether nobody outside this host is on a network interface, by its
-// name.
+// IsVirtual reports whether the name of a network interface shows that no other host reaches us on it.
 func IsVirtual(name string) bool {
 	return slices.ContainsFunc(virtual, func(p string) bool { return strings.HasPrefix(name, p) })
 }

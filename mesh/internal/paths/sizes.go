@@ -114,8 +114,8 @@ func (t *trial) run(ctx context.Context, status Status) PathSize {
 	return size
 }
 
-// longestCut returns the size that needs the widest path if datagrams to a member are cut in halves,
-// else 0; mu is held.
+// longestCut returns the size of the largest datagram on a route on which long datagrams are cut in
+// halves. It returns 0 if they are not cut; mu is held.
 func (s *sizes) longestCut(id identity.NodeID, r peering.Route) int {
 	switch {
 	case !s.core.cuts(id, r):
@@ -156,14 +156,14 @@ func (t *trial) measure(ctx context.Context, roundTrip time.Duration, size *Path
 	t.try(ctx, trialRounds, min(max(trialGap, 2*roundTrip), maxTrialGap), asks...)
 	size.There = t.largest(ctx, roundTrip, sizes, func(s int) bool { return t.got[sizeAsk{s, false}] > 0 || t.got[sizeAsk{s, true}] > 0 }, false)
 	switch whole := t.got[sizeAsk{size.Full, true}]; {
-	case size.There < size.Full, 0 < whole && whole < size.Full: // the member took no notice of what was asked
+	case size.There < size.Full, 0 < whole && whole < size.Full: // Back stays unknown; an old member ignores SameSize
 	default:
 		size.Back = t.largest(ctx, roundTrip, sizes, func(s int) bool { return t.got[sizeAsk{s, true}] >= s }, true)
 	}
 }
 
-// largest returns the largest size that gets through, where it is known of some
-// sizes, ascending, whether they do.
+// largest returns the largest size that gets through. sizes were tried already and are in ascending order;
+// through reports the result for each of them.
 func (t *trial) largest(ctx context.Context, roundTrip time.Duration, sizes []int, through func(int) bool, whole bool) int {
 	for i := len(sizes) - 1; i >= 0; i-- {
 		switch {
@@ -177,8 +177,8 @@ func (t *trial) largest(ctx context.Context, roundTrip time.Duration, sizes []in
 	return 0
 }
 
-// search returns the largest size that is answered, of one that is and one that
-// is not.
+// search bisects between a size that was answered and a larger one that was not. It returns the largest
+// size that is answered.
 func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswered int, whole bool) int {
 	for unanswered-answered > 1 && ctx.Err() == nil {
 		ask := sizeAsk{(answered + unanswered) / 2, whole}
@@ -192,8 +192,8 @@ func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswe
 	return answered
 }
 
-// try sends what is not answered yet, rounds times, and returns when all is or
-// the time of the last round is over.
+// try sends the unanswered requests, up to rounds times. It returns when all are answered, or when the
+// last round has timed out.
 func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, asks ...sizeAsk) {
 	missing := func(ask sizeAsk) bool { return t.got[ask] == 0 }
 	for range rounds {
@@ -239,8 +239,8 @@ func (t *trial) end() {
 	}
 }
 
-// takeTrial takes a probe that only tries a size, ours or a member's, and reports whether
-// it was one. Paths do not depend on it. mu is held.
+// takeTrial handles a probe that belongs to a trial of ours or of a member, and reports whether it was
+// one. Such probes do not affect paths. mu is held.
 func (s *sizes) takeTrial(id identity.NodeID, d *datagram, opened probe.Probe) bool {
 	if opened.Kind == probe.Request {
 		if opened.SameSize {

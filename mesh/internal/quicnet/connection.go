@@ -232,5 +232,6 @@ func endError(c *connection) error {
 	return streamError(c.node, context.Cause(c.conn.Context()))
 }
 
-// roundTrip is not smoothed: a queue fills within seconds, and one stall must not count for long.
+// roundTrip returns the latest sample, not the smoothed value: a queue fills within seconds, and one stall
+// must not count for long.
 func (c *connection) roundTrip() time.Duration { return c.conn.ConnectionStats().LatestRTT }

@@ -209,10 +209,9 @@ func (n *Net) Accept(ctx context.Context, protocol string) (net.Conn, identity.N
 	}
 }
 
-// tolerantConn is a PacketConn for quic-go that takes an error of WriteTo for a lost
-// datagram. By itself quic-go would close the connection after such an error, though
-// the plane may have a path again a moment later. The buffer setters do nothing;
-// without them quic-go prints a warning to the standard log.
+// tolerantConn is a PacketConn for quic-go that treats an error of WriteTo as a lost datagram. quic-go
+// itself would close the connection after such an error, though the plane may have a path again a moment
+// later. The buffer setters do nothing; without them quic-go prints a warning to the standard log.
 type tolerantConn struct {
 	net.PacketConn
 }

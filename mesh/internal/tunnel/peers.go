@@ -195,14 +195,14 @@ func (t *Tunnel) change(edit func(*table)) {
 // AnswerWithin is how long a peer may be silent after Await, before Config.Unanswered is called.
 const AnswerWithin = 250 * time.Millisecond
 
-// awaited is the wait for a sign of life from a peer. While the peer answers, it costs one timer
-// in each AnswerWithin and wakes nothing else.
+// awaited is the state of the wait for a datagram from a peer. While the peer answers, the wait costs one
+// timer per AnswerWithin and wakes no other goroutine.
 type awaited struct {
 	since atomic.Int64 // the first Await after the peer was last heard; 0: none
 	timed atomic.Bool  // a timer runs
 }
 
-// Await says that data goes to a peer which acknowledges it at once. It does not block.
+// Await notes that data goes to a peer, which should acknowledge it at once. It does not block.
 func (t *Tunnel) Await(id identity.NodeID) {
 	peer := t.peer(id)
 	if peer == nil {

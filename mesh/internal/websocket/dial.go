@@ -244,7 +244,8 @@ func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, ta
 	return explain(url, err)
 }
 
-// errProxyPassword has neither the proxy's URL nor a library's error, which may quote the password.
+// errProxyPassword leaves out the proxy's URL and the library's error, because both may contain the
+// password.
 var errProxyPassword = errors.New("the URL in HTTPS_PROXY or HTTP_PROXY has a user name or password with #, /, ? or % in it")
 
 // hasBrokenProxy reports whether the proxy for a URL has a password that is not escaped. Package http
