@@ -44,16 +44,21 @@ var floors = [][]string{
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // assemblies
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest"},
-	{"cmd/serialspan/internal/agent/appendfile", "cmd/serialspan/internal/cli/since", "cmd/serialspan/internal/agent/owner/standby/takeover"},
-	{"cmd/serialspan/internal/agent/statefile", "cmd/serialspan/internal/agent/health/problems", "cmd/serialspan/internal/agent/metered"},
-	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/agent/cluster/registrysync", "cmd/serialspan/internal/process/servicemanager", "cmd/serialspan/internal/cli/simstick", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/consumer/waits", "cmd/serialspan/internal/web", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/..."},
-	{"cmd/serialspan/internal/agent/cluster/secretfile", "cmd/serialspan/internal/agent/owner/historydir", "cmd/serialspan/internal/agent/settings", "cmd/serialspan/internal/agent/reachability/silence", "cmd/serialspan/internal/agent/reachability/narrow", "cmd/serialspan/internal/agent/reachability/outdated", "cmd/serialspan/internal/agent/cluster/board", "cmd/serialspan/internal/agent/cluster/catchup", "cmd/serialspan/internal/agent/consumer/resolver", "cmd/serialspan/internal/agent/owner/standby"}, // parts of the agent
-	{"cmd/serialspan/internal/agent/events", "cmd/serialspan/internal/agent/consumer/attachments", "cmd/serialspan/internal/agent/consumer/esphome"}, // parts of the agent that use others
+	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/web", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
+	{"cmd/serialspan/internal/agent/state", "cmd/serialspan/internal/agent/metered", "cmd/serialspan/internal/agent/settings", "cmd/serialspan/internal/agent/cluster/registrysync", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover", "cmd/serialspan/internal/agent/consumer/waits", "cmd/serialspan/internal/agent/health/problems"},
+	{"cmd/serialspan/internal/agent/owner/standby", "cmd/serialspan/internal/agent/consumer/resolver"},
+	{"cmd/serialspan/internal/agent/consumer/attachments", "cmd/serialspan/internal/agent/consumer/esphome"},
+	{"cmd/serialspan/internal/agent/cluster"}, // the parts of the agent, each on those before it
+	{"cmd/serialspan/internal/agent/events"},
+	{"cmd/serialspan/internal/agent/reachability"},
+	{"cmd/serialspan/internal/agent/owner"},
+	{"cmd/serialspan/internal/agent/consumer"},
+	{"cmd/serialspan/internal/agent/health"},
+	{"cmd/serialspan/internal/agent/reports"},
 	{"cmd/serialspan/internal/agent", "cmd/serialspan/internal/control/..."},
-	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/cli/plaintext", "cmd/serialspan/internal/cli/poll"},
+	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/cli/poll"},
 	{"cmd/serialspan/internal/process/logging", "cmd/serialspan/internal/cli/service", "cmd/serialspan/internal/cli/view"},
 	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
-	{"cmd/serialspan/internal/cli/startup"},
 	{"cmd/serialspan"},
 	{"tests/internal/..."},
 	{"tests", "tests/bench"},

@@ -16,6 +16,9 @@ import (
 var unleaked = []exception{
 	{"mesh/meshtest", []string{"goleak"}, "the tests of mesh are its tests"},
 	{"bridge/internal/bridgetest", []string{"goleak"}, "the tests of the bridge's packages are its tests"},
+	{"cmd/serialspan/internal/agent/consumer", []string{"goleak"}, "the tests of the agent are its tests"},
+	{"cmd/serialspan/internal/agent/health", []string{"goleak"}, "the tests of the agent are its tests"},
+	{"cmd/serialspan/internal/agent/reports", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/owner/standby", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"tests/internal/vm/guest", []string{"goleak"}, "process 1 of a virtual machine, which never ends"},
 	{"tests/internal/hostile", []string{"goleak"}, "a program that ends with the test that started it"},
@@ -27,10 +30,8 @@ var unfuzzed = []exception{
 	{"mesh/internal/memwg", []string{"fuzz"}, "a length with a limit, in messages of simulations; package tunnel has checked theirs"},
 	{"cmd/serialspan/internal/agent/cluster/registrysync", []string{"fuzz"}, "a length with a limit, before messages that the registry's targets decode"},
 	{"bridge/client", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
-	{"cmd/serialspan/internal/cli/setup", []string{"fuzz"}, "encoding/json reads the file in which join keeps its own answer"},
 	{"cmd/serialspan", []string{"fuzz"}, "encoding/json reads the local agent's answers"},
-	{"cmd/serialspan/internal/agent", []string{"fuzz"}, "encoding/json reads requests and answers of members, each with a limit"},
-	{"cmd/serialspan/internal/agent/statefile", []string{"fuzz"}, "encoding/json reads our own state files; what is damaged is set aside"},
+	{"cmd/serialspan/internal/agent/cluster", []string{"fuzz"}, "encoding/json reads requests and answers of members, each with a limit"},
 	{"cmd/serialspan/internal/control", []string{"fuzz"}, "encoding/json reads requests of callers whom the socket's mode lets in"},
 }
 
