@@ -40,16 +40,16 @@ import (
 // SessionProtocol is the stream protocol of package bridge/session.
 const SessionProtocol = "serial/1"
 
-// Config has the arguments of Open. agent.Options describes the fields that have no comment here.
+// Config has the arguments of Open.
 type Config struct {
-	Settings  *settings.Settings
-	Version   string // fits into a node record
-	MachineID string
-	Root      fs.FS
-	Socket    mesh.Socket
-	WebSocket mesh.WebSocket
-	Wall      func() time.Time
-	Logger    *slog.Logger
+	Settings  *settings.Settings // the configuration in use
+	Version   string             // fits into a node record
+	MachineID string             // default: that of machine-id(5)
+	Root      fs.FS              // has /sys and /proc; default: the machine's
+	Socket    mesh.Socket        // default: one at mesh.listen
+	WebSocket mesh.WebSocket     // default: that of mesh.websocket
+	Wall      func() time.Time   // as in mesh.Config
+	Logger    *slog.Logger       // required
 	// Protocols are the stream protocols that the other parts serve.
 	Protocols []string
 

@@ -45,13 +45,13 @@ const terminalsFile = "terminals.json"
 
 // Config has the arguments of Open.
 type Config struct {
-	Settings *settings.Settings
-	Cluster  *cluster.Cluster
-	Events   *events.Log
-	Monitor  *reachability.Monitor
-	Owner    *owner.Owner
-	Files    attach.FileStore // keeps PTYs open over a restart; nil: nothing does
-	Logger   *slog.Logger
+	Settings *settings.Settings    // the configuration in use
+	Cluster  *cluster.Cluster      // this member
+	Events   *events.Log           // the journal
+	Monitor  *reachability.Monitor // knows which members answer
+	Owner    *owner.Owner          // has this host's devices
+	Files    attach.FileStore      // keeps PTYs open over a restart; nil: nothing does
+	Logger   *slog.Logger          // required
 }
 
 // Consumer implements control.Consumer. It is safe for concurrent use.

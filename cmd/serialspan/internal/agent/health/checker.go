@@ -32,12 +32,12 @@ import (
 
 // Config has the arguments of New.
 type Config struct {
-	Settings *settings.Settings
-	Cluster  *cluster.Cluster
-	Events   *events.Log
-	Monitor  *reachability.Monitor
-	Owner    *owner.Owner
-	Consumer *consumer.Consumer
+	Settings *settings.Settings    // the configuration in use
+	Cluster  *cluster.Cluster      // this member
+	Events   *events.Log           // the journal
+	Monitor  *reachability.Monitor // knows which members answer
+	Owner    *owner.Owner          // has this host's devices
+	Consumer *consumer.Consumer    // has this host's use of devices
 	// AgentProblems returns the problems of the state files, the web UI and the service manager.
 	AgentProblems func() []problem.Problem
 }

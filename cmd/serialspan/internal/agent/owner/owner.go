@@ -38,15 +38,15 @@ import (
 // namesFile has the names of this machine's own sticks.
 const namesFile = "names.json"
 
-// Config has the arguments of Open. agent.Options describes the fields that have no comment here.
+// Config has the arguments of Open.
 type Config struct {
-	Settings *settings.Settings
-	Cluster  *cluster.Cluster
-	Events   *events.Log
-	Ports    publish.Ports
-	IsApp    bool
-	Clock    events.Clock
-	Logger   *slog.Logger
+	Settings *settings.Settings // the configuration in use
+	Cluster  *cluster.Cluster   // this member
+	Events   *events.Log        // the journal
+	Ports    publish.Ports      // default: this machine's
+	IsApp    bool               // this is the Home Assistant app
+	Clock    events.Clock       // default: this machine's
+	Logger   *slog.Logger       // required
 
 	OwnAddresses       func() []string       // where this agent listens; see publish.Config
 	OnPeerRulesChanged func(identity.NodeID) // a member that has refused this node has other rules now

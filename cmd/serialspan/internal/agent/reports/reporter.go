@@ -34,13 +34,13 @@ import (
 
 // Config has the arguments of New.
 type Config struct {
-	Settings *settings.Settings
-	Cluster  *cluster.Cluster
-	Events   *events.Log
-	Monitor  *reachability.Monitor
-	Owner    *owner.Owner
-	Consumer *consumer.Consumer
-	Logger   *slog.Logger
+	Settings *settings.Settings    // the configuration in use
+	Cluster  *cluster.Cluster      // this member
+	Events   *events.Log           // the journal
+	Monitor  *reachability.Monitor // knows which members answer
+	Owner    *owner.Owner          // has this host's devices
+	Consumer *consumer.Consumer    // has this host's use of devices
+	Logger   *slog.Logger          // required
 }
 
 // Reporter implements control.Reporter and web.DeviceReports. It is safe for concurrent use.

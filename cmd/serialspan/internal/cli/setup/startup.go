@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/spelling"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // optionsVariable names the environment variable with the path of the options file. That file has the
@@ -92,7 +93,7 @@ func KeepEnvironmentSecret(notes io.Writer) error {
 		if err := identity.ReplaceSecretFile(file, secret); err != nil {
 			return err
 		}
-		fmt.Fprintf(notes, "this host is in the cluster %s now, as $%s allows; its former secret is in %s\n", secret.Fingerprint(), leaveVariable, file+identity.PreviousSuffix)
+		fmt.Fprintf(notes, "this host is in the cluster %s now, as $%s allows; its former secret is in %s\n", secret.Fingerprint(), leaveVariable, naming.Printable(file+identity.PreviousSuffix))
 		return nil
 	}
 	return identity.WriteSecretFile(file, secret)
