@@ -8,7 +8,7 @@
 //	                                                   use      one application's use of a device
 //	internal/device     a device and its sessions      internal/pty  terminals
 //	internal/slot       its port, and who writes       handover      gives terminals to the next process
-//	internal/port       ttys;  pathwatch  hot-plug
+//	internal/port       ttys;  publish/internal/uevent, pathwatch  hot-plug
 //
 //	        both
 //	session        the protocol on a stream: offsets, windows, liveness

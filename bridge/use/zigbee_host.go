@@ -264,8 +264,8 @@ func (z *zigbeePower) accepted(a session.Accept, from Target, outage time.Durati
 	}
 }
 
-// lost hangs up the program, unless the assist resets the stick. Call it when a stick that may have lost its power
-// is usable again.
+// lost hangs up the program of a Zigbee stick, unless the use is read-only or the assist resets the stick. Call it
+// when a stick that may have lost its power is usable again.
 func (z *zigbeePower) lost() {
 	u := z.use
 	if !z.isStick || u.ReadOnly {

@@ -518,7 +518,7 @@ func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error
 }
 
 // serve calls openAndServe. If the connection to a gateway is lost, serve redials, and gives up after redialGrace
-// without a connection.
+// without a connection. With Standby it does not redial: each dial needs an Order.
 func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
 	if wasOpen, err = m.openAndServe(ctx, hold); !wasOpen || !m.want().isGateway() {
 		return wasOpen, err

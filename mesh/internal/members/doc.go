@@ -41,6 +41,6 @@
 // # Concurrency
 //
 // All methods are safe for concurrent use. Members.mu is held for moments only. Of Config, only
-// Admits, Paths, Reachability, Roster and OnChange are called meanwhile, and they must not call Members. Run owns
+// Admits, Paths, OwnAddresses, Roster and OnChange are called meanwhile, and they must not call Members. Run owns
 // the goroutines.
 package members

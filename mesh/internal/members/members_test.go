@@ -107,7 +107,7 @@ func (w *world) start() (m *members.Members, stop func()) {
 	w.t.Helper()
 	w.roster = roster.New(roster.Signed{})
 	m, err := members.New(members.Config{
-		Identity: identity.FromSeed([32]byte{}), Cluster: w.cluster, Roster: w.roster, Store: w, Paths: w, Reachability: w.Own,
+		Identity: identity.FromSeed([32]byte{}), Cluster: w.cluster, Roster: w.roster, Store: w, Paths: w, OwnAddresses: w.Own,
 		Own:         roster.Record{Name: "self", WireGuard: identity.WireGuardKey{1}},
 		Admits:      func(identity.NodeID) bool { return true },
 		ForgetAfter: time.Hour, Logger: slog.New(slog.DiscardHandler),

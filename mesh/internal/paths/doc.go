@@ -38,6 +38,7 @@
 //
 // Paths itself runs the loop, hands records and probes to the parts, and reports status and line
 // quality. It and all parts embed one base, which has the configuration, the clock and the lock.
+// Paths also changes fields of the parts directly, with the lock held or in New.
 //
 // # Concurrency
 //

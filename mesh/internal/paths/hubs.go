@@ -207,7 +207,8 @@ func (hs *Hubs) hubErr(id identity.NodeID) error {
 }
 
 const (
-	// expectFor is how long Expect makes every hub urgent. An Expect for an unknown member ends then.
+	// expectFor is how long Expect counts for each hub without a path, whenever that path was lost. An Expect for an
+	// unknown member ends then.
 	expectFor = 5 * time.Second
 	// noticedWithin is longer than a session at rest needs to notice an outage.
 	noticedWithin = time.Minute

@@ -116,7 +116,7 @@ type reachable struct {
 // chooseRelays tells peering which members may pass messages on for us, the fastest first.
 // With RelayAuto it decides whether we do so for others. mu is held.
 func (rs *relays) chooseRelays() {
-	var relays []reachable
+	var candidates []reachable
 	direct := 0
 	for _, id := range rs.core.tunnel.Peers() {
 		s := rs.core.peering.Status(id)
@@ -125,12 +125,12 @@ func (rs *relays) chooseRelays() {
 		}
 		direct++
 		if member := rs.core.peers[id]; member != nil && member.isRelay {
-			relays = append(relays, reachable{id: id, roundTrip: s.RoundTrip})
+			candidates = append(candidates, reachable{id: id, roundTrip: s.RoundTrip})
 		}
 	}
-	slices.SortFunc(relays, faster)
-	rs.core.apply(rs.core.peering.SetRelays(rs.now(), idsOf(relays)))
-	rs.chooseHomeRelays(relays)
+	slices.SortFunc(candidates, faster)
+	rs.core.apply(rs.core.peering.SetRelays(rs.now(), idsOf(candidates)))
+	rs.chooseHomeRelays(candidates)
 	if rs.cfg.Relay == RelayAuto && direct >= 2 && !rs.self.own.Relay {
 		rs.self.own.Relay = true
 		rs.relay.offered.Store(true)
@@ -158,9 +158,9 @@ func idsOf(all []reachable) []identity.NodeID {
 
 // chooseHomeRelays chooses the best relays outside our NAT, and keeps the paths to them open. Members that
 // the NAT does not let in reach us through these relays. mu is held.
-func (rs *relays) chooseHomeRelays(relays []reachable) {
+func (rs *relays) chooseHomeRelays(candidates []reachable) {
 	var all []reachable
-	for _, r := range relays {
+	for _, r := range candidates {
 		// We can't see whether a member in our KubeSpan is outside our NAT. It counts if there is a NAT at all.
 		if !rs.core.peers[r.id].acrossRouter && !(rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.seen) > 0) {
 			continue

@@ -94,11 +94,11 @@ type trial struct {
 // newTrial prepares a trial of a route to a member; mu is held.
 func (s *sizes) newTrial(id identity.NodeID, r peering.Route) *trial {
 	t := &trial{sizes: s, id: id, route: r, answers: make(chan sizeAnswer, 16), asked: make(map[uint64]sizeAsk), got: make(map[sizeAsk]int)}
-	relays := s.relays.relay.offered.Load()
+	hasRelay := s.relays.relay.offered.Load()
 	if member := s.core.peers[id]; member != nil {
-		relays = relays || member.isRelay
+		hasRelay = hasRelay || member.isRelay
 	}
-	t.data, t.full = fullSizes(r, relays, s.longestCut(id, r))
+	t.data, t.full = fullSizes(r, hasRelay, s.longestCut(id, r))
 	return t
 }
 
@@ -127,7 +127,7 @@ func (s *sizes) longestCut(id identity.NodeID, r peering.Route) int {
 }
 
 // fullSizes returns Data and Full of a PathSize.
-func fullSizes(r peering.Route, relays bool, longestCut int) (data, full int) {
+func fullSizes(r peering.Route, hasRelay bool, longestCut int) (data, full int) {
 	data = tunnel.WireSize(quicnet.PacketSize)
 	passedOn := identity.NodeIDLen + data
 	switch {
@@ -140,7 +140,7 @@ func fullSizes(r peering.Route, relays bool, longestCut int) (data, full int) {
 	default:
 		full = tunnel.WireSize(passedOn)
 	}
-	if !relays {
+	if !hasRelay {
 		full = data
 	}
 	return data, full
@@ -148,30 +148,30 @@ func fullSizes(r peering.Route, relays bool, longestCut int) (data, full int) {
 
 // measure fills in There and Back.
 func (t *trial) measure(ctx context.Context, roundTrip time.Duration, size *PathSize) {
-	sizes := slices.Compact([]int{probe.Len, size.Data, size.Full})
+	tried := slices.Compact([]int{probe.Len, size.Data, size.Full})
 	var asks []sizeAsk
-	for _, s := range sizes {
+	for _, s := range tried {
 		asks = append(asks, sizeAsk{s, false}, sizeAsk{s, true})
 	}
 	t.try(ctx, trialRounds, min(max(trialGap, 2*roundTrip), maxTrialGap), asks...)
-	size.There = t.largest(ctx, roundTrip, sizes, func(s int) bool { return t.got[sizeAsk{s, false}] > 0 || t.got[sizeAsk{s, true}] > 0 }, false)
+	size.There = t.largest(ctx, roundTrip, tried, func(s int) bool { return t.got[sizeAsk{s, false}] > 0 || t.got[sizeAsk{s, true}] > 0 }, false)
 	switch whole := t.got[sizeAsk{size.Full, true}]; {
 	case size.There < size.Full, 0 < whole && whole < size.Full: // Back stays unknown; an old member ignores SameSize
 	default:
-		size.Back = t.largest(ctx, roundTrip, sizes, func(s int) bool { return t.got[sizeAsk{s, true}] >= s }, true)
+		size.Back = t.largest(ctx, roundTrip, tried, func(s int) bool { return t.got[sizeAsk{s, true}] >= s }, true)
 	}
 }
 
-// largest returns the largest size that gets through. sizes were tried already and are in ascending order;
+// largest returns the largest size that gets through. tried has the sizes so far, in ascending order;
 // through reports the result for each of them.
-func (t *trial) largest(ctx context.Context, roundTrip time.Duration, sizes []int, through func(int) bool, whole bool) int {
-	for i := len(sizes) - 1; i >= 0; i-- {
+func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []int, through func(int) bool, whole bool) int {
+	for i := len(tried) - 1; i >= 0; i-- {
 		switch {
-		case !through(sizes[i]):
-		case i == len(sizes)-1:
-			return sizes[i]
+		case !through(tried[i]):
+		case i == len(tried)-1:
+			return tried[i]
 		default:
-			return t.search(ctx, min(max(stepGap, 2*roundTrip), maxTrialGap), sizes[i], sizes[i+1], whole)
+			return t.search(ctx, min(max(stepGap, 2*roundTrip), maxTrialGap), tried[i], tried[i+1], whole)
 		}
 	}
 	return 0

@@ -119,6 +119,8 @@ var (
 // them. If New fails, it closes them itself.
 //
 // Each part gets the parts before it. The functions that New passes are the only calls in the other direction.
+// They use parts that are made later, so no Open may call them. That includes Cluster.IsStarting and
+// Resolver.Resolve, which call startFacts.
 func New(options Options) (agent *Agent, err error) {
 	if options.Logger == nil {
 		options.Logger = slog.New(slog.DiscardHandler)
@@ -131,7 +133,7 @@ func New(options Options) (agent *Agent, err error) {
 	a.cluster, err = cluster.Open(cluster.Config{
 		Settings: a.settings, Version: options.Version, MachineID: options.MachineID, Root: options.Root,
 		Socket: options.Socket, WebSocket: options.WebSocket, Wall: options.Wall, Logger: a.log,
-		Protocols: []string{owner.SignalProtocol, esphome.Protocol, reports.Protocol, owner.AccessProtocol, reachability.WitnessProtocol, standby.Protocol},
+		Protocols: []string{owner.SignalProtocol, esphome.Protocol, cluster.ReportProtocol, owner.AccessProtocol, reachability.WitnessProtocol, standby.Protocol},
 
 		OnRemoved:        a.nodeRemoved,
 		OnMembersChanged: func() { a.monitor.Outdated.MembersChanged() },
@@ -215,7 +217,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 			}
 			return control.Run(usersCtx, control.Config{
 				Agent: a, Socket: path, Mode: a.options.Config.Control.Mode.Perm(), Group: a.options.Config.Control.Group,
-				SessionKey: a.cluster.SessionKey(), LinkFor: a.consumer.Wanted.LinkFor, Observe: a.consumer.ObserveProgram, Unplugged: a.consumer.Resolver.Unplugged, Logger: a.log,
+				SessionKey: a.cluster.SessionKey(), LinkFor: a.consumer.AttachmentSet.LinkFor, Observe: a.consumer.ObserveProgram, Unplugged: a.consumer.Resolver.Unplugged, Logger: a.log,
 			})
 		})
 	}
@@ -310,7 +312,7 @@ func (a *Agent) followStart(ctx context.Context) {
 	}
 }
 
-// nodeRemoved is mesh.Config.OnRemoved. It ends the sessions of the node and forgets its
+// nodeRemoved is cluster.Config.OnRemoved. It ends the sessions of the node and forgets its
 // devices.
 func (a *Agent) nodeRemoved(id identity.NodeID) {
 	a.owner.Publisher.EndPeer(id, session.CloseError{Code: session.CodeRemoved, Text: id.Short()})

@@ -7,8 +7,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reports"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -55,7 +55,9 @@ func (a *Agent) AskForEvents(owner identity.NodeID, device string, story int) cl
 		delete(request, "story")
 	}
 	var all []client.DeviceReport
-	_ = a.cluster.Ask(context.Background(), owner, reports.Protocol, request, &all)
+	ctx, cancel := a.cluster.WithTimeoutFor(context.Background(), owner, cluster.RequestTimeout)
+	defer cancel()
+	_ = a.cluster.Ask(ctx, owner, cluster.ReportProtocol, request, &all)
 	return all[0]
 }
 

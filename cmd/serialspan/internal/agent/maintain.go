@@ -28,7 +28,7 @@ func (a *Agent) readSettings() (err error) {
 		Start: a.options.Config, Reload: a.options.Reload, Level: a.options.Level, Logger: a.log,
 		OnConfig: func(config *configs.Config) {
 			a.cluster.Mesh.AdminsChanged()
-			a.consumer.Wanted.SetFile(config)
+			a.consumer.AttachmentSet.SetFile(config)
 		},
 		OnPolicy: func(policy profile.Policy) { a.owner.SetPolicy(policy) },
 		OnJoin:   func(seeds []string) { a.cluster.Mesh.SetJoin(seeds) },
@@ -94,9 +94,9 @@ func (a *Agent) retry() {
 	for _, f := range a.stateFiles() {
 		f.Retry()
 	}
-	a.cluster.RetrySecretFile()
+	a.cluster.SecretFile.Retry()
 	a.events.Retry()
-	a.consumer.Wanted.Retry()
+	a.consumer.AttachmentSet.Retry()
 }
 
 // followProfiles applies changes in devices.profiles_dir.

@@ -31,12 +31,13 @@ const (
 // and the request itself.
 const askRoundTrips = 4
 
-// PingTimeout is how long a node on a fast path has to answer a short question. After that its device is looked for at other
-// nodes, or reported as away.
+// PingTimeout is how long a node on a fast path has to answer a ping or a short request. If a ping fails, the
+// resolver looks for the device at other nodes, or reports it as away.
 const PingTimeout = time.Second
 
-// WithTimeoutFor returns a context for one request to a node. It ends after base and askRoundTrips. A dead
-// node gets only base: its late answer still makes it alive, and its stick may be waiting elsewhere.
+// WithTimeoutFor returns a context for one request to a node. Its timeout is base plus askRoundTrips round trips.
+// A node that is not alive gets only base, because its stick may be at another node by now. A late answer still
+// marks it as alive.
 func (c *Cluster) WithTimeoutFor(ctx context.Context, node identity.NodeID, base time.Duration) (context.Context, context.CancelFunc) {
 	if slices.Contains(c.Peers(), node) {
 		base += askRoundTrips * c.Mesh.RoundTrip(node)
@@ -71,7 +72,7 @@ func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, time
 	var running sync.WaitGroup
 	defer running.Wait()
 	free := make(chan struct{}, maxServed)
-	c.AwaitPorts(ctx) // all requests are about devices of this node
+	c.AwaitPorts(ctx) // most requests are about devices of this node
 	for {
 		conn, from, err := c.Mesh.Accept(ctx, protocol)
 		if err != nil {

@@ -128,8 +128,8 @@ func openBoardRecord(dir string, node identity.NodeID, root fs.FS, log *slog.Log
 // IsOther reports whether this machine's board is certainly not the recorded one.
 func (r *BoardRecord) IsOther() bool { return r.isOther.Load() }
 
-// Accept records this machine's board in place of the other one.
-func (r *BoardRecord) Accept() {
+// accept records this machine's board in place of the other one.
+func (r *BoardRecord) accept() {
 	_ = r.file.Put(r.here) // the status reports a failure, and the write is tried again
 	r.isOther.Store(false)
 }

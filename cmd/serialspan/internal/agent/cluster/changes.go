@@ -43,12 +43,12 @@ func (c *Changes) Watch() (signals <-chan struct{}, stop func()) {
 // The time of a round includes waits for the disk and for a processor. So one slow round alone makes no
 // long pause.
 type Throttle struct {
-	Factor  int           // the pause is so many times as long as the round
+	Factor  int           // the pause is Factor times the duration of a round
 	Longest time.Duration // bounds the pause
 	last    time.Duration // what the round before took
 }
 
-// PauseAfter returns the pause after a round that took so long.
+// PauseAfter returns the pause after a round, given that round's duration.
 func (t *Throttle) PauseAfter(took time.Duration) time.Duration {
 	usual := min(took, t.last)
 	t.last = took

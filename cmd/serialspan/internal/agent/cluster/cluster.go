@@ -5,7 +5,7 @@
 //	members.go    the other members: names, pings, and their form in the control API
 //	ask.go        requests to members and their answers
 //	start.go      whether a new agent has heard enough to call something missing
-//	trust.go      invitations, rotation of the secret, removal of members
+//	trust.go      invitations, rotation of the secret, removal of members; secret_file.go writes a new secret
 //	copies.go     cloned and moved disks; board.go tells one board from another
 //	changes.go    the signal that something has changed
 //
@@ -40,6 +40,10 @@ import (
 // SessionProtocol is the stream protocol of package bridge/session.
 const SessionProtocol = "serial/1"
 
+// ReportProtocol asks a node about its devices. Package reports serves it. Each release from 0.1.0 on knows
+// it, so package reachability also uses it to find older members.
+const ReportProtocol = "report/1"
+
 // Config has the arguments of Open.
 type Config struct {
 	Settings  *settings.Settings // the configuration in use
@@ -62,15 +66,16 @@ type Config struct {
 // Cluster implements control.Cluster. It is safe for concurrent use. Its exported fields are for the
 // other parts, and do not change after Open.
 type Cluster struct {
-	Version  string // of this program
-	Store    *mesh.Store
-	Socket   mesh.Socket
-	Mesh     *mesh.Mesh
-	Registry *registry.Registry
-	Sync     *registrysync.Engine
-	Board    *BoardRecord
-	Start    *Start
-	Changes  Changes
+	Version    string // of this program
+	Store      *mesh.Store
+	Socket     mesh.Socket
+	Mesh       *mesh.Mesh
+	Registry   *registry.Registry
+	Sync       *registrysync.Engine
+	Board      *BoardRecord
+	Start      *Start
+	SecretFile *SecretFile
+	Changes    Changes
 
 	settings         *settings.Settings
 	log              *slog.Logger
@@ -78,7 +83,6 @@ type Cluster struct {
 	onMembersChanged func()
 	webSocket        mesh.WebSocket
 	secret           identity.Secret
-	secretFile       *secretFile
 
 	separated atomic.Bool           // the identity is given up; the next agent makes a new one
 	listed    chan struct{}         // closed when the registry has this node's devices for the first time
@@ -135,7 +139,7 @@ func (c *Cluster) openMesh(options Config) (err error) {
 	if err := c.Store.EpochError(); err != nil {
 		c.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
 	}
-	c.secretFile = newSecretFile(config.Cluster.SecretFile, c.Store.Dir(), c.log)
+	c.SecretFile = newSecretFile(config.Cluster.SecretFile, c.Store.Dir(), c.log)
 	c.Board = openBoardRecord(c.Store.Dir(), id.ID(), options.Root, c.log)
 	var span mesh.KubeSpan
 	if config.Mesh.KubeSpan != "off" {
@@ -147,7 +151,7 @@ func (c *Cluster) openMesh(options Config) (err error) {
 		Protocols:   append([]string{registrysync.Protocol, SessionProtocol}, options.Protocols...),
 		Admit:       c.settings.Admits,
 		Admins:      c.settings.Admins,
-		OnSecret:    c.secretFile.Keep,
+		OnSecret:    c.SecretFile.Keep,
 		OnRemoved:   options.OnRemoved,
 		LAN:         config.Mesh.LAN,
 		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
@@ -165,7 +169,7 @@ func (c *Cluster) openMesh(options Config) (err error) {
 	// The file may have an older secret than the one in use when the agent stopped.
 	if secret := c.Mesh.Secret(); secret != c.secret {
 		c.secret = secret
-		c.secretFile.Keep(secret)
+		c.SecretFile.Keep(secret)
 	}
 	return nil
 }
@@ -183,8 +187,8 @@ func (c *Cluster) listenForWebSockets(given mesh.WebSocket) (err error) {
 	return nil
 }
 
-// compareEvery is how often the registry is compared with that of a random member, although
-// gossip carries digests that show differences sooner.
+// compareEvery is how often this node compares its registry with a random member's. Digests in gossip usually show
+// a difference sooner.
 const compareEvery = 5 * time.Minute
 
 func (c *Cluster) openRegistry(options Config) error {
@@ -236,7 +240,7 @@ func (c *Cluster) Close() {
 	}
 }
 
-// Uptime is the monotonic time since New, the clock of the registry.
+// Uptime is the monotonic time since Open, the clock of the registry.
 func (c *Cluster) Uptime() time.Duration { return time.Since(c.began) }
 
 // SessionKey is control.Config.SessionKey: a signature that only this node can make, and that it

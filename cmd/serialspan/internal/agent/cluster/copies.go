@@ -66,7 +66,7 @@ func (c *Cluster) AdoptBoard() (changed bool, err error) {
 		return false, client.Errorf(client.Refused, "switch that one off and wait half a minute, or make this one a member of its own: serialspan separate",
 			"accept board: another host%s runs with this host's identity", atText(at))
 	}
-	c.Board.Accept()
+	c.Board.accept()
 	c.Mesh.AcceptBoard()
 	return true, nil
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// secretFile writes a rotated secret to the file that cluster.secret_file names. Some files cannot be written,
-// such as a secret that Kubernetes mounts. Then secretFile writes a copy into the state
+// SecretFile writes a rotated secret to the file that cluster.secret_file names. Some files cannot be written,
+// such as a secret that Kubernetes mounts. Then SecretFile writes a copy into the state
 // directory, which a person has to copy to where the file comes from. The agent itself doesn't
 // need the copy, since the mesh keeps its keys in a file of its own.
 //
 // It is safe for concurrent use.
-type secretFile struct {
+type SecretFile struct {
 	path string // of the configuration
 	dir  string // the state directory
 	log  *slog.Logger
@@ -30,9 +30,9 @@ type secretFile struct {
 	err  error // why the file does not have the secret; nil: it does
 }
 
-// newSecretFile returns the secretFile at path. dir is the state directory. newSecretFile reads and writes nothing.
-func newSecretFile(path, dir string, log *slog.Logger) *secretFile {
-	return &secretFile{path: path, dir: dir, log: log}
+// newSecretFile returns the SecretFile at path. dir is the state directory. newSecretFile reads and writes nothing.
+func newSecretFile(path, dir string, log *slog.Logger) *SecretFile {
+	return &SecretFile{path: path, dir: dir, log: log}
 }
 
 // NewestSecret returns the secret in the file at path, or the newer one in the state directory dir. That is there
@@ -49,7 +49,7 @@ func NewestSecret(path, dir string) (identity.Secret, error) {
 }
 
 // Keep writes a secret to the file. It is mesh.Config.OnSecret.
-func (s *secretFile) Keep(secret identity.Secret) {
+func (s *SecretFile) Keep(secret identity.Secret) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.want = secret
@@ -57,7 +57,7 @@ func (s *secretFile) Keep(secret identity.Secret) {
 }
 
 // Retry writes the secret if that failed before.
-func (s *secretFile) Retry() {
+func (s *SecretFile) Retry() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err != nil {
@@ -66,9 +66,9 @@ func (s *secretFile) Retry() {
 }
 
 // copyPath is the path of the copy in the state directory.
-func (s *secretFile) copyPath() string { return filepath.Join(s.dir, configs.SecretFileName) }
+func (s *SecretFile) copyPath() string { return filepath.Join(s.dir, configs.SecretFileName) }
 
-func (s *secretFile) writeLocked() {
+func (s *SecretFile) writeLocked() {
 	have, err := identity.ReadSecretFile(s.path)
 	if err == nil && have == s.want {
 		s.written()
@@ -92,7 +92,7 @@ func (s *secretFile) writeLocked() {
 }
 
 // written notes that the file has the secret, and removes the copy.
-func (s *secretFile) written() {
+func (s *SecretFile) written() {
 	s.err = nil
 	if s.copyPath() == s.path {
 		return
@@ -104,14 +104,15 @@ func (s *secretFile) written() {
 	}
 }
 
-// Problems returns those for the status, and zero values. inUse is the cluster in which the agent is.
-func (s *secretFile) Problems(inUse identity.ClusterID) []problem.Problem {
+// Problems returns the problems of the secret file. The result may contain zero values, which the list of problems
+// ignores. inUse is the agent's present cluster.
+func (s *SecretFile) Problems(inUse identity.ClusterID) []problem.Problem {
 	const key = "cluster.secret_file"
 	return []problem.Problem{problem.New(problem.SecretOtherCluster, key, s.otherClusterProblem(inUse)), problem.New(problem.SecretNotWritten, key, s.problem())}
 }
 
 // problem describes the problem for the status, "" if there is none.
-func (s *secretFile) problem() string {
+func (s *SecretFile) problem() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.err == nil {
@@ -123,7 +124,7 @@ func (s *secretFile) problem() string {
 
 // otherClusterProblem reports that the file of the secret is of another cluster than the one in
 // use, "" if it is not.
-func (s *secretFile) otherClusterProblem(inUse identity.ClusterID) string {
+func (s *SecretFile) otherClusterProblem(inUse identity.ClusterID) string {
 	secret, err := identity.ReadSecretFile(s.path)
 	if err != nil || secret.Cluster == inUse {
 		return ""

@@ -15,7 +15,7 @@ const (
 	StartLimit = 10 * time.Second
 	// searchTime covers three beacons on the local network, and the answers to them.
 	searchTime = 2 * time.Second
-	// lateTime is how long the other members may take after the first one.
+	// lateTime is how long the agent waits for further members after it has compared its registry with the first one.
 	lateTime = 2 * time.Second
 	// pollGap is the time between two looks of Await.
 	pollGap = 20 * time.Millisecond

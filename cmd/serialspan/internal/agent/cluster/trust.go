@@ -45,9 +45,6 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 	return number, nil
 }
 
-// RetrySecretFile writes a rotated secret to its file, if that has failed before.
-func (c *Cluster) RetrySecretFile() { c.secretFile.Retry() }
-
 // Key returns the state of the cluster secret.
 func (c *Cluster) Key() *client.Key {
 	k := c.Mesh.Keys()
@@ -166,7 +163,7 @@ const maxIgnored = 3
 
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
-	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.secretFile.Problems(c.secret.Cluster))
+	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster))
 	config := c.settings.Current()
 	ignored := 0
 	for _, r := range c.Mesh.Removals() {

@@ -56,12 +56,12 @@ type Config struct {
 
 // Consumer implements control.Consumer. It is safe for concurrent use.
 type Consumer struct {
-	Resolver *resolver.Resolver
-	Attacher *attach.Attacher
-	Wanted   *attachments.Set // tells the Attacher what to make
-	Offers   *esphome.Set
-	Waits    *waits.Tracker
-	Refusals *metered.Refusals // by metered owners
+	Resolver      *resolver.Resolver
+	Attacher      *attach.Attacher
+	AttachmentSet *attachments.Set // tells the Attacher what to make
+	Offers        *esphome.Set
+	Waits         *waits.Tracker
+	Refusals      *metered.Refusals // by metered owners
 
 	cluster   *cluster.Cluster
 	mesh      *mesh.Mesh
@@ -69,8 +69,8 @@ type Consumer struct {
 	events    *events.Log
 	monitor   *reachability.Monitor
 	terminals *state.File[attach.Memory]
-	// needed has the devices of the attachments and offers at the start. LacksDevice must not ask Wanted for
-	// them, because Wanted looks names up while it holds its lock.
+	// needed has the devices of the attachments and offers at the start. LacksDevice must not ask AttachmentSet for
+	// them, because AttachmentSet looks names up while it holds its lock.
 	needed []string
 }
 
@@ -99,9 +99,9 @@ func Open(config Config) *Consumer {
 	})
 	c.openOffers(config.Settings, log)
 	start := config.Settings.AtStart()
-	c.Wanted = attachments.Open(attachments.Config{Dir: dir, Attacher: c.Attacher, Resolve: c.Resolver.Resolve, Logger: log}, start)
+	c.AttachmentSet = attachments.Open(attachments.Config{Dir: dir, Attacher: c.Attacher, Resolve: c.Resolver.Resolve, Logger: log}, start)
 	c.needed = slices.Clone(start.ESPHome.Devices)
-	for _, x := range c.Wanted.Places() {
+	for _, x := range c.AttachmentSet.Places() {
 		c.needed = append(c.needed, x.Device)
 	}
 	return c
@@ -134,7 +134,7 @@ func (c *Consumer) Run(ctx context.Context) error {
 // SeeDevices looks names up again, after the devices of the cluster have changed.
 func (c *Consumer) SeeDevices() {
 	c.Resolver.FollowStandby()
-	c.Wanted.LookForMissing()
+	c.AttachmentSet.LookForMissing()
 	c.Offers.Update()
 }
 
@@ -143,8 +143,8 @@ func (c *Consumer) LacksDevice() bool { return slices.ContainsFunc(c.needed, c.R
 
 // Attachments implements control.Consumer.
 func (c *Consumer) Attachments() []client.Attachment {
-	all := c.Wanted.List()
-	why, _ := c.Wanted.LookForMissing()
+	all := c.AttachmentSet.List()
+	why, _ := c.AttachmentSet.LookForMissing()
 	for i, x := range all {
 		if err := why[x.Device]; err != nil && x.State == client.AttachmentReady {
 			all[i].State, all[i].Error = client.AttachmentWaiting, err.Error()
@@ -159,14 +159,14 @@ func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (clie
 	if err := c.Attacher.WaitSetUp(ctx); err != nil { // after a start it may exist, and have no link yet
 		return client.Attachment{}, err
 	}
-	made, err := c.Wanted.Attach(spec, control.CallerOf(ctx))
+	made, err := c.AttachmentSet.Attach(spec, control.CallerOf(ctx))
 	return made, control.APIError(err)
 }
 
 // Detach implements control.Consumer.
 func (c *Consumer) Detach(ctx context.Context, id string) error {
 	defer c.cluster.Changes.Notify()
-	return control.APIError(c.Wanted.Detach(id, control.CallerOf(ctx)))
+	return control.APIError(c.AttachmentSet.Detach(id, control.CallerOf(ctx)))
 }
 
 func (c *Consumer) keepTerminals(m attach.Memory) {
@@ -207,7 +207,7 @@ func (c *Consumer) AddIncident(ctx context.Context, i use.Incident) {
 // Problems returns the problems of attachments, offers and names.
 func (c *Consumer) Problems() []problem.Problem {
 	return slices.Concat(
-		c.Wanted.Problems(c.mesh.Self()),
+		c.AttachmentSet.Problems(c.mesh.Self()),
 		c.Attacher.Diagnose(),
 		c.assistProblems(),
 		c.Offers.Problems(),
@@ -217,7 +217,7 @@ func (c *Consumer) Problems() []problem.Problem {
 
 // assistProblems lists the attachments whose assist the owner has refused.
 func (c *Consumer) assistProblems() (all []problem.Problem) {
-	for _, x := range c.Wanted.List() {
+	for _, x := range c.AttachmentSet.List() {
 		switch {
 		case x.State != client.AttachmentConnected || x.Assist != use.AssistRefused.String():
 		case x.AssistReason != "":
@@ -231,5 +231,5 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 
 // Files returns the state files of this part.
 func (c *Consumer) Files() []state.AnyFile {
-	return slices.Concat([]state.AnyFile{c.Resolver.File(), c.terminals}, c.Wanted.Files(), c.Offers.Files())
+	return slices.Concat([]state.AnyFile{c.Resolver.File(), c.terminals}, c.AttachmentSet.Files(), c.Offers.Files())
 }

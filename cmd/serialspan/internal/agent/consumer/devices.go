@@ -43,8 +43,8 @@ func device(s registry.Status) client.Device {
 	return out
 }
 
-// withStandby returns a device with the hosts of its gateway, its own node first. named has the results of
-// registry.Registry.StandbyHosts so far.
+// withStandby adds the hosts of a device's gateway to d, with the device's owner first. named caches the results
+// of Registry.StandbyHosts by device name.
 func (c *Consumer) withStandby(d client.Device, named map[string][]registry.StandbyHost) client.Device {
 	if named[d.Name] == nil {
 		named[d.Name] = c.registry.StandbyHosts(d.Name)
@@ -121,7 +121,8 @@ func (c *Consumer) timedTarget(ctx context.Context, query string) (use.Target, e
 	return target, err
 }
 
-// dialOwner opens a session stream to the owner of a device. A metered owner's refusal is repeated locally.
+// dialOwner opens a session stream to the owner of a device. If a metered owner has refused the same request
+// lately, Refusals repeats that refusal without traffic.
 func (c *Consumer) dialOwner(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
 	if c.cluster.IsMetered(owner) {
 		return c.Refusals.Dial(ctx, owner)

@@ -110,7 +110,7 @@ func (h *Checker) findProblems() []problem.Problem {
 func (h *Checker) deviceProblems() []problem.Problem {
 	self := h.mesh.Self()
 	devices := h.consumer.Devices()
-	all := h.consumer.Wanted.SilentProblems(devices, self, h.consumer.Waits.Used())
+	all := h.consumer.AttachmentSet.SilentProblems(devices, self, h.consumer.Waits.Used())
 	for _, d := range devices {
 		if d.State != client.DeviceFault {
 			continue
@@ -144,7 +144,7 @@ func (h *Checker) askDead(ctx context.Context) {
 	for _, j := range h.mesh.Joins() {
 		named[j.Node] = named[j.Node] || j.Err != nil
 	}
-	why, _ := h.consumer.Wanted.LookForMissing()
+	why, _ := h.consumer.AttachmentSet.LookForMissing()
 	for _, err := range why {
 		if away, ok := errors.AsType[*registry.AwayError](err); ok {
 			named[away.Device.Owner] = true

@@ -30,12 +30,12 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 		object, who, affects := "program", programName(w), programName(w)
 		if where, isAttachment := strings.CutPrefix(w.Consumer, waits.AttachmentConsumer); isAttachment {
 			if missing == nil {
-				attachments = h.consumer.Wanted.Places()
-				missing, _ = h.consumer.Wanted.LookForMissing()
+				attachments = h.consumer.AttachmentSet.Places()
+				missing, _ = h.consumer.AttachmentSet.LookForMissing()
 			}
 			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == where && x.Device == w.Device })
 			if !isWanted || missing[w.Device] != nil && !resolver.IsEarly(missing[w.Device]) {
-				continue // wanted.Problems has the second
+				continue // AttachmentSet.Problems reports a missing device
 			}
 			object, who = w.Consumer, "its program"
 		}

@@ -129,8 +129,8 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 // after a minute of silence.
 const meteredHeard = 2 * time.Minute
 
-// answersWait reports whether the owner of a wait answers. If it may not be asked, it must have been heard
-// lately, and since the wait began.
+// answersWait reports whether the owner of a wait answers a ping. If the allowance of a metered owner is used up,
+// it sends no ping. Then the owner must have been heard after the wait began, and within meteredHeard.
 func (h *Checker) answersWait(ctx context.Context, owner identity.NodeID, w waits.Wait) bool {
 	if h.monitor.MayCheck(owner) {
 		return h.cluster.Answers(ctx, owner)

@@ -5,6 +5,6 @@
 //	reports.go     the last report on each device whose page is open
 //	refusals.go    an owner's refusal, repeated here for a program that tries again
 //
-// Packages silence and offers have their own rules for such members, and package mesh has those for
+// Packages reachability and esphome have their own rules for such members, and package mesh has those for
 // pings and gossip. This package starts no goroutine.
 package metered

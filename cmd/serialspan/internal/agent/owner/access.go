@@ -46,7 +46,8 @@ func (o *Owner) noteRefusal(member identity.NodeID, err error) {
 // rulesSettle is how long the publisher gets to apply new rules, before refused members hear of them.
 const rulesSettle = time.Second
 
-// tellRefused tells the members that this node has refused when its rules change, until ctx is done.
+// tellRefused runs until ctx is done. After each change of the rules, it notifies the metered members that this
+// node has refused.
 func (o *Owner) tellRefused(ctx context.Context) {
 	for {
 		select {
@@ -85,7 +86,8 @@ type savedRestrictions struct {
 	Rules   []publish.Restriction `json:"rules"`
 }
 
-// keepRestrictions writes at once, since a power cut must not open a device. The status reports an error.
+// keepRestrictions writes at once: if a power cut lost the file, a restricted device could become open to all
+// members. The status reports a failed write.
 func (o *Owner) keepRestrictions(all []publish.Restriction) {
 	_ = o.restrictions.Put(savedRestrictions{Version: 1, Rules: all})
 }

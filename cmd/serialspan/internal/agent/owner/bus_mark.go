@@ -18,8 +18,8 @@ type busMark struct {
 	isSet bool
 }
 
-// openBusMark also reports whether the last agent may have crashed. It could leave no mark on a disk that
-// is read-only.
+// openBusMark also reports whether the last agent may have crashed. That is always so on a read-only disk, where
+// that agent could not write the mark.
 func openBusMark(dir string) (m *busMark, mayHaveCrashed bool) {
 	m = &busMark{path: filepath.Join(dir, "modbus.running")}
 	_, err := os.Stat(m.path)
@@ -34,7 +34,8 @@ func (m *busMark) follow(devices []registry.Device) {
 	}
 }
 
-// remove says that the buses have stopped in good order. A file that stays costs the next start a wait.
+// remove deletes the mark at a clean stop. If that fails, the next agent waits for late answers as it does after a
+// crash.
 func (m *busMark) remove() {
 	if m.isSet {
 		_ = os.Remove(m.path)

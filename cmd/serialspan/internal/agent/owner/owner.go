@@ -177,7 +177,7 @@ func (o *Owner) serveSessions(ctx context.Context) error {
 		sessions.Go(func() {
 			if err := o.Publisher.Serve(ctx, conn, from); err != nil {
 				if _, isClose := errors.AsType[*session.CloseError](err); !isClose {
-					o.mesh.Expect(from) // its program cannot say that it waits
+					o.mesh.Expect(from) // the stream broke, and the consumer's program may be waiting for a new path
 				}
 				o.log.Debug("session ended", "node", from.Short(), "err", err)
 				o.noteRefusal(from, err)

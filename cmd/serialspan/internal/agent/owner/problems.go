@@ -9,10 +9,10 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -34,11 +34,14 @@ func (o *Owner) unpublishedProblems() []problem.Problem {
 	return append(all, o.ruleProblems()...)
 }
 
+// ruleGrace is how long after the start a rule may lack its device before that is a problem.
+const ruleGrace = 20 * time.Second
+
 // ruleProblems lists the rules with a literal name that no device has. The device may be at any
 // node, since several nodes may share one configuration.
 func (o *Owner) ruleProblems() []problem.Problem {
 	config := o.settings.Current()
-	if len(config.Devices.Rules) == 0 || o.cluster.Uptime() < waits.Limit {
+	if len(config.Devices.Rules) == 0 || o.cluster.Uptime() < ruleGrace {
 		return nil
 	}
 	names := map[string]bool{}

@@ -47,7 +47,7 @@ type Monitor struct {
 	checks   metered.Allowance // of idle waits
 }
 
-// New returns a Monitor for which all members answer.
+// New returns a Monitor. At first it counts no member as silent.
 func New(s *settings.Settings, c *cluster.Cluster) *Monitor {
 	mon := &Monitor{settings: s, cluster: c, mesh: c.Mesh, checks: metered.Allowance{Burst: checkBurst, Every: checkEvery}}
 	mon.Silence = NewSilence(SilenceConfig{Mesh: c.Mesh, Devices: c.Registry.Devices, AskWitness: mon.askWitness, IsStarting: c.IsStarting})
@@ -86,9 +86,10 @@ func (mon *Monitor) Nodes() []client.Node {
 }
 
 // PathSizes implements control.Reachability.
-func (mon *Monitor) PathSizes(ctx context.Context) []client.PathSize { return mon.Narrow.Sizes(ctx) }
+func (mon *Monitor) PathSizes(ctx context.Context) []client.PathSize { return mon.Narrow.sizes(ctx) }
 
-// CheckNarrow measures the narrow paths again. It runs beside Silence.Ask or Silence.Follow.
+// CheckNarrow measures the narrow paths again. Pass it to Silence.Ask or Silence.Follow, which run it while they
+// ping.
 func (mon *Monitor) CheckNarrow(ctx context.Context) { mon.Narrow.Check(ctx, mon.Silence.IsSpared) }
 
 // MayCheck reports whether an owner may be asked about an idle wait now.
@@ -181,7 +182,7 @@ func (mon *Monitor) RegistryProblems() []problem.Problem {
 	for _, t := range troubles[:min(len(troubles), maxTroubles)] {
 		node := mon.cluster.NameOf(t.Peer)
 		switch {
-		case slices.ContainsFunc(mon.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && mon.Outdated.Has(m) }): // outdated.Problems has it
+		case slices.ContainsFunc(mon.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && mon.Outdated.Has(m) }): // Outdated.Problems reports it
 		case errors.Is(t.Err, registrysync.ErrNotUnderstood):
 			all = append(all, problem.Newf(problem.RegistryNotUnderstood, "registry", "messages of host %s are not understood, so devices may be missing here: %v; update SerialSpan on both hosts, or remove that host", node, t.Err))
 		case errors.Is(t.Err, registry.ErrFull):

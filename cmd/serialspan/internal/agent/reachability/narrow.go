@@ -245,8 +245,8 @@ func (n *NarrowPaths) Problems() []problem.Problem {
 // full size at once.
 const sizesAtOnce = 8
 
-// Sizes measures the paths to all members, suspect or not.
-func (n *NarrowPaths) Sizes(ctx context.Context) []client.PathSize {
+// sizes measures the paths to all members, suspect or not.
+func (n *NarrowPaths) sizes(ctx context.Context) []client.PathSize {
 	all := []client.PathSize{}
 	var mu sync.Mutex // guards all
 	var trying sync.WaitGroup

@@ -35,7 +35,7 @@ func newOutdatedMembers(c *cluster.Cluster) *OutdatedMembers {
 func (o *OutdatedMembers) ask(ctx context.Context, member identity.NodeID) error {
 	ctx, cancel := o.cluster.WithTimeoutFor(ctx, member, cluster.RequestTimeout)
 	defer cancel()
-	return o.cluster.Ask(ctx, member, "report/1", map[string]string{"device": "@"}, new([]client.DeviceReport))
+	return o.cluster.Ask(ctx, member, cluster.ReportProtocol, map[string]string{"device": "@"}, new([]client.DeviceReport))
 }
 
 // askOutdatedAgain is the pause before members that did not answer are asked again.

@@ -104,7 +104,7 @@ func (s *Silence) Ask(ctx context.Context, beside ...func(context.Context)) {
 	s.look(ctx, func() bool { return time.Since(s.whole) >= askAgain && s.allowance.Take(identity.NodeID{}) }, beside)
 }
 
-// look is Ask. mayPay is called if there are metered members, and reports whether to ask them too.
+// look does the work of Ask and Follow. If there are metered members, mayPay decides whether they are asked too.
 func (s *Silence) look(ctx context.Context, mayPay func() bool, beside []func(context.Context)) {
 	s.asking <- struct{}{}
 	defer func() { <-s.asking }()
@@ -153,7 +153,8 @@ func (s *Silence) ask(ctx context.Context) bool {
 	return true
 }
 
-// allowForRoundTrips returns those of the nodes that are silent although their round trips are allowed for.
+// allowForRoundTrips gives distant nodes one more round trip to answer, and returns the nodes that are still
+// silent. A node with a path slower than slowAfter never counts as silent here.
 func (s *Silence) allowForRoundTrips(ctx context.Context, unanswered []identity.NodeID) (silent []identity.NodeID) {
 	if len(unanswered) == 0 {
 		return nil
@@ -309,8 +310,8 @@ func (s *Silence) Follow(ctx context.Context, beside ...func(context.Context)) {
 	s.look(ctx, func() bool { return false }, beside)
 }
 
-// IsSpared reports whether the present call of Ask or Follow leaves a member out. It is for their
-// functions beside.
+// IsSpared reports whether the running call of Ask or Follow skips a metered member. The functions that those
+// calls run in parallel use it.
 func (s *Silence) IsSpared(id identity.NodeID) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -67,7 +67,7 @@ func (w *witnesses) of(m mesh.Member) (heardBy []identity.NodeID) {
 	return heardBy
 }
 
-// keep forgets all other nodes.
+// keep forgets the nodes for which isKept returns false.
 func (w *witnesses) keep(isKept func(identity.NodeID) bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -15,15 +15,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Protocol asks a node about its own devices. The request is a reportRequest, the answer
-// a list of client.DeviceReport (see cluster.Cluster.Ask).
-const Protocol = "report/1"
-
+// reportRequest is the request of cluster.ReportProtocol. The answer is a list of client.DeviceReport.
 type reportRequest struct {
 	// Device is the name under which the node publishes it. Empty: all devices, without events.
+	// reachability.OutdatedMembers sends "@", which no device has.
 	Device string `json:"device"`
-	// Timeline asks for so many events about the device and about the owner's agent, and for the device's day.
-	// 0: the last events about the device alone. Releases up to 0.2.0 neither send nor read it.
+	// Timeline is the number of events wanted, about the device and the owner's agent. The answer then also has the
+	// device's Day. 0 asks only for the device's last events. Releases up to 0.2.0 neither send nor read it.
 	Timeline int `json:"story,omitempty"`
 }
 
@@ -37,8 +35,8 @@ func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, reque
 	}
 	ctx, cancel := rep.cluster.WithTimeoutFor(ctx, owner, cluster.RequestTimeout)
 	defer cancel()
-	err = rep.cluster.Ask(ctx, owner, Protocol, request, &all)
-	for i := range all { // don't trust its word for this
+	err = rep.cluster.Ask(ctx, owner, cluster.ReportProtocol, request, &all)
+	for i := range all { // this node sets these fields itself, because the owner could send false ones
 		all[i].API, all[i].Node, all[i].Age = client.Version, rep.cluster.NameOf(owner), nil
 	}
 	return all, err

@@ -1,6 +1,6 @@
 // Package reports tells people what goes on with a device: its sessions, its traffic and its events.
 //
-// A device's owner answers Protocol with a report. The asking host merges its own events into that
+// A device's owner answers cluster.ReportProtocol with a report. The asking host merges its own events into that
 // report, which gives the device's timeline (timeline.go).
 //
 // Reporter.Run owns all goroutines.
@@ -65,11 +65,11 @@ func New(c Config) *Reporter {
 	}
 }
 
-// Run serves Protocol, and turns changes of members and devices into events, until ctx is done.
+// Run serves cluster.ReportProtocol, and turns changes of members and devices into events, until ctx is done.
 func (rep *Reporter) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
-		return cluster.ServeRequests(ctx, rep.cluster, Protocol, cluster.RequestTimeout, rep.serveReport)
+		return cluster.ServeRequests(ctx, rep.cluster, cluster.ReportProtocol, cluster.RequestTimeout, rep.serveReport)
 	})
 	running.Go(func() error { rep.followEvents(ctx); return nil })
 	return running.Wait()
@@ -125,7 +125,8 @@ func (rep *Reporter) Events(after uint64) []client.Event { return rep.events.Eve
 const (
 	// eventGap is the least time between two looks for events.
 	eventGap = time.Second
-	// eventPoll is how often it looks for events without a signal, such as a path that has lasted.
+	// eventPoll is how often followEvents looks without a signal. Some events have none, such as a path that has
+	// lasted long enough.
 	eventPoll = 10 * time.Second
 )
 

@@ -81,7 +81,7 @@ func (rep *Reporter) timeline(ctx context.Context, device string, most int) (cli
 		}
 	}
 	if owner == rep.mesh.Self() {
-		report.Events, report.Day = nil, nil // this host's own have them
+		report.Events, report.Day = nil, nil // the merge below adds this host's events, which would then appear twice
 	}
 	now := time.Now()
 	report.Events = lastOf(journal.Merge(self, rep.events.Timeline(subject, now), subject.Node, report.Events), most)
