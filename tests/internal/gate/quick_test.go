@@ -47,7 +47,7 @@ func TestChoiceOfGate(t *testing.T) {
 		t.Fatal(err)
 	}
 	const quick = "test-change LANE="
-	whole := "test-all LANE=" + strings.Replace(strings.Join(laneNames, ","), "kubernetes,", "", 1)
+	whole := "test-all LANE=" + strings.NewReplacer("kubernetes,", "", "builds,", "").Replace(strings.Join(laneNames, ","))
 	const release = "## [0.3.0] - 2026-12-27\n\nUnreleased words.\n"
 	for changelog, want := range map[string]string{
 		release:                         whole,
