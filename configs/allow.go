@@ -15,6 +15,9 @@ const (
 	wordNone = "none"
 )
 
+// defaultAllowKey is the one list of a section for which an empty list differs from no list.
+const defaultAllowKey = "devices.default_allow"
+
 // isWord reports whether an item of a rule's list is that word. A name of cluster.nodes comes first.
 func (c Cluster) isWord(item, word string) bool {
 	_, isName := c.Nodes[word]
@@ -58,9 +61,9 @@ func (c *Config) checkRuleList(p *places, key string, list []string) {
 	}
 }
 
-// isAllow reports whether key is a rule's allow.
+// isAllow reports whether key is a rule's allow, or its default.
 func isAllow(key string) bool {
-	return strings.HasPrefix(key, "devices.rules[") && strings.HasSuffix(key, "].allow")
+	return key == defaultAllowKey || strings.HasPrefix(key, "devices.rules[") && strings.HasSuffix(key, "].allow")
 }
 
 // ShadowedWords returns the keys in cluster.nodes that are called all or none. A rule's allow takes

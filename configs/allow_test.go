@@ -1,6 +1,7 @@
 package configs_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -49,5 +50,35 @@ func TestFormsOfAllow(t *testing.T) {
 		if _, err := load(t, rule+text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}
+	}
+}
+
+// TestDefaultAllow: an empty list never turns into no list, which would open every device.
+func TestDefaultAllow(t *testing.T) {
+	without, _ := load(t, "devices: {publish: known}")
+	for text, want := range map[string]profile.Access{
+		"publish: known":      profile.AccessByList,
+		"default_allow: []":   profile.AccessEmpty,
+		"default_allow:":      profile.AccessEmpty,
+		"default_allow: none": profile.AccessOnly,
+		"default_allow: all":  profile.AccessAll,
+		"default_allow: none\n  rules: [{match: {serial: A}, allow_read: all}]": profile.AccessOnly,
+	} {
+		for _, file := range []string{"devices:\n  " + text, shown(t, "devices:\n  "+text)} {
+			config, err := load(t, file)
+			if _, access, _ := config.Cluster.RuleMembers(config.Devices.DefaultAllow); err != nil || access != want {
+				t.Errorf("%s\nmeans %v, %v; want %v", file, access, err, want)
+			}
+			if slices.Contains(without.Differences(config), "devices.default_allow") != (want != profile.AccessByList) {
+				t.Errorf("%s\ndiffers in %v", file, without.Differences(config))
+			}
+		}
+	}
+	if _, err := load(t, "devices: {default_allow: [sever]}"); err == nil || !strings.Contains(err.Error(), "devices.default_allow[0]") {
+		t.Errorf("an unknown host: %v", err)
+	}
+	t.Setenv("SERIALSPAN_DEVICES_DEFAULT_ALLOW", "")
+	if config, err := load(t, "devices: {publish: known}"); err != nil || config.Devices.DefaultAllow == nil {
+		t.Errorf("an empty variable counts as no list: %v", err)
 	}
 }

@@ -258,7 +258,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 	checkName(p, key+".profile", rule.Profile)
 	c.checkRuleList(p, key+".allow", rule.Allow)
 	c.checkRuleList(p, key+".allow_read", rule.AllowRead)
-	if len(rule.AllowRead) > 0 && rule.Allow == nil {
+	if len(rule.AllowRead) > 0 && rule.Allow == nil && c.Devices.DefaultAllow == nil {
 		p.report(key+".allow_read", "has no effect without allow, since then every member may open the device; add allow, or remove it")
 	}
 	checkRS485(p, key+".rs485", rule.RS485)
@@ -374,6 +374,9 @@ func (c *Config) checkStandby(p *places, key string, rule Rule) {
 	}
 	r := profile.Rule{Match: profile.Match{Path: rule.Connect}, Name: rule.Name, CloseUnused: rule.CloseUnused, Hold: rule.Hold}
 	r.Standby, r.StandbyNodes, _ = c.Cluster.StandbyMembers(rule.Standby) // wrong members are reported already
+	if len(rule.Allow) == 0 {
+		rule.Allow = c.Devices.DefaultAllow
+	}
 	r.Allow, _, _ = c.Cluster.RuleMembers(rule.Allow)
 	r.AllowRead, _, _ = c.Cluster.RuleMembers(rule.AllowRead)
 	if err := r.CheckStandby(); err != nil {

@@ -389,7 +389,7 @@ func TestEveryKeyByEnvironment(t *testing.T) {
 		"cluster.admission": "", "cluster.allow": "", // go together: TestAdmission
 		"mesh.websocket.listen": ":8443", "mesh.websocket.url": "", // needs the other: TestWebSocketByEnvironment
 		"mesh.relay": "off", "mesh.metered": "true", "mesh.metered_budget": "10MB", "mesh.kubespan": "off", "mesh.lan": "false", "devices.profiles_dir": "/p", "mesh.listen": ":1", "mesh.advertise": "192.0.2.1:1", "devices.publish": "all",
-		"devices.rules": "[{match: {path: /a}}]", "attachments": "[{device: a, tcp: '127.0.0.1:1'}]",
+		"devices.rules": "[{match: {path: /a}}]", "devices.default_allow": "none", "attachments": "[{device: a, tcp: '127.0.0.1:1'}]",
 		"esphome.devices": "a", "esphome.listen": ":1", "esphome.key": "none", "esphome.assist": "zwave", "esphome.mdns": "false",
 		"control.socket": "/c", "control.link_dirs": "/l", "control.mode": "0600", "control.group": "dialout", "cluster.nodes": "{a: " + node + "}", "log.level": "warn", "log.format": "json",
 		"http.listen": "off", "http.token_file": "/t", "http.proxies": "192.0.2.1", "http.hosts": "a",

@@ -244,7 +244,11 @@ func leafOf(where *places, s Setting) (leaf, bool) {
 // variableText returns the text of a leaf's variable. An env file of Docker leaves quotes in it, and
 // one from Windows a carriage return. Quotes around a path stay, since a path may have them.
 func variableText(l leaf) string {
-	text := strings.TrimRight(os.Getenv(l.variable()), "\r\n")
+	text, isSet := os.LookupEnv(l.variable())
+	text = strings.TrimRight(text, "\r\n")
+	if isSet && l.key == defaultAllowKey && spelling.Unquote(text) == "" {
+		return "[]" // a list that a script has left empty must not open every device
+	}
 	if strings.HasSuffix(l.key, "_dir") || strings.HasSuffix(l.key, "_file") || l.key == "control.socket" {
 		return text
 	}

@@ -91,7 +91,11 @@ func nodeOf(v reflect.Value, key string) *yaml.Node {
 		if field.IsZero() && (strings.Contains(key, "[]") || field.Kind() == reflect.String || field.Kind() == reflect.Struct || field.Type() == reflect.TypeFor[Budget]()) {
 			continue
 		}
-		if name := fieldKey(v.Type().Field(i)); name != "" {
+		name := fieldKey(v.Type().Field(i))
+		if field.IsZero() && joinKey(key, name) == defaultAllowKey {
+			continue // an empty list would close every device
+		}
+		if name != "" {
 			n.Content = append(n.Content, textNode(name), nodeOf(field, joinKey(key, name)))
 		}
 	}

@@ -22,6 +22,23 @@ type SerialPort struct {
 	Unseen string `json:"unseen,omitempty"` // without a User: why a program of the host may use it all the same
 
 	Settings PortSettings `json:"settings,omitzero"` // of a published port
+	Access   PortAccess   `json:"access,omitzero"`   // of a published port; zero: no key limits it
+	Changes  PortChanges  `json:"changes,omitzero"`  // only in the answer to Publish and Unpublish
+}
+
+// PortAccess says who may use a published port. Its lists have ", " between their items.
+type PortAccess struct {
+	Allow     string `json:"allow"`                // "all", "none", or NodeIDs and names from cluster.nodes
+	AllowRead string `json:"allow_read,omitempty"` // the further members that may read, in the same form
+	By        string `json:"by"`                   // the places of the keys that decide it
+}
+
+// PortChanges says what else Publish or Unpublish has changed.
+type PortChanges struct {
+	OldName        string `json:"old_name,omitempty"`        // the device's name until now, if it has another one or none
+	Sessions       string `json:"sessions,omitempty"`        // the hosts that had a session under OldName, with ", " between them
+	Replaced       bool   `json:"replaced,omitempty"`        // the name comes from an unplugged stick, with its options and restrictions
+	HistoryDeleted bool   `json:"history_deleted,omitempty"` // the history of the device, or of the replaced stick, is deleted
 }
 
 // What decides whether a port is published, besides rules.

@@ -29,6 +29,13 @@ func (o Choice) Over(r Rule) Rule {
 	return o.Options.over(r)
 }
 
+// Or returns o, with the settings of other where o has none.
+func (o Choice) Or(other Choice) Choice {
+	o.Name, o.Kind, o.Line = cmp.Or(o.Name, other.Name), cmp.Or(o.Kind, other.Kind), cmp.Or(o.Line, other.Line)
+	o.Options = o.Options.Or(other.Options)
+	return o
+}
+
 // Rule returns the same choice as an item of devices.rules, in one line of YAML.
 func (o Choice) Rule() string {
 	fields := []string{"match: " + o.Match.YAML()}

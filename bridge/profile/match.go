@@ -130,6 +130,22 @@ func OfKind(profiles []Profile, kind string) (Profile, bool) {
 	return profiles[at], true
 }
 
+// MeantKind returns the kind of a profile from which kind differs only in its spelling, as "Z-Wave" does
+// from "zwave". It returns "" if there is none, or if a profile has exactly this kind.
+func MeantKind(profiles []Profile, kind string) (meant string) {
+	plain := strings.NewReplacer("-", "", "_", "", ".", "")
+	for _, p := range profiles {
+		switch {
+		case p.Disabled || p.Generic:
+		case p.Kind == kind:
+			return ""
+		case strings.EqualFold(plain.Replace(p.Kind), plain.Replace(kind)):
+			meant = p.Kind
+		}
+	}
+	return meant
+}
+
 // Find returns the profile for c, and false if none matches. The package comment says which
 // one wins if several match.
 func Find(profiles []Profile, c Candidate) (Profile, bool) {

@@ -52,6 +52,9 @@ type Profile struct {
 	// Matches select the devices. Only a disabled profile, and one whose name is its kind, may
 	// have none.
 	Matches []Match
+	// Bootloaders select the USB devices as which such a device appears while its bootloader runs. Each
+	// has a PID.
+	Bootloaders []Match
 	// Kind is "zwave", "zigbee", "thread", "board", "modem", "serial".
 	Kind string
 	// Generic profiles match a bridge chip or a manufacturer, not one device. They give
@@ -121,6 +124,11 @@ func (p Profile) Check() error {
 	for i, m := range p.Matches {
 		if err := m.check(); err != nil {
 			wrong("match %d: %v", i+1, err)
+		}
+	}
+	for i, m := range p.Bootloaders {
+		if m.check() != nil || m.PID == "" {
+			wrong("bootloader %d: give its vid and pid, each as four hexadecimal digits in quotes", i+1)
 		}
 	}
 	if !p.Line.IsZero() {

@@ -215,9 +215,16 @@ type Policy struct {
 	Profiles []Profile
 	Labels   map[string]string // of the node; all its devices have them
 	Asked    []string          // names of the node's own devices that its configuration uses; see publish.Config.OnlyAsked
+
+	// DefaultAllow and DefaultAccess replace Allow and Access for each device whose rule has no list, "all" or
+	// "none". An empty list, AccessEmpty, allows nobody. The zero values allow all members.
+	DefaultAllow  []identity.NodeID
+	DefaultAccess Access
 }
 
 // Clone returns a copy that shares no slice or map with p.
 func (p Policy) Clone() Policy {
-	return Policy{slices.Clone(p.Choices), slices.Clone(p.Rules), p.Publish, slices.Clone(p.Profiles), maps.Clone(p.Labels), slices.Clone(p.Asked)}
+	p.Choices, p.Rules, p.Profiles = slices.Clone(p.Choices), slices.Clone(p.Rules), slices.Clone(p.Profiles)
+	p.Labels, p.Asked, p.DefaultAllow = maps.Clone(p.Labels), slices.Clone(p.Asked), slices.Clone(p.DefaultAllow)
+	return p
 }

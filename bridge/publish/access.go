@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -16,10 +17,10 @@ import (
 func (v *inventory) ruleOf(s *stick) int { return v.ruleFor(s.forRules()) }
 
 // forRules returns s as the rules see it. An unplugged stick has the path of its last rule, not its tty,
-// which another stick may have now.
+// which another stick may have now. So has a board in its bootloader, whose tty and links may be others.
 func (s *stick) forRules() profile.Candidate {
 	c := s.Candidate
-	if !s.isHere() {
+	if !s.isHere() || s.bootloader.Path != "" {
 		c.Path = s.RulePath
 	}
 	return c
@@ -44,12 +45,16 @@ func (v *inventory) noteRestricted(include func(*stick) bool) {
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
 		s := v.sticks[k]
 		at := v.ruleOf(s)
-		if at < 0 || !include(s) || !s.isHere() && v.policy.Rules[at].Match.Path != s.RulePath {
+		if at < 0 || !include(s) {
+			continue
+		}
+		rule := v.restrictions.rule(at)
+		isItsOwn := v.selectsOnly(rule.Match, s.Candidate)
+		if !s.isHere() && rule.Match.Path != s.RulePath && !isItsOwn {
 			continue // an unplugged stick whose path rule was edited may not get the next rule either
 		}
 		v.restrictions.add(at, s.Candidate)
-		rule := v.restrictions.rule(at)
-		if (rule.IsRestricted() || rule.Access == profile.AccessAll) && v.selectsOnly(rule.Match, s.Candidate) {
+		if (rule.IsRestricted() || rule.Access == profile.AccessAll) && isItsOwn {
 			v.restrictions.release(at, s.Candidate)
 		}
 	}
@@ -91,12 +96,73 @@ func (v *inventory) assumeRestricted() {
 	}
 }
 
-// restricted returns a stick's rule within all the rules that have restricted the stick.
-func (v *inventory) restricted(s *stick, rule profile.Rule) profile.Rule {
-	for _, at := range v.restrictions.holders(s.Candidate) {
-		rule = rule.Within(v.restrictions.rule(at))
+// defaultAllowKey is the key of Policy.DefaultAllow in the configuration.
+const defaultAllowKey = "devices.default_allow"
+
+// access says who may use a stick. The zero value allows all members.
+type access struct {
+	lists profile.Rule // only its fields for access count
+	by    []string     // the keys of the configuration that decide it
+	rule  int          // index of the stick's rule in restrictions.rules; -1: it has none
+}
+
+// hasDefaultAllow reports whether the policy says who may open the devices that have no allow.
+func hasDefaultAllow(p profile.Policy) bool {
+	return profile.Rule{Allow: p.DefaultAllow, Access: p.DefaultAccess}.HasAllow()
+}
+
+// accessOf returns the allow of a stick's rule, or else the default, within all the rules that have restricted the
+// stick. Those only narrow it: a rule that has caught a stick by accident must not open it beyond the default.
+func (v *inventory) accessOf(s *stick) (a access) {
+	own := v.ruleOf(s)
+	if a.rule = own; own >= 0 {
+		a.lists = v.restrictions.rule(own)
 	}
-	return rule
+	switch {
+	case a.lists.IsRestricted() || a.lists.Access == profile.AccessAll:
+		a.by = []string{ruleKey(own) + ".allow"}
+	case hasDefaultAllow(v.policy):
+		a.lists.Allow, a.lists.Access, a.by = v.policy.DefaultAllow, v.policy.DefaultAccess, []string{defaultAllowKey}
+		if a.lists.Access == profile.AccessEmpty {
+			a.lists.Access = profile.AccessOnly
+		}
+	}
+	for _, at := range v.restrictions.holders(s.Candidate) {
+		a.lists = a.lists.Within(v.restrictions.rule(at))
+		if at != own {
+			a.by = append(a.by, ruleKey(at)+".allow")
+		}
+	}
+	return a
+}
+
+// over returns the rule with this access.
+func (a access) over(r profile.Rule) profile.Rule {
+	r.Allow, r.Access, r.AllowRead, r.AllMayRead = a.lists.Allow, a.lists.Access, a.lists.AllowRead, a.lists.AllMayRead
+	return r
+}
+
+// shown returns the access as the list of ports has it.
+func (a access) shown() client.PortAccess {
+	switch by := strings.Join(a.by, ", "); {
+	case by == "":
+		return client.PortAccess{}
+	case !a.lists.IsRestricted():
+		return client.PortAccess{Allow: "all", By: by}
+	case a.lists.AllMayRead:
+		return client.PortAccess{Allow: cmp.Or(nodeList(a.lists.Allow), "none"), AllowRead: "all", By: by}
+	default:
+		return client.PortAccess{Allow: cmp.Or(nodeList(a.lists.Allow), "none"), AllowRead: nodeList(a.lists.AllowRead), By: by}
+	}
+}
+
+// nodeList returns the NodeIDs with commas between them.
+func nodeList(nodes []identity.NodeID) string {
+	var words []string
+	for _, node := range nodes {
+		words = append(words, node.String())
+	}
+	return strings.Join(words, ", ")
 }
 
 // accessProblems lists the empty lists, and the sticks that a rule has lost or caught by accident.
@@ -105,6 +171,8 @@ func (v *inventory) accessProblems() (all []problem.Problem) {
 		switch key := ruleKey(at) + ".allow"; {
 		case v.restrictions.isEmptied(at):
 			all = append(all, problem.New(problem.RuleAllowEmptied, key, "the list has become empty, so nobody may open "+v.devicesOf(at)+"; list a host, or write allow: none to keep it closed, or allow: all to open it"))
+		case rule.Access == profile.AccessEmpty && hasDefaultAllow(v.policy):
+			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so "+defaultAllowKey+" says who may open "+v.devicesOf(at)+"; delete the key, or write allow: all or allow: none"))
 		case rule.Access == profile.AccessEmpty:
 			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so every member may open "+v.devicesOf(at)+"; write allow: all or allow: none"))
 		}
@@ -147,11 +215,11 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 	}
 	holder := v.restrictions.rule(holders[0])
 	var own profile.Rule
-	cause := "no longer matches it"
+	cause := "does not match it now"
 	if at >= 0 {
 		own = v.policy.Rules[at]
 	}
-	inForce := v.restricted(s, own)
+	inForce := s.access.lists
 	if holder.Match.Matches(s.Candidate) {
 		if own.IsRestricted() && inForce.HasSameAccess(own.Within(own)) {
 			return problem.Problem{} // an earlier rule is stricter
@@ -169,13 +237,7 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 // The item takes the name from the restricting rule only if that rule has matched no other stick. Otherwise the
 // name might be meant for the other stick.
 func (v *inventory) hardwareRule(s *stick, access profile.Rule) string {
-	list := func(nodes []identity.NodeID) string {
-		var words []string
-		for _, node := range nodes {
-			words = append(words, node.String())
-		}
-		return "[" + cmp.Or(strings.Join(words, ", "), "none") + "]"
-	}
+	list := func(nodes []identity.NodeID) string { return "[" + cmp.Or(nodeList(nodes), "none") + "]" }
 	choice := profile.Choice{Match: profile.MatchOf(s.Candidate, v.byPort(s.Candidate))}
 	if holders := v.restrictions.holders(s.Candidate); len(holders) == 1 && len(v.restrictions.byRule[holders[0]].Sticks) == 1 {
 		choice.Name = v.restrictions.rule(holders[0]).Name

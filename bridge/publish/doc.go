@@ -18,6 +18,8 @@
 //
 // Several ttys on one USB interface are several sticks; identity.go says how they differ.
 //
+// A bootloader counts as the board that was last in its USB port, if the board's profile lists it (bootloader.go).
+//
 // A machine remembers the twins that it has seen at its own ports. A twin at another node
 // counts while that node is alive. The registry shows both kinds as registry.Device.HasTwin,
 // and no name follows such a stick to another node.
@@ -29,7 +31,7 @@
 // goes to another stick only if a person wants it, and only while the old stick is
 // unplugged. A person says so by Publisher.Publish, or by a rule with the literal name:
 // "door", not "{{.Node}}-{{.Kind}}". A rule gives the name only to a stick that has none
-// yet.
+// yet. The new stick also gets the choice and the restrictions of the old one (replacement.go).
 //
 // A stick with a serial number of its own brings its name along when it comes from another
 // node. This happens once. It does not happen if a rule gives the stick a literal name, or
@@ -37,7 +39,7 @@
 // that is in use here: a member may lie.
 //
 // The choices that a person makes by Publish and Unpublish override the rules, but only for
-// what a choice contains. Who may open a device is always decided by the rule.
+// what a choice contains. Who may open a device is always decided by the configuration.
 //
 // After a start some sticks appear late. So for the first settleTime no name is taken from a
 // stick that has not appeared yet.
@@ -48,7 +50,8 @@
 // sticks that it has matched (restrictions.go). Such a stick stays within the rule's present list,
 // whichever rule, profile or choice publishes it later. Only a person ends that: by removing the rule or
 // its allow, or by a rule with allow that can match only this stick (access.go). A list that has become
-// empty allows nobody. One that was always empty allows all members, as released versions do.
+// empty allows nobody. One that was always empty counts as no list. A stick without a list has
+// Policy.DefaultAllow, of which nothing is remembered.
 //
 // # Goroutines
 //

@@ -315,3 +315,30 @@ func TestKeepHistoryIsAdded(t *testing.T) {
 		w.wantHistory(time.Hour, "3m <one, 1m <two, 1m gap, 1m restart")
 	})
 }
+
+// TestRenameKeepsHistory: the history follows a rename, in memory and in its file, and has each byte once.
+func TestRenameKeepsHistory(t *testing.T) {
+	for _, isKept := range []bool{false, true} {
+		withKeptHistory(t, func(t *testing.T, w keeping) {
+			w.rule.KeepHistory = isKept
+			w.Update(profile.Policy{Rules: []profile.Rule{w.rule}})
+			for _, name := range []string{"door", "lock"} {
+				w.says("before-" + name)
+				port, err := w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Name: name})
+				if err != nil || port.Changes.OldName == "" || port.Changes.HistoryDeleted {
+					t.Fatalf("%+v, %v", port.Changes, err)
+				}
+				time.Sleep(time.Minute)
+			}
+			if w.says("after"); isKept {
+				w.restart(w.rule)
+			}
+			have := w.history(time.Hour)
+			for _, text := range []string{"before-door", "before-lock", "after"} {
+				if strings.Count(have, text) != 1 {
+					t.Errorf("keep_history %v: want %q once in %s", isKept, text, have)
+				}
+			}
+		})
+	}
+}

@@ -59,6 +59,10 @@ type stick struct {
 	isFenced       bool      // it is a main tty, and 0.2.0 would take another in its place; see identity.go
 	// rivals are the nodes that have a stick with the same serial number; see identity.go.
 	rivals map[identity.NodeID]rival
+	// bootloader is the tty that stands in for the stick, as it was discovered; zero: there is none.
+	bootloader profile.Candidate
+	// access says who may use the stick, as of the last inventory.wanted.
+	access access
 }
 
 func (s *stick) isHere() bool { return s.left.IsZero() }
@@ -141,9 +145,19 @@ func (v *inventory) noteOpened(name string) {
 // to run. If a stick must wait for its name, or may have a twin, again says when to call wanted
 // again; otherwise it is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
+	before := namesNow(v)
+	if wanted, again = applyPolicy(v, candidates); passByRules(v, before) {
+		return applyPolicy(v, candidates) // no device runs without what it has inherited
+	}
+	return wanted, again
+}
+
+// applyPolicy is inventory.wanted, except that a name passes to another stick alone.
+func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
 	v.dropConfigured()
 	v.notInDev, v.unnamed = nil, nil
 	candidates = slices.Clone(candidates)
+	bootloaders := standInForBoards(v, candidates)
 	multiports := v.separateTTYs(candidates)
 	candidates = slices.DeleteFunc(candidates, func(c profile.Candidate) bool {
 		if c.Skip != SkipNotInDev {
@@ -168,7 +182,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	}
 	v.restrictions.follow(v.policy.Rules)
 	v.noteRestricted(func(s *stick) bool { return !s.isHere() })
-	v.update(candidates, multiports)
+	v.update(candidates, multiports, bootloaders)
 	v.updateRestrictions(candidates)
 	v.pinChoices()
 	_, again = v.noteRivals()
@@ -177,7 +191,8 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	chosen := map[string]device.Want{} // by key
 	for k, s := range v.sticks {
 		w, by := v.choose(s.forRules())
-		w.Rule, s.isAutomatic = v.restricted(s, w.Rule), v.config.OnlyAsked && !isNamedBy(by)
+		s.access = v.accessOf(s)
+		w.Rule, s.isAutomatic = s.access.over(w.Rule), v.config.OnlyAsked && !isNamedBy(by)
 		if s.isPublished = by != "" && !s.isAliasOf(candidates); s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
@@ -205,7 +220,7 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 		if s.elsewhere || v.isUnasked(s) {
 			continue
 		}
-		w.Name, w.Stick, w.Candidate, w.Present = s.Name, s.id, s.Candidate, s.isHere()
+		w.Name, w.Stick, w.Candidate, w.Present, w.Bootloader = s.Name, s.id, s.Candidate, s.isHere(), s.bootloader
 		wanted[s.Name] = w
 	}
 	if waits {
@@ -214,8 +229,8 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	return wanted, again
 }
 
-// update updates the sticks from what is plugged in now.
-func (v *inventory) update(candidates []profile.Candidate, multiports map[registry.Hardware]multiport) {
+// update updates the sticks from what is plugged in now. bootloaders is the result of standInForBoards.
+func (v *inventory) update(candidates []profile.Candidate, multiports map[registry.Hardware]multiport, bootloaders map[string]profile.Candidate) {
 	keys := map[string]int{}
 	for _, c := range candidates {
 		k := key(c)
@@ -251,7 +266,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 			v.sticks[k] = s
 		}
 		s.Candidate, s.left, s.unseen, s.elsewhere = c, time.Time{}, false, false
-		s.TTY, s.TTYs = c.PortNumber, multiports[c.Hardware].ttys
+		s.TTY, s.TTYs, s.bootloader = c.PortNumber, multiports[c.Hardware].ttys, bootloaders[c.Path]
 	}
 	for _, s := range v.sticks {
 		if m := multiports[s.Hardware]; m.isWhole {

@@ -133,7 +133,12 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 		return client.SerialPort{}, fmt.Errorf("look for port %s: %w", port, err)
 	}
 	p.mu.Lock()
+	before := slices.Concat(p.inventory.ports())
 	c, err := p.inventory.decide(port, choice)
+	var sessions []device.SessionStatus
+	if d := p.devices[portOf(before, c).Device]; d != nil {
+		sessions = d.Sessions()
+	}
 	p.mu.Unlock()
 	if err == nil {
 		err = p.rescanAndWait(ctx)
@@ -142,13 +147,43 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 		return client.SerialPort{}, err
 	}
 	p.awaitDial(ctx, c)
-	here, away := p.ports()
-	for _, one := range append(here, away...) {
-		if one.Candidate == c {
-			return one, nil
+	now := portOf(slices.Concat(p.ports()), c)
+	now.Changes = p.changes(before, now, sessions)
+	return now, nil
+}
+
+// portOf returns the port c among all. A forgotten stick is not among them, and neither is a path without
+// hardware that only a choice contained.
+func portOf(all []client.SerialPort, c profile.Candidate) client.SerialPort {
+	if at := slices.IndexFunc(all, func(one client.SerialPort) bool { return one.Candidate == c }); at >= 0 {
+		return all[at]
+	}
+	return client.SerialPort{Candidate: c}
+}
+
+// changes says what else a command has changed, whose port is now. before has all ports before the command,
+// and sessions are those that its device had then.
+func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, sessions []device.SessionStatus) (changes client.PortChanges) {
+	was := portOf(before, now.Candidate)
+	if was.Device != now.Device {
+		var hosts []string
+		for _, s := range sessions {
+			hosts = append(hosts, p.config.NameOf(s.Peer))
+		}
+		slices.Sort(hosts)
+		changes.OldName, changes.Sessions = was.Device, strings.Join(slices.Compact(hosts), ", ")
+		if at := slices.IndexFunc(before, func(one client.SerialPort) bool { return one.Device == now.Device }); at >= 0 && now.Device != "" {
+			changes.Replaced, changes.HistoryDeleted = true, before[at].Settings.History.Value != ""
 		}
 	}
-	return client.SerialPort{Candidate: c}, nil // a path without hardware, which only the old choice contained
+	p.mu.Lock()
+	_, isStored := p.histories.owners[was.Device] // a rule may keep the file
+	p.mu.Unlock()
+	isGone := func(was, now client.PortSetting) bool { return was.Value != "" && now.Value == "" }
+	if !isStored && (isGone(was.Settings.History, now.Settings.History) || isGone(was.Settings.KeepHistory, now.Settings.KeepHistory)) {
+		changes.HistoryDeleted = true
+	}
+	return changes
 }
 
 // rescanTimeout bounds how long rescanAndWait waits.
@@ -175,7 +210,7 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 func (v *inventory) ports() (here, away []client.SerialPort) {
 	for _, s := range v.sticks {
 		one := client.SerialPort{Candidate: s.Candidate}
-		_, one.By = v.choose(s.Candidate)
+		_, one.By = v.choose(s.forRules())
 		switch {
 		case one.By == "":
 			one.By, one.Why, one.Next = v.whyNot(s.Candidate)
@@ -187,7 +222,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 		case s.Name == "":
 			one.Why = "it waits some seconds for its name: the stick that has this name may still appear"
 		default:
-			one.Device, one.Settings = s.Name, v.originsOf(s).settings()
+			one.Device, one.Settings, one.Access = s.Name, v.originsOf(s).settings(), s.access.shown()
 		}
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
 			one.Rule = v.policy.Choices[at].Rule()
@@ -245,7 +280,8 @@ func (v *inventory) choiceOf(c profile.Candidate) int {
 }
 
 // decide adds a choice for a port, and returns the port. what is as for portNamed. Settings
-// that the new choice leaves out come from the earlier choice for this port.
+// that the new choice leaves out come from the choice for the stick that it replaces, and then from the
+// earlier choice for this port.
 func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidate, error) {
 	if v.config.OnlyKnown && !choice.Unpublished {
 		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
@@ -255,23 +291,23 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 		return c, err
 	}
 	choice.Match = profile.MatchOf(c, v.byPort(c))
-	var others []profile.Choice
-	for _, o := range v.policy.Choices {
-		if !o.Match.Matches(c) {
-			others = append(others, o)
-		} else if !o.Unpublished {
-			choice.Name, choice.Kind, choice.Line = cmp.Or(choice.Name, o.Name), cmp.Or(choice.Kind, o.Kind), cmp.Or(choice.Line, o.Line)
-			choice.Options = choice.Options.Or(o.Options)
-		}
-	}
+	others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
 	if choice.Unpublished {
 		return c, v.unpublish(c, choice.Match, others)
 	}
+	name := choice.Name
+	if old := v.sticks[v.holder(name)]; old != nil && old != v.sticks[v.keyOf(c)] && !old.isHere() {
+		if err := refuseReplacement(v, old, c); err != nil {
+			return c, err
+		}
+		choice = choice.Or(givenTo(v, old.Candidate))
+	}
+	choice = choice.Or(givenTo(v, c))
 	if err := v.refuseChoice(c, choice); err != nil {
 		return c, err
 	}
-	if choice.Name != "" {
-		if others, err = v.freeName(choice.Name, c, others); err != nil {
+	if name != "" {
+		if others, err = v.freeName(name, c, others); err != nil {
 			return c, err
 		}
 	}
@@ -335,6 +371,9 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 // publishes again if it comes back.
 func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others []profile.Choice) error {
 	said := v.policy.Choices
+	if at := v.choiceOf(c); at >= 0 && said[at].Unpublished {
+		return nil // without that choice a newer rule would publish the port
+	}
 	v.policy.Choices = others
 	s := v.sticks[v.keyOf(c)]
 	switch _, by := v.choose(c); {
@@ -352,8 +391,8 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 }
 
 // freeName frees a name for the port c. It fails if a plugged-in stick has the name. An unplugged stick loses the
-// name, and the returned choices lack those for that stick. c loses its old name, so that the next call of
-// inventory.wanted gives it the new one.
+// name, c gets its restrictions too, and the returned choices lack those for that stick. c loses its old name, so
+// that the next call of inventory.wanted gives it the new one.
 func (v *inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
@@ -361,10 +400,14 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 			return nil, client.Errorf(client.Exists, "choose another name, or first run: serialspan unpublish "+naming.ShellWord(name), "publish %s as %q: %s has this name", c.Path, name, old.Path)
 		}
 		if old.isHere() {
-			return nil, client.Errorf(client.Exists, "choose another name, or first give that device another name", "publish %s as %q: %s has this name", c.Path, name, old.Path)
+			return nil, client.Errorf(client.Exists, "choose another name, or first give that device another name; to replace it with its settings, unplug it first", "publish %s as %q: %s has this name", c.Path, name, old.Path)
 		}
 		v.config.Logger.Info("device name goes to another stick, as a person says", "device", name, "path", c.Path)
 		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
+		if old.access.rule >= 0 { // noteRestricted does not note each rule of an unplugged stick
+			v.restrictions.add(old.access.rule, old.Candidate)
+		}
+		v.restrictions.copy(old.Candidate, c)
 		delete(v.sticks, holder)
 	}
 	if s := v.sticks[me]; s != nil && s.Name != name {

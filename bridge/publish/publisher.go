@@ -220,10 +220,12 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	if p.nextName = (time.Time{}); again > 0 {
 		p.nextName = time.Now().Add(again)
 	}
+	var withdrawn []*device.Device
 	for name, d := range p.devices {
 		if w, ok := wanted[name]; !ok || !d.HasStick(w.Stick) {
 			p.log.Info("device withdrawn", "device", name)
 			d.Withdraw()
+			withdrawn = append(withdrawn, d)
 			delete(p.devices, name)
 			signal(p.viewsChanged)
 		}
@@ -236,7 +238,12 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		}
 		p.log.Info("device published", "device", name, "path", w.Candidate.Path)
 		deviceCtx, cancel := context.WithCancelCause(ctx)
-		d := device.New(p.deviceConfig, w, cancel)
+		var d *device.Device
+		if at := slices.IndexFunc(withdrawn, func(old *device.Device) bool { return old.HasStick(w.Stick) }); at >= 0 {
+			d = withdrawn[at].Renamed(w, cancel)
+		} else {
+			d = device.New(p.deviceConfig, w, cancel)
+		}
 		p.takeOverLocked(name, d)
 		p.devices[name] = d
 		running.Go(func() { d.Run(deviceCtx) })

@@ -161,6 +161,15 @@ func (m *restrictions) add(rule int, c profile.Candidate) {
 	}
 }
 
+// copy makes each rule that has restricted the stick from restrict the stick to as well.
+func (m *restrictions) copy(from, to profile.Candidate) {
+	for _, r := range m.all {
+		if s := restrictedStickOf(to); slices.ContainsFunc(r.Sticks, restrictedStickOf(from).is) && !slices.ContainsFunc(r.Sticks, s.is) {
+			r.Sticks = append(r.Sticks, s)
+		}
+	}
+}
+
 // release forgets that rules other than this one have restricted c.
 func (m *restrictions) release(rule int, c profile.Candidate) {
 	for _, r := range m.all {

@@ -258,6 +258,10 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 				p.Object = object
 				all = append(all, p)
 			}
+			if kind := v.policy.Choices[at].Kind; profile.MeantKind(v.policy.Profiles, kind) != "" {
+				all = append(all, problem.Newf(problem.NoteKindSpelling, object, "its kind %q is not %s, so it gets no profile of that kind; run: serialspan publish %s --kind %[2]s",
+					kind, profile.MeantKind(v.policy.Profiles, kind), naming.ShellWord(s.Name)))
+			}
 			if err := v.checkChoice(s.forRules(), v.policy.Choices[at]); err != nil {
 				all = append(all, problem.Problem{
 					Code: problem.RuleContradicted, Object: object, Cause: "an option of \"serialspan publish\" does not fit the configuration: " + err.Text,

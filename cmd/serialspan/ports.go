@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +41,7 @@ func (a *app) portsCommand() *cobra.Command {
 	}.command(a)
 	c.Long = "ports lists every serial port of this host: its name in the cluster, who has it open, and what it is. If a " +
 		"port is not published or cannot be used, it says why, and what to do. For a published port it shows whether each setting comes from " +
-		"a command, a rule, a profile or the default. It opens no port. Without a running agent it " +
+		"a command, a rule, a profile or the default, and which keys limit who may open it. It opens no port. Without a running agent it " +
 		"only shows the ports and who has them open.\n\n" +
 		"It also lists the gateways that announce themselves by mDNS, unless mesh.lan is off or --watch is given. None of " +
 		"them is published until you publish it."
@@ -59,7 +60,8 @@ func (a *app) publishCommand() *cobra.Command {
 			"The options override the same keys of the port's rule. Only the configuration says who may open the device.\n\n" +
 			"URL is the address of a device behind a gateway: tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, or " +
 			"unix:PATH. modbus://HOST:PORT is a Modbus TCP server, such as an inverter, which all programs then share. The agent stays connected to it. Only rfc2217:// takes --line, and tcp:// with --protocol modbus.\n\n" +
-			"To give the name of a broken stick to its replacement: publish PORT --name NAME.\n\n" +
+			"To give the name of a broken stick to its replacement: publish PORT --name NAME. The options and the restrictions " +
+			"of the unplugged stick pass with the name.\n\n" +
 			"\"serialspan ports\" lists the ports. It also prints the rules with which the configuration publishes the " +
 			"same.",
 		Args: oneArg("a serial port"),
@@ -79,6 +81,7 @@ func (a *app) publishCommand() *cobra.Command {
 		if port.Device != "" && strings.EqualFold(request.Kind, "modbus") && port.Settings.Protocol.Value == "" {
 			a.note("--kind modbus is only a label, and makes no Modbus bus; for a bus that programs share, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
 		}
+		defer noteChanges(a, port)
 		if *asJSON {
 			return a.printJSON(client.PortAnswer{API: client.Version, SerialPort: port})
 		}
@@ -100,6 +103,26 @@ func (a *app) publishCommand() *cobra.Command {
 		return nil
 	}
 	return a.complete(c, serialPorts)
+}
+
+// noteChanges says what else publish or unpublish has changed.
+func noteChanges(a *app, port client.SerialPort) {
+	changes := port.Changes
+	if changes.OldName != "" && port.Device != "" {
+		a.note("renamed %s to %s; attachments of %[1]s on any host wait until you attach %[2]s there", changes.OldName, port.Device)
+	}
+	if changes.Sessions != "" {
+		a.note("this has ended the sessions of %s on: %s", changes.OldName, changes.Sessions)
+	}
+	if changes.Replaced {
+		a.note("it replaces the unplugged stick of that name, and has its options and restrictions; \"serialspan ports\" shows them")
+	}
+	switch {
+	case changes.HistoryDeleted && changes.Replaced:
+		a.note("the history of the unplugged stick is deleted")
+	case changes.HistoryDeleted:
+		a.note("the history of %s is deleted", cmp.Or(changes.OldName, port.Device))
+	}
 }
 
 // warnOfHistories warns if the histories of all published ports need more memory than the service has.
@@ -153,7 +176,8 @@ func (a *app) unpublishCommand() *cobra.Command {
 		Long: "unpublish keeps a serial port to this host, until you publish it again. It works for ports that " +
 			"\"serialspan publish\" published, and for sticks that SerialSpan publishes by itself. \"serialspan " +
 			"status\" then no longer mentions the port. If a rule of the configuration publishes the port, change the " +
-			"rule. An unplugged stick of a rule is only forgotten: the rule publishes it again if it comes back.",
+			"rule. An unplugged stick of a rule is only forgotten: the rule publishes it again if it comes back. " +
+			"The options of publish are dropped, and a history is deleted.",
 		Args: oneArg("a device of this host, or its port"),
 	}
 	asJSON := jsonFlag(c)
@@ -162,6 +186,7 @@ func (a *app) unpublishCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		defer noteChanges(a, port)
 		if *asJSON {
 			return a.printJSON(client.PortAnswer{API: client.Version, SerialPort: port})
 		}

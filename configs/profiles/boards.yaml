@@ -29,13 +29,20 @@ profiles:
       - {vid: "2a03", pid: "8036"}
       - {vid: "2a03", pid: "8037"}
       - {vid: "2a03", pid: "8040"}
+    bootloader:
+      - {vid: "2341", pid: "0036"}
+      - {vid: "2341", pid: "0037"}
+      - {vid: "2341", pid: "0237"}
+      - {vid: "2a03", pid: "0036"}
+      - {vid: "2a03", pid: "0037"}
+      - {vid: "2a03", pid: "0040"}
     kind: board
     line: 9600n81
     recipes: {bootloader: touch-1200}
     sources:
       - https://github.com/arduino/ArduinoCore-avr/blob/master/boards.txt
       - https://github.com/sudar/Arduino-Makefile/pull/340
-    notes: The bootloader is another USB device. Its product ID has 00 in place of 80.
+    notes: The bootloader is another USB device, which keeps the board's name.
   - name: raspberry-pico
     title: Raspberry Pi Pico (RP2040, RP2350) with a serial port of its program
     match: [{vid: "2e8a"}]

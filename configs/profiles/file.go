@@ -44,6 +44,7 @@ type entry struct {
 	Title         text            `yaml:"title"`
 	Disabled      bool            `yaml:"disabled"`
 	Match         []matchEntry    `yaml:"match"`
+	Bootloader    []matchEntry    `yaml:"bootloader"`
 	Kind          text            `yaml:"kind"`
 	Generic       bool            `yaml:"generic"`
 	Radio         text            `yaml:"radio"`
@@ -213,12 +214,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 			MaxStale: r.age(e.MaxStale), Busy: profile.Busy(spelling.Word(e.Busy.value)), Radio: spelling.Word(e.Radio.value), Hold: r.duration(e.Hold),
 			Sources: r.texts(e.Sources), Notes: e.Notes.value, AlwaysAnswers: e.AlwaysAnswers, MaxStaleToDevice: r.duration(e.ToDevice),
 		}
-		for _, m := range e.Match {
-			p.Matches = append(p.Matches, profile.Match{
-				VID: spelling.Hex(m.VID.value, 4), PID: spelling.Hex(m.PID.value, 4), Product: m.Product.value, Manufacturer: m.Manufacturer.value,
-				Interface: spelling.Hex(m.Interface.value, 2), Driver: m.Driver.value,
-			})
-		}
+		p.Matches, p.Bootloaders = matchesOf(e.Match), matchesOf(e.Bootloader)
 		for _, name := range sortedNames(e.Recipes) {
 			reference := e.Recipes[name]
 			recipe, ok := known[reference.value]
@@ -235,4 +231,14 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 		all = append(all, p)
 	}
 	return all, joined(r.problems)
+}
+
+func matchesOf(entries []matchEntry) (all []profile.Match) {
+	for _, m := range entries {
+		all = append(all, profile.Match{
+			VID: spelling.Hex(m.VID.value, 4), PID: spelling.Hex(m.PID.value, 4), Product: m.Product.value, Manufacturer: m.Manufacturer.value,
+			Interface: spelling.Hex(m.Interface.value, 2), Driver: m.Driver.value,
+		})
+	}
+	return all
 }

@@ -153,6 +153,7 @@ const (
 	NoteStickUnasked    Code = "note-stick-unasked"
 	NoteEmptyAllow      Code = "note-empty-allow"
 	NoteKindModbus      Code = "note-kind-modbus"
+	NoteKindSpelling    Code = "note-kind-spelling"
 	NoteAliasIsWord     Code = "note-alias-is-word"
 	NoteMisplacedSecret Code = "note-misplaced-secret"
 	NoteRecentEvents    Code = "note-recent-events"

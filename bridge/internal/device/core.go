@@ -40,7 +40,6 @@ func newCore(config Config, w Want) *core {
 	c.silence.changed = make(chan struct{}, 1)
 	c.silence.follow(w)
 	c.history.resize(w.Rule.History)
-	c.historyFile.open(&c.history, config.Histories, w)
 	return c
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
@@ -81,6 +82,26 @@ type parts struct {
 // that Run gets.
 func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
 	c := newCore(config, w)
+	c.historyFile.open(&c.history, config.Histories, w)
+	return newDevice(c, cancel)
+}
+
+// Renamed is New for the hardware of d, which is withdrawn, under another name. The new device takes the
+// history of d. A stored history must have its new name already.
+func (d *Device) Renamed(w Want, cancel context.CancelCauseFunc) *Device {
+	if d.want().Rule.History == 0 {
+		return New(d.config, w, cancel) // a rule may have kept a file under the new name
+	}
+	c := newCore(d.config, w)
+	d.historyFile.close()
+	c.history.takeFrom(&d.history)
+	c.historyFile.goOn(&d.historyFile, &c.history, w)
+	c.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true}) // the port is opened again
+	c.history.add(capture.Event{Kind: capture.Note, Text: "renamed from " + d.name})
+	return newDevice(c, cancel)
+}
+
+func newDevice(c *core, cancel context.CancelCauseFunc) *Device {
 	p := parts{core: c, settings: &settings{core: c}, modem: newModem(c), bus: newBus(c)}
 	p.signals = &signals{core: c, settings: p.settings, modem: p.modem, running: make(chan struct{}, 1)}
 	p.portManager = &portManager{core: c, settings: p.settings, modem: p.modem, pump: newPump(c, p.bus), recheck: make(chan struct{}, 1), useChanged: make(chan struct{}, 1)}

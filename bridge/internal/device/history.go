@@ -36,6 +36,15 @@ func (h *history) resize(size int) {
 	h.dropLocked(size)
 }
 
+// takeFrom moves the records of old to h, which nobody uses yet. From then on old keeps nothing.
+func (h *history) takeFrom(old *history) {
+	old.mu.Lock()
+	defer old.mu.Unlock()
+	h.began, h.records, h.start, h.past = old.began, old.records, old.start, old.past
+	old.size, old.records, old.start, old.past = 0, nil, old.start+uint64(len(old.records)), nil
+	h.resize(h.size)
+}
+
 // add keeps an event.
 func (h *history) add(e capture.Event) {
 	h.mu.Lock()

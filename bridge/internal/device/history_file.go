@@ -117,6 +117,14 @@ func (f *historyFile) open(h *history, files HistoryFiles, w Want) {
 	}
 }
 
+// goOn is open for a history that has taken the records of another. It continues their file, which is closed.
+func (f *historyFile) goOn(old *historyFile, h *history, w Want) {
+	f.history, f.files, f.device = h, old.files, w.Name
+	f.run, f.written, f.number = old.run, old.written, old.number
+	f.dated.Store(old.dated.Load())
+	f.follow(w)
+}
+
 func (f *historyFile) sizeFor(w Want) int {
 	if f.files == nil || !w.Rule.KeepHistory {
 		return 0

@@ -1,6 +1,7 @@
 package device
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -188,7 +189,8 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 // that is plugged in. So openTTY checks twice which stick has the path. The check before the open leaves the other
 // stick's DTR and RTS alone. The check after the open makes sure that no bytes reach that stick.
 func (m *portManager) openTTY(spec PortSpec) (slot.Port, error) {
-	stick := m.want().Candidate
+	w := m.want()
+	stick := cmp.Or(w.Bootloader, w.Candidate)
 	if m.config.IsDisplaced(stick) {
 		return nil, errDisplaced
 	}

@@ -18,6 +18,8 @@ type Want struct {
 	Labels    map[string]string // the node's; not changed in place
 	Candidate profile.Candidate
 	Present   bool // the hardware is plugged in
+	// Bootloader is the tty as the kernel lists it, while a bootloader stands in for Candidate; else zero.
+	Bootloader profile.Candidate
 }
 
 // Openable reports whether there is a port that may be opened.

@@ -51,7 +51,7 @@ func TestRestrictionOverRestarts(t *testing.T) {
 		r.stop()
 		damage()
 		r.start()
-		wait.Until(t, "status names the stick", r.showsProblem("devices.rules[0] has restricted this stick, but no longer matches it"))
+		wait.Until(t, "status names the stick", r.showsProblem("devices.rules[0] has restricted this stick, but does not match it now"))
 		r.wantOpen("this node is still refused", false)
 	}
 	if also := r.problem("match.path"); also != "" {

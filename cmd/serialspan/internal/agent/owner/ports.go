@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -30,7 +31,8 @@ func (o *Owner) Ports() []client.SerialPort {
 	return all
 }
 
-// withPlace adds file and line of the rule that publishes a port, or sets something for it.
+// withPlace adds file and line of the rule that publishes a port, or sets something for it. It
+// also replaces the NodeIDs in its lists by their names in cluster.nodes.
 func (o *Owner) withPlace(port client.SerialPort) client.SerialPort {
 	if strings.HasPrefix(port.By, "devices.") {
 		port.By = o.settings.Current().Place(port.By)
@@ -38,6 +40,17 @@ func (o *Owner) withPlace(port client.SerialPort) client.SerialPort {
 	for _, s := range port.Settings.All() {
 		if strings.HasPrefix(s.By, "devices.") {
 			s.By = o.settings.Current().Place(s.By)
+		}
+	}
+	if access, config := &port.Access, o.settings.Current(); access.By != "" {
+		keys := strings.Split(access.By, ", ")
+		for i, key := range keys {
+			keys[i] = config.Place(key)
+		}
+		access.By = strings.Join(keys, ", ")
+		for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
+			id := config.Cluster.Nodes[name]
+			access.Allow, access.AllowRead = strings.ReplaceAll(access.Allow, id, name), strings.ReplaceAll(access.AllowRead, id, name)
 		}
 	}
 	return port
@@ -54,16 +67,34 @@ func (o *Owner) Gateways(ctx context.Context) ([]client.Gateway, error) {
 // Publish implements control.Owner.
 func (o *Owner) Publish(ctx context.Context, request client.PublishRequest) (client.SerialPort, error) {
 	port, err := o.Publisher.Publish(ctx, request.Port, request.Choice())
-	return o.decided(port, err)
+	return o.decided(request.Port, port, err)
 }
 
 // Unpublish implements control.Owner.
-func (o *Owner) Unpublish(ctx context.Context, port string) (client.SerialPort, error) {
-	return o.decided(o.Publisher.Unpublish(ctx, port))
+func (o *Owner) Unpublish(ctx context.Context, what string) (client.SerialPort, error) {
+	port, err := o.Publisher.Unpublish(ctx, what)
+	return o.decided(what, port, err)
 }
 
-func (o *Owner) decided(port client.SerialPort, err error) (client.SerialPort, error) {
+// otherOwners returns the other hosts that have the device NAME or NAME@NODE, for people.
+func (o *Owner) otherOwners(query string) (hosts []string) {
+	name, _, _ := strings.Cut(query, "@")
+	for _, d := range o.registry.Devices() {
+		if d.Device.Name == name && d.Owner != o.mesh.Self() {
+			hosts = append(hosts, o.cluster.NameOf(d.Owner))
+		}
+	}
+	return hosts
+}
+
+// decided completes the publisher's answer to a command, whose argument was what.
+func (o *Owner) decided(what string, port client.SerialPort, err error) (client.SerialPort, error) {
 	o.cluster.Changes.Notify()
+	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Code == client.NotFound {
+		if hosts := o.otherOwners(what); len(hosts) > 0 {
+			wrong.Next = "it is a device of host " + strings.Join(hosts, " and of ") + ", so run the command there"
+		}
+	}
 	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Key != "" {
 		wrong.Text = strings.Replace(wrong.Text, wrong.Key, o.settings.Current().Place(wrong.Key), 1)
 	}

@@ -27,7 +27,12 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 	if err != nil {
 		return profile.Policy{}, err
 	}
+	allowed, access, err := config.Cluster.RuleMembers(config.Devices.DefaultAllow)
+	if err != nil {
+		return profile.Policy{}, fmt.Errorf("%s: %w", config.Place("devices.default_allow"), err)
+	}
 	return profile.Policy{
+		DefaultAllow: allowed, DefaultAccess: access,
 		Rules: rules, Profiles: known, Labels: config.Node.Labels,
 		Publish: profile.Publish(config.Devices.Publish), Asked: askedNames(config),
 	}, nil

@@ -29,7 +29,7 @@ const lookPause = 3 * time.Second
 
 // liveKeys take effect without a restart.
 var liveKeys = []string{"node.labels", "cluster.nodes", "cluster.admins", "cluster.join", "mesh.metered_budget", "devices.publish", "devices.profiles_dir", "devices.rules", "attachments",
-	"esphome.devices", "esphome.listen", "esphome.key", "esphome.assist", "esphome.mdns"}
+	"devices.default_allow", "esphome.devices", "esphome.listen", "esphome.key", "esphome.assist", "esphome.mdns"}
 
 // Config has the arguments of New. Reload calls the three On functions with the lock of Settings
 // held, so they must not call its methods, other than Admits, Admins and NodeID.
@@ -97,7 +97,7 @@ func (s *Settings) Policy() profile.Policy {
 func (s *Settings) Problems() []problem.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := fileNotes(s.config)
+	all := fileNotes(s.config, s.policy.Profiles)
 	if s.wrong != nil {
 		for line := range strings.SplitSeq(s.wrong.Error(), "\n") {
 			all = append(all, problem.Parse(problem.ConfigInvalid, line+" (the last valid configuration stays in use)"))
@@ -208,19 +208,25 @@ func containsAll(list, words []string) bool {
 // Notes returns what "config check" says about a valid configuration. Only a running agent knows
 // whether an empty list was always empty.
 func Notes(config configs.Config) []problem.Problem {
-	all := fileNotes(config)
+	known, _ := loadProfiles(config) // the configuration is valid
+	all := fileNotes(config, known)
 	for i, rule := range config.Devices.Rules {
 		if rule.Allow == nil || len(rule.Allow) > 0 {
 			continue
 		}
-		const cause = "the list is empty, which means every member if it always was, and nobody if it or allow_read has had an item"
+		meaning := "every member"
+		if config.Devices.DefaultAllow != nil {
+			meaning = "devices.default_allow"
+		}
+		cause := "the list is empty, which means " + meaning + " if it always was, and nobody if it or allow_read has had an item"
 		all = append(all, problem.New(problem.NoteEmptyAllow, config.Place(fmt.Sprintf("devices.rules[%d].allow", i)), cause+"; write allow: all or allow: none"))
 	}
 	return all
 }
 
-// fileNotes warns of secrets in wrong keys, of a kind that is meant as a protocol, and of the names in cluster.nodes that are also words of a rule's allow.
-func fileNotes(config configs.Config) (all []problem.Problem) {
+// fileNotes warns of secrets in wrong keys, of a kind that is misspelt or meant as a protocol, and of the names in
+// cluster.nodes that are also words of a rule's allow.
+func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Problem) {
 	for _, misplaced := range config.MisplacedSecrets {
 		all = append(all, problem.New(problem.NoteMisplacedSecret, config.Place(misplaced.Key), misplaced.Text))
 	}
@@ -228,6 +234,10 @@ func fileNotes(config configs.Config) (all []problem.Problem) {
 		if g, _ := profile.ParseGateway(rule.Connect); strings.EqualFold(rule.Kind, "modbus") && rule.Protocol == "" && !g.Modbus {
 			all = append(all, problem.New(problem.NoteKindModbus, config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
 				"modbus is only a label here, and makes no Modbus bus; for a bus that programs share, add protocol: modbus"))
+		}
+		if meant := profile.MeantKind(known, rule.Kind); meant != "" {
+			all = append(all, problem.Newf(problem.NoteKindSpelling, config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
+				"%q is not %s, so the device gets no profile of that kind; write kind: %[2]s", rule.Kind, meant))
 		}
 	}
 	for _, name := range config.Cluster.ShadowedWords() {

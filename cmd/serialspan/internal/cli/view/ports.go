@@ -76,6 +76,13 @@ func portSettings(p *output.Page, ports []client.SerialPort) {
 			}
 			settings[s.By] = append(settings[s.By], text)
 		}
+		if access := one.Access; access.By != "" {
+			places = append(places, access.By)
+			settings[access.By] = []string{"allow [" + access.Allow + "]"}
+			if access.AllowRead != "" {
+				settings[access.By] = append(settings[access.By], "allow_read ["+access.AllowRead+"]")
+			}
+		}
 		if len(places) > 0 {
 			fmt.Fprintln(&p.Out)
 			p.Say("settings of %s", one.Device)

@@ -1,0 +1,55 @@
+package publish
+
+import (
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// standInForBoards gives each bootloader among the candidates the identity of its board, in place. So names,
+// rules, choices, restrictions and other nodes all see the board. It returns the bootloaders as they
+// were discovered, by path.
+func standInForBoards(v *inventory, candidates []profile.Candidate) map[string]profile.Candidate {
+	bootloaders := map[string]profile.Candidate{}
+	for i, c := range candidates {
+		board := boardOf(v, c)
+		if board == nil || slices.ContainsFunc(candidates, func(o profile.Candidate) bool { return v.sticks[v.keyOf(o)] == board }) {
+			continue // the board itself may be in another USB port
+		}
+		bootloaders[c.Path] = c
+		candidates[i] = board.Candidate
+		candidates[i].Path, candidates[i].Skip = c.Path, c.Skip
+	}
+	return bootloaders
+}
+
+// boardOf returns the stick whose bootloader c is; nil: there is none. That is the last stick that was in the USB
+// port of c, if its profile lists c. A restart forgets which of several was the last.
+func boardOf(v *inventory, c profile.Candidate) *stick {
+	lists := func(p profile.Profile) bool {
+		return slices.ContainsFunc(p.Bootloaders, func(m profile.Match) bool { return m.Matches(c) })
+	}
+	// A rule with the bootloader's own product ID makes it a device of its own.
+	isOwnRule := func(r profile.Rule) bool { return r.Match.PID != "" && r.Match.Matches(c) }
+	if c.Hardware.Port == "" || !slices.ContainsFunc(v.policy.Profiles, lists) || slices.ContainsFunc(v.policy.Rules, isOwnRule) {
+		return nil
+	}
+	var last *stick
+	isTie := false
+	for _, s := range v.sticks {
+		switch {
+		case s.Hardware.Port != c.Hardware.Port || s.Hardware.Interface != c.Hardware.Interface || key(s.Candidate) == key(c):
+		case last == nil || s.isHere() || !last.isHere() && s.left.After(last.left):
+			last, isTie = s, false
+		case s.left.Equal(last.left):
+			isTie = true
+		}
+	}
+	if last == nil || isTie || last.elsewhere {
+		return nil
+	}
+	if known, _ := profile.Find(v.policy.Profiles, last.Candidate); !lists(known) {
+		return nil
+	}
+	return last
+}

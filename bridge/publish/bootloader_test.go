@@ -1,0 +1,74 @@
+package publish_test
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+func TestBootloaderStandsIn(t *testing.T) {
+	board, other := bridgetest.USB("/dev/ttyACM0", "2341", "8036", "HIDPC7", "1-1"), bridgetest.USB("/dev/ttyACM0", "0403", "6001", "METER7", "1-1")
+	loader := bridgetest.USB("/dev/ttyACM1", "2341", "0036", "", "1-1")
+	farLoader, unlisted, movedBoard := loader, loader, board
+	farLoader.Hardware.Port, unlisted.Hardware.PID, movedBoard.Hardware.Port = "1-2", "0037", "1-3"
+	leonardo := profile.Profile{Name: "leonardo", Kind: "board", Matches: []profile.Match{{VID: "2341", PID: "8036"}}, Bootloaders: []profile.Match{{VID: "2341", PID: "0036"}}}
+	type plugged = []profile.Candidate
+	for name, scene := range map[string]struct {
+		match   profile.Match
+		steps   []plugged
+		restart bool
+		ownRule bool
+		want    string // the path that the device opens; empty: none
+	}{
+		"at once":                  {steps: []plugged{{loader}}, want: loader.Path},
+		"after a pause":            {steps: []plugged{nil, {loader}}, want: loader.Path},
+		"with a rule by path":      {match: profile.Match{Path: board.Path}, steps: []plugged{{loader}}, want: loader.Path},
+		"over a restart":           {steps: []plugged{{loader}}, restart: true, want: loader.Path},
+		"and back":                 {steps: []plugged{{loader}, {board}}, want: board.Path},
+		"in another port":          {steps: []plugged{{farLoader}}},
+		"that no profile lists":    {steps: []plugged{{unlisted}}},
+		"after another stick":      {steps: []plugged{{other}, {loader}}},
+		"with a rule of its own":   {steps: []plugged{{loader}}, ownRule: true},
+		"while the board is there": {steps: []plugged{{loader, movedBoard}}, want: board.Path},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				if scene.match == (profile.Match{}) {
+					scene.match = profile.Match{Serial: "HIDPC7"}
+				}
+				var config publish.Config
+				config.OnNames = func(all []publish.Named) { config.Names = all }
+				config.Policy = profile.Policy{Profiles: []profile.Profile{leonardo}, Rules: []profile.Rule{{Match: scene.match, Name: "leo", Allow: []identity.NodeID{{1}}}}}
+				if scene.ownRule {
+					config.Policy.Rules = append(config.Policy.Rules, profile.Rule{Match: leonardo.Bootloaders[0], Name: "loader"})
+				}
+				w := bridgetest.NewWorld(t, config, board)
+				defer w.Close()
+				for _, here := range slices.Insert(scene.steps, 0, plugged{board}) {
+					w.Plug(here...)
+					time.Sleep(3 * time.Second)
+				}
+				if scene.restart {
+					w.RestartOwnerWith(func() publish.Config { return config })
+				}
+				if w.Publisher.Allows("leo", identity.NodeID{2}) || w.Device("leo").Hardware.PID != "8036" {
+					t.Errorf("the device is open to all, or is another stick: %+v", w.Device("leo"))
+				}
+				p, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "leo"})
+				if err == nil {
+					defer p.Close()
+				}
+				if (err == nil) != (scene.want != "") || err == nil && w.Port(scene.want) == nil {
+					t.Errorf("open: %v, want %q; published %q", err, scene.want, w.Published())
+				}
+			})
+		})
+	}
+}

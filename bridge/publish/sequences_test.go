@@ -1,0 +1,491 @@
+package publish_test
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// TestRepairSequences plays random commands, edits, replugs and restarts. Access and settings change only as
+// a command or an edit says, and a command that succeeds has done what its flags say. The expectations are those of
+// docs/security.md and docs/devices.md, and use no code of the publisher.
+func TestRepairSequences(t *testing.T) {
+	played := map[string]int{}
+	for seed := range seeds.Few(t, 120) {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHousehold(t, seed, played)
+			defer h.Close()
+			for range 60 {
+				h.step()
+			}
+			played["sequences"]++
+		})
+	}
+	t.Log(played)
+}
+
+// hosts is a set of the members 1 to 3, one bit each.
+type hosts uint8
+
+const everybody hosts = 0b111
+
+func (s hosts) nodes() (all []identity.NodeID) {
+	for n := range byte(3) {
+		if s&(1<<n) != 0 {
+			all = append(all, identity.NodeID{n + 1})
+		}
+	}
+	return all
+}
+
+// allowKey is an allow as a person writes it. Its form is "" without the key, else "list", "all", "none" or "empty".
+type allowKey struct {
+	form  string
+	hosts hosts // of a list
+}
+
+func (k allowKey) access() profile.Access {
+	return map[string]profile.Access{"all": profile.AccessAll, "none": profile.AccessOnly, "empty": profile.AccessEmpty}[k.form]
+}
+
+// flags are the settings that both a command and a rule can give.
+type flags struct {
+	name   string
+	line   line.Settings
+	expect time.Duration
+}
+
+func (f flags) or(o flags) flags {
+	return flags{cmp.Or(f.name, o.name), cmp.Or(f.line, o.line), cmp.Or(f.expect, o.expect)}
+}
+
+// writtenRule is a rule. It stays the same one when it is edited.
+type writtenRule struct {
+	match profile.Match
+	flags
+	allow   allowKey
+	read    hosts
+	hadItem bool
+}
+
+func (r *writtenRule) restricts() bool {
+	return r.allow.form == "list" || r.allow.form == "none" || r.allow.form == "empty" && r.hadItem
+}
+
+// ownedStick is a stick, and what the manual says about it.
+type ownedStick struct {
+	profile.Candidate
+	isPlugged, isUnpublished bool
+	hadPathRule              bool   // when it was last plugged in
+	given                    flags  // by commands
+	name, lastName           string // of its device now, and the last one that it had
+	// must has the rules that restrict it. may also has those that have matched it while the owner
+	// need not have known it.
+	must, may map[*writtenRule]bool
+}
+
+// household is an owner with its disk and its sticks.
+type household struct {
+	*bridgetest.World
+	random  *rand.Rand
+	played  map[string]int
+	story   []string
+	disk    publish.Config
+	publish profile.Publish
+
+	sticks         []*ownedStick
+	rules, deleted []*writtenRule
+	defaultAllow   allowKey
+}
+
+func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
+	h := &household{random: rand.New(rand.NewPCG(seed, 0)), played: played, publish: []profile.Publish{profile.PublishAll, profile.PublishListed}[seed%2]}
+	for n := range 5 {
+		c := bridgetest.USB("", []string{"0403", "067b"}[n%2], "6001", fmt.Sprint("ST1CK", n), fmt.Sprint("1-", n))
+		h.sticks = append(h.sticks, &ownedStick{Candidate: c, must: map[*writtenRule]bool{}, may: map[*writtenRule]bool{}})
+	}
+	h.disk = publish.Config{
+		PollInterval:   time.Hour,
+		OnNames:        func(all []publish.Named) { h.disk.Names = all },
+		OnChoices:      func(all []profile.Choice) { h.disk.Policy.Choices = all },
+		OnRestrictions: func(all []publish.Restriction) { h.disk.Restrictions = all },
+	}
+	h.World = bridgetest.NewWorld(t, h.config())
+	time.Sleep(11 * time.Second) // until no stick waits for its name
+	return h
+}
+
+func (h *household) config() publish.Config {
+	config := h.disk
+	config.Policy.Publish, config.Policy.DefaultAllow, config.Policy.DefaultAccess = h.publish, h.defaultAllow.hosts.nodes(), h.defaultAllow.access()
+	for _, r := range h.rules {
+		config.Policy.Rules = append(config.Policy.Rules, profile.Rule{
+			Match: r.match, Name: r.name, Line: r.line, Expect: r.expect, Allow: r.allow.hosts.nodes(), Access: r.allow.access(), AllowRead: r.read.nodes(),
+		})
+	}
+	return config
+}
+
+func oneOf[T any](h *household, all ...T) T { return all[h.random.IntN(len(all))] }
+
+func (h *household) tell(kind string, details ...any) {
+	h.played[kind]++
+	h.story = append(h.story, fmt.Sprintf("%s %v", kind, details))
+}
+
+func (h *household) fail(format string, args ...any) {
+	h.T.Helper()
+	h.T.Fatalf("%s\nafter:\n%s", fmt.Sprintf(format, args...), strings.Join(h.story, "\n"))
+}
+
+func (h *household) someFlags() flags {
+	return flags{
+		oneOf(h, "", "", "", "lock", "door", "meter"),
+		oneOf(h, line.Settings{}, line.Settings{}, lineAt(2400), lineAt(9600)),
+		oneOf(h, 0, 0, 0, 100*time.Hour, 200*time.Hour),
+	}
+}
+
+func lineAt(baud int) line.Settings {
+	settings, _ := line.Parse(fmt.Sprint(baud, "e71"))
+	return settings
+}
+
+func (h *household) someAllow() allowKey {
+	k := allowKey{form: oneOf(h, "", "", "list", "list", "list", "all", "none", "empty")}
+	if k.form == "list" {
+		k.hosts = hosts(1 + h.random.IntN(7))
+	}
+	return k
+}
+
+func (h *household) someTTY() string { return fmt.Sprint("/dev/tty-test", h.random.IntN(6)) }
+
+// someMatch returns a match that no rule has, and no deleted one.
+func (h *household) someMatch() profile.Match {
+	s := oneOf(h, h.sticks...).Hardware
+	m := oneOf(h, profile.Match{Serial: s.Serial}, profile.Match{Serial: s.Serial}, profile.Match{Port: s.Port}, profile.Match{VID: s.VID}, profile.Match{Path: h.someTTY()})
+	if slices.ContainsFunc(slices.Concat(h.rules, h.deleted), func(r *writtenRule) bool { return r.match == m }) {
+		return profile.Match{Serial: fmt.Sprint("TYP0", len(h.story))}
+	}
+	return m
+}
+
+// ruleOf returns the first rule that matches s, or a rule without keys. isSure is false if s is unplugged
+// and a rule has its last tty, of which the manual says nothing.
+func (h *household) ruleOf(s *ownedStick) (r *writtenRule, isSure bool) {
+	isSure = s.isPlugged || !slices.ContainsFunc(h.rules, func(r *writtenRule) bool { return r.match.Path == s.Path })
+	if at := slices.IndexFunc(h.rules, func(r *writtenRule) bool { return r.match.Matches(s.Candidate) }); at >= 0 {
+		return h.rules[at], isSure
+	}
+	return &writtenRule{}, isSure
+}
+
+func (h *household) step() {
+	s, mayRename := oneOf(h, h.sticks...), true
+	switch n := h.random.IntN(20); {
+	case n < 4:
+		h.replug(s)
+	case n < 10:
+		h.command(s)
+		mayRename = false
+	case n < 11:
+		h.unpublish(s)
+	case n < 13:
+		h.tell("restart")
+		h.RestartOwnerWith(h.config)
+		mayRename = false
+	case n < 14:
+		h.defaultAllow = h.someAllow()
+		h.tell("default_allow", h.defaultAllow)
+		mayRename = false
+	default:
+		h.edit()
+	}
+	if h.random.IntN(8) == 0 {
+		h.tell("restart with that")
+		h.RestartOwnerWith(h.config)
+	}
+	h.Update(h.config().Policy)
+	time.Sleep(11 * time.Second) // until no stick waits for its name
+	synctest.Wait()
+	h.followNames(mayRename)
+	h.remember()
+	for _, s := range h.sticks {
+		h.check(s)
+	}
+}
+
+func (h *household) replug(s *ownedStick) {
+	if s.isPlugged = !s.isPlugged; s.isPlugged {
+		for s.Path = h.someTTY(); slices.ContainsFunc(h.sticks, func(o *ownedStick) bool { return o != s && o.isPlugged && o.Path == s.Path }); {
+			s.Path = h.someTTY()
+		}
+	}
+	h.tell("replug", s.Hardware.Serial, s.Path, s.isPlugged)
+	var here []profile.Candidate
+	for _, s := range h.sticks {
+		if s.isPlugged {
+			here = append(here, s.Candidate)
+		}
+	}
+	h.Plug(here...)
+}
+
+func (h *household) edit() {
+	if len(h.rules) == 0 || len(h.rules) < 4 && h.random.IntN(3) == 0 {
+		r := &writtenRule{match: h.someMatch(), flags: oneOf(h, flags{}, h.someFlags()), allow: h.someAllow()}
+		if len(h.deleted) > 0 && h.random.IntN(3) == 0 {
+			r, h.deleted = h.deleted[0], h.deleted[1:]
+		}
+		h.rules = slices.Insert(h.rules, h.random.IntN(len(h.rules)+1), r)
+	} else {
+		switch r := oneOf(h, h.rules...); h.random.IntN(7) {
+		case 0:
+			h.rules, h.deleted = slices.DeleteFunc(h.rules, func(o *writtenRule) bool { return o == r }), append(h.deleted, r)
+		case 1:
+			h.random.Shuffle(len(h.rules), func(i, j int) { h.rules[i], h.rules[j] = h.rules[j], h.rules[i] })
+		case 2, 3:
+			r.match = h.someMatch()
+		case 4:
+			r.flags = h.someFlags()
+		default:
+			r.allow, r.read = h.someAllow(), oneOf(h, 0, 0, hosts(h.random.IntN(8)))
+		}
+	}
+	var written []string
+	for _, r := range h.rules {
+		r.hadItem = r.allow.form != "" && (r.hadItem || r.allow.form != "empty" || r.read != 0)
+		written = append(written, fmt.Sprintf("{%s %q %v %v allow %v read %d}", r.match.YAML(), r.name, r.line, r.expect, r.allow, r.read))
+		for _, s := range h.sticks {
+			if r.allow.form == "" { // deleting the key ends the restriction
+				delete(s.must, r)
+				delete(s.may, r)
+			}
+		}
+	}
+	h.tell("edit", written)
+}
+
+// command publishes or renames s, or lets it replace an unplugged stick.
+func (h *household) command(s *ownedStick) {
+	said := h.someFlags()
+	if other := oneOf(h, h.sticks...); !other.isPlugged && other.name != "" {
+		said.name = other.name
+	}
+	if !s.isPlugged {
+		return
+	}
+	var old *ownedStick
+	if at := slices.IndexFunc(h.sticks, func(o *ownedStick) bool { return o != s && o.name == said.name }); at >= 0 && said.name != "" {
+		old = h.sticks[at]
+	}
+	port, err := h.Publisher.Publish(h.T.Context(), s.Path, profile.Choice{Name: said.name, Line: said.line, Options: profile.Options{Expect: said.expect}})
+	if err != nil {
+		h.tell("refused", s.Hardware.Serial, said, err)
+		if old == nil {
+			h.fail("no other stick has the name")
+		}
+		if r, isSure := h.ruleOf(old); !old.isPlugged && isSure && (r.flags == flags{} || !strings.Contains(err.(*client.Error).Next, s.Hardware.Serial)) {
+			h.fail("the old stick has nothing from a rule, or the refusal lacks the new match")
+		}
+		return
+	}
+	h.tell("publish", s.Hardware.Serial, said)
+	if port.Device == "" || said.name != "" && port.Device != said.name || said.name == "" && s.name != "" && port.Device != s.name {
+		h.fail("the device is %q, and was %q", port.Device, s.name)
+	}
+	if s.name != "" && s.name != port.Device {
+		h.tell("rename")
+		if port.Changes.OldName != s.name {
+			h.fail("the rename of %s is reported as %+v", s.name, port.Changes)
+		}
+	}
+	if old != nil {
+		h.tell("replace", old.Hardware.Serial)
+		if old.isPlugged || !port.Changes.Replaced {
+			h.fail("a plugged-in stick has lost its name, or the answer is silent: %+v", port.Changes)
+		}
+		if r, isSure := h.ruleOf(old); isSure {
+			wantSettings(h, port, said.or(old.given).or(s.given).or(r.flags))
+			if r.restricts() {
+				old.must[r] = true
+			}
+		}
+		said = said.or(old.given)
+		maps.Copy(s.must, old.must)
+		maps.Copy(s.may, old.may)
+		old.given, old.name = flags{}, ""
+	}
+	s.given, s.name, s.isUnpublished = said.or(s.given), port.Device, false
+}
+
+func (h *household) unpublish(s *ownedStick) {
+	r, isSure := h.ruleOf(s)
+	what, hasRule := s.name, r.match != profile.Match{}
+	if s.isPlugged {
+		what = s.Path
+	}
+	if what == "" || !isSure {
+		return
+	}
+	port, err := h.Publisher.Unpublish(h.T.Context(), what)
+	h.tell("unpublish", s.Hardware.Serial, err)
+	if err != nil && !hasRule || port.Device != "" && (!hasRule || s.name == "") {
+		h.fail("the port is published as %q", port.Device)
+	}
+	if err == nil {
+		s.given, s.isUnpublished = flags{}, s.isUnpublished || !hasRule
+	}
+}
+
+// followNames reads the names of the devices. If a rule has given the name of an unplugged stick to another
+// one, that has its restrictions and what commands have set.
+func (h *household) followNames(mayRename bool) {
+	names := map[*ownedStick]string{}
+	for _, text := range h.Published() {
+		words := strings.Fields(text)
+		names[h.sticks[slices.IndexFunc(h.sticks, func(s *ownedStick) bool { return s.Hardware.Port == words[2] })]] = words[0]
+	}
+	for _, s := range h.sticks {
+		if names[s] == s.name {
+			continue
+		}
+		if !mayRename {
+			h.fail("%s was %q, and is %q", s.Hardware.Serial, s.name, names[s])
+		}
+		r, _ := h.ruleOf(s)
+		for _, old := range h.sticks {
+			if old == s || old.isPlugged || names[s] == "" || old.lastName != names[s] {
+				continue
+			}
+			maps.Copy(s.may, old.may)
+			if old.name != names[s] || cmp.Or(s.given.name, r.name) == "" {
+				continue
+			}
+			h.tell("replace by rule", old.Hardware.Serial, s.Hardware.Serial)
+			maps.Copy(s.must, old.must)
+			if r.match.Path == "" || s.lastName == "" || s.isPlugged && h.hasSettings(s, s.given.or(old.given).or(r.flags)) {
+				s.given = s.given.or(flags{line: old.given.line, expect: old.given.expect})
+			}
+		}
+	}
+	for _, s := range h.sticks {
+		s.name, s.lastName = names[s], cmp.Or(names[s], s.lastName)
+	}
+}
+
+// remember applies "Restrictions stay".
+func (h *household) remember() {
+	for _, s := range h.sticks {
+		own, isSure := h.ruleOf(s)
+		if s.isPlugged {
+			s.hadPathRule = own.match.Path != ""
+		}
+		isSure = isSure && (s.isPlugged || s.name != "" && (!s.hadPathRule || own.match.Serial != ""))
+		for _, r := range h.rules {
+			if s.Path == "" || !r.match.Matches(s.Candidate) || isSure && r != own {
+				continue
+			}
+			if r.match.Serial != "" && (r.restricts() || r.allow.form == "all") { // a rule of its own
+				isOther := func(o *writtenRule, _ bool) bool { return o != r }
+				if maps.DeleteFunc(s.must, isOther); isSure {
+					maps.DeleteFunc(s.may, isOther)
+				}
+			}
+			if r.restricts() {
+				if s.may[r] = true; isSure {
+					s.must[r] = true
+				}
+			}
+		}
+	}
+}
+
+// allowed applies "Who may open a device" to a stick that these rules have restricted.
+func (h *household) allowed(own *writtenRule, remembered map[*writtenRule]bool) (open, read hosts) {
+	switch {
+	case own.restricts():
+		open = own.allow.hosts
+	case own.allow.form == "all", h.defaultAllow.form == "", h.defaultAllow.form == "all":
+		open = everybody
+	default:
+		open = h.defaultAllow.hosts
+	}
+	read = open | own.read
+	for _, r := range h.rules {
+		if remembered[r] && r.restricts() {
+			open, read = open&r.allow.hosts, read&(r.allow.hosts|r.read)
+		}
+	}
+	return open, read
+}
+
+func (h *household) portOf(s *ownedStick) client.SerialPort {
+	ports := h.Publisher.Ports()
+	return ports[slices.IndexFunc(ports, func(p client.SerialPort) bool { return p.Path == s.Path })]
+}
+
+func (h *household) hasSettings(s *ownedStick, want flags) bool {
+	have, expect := h.portOf(s).Settings, ""
+	if want.expect > 0 {
+		expect = want.expect.String()
+	}
+	return have.Line.Value == cmp.Or(want.line, line.Default()).String() && have.Expect.Value == expect
+}
+
+// wantSettings checks the settings that want has.
+func wantSettings(h *household, port client.SerialPort, want flags) {
+	if have := port.Settings; !want.line.IsZero() && have.Line.Value != want.line.String() || want.expect > 0 && have.Expect.Value != want.expect.String() {
+		h.fail("%s has %+v, want %+v", port.Device, have, want)
+	}
+}
+
+func (h *household) check(s *ownedStick) {
+	if !s.isPlugged {
+		return
+	}
+	own, _ := h.ruleOf(s)
+	isWanted := h.publish == profile.PublishAll || own.match != profile.Match{} || s.given != flags{}
+	if s.isUnpublished && s.name != "" || !s.isUnpublished && isWanted && s.name == "" {
+		h.fail("%s is published as %q", s.Hardware.Serial, s.name)
+	}
+	if s.name == "" {
+		return
+	}
+	if want := s.given.or(own.flags); !h.hasSettings(s, want) {
+		h.fail("%s has %+v, want %+v", s.Hardware.Serial, h.portOf(s).Settings, want)
+	}
+	var open, read hosts
+	for n, node := range everybody.nodes() {
+		if h.Publisher.Allows(s.name, node) {
+			open |= 1 << n
+		}
+		if h.Publisher.Shows(s.name, node) {
+			read |= 1 << n
+		}
+	}
+	mostOpen, mostRead := h.allowed(own, s.must)
+	leastOpen, leastRead := h.allowed(own, s.may)
+	if open&^mostOpen|leastOpen&^open|read&^mostRead|leastRead&^read != 0 {
+		h.fail("%s: %03b may open it, want %03b to %03b; %03b may read, want %03b to %03b", s.Hardware.Serial, open, leastOpen, mostOpen, read, leastRead, mostRead)
+	}
+	h.played["checks"]++
+	if mostOpen == leastOpen && mostRead == leastRead {
+		h.played["exact checks"]++
+	}
+}

@@ -1,0 +1,38 @@
+package agent_test
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// TestCommandsOfAGuest: devices.default_allow keeps a guest out, and its publish and unpublish name the owner.
+func TestCommandsOfAGuest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		cloud := h.start(&node{name: "cloud"})
+		edge := h.start(&node{name: "edge", join: []string{cloud.addr.String()}, change: func(c *configs.Config) {
+			c.Cluster.Nodes, c.Devices.DefaultAllow = map[string]string{"server": strings.Repeat("a", 26)}, []string{"server"}
+		}})
+		h.net.WaitFor(5*time.Second, "the stick to resolve", cloud.resolves("edge-stick"))
+		if _, err := cloud.Signal(t.Context(), "edge-stick", []string{"dtr=on"}); !errors.Is(err, client.Refused) {
+			t.Errorf("a signal: %v", err)
+		}
+		if have, want := edge.Ports()[0].Access, (client.PortAccess{Allow: "server", By: "devices.default_allow"}); have != want {
+			t.Errorf("ports shows %+v, want %+v", have, want)
+		}
+		_, publishErr := cloud.Publish(t.Context(), client.PublishRequest{Port: "edge-stick", Name: "mine"})
+		_, unpublishErr := cloud.Unpublish(t.Context(), "edge-stick@edge")
+		for _, err := range []error{publishErr, unpublishErr} {
+			if wrong, ok := errors.AsType[*client.Error](err); !ok || wrong.Code != client.NotFound || !strings.Contains(wrong.Next, "host edge") {
+				t.Errorf("on the wrong host: %v", err)
+			}
+		}
+	})
+}
