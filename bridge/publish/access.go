@@ -54,7 +54,8 @@ func (v *inventory) noteRestricted(include func(*stick) bool) {
 			continue // an unplugged stick whose path rule was edited may not get the next rule either
 		}
 		v.restrictions.add(at, s.Candidate)
-		if (rule.IsRestricted() || rule.Access == profile.AccessAll) && isItsOwn {
+		mayAppear := s.unseen && !v.isSettled() // at a tty for which an earlier rule counts
+		if (rule.IsRestricted() || rule.Access == profile.AccessAll) && isItsOwn && !mayAppear {
 			v.restrictions.release(at, s.Candidate)
 		}
 	}

@@ -145,7 +145,7 @@ func (v *inventory) noteOpened(name string) {
 // to run. If a stick must wait for its name, or may have a twin, again says when to call wanted
 // again; otherwise it is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
-	before := namesNow(v)
+	before := estates(v)
 	if wanted, again = applyPolicy(v, candidates); passByRules(v, before) {
 		return applyPolicy(v, candidates) // no device runs without what it has inherited
 	}

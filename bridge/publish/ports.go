@@ -407,7 +407,7 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 		if old.access.rule >= 0 { // noteRestricted does not note each rule of an unplugged stick
 			v.restrictions.add(old.access.rule, old.Candidate)
 		}
-		v.restrictions.copy(old.Candidate, c)
+		extend(v.restrictions.of(old.Candidate), c)
 		delete(v.sticks, holder)
 	}
 	if s := v.sticks[me]; s != nil && s.Name != name {

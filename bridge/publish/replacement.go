@@ -44,33 +44,44 @@ func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
 	return err
 }
 
-// namesNow returns the names of the sticks, for passByRules.
-func namesNow(v *inventory) map[*stick]string {
-	names := map[*stick]string{}
+// estate is what a stick leaves to another one that gets its name.
+type estate struct {
+	name string
+	// restrictions are those from before the name passes. The same edit may put the stick under a further rule.
+	restrictions []*restriction
+}
+
+// estates returns the estates of the sticks that have a name.
+func estates(v *inventory) map[*stick]estate {
+	all := map[*stick]estate{}
 	for _, s := range v.sticks {
-		names[s] = s.Name
+		if s.Name != "" {
+			all[s] = estate{s.Name, v.restrictions.of(s.Candidate)}
+		}
 	}
-	return names
+	return all
 }
 
 // passByRules finds the names that rules have moved from an unplugged stick to another one since before. It copies
 // the restrictions and the choice of the old stick, and reports whether there was such a name. The old stick keeps
 // both, because the rule may have caught the new one by accident.
-func passByRules(v *inventory, before map[*stick]string) (passed bool) {
-	for old, name := range before {
-		if name == "" || old.isHere() || old.Name == name && v.sticks[v.keyOf(old.Candidate)] == old {
+func passByRules(v *inventory, before map[*stick]estate) (passed bool) {
+	for old, had := range before {
+		if old.isHere() || old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old {
 			continue
 		}
-		s := v.sticks[v.holder(name)]
+		s := v.sticks[v.holder(had.name)]
 		if s == nil || s == old || !s.hasLiteralName {
 			continue
 		}
 		passed = true
-		v.restrictions.copy(old.Candidate, s.Candidate)
+		extend(had.restrictions, s.Candidate)
 		given := givenTo(v, old.Candidate)
 		given.Name = ""
 		// A known stick at the tty of a rule is no replacement: the ttys have other numbers.
-		isRenumbered := before[s] != "" && s.Hardware.VID != "" && s.RulePath != "" && !strings.HasPrefix(s.RulePath, byIDFolder)
+		w, _ := v.choose(s.forRules())
+		path := w.Rule.Match.Path
+		isRenumbered := before[s].name != "" && s.Hardware.VID != "" && path != "" && !strings.HasPrefix(path, byIDFolder)
 		if given == (profile.Choice{}) || isRenumbered {
 			continue
 		}

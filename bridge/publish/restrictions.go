@@ -161,10 +161,16 @@ func (m *restrictions) add(rule int, c profile.Candidate) {
 	}
 }
 
-// copy makes each rule that has restricted the stick from restrict the stick to as well.
-func (m *restrictions) copy(from, to profile.Candidate) {
-	for _, r := range m.all {
-		if s := restrictedStickOf(to); slices.ContainsFunc(r.Sticks, restrictedStickOf(from).is) && !slices.ContainsFunc(r.Sticks, s.is) {
+// of returns the restrictions that have c, also those of removed rules.
+func (m *restrictions) of(c profile.Candidate) []*restriction {
+	s := restrictedStickOf(c)
+	return slices.DeleteFunc(slices.Clone(m.all), func(r *restriction) bool { return !slices.ContainsFunc(r.Sticks, s.is) })
+}
+
+// extend makes these restrictions hold for c too.
+func extend(all []*restriction, c profile.Candidate) {
+	for _, r := range all {
+		if s := restrictedStickOf(c); !slices.ContainsFunc(r.Sticks, s.is) {
 			r.Sticks = append(r.Sticks, s)
 		}
 	}

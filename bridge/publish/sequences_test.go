@@ -25,7 +25,7 @@ import (
 // docs/security.md and docs/devices.md, and use no code of the publisher.
 func TestRepairSequences(t *testing.T) {
 	played := map[string]int{}
-	for seed := range seeds.Few(t, 120) {
+	for seed := range seeds.Few(t, 100) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHousehold(t, seed, played)
 			defer h.Close()
@@ -110,6 +110,7 @@ type household struct {
 	sticks         []*ownedStick
 	rules, deleted []*writtenRule
 	defaultAllow   allowKey
+	hasRestarted   bool // the owner has learnt of the last step by a restart
 }
 
 func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
@@ -202,7 +203,7 @@ func (h *household) step() {
 		h.replug(s)
 	case n < 10:
 		h.command(s)
-		mayRename = false
+		mayRename = s.name == "" // its rule names it, maybe as an unplugged stick
 	case n < 11:
 		h.unpublish(s)
 	case n < 13:
@@ -216,15 +217,17 @@ func (h *household) step() {
 	default:
 		h.edit()
 	}
-	if h.random.IntN(8) == 0 {
+	if h.hasRestarted = h.random.IntN(8) == 0; h.hasRestarted {
 		h.tell("restart with that")
 		h.RestartOwnerWith(h.config)
 	}
 	h.Update(h.config().Policy)
-	time.Sleep(11 * time.Second) // until no stick waits for its name
-	synctest.Wait()
-	h.followNames(mayRename)
-	h.remember()
+	for _, wait := range []time.Duration{0, 11 * time.Second} { // after a start, a stick may wait 10 s for its name
+		time.Sleep(wait)
+		synctest.Wait()
+		h.followNames(mayRename)
+		h.remember()
+	}
 	for _, s := range h.sticks {
 		h.check(s)
 	}
@@ -331,7 +334,7 @@ func (h *household) command(s *ownedStick) {
 		maps.Copy(s.may, old.may)
 		old.given, old.name = flags{}, ""
 	}
-	s.given, s.name, s.isUnpublished = said.or(s.given), port.Device, false
+	s.given, s.name, s.isUnpublished = said.or(s.given), cmp.Or(said.name, s.name), false
 }
 
 func (h *household) unpublish(s *ownedStick) {
@@ -379,7 +382,8 @@ func (h *household) followNames(mayRename bool) {
 			}
 			h.tell("replace by rule", old.Hardware.Serial, s.Hardware.Serial)
 			maps.Copy(s.must, old.must)
-			if r.match.Path == "" || s.lastName == "" || s.isPlugged && h.hasSettings(s, s.given.or(old.given).or(r.flags)) {
+			isByTTY := r.match.Path != "" && (s.isPlugged || s.hadPathRule) // then a known stick is no replacement
+			if !isByTTY || s.name == "" {
 				s.given = s.given.or(flags{line: old.given.line, expect: old.given.expect})
 			}
 		}
@@ -398,12 +402,19 @@ func (h *household) remember() {
 		}
 		isSure = isSure && (s.isPlugged || s.name != "" && (!s.hadPathRule || own.match.Serial != ""))
 		for _, r := range h.rules {
-			if s.Path == "" || !r.match.Matches(s.Candidate) || isSure && r != own {
+			if s.Path == "" || !r.match.Matches(s.Candidate) {
+				continue
+			}
+			if isSure && r != own {
+				// A start sees each stick without its tty first.
+				if r.restricts() && h.hasRestarted && own.match.Path != "" {
+					s.may[r] = true
+				}
 				continue
 			}
 			if r.match.Serial != "" && (r.restricts() || r.allow.form == "all") { // a rule of its own
 				isOther := func(o *writtenRule, _ bool) bool { return o != r }
-				if maps.DeleteFunc(s.must, isOther); isSure {
+				if maps.DeleteFunc(s.must, isOther); s.isPlugged {
 					maps.DeleteFunc(s.may, isOther)
 				}
 			}
