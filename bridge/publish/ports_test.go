@@ -78,6 +78,6 @@ func TestPublishedStick(t *testing.T) {
 			t.Errorf("the name of another stick that is here: %v", err)
 		}
 		w.Plug(at("/dev/ttyUSB0", "1-1"))
-		say("ttyUSB0", profile.Choice{Name: "gate"}, "gate serial 1-1 available")
+		say("ttyUSB0", profile.Choice{Name: "gate"}, "gate zigbee 1-1 available") // the kind passes with the name
 	})
 }
