@@ -102,7 +102,7 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 		c := s.Candidate
 		c.Path = s.RulePath
 		if _, by := v.choose(c); isNamedBy(by) || by == client.ByProfile && s.Opened {
-			return problem.Newf(problem.DeviceUnplugged, "device "+name, "unplugged for %v; plug it in, or if it is gone for good: serialspan unpublish %s", lasts, naming.ShellWord(name))
+			return problem.Newf(problem.DeviceUnplugged, "device "+name, "unplugged for %v; plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), or if it is gone for good: serialspan unpublish %[2]s", lasts, naming.ShellWord(name))
 		}
 	}
 	return problem.Problem{}
