@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
@@ -99,9 +100,11 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 func (j *joining) admission(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
 	i, err := identity.ParseInvitation(to)
 	if whole, cutErr := identity.ParseInvitation("ssi1" + to); cutErr == nil {
-		i, err = whole, nil // somebody copied the invitation without its beginning
+		i, err, to = whole, nil, "ssi1"+to // somebody copied the invitation without its beginning
 	}
 	switch {
+	case err == nil && hasExtraLetter(to):
+		return secret, "", wrongUsage("read invitation: %v: it has a character too many; copy the whole invitation again", identity.ErrInvitation)
 	case err == nil:
 		return j.exchangeOnce(ctx, i)
 	case strings.Contains(strings.ToLower(to), "ssi1"):
@@ -132,6 +135,17 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 	}
 	secret, err = j.readSecret(ctx)
 	return secret, address, err
+}
+
+// hasExtraLetter reports whether a letter or a digit follows the invitation in text, with no space
+// between them. identity.ParseInvitation ignores all that follows.
+func hasExtraLetter(text string) bool {
+	for at, next := range text {
+		if _, err := identity.ParseInvitation(text[:at]); err == nil {
+			return unicode.IsLetter(next) || unicode.IsDigit(next)
+		}
+	}
+	return false
 }
 
 // exchange sends the invitation to the member that made it, and returns the cluster secret

@@ -3,6 +3,8 @@ package setup
 import (
 	"net/netip"
 	"testing"
+
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 func TestIsElsewhere(t *testing.T) {
@@ -14,5 +16,26 @@ func TestIsElsewhere(t *testing.T) {
 	}
 	if hasPublicAddress(own) || !hasPublicAddress(append(own, netip.MustParsePrefix("8.8.8.8/32"))) {
 		t.Error("public address")
+	}
+}
+
+func TestExtraLetter(t *testing.T) {
+	i, err := identity.NewInvitation([]netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:51821")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	token := i.Text()
+	for at := len("ssi1"); at <= len(token); at++ {
+		for _, extra := range "abcdefghijklmnopqrstuvwxyz0123456789" {
+			wrong := token[:at] + string(extra) + token[at:]
+			if _, err := identity.ParseInvitation(wrong); err == nil && !hasExtraLetter(wrong) {
+				t.Errorf("%c at %d is accepted", extra, at)
+			}
+		}
+	}
+	for _, pasted := range []string{token, token + ".", "join " + token + " thanks", token[:20] + "\n" + token[20:] + "\n"} {
+		if hasExtraLetter(pasted) {
+			t.Errorf("%q is refused", pasted)
+		}
 	}
 }
