@@ -16,6 +16,8 @@ func (a *app) serviceCommand() *cobra.Command {
 		Use:   "service",
 		Short: "Install or remove the agent as a service of the system",
 		Args:  cobra.ArbitraryArgs,
+
+		SuggestFor: []string{"install", "uninstall"},
 		RunE: func(*cobra.Command, []string) error {
 			return wrongUsage("service: write \"service install\" or \"service uninstall\"")
 		},
@@ -31,7 +33,7 @@ func (a *app) serviceCommand() *cobra.Command {
 	}, &cobra.Command{
 		Use:   "uninstall",
 		Short: "Stop the agent, and remove what install has made",
-		Long:  "uninstall stops the service, and removes it and its copy of the program. Configuration and state stay.",
+		Long:  "uninstall stops the service, and removes it and its copy of the program. Configuration and state stay, with their secrets, and the host stays a member of its cluster.",
 		Args:  cobra.NoArgs,
 		RunE:  a.withService(service.Uninstall),
 	})

@@ -23,10 +23,17 @@ import (
 // configFile is the configuration of the service.
 const configFile = "/etc/serialspan/serialspan.yaml"
 
-// removed is the report of Uninstall.
-const removed = "the service is removed; configuration and state stay"
+// removed is the report of Uninstall. Its argument is the state directory.
+const removed = `the service is removed; configuration and state stay, with their secrets
+If this host leaves for good, run "serialspan nodes remove" for it on the other members, and here:
 
-var errNotInstalled = client.Errorf(client.NotFound, "", "it was not installed by \"serialspan service install\"")
+  sudo rm -r /etc/serialspan %s
+`
+
+// notInstalled returns the error of Uninstall for a service that Install has not made. next may be empty.
+func notInstalled(next string) error {
+	return client.Errorf(client.NotFound, next, "it was not installed by \"serialspan service install\"")
+}
 
 // host is the system into which a service is installed. Tests give it a folder and a function of their own.
 type host struct {

@@ -77,7 +77,7 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 
 func (h host) removeDaemon(ctx context.Context, o Options) error {
 	if !h.has(daemonFile) && !h.has(daemonProgram) {
-		return errNotInstalled
+		return notInstalled("")
 	}
 	if err := h.unload(ctx); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (h host) removeDaemon(ctx context.Context, o Options) error {
 	if err := h.remove(daemonFile, daemonProgram); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(o.Out, removed)
+	_, err := fmt.Fprintf(o.Out, removed, "/var/db/serialspan")
 	return err
 }
 

@@ -20,6 +20,8 @@ var packagedUnit string
 const (
 	unitFile    = "/etc/systemd/system/serialspan.service"
 	unitProgram = "/usr/local/libexec/serialspan"
+	// packageUnitFile is the unit of the packages for Debian and Fedora.
+	packageUnitFile = "/usr/lib/systemd/system/serialspan.service"
 	// unitMark is the first line of our unit. A unit without it is another's, and stays.
 	unitMark = "# Made by \"serialspan service install\", which overwrites it. Use \"systemctl edit\" for changes.\n"
 )
@@ -29,7 +31,7 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 	switch {
 	case !h.has("/run/systemd/system"): // sd_booted(3)
 		return client.Errorf(client.Unsupported, `have its init system run "serialspan agent"`, "this host does not run systemd")
-	case h.has("/usr/lib/systemd/system/serialspan.service"):
+	case h.has(packageUnitFile):
 		return client.Errorf(client.Exists, enable, "the package serialspan has a service already")
 	case h.has(unitFile) && !h.hasOurUnit():
 		return client.Errorf(client.Exists, "remove it, or "+enable, "%s is there already", unitFile)
@@ -59,8 +61,16 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 }
 
 func (h host) removeUnit(ctx context.Context, o Options) error {
-	if !h.hasOurUnit() {
-		return errNotInstalled
+	switch {
+	case h.hasOurUnit():
+	case h.has(packageUnitFile):
+		return notInstalled(`remove the package: "apt purge serialspan" or "dnf remove serialspan"`)
+	case h.has("/etc/init.d/serialspan"):
+		return notInstalled("remove the package: apk del serialspan")
+	case h.has(unitFile):
+		return notInstalled(`run "systemctl disable --now serialspan", and delete ` + unitFile)
+	default:
+		return notInstalled("if you have started an agent yourself, end it")
 	}
 	if err := h.run(ctx, "systemctl", "disable", "--now", "serialspan"); err != nil {
 		return err
@@ -71,7 +81,7 @@ func (h host) removeUnit(ctx context.Context, o Options) error {
 	if err := h.run(ctx, "systemctl", "daemon-reload"); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(o.Out, removed)
+	_, err := fmt.Fprintf(o.Out, removed, "/var/lib/serialspan")
 	return err
 }
 

@@ -128,10 +128,12 @@ func TestOtherUnitsStay(t *testing.T) {
 	for name, row := range map[string]struct {
 		files []string
 		want  client.Code
+		next  string // after uninstall
 	}{
-		"no systemd":          {nil, client.Unsupported},
-		"the package":         {[]string{booted, "/usr/lib/systemd/system/serialspan.service"}, client.Exists},
-		"a unit of one's own": {[]string{booted, unitFile}, client.Exists},
+		"no systemd":          {nil, client.Unsupported, "end it"},
+		"OpenRC":              {[]string{"/etc/init.d/serialspan"}, client.Unsupported, "apk del"},
+		"the package":         {[]string{booted, "/usr/lib/systemd/system/serialspan.service"}, client.Exists, "apt purge"},
+		"a unit of one's own": {[]string{booted, unitFile}, client.Exists, "systemctl disable"},
 	} {
 		m := newMac(t) // its launchd takes no command of systemd
 		for _, path := range row.files {
@@ -140,7 +142,7 @@ func TestOtherUnitsStay(t *testing.T) {
 		if err := m.installUnit(t.Context(), m.options); !errors.Is(err, row.want) || m.has(unitProgram) {
 			t.Errorf("%s: install gives %v, want %v and no copy", name, err, row.want)
 		}
-		if err := m.removeUnit(t.Context(), m.options); !errors.Is(err, client.NotFound) {
+		if err := m.removeUnit(t.Context(), m.options); !errors.Is(err, client.NotFound) || !strings.Contains(err.Error(), row.next) {
 			t.Errorf("%s: uninstall gives %v", name, err)
 		}
 	}
