@@ -20,7 +20,9 @@ func (a *app) acceptCommand() *cobra.Command {
 			"another stick, or the stick moves to another owner, the host uses the name as before. If both are new, " +
 			"it could be any device. Then the host waits until you run accept.\n\n" +
 			"With --board, accept says that this host's disk was moved into a replacement board. Until then, the " +
-			"host publishes only the sticks that it knows by a unique serial number.",
+			"host publishes only the sticks that it knows by a unique serial number. After you have restored a backup on " +
+			"another or an unknown board, the host has a new identity. Then accept --board takes that of the backup back, " +
+			"and restarts the agent.",
 	}
 	board := c.Flags().Bool("board", false, "accept the board that this host runs on; without a NAME")
 	c.Args = func(c *cobra.Command, args []string) error {
@@ -48,12 +50,20 @@ func (a *app) acceptCommand() *cobra.Command {
 }
 
 func (a *app) acceptBoard(ctx context.Context, asJSON bool) error {
-	answer, err := a.client().AcceptBoard(ctx)
+	agent := a.client()
+	answer, err := agent.AcceptBoard(ctx)
+	var now client.Status
+	if err == nil && !answer.StoodIn.IsZero() {
+		now, err = restartAsAnother(ctx, agent, answer.StoodIn)
+	}
 	switch {
 	case err != nil:
 		return err
 	case asJSON:
 		return a.printJSON(answer)
+	case !answer.StoodIn.IsZero():
+		fmt.Fprintf(a.out, "this host is the member %s (%s) again\n", naming.Printable(now.Node), now.ID)
+		a.note("remove the member that stood in for it: serialspan nodes remove %s", answer.StoodIn)
 	case answer.Changed:
 		fmt.Fprintln(a.out, "accepted this board; all devices are published again")
 	default:

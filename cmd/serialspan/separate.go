@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -35,17 +36,9 @@ func (a *app) separateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := setup.RestartAgent(c.Context(), agent); err != nil {
+		now, err := restartAsAnother(c.Context(), agent, before.ID)
+		if err != nil {
 			return err
-		}
-		ctx, cancel := context.WithTimeout(c.Context(), setup.StartTimeout)
-		defer cancel()
-		var now client.Status
-		if err := poll.Until(ctx, "the agent has started again", func() bool {
-			now, err = agent.Status(ctx)
-			return err == nil && now.ID != before.ID
-		}); err != nil {
-			return fmt.Errorf("%w; start it, and it is a new member", err)
 		}
 		if done.Node = now.Node; *asJSON {
 			return a.printJSON(done)
@@ -57,4 +50,20 @@ func (a *app) separateCommand() *cobra.Command {
 		return nil
 	}
 	return c
+}
+
+// restartAsAnother restarts an agent that has changed its identity, and returns its status afterwards.
+func restartAsAnother(ctx context.Context, agent *client.Client, before identity.NodeID) (now client.Status, err error) {
+	if err := setup.RestartAgent(ctx, agent); err != nil {
+		return now, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, setup.StartTimeout)
+	defer cancel()
+	if err := poll.Until(ctx, "the agent has started again", func() bool {
+		now, err = agent.Status(ctx)
+		return err == nil && now.ID != before
+	}); err != nil {
+		return now, fmt.Errorf("%w; start it, and it has its other identity", err)
+	}
+	return now, nil
 }

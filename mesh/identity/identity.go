@@ -124,15 +124,21 @@ func create(path, machineID string, origin Origin) (*Identity, Origin, error) {
 	if err != nil {
 		return nil, 0, err
 	}
-	text := "# SerialSpan identity key. Whoever reads this file can speak as this node.\n" +
-		"seed " + hex.EncodeToString(id.Private().Seed()) + "\n"
-	if machineID != "" {
-		text += "machine " + machineHash(machineID) + "\n"
-	}
-	if err := createFile(path, []byte(text)); err != nil {
+	if err := createFile(path, id.File(machineID)); err != nil {
 		return nil, 0, fmt.Errorf("write identity %q: %w", path, err)
 	}
 	return id, origin, nil
+}
+
+// File returns the content of a key file that Load keeps on the machine of machineID. It contains the
+// private key.
+func (i *Identity) File(machineID string) []byte {
+	text := "# SerialSpan identity key. Whoever reads this file can speak as this node.\n" +
+		"seed " + hex.EncodeToString(i.Private().Seed()) + "\n"
+	if machineID = strings.TrimSpace(machineID); machineID != "" {
+		text += "machine " + machineHash(machineID) + "\n"
+	}
+	return []byte(text)
 }
 
 // ParseFile returns the identity in the content of a key file. isForeign says that the file was made

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/fstest"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -97,7 +98,7 @@ func (r *real) make(machine string) error {
 		return err
 	}
 	r.Agent, err = agent.New(agent.Options{
-		Config: config, MachineID: machine,
+		Config: config, MachineID: machine, Root: fstest.MapFS{}, // on a known board a copy would count as a backup
 		Logger: slog.New(slog.NewTextHandler(r.log, nil)),
 		Reload: func() (configs.Config, error) { return configs.Load(r.file) },
 		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return r.ttys, nil }, Open: r.open, Exists: r.exists},

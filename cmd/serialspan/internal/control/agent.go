@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -37,7 +38,7 @@ type Cluster interface {
 	IsStarting() bool
 	// AwaitStart returns when IsStarting is false, which takes 10 s at most, or when ctx is done.
 	AwaitStart(ctx context.Context)
-	// Ping measures the path to the member with this name or NodeID.
+	// Ping measures the path to the member with this name, alias or NodeID.
 	Ping(ctx context.Context, node string) (client.Pong, error)
 	// Invite makes an invitation to the cluster.
 	Invite() (client.Invitation, error)
@@ -46,6 +47,9 @@ type Cluster interface {
 	RotateSecret(ctx context.Context, request client.RotateRequest) (uint32, error)
 	// RemoveNode removes the node with this name, alias or NodeID.
 	RemoveNode(ctx context.Context, node string) (client.Removal, error)
+	// TakeIdentityBack makes the agent, from its restart on, the member whose backup it runs on. It returns
+	// the NodeID that has stood in for that member, zero if there is nothing to take back.
+	TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID, err error)
 }
 
 // Reachability is the part of an Agent that knows which members answer.

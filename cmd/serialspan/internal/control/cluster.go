@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
@@ -70,13 +71,17 @@ func (s *server) restart(w http.ResponseWriter, _ *http.Request) {
 	answer(w, client.SignalAnswer{API: client.Version})
 }
 
-func (s *server) acceptBoard(w http.ResponseWriter, _ *http.Request) {
+func (s *server) acceptBoard(w http.ResponseWriter, r *http.Request) {
+	var stoodIn identity.NodeID
 	changed, err := s.config.Agent.AcceptBoard()
+	if err == nil && !changed {
+		stoodIn, err = s.config.Agent.TakeIdentityBack(r.Context())
+	}
 	if err != nil {
 		refuse(w, err)
 		return
 	}
-	answer(w, client.BoardAnswer{API: client.Version, Changed: changed})
+	answer(w, client.BoardAnswer{API: client.Version, Changed: changed || !stoodIn.IsZero(), StoodIn: stoodIn})
 }
 
 func (s *server) separate(w http.ResponseWriter, r *http.Request) {

@@ -34,8 +34,11 @@ type board struct {
 }
 
 // readBoard reads the board from sysfs and procfs below root. Only root may read DMI's numbers, and
-// containers hide the device tree.
+// containers hide the device tree. If root is nil, it reads the machine's.
 func readBoard(root fs.FS) board {
+	if root == nil {
+		root = os.DirFS("/")
+	}
 	read := func(path string) string {
 		data, _ := fs.ReadFile(root, path) // unreadable means unknown
 		return string(data)
@@ -83,12 +86,30 @@ func boardNumber(text string) string {
 // compare says whether two boards are the same, by the first number that both have. If there is
 // none, known is false.
 func (b board) compare(other board) (same, known bool) {
+	agree := b.agreement(other)
+	return len(agree) > 0 && agree[0], len(agree) > 0
+}
+
+// agreement says for each number that both boards have whether it is equal.
+func (b board) agreement(other board) (agree []bool) {
 	for _, pair := range [][2]string{{b.Serial, other.Serial}, {b.DMIUUID, other.DMIUUID}, {b.DMISerial, other.DMISerial}} {
 		if pair[0] != "" && pair[1] != "" {
-			return pair[0] == pair[1], true
+			agree = append(agree, pair[0] == pair[1])
 		}
 	}
-	return false, false
+	return agree
+}
+
+// isRecordedBoard reports whether here is certainly the board that the state directory dir has recorded for a
+// node. All numbers must agree, because some firmware gives one UUID to many boards.
+func isRecordedBoard(dir string, node identity.NodeID, here board, log *slog.Logger) bool {
+	recorded := openBoardFile(dir, log).Get()
+	agree := recorded.agreement(here)
+	return recorded.Version <= boardVersion && recorded.NodeID == node && len(agree) > 0 && !slices.Contains(agree, false)
+}
+
+func openBoardFile(dir string, log *slog.Logger) *state.File[savedBoard] {
+	return state.Open[savedBoard](dir, boardFile, "this host can't tell whether its disk comes from another board", log)
 }
 
 // BoardRecord records the board on which a node's identity was first used. A cloned disk has the
@@ -100,14 +121,10 @@ type BoardRecord struct {
 }
 
 // openBoardRecord compares this machine's board with the one recorded for a node in the state directory dir,
-// and records it if there is none. root has /sys and /proc; nil: the machine's.
-func openBoardRecord(dir string, node identity.NodeID, root fs.FS, log *slog.Logger) *BoardRecord {
-	if root == nil {
-		root = os.DirFS("/")
-	}
-	here := savedBoard{Version: boardVersion, NodeID: node, board: readBoard(root)}
-	r := &BoardRecord{here: here}
-	r.file = state.Open[savedBoard](dir, boardFile, "this host can't tell whether its disk comes from another board", log)
+// and records it if there is none.
+func openBoardRecord(dir string, node identity.NodeID, numbers board, log *slog.Logger) *BoardRecord {
+	here := savedBoard{Version: boardVersion, NodeID: node, board: numbers}
+	r := &BoardRecord{here: here, file: openBoardFile(dir, log)}
 	r.file.Set(func(recorded savedBoard) (savedBoard, bool) {
 		switch {
 		case recorded.Version > boardVersion || here.board == board{}:

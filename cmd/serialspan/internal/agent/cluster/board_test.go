@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"log/slog"
 	"testing"
 	"testing/fstest"
+
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 func TestBoardsDifferOnlyByRealNumbers(t *testing.T) {
@@ -43,6 +46,22 @@ func TestBoardsDifferOnlyByRealNumbers(t *testing.T) {
 	} {
 		if got := read(files{tree: text, uuid: text + "\n", serial: text + "\n"}); got != (board{}) {
 			t.Errorf("the placeholder %q is read as %+v", text, got)
+		}
+	}
+}
+
+func TestRecordedBoardAgreesInAllNumbers(t *testing.T) {
+	dir, log, node := t.TempDir(), slog.New(slog.DiscardHandler), identity.NodeID{1}
+	openBoardRecord(dir, node, board{DMIUUID: "4c4c", DMISerial: "7b5r"}, log)
+	for here, want := range map[board]bool{
+		{DMIUUID: "4c4c", DMISerial: "7b5r"}: true,
+		{DMIUUID: "4c4c"}:                    true,
+		{DMIUUID: "4c4c", DMISerial: "9c1x"}: false,
+		{Serial: "a3f1"}:                     false,
+		{}:                                   false,
+	} {
+		if isRecordedBoard(dir, node, here, log) != want || isRecordedBoard(dir, identity.NodeID{2}, here, log) {
+			t.Errorf("%+v: want %v, and false for another node", here, want)
 		}
 	}
 }

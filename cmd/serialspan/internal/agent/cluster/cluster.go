@@ -3,10 +3,12 @@
 //
 //	cluster.go    the mesh and the registry
 //	members.go    the other members: names, pings, and their form in the control API
+//	finder.go     which member a word in a command means
 //	ask.go        requests to members and their answers
 //	start.go      whether a new agent has heard enough to call something missing
 //	trust.go      invitations, rotation of the secret, removal of members; secret_file.go writes a new secret
 //	copies.go     cloned and moved disks; board.go tells one board from another
+//	stand_in.go   a new identity in place of a restored one, and the way back
 //	changes.go    the signal that something has changed
 //
 // Run owns the package's goroutines. The agent runs the mesh itself, because the mesh stops last.
@@ -83,6 +85,7 @@ type Cluster struct {
 	onMembersChanged func()
 	webSocket        mesh.WebSocket
 	secret           identity.Secret
+	standIn          *standIn
 
 	separated atomic.Bool           // the identity is given up; the next agent makes a new one
 	listed    chan struct{}         // closed when the registry has this node's devices for the first time
@@ -129,18 +132,10 @@ func (c *Cluster) openMesh(options Config) (err error) {
 	if err := c.listenForWebSockets(options.WebSocket); err != nil {
 		return err
 	}
-	if c.Store, err = mesh.OpenStore(config.Node.StateDir, cmp.Or(options.MachineID, system.MachineID())); err != nil {
+	if err := c.openStore(options); err != nil {
 		return err
 	}
-	id, origin := c.Store.Identity()
-	if origin == identity.Replaced {
-		c.log.Warn("state directory was copied from another host, so this host made a new identity", "path", c.Store.Dir())
-	}
-	if err := c.Store.EpochError(); err != nil {
-		c.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
-	}
 	c.SecretFile = newSecretFile(config.Cluster.SecretFile, c.Store.Dir(), c.log)
-	c.Board = openBoardRecord(c.Store.Dir(), id.ID(), options.Root, c.log)
 	var span mesh.KubeSpan
 	if config.Mesh.KubeSpan != "off" {
 		span = kubespan.New(kubespan.Config{Logger: c.log})
@@ -171,6 +166,26 @@ func (c *Cluster) openMesh(options Config) (err error) {
 		c.secret = secret
 		c.SecretFile.Keep(secret)
 	}
+	return nil
+}
+
+// openStore opens the state directory. A backup keeps its identity on a new system, if the board is the same.
+func (c *Cluster) openStore(options Config) (err error) {
+	dir, here := c.settings.AtStart().Node.StateDir, readBoard(options.Root)
+	c.Store, err = mesh.OpenRestoredStore(dir, cmp.Or(options.MachineID, system.MachineID()), func(node identity.NodeID) bool {
+		return isRecordedBoard(dir, node, here, c.log)
+	})
+	if err != nil {
+		return err
+	}
+	id, origin := c.Store.Identity()
+	if origin == identity.Replaced {
+		c.log.Warn("state directory was copied from another host, so this host made a new identity", "path", dir)
+	}
+	if err := c.Store.EpochError(); err != nil {
+		c.log.Warn("boot counter cannot be written, the mesh will be asked for it", "err", err)
+	}
+	c.Board, c.standIn = openBoardRecord(dir, id.ID(), here, c.log), openStandIn(c.Store, c.log)
 	return nil
 }
 
@@ -323,5 +338,5 @@ func (f meshFiles) Problems() []problem.Problem { return f.store.Diagnose() }
 
 // Files returns the state files of this part.
 func (c *Cluster) Files() []state.AnyFile {
-	return []state.AnyFile{meshFiles{c.Mesh, c.Store}, c.Board.file}
+	return []state.AnyFile{meshFiles{c.Mesh, c.Store}, c.Board.file, c.standIn.file}
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// CopyProblems names the machines that run with a cloned or moved disk, this one first.
+// CopyProblems names the machines that run with a cloned, moved or restored disk, this one first.
 func (c *Cluster) CopyProblems() (all []problem.Problem) {
 	const (
 		withheld = "its disk comes from another board, so it publishes only known sticks with unique serial numbers"
@@ -29,6 +29,7 @@ func (c *Cluster) CopyProblems() (all []problem.Problem) {
 	if c.separated.Load() {
 		return []problem.Problem{problem.New(problem.IdentitySeparated, "identity", "this host has given it up; restart the agent, which then is a new member")}
 	}
+	all = c.standInProblems()
 	if at, yielded := c.Mesh.YieldedTo(); yielded {
 		all = append(all, problem.Newf(problem.IdentityIsCopy, "identity "+c.Mesh.Self().Short(), "another host%s runs with it, so this one counts as the copy and stays out of the cluster until that one is gone; to make this one a member of its own: serialspan separate", atText(at)).About(problem.Membership))
 	} else if c.Board.IsOther() {
@@ -86,8 +87,7 @@ func (c *Cluster) GiveUpIdentity(request client.SeparateRequest) (name string, e
 	if c.isNodeName(name) {
 		return name, client.Errorf(client.Refused, "choose another name, or leave out --name", "separate: a member has the name %s", name)
 	}
-	key := filepath.Join(c.Store.Dir(), "identity")
-	if err := os.Rename(key, key+".from-another-machine"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Rename(filepath.Join(c.Store.Dir(), "identity"), c.standIn.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return name, fmt.Errorf("separate: give up the identity: %w", err)
 	}
 	c.separated.Store(true)

@@ -67,6 +67,7 @@ func (c *Cluster) takeMembers(members []mesh.Member) {
 	}
 	c.names.Store(&names)
 	c.peers.Store(&peers)
+	c.standIn.seePeers(peers)
 	c.Registry.SetMembers(views)
 	c.Sync.MembersChanged()
 	c.onMembersChanged()

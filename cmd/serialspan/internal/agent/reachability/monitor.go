@@ -148,7 +148,7 @@ func (mon *Monitor) meteredProblems() []problem.Problem {
 	return []problem.Problem{problem.Newf(problem.VersionMetered, "mesh.metered", "an older version runs on %s, and sends as much as on any line; update SerialSpan there", strings.Join(old, ", "))}
 }
 
-// MemberProblems returns the problems with the names, versions and identities of nodes.
+// MemberProblems returns the problems with the names and versions of nodes.
 func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
 		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have another secret (compare `serialspan secret id`)", source.Junk))
@@ -165,9 +165,6 @@ func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 		if m.TooNew {
 			all = append(all, problem.Newf(problem.VersionTooNew, "host "+m.Name, "its SerialSpan %s cannot speak with this host's %s any more; update this host", m.Version, mon.cluster.Version))
 		}
-	}
-	if _, origin := mon.cluster.Store.Identity(); origin == identity.Replaced {
-		all = append(all, problem.Newf(problem.IdentityReplaced, "identity", "the state directory came from another host, so this one made its own, %s; correct allow lists that name the old one", s.ID))
 	}
 	return all
 }

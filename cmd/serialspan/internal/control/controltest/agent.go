@@ -265,6 +265,11 @@ func (a *Agent) Accept(name string) (client.Resolution, error) { return a.Resolv
 // AcceptBoard finds the recorded board.
 func (a *Agent) AcceptBoard() (bool, error) { return false, nil }
 
+// TakeIdentityBack has nothing to take back.
+func (a *Agent) TakeIdentityBack(context.Context) (identity.NodeID, error) {
+	return identity.NodeID{}, nil
+}
+
 // Separate refuses, since this agent is no copy.
 func (a *Agent) Separate(client.SeparateRequest) (client.SeparateAnswer, error) {
 	return client.SeparateAnswer{}, client.Errorf(client.Refused, "run it on the copy", "separate: nothing shows that this host is a copy")

@@ -1,0 +1,122 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+const (
+	// setAsideFile is where identity.Load and GiveUpIdentity put the identity that a host no longer uses.
+	setAsideFile = "identity.from-another-machine"
+	// standInFile names the identity that may give way to that of setAsideFile.
+	standInFile = "stand-in.json"
+	// standInVersion is the version of standInFile. A file of another version counts as no record.
+	standInVersion = 1
+)
+
+type savedStandIn struct {
+	Version int             `json:"version"`
+	NodeID  identity.NodeID `json:"node_id,omitzero"` // zero: none
+}
+
+// standIn knows whether this node has made its identity in place of one from another system. The state
+// directory is then a restored backup or a copy, and only a person knows which. It is safe for concurrent use.
+type standIn struct {
+	file   *state.File[savedStandIn]
+	path   string             // of setAsideFile
+	former *identity.Identity // the one in that file; nil: this node stands in for nobody
+	isBack atomic.Bool        // the next agent runs as former
+}
+
+func openStandIn(store *mesh.Store, log *slog.Logger) *standIn {
+	s := &standIn{
+		file: state.Open[savedStandIn](store.Dir(), standInFile, "this host can't take the identity of its backup back", log),
+		path: filepath.Join(store.Dir(), setAsideFile),
+	}
+	self, origin := store.Identity()
+	record := savedStandIn{Version: standInVersion, NodeID: self.ID()}
+	if origin == identity.Replaced {
+		_ = s.file.Put(record) // the status reports a failure, and the write is tried again
+	}
+	if s.file.Get() == record {
+		content, _ := os.ReadFile(s.path) // a person may have deleted it
+		s.former, _, _ = identity.ParseFile(content, "")
+	}
+	return s
+}
+
+// seePeers ends the record if the former identity runs on another host. Then this host is a copy, and from
+// its next start on an ordinary member.
+func (s *standIn) seePeers(peers []identity.NodeID) {
+	if s.former != nil && slices.Contains(peers, s.former.ID()) {
+		_ = s.file.Put(savedStandIn{Version: standInVersion}) // as in openStandIn
+	}
+}
+
+// isOpen reports whether the former identity can be taken back: its file is there, and nobody has removed it.
+func (s *standIn) isOpen(m *mesh.Mesh) bool {
+	if s.former == nil {
+		return false
+	}
+	_, err := os.Stat(s.path)
+	return err == nil && !slices.ContainsFunc(m.Removals(), func(r mesh.Removal) bool { return r.ID == s.former.ID() })
+}
+
+// standInProblems reports that this node does not have the identity that its state directory came with.
+func (c *Cluster) standInProblems() []problem.Problem {
+	s, self := c.standIn, c.Mesh.Self()
+	p := problem.Problem{Code: problem.IdentityReplaced, Object: "identity", Cause: "the state directory came from another host, so this one made its own, " + self.String()}
+	switch _, origin := c.Store.Identity(); {
+	case s.isBack.Load():
+		p.Cause, p.Next = "this host has taken "+s.former.ID().Short()+" back", "restart the agent, and then: serialspan nodes remove "+self.String()
+	case s.isOpen(c.Mesh):
+		p.Next = fmt.Sprintf("to be the member %s again, as after a restore: serialspan accept --board, and then serialspan nodes remove %s, or to stay a member of its own: delete %s",
+			s.former.ID().Short(), self.Short(), s.path)
+	case origin == identity.Replaced:
+		p.Next = "correct allow lists that name the old one"
+	default:
+		return nil
+	}
+	return []problem.Problem{p}
+}
+
+// TakeIdentityBack implements control.Cluster.
+func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID, err error) {
+	s := c.standIn
+	switch {
+	case c.IsSeparated():
+		return stoodIn, nil
+	case s.isBack.Load():
+		return c.Mesh.Self(), nil
+	case !s.isOpen(c.Mesh):
+		return stoodIn, nil
+	}
+	c.AwaitStart(ctx) // the original may run, and not be heard yet
+	if err := ctx.Err(); err != nil {
+		return stoodIn, err
+	}
+	former := s.former.ID()
+	if slices.ContainsFunc(c.Mesh.Members(), func(m mesh.Member) bool { return m.ID == former && m.State == mesh.Alive }) {
+		return stoodIn, client.Errorf(client.Refused, "if this host replaces that one, switch that one off and wait half a minute",
+			"accept board: another host runs as the member %s (%s)", c.NameOf(former), former.Short())
+	}
+	if err := c.Store.SetNextIdentity(s.former); err != nil {
+		return stoodIn, fmt.Errorf("accept board: %w; free or repair the disk", err)
+	}
+	s.isBack.Store(true)
+	_ = os.Remove(s.path) // if it stays, it does no harm: standInFile does not name the next agent
+	c.Changes.Notify()
+	c.log.Info("identity taken back, the agent is that member after its restart", "node", former.String())
+	return c.Mesh.Self(), nil
+}

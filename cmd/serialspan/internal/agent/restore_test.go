@@ -1,0 +1,165 @@
+package agent_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+const oldSystem, newSystem = "old system", "new system"
+
+// backedUp starts a node with a stick and one that has opened it. backup has a copy of the first one's state
+// directory, a new system and boardAfter. It does not run yet.
+func backedUp(h *house, boardBefore, boardAfter string) (shed, server, backup *node) {
+	server = h.start(&node{name: "server"})
+	shed = radio().node("shed", []string{server.addr.String()})
+	shed.root, shed.machineID = onBoard(boardBefore), oldSystem
+	for range 3 { // so that its boot counter is ahead of a new identity's
+		h.start(shed).stop()
+	}
+	h.start(shed)
+	h.net.WaitFor(5*time.Second, "the stick", server.resolves("stick"))
+	server.opens(h.t, "stick")
+	backup = h.cloneOf(shed, radio(), boardAfter)
+	backup.machineID = newSystem
+	return shed, server, backup
+}
+
+func (h *house) restart(n *node) { n.stop(); h.start(n) }
+
+// waitForNoProblem waits until the status of each node is clean.
+func (h *house) waitForNoProblem(nodes ...*node) {
+	h.t.Helper()
+	for _, n := range nodes {
+		for began := time.Now(); len(n.Status().Problems) > 0; time.Sleep(time.Second) {
+			if time.Since(began) > time.Minute {
+				h.t.Fatalf("%s reports %q", n.name, n.Status().Problems)
+			}
+		}
+	}
+}
+
+// wantKept checks that identity.Load, by which 0.3.0 starts, keeps a node's identity on the new system.
+func wantKept(t *testing.T, n *node, want identity.NodeID) {
+	t.Helper()
+	if id, origin, err := identity.Load(n.dir, newSystem); err != nil || origin != identity.Kept || id.ID() != want {
+		t.Errorf("Load gives %v, origin %v, %v; want %v", id, origin, err, want)
+	}
+}
+
+func TestBackupOnTheSameBoard(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		shed, server, restored := backedUp(h, firstBoard, firstBoard)
+		id := shed.Status().ID
+		h.restart(shed) // the backup is older than the disk that dies
+		shed.crash()
+		time.Sleep(time.Minute)
+		h.start(restored)
+		h.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
+		server.opens(t, "stick")
+		h.waitForNoProblem(server, restored)
+		wantKept(t, restored, id)
+
+		// A copy of the restored disk is still told from it.
+		clone := h.cloneOf(restored, radio(), secondBoard)
+		clone.machineID = "third system"
+		if h.start(clone).Status().ID == id {
+			t.Error("a copy has the identity")
+		}
+	})
+}
+
+// Only a person gives a backup its identity on another or an unknown board. The offer lasts over a restart.
+func TestBackupOnAnotherBoard(t *testing.T) {
+	for what, boards := range map[string][2]string{
+		"another board": {firstBoard, secondBoard}, "unknown now": {firstBoard, ""}, "unknown before": {"", firstBoard}, "never known": {},
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				shed, server, restored := backedUp(h, boards[0], boards[1])
+				id := shed.Status().ID
+				shed.crash()
+				time.Sleep(time.Minute)
+				standIn := h.start(restored).Status().ID
+				for range 2 {
+					time.Sleep(15 * time.Second)
+					if now := restored.Status(); now.ID == id || now.ID != standIn || !restored.reports("serialspan accept --board", "nodes remove "+standIn.Short())() {
+						t.Fatalf("it is %v, and reports %q", now.ID, now.Problems)
+					}
+					h.restart(restored)
+				}
+				for range 2 { // the command may be repeated if the restart fails
+					if stoodIn, err := restored.TakeIdentityBack(t.Context()); err != nil || stoodIn != standIn || !restored.reports("restart the agent")() {
+						t.Fatalf("accept: %v, %v; it reports %q", stoodIn, err, restored.Status().Problems)
+					}
+				}
+				h.restart(restored)
+				h.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
+				server.opens(t, "stick")
+				wantKept(t, restored, id)
+				h.net.WaitFor(time.Minute, "the advice", server.reports("serialspan nodes remove "+standIn.String()))
+				for _, n := range []*node{restored, server} {
+					if _, err := n.RemoveNode(t.Context(), standIn.Short()); err != nil {
+						t.Fatalf("remove on %s: %v", n.name, err)
+					}
+				}
+				h.waitForNoProblem(server, restored)
+				if stoodIn, err := restored.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() {
+					t.Errorf("accept again: %v, %v", stoodIn, err)
+				}
+			})
+		})
+	}
+}
+
+// In each of these cases the new identity is meant. After a restart nothing offers or takes the former one.
+func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
+	for what, decide := range map[string]func(h *house, shed, server, clone *node) error{
+		"the original runs": func(h *house, _, _, clone *node) error {
+			if _, err := clone.TakeIdentityBack(h.t.Context()); !errors.Is(err, client.Refused) {
+				h.t.Errorf("accept: %v", err)
+			}
+			return nil
+		},
+		"the original is removed": func(h *house, shed, server, _ *node) error {
+			_, err := server.RemoveNode(h.t.Context(), shed.Status().ID.String())
+			return err
+		},
+		"the file is deleted": func(_ *house, _, _, clone *node) error {
+			return os.Remove(filepath.Join(clone.dir, "identity.from-another-machine"))
+		},
+		"it is separated": func(_ *house, _, _, clone *node) error {
+			_, err := clone.Separate(client.SeparateRequest{Force: true})
+			return err
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				shed, server, clone := backedUp(h, firstBoard, secondBoard)
+				if what != "the original runs" {
+					shed.stop()
+				}
+				if err := decide(h, shed, server, h.start(clone)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(15 * time.Second)
+				shed.stop()
+				h.restart(clone)
+				time.Sleep(15 * time.Second)
+				if stoodIn, err := clone.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() || clone.reports("accept --board")() {
+					t.Errorf("accept: %v, %v; it reports %q", stoodIn, err, clone.Status().Problems)
+				}
+			})
+		})
+	}
+}
