@@ -41,6 +41,9 @@ type RotateRequest struct {
 	// DropOld: older secrets are refused at once. Members that are away now need the new secret
 	// from a person.
 	DropOld bool `json:"drop_old,omitempty"`
+	// Force: rotate even if a member has not removed a node that this node has removed. That member
+	// gives the removed node the new secret.
+	Force bool `json:"force,omitempty"`
 }
 
 // Removal is the result of removing a node.
@@ -81,15 +84,16 @@ func (c *Client) Invite(ctx context.Context) (Invitation, error) {
 
 // RotateSecret starts a rotation of the cluster secret and returns the number of the new key. The
 // agent completes the rotation; Status.Key shows its progress. The error is Refused if the caller
-// or this node may not do that.
+// or this node may not do that, or if a removed node could get the new secret.
 func (c *Client) RotateSecret(ctx context.Context, request RotateRequest) (uint32, error) {
 	var answer RotateAnswer
 	err := c.call(ctx, http.MethodPost, "/v1/secret/rotate", request, &answer)
 	return answer.Number, err
 }
 
-// RemoveNode removes a node from the cluster, for good. node is a name, an alias or a NodeID. The
-// error is NotFound, Ambiguous, Refused or Invalid.
+// RemoveNode removes a node from the cluster, for good. node is a name, an alias, a NodeID, or the first
+// 8 or more characters of that. The error is NotFound, Refused, Invalid, or Ambiguous if node fits two
+// members, even if one of them is offline.
 func (c *Client) RemoveNode(ctx context.Context, node string) (Removal, error) {
 	var answer RemovalAnswer
 	err := c.call(ctx, http.MethodPost, "/v1/nodes/remove?node="+url.QueryEscape(node), nil, &answer)

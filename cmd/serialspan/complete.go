@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -79,7 +80,7 @@ func serialPorts(ctx context.Context, c *client.Client, _ string) []cobra.Comple
 	return all
 }
 
-// nodeNames suggests members.
+// nodeNames suggests members. It suggests the ID of one whose name means another one too.
 func nodeNames(ctx context.Context, c *client.Client, _ string) []cobra.Completion {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
@@ -87,7 +88,11 @@ func nodeNames(ctx context.Context, c *client.Client, _ string) []cobra.Completi
 	}
 	var all []cobra.Completion
 	for _, n := range nodes {
-		all = append(all, suggest(n.Name, n.ID.Short()+", "+string(n.State)))
+		word, other := n.Name, n.ID.Short()
+		if found, _ := (cluster.Finder{Nodes: nodes}).Exactly(n.Name); found.ID != n.ID {
+			word, other = other, word
+		}
+		all = append(all, suggest(word, other+", "+string(n.State)))
 	}
 	return all
 }

@@ -24,7 +24,7 @@ func (a *app) pingCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ping NODE",
 		Short: "Measure the round trip to a member, and show its path and clock",
-		Args:  oneArg("the name or NodeID of a member"),
+		Args:  oneArg("the name, alias or NodeID of a member"),
 	}
 	asJSON := c.Flags().Bool("json", false, "print JSON ("+client.Version+") for programs, one object per line")
 	count := c.Flags().IntP("count", "c", 4, "how many times; 0: until Ctrl-C")
@@ -84,7 +84,7 @@ func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) er
 	defer cancel()
 	nodes, _ := agent.Nodes(asking) // without them the limit stays
 	for _, n := range nodes {
-		if n.Name == node || n.ID.String() == node {
+		if n.ID.Matches(node, n.Name) {
 			limit = max(limit, pingTimeout+time.Duration(pingRoundTrips*n.RTT*float64(time.Millisecond)).Truncate(time.Second))
 		}
 	}

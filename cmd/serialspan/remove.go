@@ -3,15 +3,17 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -21,26 +23,28 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		Short: "Remove a host from the cluster, for good",
 		Long: "remove takes a host out of the cluster at once: its sessions end, and it cannot join again. You cannot " +
 			"undo this. To come back, the host needs a new identity. Another member obeys if its own configuration " +
-			"lists this host in cluster.admins. Unless you use admission: allowlist, rotate the secret too.",
+			"lists this host in cluster.admins. Otherwise run the command there too. Unless you use admission: allowlist, " +
+			"rotate the secret afterwards.\n\n" +
+			"NODE is a name, an alias, or an ID as \"serialspan nodes\" shows it. If two members have the name, write the ID.",
 		Args: oneArg("the name, alias or NodeID of a host"),
 	}
 	asJSON := jsonFlag(c)
 	yes := c.Flags().Bool("yes", false, "do not ask; for scripts")
 	c.RunE = func(c *cobra.Command, args []string) error {
-		if !*yes {
-			if !terminal.Is(a.in) {
-				return wrongUsage("remove %q: you cannot undo this; add --yes if you are sure", args[0])
-			}
-			who, err := a.nodeText(c.Context(), args[0])
-			if err != nil {
-				return err
-			}
-			sure, err := a.streams().Confirm(c.Context(), "remove "+who+" from the cluster, for good? [y/N] ", false)
-			if !sure || err != nil {
-				return err
-			}
+		if !*yes && !terminal.Is(a.in) {
+			return wrongUsage("remove %q: you cannot undo this; add --yes if you are sure", args[0])
 		}
-		removal, err := a.client().RemoveNode(c.Context(), args[0])
+		agent, node := a.client(), args[0]
+		var err error
+		if *yes {
+			node, err = checkRemoval(c.Context(), agent, node)
+		} else {
+			node, err = a.confirmRemoval(c.Context(), agent, node)
+		}
+		if err != nil || node == "" && !*yes {
+			return err
+		}
+		removal, err := agent.RemoveNode(c.Context(), node)
 		if err != nil {
 			return err
 		}
@@ -59,25 +63,47 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 	return a.complete(c, nodeNames)
 }
 
-// nodeText names a node and its devices for the question whether to remove it.
-func (a *app) nodeText(ctx context.Context, name string) (string, error) {
-	seen, err := a.client().StatusAnswer(ctx)
+// checkRemoval returns the word for the agent, when nobody is asked. An agent of 0.3.0 takes no short ID, and
+// chooses between two members of one name. Any other word goes to the agent as it is, since it may be an alias.
+func checkRemoval(ctx context.Context, agent *client.Client, word string) (string, error) {
+	if _, err := identity.ParseNodeID(word); err == nil {
+		return word, nil
+	}
+	nodes, err := agent.Nodes(ctx)
 	if err != nil {
 		return "", err
 	}
-	i := slices.IndexFunc(seen.Nodes, func(n client.Node) bool { return n.Name == name || n.ID.String() == name })
-	if i < 0 {
-		return strconv.Quote(name), nil // the agent may know it by an alias
+	found, err := cluster.Finder{Nodes: nodes}.Exactly(word)
+	if errors.Is(err, client.NotFound) || err == nil && found.Name == word && found.State != client.NodeRemoved {
+		return word, nil
+	}
+	return found.ID.String(), err
+}
+
+// confirmRemoval asks whether to remove a node. It returns the NodeID of the node that it has shown, or ""
+// if the answer is no.
+func (a *app) confirmRemoval(ctx context.Context, agent *client.Client, word string) (string, error) {
+	seen, err := agent.StatusAnswer(ctx)
+	if err != nil {
+		return "", err
+	}
+	config, _ := configs.Load(a.configPath) // without it there are no aliases
+	found, err := cluster.Finder{Nodes: seen.Nodes, Aliases: config.Cluster.Nodes}.Exactly(word)
+	if err != nil || found.Self { // the agent refuses to remove itself, and says what to do
+		return found.ID.String(), err
 	}
 	var devices []string
 	for _, d := range seen.Devices {
-		if d.NodeID == seen.Nodes[i].ID {
+		if d.NodeID == found.ID {
 			devices = append(devices, d.Name)
 		}
 	}
-	text := fmt.Sprintf("%s (%s)", seen.Nodes[i].Name, seen.Nodes[i].ID.Short())
+	who := fmt.Sprintf("%s (%s)", cmp.Or(found.Name, "the unknown host"), found.ID.Short())
 	if len(devices) > 0 {
-		text += " with its " + output.Few(devices)
+		who += " with its " + output.Few(devices)
 	}
-	return text, nil
+	if sure, err := a.streams().Confirm(ctx, "remove "+who+" from the cluster, for good? [y/N] ", false); !sure || err != nil {
+		return "", err
+	}
+	return found.ID.String(), nil
 }

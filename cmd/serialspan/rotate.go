@@ -21,14 +21,17 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		Long: "rotate makes a new key for the cluster secret. The members hand it on to each other, and use it as soon " +
 			"as all have it that can be reached. Sessions continue. A member that was away gets the key when it is " +
 			"back, unless it missed more than two rotations. If you end this command or restart the agent, the " +
-			"rotation continues.",
+			"rotation continues.\n\n" +
+			"Without cluster.admins, rotate refuses while a member has not removed a host that you have removed here.",
 		Args: cobra.NoArgs,
 	}
 	asJSON := jsonFlag(c)
-	dropOld := c.Flags().Bool("drop-old", false, "refuse older keys at once; then copy the new secret to members that are away now")
+	var request client.RotateRequest
+	c.Flags().BoolVar(&request.DropOld, "drop-old", false, "refuse older keys at once; then copy the new secret to members that are away now")
+	c.Flags().BoolVar(&request.Force, "force", false, "also if a member could give the new secret to a removed host")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		agent := a.client()
-		number, err := agent.RotateSecret(c.Context(), client.RotateRequest{DropOld: *dropOld})
+		number, err := agent.RotateSecret(c.Context(), request)
 		if err != nil {
 			return err
 		}

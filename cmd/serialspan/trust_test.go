@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // rotating is an agent whose rotation gets further each time that it is asked.
@@ -82,5 +85,68 @@ func TestNodesRemoveTells(t *testing.T) {
 	}
 	if r = command(t, "y\n", "nodes", "remove", "garage", "--socket", socket); r.code != 2 || !strings.Contains(r.err, "add --yes") {
 		t.Errorf("a script that does not say --yes: %+v", r)
+	}
+}
+
+// reinstalled is an agent with two members of one name. Like 0.3.0, it refuses no name.
+type reinstalled struct {
+	controltest.Agent
+	asked atomic.Value // the last argument of RemoveNode
+}
+
+func (r *reinstalled) Nodes() []client.Node {
+	return append(r.Agent.Nodes(),
+		client.Node{Name: "shed", ID: controltest.ID(3), State: client.NodeDead}, client.Node{Name: "shed", ID: controltest.ID(4), State: client.NodeAlive})
+}
+
+func (r *reinstalled) RemoveNode(_ context.Context, node string) (client.Removal, error) {
+	r.asked.Store(node)
+	return client.Removal{}, nil
+}
+
+func TestNodesRemoveDoesNotLetTheAgentChoose(t *testing.T) {
+	agent := &reinstalled{}
+	socket, dead := serve(t, agent), controltest.ID(3)
+	for word, want := range map[string]string{"shed": "", dead.Short(): dead.String(), "garage": "garage", "an-alias": "an-alias"} {
+		agent.asked.Store("")
+		r := command(t, "", "nodes", "remove", word, "--yes", "--socket", socket)
+		if asked := agent.asked.Load(); asked != want || (r.code == 0) != (want != "") {
+			t.Errorf("%s: the agent got %q, want %q; %+v", word, asked, want, r)
+		}
+	}
+	// After a question the agent gets the ID that was shown.
+	for word, want := range map[string]string{"shed": "", dead.Short(): dead.String(), "garage": controltest.ID(2).String()} {
+		a := &app{in: strings.NewReader("y\n"), err: new(buffer)}
+		node, err := a.confirmRemoval(t.Context(), client.New(client.Config{Socket: socket}), word)
+		if errors.Is(err, client.Ambiguous) != (want == "") || want != "" && node != want {
+			t.Errorf("%s: %q, %v; want %q", word, node, err, want)
+		}
+	}
+}
+
+// restored is an agent that stands in for the member of its backup until it restarts.
+type restored struct {
+	controltest.Agent
+	restarted atomic.Bool
+}
+
+func (r *restored) TakeIdentityBack(context.Context) (identity.NodeID, error) {
+	return controltest.ID(1), nil
+}
+
+func (r *restored) Restart() error { r.restarted.Store(true); return nil }
+
+func (r *restored) Status() client.Status {
+	s := r.Agent.Status()
+	if r.restarted.Load() {
+		s.ID = controltest.ID(5)
+	}
+	return s
+}
+
+func TestAcceptBoardNamesTheStandIn(t *testing.T) {
+	r := command(t, "", "accept", "--board", "--socket", serve(t, &restored{}))
+	if r.code != 0 || !strings.Contains(r.out, controltest.ID(5).String()) || !strings.Contains(r.err, "serialspan nodes remove "+controltest.ID(1).String()) {
+		t.Errorf("%+v", r)
 	}
 }

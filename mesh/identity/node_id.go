@@ -34,9 +34,22 @@ func NodeIDOf(key ed25519.PublicKey) NodeID {
 // String returns the 26-character text form.
 func (id NodeID) String() string { return lowerBase32.EncodeToString(id[:]) }
 
+// shortLen is the length of the short text form.
+const shortLen = 8
+
 // Short returns the first 8 characters of the text form, for tables and logs.
 // It is enough to distinguish the members of one cluster, but it proves nothing.
-func (id NodeID) Short() string { return id.String()[:8] }
+func (id NodeID) Short() string { return id.String()[:shortLen] }
+
+// Matches reports whether a word that a person has typed means the member with this NodeID and name. The
+// word is the name, or at least the Short form of the NodeID, in either case. A whole NodeID never counts
+// as a name, because a member can choose any name.
+func (id NodeID) Matches(word, name string) bool {
+	if whole, err := ParseNodeID(word); err == nil {
+		return id == whole
+	}
+	return word != "" && word == name || len(word) >= shortLen && strings.HasPrefix(id.String(), strings.ToLower(word))
+}
 
 // IsZero reports whether id names nobody.
 func (id NodeID) IsZero() bool { return id == NodeID{} }

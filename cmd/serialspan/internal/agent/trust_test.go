@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -189,4 +190,98 @@ func TestRemoveEndsSessions(t *testing.T) {
 			})
 		})
 	}
+}
+
+// After a reinstall two members have one name. A removal by that name is refused, also by an agent that has just
+// started. Once the old member is removed, the name means the new one, and the list has that first.
+func TestRemoveNeedsOneMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := h.start(&node{name: "server"})
+		through := []string{server.addr.String()}
+		sheds := []*node{h.start(&node{name: "shed", join: through}), h.start(&node{name: "shed", join: through})}
+		slices.SortFunc(sheds, func(a, b *node) int { return a.Status().ID.Compare(b.Status().ID) })
+		dead, living := sheds[0].Status().ID, sheds[1].Status().ID
+		time.Sleep(5 * time.Second)
+		sheds[0].crash()
+		time.Sleep(time.Minute)
+		h.restart(server)
+		if _, err := server.RemoveNode(t.Context(), "shed"); !errors.Is(err, client.Ambiguous) || !strings.Contains(err.Error(), dead.String()+" (offline)") {
+			t.Fatalf("remove by name: %v", err)
+		}
+		for _, word := range []string{"shed", living.Short()} {
+			if pong, err := server.Ping(t.Context(), word); err != nil || pong.ID != living {
+				t.Errorf("ping %s: %v, %v", word, pong.ID, err)
+			}
+		}
+		if removal, err := server.RemoveNode(t.Context(), dead.Short()); err != nil || removal.ID != dead {
+			t.Fatalf("remove by short ID: %+v, %v", removal, err)
+		}
+		time.Sleep(time.Second)
+		first := server.Nodes()[slices.IndexFunc(server.Nodes(), func(n client.Node) bool { return n.Name == "shed" })]
+		if removal, err := server.RemoveNode(t.Context(), "shed"); err != nil || removal.ID != living || first.ID != living {
+			t.Errorf("remove by name: %+v, %v; the list begins with %v", removal, err, first.ID)
+		}
+	})
+}
+
+// Without administrators each member has to remove a guest. Until then a rotation is refused, and each
+// message has the command that is left. A host that joins later has no problem.
+func TestGuestIsRemovedOnEachMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := h.start(&node{name: "server"})
+		join := func(name string) *node { return h.start(&node{name: name, join: []string{server.addr.String()}}) }
+		_, ownSecret := h.ownSecret()
+		attic, shed := join("attic"), join("shed")
+		guest := h.start(&node{name: "guest", join: attic.join, change: ownSecret})
+		time.Sleep(15 * time.Second)
+		command := "serialspan nodes remove " + guest.Status().ID.String()
+		remove := func(n *node) string {
+			t.Helper()
+			removal, err := n.RemoveNode(t.Context(), guest.Status().ID.String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(5 * time.Second)
+			return strings.Join(removal.Notes, "\n")
+		}
+		wantRefusal := func(members string) {
+			t.Helper()
+			_, err := server.RotateSecret(t.Context(), client.RotateRequest{})
+			if !errors.Is(err, client.Refused) || !strings.Contains(err.Error(), "guest is not removed on "+members+"; run there: "+command) {
+				t.Fatalf("rotate: %v", err)
+			}
+		}
+		if notes := remove(server); !strings.Contains(notes, "run on attic, shed: "+command) {
+			t.Errorf("notes: %q", notes)
+		}
+		wantRefusal("attic, shed")
+		remove(attic)
+		wantRefusal("shed")
+		if problems := shed.Status().Problems; len(problems) != 1 || !strings.HasSuffix(problems[0], command) {
+			t.Errorf("shed reports %q", problems)
+		}
+		if notes := remove(shed); strings.Contains(notes, "nodes remove") {
+			t.Errorf("notes of the last one: %q", notes)
+		}
+		if _, err := server.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if guest.Status().Key.Number != 1 || shed.Status().Key.Number != 2 {
+			t.Errorf("the guest has key %d, the shed key %d", guest.Status().Key.Number, shed.Status().Key.Number)
+		}
+		if !guest.reports("removed")() || guest.reports("nodes remove")() {
+			t.Errorf("the guest reports %q", guest.Status().Problems)
+		}
+		guest.stop()
+		later := join("later")
+		time.Sleep(15 * time.Second)
+		h.waitForNoProblem(server, attic, shed, later)
+		wantRefusal("later")
+		if number, err := server.RotateSecret(t.Context(), client.RotateRequest{Force: true}); err != nil || number != 3 {
+			t.Errorf("rotate by force: key %d, %v", number, err)
+		}
+	})
 }

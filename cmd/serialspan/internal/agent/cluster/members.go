@@ -105,39 +105,12 @@ func (c *Cluster) LivingMetered() (ids []identity.NodeID) {
 
 // member finds a member for a command. While the agent is starting, it first waits until that member
 // is alive.
-func (c *Cluster) member(ctx context.Context, node string) (mesh.Member, error) {
+func (c *Cluster) member(ctx context.Context, node string) (client.Node, error) {
 	c.Start.Await(ctx, func() bool {
-		m, err := c.findMember(node)
-		return err == nil && m.State == mesh.Alive
+		n, err := c.finder().Member(node)
+		return err == nil && n.State == client.NodeAlive
 	})
-	return c.findMember(node)
-}
-
-// findMember finds a member by name or NodeID. If several have the name, it returns the one that is
-// alive.
-func (c *Cluster) findMember(node string) (mesh.Member, error) {
-	id, _ := identity.ParseNodeID(node)
-	var found []mesh.Member
-	alive := 0
-	for _, m := range c.Mesh.Members() {
-		switch {
-		case m.ID == id:
-			return m, nil
-		case m.Name != node:
-		case m.State == mesh.Alive:
-			found = append([]mesh.Member{m}, found...)
-			alive++
-		default:
-			found = append(found, m)
-		}
-	}
-	switch {
-	case len(found) == 0:
-		return mesh.Member{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "find host %q: no such member", node)
-	case alive > 1:
-		return mesh.Member{}, client.Errorf(client.Ambiguous, "name one of them by its id; \"serialspan nodes --json\" shows it", "find host %q: %d members have the name", node, alive)
-	}
-	return found[0], nil
+	return c.finder().Member(node)
 }
 
 // Answers reports whether a node answers a ping.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
@@ -34,6 +35,11 @@ func (c *Cluster) Invite() (client.Invitation, error) {
 
 // RotateSecret implements control.Cluster.
 func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest) (uint32, error) {
+	if !request.Force {
+		if err := c.checkRemovals(); err != nil {
+			return 0, err
+		}
+	}
 	number, err := c.Mesh.Rotate(mesh.RotateOptions{DropOld: request.DropOld})
 	switch {
 	case errors.Is(err, mesh.ErrNotAdmin):
@@ -43,6 +49,45 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 	}
 	c.log.Info("cluster secret is rotated on request", "user", control.CallerOf(ctx).User, "key", number)
 	return number, nil
+}
+
+// checkRemovals fails if a member would give a new secret to a node that this one has removed. With
+// administrators there is no such member: they alone rotate, and all members obey their removals.
+func (c *Cluster) checkRemovals() error {
+	if len(c.settings.Admins()) > 0 {
+		return nil
+	}
+	var causes, commands []string
+	for _, r := range c.Mesh.Removals() {
+		if r.By != c.Mesh.Self() || len(causes) == maxShown {
+			continue
+		}
+		if members := c.yetToRemove(r.ID); members != "" {
+			causes = append(causes, fmt.Sprintf("%s is not removed on %s", nameOr(r.Name, r.ID), members))
+			commands = append(commands, "serialspan nodes remove "+r.ID.String())
+		}
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	return client.Errorf(client.Refused, "run there: "+strings.Join(commands, " and ")+", or rotate all the same with --force",
+		"rotate cluster secret: a removed host could get the new one, because %s", strings.Join(causes, ", and "))
+}
+
+// yetToRemove names the members that have not signed the removal of a node, "" if there are none.
+func (c *Cluster) yetToRemove(node identity.NodeID) string {
+	signed := map[identity.NodeID]bool{}
+	for _, r := range c.Mesh.Removals() {
+		signed[r.By] = signed[r.By] || r.ID == node
+	}
+	var names []string
+	for _, m := range c.Mesh.Members() {
+		if !signed[m.ID] && !c.Mesh.IsRemoved(m.ID) {
+			names = append(names, nameOr(m.Name, m.ID))
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
 }
 
 // Key returns the state of the cluster secret.
@@ -66,13 +111,20 @@ func (c *Cluster) Key() *client.Key {
 
 // RemoveNode implements control.Cluster.
 func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, error) {
-	id, name, err := c.removable(ctx, node)
+	if _, err := identity.ParseNodeID(node); err != nil {
+		c.AwaitStart(ctx) // a second member of that name may not be heard yet
+	}
+	if err := ctx.Err(); err != nil {
+		return client.Removal{}, err
+	}
+	found, err := c.finder().Exactly(node)
 	if err != nil {
 		return client.Removal{}, err
 	}
+	id, name := found.ID, found.Name
 	if _, err := c.Mesh.Remove(id, name); err != nil {
 		if errors.Is(err, mesh.ErrRemoveSelf) {
-			return client.Removal{}, client.Errorf(client.Invalid, "", "%v", err)
+			return client.Removal{}, client.Errorf(client.Invalid, "run on the other members: serialspan nodes remove "+id.String(), "remove host %s: a host cannot remove itself", name)
 		}
 		return client.Removal{}, control.APIError(err)
 	}
@@ -83,12 +135,13 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 		Node: name, ID: id, Everywhere: slices.Contains(c.settings.Admins(), c.Mesh.Self()),
 		RotateSecret: config.Cluster.Admission == "secret",
 	}
-	if !r.Everywhere {
-		r.Notes = append(r.Notes, fmt.Sprintf("only this host has removed it: other members do so when %s is in their cluster.admins", c.Mesh.Self()))
+	elsewhere := c.whereElse(id)
+	if elsewhere != "" {
+		r.Notes = append(r.Notes, fmt.Sprintf("other members do not obey this host, which is not in cluster.admins; run on %s: serialspan nodes remove %s", elsewhere, id))
 	}
 	if r.RotateSecret {
 		note := "the removed host still has the cluster secret, and could join as a new member: run \"serialspan secret rotate\""
-		if !r.Everywhere {
+		if elsewhere != "" {
 			note += " after all members have removed it: any other member would give it the new secret"
 		}
 		r.Notes = append(r.Notes, note)
@@ -97,20 +150,16 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	return r, nil
 }
 
-// removable finds the node to remove, by its alias, its name or its NodeID. A NodeID need not
-// be that of a known member.
-func (c *Cluster) removable(ctx context.Context, node string) (id identity.NodeID, name string, err error) {
-	if alias, ok := c.settings.Current().Cluster.Nodes[node]; ok {
-		node = alias
+// whereElse names the hosts on which a person still has to remove a node, "" if there are none.
+func (c *Cluster) whereElse(node identity.NodeID) string {
+	admins := c.settings.Admins()
+	if slices.ContainsFunc(c.Mesh.Removals(), func(r mesh.Removal) bool { return r.ID == node && slices.Contains(admins, r.By) }) {
+		return ""
 	}
-	m, err := c.member(ctx, node)
-	if err == nil {
-		return m.ID, m.Name, nil
+	if i := slices.IndexFunc(admins, func(id identity.NodeID) bool { return !c.Mesh.IsRemoved(id) }); i >= 0 {
+		return c.NameOf(admins[i])
 	}
-	if id, parseErr := identity.ParseNodeID(node); parseErr == nil {
-		return id, "", nil
-	}
-	return id, "", err
+	return c.yetToRemove(node)
 }
 
 // mentions lists the places at which the configuration names a removed node.
@@ -158,22 +207,25 @@ func nameOr(name string, id identity.NodeID) string {
 	return name
 }
 
-// maxIgnored is how many ignored removals the status shows. Any member can make some.
-const maxIgnored = 3
+// maxShown is how many unfinished removals a status or an error names. Any member can make some.
+const maxShown = 3
 
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
 	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster))
 	config := c.settings.Current()
-	ignored := 0
+	for _, n := range c.RemovedNodes() {
+		all = append(all, mentions(config, n.ID)...)
+	}
+	// An ignored removal matters while its node is a member here. A host that joins later has never met that node.
+	var ignored []identity.NodeID
 	for _, r := range c.Mesh.Removals() {
-		switch {
-		case r.Honoured:
-			all = append(all, mentions(config, r.ID)...)
-		case !c.Mesh.IsRemoved(r.ID) && ignored < maxIgnored:
-			ignored++
-			all = append(all, problem.Newf(problem.RemovalIgnored, "host "+nameOr(r.Name, r.ID), "%s has removed it, but is not in cluster.admins here; to remove it here too, add %[1]s there", c.NameOf(r.By)))
+		_, isMember := (*c.names.Load())[r.ID]
+		if !isMember || r.ID == c.Mesh.Self() || c.Mesh.IsRemoved(r.ID) || c.Mesh.IsRemoved(r.By) || slices.Contains(ignored, r.ID) || len(ignored) == maxShown {
+			continue
 		}
+		ignored = append(ignored, r.ID)
+		all = append(all, problem.Newf(problem.RemovalIgnored, "host "+c.NameOf(r.ID), "%s has removed it, but is not in cluster.admins here; to remove it here too: serialspan nodes remove %s", c.NameOf(r.By), r.ID))
 	}
 	return all
 }

@@ -11,7 +11,6 @@
 package reachability
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,8 +79,9 @@ func (mon *Monitor) Nodes() []client.Node {
 		}
 		all = append(all, n)
 	}
+	// A member comes before a removed node of its name: "nodes remove" of 0.3.0 asks about the first of them.
 	all = append(all, mon.cluster.RemovedNodes()...)
-	slices.SortFunc(all, func(x, y client.Node) int { return cmp.Or(strings.Compare(x.Name, y.Name), x.ID.Compare(y.ID)) })
+	slices.SortStableFunc(all, func(x, y client.Node) int { return strings.Compare(x.Name, y.Name) })
 	return all
 }
 

@@ -328,7 +328,7 @@ func (a *Agent) RotateSecret(context.Context, client.RotateRequest) (uint32, err
 // RemoveNode knows the members that Nodes lists.
 func (a *Agent) RemoveNode(_ context.Context, node string) (client.Removal, error) {
 	for _, n := range a.Nodes() {
-		if n.Name == node && !n.Self {
+		if n.ID.Matches(node, n.Name) && !n.Self {
 			return client.Removal{Node: n.Name, ID: n.ID, RotateSecret: true, Notes: []string{"rotate the secret"}}, nil
 		}
 	}

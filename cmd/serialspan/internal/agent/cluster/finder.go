@@ -1,0 +1,84 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// Finder finds the node that a word in a command means: an alias, a name, or a NodeID as
+// identity.NodeID.Matches takes it. The agent and the commands both use it.
+type Finder struct {
+	Nodes   []client.Node     // a removed one is not found by its name, which a member may have by now
+	Aliases map[string]string // cluster.nodes of the configuration
+}
+
+// all returns each node that a word fits, once. A whole NodeID or an alias also fits a node that is not in
+// Nodes. That node has only an ID.
+func (f Finder) all(word string) (found []client.Node) {
+	exact, err := identity.ParseNodeID(word)
+	if err != nil {
+		exact, _ = identity.ParseNodeID(f.Aliases[word]) // zero if the word is no alias
+	}
+	for _, n := range append(slices.Clone(f.Nodes), client.Node{ID: exact}) {
+		name := n.Name
+		if n.State == client.NodeRemoved {
+			name = ""
+		}
+		fits := !n.ID.IsZero() && (n.ID == exact || n.ID.Matches(word, name))
+		if fits && !slices.ContainsFunc(found, func(other client.Node) bool { return other.ID == n.ID }) {
+			found = append(found, n)
+		}
+	}
+	return found
+}
+
+// Member returns the member that a word means. Of several it takes the one that is alive. The error is
+// client.NotFound or client.Ambiguous.
+func (f Finder) Member(word string) (client.Node, error) {
+	found := slices.DeleteFunc(f.all(word), func(n client.Node) bool { return n.State == "" || n.State == client.NodeRemoved })
+	if living := slices.DeleteFunc(slices.Clone(found), isOffline); len(living) > 0 {
+		return only(word, living)
+	}
+	return only(word, found[:min(len(found), 1)])
+}
+
+// Exactly is Member for a command that cannot be undone, so it never chooses between several nodes. The node
+// need not be a member.
+func (f Finder) Exactly(word string) (client.Node, error) { return only(word, f.all(word)) }
+
+func isOffline(n client.Node) bool { return n.State != client.NodeAlive }
+
+// only returns the one node that was found.
+func only(word string, found []client.Node) (client.Node, error) {
+	switch len(found) {
+	case 0:
+		return client.Node{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "find host %q: no such member", word)
+	case 1:
+		return found[0], nil
+	}
+	var choices []string
+	for _, n := range found {
+		state := "online"
+		if isOffline(n) {
+			state = "offline"
+		}
+		choices = append(choices, fmt.Sprintf("%s (%s)", n.ID, state))
+	}
+	return client.Node{}, client.Errorf(client.Ambiguous, "write the ID of one in its place: "+strings.Join(choices, " or "), "find host %q: %d members have the name", word, len(found))
+}
+
+// finder returns a Finder of the members, and of all nodes that somebody has removed.
+func (c *Cluster) finder() Finder {
+	f := Finder{Aliases: c.settings.Current().Cluster.Nodes}
+	for _, m := range c.Mesh.Members() {
+		f.Nodes = append(f.Nodes, c.NodeOf(m))
+	}
+	for _, r := range c.Mesh.Removals() {
+		f.Nodes = append(f.Nodes, client.Node{Name: r.Name, ID: r.ID, State: client.NodeRemoved})
+	}
+	return f
+}
