@@ -181,6 +181,27 @@ func (r *Registry) stillAt(opened Opened) []Status {
 	}}
 }
 
+// Renamed returns the stick that this machine has opened, if the same node publishes it only under another
+// name now.
+func (r *Registry) Renamed(opened Opened) (stick Status, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o := r.owners[opened.Owner]
+	if o == nil {
+		return Status{}, false
+	}
+	for name, h := range o.entries {
+		switch {
+		case !h.device.HasHardware(opened.Hardware):
+		case name == opened.Name:
+			return Status{}, false
+		case !ok || name < stick.Device.Name:
+			stick, ok = r.status(h), true
+		}
+	}
+	return stick, ok
+}
+
 // away returns the error for a device that is unplugged.
 func (r *Registry) away(query string, s Status) error {
 	if !s.OwnerAlive {

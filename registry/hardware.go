@@ -75,3 +75,9 @@ func (d Device) HasUniqueSerial() bool { return d.Hardware.HasOwnSerial() && !d.
 func (d Device) IsSameStick(other Device) bool {
 	return !d.HasTwin && !other.HasTwin && d.Hardware.IsSameStick(other.Hardware)
 }
+
+// HasHardware reports whether d is the stick that its owner has published with h before. A stick with a
+// unique serial number may be at another port now.
+func (d Device) HasHardware(h Hardware) bool {
+	return d.Hardware == h && h != Hardware{} || d.IsSameStick(Device{Hardware: h})
+}

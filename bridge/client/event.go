@@ -14,6 +14,7 @@ const (
 	EventPath      EventKind = "path"      // the path to a node has changed
 	EventPublished EventKind = "published" // a new device
 	EventWithdrawn EventKind = "withdrawn" // a device is not published any more
+	EventRenamed   EventKind = "renamed"   // a device has another name at the same node
 	EventUnplugged EventKind = "unplugged" //
 	EventFault     EventKind = "fault"     // a device cannot be opened
 	EventSilent    EventKind = "silent"    // a device sends nothing, although its port is open
@@ -55,6 +56,7 @@ type Event struct {
 	Direction string  `json:"direction,omitempty"` // of a gap: "to_device", "from_device" or "both"
 	Consumer  string  `json:"consumer,omitempty"`  // the program's node, if the device's node has noted it
 	Code      string  `json:"code,omitempty"`      // of a problem
+	Former    string  `json:"former,omitempty"`    // the old name of a renamed device
 }
 
 // Day has the states of a device in the last 24 hours, in steps, the oldest first. The last step is not

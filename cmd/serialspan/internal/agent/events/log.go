@@ -110,7 +110,11 @@ func (l *Log) Look(now journal.View) {
 	if l.SetClock(l.config.Clock.Wall(), skews, time.Now()) {
 		l.file.Changed()
 	}
-	l.added(l.Journal.Look(now, time.Now())...)
+	added := l.Journal.Look(now, time.Now())
+	if slices.ContainsFunc(added, func(e client.Event) bool { return e.Kind == client.EventRenamed }) {
+		l.file.Rewrite()
+	}
+	l.added(added...)
 }
 
 // ReportOwner is publish.Config.Report.

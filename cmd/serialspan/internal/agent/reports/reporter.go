@@ -57,8 +57,9 @@ type Reporter struct {
 	metered  *metered.Reports // the last reports of metered owners
 }
 
-// New returns a Reporter for the parts of an agent.
+// New returns a Reporter for the parts of an agent, which must not run yet.
 func New(c Config) *Reporter {
+	c.Events.SetFormerNames(c.Owner.StoredNames())
 	return &Reporter{
 		settings: c.Settings, cluster: c.Cluster, mesh: c.Cluster.Mesh, registry: c.Cluster.Registry, events: c.Events,
 		monitor: c.Monitor, owner: c.Owner, consumer: c.Consumer, log: c.Logger, metered: metered.NewReports(),

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -32,8 +33,8 @@ type AppendConfig struct {
 	MaxSize int64
 	// New returns the records that neither New nor All has returned yet, the oldest first.
 	New func() iter.Seq[[]byte]
-	// All returns the records that replace the file, when it is full or a write has failed. They
-	// should fill about half of MaxSize at most. Those beyond MaxSize are left out.
+	// All returns the records that replace the file, when it is full, a write has failed, or after Rewrite.
+	// They should fill about half of MaxSize at most. Those beyond MaxSize are left out.
 	All func() iter.Seq[[]byte]
 }
 
@@ -53,11 +54,12 @@ type AppendConfig struct {
 // A timer's goroutine makes the writes. Close and Remove wait for it.
 // An AppendFile is safe for concurrent use.
 type AppendFile struct {
-	config AppendConfig
+	config     AppendConfig
+	isOutdated atomic.Bool // Rewrite was called since the last write
 
 	writing  sync.Mutex // held during a write; guards the next two fields; taken before mu
 	size     int64
-	replaces bool // the next write replaces the file, whose end is no whole record
+	replaces bool // the next write replaces the file, which does not end with a whole record
 
 	mu       sync.Mutex
 	timer    *time.Timer // of the next write; nil: nothing has changed
@@ -66,7 +68,7 @@ type AppendFile struct {
 	err      error // of the last write
 }
 
-// ErrDamaged says that records are missing before the end of the file.
+// ErrDamaged says that records are missing before the end of the file, or that none can be read.
 var ErrDamaged = errors.New("some of its records are damaged")
 
 // OpenAppendFile calls each with the stored records, the oldest first; each may keep them. It reads the last
@@ -80,6 +82,8 @@ func OpenAppendFile(config AppendConfig, each func(record []byte)) (*AppendFile,
 	}
 	skipped, isDamaged := decode(content, each)
 	f.size, f.replaces = size, size == 0 || err != nil || skipped > 0
+	// The first record is never appended: it comes with a whole file, so no power cut can have cut it short.
+	isDamaged = isDamaged || skipped > 0 && skipped == len(content)
 	if err == nil && isDamaged && size <= config.MaxSize {
 		err = fmt.Errorf("read %s: %w", config.Path, ErrDamaged)
 	}
@@ -124,6 +128,12 @@ func (f *AppendFile) Changed() {
 	f.scheduleLocked(gatherTime)
 }
 
+// Rewrite is Changed for records that are stored already: the next write replaces the file.
+func (f *AppendFile) Rewrite() {
+	f.isOutdated.Store(true)
+	f.Changed()
+}
+
 func (f *AppendFile) scheduleLocked(least time.Duration) {
 	if f.timer == nil && !f.closed {
 		f.timer = time.AfterFunc(max(least, time.Until(f.refilled)-(writeBurst-1)*writeGap), f.Flush)
@@ -165,10 +175,10 @@ func (f *AppendFile) beginWrite() bool {
 
 // write appends to the file, or else replaces it. writing is held.
 func (f *AppendFile) write() (err error) {
-	if f.replaces || f.append() != nil {
+	if f.isOutdated.Swap(false) || f.replaces || f.append() != nil {
 		err = f.replace()
 	}
-	f.replaces = err != nil
+	f.replaces = err != nil || f.size == 0
 	return err
 }
 

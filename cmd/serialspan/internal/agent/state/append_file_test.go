@@ -126,6 +126,12 @@ func TestDamage(t *testing.T) {
 			t.Errorf("byte %d is flipped: %s", at, have)
 		}
 	}
+	for _, content := range [][]byte{make([]byte, len(whole)), bytes.Repeat([]byte(marker+"x"), 9), whole[:size-1]} {
+		write(content)
+		stored(t, path, ErrDamaged)
+	}
+	write(nil)
+	stored(t, path, nil)
 }
 
 func TestFailedWriteIsRepeated(t *testing.T) {

@@ -86,11 +86,9 @@ const (
 	maxQuery  = 1000 // bytes
 )
 
-// Remember notes which stick a query meant.
+// Remember notes which stick a query meant. For a query with a NodeID, that serves only to notice a rename.
 func (r *Resolver) Remember(query string, target use.Target) {
-	if query = strings.TrimSpace(query); registry.NamesNodeID(r.withNodeID(query)) {
-		return // the query has the NodeID
-	}
+	query = strings.TrimSpace(query)
 	now := openedStick{Node: r.config.Cluster.NameOf(target.Owner), NodeID: target.Owner, Device: target.Device, Hardware: target.Stick}
 	now.Trusts = r.config.Registry.Trusts(now.opened())
 	r.opened.Set(func(all map[string]openedStick) (map[string]openedStick, bool) {
@@ -169,7 +167,7 @@ func targetOf(s registry.Status) use.Target {
 }
 
 // Resolve returns the device that a query means on this machine. It asks no node, and its errors
-// are those of registry.Registry.Resolve, or an EarlyError.
+// are those of registry.Registry.Resolve, a RenamedError or an EarlyError.
 func (r *Resolver) Resolve(query string) (registry.Status, error) {
 	return judge(r, query, func() (registry.Status, error) {
 		return r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
@@ -251,10 +249,11 @@ func IsEarly(err error) bool {
 	return is
 }
 
-// judge returns what find returns. It makes an EarlyError of an error that cannot be trusted.
+// judge returns what find returns. It names a rename, and makes an EarlyError of an error that cannot be trusted.
 func judge[T any](r *Resolver, query string, find func() (T, error)) (T, error) {
 	isStarting := r.config.Cluster.IsStarting()
 	found, err := find()
+	err = r.withRename(strings.TrimSpace(query), err)
 	away, isAway := errors.AsType[*registry.AwayError](err)
 	isAbsent := errors.Is(err, registry.ErrNotFound) || isAway && !away.Device.OwnerAlive
 	switch {

@@ -51,6 +51,8 @@ type entry struct {
 	IsPublic bool `cbor:"19,keyasint,omitempty"`
 	// IsBeforeRun: it happened between the last record of the run before and the start of its own.
 	IsBeforeRun bool `cbor:"20,keyasint,omitempty"`
+	// Former is the old name in an event of a rename. Releases up to 0.3.0 ignore it, and show the text.
+	Former string `cbor:"21,keyasint,omitempty"`
 
 	object   string // of a problem, whose text may differ between repeats
 	likeness uint64 // see likenessOf
@@ -59,7 +61,7 @@ type entry struct {
 // tidy bounds the texts.
 func (e *entry) tidy() {
 	e.Text, e.Group = clip(e.Text, maxText), clip(e.Group, 2*maxName)
-	for _, name := range []*string{(*string)(&e.Kind), &e.Node, &e.Device, &e.Direction, &e.Consumer, &e.Code} {
+	for _, name := range []*string{(*string)(&e.Kind), &e.Node, &e.Device, &e.Direction, &e.Consumer, &e.Code, &e.Former} {
 		*name = clip(*name, maxName)
 	}
 }
@@ -87,7 +89,7 @@ func (e *entry) include(before *entry) {
 func (e *entry) event() client.Event {
 	event := client.Event{
 		Number: e.Number, Kind: e.Kind, Node: e.Node, Device: e.Device, Text: e.Text, Wrong: e.Wrong,
-		Lasted: client.Seconds(e.Longest), Count: e.Count, Direction: e.Direction, Consumer: e.Consumer, Code: e.Code,
+		Lasted: client.Seconds(e.Longest), Count: e.Count, Direction: e.Direction, Consumer: e.Consumer, Code: e.Code, Former: e.Former,
 	}
 	if e.Times > 1 {
 		event.Times, event.Over = int(e.Times), client.Seconds(e.At-e.First)

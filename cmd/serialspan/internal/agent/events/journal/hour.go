@@ -1,9 +1,11 @@
 package journal
 
 import (
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry"
 )
 
 const (
@@ -53,16 +55,15 @@ func (h *hour) answer() client.Hour {
 }
 
 // followTraffic takes the byte counts of this node's devices.
-func (j *Journal) followTraffic(now map[string]client.Traffic, at time.Time) {
+// An hour stays while the registry has its device, since the registry shows a rename later than the counts do.
+func (j *Journal) followTraffic(now View, at time.Time) {
 	for name := range j.hours {
-		if _, present := now[name]; !present {
+		isListed := func(d registry.Status) bool { return d.Owner == j.host.ID && d.Device.Name == name }
+		if _, present := now.Traffic[name]; !present && !slices.ContainsFunc(now.Devices, isListed) {
 			delete(j.hours, name)
 		}
 	}
-	if j.hours == nil {
-		j.hours = map[string]*hour{}
-	}
-	for name, traffic := range now {
+	for name, traffic := range now.Traffic {
 		if j.hours[name] == nil {
 			j.hours[name] = &hour{}
 		}

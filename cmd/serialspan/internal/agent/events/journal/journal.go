@@ -13,7 +13,8 @@
 // largest group loses an event first, so a flood in one group pushes out no other (keep.go).
 //
 // For each device it also keeps the states of the last day (day.go). For those of this node it keeps the
-// number of bytes in the last hour (hour.go), which is not stored.
+// number of bytes in the last hour (hour.go), which is not stored. All of that follows a device to a new name
+// (renames.go).
 package journal
 
 import (
@@ -63,13 +64,14 @@ type Journal struct {
 	runs    runs
 	days    days
 	hours   map[string]*hour // by device of this node
+	holders holders
 	seen    seen
 }
 
 // New returns an empty journal, whose present run begins at this time. Call Restore for the stored
 // records, and then Start.
 func New(host Host, at time.Time) *Journal {
-	return &Journal{host: host, began: at, seen: seen{self: host.Name}}
+	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: holders{}, seen: seen{self: host.Name}}
 }
 
 // Start adds the present run with its first event. If the run before it has not stopped, an event says so.
@@ -111,14 +113,16 @@ func (j *Journal) Stop(failure error, at time.Time) {
 	j.runs.present().HasStopped = true
 }
 
-// Look compares now with the state of the last call, and returns the events in between.
+// Look compares now with the state of the last call, and returns the events in between. After
+// an event of a rename, earlier records are out of date: store AllRecords in their place.
 func (j *Journal) Look(now View, at time.Time) (added []client.Event) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.followTraffic(now.Traffic, at)
+	renames := j.followRenames(now)
+	j.followTraffic(now, at)
 	j.followStates(now, at)
-	for _, e := range j.seen.compare(now, at) {
-		next := entry{Kind: e.Kind, Node: e.Node, Device: e.Device, Text: e.Text, Wrong: e.Wrong, Group: membersGroup, IsPublic: true}
+	for _, e := range append(renames, j.seen.compare(now, at)...) {
+		next := entry{Kind: e.Kind, Node: e.Node, Device: e.Device, Former: e.Former, Text: e.Text, Wrong: e.Wrong, Group: membersGroup, IsPublic: true}
 		if e.Node == j.host.Name && e.Device != "" {
 			next.Group = deviceGroup(e.Device)
 		}

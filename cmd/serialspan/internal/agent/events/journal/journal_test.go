@@ -108,6 +108,20 @@ func TestEvents(t *testing.T) {
 			d.Device.Hardware.Serial = "B77"
 			h.view.Devices = append(h.view.Devices, d)
 		}, []string{"published: attic has a new device, meter2"}},
+		{"renamed", func(h *house) { h.view.Devices[0].Device.Name = "lock" }, []string{renamed("zwave", "lock")}},
+		{"renamed, and gossip brings the new name first", func(h *house) {
+			h.view.Devices = append(h.view.Devices, device("garage", 1, "lock"))
+			h.look(time.Second)
+			h.view.Devices = h.view.Devices[1:]
+		}, []string{renamed("zwave", "lock")}},
+		{"renamed, and gossip withdraws the old name first", func(h *house) {
+			h.view.Devices = nil
+			h.look(time.Second)
+			h.view.Devices = []registry.Status{device("garage", 1, "lock")}
+		}, []string{renamed("zwave", "lock"), "published: garage has a new device, lock"}},
+		{"another stick under another name", func(h *house) {
+			h.view.Devices[0].Device.Name, h.view.Devices[0].Device.Hardware.Serial = "lock", "C99XYZ"
+		}, []string{"published: garage has a new device, lock", "withdrawn: garage does not publish zwave any more"}},
 		{"withdrawn", func(h *house) { h.view.Devices = nil }, []string{"withdrawn: garage does not publish zwave any more"}},
 		{"one name for two", func(h *house) {
 			other := device("attic", 2, "zwave")
@@ -124,6 +138,32 @@ func TestEvents(t *testing.T) {
 		}
 		if again := h.look(10 * time.Second); len(again) > 0 {
 			t.Errorf("%s: told again: %q", test.name, again)
+		}
+	}
+}
+
+func renamed(from, to string) string {
+	return "renamed: " + from + " on garage was renamed to " + to + "; programs and attachments need the new name"
+}
+
+// TestSwappedNames: each of two sticks takes its events along, and a third with one of the names keeps its own.
+func TestSwappedNames(t *testing.T) {
+	h := newHouse()
+	h.view.Devices = append(h.view.Devices, device("garage", 1, "lock"), device("attic", 2, "lock"))
+	h.view.Devices[1].Device.Hardware.Serial, h.view.Devices[2].Device.Hardware.Serial = "B77QRS", "C99XYZ"
+	h.look(time.Second)
+	for _, d := range h.view.Devices {
+		h.j.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: d.Device.Name, Text: d.Device.Hardware.Serial}, Node: d.OwnerName}, h.now)
+	}
+	h.view.Devices[0].Device.Name, h.view.Devices[1].Device.Name = "lock", "zwave"
+	if have := h.look(time.Second); !slices.Equal(have, []string{renamed("lock", "zwave"), renamed("zwave", "lock")}) {
+		t.Errorf("%q", have)
+	}
+	for _, d := range h.view.Devices {
+		all := h.j.Timeline(journal.Subject{Device: d.Device.Name, Node: d.OwnerName, IsShared: true}, h.now)
+		gaps := slices.DeleteFunc(all, func(e client.Event) bool { return e.Kind != client.EventGap })
+		if len(gaps) != 1 || !strings.HasSuffix(gaps[0].Text, d.Device.Hardware.Serial) {
+			t.Errorf("%s on %s has %+v", d.Device.Name, d.OwnerName, gaps)
 		}
 	}
 }

@@ -18,8 +18,14 @@ type Subject struct {
 	IsShared bool
 }
 
+// is reports whether s is the device with this name. node is empty if it is not known.
+func (s Subject) is(device, node string) bool {
+	return device == s.Device && (!s.IsShared || node == "" || node == s.Node)
+}
+
+// hasDevice reports whether e is about s. A rename is about both names.
 func (s Subject) hasDevice(e *entry) bool {
-	return e.Device == s.Device && (!s.IsShared || e.Node == "" || e.Node == s.Node)
+	return s.is(e.Device, e.Node) || e.Former != "" && s.is(e.Former, e.Node)
 }
 
 // Timeline returns this host's events about a device, about its node, and about the ends and starts of
@@ -49,7 +55,7 @@ func (j *Journal) LastNode(device, at string) (node string, ok bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	for _, e := range slices.Backward(j.entries) {
-		if e.Device == device && device != "" && (at == "" || e.Node == at) {
+		if (e.Device == device || e.Former == device) && device != "" && (at == "" || e.Node == at) {
 			if ok = true; e.Node != "" {
 				return e.Node, true
 			}
@@ -88,7 +94,7 @@ func Merge(self string, own []client.Event, owner string, owners []client.Event)
 func isSeenByAll(kind client.EventKind) bool {
 	return slices.Contains([]client.EventKind{
 		client.EventStopped, client.EventBack, client.EventPublished, client.EventWithdrawn, client.EventUnplugged,
-		client.EventFault, client.EventSilent, client.EventMoved, client.EventTaken,
+		client.EventFault, client.EventSilent, client.EventMoved, client.EventTaken, client.EventRenamed,
 	}, kind)
 }
 

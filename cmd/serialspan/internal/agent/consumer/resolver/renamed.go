@@ -1,0 +1,60 @@
+package resolver
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// RenamedError says that the stick which this machine has opened by a query has another name now.
+type RenamedError struct {
+	Query string
+	Node  string // the owner, for people
+	Now   string // a query that finds the stick
+	Err   error  // a registry.NotFoundError, or a registry.ChangedError if another node has the old name
+}
+
+// Error leaves out the text of Err, whose advice does not lead to the stick.
+func (e *RenamedError) Error() string {
+	text := fmt.Sprintf("device %q on host %s was renamed to %q; use the new name", e.Query, e.Node, e.Now)
+	if errors.Is(e.Err, registry.ErrChanged) {
+		text += ", or accept the other stick that has the old one: serialspan accept " + naming.ShellWord(e.Query)
+	}
+	return text
+}
+
+// Unwrap returns Err.
+func (e *RenamedError) Unwrap() error { return e.Err }
+
+// withRename returns a RenamedError if a rename is the cause of err, and otherwise err.
+func (r *Resolver) withRename(query string, err error) error {
+	if !errors.Is(err, registry.ErrNotFound) && !errors.Is(err, registry.ErrChanged) {
+		return err
+	}
+	name, _, _ := strings.Cut(query, "@")
+	opened := r.known(query)
+	if opened == nil || opened.Name != name { // labels do not depend on the name
+		return err
+	}
+	stick, ok := r.config.Registry.Renamed(*opened)
+	if !ok {
+		return err
+	}
+	now := stick.Device.Name + query[len(name):]
+	if !r.leadsTo(now, stick) {
+		now = stick.Device.Name + "@" + stick.Owner.String()
+	}
+	return &RenamedError{Query: query, Node: r.config.Cluster.NameOf(stick.Owner), Now: now, Err: err}
+}
+
+// leadsTo reports whether a query means a stick on this machine, also if the stick is away.
+func (r *Resolver) leadsTo(query string, stick registry.Status) bool {
+	found, err := r.config.Registry.Resolve(r.withNodeID(query), r.known(query))
+	if away, ok := errors.AsType[*registry.AwayError](err); ok {
+		found = away.Device
+	}
+	return found.Owner == stick.Owner
+}

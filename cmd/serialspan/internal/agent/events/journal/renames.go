@@ -1,0 +1,142 @@
+package journal
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// holders has the hardware that last had each name at each node. It keeps up to maxDevices names that are
+// withdrawn, because gossip may withdraw the old name of a device before it brings the new one.
+type holders map[place]registry.Hardware
+
+// rename says that a node publishes a stick under another name.
+type rename struct {
+	from, to place
+	former   Subject // the device under its old name
+}
+
+// follow returns the renames since the last call, ordered by their old names. A stick is renamed when it
+// has lost its name, and its node lists it under another.
+func (h holders) follow(devices []registry.Status) (all []rename) {
+	listed := make(map[place]*registry.Device, len(devices))
+	for i, d := range devices {
+		listed[place{d.Owner, d.Device.Name}] = &devices[i].Device
+	}
+	for p, hardware := range h {
+		if d := listed[p]; d != nil && d.HasHardware(hardware) {
+			continue
+		}
+		i := slices.IndexFunc(devices, func(d registry.Status) bool { return d.Owner == p.owner && d.Device.HasHardware(hardware) })
+		if i >= 0 {
+			isShared := slices.ContainsFunc(devices, func(d registry.Status) bool { return d.Owner != p.owner && d.Device.Name == p.name })
+			all = append(all, rename{p, place{p.owner, devices[i].Device.Name}, Subject{p.name, nodeOf(devices[i]), isShared}})
+		}
+		if i >= 0 || len(h) > len(devices)+maxDevices {
+			delete(h, p)
+		}
+	}
+	for p, d := range listed {
+		h[p] = d.Hardware
+	}
+	slices.SortFunc(all, func(a, b rename) int {
+		return cmp.Or(strings.Compare(a.from.name, b.from.name), a.from.owner.Compare(b.from.owner))
+	})
+	return all
+}
+
+// SetFormerNames says which hardware had each name at this node in the last run. With that, Look also
+// finds a rename by a rule that was edited while the agent was stopped. Call it before the first Look.
+func (j *Journal) SetFormerNames(names map[string]registry.Hardware) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for name, hardware := range names {
+		j.holders[place{j.host.ID, name}] = hardware
+	}
+}
+
+// followRenames gives all that the journal has of a renamed device its new name, and returns an event for
+// each rename. Each thing moves only once, since two devices may have swapped their names. mu is held.
+func (j *Journal) followRenames(now View) (events []client.Event) {
+	renames := j.holders.follow(now.Devices)
+	if len(renames) == 0 {
+		return nil
+	}
+	j.renameEntries(renames)
+	j.renameDays(renames)
+	j.renameHours(renames)
+	j.seen.rename(renames)
+	for _, r := range renames {
+		text := fmt.Sprintf("%s on %s was renamed to %s; programs and attachments need the new name", r.from.name, r.former.Node, r.to.name)
+		events = append(events, client.Event{Kind: client.EventRenamed, Node: r.former.Node, Device: r.to.name, Former: r.from.name, Text: text})
+	}
+	return events
+}
+
+// newName returns the name of a device of a node after the renames.
+func newName(renames []rename, device, node string) string {
+	for _, r := range renames {
+		if r.former.is(device, node) {
+			return r.to.name
+		}
+	}
+	return device
+}
+
+// renameEntries leaves the texts as they are: they say what the device was called at their time.
+func (j *Journal) renameEntries(renames []rename) {
+	for _, e := range j.entries {
+		name := newName(renames, e.Device, e.Node)
+		if e.Group == deviceGroup(e.Device) {
+			e.Group = deviceGroup(name)
+		}
+		e.Device = name
+		e.likeness = likenessOf(e)
+	}
+}
+
+func (j *Journal) renameDays(renames []rename) {
+	for _, d := range j.days.all {
+		d.Device = newName(renames, d.Device, d.Node)
+	}
+	present := map[[2]string]*day{}
+	for _, d := range j.days.present {
+		present[[2]string{d.Device, d.Node}] = d
+	}
+	j.days.present = present
+}
+
+func (j *Journal) renameHours(renames []rename) {
+	moved := map[string]*hour{}
+	for _, r := range renames {
+		if h := j.hours[r.from.name]; h != nil && r.from.owner == j.host.ID {
+			h.last = client.Traffic{} // the device counts from 0 under its new name
+			moved[r.to.name] = h
+			delete(j.hours, r.from.name)
+		}
+	}
+	maps.Copy(j.hours, moved)
+}
+
+// rename moves the last states of devices to their new names, so that they are neither withdrawn nor new.
+// A name that was in use keeps its own state: a stick that replaces an unplugged one brings the device back.
+func (s *seen) rename(renames []rename) {
+	moved := map[place]registry.Status{}
+	for _, r := range renames {
+		if before, known := s.devices[r.from]; known {
+			before.Device.Silent = "" // under the new name the owner knows of no silence, although it may last
+			moved[r.to] = before
+			delete(s.devices, r.from)
+		}
+	}
+	for p, before := range moved {
+		if _, known := s.devices[p]; !known {
+			s.devices[p] = before
+		}
+	}
+}

@@ -1,0 +1,113 @@
+package agent_test
+
+import (
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// TestRename: both hosts tell of a rename, and the device keeps its past, also after restarts. A program
+// that opens the old name learns the new one.
+func TestRename(t *testing.T) {
+	for _, how := range []string{"by command", "by a rule", "by a rule, while the agent is stopped"} {
+		t.Run(how, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { renameStick(t, how) }) })
+	}
+}
+
+func renameStick(t *testing.T, how string) {
+	h, s := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()
+	garage := s.node("garage", nil)
+	garage.clock = (&hostClock{hasBattery: true}).boot()
+	h.start(garage)
+	server := h.start(&node{name: "server", join: []string{garage.addr.String()}, clock: (&hostClock{hasBattery: true}).boot()})
+	s.plug("garage")
+	h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
+	queries := []string{"stick", "stick@garage", "stick@" + garage.Status().ID.String()}
+	for _, query := range queries {
+		port, err := server.use(t.Context(), query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.WriteString(port, "word"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		port.Close()
+		time.Sleep(time.Second) // until the owner knows
+	}
+	for _, at := range []string{"", "garage"} {
+		s.plug(at)
+		time.Sleep(10 * time.Minute)
+	}
+
+	rules := garage.change
+	edited := func(c *configs.Config) { rules(c); c.Devices.Rules[0].Name = "door" }
+	switch how {
+	case "by command":
+		if _, err := garage.Publish(t.Context(), client.PublishRequest{Port: "stick", Name: "door"}); err != nil {
+			t.Fatal(err)
+		}
+	case "by a rule":
+		garage.change = edited
+		garage.ReloadNow()
+	default:
+		garage.stop()
+		garage.change = edited
+		h.start(garage)
+	}
+	time.Sleep(time.Minute)
+	if r, err := server.Timeline(t.Context(), "door"); err != nil || !strings.HasSuffix(how, "stopped") && slices.Max(r.Hour.ToDevice) == 0 {
+		t.Errorf("the last hour has no traffic: %+v, %v", r.Hour, err)
+	}
+	for _, when := range []string{"at once", "after a restart"} {
+		for _, n := range []*node{garage, server} {
+			own := slices.DeleteFunc(n.Events(0), func(e client.Event) bool { return e.Device != "door" || e.Code != "" })
+			if want := []client.EventKind{client.EventUnplugged, client.EventBack, client.EventRenamed}; !slices.Equal(kinds(own), want) {
+				t.Errorf("%s %s has %+v", when, n.name, own)
+			}
+			for _, name := range []string{"door", "stick"} {
+				r, err := n.Timeline(t.Context(), name)
+				if renames := slices.DeleteFunc(r.Events, func(e client.Event) bool { return e.Former != "stick" }); err != nil || len(renames) != 1 {
+					t.Fatalf("%s %s tells of %s: %+v, %v", when, n.name, name, renames, err)
+				}
+				if hasDay := strings.ContainsRune(r.Day.States, client.DayAway); hasDay != (name == "door") {
+					t.Errorf("%s %s has for %s the day %s", when, n.name, name, r.Day.States)
+				}
+			}
+		}
+		for _, query := range queries {
+			if _, err := server.Resolve(query); err == nil || !strings.Contains(err.Error(), `renamed to "`+strings.Replace(query, "stick", "door", 1)+`"`) {
+				t.Errorf("%s %s is: %v", when, query, err)
+			}
+		}
+		for _, n := range []*node{garage, server} {
+			n.stop()
+			h.start(n)
+			time.Sleep(time.Minute)
+		}
+	}
+}
+
+// TestZeroedEvents: the agent says that it has lost its events.
+func TestZeroedEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{})
+		edge := h.start(&node{name: "edge"})
+		time.Sleep(time.Second)
+		edge.stop()
+		if err := os.WriteFile(eventsFile(edge), make([]byte, 4096), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if all := h.start(edge).Events(0); !slices.ContainsFunc(all, func(e client.Event) bool { return e.Code == "state-damaged" }) {
+			t.Errorf("%+v", all)
+		}
+	})
+}
