@@ -87,6 +87,19 @@ type AttachmentSpec struct {
 	Take Take `json:"take,omitempty" mapstructure:"-"`
 	// Ephemeral: the agent forgets the attachment when it stops. A file cannot say it.
 	Ephemeral bool `json:"ephemeral,omitempty" mapstructure:"-"`
+	// Reset has keys of ResettableKeys, with commas between them: "read_only,line". An attachment that exists
+	// keeps the options that a request leaves empty, except these. Agents up to 0.3.0 refuse it. A file cannot say it.
+	Reset string `json:"reset,omitempty" mapstructure:"-"`
+}
+
+// ResettableKeys returns the keys that AttachmentSpec.Reset may have.
+func ResettableKeys() []string {
+	return []string{"group", "line", "busy", "max_clients", "read_only", "from", "gather", "answer_within", "assist"}
+}
+
+// Resets reports whether Reset has a key.
+func (s AttachmentSpec) Resets(key string) bool {
+	return slices.Contains(strings.Split(s.Reset, ","), key)
 }
 
 // Assist is a protocol in which an attachment answers its program itself.
@@ -240,6 +253,11 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	named := deviceOrQuery.MatchString(s.Device) && naming.Valid(name) && (!at || naming.Valid(node))
 	if !named && !labelQuery.MatchString(s.Device) {
 		wrong(Invalid, "device", "write NAME, NAME@NODE or LABEL=VALUE,...", "%q is no device", s.Device)
+	}
+	for key := range strings.SplitSeq(s.Reset, ",") {
+		if key != "" && !slices.Contains(ResettableKeys(), key) {
+			wrong(Invalid, "reset", "write some of "+strings.Join(ResettableKeys(), ","), "%q cannot be reset", key)
+		}
 	}
 	kind, ok := s.kind()
 	if !ok {

@@ -3,9 +3,11 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -39,7 +41,8 @@ func (a *app) attachCommand() *cobra.Command {
 	c.Long = "attach gives a device to the applications of this host, now and after each restart. Without --pty, --usb, --tcp, " +
 		"--rfc2217, --unix or --modbus it makes a PTY, and a link to it in the first folder of control.link_dirs. The group that " +
 		"may use the serial ports of this host, such as dialout, may use it too. On Windows and macOS it makes an RFC 2217 " +
-		"port on 127.0.0.1 instead, and prints its URL. Run attach again to change its options."
+		"port on 127.0.0.1 instead, and prints its URL. Run attach again to change its options; a flag with an empty value, " +
+		"or --read-only=false, drops one. After a rename of the device, run attach with the new name and the old path or address."
 	var file client.File
 	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the group of serial ports, such as dialout)")
 	flags.StringVar(&file.Group, "group", "", "group of PATH, `name` or number")
@@ -71,7 +74,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if err := spec.Err(); err != nil && !usual {
 			return err
 		}
-		attachment, err := a.client().Attach(c.Context(), spec)
+		attachment, err := attachAsSaid(c, a.client(), spec)
 		if err != nil {
 			return err
 		}
@@ -91,6 +94,29 @@ func (a *app) attachCommand() *cobra.Command {
 		return nil
 	}
 	return a.complete(c, deviceNames)
+}
+
+// attachAsSaid makes or changes an attachment, and fails if that leaves a flag of c without effect. A spec
+// can't tell a flag with an empty value from a missing one, so the keys of such flags go into its Reset.
+func attachAsSaid(c *cobra.Command, agent *client.Client, spec client.AttachmentSpec) (client.Attachment, error) {
+	isEmpty := func(f *pflag.Flag) bool { return f.Changed && f.Value.String() == f.DefValue }
+	keys := slices.DeleteFunc(client.ResettableKeys(), func(key string) bool { return !isEmpty(c.Flags().Lookup(strings.ReplaceAll(key, "_", "-"))) })
+	if len(keys) > 0 {
+		all, err := agent.Attachments(c.Context())
+		if err != nil {
+			return client.Attachment{}, err
+		}
+		// A new attachment needs no Reset, which an older agent would refuse.
+		if slices.ContainsFunc(all, func(at client.Attachment) bool { return at.Device == spec.Device || at.Where == spec.Where() }) {
+			spec.Reset = strings.Join(keys, ",")
+		}
+	}
+	at, err := agent.Attach(c.Context(), spec)
+	if err == nil && spec.Ephemeral && (at.Origin == client.OriginCommand || at.Origin == client.OriginFile) {
+		err = client.Errorf(client.Exists, "leave out --ephemeral, or remove that attachment first: serialspan detach "+naming.ShellWord(at.Where),
+			"attach %q at %s: the attachment exists already, and is kept over restarts", spec.Device, at.Where)
+	}
+	return at, err
 }
 
 // printAttached says where applications find the device. usual: the agent has chosen the place. missing is

@@ -70,6 +70,8 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 	refused("detach what root made", err, "made by command of user 0")
 	_, err = ctl.Attach(t.Context(), client.AttachmentSpec{Device: "filed", PTY: link("filed"), Take: client.TakeForce})
 	refused("make another's anew", err)
+	_, err = ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: client.File{Link: link("roots/tty").Link, Mode: 0o666}})
+	refused("give another's a mode", err)
 	// Attaching the same again returns the attachment of the other user, without a change.
 	if a, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: link("roots/tty")}); err != nil || a.Origin != client.OriginEphemeral {
 		t.Errorf("%+v, %v", a, err)

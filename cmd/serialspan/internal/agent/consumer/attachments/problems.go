@@ -58,7 +58,9 @@ func (s *Set) missingProblems(self identity.NodeID) []problem.Problem {
 		p := resolver.Problem(err, self)
 		p.Object, p.Since = "attachment "+w.Where, since[w.Device]
 		p.Affects, p.Cause = p.Object, fmt.Sprintf("for %v, %s", time.Since(p.Since).Round(time.Second), p.Cause)
-		if errors.Is(err, registry.ErrNotFound) {
+		if renamed, ok := errors.AsType[*resolver.RenamedError](err); ok {
+			p.Next = s.renameStepAt(w, renamed.Now)
+		} else if errors.Is(err, registry.ErrNotFound) {
 			p.Next += ", or remove the attachment: serialspan detach " + naming.ShellWord(w.Where)
 		}
 		all = append(all, p)

@@ -1,8 +1,8 @@
 // Package attachments decides which attachments a node shall have, and who may change them. Package
 // attach makes and runs them.
 //
-// stored.go stores those made by command, defaults.go has the defaults of "serialspan attach", and
-// problems.go notices devices that are missing or silent.
+// stored.go stores those made by command, defaults.go has the defaults of "serialspan attach",
+// problems.go notices devices that are missing or silent, and renamed.go says how to follow a new name.
 //
 // It starts no goroutine. The agent calls Retry regularly.
 package attachments
@@ -175,7 +175,8 @@ func (s *Set) make(w *wanted) error {
 		}
 	}
 	if other := s.at(w); other != nil {
-		return fmt.Errorf("attach %q at %s: %w, of %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
+		return client.Errorf(client.Exists, "choose another place, or remove that attachment: serialspan detach "+naming.ShellWord(other.id),
+			"attach %q at %s: %v, of %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
 	}
 	status, err := s.attacher.Attach(spec, by)
 	if err != nil {
@@ -224,33 +225,41 @@ func (s *Set) unmake(w *wanted) {
 	delete(s.made, w.spec.Where())
 }
 
-// Attach makes an attachment by command, or changes its options. It returns an error if the
-// attachment cannot be made now.
+// Attach makes an attachment by command, or changes its options. An attachment whose device was renamed takes
+// the new name. Attach returns an error if the attachment cannot be made now.
 func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	spec = s.withLink(spec)
 	w := s.find(spec)
 	fresh := w == nil
-	if fresh {
-		if f := spec.File(); f != nil && f.Mode == 0 && f.Group == "" {
+	if f := spec.File(); f != nil && f.Mode == 0 && f.Group == "" {
+		if fresh {
 			f.Mode, f.Group = usualAccess(who)
+		} else if spec.Resets("group") {
+			_, f.Group = usualAccess(who)
 		}
+	}
+	if fresh {
+		spec.Reset = ""
 		w = &wanted{spec: spec, who: who, origin: client.OriginCommand}
 		if spec.Ephemeral {
 			w.origin = client.OriginEphemeral
 		}
 	} else if err := w.mayChange("attach", who); err != nil {
-		if w.id != "" && spec.Take == client.TakeNormal && (isOf010(spec) || same(merged(w.spec, spec), w.spec)) {
+		if w.id != "" && spec.Take == client.TakeNormal && same(merged(w.spec, spec), w.spec) {
 			return s.status(w), nil // it exists already
 		}
 		return client.Attachment{}, err
 	} else {
-		if w.origin == client.OriginEphemeral && !spec.Ephemeral {
-			w.origin = client.OriginCommand
+		if spec.Device != w.spec.Device && spec.Take == client.TakeNormal && w.spec.Take == client.TakePolite {
+			spec.Take = client.TakePolite // a new name keeps all options
 		}
 		if err := s.change(w, spec); err != nil {
 			return client.Attachment{}, err
+		}
+		if w.origin == client.OriginEphemeral && !spec.Ephemeral {
+			w.origin = client.OriginCommand
 		}
 		if spec.Take == client.TakeForce && s.idle(w) {
 			s.unmake(w)
@@ -279,7 +288,7 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 	return status, nil
 }
 
-// change gives w the options in spec. If they are different, it makes the attachment again.
+// change gives w the device and the options in spec. If they are different, it makes the attachment again.
 func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
 	next := merged(w.spec, spec)
 	switch {
@@ -287,9 +296,11 @@ func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
 		return nil
 	case next.Err() != nil:
 		return fmt.Errorf("%w; to drop the options that it has: serialspan detach %s", next.Err(), naming.ShellWord(w.spec.Where()))
+	case w.origin == client.OriginFile && next.Device != w.spec.Device:
+		return client.Errorf(client.Exists, s.renameStep(w, next.Device), "attach %q at %s: the configuration file has that attachment", spec.Device, w.spec.Where())
 	case w.origin == client.OriginFile:
 		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s has it with other options", spec.Device, w.spec.Where(), w.place)
-	case w.id != "" && !s.idle(w):
+	case w.id != "" && !s.idle(w) && next.Device == w.spec.Device: // after a rename the application has lost the device already
 		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application uses it, and would lose it with other options", spec.Device, w.spec.Where())
 	}
 	s.unmake(w)
@@ -303,13 +314,19 @@ func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
 	return err
 }
 
-// find returns the wanted attachment with the place and device of spec, nil if there is none.
+// find returns the wanted attachment with the place and device of spec, nil if there is none. spec
+// may have the new name of a renamed device.
 func (s *Set) find(spec client.AttachmentSpec) *wanted {
 	if spec.HasFreePort() {
 		return nil
 	}
 	for _, w := range s.all {
 		if isSamePlace(w.spec, spec) {
+			return w
+		}
+	}
+	for _, w := range s.all {
+		if !w.off && w.spec.Where() == spec.Where() && w.spec.Kind() == spec.Kind() && s.newName(w) == spec.Device {
 			return w
 		}
 	}
@@ -392,17 +409,18 @@ func (w *wanted) mayChange(verb string, who control.Caller) error {
 	return client.Errorf(client.Refused, next, "%s %q at %s: it is %s, which user %d may not change", verb, w.spec.Device, w.spec.Where(), w.source(), who.User)
 }
 
-// merged returns has with the options that said sets. Both have the same place.
+// merged returns has with the options that said sets or resets. Both have the same place.
 func merged(has, said client.AttachmentSpec) client.AttachmentSpec {
 	said.SetWhere(*whereField(&has))
 	said.Take, said.Ephemeral = has.Take, has.Ephemeral
 	if said.Busy == cmp.Or(has.Busy, profile.BusyKick) {
 		said.Busy = has.Busy
 	}
-	if said.Busy != "" && said.Busy != has.Busy {
+	if (said.Busy != "" || said.Resets("busy")) && said.Busy != has.Busy {
 		has.MaxClients = 0 // it belongs to busy: share
 	}
-	overlay(reflect.ValueOf(&has).Elem(), reflect.ValueOf(said))
+	overlay(reflect.ValueOf(&has).Elem(), reflect.ValueOf(said), said.Resets)
+	has.Reset = ""
 	return has
 }
 
@@ -416,12 +434,13 @@ func whereField(s *client.AttachmentSpec) *string {
 	return new(string)
 }
 
-// overlay copies the fields of from that are not zero.
-func overlay(to, from reflect.Value) {
+// overlay copies the fields of from that are not zero, and those whose JSON keys are to be reset.
+func overlay(to, from reflect.Value, resets func(key string) bool) {
 	for i := range from.NumField() {
+		key, _, _ := strings.Cut(from.Type().Field(i).Tag.Get("json"), ",")
 		if field := from.Field(i); field.Type() == reflect.TypeFor[client.File]() {
-			overlay(to.Field(i), field)
-		} else if !field.IsZero() {
+			overlay(to.Field(i), field, resets)
+		} else if !field.IsZero() || resets(key) {
 			to.Field(i).Set(field)
 		}
 	}

@@ -1,0 +1,89 @@
+package agent_test
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// storedAttachments returns the text of both files of attachments.
+func (r *real) storedAttachments() (text string) {
+	for _, name := range []string{"attachments.json", "attachments-v2.json"} {
+		content, _ := os.ReadFile(filepath.Join(r.dir, "state", name)) // one may be missing
+		text += string(content)
+	}
+	return text
+}
+
+// TestAttachmentFollowsRename: the problem has the step that gives an attachment the new name, also after a
+// restart. That step changes nothing but the name.
+func TestAttachmentFollowsRename(t *testing.T) {
+	config := base + "devices: {rules: [{match: {path: " + tty(t) + "}, name: lock}]}\n"
+	filed := "attachments: [{device: lock, unix: $DIR/filed}]\n"
+	r := newReal(t, config+filed)
+	r.start()
+	socket := client.File{Link: filepath.Join(r.dir, "kept")}
+	r.attach(client.AttachmentSpec{Device: "lock", Unix: client.File{Link: socket.Link, Mode: 0o640}, Busy: profile.BusyShare, ReadOnly: true, Take: client.TakePolite})
+	program, err := net.Dial("unix", socket.Link)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer program.Close()
+	wait.Until(t, "the program has the device", func() bool { return r.Attachments()[1].State == client.AttachmentConnected })
+	before := r.storedAttachments()
+	r.stop()
+	config = strings.Replace(config, "name: lock", "name: door", 1)
+	r.write(config + filed)
+	r.start()
+	wait.Until(t, "the problem has the edit", r.showsProblem(`renamed to "door"`, `write "device: door" at $DIR/serialspan.yaml:5: attachments[0]`))
+	for _, refused := range []struct{ device, link, next string }{
+		{"door", "$DIR/filed", `write "device: door"`},
+		{"other", "$DIR/kept", "serialspan detach " + r.Attachments()[1].ID},
+	} {
+		_, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: refused.device, Unix: client.File{Link: r.expand(refused.link)}})
+		if !errors.Is(err, client.Exists) || !strings.Contains(err.Error(), r.expand(refused.next)) {
+			t.Errorf("%s at %s: %v", refused.device, refused.link, err)
+		}
+	}
+	r.write(config + strings.Replace(filed, "lock", "door", 1))
+	wait.Until(t, "the problem has the command", r.showsProblem(`renamed to "door"`, "serialspan attach door --unix $DIR/kept"))
+	r.attach(client.AttachmentSpec{Device: "door", Unix: socket})
+	if have := r.storedAttachments(); have != strings.Replace(before, `"lock"`, `"door"`, 1) || r.problem("renamed") != "" {
+		t.Errorf("stored before: %s\nnow: %s\n%s", before, have, r.problem("renamed"))
+	}
+}
+
+// TestResetOptions: a request drops the options that it resets, and keeps the others.
+func TestResetOptions(t *testing.T) {
+	r := newReal(t, base)
+	r.start()
+	plain := client.AttachmentSpec{Device: "meter", Unix: client.File{Link: filepath.Join(r.dir, "meter")}}
+	all := plain
+	all.Busy, all.MaxClients, all.ReadOnly, all.Gather, all.Reset = profile.BusyShare, 3, true, client.Duration(time.Millisecond), "line"
+	r.attach(all)
+	left := map[string]bool{"busy": true, "max_clients": true, "read_only": true, "gather": true}
+	for _, drops := range [][]string{{"line"}, {"read_only"}, {"busy", "max_clients"}, {"gather"}} {
+		plain.Reset = drops[0]
+		r.attach(plain)
+		for _, key := range append(drops, "reset") {
+			left[key] = false
+		}
+		for key, want := range left {
+			if text := r.storedAttachments(); strings.Contains(text, `"`+key+`"`) != want {
+				t.Errorf("after a reset of %s, %s is wrong in %s", plain.Reset, key, text)
+			}
+		}
+	}
+	plain.Reset = "device"
+	if _, err := r.ctl.Attach(t.Context(), plain); !errors.Is(err, client.Invalid) {
+		t.Errorf("an unknown key: %v", err)
+	}
+}

@@ -1,0 +1,55 @@
+package attachments
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// newName returns the query that finds the device of w after a rename, "" if it was not renamed.
+func (s *Set) newName(w *wanted) string {
+	_, err := s.resolve(w.spec.Device)
+	if renamed, ok := errors.AsType[*resolver.RenamedError](err); ok {
+		return renamed.Now
+	}
+	return ""
+}
+
+// renameStep says how to give w the new name of its device, with its place and its options.
+func (s *Set) renameStep(w *wanted, name string) string {
+	where, isUSB := w.spec.Where(), w.spec.Kind() == client.KindUSB
+	if w.origin == client.OriginFile {
+		step := fmt.Sprintf(`write "device: %s" at %s`, name, w.place)
+		if isUSB && where == s.LinkFor(w.spec.Device) { // "usb: true" would make a link with the new name
+			step += fmt.Sprintf(", and %s as the link of usb", where)
+		}
+		return step
+	}
+	separator := " "
+	if isUSB {
+		separator = "=" // the value of --usb is optional
+	}
+	command := fmt.Sprintf("serialspan attach %s --%s%s%s", naming.ShellWord(name), w.spec.Kind(), separator, naming.ShellWord(where))
+	if w.spec.Expose {
+		command += " --expose"
+	}
+	if w.origin == client.OriginEphemeral {
+		command += " --ephemeral"
+	}
+	return "give the attachment the new name, which keeps its options: " + command
+}
+
+// renameStepAt is renameStep for the attachment of a device at a path or address.
+func (s *Set) renameStepAt(a client.Attachment, name string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.all {
+		if w.spec.Device == a.Device && w.spec.Where() == a.Where {
+			return s.renameStep(w, name)
+		}
+	}
+	return "use the new name"
+}
