@@ -58,7 +58,7 @@ func TestBugreport(t *testing.T) {
 	config := "# my secret is " + strings.ToUpper(secret.Text()) + "\n# serialspan join " + invitation.Text() + "\n" +
 		"esphome: {key: " + strings.Repeat("k3y+", 10) + "AAA=}\n" +
 		"node: {labels: {password: hunter2, wifi_psk: \"open sesame\"}}\n" +
-		"cluster: {secret_file: kept.secret, join: [\"8.8.4.4:51821\", \"[2a00:1450::5]:51821\", \"192.168.1.5\"]}\n# again 8.8.4.4\n"
+		"cluster: {secret_file: kept.secret, join: [\"8.8.4.4:51821\", \"[2a00:1450::5]:51821\", \"192.168.1.5\"]}\n# again 8.8.4.4\n#\t\u202e\u009b\x1b\r\n"
 	if err := os.WriteFile(filepath.Join(dir, "c.yaml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +77,7 @@ func TestBugreport(t *testing.T) {
 	for name, want := range map[string]string{
 		"system.txt": "serialspan ", "status.json": "garage-zwave", "sessions.json": "garage-zwave", "doctor.json": "findings",
 		"attachments.json": "", "ports.json": "", "log.txt": "",
-		"configuration.yaml": "secret_file: kept.secret, join: [\"(public address 1):51821\", \"[(public address 2)]:51821\", \"192.168.1.5\"]}\n# again (public address 1)",
+		"configuration.yaml": "secret_file: kept.secret, join: [\"(public address 1):51821\", \"[(public address 2)]:51821\", \"192.168.1.5\"]}\n# again (public address 1)\n#\t\\u202e\\u009b\\u001b\n",
 	} {
 		if text, ok := files[name]; !ok || !strings.Contains(text, want) {
 			t.Errorf("%s lacks %q:\n%s", name, want, text)

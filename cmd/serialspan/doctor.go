@@ -2,9 +2,11 @@ package main
 
 import (
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/doctor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
@@ -45,5 +47,6 @@ func (a *app) doctorCommand() *cobra.Command {
 }
 
 func (a *app) doctorConfig() doctor.Config {
-	return doctor.Config{Agent: a.client(), File: a.configPath, HasSocket: a.socket != "", Version: versionText(), Built: built}
+	hasSocket := a.socket != "" || os.Getenv(client.SocketVariable) != ""
+	return doctor.Config{Agent: a.client(), File: a.configPath, HasSocket: hasSocket, Version: versionText(), Built: built}
 }

@@ -38,3 +38,13 @@ func TestDoctor(t *testing.T) {
 		t.Errorf("without an agent: %+v", r)
 	}
 }
+
+// TestDoctorWithOnlyASocket: a pod beside the agent has the socket in its environment, and no configuration.
+func TestDoctorWithOnlyASocket(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("HOME", t.TempDir())
+	t.Setenv(client.SocketVariable, serve(t, &controltest.Agent{}))
+	if r := command(t, "", "doctor"); r.code != 0 {
+		t.Errorf("%+v", r)
+	}
+}

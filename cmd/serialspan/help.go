@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -108,6 +109,29 @@ func addFlags(p *output.Page, title, usages string) {
 	for i, name := range names {
 		p.Entry(width, name, "", texts[i])
 	}
+}
+
+// withMeantCommand adds the next step to cobra's error for an unknown command: the command for that task, or
+// else those with similar names. It returns other errors as they are.
+func withMeantCommand(err error) error {
+	const (
+		events  = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" has the log of the service`
+		repairs = `the page "Repairs" of the manual says how to take a host out of its cluster, and how to remove SerialSpan`
+	)
+	steps := map[string]string{
+		"log": events, "logs": events, "leave": repairs, "uninstall": repairs,
+		"rename": "to rename a device, run on its host: serialspan publish NAME --name NEW",
+	}
+	text, similar, hasSimilar := strings.Cut(err.Error(), "\n\nDid you mean this?\n")
+	for word, step := range steps {
+		if text == fmt.Sprintf(`unknown command %q for "serialspan"`, word) {
+			return errors.New(text + "; " + step)
+		}
+	}
+	if hasSimilar {
+		return errors.New(text + "; did you mean " + strings.Join(strings.Fields(similar), " or ") + "?")
+	}
+	return err
 }
 
 // addExamples sets the examples of c and its subcommands. The help and the reference show them.

@@ -16,8 +16,8 @@ func (a *app) historyCommand() *cobra.Command {
 		Use:   "history NAME[@NODE]",
 		Short: "Show what a device sent and received earlier",
 		Long: "history prints what a device sent (<) and received (>), with the times on the clock of this host, and " +
-			"marks where bytes are missing. The host of the device keeps this in memory if the device's rule there " +
-			"has the key history, such as \"history: 1MB\". With \"keep_history: true\", what the device sent survives a restart.\n\n" +
+			"marks where bytes are missing. The host of the device keeps this in memory after \"serialspan publish NAME --history 1MB\" " +
+			"there, or with \"history: 1MB\" in the device's rule. With --keep-history or \"keep_history: true\", what the device sent survives a restart.\n\n" +
 			"--text prints only what the device sent, as a console showed it: without control sequences, and without " +
 			"text that the device has overwritten. With --follow, a line appears when it ends.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),

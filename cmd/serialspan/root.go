@@ -84,8 +84,8 @@ func (a *app) run(ctx context.Context, args []string) int {
 		}
 		return exit.Code
 	}
-	if text, meant, ok := strings.Cut(err.Error(), "\n\nDid you mean this?\n"); ok && !a.ran {
-		err = errors.New(text + "; did you mean " + strings.Join(strings.Fields(meant), " or ") + "?")
+	if !a.ran {
+		err = withMeantCommand(err)
 	}
 	for _, line := range output.ErrorLines(err) {
 		a.note("%s", plainPaths(strings.TrimSpace(line)))
@@ -204,8 +204,12 @@ type spelled struct{ pflag.Value }
 // Set implements pflag.Value.
 func (s spelled) Set(text string) error {
 	if s.Type() == "duration" {
+		_, takesTimes := s.Value.(*view.SinceFlag)
+		if takesTimes {
+			text = strings.TrimSuffix(text, " ago")
+		}
 		d, ok := spelling.Duration(text)
-		if _, takesTimes := s.Value.(*view.SinceFlag); takesTimes && !ok && strings.Trim(text, "0123456789. ") != "" {
+		if takesTimes && !ok && strings.Trim(text, "0123456789. ") != "" {
 			return s.Value.Set(text) // a bare number gets the advice about its unit
 		}
 		if !ok {

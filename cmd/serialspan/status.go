@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -24,6 +25,12 @@ func (a *app) statusCommand() *cobra.Command {
 			view.Status(p, s)
 		},
 	}.command(a)
+	c.Args = func(c *cobra.Command, args []string) error {
+		if err := cobra.NoArgs(c, args); err != nil {
+			return fmt.Errorf("%w; to see what happened to one device: serialspan events %s", err, naming.ShellWord(args[0]))
+		}
+		return nil
+	}
 	verbose = c.Flags().BoolP("verbose", "v", false, "also show IDs, addresses, the state of the cluster secret and counters")
 	return c
 }

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/spelling"
@@ -110,7 +111,7 @@ func archive(parts []part) ([]byte, error) {
 	files := tar.NewWriter(packed)
 	hide := redactor{addresses: map[netip.Addr]string{}}
 	for _, p := range parts {
-		data := hide.redact(p.data)
+		data := escape(hide.redact(p.data))
 		if err := files.WriteHeader(&tar.Header{Name: "serialspan-bugreport/" + p.name, Mode: 0o600, Size: int64(len(data))}); err != nil {
 			return nil, err
 		}
@@ -122,6 +123,18 @@ func archive(parts []part) ([]byte, error) {
 		return nil, err
 	}
 	return out.Bytes(), nil
+}
+
+// escape writes the characters that a terminal or an editor obeys as \uXXXX, such as U+202E in the name of a
+// stick. Tabs and line ends stay.
+func escape(data []byte) []byte {
+	pieces := bytes.Split(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")), []byte("\t"))
+	for i, piece := range pieces {
+		var escaped bytes.Buffer
+		_, _ = output.Escaping(&escaped).Write(piece) // a buffer takes everything
+		pieces[i] = escaped.Bytes()
+	}
+	return bytes.Join(pieces, []byte("\t"))
 }
 
 var (

@@ -85,7 +85,7 @@ func examine(ctx context.Context, c Config) facts {
 	config, err := configs.Load(c.File)
 	p.configErr = err
 	if errors.Is(err, configs.ErrNoConfig) && c.HasSocket {
-		p.configErr = nil // --socket is enough to find the agent
+		p.configErr = nil // the socket is enough to find the agent
 	}
 	agent := c.Agent
 	seen, err := agent.StatusAnswer(ctx)

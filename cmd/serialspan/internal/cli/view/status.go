@@ -72,7 +72,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	}
 	fmt.Fprintln(&p.Out)
 	if len(s.Problems) == 0 {
-		fmt.Fprintln(&p.Out, "nothing is wrong")
+		printNoProblem(p, s.Devices)
 	}
 	printProblems(p, s.Status)
 	if s.Starting {
@@ -86,6 +86,17 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	if len(nodes) == 1 && !isCopy && time.Duration(s.Uptime) > meetTime {
 		p.Note("there is no other host yet; \"serialspan invite\" adds one")
 	}
+}
+
+// printNoProblem is for a host without problems. A silent device is a problem only on its owner and on the
+// hosts that use it, so the other hosts point there.
+func printNoProblem(p *output.Page, devices []client.Device) {
+	i := slices.IndexFunc(devices, func(d client.Device) bool { return d.Silent != "" && d.State != client.DeviceAway })
+	if i < 0 {
+		fmt.Fprintln(&p.Out, "nothing is wrong")
+		return
+	}
+	p.Say("this host has no problem, but %s is silent; run \"serialspan status\" on %s", devices[i].Name, devices[i].Node)
 }
 
 // nodeText says whether a machine is online, and if not, for how long.

@@ -144,3 +144,12 @@ func TestListsOfAnAgentThatStarts(t *testing.T) {
 		t.Errorf("it says:\n%s", text)
 	}
 }
+
+// TestStatusWithASilentDeviceOfOthers: a host that neither has nor uses a silent device does not say that nothing is wrong.
+func TestStatusWithASilentDeviceOfOthers(t *testing.T) {
+	p := &output.Page{Columns: 100}
+	Status(p, client.StatusAnswer{Devices: []client.Device{{Device: registry.Device{Name: "meter", Silent: "no byte for 30s"}, Node: "shed"}}})
+	if have := p.Out.String(); strings.Contains(have, "nothing is wrong") || !strings.Contains(have, `meter is silent; run "serialspan status" on shed`) {
+		t.Error(have)
+	}
+}
