@@ -11,7 +11,7 @@ import (
 
 // RenamedError says that the stick which this machine has opened by a query has another name now.
 type RenamedError struct {
-	Query string
+	Query string // with the old name
 	Node  string // the owner, for people
 	Now   string // a query that finds the stick
 	Err   error  // a registry.NotFoundError, or a registry.ChangedError if another node has the old name
