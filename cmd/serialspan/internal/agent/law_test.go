@@ -132,7 +132,7 @@ var lawFaults = []lawFault{
 		return w.run(w.shed, 1001, lawStyles[3], session.TakeForce).stop
 	}},
 	{name: "not allowed", code: problem.DeviceRefused, inject: badRule(func(r *configs.Rule) { r.Allow = []string{identity.NodeID{1}.String()} }), cause: `may not be opened by host`},
-	{name: "renamed", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Name = "door" }), cause: `no device named "lock"`},
+	{name: "renamed", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Name = "door" }), cause: `"lock" on host shed was renamed to "door"`},
 	{name: "rule with a typo", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Match.VID = "0685" }), cause: `no device named "lock"`, atShed: `no serial port matches`},
 	{name: "registry refuses it", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Kind = strings.Repeat("k", 40) }), cause: `no device named "lock"`, atShed: `kind has 40 bytes`},
 	{name: "relay's agent stops", code: problem.NodeOffline, cause: `^host cloud: (no answer|offline).*host shed`, in: withRelay, inject: func(w *lawWorld) func() {

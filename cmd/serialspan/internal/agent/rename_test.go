@@ -70,8 +70,11 @@ func renameStick(t *testing.T, how string) {
 	for _, when := range []string{"at once", "after a restart"} {
 		for _, n := range []*node{garage, server} {
 			own := slices.DeleteFunc(n.Events(0), func(e client.Event) bool { return e.Device != "door" || e.Code != "" })
+			if n == server { // gossip may withdraw the old name before it brings the new one
+				own = slices.DeleteFunc(own, func(e client.Event) bool { return e.Kind == client.EventWithdrawn || e.Kind == client.EventPublished })
+			}
 			if want := []client.EventKind{client.EventUnplugged, client.EventBack, client.EventRenamed}; !slices.Equal(kinds(own), want) {
-				t.Errorf("%s %s has %+v", when, n.name, own)
+				t.Errorf("%s %s has %v", when, n.name, kinds(own))
 			}
 			for _, name := range []string{"door", "stick"} {
 				r, err := n.Timeline(t.Context(), name)

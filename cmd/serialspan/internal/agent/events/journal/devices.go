@@ -44,7 +44,7 @@ func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
 			e.Kind, e.Text = client.EventMoved, fmt.Sprintf("%s was moved from %s to %s", e.Device, from, e.Node)
 		} else if known {
 			e.Kind, e.Text, e.Wrong = change(before, d)
-		} else if d.Device.State != registry.StateAway && s.isSettled(d, at) && !isTakenOver(d, events) {
+		} else if d.Device.State != registry.StateAway && s.isSettled(d, at) && !isTakenOver(d, events) && !hasTwoNames(d, now.Devices) {
 			e.Kind, e.Text = client.EventPublished, fmt.Sprintf("%s has a new device, %s", e.Node, e.Device)
 		}
 		if e.Kind != "" && (e.Kind != client.EventTaken || e.Node != s.self) { // the owner reports its takeovers as incidents

@@ -111,7 +111,9 @@ func TestEvents(t *testing.T) {
 		{"renamed", func(h *house) { h.view.Devices[0].Device.Name = "lock" }, []string{renamed("zwave", "lock")}},
 		{"renamed, and gossip brings the new name first", func(h *house) {
 			h.view.Devices = append(h.view.Devices, device("garage", 1, "lock"))
-			h.look(time.Second)
+			if early := h.look(time.Second); early != nil {
+				t.Errorf("a stick with two names: %q", early)
+			}
 			h.view.Devices = h.view.Devices[1:]
 		}, []string{renamed("zwave", "lock")}},
 		{"renamed, and gossip withdraws the old name first", func(h *house) {

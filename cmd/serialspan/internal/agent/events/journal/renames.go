@@ -140,3 +140,11 @@ func (s *seen) rename(renames []rename) {
 		}
 	}
 }
+
+// hasTwoNames reports whether the owner of d also lists its stick under another name. It does when gossip has
+// brought the new name of a device, and has not withdrawn the old one yet.
+func hasTwoNames(d registry.Status, devices []registry.Status) bool {
+	return slices.ContainsFunc(devices, func(o registry.Status) bool {
+		return o.Owner == d.Owner && o.Device.Name != d.Device.Name && o.Device.HasHardware(d.Device.Hardware)
+	})
+}
