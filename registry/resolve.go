@@ -165,15 +165,7 @@ func (r *Registry) Resolve(query string, opened *Opened) (Status, error) {
 // this name, or a NodeID that begins with it. If node is a whole NodeID, names don't count:
 // a member can choose any name, also the NodeID of another.
 func (r *Registry) nodesNamed(node string) []identity.NodeID {
-	whole, err := identity.ParseNodeID(node)
-	const shortest = 8 // NodeID.Short
-	prefix := strings.ToLower(node)
-	is := func(id identity.NodeID) bool {
-		if err == nil {
-			return id == whole
-		}
-		return node != "" && r.nodeName(id) == node || len(node) >= shortest && strings.HasPrefix(id.String(), prefix)
-	}
+	is := func(id identity.NodeID) bool { return id.Matches(node, r.nodeName(id)) }
 	var nodes []identity.NodeID
 	if is(r.self) {
 		nodes = append(nodes, r.self)

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Monitor reads along while others use a device. If the program reads too slowly, events are dropped,
@@ -52,7 +54,11 @@ func (c *Client) OpenHistory(ctx context.Context, device string, since time.Dura
 	}
 	if _, can := m.use.Port(); !slices.Contains(can, session.CapabilityHistory) {
 		m.Close()
-		return nil, Errorf(Failed, "write \"history: 1MB\" into its rule there (devices.rules in serialspan.yaml)", "read history of %q: its host keeps none", device)
+		name, _, _ := strings.Cut(device, "@")
+		if !naming.Valid(name) { // it is labels
+			name = "NAME"
+		}
+		return nil, Errorf(Failed, `write "history: 1MB" into its rule, or run on that host: serialspan publish `+name+" --history 1MB", "read history of %q: its host keeps none", device)
 	}
 	return m, nil
 }

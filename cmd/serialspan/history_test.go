@@ -70,7 +70,7 @@ func TestHistoryText(t *testing.T) {
 }
 
 func TestHistoryThatIsNotKept(t *testing.T) {
-	if r := command(t, "", "history", "stick", "--socket", serve(t, &controltest.Agent{})); r.code == 0 || !regexp.MustCompile(`history: 1MB`).MatchString(r.err) {
+	if r := command(t, "", "history", "stick", "--socket", serve(t, &controltest.Agent{})); r.code == 0 || !regexp.MustCompile(`history: 1MB.*serialspan publish stick --history 1MB`).MatchString(r.err) {
 		t.Errorf("%+v", r)
 	}
 }

@@ -265,7 +265,7 @@ func TestReinstalledMachine(t *testing.T) {
 					t.Errorf("status says %q:\n%s", wrong, status)
 				}
 				for _, bare := range []string{"stick", "stick@shed"} {
-					if _, err := server.Accept(bare); !errors.Is(err, client.Ambiguous) {
+					if _, err := server.Accept(bare); !errors.Is(err, client.Ambiguous) || later > time.Minute && !strings.HasSuffix(err.Error(), "serialspan accept stick@"+again) {
 						t.Errorf("accept %s: %v", bare, err)
 					}
 				}

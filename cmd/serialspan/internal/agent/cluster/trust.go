@@ -172,7 +172,7 @@ func mentions(config configs.Config, id identity.NodeID) (all []problem.Problem)
 			say("cluster.nodes." + name)
 		}
 	}
-	lists := map[string][]string{"cluster.allow": config.Cluster.Allow, "cluster.admins": config.Cluster.Admins}
+	lists := map[string][]string{"cluster.allow": config.Cluster.Allow, "cluster.admins": config.Cluster.Admins, "devices.default_allow": config.Devices.DefaultAllow}
 	for i, rule := range config.Devices.Rules {
 		lists[fmt.Sprintf("devices.rules[%d].allow", i)] = rule.Allow
 		lists[fmt.Sprintf("devices.rules[%d].allow_read", i)] = rule.AllowRead

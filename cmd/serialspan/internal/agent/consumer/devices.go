@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Devices implements control.Consumer.
@@ -75,7 +76,12 @@ func (c *Consumer) Accept(name string) (client.Resolution, error) {
 	defer c.cluster.Changes.Notify()
 	status, err := c.Resolver.Accept(name)
 	if ambiguous, ok := errors.AsType[*registry.AmbiguousError](err); ok {
-		return client.Resolution{}, client.Errorf(client.Ambiguous, "accept one of them by NAME@NODE", "accept %q: %v", name, ambiguous)
+		next := "accept one of them by NAME@NODE"
+		online := slices.DeleteFunc(slices.Clone(ambiguous.Candidates), func(place string) bool { return slices.Contains(ambiguous.Offline, place) })
+		if len(online) == 1 {
+			next = "only if you reinstalled its host, or moved the stick: serialspan accept " + naming.ShellWord(online[0])
+		}
+		return client.Resolution{}, client.Errorf(client.Ambiguous, next, "accept %q: %v", name, ambiguous)
 	}
 	if err != nil {
 		return client.Resolution{}, control.APIError(err)
