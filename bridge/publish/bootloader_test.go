@@ -46,6 +46,8 @@ func TestBootloaderStandsIn(t *testing.T) {
 				var config publish.Config
 				config.OnNames = func(all []publish.Named) { config.Names = all }
 				config.Policy = profile.Policy{Profiles: []profile.Profile{leonardo}, Rules: []profile.Rule{{Match: scene.match, Name: "leo", Allow: []identity.NodeID{{1}}}}}
+				var replugged string
+				config.Ports.Replug = func(_, ids string) (bool, error) { replugged = ids; return true, nil }
 				if scene.ownRule {
 					config.Policy.Rules = append(config.Policy.Rules, profile.Rule{Match: leonardo.Bootloaders[0], Name: "loader"})
 				}
@@ -67,6 +69,12 @@ func TestBootloaderStandsIn(t *testing.T) {
 				}
 				if (err == nil) != (scene.want != "") || err == nil && w.Port(scene.want) == nil {
 					t.Errorf("open: %v, want %q; published %q", err, scene.want, w.Published())
+				}
+				// The kernel's side refuses to replug a USB device with other IDs.
+				if ids := map[string]string{loader.Path: "2341:0036", board.Path: "2341:8036"}[scene.want]; ids != "" {
+					if _, err := w.Publisher.Replug("leo"); err != nil || replugged != ids {
+						t.Errorf("replugged %q, want %q: %v", replugged, ids, err)
+					}
 				}
 			})
 		})

@@ -42,6 +42,9 @@ type inventory struct {
 	starts   map[identity.NodeID]start // of the owners of others
 
 	restrictions *restrictions
+
+	here    []profile.Candidate // the last result of followHardware
+	listErr error               // why the ports cannot be listed now; meanwhile the hardware counts as unchanged
 }
 
 // stick is a serial port that is or was plugged in here. A USB stick with two ports is two of them.
@@ -152,10 +155,10 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	return wanted, again
 }
 
-// applyPolicy is inventory.wanted, except that a name passes to another stick alone.
-func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
-	v.dropConfigured()
-	v.notInDev, v.unnamed = nil, nil
+// followHardware updates the sticks from a list of the ports. It returns the ports that are plugged in, with
+// those that only the path of a rule shows.
+func followHardware(v *inventory, candidates []profile.Candidate) []profile.Candidate {
+	v.notInDev = nil
 	candidates = slices.Clone(candidates)
 	bootloaders := standInForBoards(v, candidates)
 	multiports := v.separateTTYs(candidates)
@@ -183,7 +186,19 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 	v.restrictions.follow(v.policy.Rules)
 	v.noteRestricted(func(s *stick) bool { return !s.isHere() })
 	v.update(candidates, multiports, bootloaders)
-	v.updateRestrictions(candidates)
+	return candidates
+}
+
+// applyPolicy is inventory.wanted, except that a name passes to another stick alone.
+func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
+	v.dropConfigured()
+	v.unnamed = nil
+	if v.listErr == nil {
+		v.here = followHardware(v, candidates)
+	} else {
+		v.restrictions.follow(v.policy.Rules)
+	}
+	v.updateRestrictions(v.here)
 	v.pinChoices()
 	_, again = v.noteRivals()
 	waits := false
@@ -193,7 +208,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		w, by := v.choose(s.forRules())
 		s.access = v.accessOf(s)
 		w.Rule, s.isAutomatic = s.access.over(w.Rule), v.config.OnlyAsked && !isNamedBy(by)
-		if s.isPublished = by != "" && !s.isAliasOf(candidates); s.isPublished && !v.withholds(s) {
+		if s.isPublished = by != "" && !s.isAliasOf(v.here); s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
 		if s.isHere() {

@@ -44,8 +44,8 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var all []problem.Problem
-	if p.discoverErr != nil {
-		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so no new device is published: %v; check that /sys is mounted, and that the agent may read it", p.discoverErr))
+	if err := p.inventory.listErr; err != nil {
+		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so no new stick is published: %v; check that /sys is mounted, and that the agent may read it", err))
 	}
 	all = append(all, p.modbusProblems()...)
 	all = append(all, p.inventory.accessProblems()...)

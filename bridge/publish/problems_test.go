@@ -3,6 +3,7 @@ package publish_test
 import (
 	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,4 +92,47 @@ func TestPortsThatCannotBePublished(t *testing.T) {
 			wantProblems(t, p, want)
 		})
 	}
+}
+
+// An edit counts while the ports cannot be listed. A tty that appears meanwhile stays unpublished, since it
+// may be a restricted stick.
+func TestPolicyCountsWithoutList(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, guest := identity.NodeID{1}, identity.NodeID{2}
+		lock := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "lock"}
+		spare := profile.Rule{Match: profile.Match{Path: "/dev/ttyUSB7"}, Name: "spare"}
+		var isBroken atomic.Bool
+		p := publish.New(publish.Config{
+			Policy: profile.Policy{Rules: []profile.Rule{lock, spare}},
+			Ports: publish.Ports{
+				Exists: func(string) bool { return isBroken.Load() },
+				Discover: func() ([]profile.Candidate, error) {
+					if isBroken.Load() {
+						return nil, errors.New("no sysfs")
+					}
+					return []profile.Candidate{bridgetest.Zwave}, nil
+				},
+			},
+		})
+		go p.Run(t.Context())
+		synctest.Wait()
+		isBroken.Store(true)
+		guests := lock
+		guests.Allow = []identity.NodeID{guest}
+		for i, step := range []struct {
+			policy        profile.Policy
+			server, guest bool
+		}{
+			{profile.Policy{Rules: []profile.Rule{lock, spare}}, true, true},
+			{profile.Policy{Rules: []profile.Rule{lock, spare}, DefaultAllow: []identity.NodeID{server}}, true, false},
+			{profile.Policy{Rules: []profile.Rule{spare, guests}}, false, true},
+			{profile.Policy{Rules: []profile.Rule{spare}}, false, false},
+		} {
+			p.Update(step.policy)
+			wantProblems(t, p, "serial ports: they cannot be listed")
+			if p.Allows("lock", server) != step.server || p.Allows("lock", guest) != step.guest || p.Allows("spare", guest) {
+				t.Errorf("step %d: server %v, guest %v, spare %v", i, p.Allows("lock", server), p.Allows("lock", guest), p.Allows("spare", guest))
+			}
+		}
+	})
 }

@@ -41,8 +41,7 @@ type Publisher struct {
 	nextName  time.Time                 // when a stick that waits for its name can have it; zero: none waits
 	devices   map[string]*device.Device // by name
 
-	discoverErr error              // of the last reconcile
-	absent      map[string]absence // devices that are away, by name
+	absent map[string]absence // devices that are away, by name
 }
 
 // New returns a Publisher, which does nothing until Run.
@@ -200,7 +199,8 @@ func (p *Publisher) interval(watched bool) time.Duration {
 // reconcile starts, updates and withdraws devices, until they are as the policy wants them.
 // eventful says that something was signalled, so that ports which could not be opened are tried
 // again at once. It returns the channels of callers that wait for it. If discovery fails, it
-// changes nothing and returns the reason.
+// returns the reason, and callers wait on. The policy then applies to the ports of the last list, so
+// that an edit which takes access away still counts.
 func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, eventful bool) (waiting []chan struct{}, failure string) {
 	candidates, err := p.config.Ports.Discover()
 	// A list is out of date if something changed while it was made. It may lack a stick that is
@@ -212,10 +212,11 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.discoverErr = err; err != nil {
-		return nil, err.Error()
+	if p.inventory.listErr = err; err == nil {
+		waiting, p.waiting = p.waiting, nil
+	} else if failure = err.Error(); len(p.devices) == 0 {
+		return nil, failure // there may never have been a list
 	}
-	waiting, p.waiting = p.waiting, nil
 	wanted, again := p.inventory.wanted(candidates)
 	if p.nextName = (time.Time{}); again > 0 {
 		p.nextName = time.Now().Add(again)
@@ -248,7 +249,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		p.devices[name] = d
 		running.Go(func() { d.Run(deviceCtx) })
 	}
-	return waiting, ""
+	return waiting, failure
 }
 
 // nameDue returns when a stick that waits for its name gets one; zero: none waits.

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 		return true, nil
 	}
 	seen := d.View()
-	stick := seen.Hardware
+	stick := cmp.Or(d.Bootloader().Hardware, seen.Hardware)
 	if stick.VID == "" || stick.Port == "" {
 		return false, fmt.Errorf("replug device %q: %w", name, errNoPlace)
 	}

@@ -184,6 +184,9 @@ func (d *Device) Allows(peer identity.NodeID) bool { return d.want().Rule.Allows
 // HasStick reports whether the device's hardware is this stick; see Want.Stick.
 func (d *Device) HasStick(stick int) bool { return d.want().Stick == stick }
 
+// Bootloader returns Want.Bootloader.
+func (d *Device) Bootloader() profile.Candidate { return d.want().Bootloader }
+
 // HadWriter reports whether somebody has opened the device to write, however shortly.
 func (d *Device) HadWriter() bool { return d.leases.hadWriter.Load() }
 
