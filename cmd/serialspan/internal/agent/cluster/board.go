@@ -101,11 +101,12 @@ func (b board) agreement(other board) (agree []bool) {
 }
 
 // isRecordedBoard reports whether here is certainly the board that the state directory dir has recorded for a
-// node. All numbers must agree, because some firmware gives one UUID to many boards.
+// node. All numbers must agree, because some firmware gives one UUID to many boards. DMI's serial number alone
+// is not enough, because it is free text, with more placeholders than boardNumber knows.
 func isRecordedBoard(dir string, node identity.NodeID, here board, log *slog.Logger) bool {
 	recorded := openBoardFile(dir, log).Get()
-	agree := recorded.agreement(here)
-	return recorded.Version <= boardVersion && recorded.NodeID == node && len(agree) > 0 && !slices.Contains(agree, false)
+	_, known := recorded.compare(board{Serial: here.Serial, DMIUUID: here.DMIUUID})
+	return recorded.Version <= boardVersion && recorded.NodeID == node && known && !slices.Contains(recorded.agreement(here), false)
 }
 
 func openBoardFile(dir string, log *slog.Logger) *state.File[savedBoard] {

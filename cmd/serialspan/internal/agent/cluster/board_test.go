@@ -57,6 +57,7 @@ func TestRecordedBoardAgreesInAllNumbers(t *testing.T) {
 		{DMIUUID: "4c4c", DMISerial: "7b5r"}: true,
 		{DMIUUID: "4c4c"}:                    true,
 		{DMIUUID: "4c4c", DMISerial: "9c1x"}: false,
+		{DMISerial: "7b5r"}:                  false,
 		{Serial: "a3f1"}:                     false,
 		{}:                                   false,
 	} {
