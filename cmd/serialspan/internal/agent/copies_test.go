@@ -275,7 +275,7 @@ func TestReinstalledMachine(t *testing.T) {
 				}
 				server.opens(t, "stick")
 				server.opens(t, "stick@shed")
-				if server.reports("accept")() || !server.reports("serialspan nodes remove "+old)() {
+				if server.reports("accept stick")() || !server.reports("serialspan nodes remove "+old)() {
 					t.Errorf("after accept: %q", server.Status().Problems)
 				}
 				if _, err := server.RemoveNode(t.Context(), old); err != nil {

@@ -2,8 +2,10 @@ package agent_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -95,6 +97,13 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 					if now := restored.Status(); now.ID == id || now.ID != standIn || !restored.reports("serialspan accept --board", "nodes remove "+standIn.Short())() {
 						t.Fatalf("it is %v, and reports %q", now.ID, now.Problems)
 					}
+					removal := "serialspan nodes remove " + id.String()
+					if all := fmt.Sprint(restored.Status().ProblemDetails); strings.Contains(all, removal) {
+						t.Errorf("it advises its own removal: %s", all)
+					}
+					if !server.reports("run there: serialspan accept --board, or else", removal)() {
+						t.Errorf("the server reports %q", server.Status().Problems)
+					}
 					h.restart(restored)
 				}
 				for range 2 { // the command may be repeated if the restart fails
@@ -156,7 +165,7 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 				shed.stop()
 				h.restart(clone)
 				time.Sleep(15 * time.Second)
-				if stoodIn, err := clone.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() || clone.reports("accept --board")() {
+				if stoodIn, err := clone.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() || clone.reports("to be the member")() {
 					t.Errorf("accept: %v, %v; it reports %q", stoodIn, err, clone.Status().Problems)
 				}
 			})

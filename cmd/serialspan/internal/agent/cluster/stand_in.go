@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -89,6 +90,21 @@ func (c *Cluster) standInProblems() []problem.Problem {
 		return nil
 	}
 	return []problem.Problem{p}
+}
+
+// SpareFormer replaces each advice to remove the member that this node stands in for, because a removed
+// identity can never be taken back. It changes all in place, and returns it.
+func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
+	s := c.standIn
+	if !s.isBack.Load() && !s.isOpen(c.Mesh) {
+		return all
+	}
+	for i, p := range all {
+		if strings.Contains(p.Next, "nodes remove "+s.former.ID().String()) {
+			all[i].Next = "to be the member " + s.former.ID().Short() + " again, as after a restore: serialspan accept --board"
+		}
+	}
+	return all
 }
 
 // TakeIdentityBack implements control.Cluster.

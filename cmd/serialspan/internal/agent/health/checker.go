@@ -103,7 +103,7 @@ func (h *Checker) findProblems() []problem.Problem {
 	// The problem of a node comes before those that only show its effects, so that it hides them.
 	effects := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code != problem.NodeOffline })
 	causes := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
-	return slices.Concat(causes, h.monitor.Silence.Problems(all), effects)
+	return h.cluster.SpareFormer(slices.Concat(causes, h.monitor.Silence.Problems(all), effects))
 }
 
 // deviceProblems returns the devices that are silent or in fault, and the names that several devices have.

@@ -120,7 +120,8 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 		p.Code = problem.PathMissing
 		p.Cause, p.Next = missingPath(m, slices.DeleteFunc(slices.Clone(members), func(o mesh.Member) bool { return !slices.Contains(heardBy, o.ID) }))
 	case namesake >= 0:
-		p.Next = fmt.Sprintf("another member with its name is online (%s); only if you reinstalled it, forget the old member: serialspan nodes remove %s", members[namesake].ID.Short(), m.ID)
+		p.Next = fmt.Sprintf("another member with its name is online (%s); if you restored its backup, run there: serialspan accept --board, or else, "+
+			"only if you reinstalled it, forget the old member: serialspan nodes remove %s", members[namesake].ID.Short(), m.ID)
 		for _, name := range devices {
 			p = p.HiddenBy(problem.OfName(name))
 		}

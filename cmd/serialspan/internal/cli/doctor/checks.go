@@ -156,6 +156,16 @@ func checkKey(p facts) []Finding {
 	return all
 }
 
+// namesakeAdvice says what to do about an offline member whose name another one has. A host that may run on
+// that member's backup does not advise a removal, because a removed identity can't be taken back.
+func namesakeAdvice(p facts, old client.Node) string {
+	const restore = "if you restored its backup, run there: serialspan accept --board"
+	if old.Name == p.status.Node && slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return one.Code == problem.IdentityReplaced }) {
+		return restore
+	}
+	return restore + ", or else, only if you reinstalled it, forget the old member: serialspan nodes remove " + old.ID.String()
+}
+
 func checkNodes(p facts) []Finding {
 	var all []Finding
 	for _, n := range p.nodes {
@@ -172,7 +182,7 @@ func checkNodes(p facts) []Finding {
 		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
 			all = append(all, Finding{
 				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another member with its name is online", n.State, heard),
-				Do: "only if you reinstalled it, forget the old member: serialspan nodes remove " + n.ID.String(),
+				Do: namesakeAdvice(p, n),
 			})
 		case n.State == client.NodeDead || n.State == client.NodeSilent:
 			all = append(all, Finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the host is on, that its agent runs, and that its network works", Hint: isUnused})

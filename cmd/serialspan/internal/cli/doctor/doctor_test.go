@@ -36,6 +36,16 @@ func healthy() facts {
 	}
 }
 
+func TestStandInAdvisesNoRemoval(t *testing.T) {
+	var p facts
+	p.status.Node, p.status.ProblemDetails = "shed", []client.Problem{{Code: problem.IdentityReplaced}}
+	for name, want := range map[string]bool{"shed": false, "garage": true} {
+		if advice := namesakeAdvice(p, client.Node{Name: name}); strings.Contains(advice, "nodes remove") != want {
+			t.Errorf("for %s: %s", name, advice)
+		}
+	}
+}
+
 func TestDiagnose(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -49,7 +59,7 @@ func TestDiagnose(t *testing.T) {
 		{"a reinstalled host", func(p *facts) {
 			p.nodes = append(p.nodes, client.Node{Name: "garage", ID: controltest.ID(4), State: client.NodeDead})
 		}, []string{
-			"host garage (" + controltest.ID(4).Short() + ") | another member with its name is online | only if you reinstalled it, forget the old member: serialspan nodes remove " + controltest.ID(4).String(),
+			"host garage (" + controltest.ID(4).Short() + ") | another member with its name is online | serialspan accept --board, or else, only if you reinstalled it, forget the old member: serialspan nodes remove " + controltest.ID(4).String(),
 		}},
 		{"no configuration", func(p *facts) {
 			p.configErr = fmt.Errorf("%w at s.yaml; make one with \"serialspan init\"", configs.ErrNoConfig)

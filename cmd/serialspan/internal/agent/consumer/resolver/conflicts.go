@@ -74,16 +74,18 @@ func (r *Resolver) conflictText(name string, sticks []registry.Status) string {
 		}
 		places = append(places, place)
 	}
+	// A restore comes first, because a removed identity can't be taken back.
+	const ifReinstalled = "if you restored its backup, run there: serialspan accept --board, or else, only if you reinstalled it"
 	list, remove := strings.Join(places, ", "), strings.Join(removes, " and ")
 	switch {
 	case len(accepts) > 0:
-		return fmt.Sprintf("%s: %s; only if you reinstalled it: %s, and then %s", text, list, strings.Join(accepts, " or "), remove)
+		return fmt.Sprintf("%s: %s; %s: %s, and then %s", text, list, ifReinstalled, strings.Join(accepts, " or "), remove)
 	case reinstalled && remove != "":
-		return fmt.Sprintf("%s: %s; only if you reinstalled it, forget the old member: %s", text, list, remove)
+		return fmt.Sprintf("%s: %s; %s, forget the old member: %s", text, list, ifReinstalled, remove)
 	}
 	text += fmt.Sprintf("; open one of %s, or give one another name on its host: serialspan publish NAME --name OTHER", list)
 	if remove != "" {
-		text += "; if a host is gone for good: " + remove
+		text += "; if a host is gone for good, and you will not restore its backup: " + remove
 	}
 	return text
 }
