@@ -54,7 +54,7 @@ func (a *app) attachCommand() *cobra.Command {
 		spec = spec.Canonical()
 		spec.Device, spec.Take = args[0], takeOf(*take)
 		if spec.From = client.Sources(strings.Join(*from, ",")); spec.From == "" && flags.Changed("from") {
-			return wrongUsage("attach %q: --from is empty; name the addresses that may connect, or leave it out to allow all", args[0])
+			return wrongUsage("attach %q: --from is empty; name the addresses that may connect, or leave it out; to allow all again, detach first", args[0])
 		}
 		usual := !spec.HasPlace() // then the agent chooses the place
 		switch f := spec.File(); {
@@ -78,6 +78,9 @@ func (a *app) attachCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if spec.Ephemeral && (attachment.Origin == client.OriginCommand || attachment.Origin == client.OriginFile) {
+			defer a.note("--ephemeral has no effect, since this attachment exists already and is kept over restarts; to remove it: serialspan detach %s", naming.ShellWord(attachment.Where))
+		}
 		found, missing := a.client().Resolve(c.Context(), args[0])
 		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); missing == nil && text != "" {
 			defer a.note("%s", text) // after the answer, also in JSON
@@ -96,8 +99,8 @@ func (a *app) attachCommand() *cobra.Command {
 	return a.complete(c, deviceNames)
 }
 
-// attachAsSaid makes or changes an attachment, and fails if that leaves a flag of c without effect. A spec
-// can't tell a flag with an empty value from a missing one, so the keys of such flags go into its Reset.
+// attachAsSaid makes or changes an attachment. A spec can't tell a flag of c with an empty value from a
+// missing one, so the keys of such flags go into its Reset.
 func attachAsSaid(c *cobra.Command, agent *client.Client, spec client.AttachmentSpec) (client.Attachment, error) {
 	isEmpty := func(f *pflag.Flag) bool { return f.Changed && f.Value.String() == f.DefValue }
 	keys := slices.DeleteFunc(client.ResettableKeys(), func(key string) bool { return !isEmpty(c.Flags().Lookup(strings.ReplaceAll(key, "_", "-"))) })
@@ -111,12 +114,7 @@ func attachAsSaid(c *cobra.Command, agent *client.Client, spec client.Attachment
 			spec.Reset = strings.Join(keys, ",")
 		}
 	}
-	at, err := agent.Attach(c.Context(), spec)
-	if err == nil && spec.Ephemeral && (at.Origin == client.OriginCommand || at.Origin == client.OriginFile) {
-		err = client.Errorf(client.Exists, "leave out --ephemeral, or remove that attachment first: serialspan detach "+naming.ShellWord(at.Where),
-			"attach %q at %s: the attachment exists already, and is kept over restarts", spec.Device, at.Where)
-	}
-	return at, err
+	return agent.Attach(c.Context(), spec)
 }
 
 // printAttached says where applications find the device. usual: the agent has chosen the place. missing is

@@ -1,9 +1,31 @@
 package main
 
 import (
+	"context"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 )
+
+// keepingAgent has each attachment from an earlier command.
+type keepingAgent struct{ *controltest.Agent }
+
+func (a keepingAgent) Attach(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
+	at, err := a.Agent.Attach(ctx, spec)
+	at.Origin = client.OriginCommand
+	return at, err
+}
+
+// TestEphemeralForKeptAttachment: the attachment works and has the other options, so a script goes on.
+func TestEphemeralForKeptAttachment(t *testing.T) {
+	socket := serve(t, keepingAgent{newAgentWithDevices()})
+	r := command(t, "", "--socket", socket, "attach", "garage-zwave", "--unix", "/run/zwave", "--ephemeral")
+	if r.code != 0 || !strings.Contains(r.err, "--ephemeral has no effect") {
+		t.Errorf("%+v", r)
+	}
+}
 
 // TestAttachWithEmptyFlags: a flag with an empty value resets its option, if the attachment exists.
 func TestAttachWithEmptyFlags(t *testing.T) {
