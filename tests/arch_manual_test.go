@@ -159,9 +159,9 @@ func (p manualPage) blockErrors(t *testing.T) (errs []error) {
 }
 
 // checkTranscript: TestReadme types and compares the transcripts of one page. The README's is an excerpt of them.
-// TestRecipes does so for the recipes.
+// TestRecipes and TestRepairs do so for their pages.
 func checkTranscript(t *testing.T, b manualBlock) error {
-	if b.page == recipesPage {
+	if b.page == recipesPage || b.page == repairsPage {
 		return nil
 	}
 	if b.page != "docs/getting-started.md" && b.page != "README.md" {

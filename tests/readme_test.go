@@ -27,7 +27,7 @@ ln -s $tty /stick/class/tty/ttyACM0
 mount --bind /stick/class/tty /sys/class/tty`
 
 var (
-	readmePrompt = regexp.MustCompile(`^(shed|server)\$ (?:sudo )?(.*)$`)
+	readmePrompt = regexp.MustCompile(`^(shed|server|garage|guest)\$ (?:sudo )?(.*)$`)
 	invitation   = regexp.MustCompile(`ssi1[a-z0-9]+`)
 	fingerprint  = regexp.MustCompile(`[0-9a-f]{4}(-[0-9a-f]{4}){3}`)
 )

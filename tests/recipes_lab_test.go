@@ -3,6 +3,7 @@ package tests
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,7 +22,7 @@ import (
 
 const recipesPage = "docs/recipes.md"
 
-// recipe is one section of docs/recipes.md, which a test types on two hosts.
+// recipe is one section of docs/recipes.md or docs/repairs.md, which a test types on its hosts.
 type recipe struct {
 	manualPage
 	t       *testing.T
@@ -32,11 +33,16 @@ type recipe struct {
 	shells map[string]func(line string) *exec.Cmd
 }
 
-// newRecipe reads a section. The test fails unless it types all commands of the section.
+// newRecipe reads a section of docs/recipes.md.
 func newRecipe(t *testing.T, section string) *recipe {
+	return newSection(t, recipesPage, section, "shed", "server")
+}
+
+// newSection reads a section of a page. The test fails unless it types all commands of the section.
+func newSection(t *testing.T, page, section string, hosts ...string) *recipe {
 	r := &recipe{
-		manualPage: parsePage(recipesPage, section), t: t, shells: map[string]func(string) *exec.Cmd{},
-		network: lab.NewNetwork(t, "shed", "server"), secret: lab.NewSecret(t),
+		manualPage: parsePage(page, section), t: t, shells: map[string]func(string) *exec.Cmd{},
+		network: lab.NewNetwork(t, hosts...), secret: lab.NewSecret(t),
 	}
 	for _, b := range r.blocks {
 		for line := range strings.Lines(b.text) {
@@ -69,8 +75,16 @@ func (r *recipe) next(word string) step {
 // run types the next command once. It must succeed, and print what the page shows.
 func (r *recipe) run(word string) {
 	r.t.Helper()
+	r.runWith(word, nil)
+}
+
+// runWith is run with a standard input. It returns what the command has printed.
+func (r *recipe) runWith(word string, stdin io.Reader) string {
+	r.t.Helper()
 	s := r.next(word)
-	out, err := r.shells[s.machine](s.command).CombinedOutput()
+	cmd := r.shells[s.machine](s.command)
+	cmd.Stdin = stdin
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		r.t.Fatalf("%s: %v\n%s", s.command, err, out)
 	}
@@ -78,6 +92,7 @@ func (r *recipe) run(word string) {
 		r.t.Error(err)
 	}
 	r.t.Logf("%s$ %s\n%s", s.machine, s.command, out)
+	return string(out)
 }
 
 // await types the next command, which changes nothing, until it prints what the page shows.
@@ -156,7 +171,7 @@ mkdir -p /sys/class/tty
 echo mounts are made
 exec sleep infinity`
 
-// newHost makes the host "shed" or "server", without an agent.
+// newHost makes a host of the section, without an agent.
 func (r *recipe) newHost(name string) *recipeHost {
 	r.t.Helper()
 	h := &recipeHost{r: r, host: r.network.Host(name), home: r.t.TempDir()}
@@ -214,6 +229,12 @@ func (h *recipeHost) must(script string, args ...string) {
 // plug shows a PTY as a USB stick. ids is "VID:PID".
 func (h *recipeHost) plug(name, pty, ids, product string) {
 	h.r.t.Helper()
+	h.plugNumbered(name, pty, ids, product, "")
+}
+
+// plugNumbered is plug for a stick with a serial number. "" means none.
+func (h *recipeHost) plugNumbered(name, pty, ids, product, serial string) {
+	h.r.t.Helper()
 	h.must(`port=1-$(($(ls /sys/class/tty | wc -l) + 1))
 usb=/sys/devices/usb1/$port
 tty=$usb/$port:1.0/tty/$0
@@ -221,12 +242,13 @@ mkdir -p $tty
 echo ${2%:*} >$usb/idVendor
 echo ${2#*:} >$usb/idProduct
 echo "$3" >$usb/product
+[ -z "$4" ] || echo $4 >$usb/serial
 echo 00 >$usb/$port:1.0/bInterfaceNumber
 echo DEVNAME=$0 >$tty/uevent
 ln -sfn ../.. $tty/device
 touch /dev/$0
 mount --bind $1 /dev/$0
-ln -s $tty /sys/class/tty/$0`, name, pty, ids, product)
+ln -s $tty /sys/class/tty/$0`, name, pty, ids, product, serial)
 }
 
 // open opens a link of the host as a program does.

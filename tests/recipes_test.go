@@ -52,8 +52,11 @@ func TestRecipes(t *testing.T) {
 const stoppedRecipe = "Finding out why it stopped"
 
 // recipeSections returns the sections of the page by their titles.
-func recipeSections(t *testing.T) map[string]string {
-	page, err := os.ReadFile(filepath.Join(lab.Root(t), recipesPage))
+func recipeSections(t *testing.T) map[string]string { return pageSections(t, recipesPage) }
+
+// pageSections returns the sections of any page by their titles.
+func pageSections(t *testing.T, path string) map[string]string {
+	page, err := os.ReadFile(filepath.Join(lab.Root(t), path))
 	if err != nil {
 		t.Fatal(err)
 	}

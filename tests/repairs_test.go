@@ -1,0 +1,430 @@
+package tests
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/internal/debian"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+const repairsPage = "docs/repairs.md"
+
+// TestRepairs types each section of docs/repairs.md on fresh hosts, and checks what the page promises.
+func TestRepairs(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "nsenter")
+	players := map[string]func(*testing.T, repair){
+		"A dead stick":                    playDeadStick,
+		"Renaming a device in use":        playRename,
+		"A dead SD card with a backup":    playRestore,
+		"A dead SD card without a backup": playReinstall,
+		"One console for a guest":         playGuest,
+		"Why a meter stopped an hour ago": playStoppedMeter,
+		"Taking a host out":               playTakeOut,
+	}
+	sections := pageSections(t, repairsPage)
+	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
+		t.Fatalf("the page has the repairs %q, and the test plays %q", have, want)
+	}
+	for title, play := range players {
+		t.Run(title, func(t *testing.T) {
+			t.Parallel()
+			play(t, newRepair(t, sections[title]))
+		})
+	}
+}
+
+// repair is one section of docs/repairs.md.
+type repair struct{ *recipe }
+
+// newRepair reads a section. The page shortens the output, so any text may stand around each of its lines.
+func newRepair(t *testing.T, section string) repair {
+	r := repair{newSection(t, repairsPage, section, "shed", "server", "garage", "guest")}
+	for i, s := range r.steps {
+		r.steps[i].output = "…" + strings.ReplaceAll(s.output, "\n", "…")
+	}
+	return r
+}
+
+// fill replaces a placeholder in the steps that are left.
+func (r repair) fill(placeholder, value string) {
+	for i, s := range r.steps {
+		r.steps[i].command, r.steps[i].output = strings.ReplaceAll(s.command, placeholder, value), strings.ReplaceAll(s.output, placeholder, value)
+	}
+}
+
+// confirm runs the next command at a terminal, and answers its question with yes.
+func (r repair) confirm(word string) {
+	r.t.Helper()
+	terminal := lab.NewTTY(r.t)
+	keyboard := lab.OpenTTY(r.t, terminal.Path)
+	if _, err := terminal.Write([]byte("y\n")); err != nil {
+		r.t.Fatal(err)
+	}
+	r.runWith(word, keyboard)
+}
+
+// member starts a host without devices. It has a secret file of its own, which a rotation rewrites.
+func (r repair) member(name string) *recipeHost {
+	r.t.Helper()
+	secret, err := os.ReadFile(r.secret)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.secret = writeTemp(r.t, string(secret))
+	return r.newHost(name).start()
+}
+
+// plugSerial plugs in an adapter with a unique serial number, and returns the device's end of it.
+func (h *recipeHost) plugSerial(name, serial string) *lab.TTY {
+	h.r.t.Helper()
+	tty := lab.NewTTY(h.r.t)
+	h.plugNumbered(name, tty.Path, ftdi, "Adapter", serial)
+	return tty
+}
+
+// unplug takes a stick away. No kernel announces that, so the agent sees it when it next lists its ports.
+func (h *recipeHost) unplug(name string) {
+	h.r.t.Helper()
+	h.must("rm /sys/class/tty/$0; umount --lazy /dev/$0; rm /dev/$0", name)
+}
+
+// configure adds the keys of a YAML text to the configuration of the running agent.
+func (h *recipeHost) configure(text string) {
+	h.r.t.Helper()
+	var config, added map[string]map[string]any
+	file := filepath.Join(h.Dir, "serialspan.yaml")
+	content, err := os.ReadFile(file)
+	if err := errors.Join(err, yaml.Unmarshal(content, &config), yaml.Unmarshal([]byte(text), &added)); err != nil {
+		h.r.t.Fatal(err)
+	}
+	for section, keys := range added { // each section is in the file already
+		maps.Copy(config[section], keys)
+	}
+	content, err = json.Marshal(config)
+	if err := errors.Join(err, os.WriteFile(file+".new", content, 0o600), os.Rename(file+".new", file)); err != nil {
+		h.r.t.Fatal(err)
+	}
+}
+
+// awaitOutput waits until a command prints a text.
+func (h *recipeHost) awaitOutput(want string, args ...string) {
+	h.r.t.Helper()
+	awaitPrinted(h.r.t, strings.Join(args, " ")+" on "+h.Name, func() string {
+		out, err := h.Run(args...) // status fails if something is wrong
+		return fmt.Sprint(out, err)
+	}, want)
+}
+
+// use opens the link of a device as a program does, and exchanges bytes with the device's end.
+func (h *recipeHost) use(link string, device lab.End) *os.File {
+	h.r.t.Helper()
+	h.WaitAttachment(link, client.AttachmentReady)
+	program := h.open(link)
+	h.WaitAttachment(link, client.AttachmentConnected)
+	lab.Exchange(h.r.t, program, device, 256)
+	return program
+}
+
+// wantRefused fails the test unless the owner refuses a device to the host, for its allow.
+func (h *recipeHost) wantRefused(device string) {
+	h.r.t.Helper()
+	h.awaitOutput(device, "devices")
+	port, err := h.Client().OpenPort(h.r.t.Context(), device, client.PortOptions{})
+	if err == nil {
+		_ = port.Close()
+	}
+	if err == nil || !strings.Contains(err.Error(), "allow") {
+		h.r.t.Errorf("%s opens %s: %v", h.Name, device, err)
+	}
+}
+
+// awaitMembers waits until exactly these other hosts are members for an agent.
+func awaitMembers(t *testing.T, agent *client.Client, want ...identity.NodeID) {
+	t.Helper()
+	wait.For(t, "the members", func() error {
+		nodes, err := agent.Nodes(t.Context())
+		nodes = slices.DeleteFunc(nodes, func(n client.Node) bool { return n.Self || n.State == client.NodeRemoved })
+		if err == nil && (len(nodes) != len(want) || slices.ContainsFunc(nodes, func(n client.Node) bool { return !slices.Contains(want, n.ID) })) {
+			err = fmt.Errorf("they are %+v, want %v", nodes, want)
+		}
+		return err
+	})
+}
+
+// runningID waits until an agent answers, and returns its NodeID.
+func runningID(t *testing.T, agent *client.Client) (id identity.NodeID) {
+	t.Helper()
+	wait.For(t, "the agent", func() error {
+		status, err := agent.Status(t.Context())
+		id = status.ID
+		return err
+	})
+	return id
+}
+
+// playDeadStick: the new stick has the old one's line and its allow, and the attachment leads to it.
+func playDeadStick(t *testing.T, r repair) {
+	const link = "/dev/serialspan/lock"
+	shed := r.newHost("shed")
+	dead := shed.plugSerial("ttyUSB0", "A1B2C3D4")
+	shed.start()
+	server, garage := r.member("server"), r.member("garage")
+	shed.configure(fmt.Sprintf("devices: {rules: [{match: {serial: A1B2C3D4}, allow: [%s]}]}", runningID(t, server.Client())))
+	shed.awaitOutput("allow [", "ports")
+	shed.MustRun("publish", "ttyUSB0", "--name", "lock", "--line", "9600n81")
+	server.WaitDevice("lock")
+	server.MustRun("attach", "lock")
+	_ = server.use(link, dead).Close()
+
+	replacement := shed.plugSerial("ttyUSB1", "E5F6A7B8")
+	shed.unplug("ttyUSB0")
+	r.run("ports")
+	r.run("publish")
+	server.awaitOutput("E5F6A7B8", "devices", "--json")
+	garage.awaitOutput("E5F6A7B8", "devices", "--json")
+	garage.wantRefused("lock")
+	server.WaitDevice("lock")
+	server.use(link, replacement)
+	shed.awaitOutput("9600n81", "ports")
+}
+
+// playRename: the program gets the device at its old path, and the events from before are kept.
+func playRename(t *testing.T, r repair) {
+	const link = "/dev/serialspan/meter"
+	shed, meter := r.publishMeter()
+	server := r.member("server")
+	server.WaitDevice("meter")
+	server.MustRun("attach", "meter")
+	program := server.use(link, meter)
+	r.run("publish")
+	r.await("status")
+	r.run("attach")
+	_ = program.Close()
+	server.use(link, meter)
+	shed.awaitOutput("9600n81", "ports")
+	server.awaitOutput("renamed", "events", "p1")
+}
+
+// publishMeter starts shed with the device "meter".
+func (r repair) publishMeter() (*recipeHost, *lab.TTY) {
+	r.t.Helper()
+	shed := r.newHost("shed")
+	meter := shed.plugSerial("ttyUSB0", "C3D4E5F6")
+	shed.start().MustRun("publish", "ttyUSB0", "--name", "meter", "--line", "9600n81")
+	return shed, meter
+}
+
+func playStoppedMeter(_ *testing.T, r repair) {
+	shed, _ := r.publishMeter()
+	r.member("server").WaitDevice("meter")
+	shed.unplug("ttyUSB0")
+	shed.MustRun("publish", "meter", "--expect", "1h") // makes the agent list its ports
+	r.await("events")
+}
+
+// playGuest: the guest gets nothing at first, then only the console, and then loses that in the midst of a session.
+func playGuest(t *testing.T, r repair) {
+	const link = "/dev/serialspan/switch"
+	shed, meter := r.publishMeter()
+	console, server := shed.plugSerial("ttyUSB1", "B2C3D4E5"), r.member("server")
+	ids := strings.NewReplacer("SHED-NODEID", runningID(t, shed.Client()).String(), "SERVER-NODEID", runningID(t, server.Client()).String())
+	shed.configure(ids.Replace(r.blocks[0].text))
+	shed.awaitOutput("default_allow", "ports")
+	guest := r.member("guest")
+	guest.wantRefused("meter")
+
+	withGuest := strings.ReplaceAll(ids.Replace(r.blocks[1].text), "GUEST-NODEID", runningID(t, guest.Client()).String())
+	shed.configure(withGuest)
+	guest.WaitDevice("switch")
+	r.run("attach")
+	guest.use(link, console)
+	guest.wantRefused("meter")
+	server.MustRun("attach", "meter")
+	server.use("/dev/serialspan/meter", meter)
+
+	shed.configure(strings.Replace(withGuest, ", guest]", "]", 1))
+	server.WaitDevice("switch") // the guest's session has ended
+	guest.wantRefused("switch")
+}
+
+// system is the host shed as a Debian, with the service installed and a Z-Wave stick without a serial number.
+type system struct {
+	installedMachine
+	stick *lab.TTY
+}
+
+// newSystem starts shed with a new SD card, on the board with a serial number.
+func (r repair) newSystem(board string) system {
+	r.t.Helper()
+	stick := lab.NewTTY(r.t)
+	s := system{installedMachine{debian.Start(r.t, r.network.Host("shed"), map[string]string{"/dev/ttyACM0": stick.Path}), r.t}, stick}
+	s.MustRun("sh", "-c", plugIn)
+	s.MustRun("sh", "-ec", `mount -t tmpfs tmpfs /sys/firmware
+mkdir -p /sys/firmware/devicetree/base
+echo $0 >/sys/firmware/devicetree/base/serial-number
+echo $1 | md5sum | cut -c-32 >/run/new-id
+mount --bind /run/new-id /etc/machine-id`, board, rand.Text())
+	s.Copy(lab.Program(r.t), "/usr/local/bin/serialspan")
+	s.MustRun("chmod", "755", "/usr/local/bin/serialspan")
+	s.MustRun("/usr/local/bin/serialspan", "service", "install")
+	r.shells["shed"] = s.shell
+	return s
+}
+
+func (s system) shell(line string) *exec.Cmd {
+	return s.Command("sh", "-c", "cd; PATH=/usr/local/bin:$PATH; "+line)
+}
+
+// Serial numbers of two boards, and the link of the system's stick on server.
+const (
+	firstBoard, secondBoard = "10000000a3f29c41", "10000000b7e05d62"
+	zwaveLink               = "/dev/serialspan/shed-zwave"
+)
+
+// firstSystem returns shed as a member, and server, where a program has used shed's stick.
+func (r repair) firstSystem() (system, *recipeHost) {
+	r.t.Helper()
+	shed := r.newSystem(firstBoard)
+	shed.Copy(r.secret, "/root/secret")
+	shed.MustRun("chmod", "600", "/root/secret")
+	server := r.member("server")
+	shed.MustRun("/usr/local/bin/serialspan", "join", server.host.Addr.String(), "--name", "shed", "--secret-file", "/root/secret")
+	shed.MustRun("sh", "-ec", "rm /root/secret; systemctl start serialspan")
+	server.WaitDevice("shed-zwave")
+	server.MustRun("attach", "shed-zwave")
+	shed.serve(server)
+	return shed, server
+}
+
+// serve has a program on server exchange bytes with the stick.
+func (s system) serve(server *recipeHost) {
+	server.r.t.Helper()
+	server.WaitDevice("shed-zwave")
+	_ = server.use(zwaveLink, s.stick).Close()
+	server.WaitDevice("shed-zwave")
+}
+
+// die ends the system. Its agent leaves first, which spares the others half a minute of waiting for it.
+func (s system) die(server *recipeHost) {
+	server.r.t.Helper()
+	s.MustRun("systemctl", "stop", "serialspan")
+	s.PowerOff()
+	wait.Until(server.r.t, "shed to be offline", func() bool { return server.CheckDevice("shed-zwave")() != nil })
+}
+
+// playRestore restores one backup twice: on the same board, and then on another.
+func playRestore(t *testing.T, r repair) {
+	shed, server := r.firstSystem()
+	id := runningID(t, shed.client())
+	shed.MustRun("/usr/local/bin/serialspan", "publish", "shed-zwave", "--hold", "77s")
+	shed.MustRun("systemctl", "stop", "serialspan") // tar fails if a file changes while it reads it
+	r.run("tar -c")
+	backup, err := os.ReadFile(shed.Path("/root/backup.tar.gz"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	steps := r.steps
+	restore := func(board string) identity.NodeID {
+		shed.die(server)
+		shed, r.steps = r.newSystem(board), steps
+		shed.Write("/root/backup.tar.gz", string(backup))
+		r.run("tar -x")
+		r.run("systemctl")
+		now := runningID(t, shed.client())
+		server.awaitOutput(now.String(), "nodes", "--json")
+		r.await("status")
+		return now
+	}
+	wantRestored := func() {
+		if now := runningID(t, shed.client()); now != id {
+			t.Fatalf("shed is %s, and was %s", now, id)
+		}
+		awaitMembers(t, server.Client(), id)
+		shed.serve(server)
+		if ports := shed.MustRun("/usr/local/bin/serialspan", "ports"); !strings.Contains(ports, "1m17s") {
+			t.Errorf("the stick has lost its hold:\n%s", ports)
+		}
+	}
+	restore(firstBoard)
+	wantRestored()
+
+	standIn := restore(secondBoard)
+	if status, _ := shed.Run("/usr/local/bin/serialspan", "status"); !strings.Contains(status, "identity-replaced") {
+		t.Errorf("on another board, status says:\n%s", status)
+	}
+	r.fill("STANDIN-ID", standIn.String())
+	r.run("accept --board")
+	r.confirm("nodes remove")
+	r.confirm("nodes remove")
+	wantRestored()
+}
+
+// playReinstall: the program gets the stick of the new member, and only the old member is removed.
+func playReinstall(t *testing.T, r repair) {
+	shed, server := r.firstSystem()
+	old := runningID(t, shed.client())
+	shed.die(server)
+	shed = r.newSystem(firstBoard)
+	r.fill("TOKEN", invitation.FindString(r.runWith("invite", nil)))
+	r.confirm("join")
+	id := runningID(t, shed.client())
+	r.fill("NEW-ID", id.String())
+	r.fill("OLD-ID", old.String())
+	r.await("status")
+	r.run("accept")
+	r.confirm("nodes remove")
+	r.confirm("nodes remove")
+	awaitMembers(t, server.Client(), id)
+	shed.serve(server)
+}
+
+// playTakeOut: the removed host does not get the new secret, and keeps no file with the old one.
+func playTakeOut(t *testing.T, r repair) {
+	shed, server := r.firstSystem()
+	serverSecret := r.secret
+	garage := r.member("garage")
+	garage.WaitDevice("shed-zwave")
+	awaitMembers(t, server.Client(), runningID(t, shed.client()), runningID(t, garage.Client()))
+	old := strings.TrimSpace(shed.MustRun("/usr/local/bin/serialspan", "secret", "show"))
+
+	r.confirm("nodes remove")
+	if _, err := server.Run("secret", "rotate"); err == nil || !strings.Contains(err.Error(), "garage") {
+		t.Fatalf("a rotation before garage has removed shed: %v", err)
+	}
+	r.confirm("nodes remove")
+	awaitMembers(t, garage.Client(), runningID(t, server.Client()))
+	r.run("secret rotate")
+	for _, file := range []string{serverSecret, r.secret} {
+		wait.Until(t, "the new secret in "+file, func() bool {
+			content, err := os.ReadFile(file)
+			return err == nil && !strings.Contains(string(content), old)
+		})
+	}
+	shed.MustRun("grep", "-qF", old, "/etc/serialspan/cluster.secret")
+
+	r.run("service uninstall")
+	r.run("rm")
+	if left := shed.MustRun("find", "/etc", "/var", "/usr/local", "/root", "-name", "*serialspan*"); left != "" {
+		t.Errorf("these files are left:\n%s", left)
+	}
+	if left, _ := shed.Run("grep", "-rlsF", old, "/etc", "/var", "/root", "/run"); left != "" { // grep fails if it finds nothing
+		t.Errorf("the secret is left in:\n%s", left)
+	}
+}
