@@ -167,9 +167,18 @@ func processesIn(tb testing.TB, namespace string) []int {
 // sweep removes namespaces of test processes that no longer live.
 func sweep(tb testing.TB) {
 	tb.Helper()
-	entries, err := os.ReadDir("/run/netns")
+	dir, err := os.Open("/run/netns")
 	if err != nil {
 		return // no namespace was ever made
+	}
+	defer dir.Close()
+	// Without the lock, two tests that start together would both remove the same namespace.
+	if err := unix.Flock(int(dir.Fd()), unix.LOCK_EX); err != nil {
+		tb.Fatal(err)
+	}
+	entries, err := dir.ReadDir(-1)
+	if err != nil {
+		tb.Fatal(err)
 	}
 	for _, e := range entries {
 		rest, ours := strings.CutPrefix(e.Name(), namePrefix)
