@@ -145,7 +145,11 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 		remove = append(remove, "--yes")
 	}
 	home.MustRun(remove...)
-	home.MustRun("secret", "rotate", "--drop-old") // only the file of keys knows that key 1 is refused
+	rotate := []string{"secret", "rotate", "--drop-old"} // only the file of keys knows that key 1 is refused
+	if maker.name == "this tree" {
+		rotate = append(rotate, "--force") // shed has not removed gone
+	}
+	home.MustRun(rotate...)
 	h.waitResolves(home, "meter@shed")
 
 	attach := [][]string{

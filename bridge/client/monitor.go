@@ -58,7 +58,8 @@ func (c *Client) OpenHistory(ctx context.Context, device string, since time.Dura
 		if !naming.Valid(name) { // it is labels
 			name = "NAME"
 		}
-		return nil, Errorf(Failed, `write "history: 1MB" into its rule, or run on that host: serialspan publish `+name+" --history 1MB", "read history of %q: its host keeps none", device)
+		next := fmt.Sprintf(`write "history: 1MB" into its rule, or run on that host: serialspan publish %s --history 1MB`, naming.ShellWord(name))
+		return nil, Errorf(Failed, next, "read history of %q: its host keeps none", device)
 	}
 	return m, nil
 }

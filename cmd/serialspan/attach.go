@@ -42,7 +42,7 @@ func (a *app) attachCommand() *cobra.Command {
 		"--rfc2217, --unix or --modbus it makes a PTY, and a link to it in the first folder of control.link_dirs. The group that " +
 		"may use the serial ports of this host, such as dialout, may use it too. On Windows and macOS it makes an RFC 2217 " +
 		"port on 127.0.0.1 instead, and prints its URL. Run attach again to change its options; a flag with an empty value, " +
-		"or --read-only=false, drops one. After a rename of the device, run attach with the new name and the old path or address."
+		"or --read-only=false, drops one, except --from and --mode. After a rename of the device, run attach with the new name and the old path or address."
 	var file client.File
 	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the group of serial ports, such as dialout)")
 	flags.StringVar(&file.Group, "group", "", "group of PATH, `name` or number")
@@ -57,19 +57,8 @@ func (a *app) attachCommand() *cobra.Command {
 			return wrongUsage("attach %q: --from is empty; name the addresses that may connect, or leave it out; to allow all again, detach first", args[0])
 		}
 		usual := !spec.HasPlace() // then the agent chooses the place
-		switch f := spec.File(); {
-		case usual:
-			spec.PTY = file
-		case f != nil && spec.USB.Link == client.UsualLink:
-			f.Mode, f.Group = file.Mode, file.Group
-		case f != nil:
-			link, err := filepath.Abs(f.Link)
-			if err != nil {
-				return fmt.Errorf("attach %q: %w", args[0], err)
-			}
-			f.Link, f.Mode, f.Group = link, file.Mode, file.Group
-		case file != (client.File{}):
-			return wrongUsage("attach %q: --mode and --group need --pty, --usb or --unix", args[0])
+		if err := applyFileFlags(&spec, file); err != nil {
+			return err
 		}
 		if err := spec.Err(); err != nil && !usual {
 			return err
@@ -97,6 +86,25 @@ func (a *app) attachCommand() *cobra.Command {
 		return nil
 	}
 	return a.complete(c, deviceNames)
+}
+
+// applyFileFlags gives the path of an attachment the values of --mode and --group, and makes it absolute.
+func applyFileFlags(spec *client.AttachmentSpec, file client.File) error {
+	switch f := spec.File(); {
+	case !spec.HasPlace():
+		spec.PTY = file
+	case f != nil && spec.USB.Link == client.UsualLink:
+		f.Mode, f.Group = file.Mode, file.Group
+	case f != nil:
+		link, err := filepath.Abs(f.Link)
+		if err != nil {
+			return fmt.Errorf("attach %q: %w", spec.Device, err)
+		}
+		f.Link, f.Mode, f.Group = link, file.Mode, file.Group
+	case file != (client.File{}):
+		return wrongUsage("attach %q: --mode and --group need --pty, --usb or --unix", spec.Device)
+	}
+	return nil
 }
 
 // attachAsSaid makes or changes an attachment. A spec can't tell a flag of c with an empty value from a
