@@ -234,6 +234,33 @@ func TestCopyOffersNothing(t *testing.T) {
 	})
 }
 
+// A host that joins after another has died gets that one's devices from the registry, but never has it as
+// a member. The removal drops those devices all the same.
+func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		s := radio()
+		shed, server := shedAndServer(h, s, firstBoard)
+		old := shed.Status().ID
+		shed.crash()
+		time.Sleep(5 * time.Minute)
+		again := h.start(s.node("shed", shed.join))
+		hasOld := func() bool {
+			return slices.ContainsFunc(again.Devices(), func(d client.Device) bool { return d.NodeID == old })
+		}
+		h.net.WaitFor(time.Minute, "the old member's device", hasOld)
+		if slices.ContainsFunc(again.Nodes(), func(n client.Node) bool { return n.ID == old }) {
+			t.Fatal("the new host knows the old member, so this scene shows nothing")
+		}
+		for _, host := range []*node{server, again} {
+			if _, err := host.RemoveNode(t.Context(), old.String()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		h.net.WaitFor(5*time.Second, "the old member's device to go", func() bool { return !hasOld() })
+	})
+}
+
 // A machine is reinstalled, and its radio has no serial number. From the first moment on, status shows
 // both entries and a command that works. It never says to switch the machine on.
 func TestReinstalledMachine(t *testing.T) {

@@ -32,6 +32,7 @@ func (c *Cluster) followMembers(ctx context.Context) {
 			seen = now
 			c.takeMembers(c.Mesh.Members())
 		}
+		c.forgetRemovedOwners()
 		looked := time.Now()
 		select {
 		case <-ctx.Done():
@@ -71,6 +72,16 @@ func (c *Cluster) takeMembers(members []mesh.Member) {
 	c.Registry.SetMembers(views)
 	c.Sync.MembersChanged()
 	c.onMembersChanged()
+}
+
+// forgetRemovedOwners drops the devices of removed nodes that are no members here, so that Config.OnRemoved is
+// not called for them. A host that joins after another has died gets that one's devices, but never meets it.
+func (c *Cluster) forgetRemovedOwners() {
+	for _, r := range c.Mesh.Removals() {
+		if _, isMember := (*c.names.Load())[r.ID]; r.Honoured && !isMember {
+			c.Registry.Forget(r.ID)
+		}
+	}
 }
 
 // Peers returns the other members that are alive. The caller must not change the slice.
