@@ -164,8 +164,17 @@ func (r *Registry) Resolve(query string, opened *Opened) (Status, error) {
 // nodesNamed returns the nodes that fit the node of a query, ordered by NodeID. They have
 // this name, or a NodeID that begins with it. If node is a whole NodeID, names don't count:
 // a member can choose any name, also the NodeID of another.
+// This is the rule of identity.NodeID.Matches, but it parses node only once for thousands of owners.
 func (r *Registry) nodesNamed(node string) []identity.NodeID {
-	is := func(id identity.NodeID) bool { return id.Matches(node, r.nodeName(id)) }
+	whole, err := identity.ParseNodeID(node)
+	const shortest = 8 // NodeID.Short
+	prefix := strings.ToLower(node)
+	is := func(id identity.NodeID) bool {
+		if err == nil {
+			return id == whole
+		}
+		return node != "" && r.nodeName(id) == node || len(node) >= shortest && strings.HasPrefix(id.String(), prefix)
+	}
 	var nodes []identity.NodeID
 	if is(r.self) {
 		nodes = append(nodes, r.self)
