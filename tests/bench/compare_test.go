@@ -64,8 +64,8 @@ func takingFor(tb testing.TB, program, link string) string {
 		return program
 	}
 	variant := program + "-" + link
-	build := exec.Command("go", "build", "-trimpath", "-o", variant, "-ldflags", "-s -w -X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind="+link, "./cmd/serialspan")
-	build.Dir, build.Env = filepath.Dir(filepath.Dir(program)), append(os.Environ(), "CGO_ENABLED=0")
+	build := exec.Command("go", "build", "-trimpath", "-o", variant, "-ldflags", "-s -w -X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind="+link, "github.com/serialspan/serialspan/cmd/serialspan")
+	build.Dir, build.Env = filepath.Dir(program), append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		tb.Fatalf("build %s: %v: %s", variant, err, out)
 	}
