@@ -27,6 +27,7 @@
 //
 //	cluster     identity, epoch, members, keys, removed   files of mesh.Store
 //	            board.json                 the board on which the identity was first used
+//	            identity.from-another-machine             an identity that this host has set aside
 //	            stand-in.json              an identity that stands in for a restored one
 //	            cluster.secret             a copy, if the secret's own file cannot be written
 //	events      events-v1                  events

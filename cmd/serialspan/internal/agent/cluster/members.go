@@ -74,8 +74,9 @@ func (c *Cluster) takeMembers(members []mesh.Member) {
 	c.onMembersChanged()
 }
 
-// forgetRemovedOwners drops the devices of removed nodes that are no members here, so that Config.OnRemoved is
-// not called for them. A host that joins after another has died gets that one's devices, but never meets it.
+// forgetRemovedOwners drops the devices of removed nodes that are no members here. The mesh calls
+// Config.OnRemoved only for members. But a host that joins after another has died gets that host's devices
+// from the registry, although it never meets that host.
 func (c *Cluster) forgetRemovedOwners() {
 	for _, r := range c.Mesh.Removals() {
 		if _, isMember := (*c.names.Load())[r.ID]; r.Honoured && !isMember {
