@@ -208,9 +208,7 @@ func playDeadStick(t *testing.T, r repair) {
 // playRename: the program gets the device at its old path, and the events from before are kept.
 func playRename(t *testing.T, r repair) {
 	const link = "/dev/serialspan/meter"
-	shed, meter := r.publishMeter()
-	server := r.member("server")
-	server.WaitDevice("meter")
+	shed, server, meter := r.publishMeter()
 	server.MustRun("attach", "meter")
 	program := server.use(link, meter)
 	r.run("publish")
@@ -222,18 +220,22 @@ func playRename(t *testing.T, r repair) {
 	server.awaitOutput("renamed", "events", "p1")
 }
 
-// publishMeter starts shed with the device "meter".
-func (r repair) publishMeter() (*recipeHost, *lab.TTY) {
+// publishMeter starts shed with the device "meter", and then server. It returns when shed's journal knows the
+// meter, for only then is a change of it an event. The look that finds server has also found the meter.
+func (r repair) publishMeter() (shed, server *recipeHost, meter *lab.TTY) {
 	r.t.Helper()
-	shed := r.newHost("shed")
-	meter := shed.plugSerial("ttyUSB0", "C3D4E5F6")
+	shed = r.newHost("shed")
+	meter = shed.plugSerial("ttyUSB0", "C3D4E5F6")
 	shed.start().MustRun("publish", "ttyUSB0", "--name", "meter", "--line", "9600n81")
-	return shed, meter
+	shed.WaitDevice("meter")
+	server = r.member("server")
+	server.WaitDevice("meter")
+	shed.awaitOutput("server is online", "events")
+	return shed, server, meter
 }
 
 func playStoppedMeter(_ *testing.T, r repair) {
-	shed, _ := r.publishMeter()
-	r.member("server").WaitDevice("meter")
+	shed, _, _ := r.publishMeter()
 	shed.unplug("ttyUSB0")
 	shed.MustRun("publish", "meter", "--expect", "1h") // makes the agent list its ports
 	r.await("events")
@@ -242,8 +244,8 @@ func playStoppedMeter(_ *testing.T, r repair) {
 // playGuest: the guest gets nothing at first, then only the console, and then loses that in the midst of a session.
 func playGuest(t *testing.T, r repair) {
 	const link = "/dev/serialspan/switch"
-	shed, meter := r.publishMeter()
-	console, server := shed.plugSerial("ttyUSB1", "B2C3D4E5"), r.member("server")
+	shed, server, meter := r.publishMeter()
+	console := shed.plugSerial("ttyUSB1", "B2C3D4E5")
 	ids := strings.NewReplacer("SHED-NODEID", runningID(t, shed.Client()).String(), "SERVER-NODEID", runningID(t, server.Client()).String())
 	shed.configure(ids.Replace(r.blocks[0].text))
 	shed.awaitOutput("default_allow", "ports")
