@@ -45,10 +45,12 @@
 //
 // A use with Options.SurvivesRestart that ends by ErrShutdown is suspended, not closed: the
 // owner gets no CLOSE and holds the session. The next process passes the result of Save to
-// Resume.
+// Resume. Saved has only what no lookup can tell. The kind and the profile of the device come from the
+// registry again, also if the session goes on before the registry has them; see locator.
 //
 // # Goroutines
 //
 // Start runs a use on one goroutine, which is also the reader of the stream. A closed link
-// has short ones of its own. Wait returns when all have ended.
+// has short ones of its own, and so has a resumed use until it has found its device. Wait returns
+// when all have ended.
 package use

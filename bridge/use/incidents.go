@@ -1,6 +1,7 @@
 package use
 
 import (
+	"cmp"
 	"errors"
 	"strings"
 	"sync"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // Incident is something that has happened to a program or a device. The agent makes an event of it.
@@ -68,14 +70,39 @@ func (r *reporter) found(t Target) {
 	if t.Owner != r.target.Owner || t.Node != "" {
 		r.target = t
 	}
+	if t.Owner == r.causedAt.Owner {
+		r.causedAt.Node = r.target.Node
+	}
 }
 
-// resumed notes that the use continues a session of an earlier process.
-func (r *reporter) resumed(t Target) {
-	r.found(t)
+// savedCause is the cause of an outage, as the previous process has described it.
+type savedCause string
+
+func (c savedCause) Error() string { return string(c) }
+
+// save returns the past of a suspended use. age is that of its link. While there is a session, the owner reports
+// the return of an absent device by itself, and the suspension may look like the begin of an outage.
+func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession bool) *SavedPast {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.hasBegun = true
+	past := &SavedPast{Owner: owner}
+	if r.target.Owner == owner {
+		past.Node = r.target.Node
+	}
+	if lasted := time.Since(r.since); r.cause != nil && (!hasSession || lasted >= minOutage && !isFromOwner(r.cause)) {
+		past.Cause, past.Since = describe(r.cause, r.causedAt), age-lasted
+	}
+	return past
+}
+
+// restore goes on with the past of a use that had a session in an earlier process. age is that of its link.
+func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.target, r.hasBegun = Target{Owner: past.Owner, Node: past.Node, Device: cmp.Or(device, r.target.Device)}, true
+	if past.Cause != "" {
+		r.since, r.cause = time.Now().Add(past.Since-age), savedCause(past.Cause)
+	}
 }
 
 // failed begins an outage, which has lasted for some time already. A running outage keeps its cause,
@@ -177,8 +204,9 @@ func describe(err error, t Target) string {
 		return missing.Error()
 	}
 	closed, ok := errors.AsType[*session.CloseError](err)
+	_, isSaved := err.(savedCause)
 	switch {
-	case errors.Is(err, session.ErrProtocol), errors.Is(err, errStickStarted):
+	case isSaved, errors.Is(err, session.ErrProtocol), errors.Is(err, errStickStarted):
 		return err.Error()
 	case errors.Is(err, session.CodeGone): // the owner's own event says which; its first guess is often a failed read
 		return "the device at " + node + " was unplugged or had failed"

@@ -216,7 +216,7 @@ func (u *Use) noteControl(c session.Control) {
 	u.mu.Unlock()
 	u.notifyEvent(event)
 	if event.Kind == uart.Back {
-		u.power.lost()
+		u.power.back()
 	}
 }
 

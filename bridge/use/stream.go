@@ -19,14 +19,13 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 	deadline := time.Now().Add(dialTimeout)
 	finding, cancel := context.WithDeadline(ctx, deadline.Add(dialRoundTrips*u.roundTrip))
 	defer cancel()
-	target, moved, err := u.find(finding)
+	target, moved, err := u.locator.find(finding)
 	if err != nil {
 		return nil, nil, nil, err
 	}
 	u.roundTrip = min(target.RoundTrip, session.MaxRoundTrip)
 	ctx, cancel = context.WithDeadline(ctx, deadline.Add(dialRoundTrips*u.roundTrip))
 	defer cancel()
-	u.reporter.found(target)
 	if moved {
 		u.log.Info("device has another owner now", "node", target.Owner)
 		u.endSession(session.CloseError{Code: session.CodeNormal})
@@ -80,23 +79,6 @@ func (u *Use) interrupt(ctx context.Context, conn net.Conn, roundTrip time.Durat
 		return
 	}
 	_ = conn.Close()
-}
-
-// find returns where the device is, and whether the session is with another owner. If the
-// registry does not know the owner now, a held session is still resumed at that owner: after
-// an outage the path is back long before the members agree that all are alive. If the device
-// is gone, the owner will say so.
-func (u *Use) find(ctx context.Context) (target Target, moved bool, err error) {
-	target, err = u.config.Resolve(ctx, u.Device)
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	switch {
-	case err == nil:
-		return target, u.open && u.target.Owner != target.Owner, nil
-	case u.open:
-		return u.target, false, nil
-	}
-	return Target{}, false, &TargetError{err}
 }
 
 func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target) (*link.Link, error) {
@@ -171,7 +153,8 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	}
 	u.mu.Lock()
 	l := u.link
-	missed := u.hadSession && !open.Resume && !isBridged // after a failed resume, the owner reports the gap itself
+	hadSession := u.hadSession
+	missed := hadSession && !open.Resume && !isBridged // after a failed resume, the owner reports the gap itself
 	if accept.Resumed {
 		u.log.Info("session resumed", "session", open.ID, "node", target.Owner, "offset", accept.Next, "resumed", l.Resumes())
 	} else {
@@ -192,7 +175,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	isAway := u.uart.Away() != ""
 	u.changed.Broadcast()
 	u.mu.Unlock()
-	u.power.accepted(accept, target, u.reporter.lasted())
+	u.power.accepted(target.Owner, hadSession && !accept.Resumed, u.reporter.lasted())
 	if !isAway {
 		u.reporter.flows(accept.Resumed)
 	}

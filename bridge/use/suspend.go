@@ -46,6 +46,18 @@ type Saved struct {
 	LineUntil uint64 `cbor:"LineUntil,omitempty"`
 	// UART has the outputs and the break that the application wants; nil: a record of 0.2.0.
 	UART *uart.Saved `cbor:"UART,omitempty"`
+	// Past has what no lookup can tell; nil: there was no session, or it is a record of 0.3.0.
+	Past *SavedPast `cbor:"Past,omitempty"`
+}
+
+// SavedPast is what a suspended use remembers of its last owner, and of an outage that goes on.
+type SavedPast struct {
+	Owner identity.NodeID // of the last session
+	Node  string          // its name
+	// Cause says why bytes do not flow; empty: there is no outage. The outage began when Saved.Session had the
+	// age Since, which may be negative.
+	Cause string
+	Since time.Duration
 }
 
 // closeOrSuspend ends the session, depending on the cause of ctx's end. If it is suspended,
@@ -77,6 +89,7 @@ func (u *Use) Save() *Saved {
 	if u.assist != nil {
 		u.assist.save(&assist)
 	}
+	lastOwner := u.power.lastOwner()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.catchUpLocked()
@@ -86,11 +99,15 @@ func (u *Use) Save() *Saved {
 		Opening: settings.Opening.String(), Line: settings.Wanted.String(), Begun: u.hadSession, Attempts: u.attempts,
 		Assist: assist.Assist, Zigbee: assist.Zigbee, Displaced: settings.Displaced, LineUntil: settings.End, UART: &signals,
 	}
+	if u.hadSession {
+		r.Past = u.reporter.save(lastOwner, u.link.Age(), u.open)
+	}
 	r.End, r.Born = u.link.Save()
 	return r
 }
 
-// Resume makes a use go on with a saved one. Call it before Start.
+// Resume makes a use go on with a saved one. Call it before Start. What the registry knows of the device is not
+// saved: the use looks it up again.
 func (u *Use) Resume(from *Saved) error {
 	l, err := link.Restore(from.Session, u.config.Window, from.End, from.Born, u.sink(), u.log)
 	if err != nil {
@@ -99,8 +116,13 @@ func (u *Use) Resume(from *Saved) error {
 	u.link, u.target = l, Target{Owner: from.Owner, Device: from.Device}
 	u.open = from.Owner != identity.NodeID{}
 	u.hadSession, u.attempts = from.Begun, from.Attempts
-	if u.open {
-		u.reporter.resumed(u.target)
+	if from.Begun {
+		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner})
+		if !u.open {
+			past.Cause = cmp.Or(past.Cause, "its session had ended") // and the next one was prepared at that time
+		}
+		u.reporter.restore(past, from.Device, l.Age())
+		u.power.accepted(past.Owner, false, 0)
 	}
 	settings := uart.SavedLine{Displaced: from.Displaced, End: from.LineUntil}
 	settings.Opening, _ = line.Parse(from.Opening) // zero if it is empty

@@ -33,6 +33,8 @@ var ErrNoAnswer = errors.New("does not answer")
 // node names the owner for people.
 func (t Target) node() string { return cmp.Or(t.Node, t.Owner.Short()) }
 
+func (t Target) isSameDevice(o Target) bool { return t.Owner == o.Owner && t.Device == o.Device }
+
 // TargetError says why a name leads to no device now. It unwraps to the error of
 // Config.Resolve.
 type TargetError struct{ Err error }

@@ -43,10 +43,13 @@ var (
 	ErrLocalClosed = errors.New("application closed")
 )
 
-// Config is the same for all uses of a node. All fields but Report are required.
+// Config is the same for all uses of a node. All fields but Look and Report are required.
 type Config struct {
 	// Resolve finds a device by name or name@node. It may ask nodes whether they are alive.
 	Resolve func(ctx context.Context, query string) (Target, error)
+	// Look is Resolve for a resumed use whose stream runs already. It is called on another goroutine, and its
+	// failure makes no program wait. Default: such a use lacks its device's kind until the next stream.
+	Look func(ctx context.Context, query string) (Target, error)
 	// Opened is called when a session begins, with the name and the device it led to. Its
 	// RuleLine may come from the owner's answer.
 	Opened func(query string, target Target)
@@ -126,7 +129,8 @@ type Use struct {
 	right     *Right    // to take the device from another consumer
 	assist    assist    // nil: all bytes pass unchanged
 	gather    *gatherer // nil: bytes pass at once
-	power     zigbeePower
+	power     *zigbeePower
+	locator   locator
 
 	listening atomic.Bool   // see SetListening
 	roundTrip time.Duration // to the owner, as the last attempt knew it; only run uses it
@@ -167,7 +171,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
 	u.requests = newRequests(o, func() bool { return u.View().Failure != nil })
 	u.program = u.newOwnProgram()
-	u.assist, u.power = u.newAssist(), zigbeePower{use: u}
+	u.assist, u.power, u.locator = u.newAssist(), &zigbeePower{use: u}, locator{use: u}
 	if o.Gather > 0 {
 		u.gather = newGatherer(to, o.Gather)
 	}
@@ -279,6 +283,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context) (lasted time.Duration, e
 		return 0, err
 	}
 	u.setFailure(nil)
+	defer u.locator.catchUp(ctx)()
 	began := time.Now()
 	// When ctx ends, closeOrSuspend also ends the stream, and so Serve.
 	dropped := make(chan struct{})

@@ -246,22 +246,52 @@ var errStickStarted = errors.New("the Zigbee stick may have been without power, 
 // stick has left its network and reports nothing, and a program whose port stays open never learns of that.
 // The assist makes the program reset the stick instead. A gateway's stick has its own power.
 //
-// Only the goroutine that reads the stream uses it.
+// It is safe for concurrent use. mu is taken before the locks of the assist and the use.
 type zigbeePower struct {
-	use     *Use
+	use *Use
+
+	mu      sync.Mutex
+	isKnown bool // the registry has told the device's kind
 	isStick bool
-	owner   identity.NodeID // of the last session
+	isDue   bool            // the device may have lost its power while its kind was not known
+	owner   identity.NodeID // of the last session; zero: not known
 }
 
-// accepted takes each ACCEPT, with the length of the outage that it ends.
-func (z *zigbeePower) accepted(a session.Accept, from Target, outage time.Duration) {
-	before := z.owner
-	if z.owner = from.Owner; from.Kind != "" { // else the registry did not know the device just now
-		z.isStick = from.Kind == "zigbee" && !profile.IsGateway(from.Stick.Path)
-	}
-	if !a.Resumed && !before.IsZero() && (before != from.Owner || outage >= shortestReboot) {
+// found takes what the registry says about the device.
+func (z *zigbeePower) found(t Target) {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	z.isKnown, z.isStick = true, t.Kind == "zigbee" && !profile.IsGateway(t.Stick.Path)
+	if z.isDue {
+		z.isDue = false
 		z.lost()
 	}
+}
+
+// accepted takes each ACCEPT, with the length of the outage that it ends. isNext: a session follows a lost one.
+func (z *zigbeePower) accepted(owner identity.NodeID, isNext bool, outage time.Duration) {
+	z.mu.Lock()
+	hasMoved := !z.owner.IsZero() && z.owner != owner
+	z.owner = owner
+	z.mu.Unlock()
+	if isNext && (hasMoved || outage >= shortestReboot) {
+		z.back()
+	}
+}
+
+// back says that a device which may have lost its power is usable again.
+func (z *zigbeePower) back() {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	if z.isDue = !z.isKnown; z.isKnown {
+		z.lost()
+	}
+}
+
+func (z *zigbeePower) lastOwner() identity.NodeID {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	return z.owner
 }
 
 // lost hangs up the program of a Zigbee stick, unless the use is read-only or the assist resets the stick. Call it

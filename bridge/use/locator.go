@@ -1,0 +1,86 @@
+package use
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/backoff"
+)
+
+// maxLookPause is the longest pause between two calls of Config.Look. A change of the registry ends a pause early.
+const maxLookPause = 5 * time.Second
+
+// locator finds the device of a use, and passes what the registry says about it to each part that depends on that.
+// A resumed use begins with only the owner and the name of its device. Its session may go on before the registry has
+// the device, and the locator then looks the rest up beside the stream.
+//
+// Only the goroutine of the use calls its methods.
+type locator struct {
+	use     *Use
+	isFound bool // the registry has had the device since the use began in this process
+}
+
+// find returns where the device is, and whether the session is with another owner. If the
+// registry does not know the owner now, a held session is still resumed at that owner: after
+// an outage the path is back long before the members agree that all are alive. If the device
+// is gone, the owner will say so.
+func (f *locator) find(ctx context.Context) (target Target, moved bool, err error) {
+	u := f.use
+	if target, err = u.config.Resolve(ctx, u.Device); err == nil {
+		f.learn(target)
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case err == nil:
+		return target, u.open && u.target.Owner != target.Owner, nil
+	case u.open:
+		return u.target, false, nil
+	}
+	return Target{}, false, &TargetError{err}
+}
+
+// learn takes the result of a lookup.
+func (f *locator) learn(t Target) {
+	u := f.use
+	f.isFound = true
+	u.mu.Lock()
+	if u.open && u.target.isSameDevice(t) {
+		u.target = t
+		u.link.SetKind(t.Kind)
+	}
+	u.mu.Unlock()
+	u.reporter.found(t)
+	u.power.found(t)
+}
+
+// catchUp looks the device of the session up until it is found, unless it was found before. The caller must call
+// stop before any other method.
+func (f *locator) catchUp(ctx context.Context) (stop func()) {
+	u := f.use
+	if f.isFound || u.config.Look == nil {
+		return func() {}
+	}
+	u.mu.Lock()
+	inUse := u.target
+	u.mu.Unlock()
+	ctx, cancel := context.WithCancel(ctx)
+	var looking sync.WaitGroup
+	looking.Go(func() {
+		changes, unwatch := u.config.Watch()
+		defer unwatch()
+		pause := backoff.Backoff{First: firstRedialPause, Most: maxLookPause, Least: minRedialPause}
+		for ctx.Err() == nil {
+			if t, err := u.config.Look(ctx, u.Device); err == nil && t.isSameDevice(inUse) {
+				f.learn(t)
+				return
+			}
+			pause.Wait(ctx, 0, changes)
+		}
+	})
+	return func() {
+		cancel()
+		looking.Wait()
+	}
+}

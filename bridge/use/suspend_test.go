@@ -1,0 +1,145 @@
+package use_test
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// restartScene is a program on a Zigbee stick, whose agent has an empty registry for some time after each restart.
+type restartScene struct {
+	w      *bridgetest.World
+	owner  publish.Config
+	use    *use.Use
+	stop   context.CancelCauseFunc
+	events []string // guarded by the world's lock
+}
+
+func (s *restartScene) start(from *use.Saved, unknownFor time.Duration) {
+	config, began := s.w.Uses(1, session.DefaultHold), time.Now()
+	config.Resolve = func(_ context.Context, query string) (use.Target, error) {
+		if time.Since(began) < unknownFor {
+			return use.Target{}, registry.ErrNotFound
+		}
+		return use.Target{Owner: bridgetest.Owner, Node: "garage", Device: query, Kind: "zigbee"}, nil
+	}
+	config.Look = config.Resolve
+	config.Report = func(i use.Incident) { s.w.Set(func() { s.events = append(s.events, i.Text) }) }
+	s.use = use.New(&config, s.w.Logger("consumer"), new(inbox), use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", SurvivesRestart: true})
+	if from != nil {
+		if err := s.use.Resume(from); err != nil {
+			s.w.T.Fatal(err)
+		}
+	}
+	ctx, stop := context.WithCancelCause(s.w.Ctx)
+	s.stop = stop
+	s.use.Start(ctx, &s.w.Running, func(error) {})
+	time.Sleep(time.Second)
+}
+
+// TestRestartChangesNothingAfterwards: each fault has the same events with and without a restart of the consumer.
+func TestRestartChangesNothingAfterwards(t *testing.T) {
+	stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")
+	ownerAway := func(s *restartScene, meanwhile func()) {
+		s.w.Set(func() { s.w.Down = true })
+		s.w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeShuttingDown})
+		synctest.Wait()
+		s.w.RestartOwner(s.owner)
+		meanwhile()
+		s.w.Set(func() { s.w.Down = false })
+	}
+	for name, c := range map[string]struct {
+		fault    func(s *restartScene, restart func())
+		isHungUp bool
+	}{
+		"a replug": {isHungUp: true, fault: func(s *restartScene, restart func()) {
+			restart()
+			time.Sleep(5 * time.Second)
+			s.w.Unplug()
+			time.Sleep(3 * time.Second)
+			s.w.Plug(stick)
+		}},
+		"a reboot of the owner around the restart": {isHungUp: true, fault: func(s *restartScene, restart func()) {
+			ownerAway(s, func() { time.Sleep(6 * time.Second); restart(); time.Sleep(5 * time.Second) })
+		}},
+		"a restart of the owner": {fault: func(s *restartScene, restart func()) {
+			restart()
+			time.Sleep(20 * time.Second)
+			ownerAway(s, func() { time.Sleep(2 * time.Second) })
+		}},
+	} {
+		play := func(record string) (events []string) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &restartScene{}
+				s.owner.Policy.Rules = []profile.Rule{{Match: profile.Match{VID: "1cf1"}, Name: "garage-zigbee", Hold: 2 * time.Minute}}
+				s.w = bridgetest.NewWorld(t, s.owner, stick)
+				defer s.w.Close()
+				synctest.Wait()
+				s.start(nil, 0)
+				c.fault(s, func() {
+					if record == "" {
+						time.Sleep(time.Second)
+						return
+					}
+					s.stop(use.ErrShutdown)
+					s.use.Wait()
+					saved := s.use.Save()
+					if record == "0.3.0" {
+						saved.Past = nil
+					}
+					s.start(saved, 2*time.Second)
+				})
+				time.Sleep(10 * time.Second)
+				s.w.Set(func() { events = slices.Clone(s.events) })
+			})
+			return events
+		}
+		want := play("")
+		if isHungUp := strings.Contains(strings.Join(want, "\n"), "without power"); isHungUp != c.isHungUp {
+			t.Errorf("%s: events without a restart: %q", name, want)
+		}
+		for _, record := range []string{"this version", "0.3.0"} {
+			got := play(record)
+			if record == "0.3.0" { // such a record lacks the cause of an outage that goes on
+				for i := range got {
+					got[i] = strings.Replace(got[i], "its session had ended", "the agent on garage was stopped", 1)
+				}
+			}
+			if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
+				t.Errorf("%s, with a record of %s:\nhave %q\nwant %q", name, record, got, want)
+			}
+		}
+	}
+}
+
+// TestReplugBeforeTheRegistryKnows: the hang-up follows as soon as the kind of the device is known.
+func TestReplugBeforeTheRegistryKnows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")
+		s := &restartScene{w: bridgetest.NewWorld(t, publish.Config{}, stick)}
+		defer s.w.Close()
+		synctest.Wait()
+		s.start(nil, 0)
+		s.stop(use.ErrShutdown)
+		s.use.Wait()
+		s.start(s.use.Save(), 20*time.Second)
+		s.w.Unplug()
+		time.Sleep(3 * time.Second)
+		s.w.Plug(stick)
+		time.Sleep(25 * time.Second)
+		if !s.use.View().Over {
+			t.Errorf("the program is not hung up: %+v", s.use.Status())
+		}
+	})
+}
