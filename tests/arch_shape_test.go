@@ -23,7 +23,7 @@ const typeMethods = 60
 // largeTypes are the types with more methods. Their counts may only fall.
 var largeTypes = map[string]int{
 	"bridge/internal/link.Link": 77,
-	"bridge/use.Use":            72,
+	"bridge/use.Use":            71,
 	"bridge/publish.inventory":  70,
 	"cmd/serialspan.app":        67,
 	"mesh/internal/trust.Trust": 63,
