@@ -13,33 +13,41 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
 // TestHistories compares the whole stack, owner and consumers, with a simple model:
 // which words were written, which arrived, and how many bytes the gaps count. Streams
 // are cut, frozen and lost, the owner restarts, the stick is unplugged, consumers take
-// the device from each other, and each side sometimes reads slowly. In every history:
+// the device from each other, and each side sometimes reads slowly. The stick may be behind
+// a gateway, whose way is cut too. A consumer's agent stands still, or restarts. In every history:
 //
 //   - no byte arrives twice or out of order, in either direction;
-//   - the gaps count at least as many bytes as are missing;
-//   - no byte that the device sent before an open is delivered.
+//   - in each direction the gaps count at least as many bytes as are missing;
+//   - a gap has an unknown size only after an event that hides it from both agents;
+//   - no byte that the device sent before an open is delivered;
+//   - no stale word waits for the end of a cut to the gateway, or of a pause of its agent;
+//   - such a cut and such a pause are reported as what they are, and a pause hangs nobody up;
+//   - after a restart the owner still has its name, and a Zigbee stick that returns still hangs up.
 //
-// In a lossless history, where streams are only cut for less than hold, no byte is
-// missing.
+// In a lossless history, where streams and the way to the gateway are only cut for less than hold,
+// no byte is missing and none is reported.
 func TestHistories(t *testing.T) {
 	all := slices.Collect(seeds.Few(t, 1000))
 	first, n := all[0], len(all)
@@ -124,6 +132,9 @@ type stick struct {
 	sent    uint16
 	port    *stickPort // plugged in and open
 	absent  bool
+
+	sentAtCut uint16    // sent, when the way to the gateway was last cut
+	cutUntil  time.Time // the end of that cut
 }
 
 type stickPort struct {
@@ -199,12 +210,16 @@ func (p *stickPort) take(b []byte) int {
 	}
 	n := min(len(b), p.budget)
 	p.budget -= n
-	for _, c := range b[:n] {
-		if who, number, ok := p.words.next(c); ok {
-			p.got[who] = append(p.got[who], number)
+	p.hear(b[:n])
+	return n
+}
+
+func (s *stick) hear(b []byte) {
+	for _, c := range b {
+		if who, number, ok := s.words.next(c); ok {
+			s.got[who] = append(s.got[who], number)
 		}
 	}
-	return n
 }
 
 func (p *stickPort) Write(b []byte) (done int, err error) {
@@ -251,6 +266,12 @@ func (p *stickPort) PurgeOutput() error          { return nil }
 // historyHold is the hold time of owner and consumers.
 const historyHold = 5 * time.Second
 
+// historyStale is the stale limit, if there is one.
+const historyStale = 300 * time.Millisecond
+
+// span is a time in a history.
+type span struct{ from, until time.Time }
+
 // history is one random sequence of events.
 type history struct {
 	rng      *rand.Rand
@@ -259,6 +280,21 @@ type history struct {
 	window   int
 	began    time.Time
 	log      []string
+
+	isGateway bool    // the stick is behind a gateway
+	way       barrier // to the gateway
+	isZigbee  bool
+	restarts  bool // app 0 has a terminal, whose agent may restart
+
+	// What the steps have done, and so what the model allows and demands.
+	hides     bool      // bytes may be lost that no agent can count
+	hasRival  bool      // app 1 has wanted the device
+	wayCuts   []span    // of the way to the gateway
+	pauses    []span    // of the agent of app 0
+	wantsTold []string  // texts that incidents must have
+	restarted time.Time // when the agent of app 0 last did; guarded by mu
+
+	atOwner gaps // guarded by mu
 
 	stick   *stick
 	ctx     context.Context
@@ -281,6 +317,9 @@ func newHistory(seed uint64) *history {
 	h.lossless = h.rng.IntN(2) == 0
 	h.stale = !h.lossless && h.rng.IntN(3) == 0
 	h.window = []int{100, 1000, 20000}[h.rng.IntN(3)]
+	h.isGateway, h.restarts = h.rng.IntN(3) == 0, h.rng.IntN(2) == 0
+	h.stale = h.stale || h.isGateway && !h.lossless && h.rng.IntN(2) == 0
+	h.isZigbee = h.restarts && h.rng.IntN(2) == 0
 	h.stick = &stick{budget: 1 << 30}
 	h.stick.changed = sync.NewCond(&h.stick.mu)
 	h.ctx, h.stop = context.WithCancel(context.Background())
@@ -305,20 +344,30 @@ func (h *history) story() (text string) {
 func (h *history) startOwner() {
 	one := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "stick"}
 	if h.stale {
-		one.MaxStale = 300 * time.Millisecond
+		one.MaxStale = historyStale
+	}
+	if h.isGateway {
+		one.Match = profile.Match{Path: gatewayPath}
 	}
 	p := publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{one}},
 		Ports: publish.Ports{
 			Open: h.stick.open,
+			Dial: h.dialGateway,
 			Discover: func() ([]profile.Candidate, error) {
 				h.stick.mu.Lock()
 				defer h.stick.mu.Unlock()
-				if h.stick.absent {
+				if h.stick.absent || h.isGateway {
 					return nil, nil
 				}
 				return []profile.Candidate{bridgetest.Zwave}, nil
 			},
+		},
+		Report: func(i incident.Incident) {
+			h.note("owner: %s (%d)", i.Text, i.Count)
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			h.atOwner.add(i)
 		},
 		Hold:         historyHold,
 		Window:       h.window,
@@ -331,6 +380,55 @@ func (h *history) startOwner() {
 	h.publisher = p
 	h.mu.Unlock()
 }
+
+// dialGateway connects to a gateway that gives the stick each byte at once.
+func (h *history) dialGateway(ctx context.Context, _, _ string) (net.Conn, error) {
+	if !h.way.passOr(ctx.Done()) {
+		return nil, ctx.Err()
+	}
+	tty, err := h.stick.open(publish.PortSpec{})
+	if err != nil {
+		return nil, err
+	}
+	near, far := bridgetest.NewStreams(1 << 20)
+	h.running.Go(func() {
+		_, _ = io.Copy(far, tty)
+		_ = far.Close()
+	})
+	h.running.Go(func() {
+		defer tty.Close()
+		for buf := make([]byte, 512); ; {
+			n, err := far.Read(buf)
+			if h.stick.set(func() { h.stick.hear(buf[:n]) }); err != nil {
+				return
+			}
+		}
+	})
+	return newSocket(near, &h.way), nil
+}
+
+// gaps are what the incidents of one host say of lost bytes.
+type gaps struct {
+	toDevice, fromDevice tally
+}
+
+// tally has the gaps of one direction.
+type tally struct{ bytes, counted, unknown int }
+
+func (g *gaps) add(i incident.Incident) {
+	for direction, t := range map[incident.Direction]*tally{incident.ToDevice: &g.toDevice, incident.FromDevice: &g.fromDevice} {
+		switch {
+		case i.Direction != direction && i.Direction != incident.Both:
+		case i.Count == 0:
+			t.unknown++
+		default:
+			t.bytes, t.counted = t.bytes+int(i.Count), t.counted+1
+		}
+	}
+}
+
+// covers reports whether the gaps have room for so many words. Of the word at each end of a gap, one byte is enough.
+func (t tally) covers(words int) bool { return t.unknown > 0 || 8*words <= t.bytes+2*7*t.counted }
 
 func (h *history) dial(_ context.Context, from identity.NodeID) (net.Conn, error) {
 	h.mu.Lock()
@@ -372,7 +470,8 @@ type app struct {
 	who    uint8
 	h      *history
 	rng    *rand.Rand
-	client *client.Client
+	config use.Config
+	agent  barrier // shut while it stands still
 
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -381,9 +480,13 @@ type app struct {
 	paused  bool // it does not read
 	number  uint16
 	written []uint16 // words whose Write succeeded
-	lost    uint64   // in the gaps of all its uses
+	times   []span   // of each one's Write
+	port    port     // nil: it has none
+	told    gaps
+	lost    uint64 // in the gaps of all its uses
 	gaps    int
 	uses    int
+	missed  int // words of the device
 	err     error
 }
 
@@ -415,11 +518,14 @@ func (a *app) run(ctx context.Context) {
 		}
 		a.h.stick.mu.Lock()
 		before := a.h.stick.sent
+		if !time.Now().After(a.h.stick.cutUntil) { // later words are still on their way from the gateway
+			before = a.h.stick.sentAtCut
+		}
 		a.h.stick.mu.Unlock()
 		// In virtual time, a word sent and an open can have the same time. Then the
 		// word may count as sent before or after the open. The pause avoids that.
 		time.Sleep(time.Microsecond)
-		stream, err := a.client.OpenPort(ctx, "stick", client.PortOptions{})
+		stream, err := a.open(standstill.WithHold(ctx, a.agent.pass))
 		if err != nil {
 			time.Sleep(time.Duration(20+a.rng.IntN(200)) * time.Millisecond)
 			continue
@@ -428,7 +534,46 @@ func (a *app) run(ctx context.Context) {
 	}
 }
 
-func (a *app) use(stream *client.Port, before uint16) {
+func (a *app) open(ctx context.Context) (port, error) {
+	if a.who != 0 || !a.h.restarts {
+		return client.New(client.Config{Sessions: &a.config}).OpenPort(ctx, "stick", client.PortOptions{})
+	}
+	t, err := openTerminal(ctx, a.config)
+	return terminalPort{t}, err
+}
+
+// report takes an incident of the app's agent.
+func (a *app) report(i incident.Incident) {
+	a.h.note("app %d: %s (%d)", a.who, i.Text, i.Count)
+	a.set(func() { a.told.add(i) })
+	if strings.Contains(i.Text, bridgetest.Owner.Short()) {
+		a.fail("an incident lacks the owner's name: %s", i.Text)
+	}
+	if a.agent.isShut() && strings.Contains(i.Text, "was hung up after an outage") {
+		a.fail("it is hung up while its agent stands still")
+	}
+}
+
+// resolve finds nothing in the first second after a restart.
+func (a *app) resolve(context.Context, string) (use.Target, error) {
+	h := a.h
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if a.who == 0 && time.Since(h.restarted) < time.Second {
+		return use.Target{}, registry.ErrNotFound
+	}
+	target := use.Target{Owner: bridgetest.Owner, Node: "garage", Device: "stick"}
+	if h.isZigbee {
+		target.Kind = "zigbee"
+	}
+	if h.isGateway {
+		target.Stick.Path = gatewayPath
+	}
+	return target, nil
+}
+
+func (a *app) use(stream port, before uint16) {
+	a.set(func() { a.port = stream })
 	var reader sync.WaitGroup
 	missing := 0
 	reader.Go(func() { missing = a.read(stream, before) })
@@ -444,7 +589,7 @@ func (a *app) use(stream *client.Port, before uint16) {
 			continue
 		}
 		var chunk []byte
-		first := a.number
+		first, began := a.number, time.Now()
 		for range 1 + a.rng.IntN(10) {
 			a.number++
 			b := putWord(a.who, a.number)
@@ -455,13 +600,13 @@ func (a *app) use(stream *client.Port, before uint16) {
 		}
 		a.set(func() {
 			for n := first + 1; n <= a.number; n++ {
-				a.written = append(a.written, n)
+				a.written, a.times = append(a.written, n), append(a.times, span{began, time.Now()})
 			}
 		})
 		time.Sleep(time.Duration(a.rng.IntN(150)) * time.Millisecond)
 	}
 	_ = stream.Close()
-	a.set(func() { a.paused = false })
+	a.set(func() { a.paused, a.port = false, nil })
 	reader.Wait()
 	s := stream.Status()
 	if missing > 0 && s.Gaps == 0 {
@@ -471,6 +616,7 @@ func (a *app) use(stream *client.Port, before uint16) {
 		a.lost += s.Lost
 		a.gaps += s.Gaps
 		a.uses++
+		a.missed += missing
 	})
 	a.h.note("app %d used it: %d resumes, %d gaps, %d lost, %d words missing, %v", a.who, s.Resumed, s.Gaps, s.Lost, missing, s.Err)
 }
@@ -514,16 +660,15 @@ func (h *history) live() error {
 		h.changes[i] = make(chan struct{}, 1)
 		a := &app{who: uint8(i), h: h, rng: rand.New(rand.NewPCG(h.rng.Uint64(), 2))}
 		a.changed = sync.NewCond(&a.mu)
-		a.client = bridgetest.ClientOf(attach.Config{
-			Resolve: func(context.Context, string) (use.Target, error) {
-				return use.Target{Owner: bridgetest.Owner, Device: "stick"}, nil
-			},
+		a.config = use.Config{
+			Resolve: a.resolve, Look: a.resolve, Report: a.report, Opened: func(string, use.Target) {},
 			Watch: func() (<-chan struct{}, func()) { return h.changes[i], func() {} },
 			Dial: func(ctx context.Context, _ identity.NodeID) (net.Conn, error) {
+				a.agent.pass()
 				return h.dial(ctx, identity.NodeID{byte(i + 1)})
 			},
 			Hold: historyHold, Window: h.window,
-		})
+		}
 		h.apps[i] = a
 		h.running.Go(func() { a.run(h.ctx) })
 	}
@@ -547,9 +692,15 @@ func (h *history) live() error {
 func (h *history) step() {
 	ms := func(n int) time.Duration { return time.Duration(1+h.rng.IntN(n)) * time.Millisecond }
 	h.stick.send(h.rng.IntN(40))
+	if h.restarts && h.rng.IntN(4) == 0 {
+		h.restartAgent()
+	}
+	if h.isGateway && !h.way.isShut() && h.rng.IntN(3) == 0 {
+		h.cutWay(ms(6000))
+	}
 	kinds := 6
 	if !h.lossless {
-		kinds = 11
+		kinds = 12
 	}
 	switch k := h.rng.IntN(kinds); k {
 	case 0, 1: // the path is cut, at once or after it went dead
@@ -592,6 +743,7 @@ func (h *history) step() {
 		a.set(func() { a.paused = false })
 	case 6:
 		h.note("owner restarts")
+		h.hides = true
 		h.mu.Lock()
 		h.publisher = nil
 		h.mu.Unlock()
@@ -602,6 +754,7 @@ func (h *history) step() {
 		h.heal()
 	case 7:
 		h.note("the stick is pulled")
+		h.hides = true
 		h.stick.pull()
 		time.Sleep(ms(1500))
 		h.stick.set(func() { h.stick.absent = false })
@@ -617,7 +770,66 @@ func (h *history) step() {
 		a := h.apps[k-9]
 		a.set(func() { a.wanted = !a.wanted })
 		h.note("app %d wants it: %v", a.who, a.wanted)
+		h.hasRival = h.hasRival || k == 10
+		h.hides = h.hides || h.hasRival
+	case 11:
+		h.pauseAgent(ms(2 * int(historyHold.Milliseconds())))
 	}
+}
+
+// cutWay cuts the way to the gateway for a time, while the next steps happen.
+func (h *history) cutWay(d time.Duration) {
+	h.note("the way to the gateway is cut for %v", d)
+	synctest.Wait()
+	h.way.shut()
+	h.stick.set(func() { h.stick.sentAtCut, h.stick.cutUntil = h.stick.sent, time.Now().Add(d) })
+	h.hides = h.hides || h.stale
+	h.wayCuts = append(h.wayCuts, span{time.Now(), time.Now().Add(d)})
+	time.AfterFunc(d, h.way.open)
+}
+
+// restartAgent restarts the agent of app 0. Half of the records are those of 0.3.0.
+func (h *history) restartAgent() {
+	a, isOld := h.apps[0], h.rng.IntN(2) == 0
+	a.mu.Lock()
+	p, ok := a.port.(terminalPort)
+	a.mu.Unlock()
+	if !ok {
+		return
+	}
+	h.note("the agent of app 0 restarts; old record: %v", isOld)
+	h.mu.Lock()
+	h.restarted = time.Now()
+	h.mu.Unlock()
+	p.restart(func(s *use.Saved) {
+		if isOld && s.Past != nil && !s.Past.WasOff { // 0.3.0 puts no hang-up off
+			s.Past = nil
+		}
+	})
+	if isOld {
+		time.Sleep(3 * time.Second) // until the registry has told the names
+	}
+}
+
+// pauseAgent makes the agent of app 0 stand still. Its program goes on writing.
+func (h *history) pauseAgent(d time.Duration) {
+	h.note("the agent of app 0 stands still for %v", d)
+	a := h.apps[0]
+	a.agent.shut()
+	h.each(func(s *bridgetest.Stream) { s.In.Freeze(); s.Out.Freeze() })
+	h.pauses = append(h.pauses, span{time.Now(), time.Now().Add(d)})
+	for range 4 {
+		time.Sleep(d / 4)
+		h.stick.send(h.rng.IntN(10))
+	}
+	a.mu.Lock()
+	p := a.port
+	a.mu.Unlock()
+	if p != nil && d > standstill.Least && a.wanted && p.Status().State == use.Holding {
+		h.wantsTold = append(h.wantsTold, "app 0: the host of {program} stood still")
+	}
+	a.agent.open()
+	synctest.Wait()
 }
 
 // settle heals everything, lets what is on its way arrive, and compares.
@@ -628,6 +840,16 @@ func (h *history) settle() error {
 		a.set(func() { a.quiet = true })
 	}
 	time.Sleep(2*historyHold + 3*time.Second)
+	h.stick.send(1) // a word shows what is missing before it
+	time.Sleep(time.Second)
+	a := h.apps[0]
+	a.mu.Lock()
+	p, isTerminal := a.port.(terminalPort)
+	wasOpenAllAlong := a.uses == 0
+	a.mu.Unlock()
+	if isTerminal && h.isZigbee && !h.isGateway && p.isBack.Load() && !p.current().View().Over {
+		a.fail("its Zigbee stick has returned, and it is not hung up")
+	}
 	for _, a := range h.apps {
 		a.set(func() { a.wanted = false })
 	}
@@ -636,14 +858,36 @@ func (h *history) settle() error {
 	h.stick.mu.Lock()
 	defer h.stick.mu.Unlock()
 	for _, a := range h.apps {
-		if err := a.compare(h.stick.got[a.who], h.lossless); err != nil {
+		if err := a.compare(h.stick.got[a.who], wasOpenAllAlong && !h.hasRival); err != nil {
 			return err
 		}
+	}
+	for _, text := range h.wantsTold {
+		if !strings.Contains(h.story(), text) {
+			return fmt.Errorf("no incident says %q", text)
+		}
+	}
+	if h.isGateway && strings.Contains(h.story(), "unplugged or had failed") && !h.restarts {
+		return errors.New("an incident blames the stick behind a gateway")
 	}
 	return nil
 }
 
-func (a *app) compare(got []uint16, lossless bool) error {
+// isLate reports whether a word that was written at that time has waited out a cut or a pause, if it has arrived.
+// A word right after the begin may belong to a burst that has begun to arrive.
+func (a *app) isLate(written span) bool {
+	waits := a.h.wayCuts
+	if a.who == 0 {
+		waits = slices.Concat(waits, a.h.pauses)
+	}
+	return a.h.stale && slices.ContainsFunc(waits, func(s span) bool {
+		return written.from.Sub(s.from) > historyStale && s.until.Sub(written.until) > 5*historyStale
+	})
+}
+
+// compare checks what the device has got. knowsAll: the app was there to learn of each loss.
+func (a *app) compare(got []uint16, knowsAll bool) error {
+	lossless := a.h.lossless
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.err != nil {
@@ -657,16 +901,27 @@ func (a *app) compare(got []uint16, lossless bool) error {
 		there[n] = true
 	}
 	missing := 0
-	for _, n := range a.written {
+	for i, n := range a.written {
 		if !there[n] {
 			missing++
+		} else if a.isLate(a.times[i]) {
+			return fmt.Errorf("the device got word %d of app %d, which was written at %v", n, a.who, a.times[i].from.Sub(a.h.began))
 		}
 	}
+	// A gateway's socket may lose the bytes of a program that has left. Then only the owner can count them.
+	toDevice, lost := a.told.toDevice, a.lost
+	if atOwner := a.h.atOwner.toDevice; a.h.isGateway && !knowsAll {
+		toDevice.bytes, toDevice.counted, lost = toDevice.bytes+atOwner.bytes, toDevice.counted+atOwner.counted, lost+uint64(atOwner.bytes)
+	}
 	switch {
-	case lossless && (missing > 0 || a.gaps > 0 || a.lost > 0):
+	case lossless && (missing > 0 || a.gaps > 0 || a.lost > 0 || a.h.atOwner != gaps{}):
 		return fmt.Errorf("app %d: %d of %d words are missing, %d gaps, %d bytes", a.who, missing, len(a.written), a.gaps, a.lost)
-	case uint64(missing) > a.lost:
-		return fmt.Errorf("app %d: %d words are missing, the gaps admit %d bytes", a.who, missing, a.lost)
+	case uint64(missing) > lost && (!a.h.isGateway || toDevice.unknown == 0), !toDevice.covers(missing):
+		return fmt.Errorf("app %d: %d words are missing, the gaps admit %d bytes: %+v", a.who, missing, lost, toDevice)
+	case !a.told.fromDevice.covers(a.missed):
+		return fmt.Errorf("app %d: %d words of the device are missing, the gaps admit %+v", a.who, a.missed, a.told.fromDevice)
+	case !a.h.hides && a.told.fromDevice.unknown+toDevice.unknown > 0:
+		return fmt.Errorf("app %d: a gap has an unknown size, although the agents could count it", a.who)
 	case lossless && a.who == 0 && (a.uses != 1 || len(a.written) == 0):
 		return fmt.Errorf("app %d used the device %d times and wrote %d words", a.who, a.uses, len(a.written))
 	}

@@ -44,6 +44,10 @@ const (
 	KindListens Kind = 20
 )
 
+// GapBothWays is a bit of the owner's KindGap with Unknown: the owner does not know how the last session ended, so
+// bytes for the device may be lost too.
+const GapBothWays = 1
+
 // DoneOthersWait is a bit of KindDone: another application waits at the consumer.
 const DoneOthersWait = 1
 

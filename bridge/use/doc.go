@@ -50,7 +50,7 @@
 //
 // # Goroutines
 //
-// Start runs a use on one goroutine, which is also the reader of the stream. A closed link
-// has short ones of its own, and so has a resumed use until it has found its device. Wait returns
-// when all have ended.
+// Start runs a use on one goroutine, which is also the reader of the stream. A second one notices that
+// the host stands still. A closed link has short ones of its own, and so has a resumed use until it has
+// found its device. Wait returns when all have ended.
 package use

@@ -2,12 +2,16 @@ package use
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -28,6 +32,8 @@ const minOutage = time.Second
 type reporter struct {
 	report       func(Incident) // nil: nobody listens
 	program, way string
+	pauses       standstill.Watch
+	hasClosed    atomic.Bool // the program has closed, and the use only delivers its last bytes
 
 	mu       sync.Mutex
 	target   Target    // the last one that was found; at first only the name
@@ -64,6 +70,21 @@ func (r *reporter) add(i Incident) {
 	r.report(i)
 }
 
+// watchHost reports each time that this host stands still, until stop.
+func (r *reporter) watchHost(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		r.pauses.Run(ctx, func() bool { return true }, func(lasted time.Duration) {
+			r.add(Incident{Kind: incident.Outage, Text: "the host of {program}" + incident.StoodStill, Lasted: lasted})
+		})
+	})
+	return func() {
+		cancel()
+		watching.Wait()
+	}
+}
+
 func (r *reporter) found(t Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,7 +111,7 @@ func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession boo
 		past.Node = r.target.Node
 	}
 	if lasted := time.Since(r.since); r.cause != nil && (!hasSession || lasted >= minOutage && !isFromOwner(r.cause)) {
-		past.Cause, past.Since = describe(r.cause, r.causedAt), age-lasted
+		past.Cause, past.Since = r.describeLocked(), age-lasted
 	}
 	return past
 }
@@ -106,13 +127,13 @@ func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
 }
 
 // failed begins an outage, which has lasted for some time already. A running outage keeps its cause,
-// unless the owner has now said what was behind its silence.
+// unless the new one says more.
 func (r *reporter) failed(cause error, lasted time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.since.IsZero() {
 		r.since, r.cause, r.causedAt = time.Now().Add(-lasted), cause, r.target
-	} else if isFromOwner(cause) && !isFromOwner(r.cause) {
+	} else if isFromOwner(cause) && !isFromOwner(r.cause) || isSilence(cause) && isVague(r.cause) {
 		r.cause, r.causedAt = cause, r.target
 	}
 }
@@ -129,12 +150,35 @@ func (r *reporter) lasted() time.Duration {
 
 func isFromOwner(err error) bool { return isClose(err) || errors.Is(err, session.CodeGone) }
 
+func isSilence(err error) bool {
+	return errors.Is(err, ErrNoAnswer) || errors.Is(err, session.ErrSilent)
+}
+
+// isVague reports whether err says only that there is no stream. The fault may be on either host, or between them.
+func isVague(err error) bool {
+	_, isMissing := errors.AsType[*TargetError](err)
+	_, isSaved := err.(savedCause)
+	return !isMissing && !isSaved && !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol) && !errors.Is(err, errStickStarted)
+}
+
+// recoveryTime is how long a host that has stood still may need to reach its members again.
+const recoveryTime = 10 * time.Second
+
+// describeLocked says why the running outage has begun. mu is held.
+func (r *reporter) describeLocked() string {
+	pause := r.pauses.Last()
+	if !isFromOwner(r.cause) && pause.Began.Sub(r.since) < standstill.Least && time.Since(pause.Ended) < recoveryTime {
+		return "its own host stood still"
+	}
+	return describe(r.cause, r.causedAt)
+}
+
 // end ends the outage, and returns its length and cause. The length is 0 if there was none.
 func (r *reporter) end() (lasted time.Duration, cause string, hadBegun bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.since.IsZero() {
-		lasted, cause = time.Since(r.since), describe(r.cause, r.causedAt)
+		lasted, cause = time.Since(r.since), r.describeLocked()
 	}
 	hadBegun, r.hasBegun = r.hasBegun, true
 	r.since, r.cause = time.Time{}, nil
@@ -166,24 +210,36 @@ func (r *reporter) ended(err error, isHungUp bool) {
 		cause = describe(err, r.target)
 		r.mu.Unlock()
 	}
-	i := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}
-	switch {
+	i, what := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}, "was hung up"
+	if r.way == "esphome" || r.way == session.ModbusKind { // their clients stay connected
+		i.Kind, what = incident.Outage, "lost its session"
+	}
+	hasClosed := r.hasClosed.Load()
+	switch isHungUp = isHungUp && (!hasClosed || !hadBegun); {
 	case isHungUp && hadBegun && lasted >= minOutage:
-		i.Text = "{program} was hung up after an outage of {time}: " + cause
+		i.Text = "{program} " + what + " after an outage of {time}: " + cause
 	case isHungUp && hadBegun:
-		i.Text = "{program} was hung up: " + cause
-	case isHungUp && lasted >= minOutage:
+		i.Text = "{program} " + what + ": " + cause
+	case isHungUp && lasted >= minOutage && !hasClosed && i.Kind == incident.Hangup:
 		i.Text = "{program} was hung up after it had waited {time} for the device: " + cause
 	case isHungUp:
 		i.Text = "{program} did not get the device: " + cause
-	case errors.Is(err, ErrShutdown):
-		i.Text, i.Wrong = "{program} was hung up: its agent was stopped", false
+	case errors.Is(err, ErrShutdown) && !hasClosed:
+		i.Text, i.Wrong = "{program} "+what+": its agent was stopped", false
 	case lasted >= minOutage:
 		i.Kind, i.Text = incident.Outage, "{program} closed the device after an outage of {time}: "+cause
 	default:
 		return
 	}
 	r.add(i)
+}
+
+// directionOf returns the direction of a gap between two sessions.
+func directionOf(isBothWays bool) incident.Direction {
+	if isBothWays {
+		return incident.Both
+	}
+	return incident.FromDevice
 }
 
 // knownLoss returns the most bytes that the gap of a control has; 0: the owner does not know.
@@ -204,14 +260,17 @@ func describe(err error, t Target) string {
 		return missing.Error()
 	}
 	closed, ok := errors.AsType[*session.CloseError](err)
-	_, isSaved := err.(savedCause)
 	switch {
-	case isSaved, errors.Is(err, session.ErrProtocol), errors.Is(err, errStickStarted):
-		return err.Error()
+	case isVague(err):
+		return "there was no connection to " + node
+	case errors.Is(err, session.CodeGone) && profile.IsGateway(t.Stick.Path):
+		return node + " had no connection to the gateway"
 	case errors.Is(err, session.CodeGone): // the owner's own event says which; its first guess is often a failed read
 		return "the device at " + node + " was unplugged or had failed"
-	case !ok:
+	case !ok && isSilence(err):
 		return node + " did not answer"
+	case !ok:
+		return err.Error()
 	case closed.Code == session.CodeShuttingDown:
 		return "the agent on " + node + " was stopped"
 	case strings.HasPrefix(closed.Text, "taken by "), strings.HasPrefix(closed.Text, "held by "):

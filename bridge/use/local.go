@@ -74,13 +74,36 @@ func (u *Use) Send(p []byte) error { return u.program.Send(p) }
 
 // sendBytes is Send for a device that is no Modbus bus.
 func (u *Use) sendBytes(p []byte) error {
-	if u.ReadOnly {
+	if u.ReadOnly || dropAfterPause(u, len(p)) {
 		return nil
 	}
 	if u.assist != nil {
 		return u.assist.send(p)
 	}
 	return u.send(p, 0)
+}
+
+// readsWithin is how long the reader of an application needs for the bytes that wait for it.
+const readsWithin = 100 * time.Millisecond
+
+// dropAfterPause reports whether n bytes of the application may be too old, and counts them as lost then. An
+// application goes on writing while only this process is paused, and nobody knows when in that time it wrote.
+func dropAfterPause(u *Use, n int) bool {
+	pause := u.reporter.pauses.Last()
+	if pause.Ended.IsZero() || time.Since(pause.Ended) > readsWithin {
+		return false
+	}
+	u.mu.Lock()
+	isStale := u.staleLimit > 0 && pause.Lasted() > u.staleLimit
+	if isStale {
+		u.ledger.lose(uint64(n))
+	}
+	u.mu.Unlock()
+	if isStale {
+		u.observers.bytesLost(uint64(n))
+		u.Report(incident.Lost(incident.ToDevice, uint64(n), incident.TooOld))
+	}
+	return isStale
 }
 
 // send is Send without assist. The bytes are useless after patience, because the application
@@ -116,14 +139,25 @@ func (u *Use) Purge(bits uint64) {
 // first waits until all written bytes are delivered, or until the owner has acknowledged
 // nothing more for limit. The caller closes next when another application waits for the
 // device; nil: none will. Then the owner drops the rest as soon as the device stalls.
+//
+// Options.IsUnhurried lifts the limit for some devices.
 func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
-	if u.assist != nil {
-		limit = min(limit, maxFinish)
-	}
-	u.program.End()
-	u.Link().Finish(limit, next)
+	deliverRest(u, limit, next)
 	u.Cancel(ErrLocalClosed)
 	u.Wait()
+}
+
+// deliverRest is the wait of Finish. It reports whether all bytes are delivered.
+func deliverRest(u *Use, limit time.Duration, next <-chan struct{}) bool {
+	u.reporter.hasClosed.Store(true)
+	hurry := link.Hurried
+	if u.assist != nil {
+		limit = min(limit, maxFinish)
+	} else if u.IsUnhurried {
+		hurry = link.Unhurried
+	}
+	u.program.End()
+	return u.Link().Finish(limit, hurry, next)
 }
 
 // HadSession reports whether the use ever had a session.
@@ -171,6 +205,9 @@ func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 		s.use.assist.apply(c)
 	}
 	s.Sink.Apply(ctx, c)
+	if c.Kind == session.KindPort && c.Bits != session.PortAway { // after the gap, which a hang-up would hide
+		s.use.power.back()
+	}
 }
 
 // ControlArrived notes every control but gaps, whose place in the data matters. It sees
@@ -195,7 +232,7 @@ func (u *Use) noteControl(c session.Control) {
 	switch {
 	case c.Kind == session.KindGap:
 		u.ledger.count(c.Lost)
-		u.Report(incident.Lost(incident.FromDevice, knownLoss(c), ""))
+		u.Report(incident.Lost(directionOf(c.Unknown && c.Bits&session.GapBothWays != 0), knownLoss(c), ""))
 		u.log.Warn("bytes of the device were lost", "lost", c.Lost, "unknown", c.Unknown)
 	case c.Kind == session.KindLoss:
 		u.ledger.count(c.Lost)
@@ -215,9 +252,6 @@ func (u *Use) noteControl(c session.Control) {
 	}
 	u.mu.Unlock()
 	u.notifyEvent(event)
-	if event.Kind == uart.Back {
-		u.power.back()
-	}
 }
 
 // withFailure adds the last failure to err.

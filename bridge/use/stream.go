@@ -28,6 +28,7 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 	defer cancel()
 	if moved {
 		u.log.Info("device has another owner now", "node", target.Owner)
+		noteUnsettled(u)
 		u.endSession(session.CloseError{Code: session.CodeNormal})
 	}
 	conn, err := u.config.Dial(ctx, target.Owner)
@@ -55,6 +56,9 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 		u.endSession(session.CloseError{Code: session.CodeNormal}) // tells the owner, and closes
 		return nil, nil, nil, ctx.Err()
 	}
+	if isClose(err) {
+		noteUnsettled(u)
+	}
 	if err != nil {
 		if l != nil {
 			l.Disconnect(conn)
@@ -63,6 +67,14 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 		return nil, nil, nil, err
 	}
 	return conn, frames, l, nil
+}
+
+// noteUnsettled notes that the session, if there is one, cannot be resumed. Its owner can then not tell what it
+// has lost of the bytes for the device.
+func noteUnsettled(u *Use) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.ledger.isUnsettled = u.ledger.isUnsettled || u.open && !u.ReadOnly
 }
 
 // answerTime is how long to wait for the owner's answer to OPEN after the application has
@@ -172,6 +184,9 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	if hold := time.Duration(accept.HoldMillis) * time.Millisecond; hold > 0 {
 		u.hold = hold
 	}
+	u.staleLimit = staleLimit(accept, target)
+	direction := directionOf(u.ledger.isUnsettled)
+	u.ledger.isUnsettled = false
 	isAway := u.uart.Away() != ""
 	u.changed.Broadcast()
 	u.mu.Unlock()
@@ -180,7 +195,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.reporter.flows(accept.Resumed)
 	}
 	if missed {
-		u.Report(incident.Lost(incident.FromDevice, 0, "it had no session for a time"))
+		u.Report(incident.Lost(direction, 0, "it had no session for a time"))
 	}
 	u.requests.accepted(l, accept)
 	u.notifyEvent(answered)

@@ -58,6 +58,10 @@ type SavedPast struct {
 	// age Since, which may be negative.
 	Cause string
 	Since time.Duration
+	// IsUnsettled: the last session may have lost bytes for the device that nobody has told of.
+	IsUnsettled bool
+	// WasOff: the device may have been without power, and the use has not acted on that.
+	WasOff bool
 }
 
 // closeOrSuspend ends the session, depending on the cause of ctx's end. If it is suspended,
@@ -89,7 +93,7 @@ func (u *Use) Save() *Saved {
 	if u.assist != nil {
 		u.assist.save(&assist)
 	}
-	lastOwner := u.power.lastOwner()
+	lastOwner, wasOff := u.power.save()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.catchUpLocked()
@@ -101,6 +105,7 @@ func (u *Use) Save() *Saved {
 	}
 	if u.hadSession {
 		r.Past = u.reporter.save(lastOwner, u.link.Age(), u.open)
+		r.Past.IsUnsettled, r.Past.WasOff = u.ledger.isUnsettled, wasOff
 	}
 	r.End, r.Born = u.link.Save()
 	return r
@@ -117,12 +122,16 @@ func (u *Use) Resume(from *Saved) error {
 	u.open = from.Owner != identity.NodeID{}
 	u.hadSession, u.attempts = from.Begun, from.Attempts
 	if from.Begun {
-		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner})
+		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner, IsUnsettled: !u.open})
+		u.ledger.isUnsettled = past.IsUnsettled
 		if !u.open {
 			past.Cause = cmp.Or(past.Cause, "its session had ended") // and the next one was prepared at that time
 		}
 		u.reporter.restore(past, from.Device, l.Age())
 		u.power.accepted(past.Owner, false, 0)
+		if past.WasOff {
+			u.power.back()
+		}
 	}
 	settings := uart.SavedLine{Displaced: from.Displaced, End: from.LineUntil}
 	settings.Opening, _ = line.Parse(from.Opening) // zero if it is empty

@@ -111,9 +111,10 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 		}
 		for _, record := range []string{"this version", "0.3.0"} {
 			got := play(record)
-			if record == "0.3.0" { // such a record lacks the cause of an outage that goes on
+			if record == "0.3.0" { // such a record does not say why and how the last session has ended
 				for i := range got {
 					got[i] = strings.Replace(got[i], "its session had ended", "the agent on garage was stopped", 1)
+					got[i] = strings.Replace(got[i], "in both directions between {program} and the device", "from the device to {program}", 1)
 				}
 			}
 			if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {

@@ -91,6 +91,9 @@ type Options struct {
 	Since time.Duration
 	// Claim is as in session.Open.
 	Claim string
+	// IsUnhurried makes Finish wait for the last bytes however slow the device is, as long as the session lasts.
+	// That does not apply to a device with a stale limit, with Assist, or while another application waits.
+	IsUnhurried bool
 	// SurvivesRestart suspends the use when this process ends, for the next process.
 	SurvivesRestart bool
 	// Assist is the help with a Z-Wave stick that the use asks the owner for. With
@@ -151,6 +154,7 @@ type Use struct {
 	accepting  bool          // open was just set, and the observers and the stream are still to follow
 	target     Target        // of link, if open
 	hold       time.Duration // from the owner's ACCEPT; before that from Config
+	staleLimit time.Duration // from the owner's ACCEPT; 0: there is none
 	attempts   uint64        // how many OPENs were sent
 	hadSession bool          // there was a session
 	over       bool
@@ -193,6 +197,9 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 		defer close(u.done)
 		err := u.run(ctx)
 		u.reportEnd(err, ctx.Err() == nil || err == errStickStarted)
+		if errors.Is(err, errHoldOver) && u.reporter.hasClosed.Load() && u.HadSession() {
+			err = ErrLocalClosed // there is nobody to hang up
+		}
 		cancel(err)
 		ended(err)
 	})
@@ -208,6 +215,7 @@ func (u *Use) Wait() { <-u.done }
 func (u *Use) run(ctx context.Context) error {
 	changes, unwatch := u.config.Watch()
 	defer unwatch()
+	defer u.reporter.watchHost(ctx)()
 	defer u.closedLinks.Wait()
 	defer u.stopGathering()
 	if u.assist != nil {
@@ -220,7 +228,8 @@ func (u *Use) run(ctx context.Context) error {
 	since := time.Now() // since when there is no stream
 	broke := false      // the last attempt ended with errBroke
 	for {
-		left := u.HoldTime() - time.Since(since)
+		hold := u.HoldTime()
+		left := max(hold-time.Since(since), u.reporter.pauses.Left(hold)) // no attempt runs while this host stands still
 		if left <= 0 {
 			u.endSession(session.CloseError{Code: session.CodeNormal, Text: "hold is over"})
 			return u.withFailure(errHoldOver)
@@ -373,8 +382,7 @@ func (u *Use) FinishListening(limit time.Duration, next <-chan struct{}, wait fu
 		u.Finish(limit, next)
 		return
 	}
-	u.program.End()
-	if u.Link().Finish(limit, next) {
+	if deliverRest(u, limit, next) {
 		u.SetListening(true)
 		wait()
 	}

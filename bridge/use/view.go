@@ -169,6 +169,8 @@ func totalsOf(s link.Stats) Totals {
 type ledger struct {
 	totals Totals
 	gap    session.Control // bytes lost before the present link, not yet reported to the owner; zero: none
+	// isUnsettled: the owner of the last session may have lost bytes for the device without telling of them.
+	isUnsettled bool
 }
 
 // count counts a gap of at most n bytes; 0: its size is not known.

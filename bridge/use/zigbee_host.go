@@ -253,7 +253,7 @@ type zigbeePower struct {
 	mu      sync.Mutex
 	isKnown bool // the registry has told the device's kind
 	isStick bool
-	isDue   bool            // the device may have lost its power while its kind was not known
+	isDue   bool            // the device may have lost its power while its kind was not known, or the use was suspended
 	owner   identity.NodeID // of the last session; zero: not known
 }
 
@@ -283,15 +283,16 @@ func (z *zigbeePower) accepted(owner identity.NodeID, isNext bool, outage time.D
 func (z *zigbeePower) back() {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	if z.isDue = !z.isKnown; z.isKnown {
+	if z.isDue = !z.isKnown || z.use.IsSuspended(); !z.isDue {
 		z.lost()
 	}
 }
 
-func (z *zigbeePower) lastOwner() identity.NodeID {
+// save returns what the next process needs.
+func (z *zigbeePower) save() (owner identity.NodeID, isDue bool) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	return z.owner
+	return z.owner, z.isDue
 }
 
 // lost hangs up the program of a Zigbee stick, unless the use is read-only or the assist resets the stick. Call it

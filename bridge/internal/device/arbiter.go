@@ -255,19 +255,10 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	}
 	l.link.SetMaxStale(a.want().Rule.MaxStale)
 	l.link.SetKind(a.want().Kind)
-	if open.Resume {
-		// The consumer wants to resume a session that has ended here. Before anything
-		// else it learns how many bytes of the device it has missed.
-		g, known := a.config.EndedSessions.find(peer, open.ID)
-		l.succeeds = &predecessor{next: open.Next, lost: g.lost, unknown: g.unknown || !known}
-		if p := l.succeeds; p.lost > 0 || p.unknown {
-			_ = l.link.Control(session.Control{Kind: session.KindGap, Lost: p.lost, Unknown: p.unknown})
-		}
-	}
+	a.openAccount(l, open)
 	a.noteHUPCL(open, peer)
 	l.role.start(open, log)
 	a.hold(l)
-	l.toldOpens = a.opens.Load()
 	if closed := a.leases.add(l); closed != nil {
 		l.link.Close(*closed)
 		l.role.stop(closed.Code)
@@ -337,8 +328,16 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 }
 
 // hold ends the session when it has had no stream for the present rule's hold time.
-func (a *arbiter) hold(l *lease) {
-	l.link.Hold(a.holdTime(l), func() {
+func (a *arbiter) hold(l *lease) { a.holdFor(l, a.holdTime(l)) }
+
+// holdFor is hold with another time. No consumer can reach a host that stands still, so the hold time begins
+// anew after that.
+func (a *arbiter) holdFor(l *lease, limit time.Duration) {
+	l.link.Hold(limit, func() {
+		if left := a.pauses.Left(a.holdTime(l)); left > 0 {
+			a.holdFor(l, left)
+			return
+		}
 		a.leases.spawn(func() { // not after the device has ended: Run ends all sessions
 			a.log.Info("hold is over, device released", "session", l.link.ID, "node", l.peer)
 			l.report(incident.Incident{Kind: incident.Hangup, Text: "{program} did not answer for {time}, so its session was ended", Lasted: a.holdTime(l)})

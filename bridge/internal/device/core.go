@@ -2,7 +2,9 @@ package device
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -19,12 +22,14 @@ type core struct {
 	config  Config
 	log     *slog.Logger
 	name    string
+	id      uint64               // differs from that of an earlier device of this name; never 0
 	current atomic.Pointer[Want] // only portManager.follow replaces it
 	slot    *slot.Slot
 	leases  *leaseSet
 	queue   queue
 	history history
 	silence silence
+	pauses  standstill.Watch // runs while there are leases
 	// historyFile stores the history, with keep_history.
 	historyFile historyFile
 	// unfinished lets the next session go on with the assist of a Zigbee stick.
@@ -35,7 +40,7 @@ type core struct {
 }
 
 func newCore(config Config, w Want) *core {
-	c := &core{config: config, log: config.Logger.With("device", w.Name), name: w.Name, slot: slot.New(), leases: newLeaseSet()}
+	c := &core{config: config, log: config.Logger.With("device", w.Name), name: w.Name, id: rand.Uint64() | 1, slot: slot.New(), leases: newLeaseSet()}
 	c.current.Store(&w)
 	c.silence.changed = make(chan struct{}, 1)
 	c.silence.follow(w)
@@ -78,32 +83,27 @@ func (c *core) portHoldTime() time.Duration {
 }
 
 // end ends the session of l, unless it has ended already. After it returns, nothing from the
-// session reaches the port.
+// session reaches the port. Every session ends here.
 func (c *core) end(l *lease, why session.CloseError) {
 	if !l.readOnly {
 		c.queue.noteRelease() // first, since the next step wakes those who wait
 	}
+	c.tellWriters(c.slot.TakeUncertain()) // of a write that has returned after the loss of its port
+	if a, ok := l.role.(*assistant); ok {
+		a.tellWaiting()
+	}
 	if !c.leases.remove(l) {
 		return
 	}
-	lost := l.link.Close(why)
-	l.role.stop(why.Code)
-	if a, ok := l.role.(*zigbeeAssistant); ok && a.handsOver {
-		lost = 0 // the consumer reports a gap if the next process does not send them
-	}
+	lost, ended := c.closeAccount(l, why)
 	stats, _ := l.link.View()
 	attributes := []any{"session", l.link.ID, "node", l.peer, "reason", why.Code.Error(), "sent", stats.Sent, "received", stats.Received}
-	ended := endedSession{why: why}
 	if lost > 0 && why.Code != session.CodeNormal {
-		ended.lost = uint64(lost)
-		c.leases.countEndedGap(ended.lost)
-		l.report(incident.Lost(incident.FromDevice, ended.lost, "the session ended before they were confirmed"))
+		c.leases.countEndedGap(lost)
+		l.report(incident.Lost(incident.FromDevice, lost, "the session ended before they were confirmed"))
 		c.log.Warn("session ended with a gap", append(attributes, "lost", lost)...)
 	} else {
 		c.log.Info("session ended", attributes...)
-	}
-	if l.isUnconfirmed() { // the next session tells the gap that this one began with
-		ended.lost, ended.unknown = l.succeeds.lost+uint64(lost), l.succeeds.unknown
 	}
 	if !l.readOnly {
 		c.history.add(capture.Event{Kind: capture.Note, Text: c.config.NameOf(l.peer) + l.usedBy() + " ends"})
@@ -116,6 +116,20 @@ func (c *core) end(l *lease, why session.CloseError) {
 func (c *core) endAll(why session.CloseError) {
 	for all := c.leases.all(); len(all) > 0; all = c.leases.all() {
 		c.end(all[0], why)
+	}
+}
+
+// watchHost reports each time that this host stands still while the device has sessions, until ctx is done.
+func (c *core) watchHost(ctx context.Context) {
+	for ctx.Err() == nil {
+		_, changed := c.leases.watch()
+		c.pauses.Run(ctx, func() bool { return len(c.leases.all()) > 0 }, func(lasted time.Duration) {
+			c.report(incident.Incident{Kind: incident.Outage, Text: "the device's host" + incident.StoodStill, Lasted: lasted})
+		})
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
 	}
 }
 

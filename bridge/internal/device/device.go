@@ -135,6 +135,7 @@ func (d *Device) Update(w Want, eventful bool) {
 func (d *Device) Run(ctx context.Context) {
 	d.leases.spawn(func() { tellUsers(ctx, d.leases, d.config.NameOf) })
 	d.leases.spawn(func() { d.silence.watch(ctx, d.config.Changed, d.replugSilent) })
+	d.leases.spawn(func() { d.watchHost(ctx) })
 	d.portManager.run(ctx)
 	d.leases.close(closing(ctx))
 	d.portManager.answerRequests()
@@ -260,8 +261,7 @@ const movedPatience = 2 * time.Second
 
 // Moved is called when another owner has the hardware now. In the background it lets
 // the sessions deliver what they have, ends them, and then calls gone, which shall
-// withdraw the device. Writers are told how many bytes the driver may not have sent.
-// If Moved is at work already, a call does nothing.
+// withdraw the device. If Moved is at work already, a call does nothing.
 func (d *Device) Moved(owner identity.NodeID, gone func()) {
 	if d.leases.closeReason() != nil || d.hasMoved.Swap(true) {
 		return
@@ -272,13 +272,9 @@ func (d *Device) Moved(owner identity.NodeID, gone func()) {
 	d.leases.spawn(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), movedPatience)
 		defer cancel()
-		doubt := d.slot.TakeUncertain()
 		var ending sync.WaitGroup
 		for _, l := range leases {
 			ending.Go(func() {
-				if doubt > 0 && !l.readOnly {
-					l.tellLost(doubt)
-				}
 				l.link.WaitDelivered(ctx, movedPatience)
 				d.end(l, why)
 			})

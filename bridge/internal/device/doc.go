@@ -39,6 +39,14 @@
 // An open device is silent if it sends nothing for its rule's Expect, or does not answer although its
 // profile says that it always does. The device only counts bytes for that, and writes none.
 //
+// # Losses
+//
+// Each lease has an account. It keeps each loss until the consumer has confirmed it, and core.end is the only
+// place that closes it. Writers learn what a port may not have sent at the moment when the port is lost. A
+// consumer that comes back after the end of its session learns what is left in the account, and how many
+// bytes the device has sent since. That number is unknown only if the port was closed meanwhile, or the
+// session is forgotten.
+//
 // # Roles
 //
 // What a lease does with bytes and controls is one value, its role: writer, reader, monitor,
@@ -65,7 +73,7 @@
 //  2. signals.running, or the lock under which a link calls TryWrite and Purge
 //  3. bus.mu, assistant.mu, portManager.mu or modem.telling
 //  4. settings.mu
-//  5. the mu of leaseSet, modem, arbiter, queue, history, silence or EndedSessions
+//  5. the mu of leaseSet, modem, arbiter, queue, history, silence, an account or EndedSessions
 //  6. the locks of the slot, of a port and of a link
 //
 // The Want and the list of leases are replaced whole and read without a lock. So bytes never wait
@@ -75,8 +83,8 @@
 //
 // Device.Run has one goroutine that opens and closes the port, one that reads it,
 // one that watches its modem lines while somebody uses the device, one that notices
-// its silence, and one that tells the users of each other. Each session that reads history has one more, and
-// a session whose hold time is over has a short one that ends it. Run joins them
-// all before it returns. Device.Serve runs on its caller's goroutine as long as the
+// its silence, one that notices that the host stands still, and one that tells the users of each other.
+// Each session that reads history has one more, and a session whose hold time is over has a short one that
+// ends it. Run joins them all before it returns. Device.Serve runs on its caller's goroutine as long as the
 // stream lasts, and joins the goroutines of its link.
 package device

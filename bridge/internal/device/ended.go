@@ -12,9 +12,15 @@ import (
 // endedSession is what is remembered of an ended session. Its consumer may have been out of
 // reach when it ended, and then asks to resume it.
 type endedSession struct {
-	lost    uint64 // bytes of the device that the consumer never gets
-	unknown bool   // there may be more
-	why     session.CloseError
+	why session.CloseError
+	// These are the losses of which the consumer may not know.
+	fromDevice, toDevice uint64
+	unknown              bool   // there may be more from the device
+	bits                 uint64 // of its KindGap
+	// These are core.id, and the values of core.opens and core.fromPort up to which the losses are counted.
+	device uint64
+	opens  int64
+	passed uint64
 }
 
 // sessionKey identifies a session. It has the peer, so that a consumer can't ask for the

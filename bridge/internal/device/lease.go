@@ -30,23 +30,20 @@ type lease struct {
 	// succeeds is the ended session that the first OPEN wanted to resume; nil: there is none.
 	succeeds *predecessor
 
-	gaps    atomic.Int64  // of both directions
-	lost    atomic.Uint64 // bytes in these gaps
-	metered atomic.Bool   // a line between the two nodes is paid by the byte
-	dropped atomic.Bool   // no program has the consumer's port open
-	listens atomic.Bool   // its application only waits for a last reply
+	account
+
+	metered atomic.Bool // a line between the two nodes is paid by the byte
+	dropped atomic.Bool // no program has the consumer's port open
+	listens atomic.Bool // its application only waits for a last reply
 
 	attempt   uint64 // of its newest OPEN; guarded by leaseSet.gate
 	toldUsers string // the other users, as the consumer was last told; only tellUsers uses it
-	toldOpens int64  // the value of core.opens that the consumer knows of; only the pump uses it
 	toldModem int    // modem lines as the consumer was last told, plus 1; guarded by modem.telling
 }
 
 // predecessor is an ended session whose ID a new one has taken over.
 type predecessor struct {
-	next    uint64 // the offset at which its consumer wanted to go on
-	lost    uint64 // bytes of the device that the consumer never gets
-	unknown bool   // there may be more
+	next uint64 // the offset at which its consumer wanted to go on
 }
 
 // isUnconfirmed reports whether l succeeds a session, and nothing shows that its consumer knows that.
@@ -82,25 +79,6 @@ func (l *lease) usedBy() string {
 		return " (" + l.kind + ")"
 	}
 	return " (" + cmp.Or(l.kind, "program") + " of " + l.user + ")"
-}
-
-// countLost counts and reports a gap of n bytes; 0: the number is not known.
-func (l *lease) countLost(d incident.Direction, n uint64) {
-	l.report(incident.Lost(d, n, ""))
-	l.gaps.Add(1)
-	l.lost.Add(n)
-}
-
-// tellLost counts n bytes of the consumer that may not have reached the device, and tells it so.
-func (l *lease) tellLost(n uint64) {
-	l.countLost(incident.ToDevice, n)
-	l.link.OfferControl(session.Control{Kind: session.KindLoss, Lost: n})
-}
-
-// losses returns the gaps of the session.
-func (l *lease) losses() Totals {
-	stats, _ := l.link.View()
-	return Totals{Gaps: int(l.gaps.Load()) + stats.StaleGaps, Lost: l.lost.Load() + stats.Stale}
 }
 
 // answer sends the result of a control. It leaves before the acknowledgement of that

@@ -72,6 +72,12 @@ var (
 	_ takeAwaiter  = (*port.Port)(nil)
 )
 
+// isStalled reports whether the way to a gateway has an outage, which its connection has outlasted so far.
+func isStalled(port slot.Port) bool {
+	p, ok := port.(interface{ IsStalled() bool })
+	return ok && p.IsStalled()
+}
+
 // queued returns how many bytes the driver has not sent yet; 0 if the port can't tell.
 func queued(port slot.Port) int {
 	q, ok := port.(slot.Queuer)

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/gateway"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -137,7 +138,11 @@ func (m *portManager) run(ctx context.Context) {
 		case <-m.recheck:
 			pause.Reset()
 		case <-hold.C:
-			m.endAll(session.CloseError{Code: session.CodeGone, Text: m.whyGone()})
+			if left := m.pauses.Left(m.portHoldTime()); left > 0 {
+				hold.Reset(left)
+			} else {
+				m.endAll(session.CloseError{Code: session.CodeGone, Text: m.whyGone()})
+			}
 		case <-ctx.Done():
 		}
 	}
@@ -171,11 +176,7 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 		m.leases.spawn(func() { m.modem.watch(inner, watcher) })
 	}
 	m.awaitRelease(inner, port)
-	if ctx.Err() != nil {
-		m.pump.bus.settle()
-		m.endAll(closing(ctx)) // while the sessions still have the port
-	}
-	m.slot.Remove()
+	m.takeOut(ctx, port, context.Cause(inner))
 	m.mu.Lock()
 	m.release = nil
 	m.mu.Unlock()
@@ -183,6 +184,32 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	_ = port.Close() // unblocks its reader
 	hold.Reset(m.portHoldTime())
 	return true, context.Cause(inner)
+}
+
+// takeOut takes a port from the sessions before it is closed, and counts the bytes that it may never send. The
+// writers learn of them now, since their sessions may end before the next port comes. why has released the port.
+func (m *portManager) takeOut(ctx context.Context, port slot.Port, why error) {
+	isEnding := ctx.Err() != nil
+	if isEnding {
+		m.pump.bus.settle()
+		m.settings.drainEarlier()
+	}
+	isOrderly := (isEnding || errors.Is(why, errUnused)) && !m.slot.IsDead()
+	if unsent := queued(port); !isOrderly || unsent > 0 {
+		for _, l := range m.leases.all() {
+			l.gaps.Add(1)
+		}
+		if isOrderly {
+			m.tellWriters(uint64(unsent))
+		}
+	}
+	if isEnding {
+		m.endAll(closing(ctx)) // while the sessions still have the port
+	}
+	m.slot.Remove()
+	if uncertain := m.slot.TakeUncertain(); !isOrderly {
+		m.tellWriters(uncertain)
+	}
 }
 
 // openTTY opens the stick's tty. The Want may be seconds old, and the kernel gives a free path to the next stick
@@ -451,7 +478,7 @@ func (m *portManager) isUnusedLocked() bool {
 // releaseUnused lets the driver send the last bytes, and releases the port unless it has a user by
 // then. It takes the gate, because a session that begins has the port before it has its lease.
 func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
-	_ = m.settings.drain(ctx, port, likeDriver, func() bool { return false }) // Close reports bytes that it drops
+	_ = m.settings.drain(ctx, port, likeDriver, func() bool { return false }) // takeOut counts the rest
 	select {
 	case m.leases.gate <- struct{}{}:
 		defer func() { <-m.leases.gate }()
@@ -509,7 +536,9 @@ func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error
 	ctx, cancel := m.whileOrdered(ctx)
 	defer cancel()
 	m.dialer.Dial = m.config.Dial
-	port, err := m.dialer.Open(ctx, gateway.Spec{Gateway: g, Line: spec.Line, DTR: spec.DTR, RTS: spec.RTS, Timeout: m.dialTimeout})
+	port, err := m.dialer.Open(ctx, gateway.Spec{
+		Gateway: g, Line: spec.Line, DTR: spec.DTR, RTS: spec.RTS, Timeout: m.dialTimeout, LimitOf: m.limitOf, OnStall: m.noteStall,
+	})
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dialError, _ = errors.AsType[*gateway.AwayError](err)
@@ -517,6 +546,26 @@ func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error
 		m.unsteady = time.Now()
 	}
 	return port, err
+}
+
+// limitOf is gateway.Spec.LimitOf. A Modbus bus has its own deadlines, and a radio's acknowledgement is no command.
+func (m *portManager) limitOf(write []byte) time.Duration {
+	w := m.want()
+	if w.isModbus() || (w.Kind == "zwave" || w.Kind == "zigbee") && onlyAcknowledges(write) {
+		return 0
+	}
+	return w.Rule.StaleLimitToDevice()
+}
+
+// noteStall is gateway.Spec.OnStall.
+func (m *portManager) noteStall(lasted time.Duration, isReset bool) {
+	text := "the way to the gateway had an outage of {time}"
+	if isReset {
+		text = "the gateway did not acknowledge a command for {time}, so the connection was reset"
+	}
+	m.silence.excuse(lasted)
+	m.report(incident.Incident{Kind: incident.Outage, Text: text, Lasted: lasted})
+	m.config.Changed()
 }
 
 // serve calls openAndServe. If the connection to a gateway is lost, serve redials, and gives up after redialGrace
@@ -589,6 +638,9 @@ func (m *portManager) gatewayProblem() (problem.Code, string) {
 	}
 	if away := m.dialError; port == nil && m.fault.away && away != nil && m.want().Present {
 		return problem.GatewayAway, away.Cause + "; " + away.Next
+	}
+	if isStalled(port) {
+		return problem.GatewayAway, "the gateway does not acknowledge the bytes for it; check its power and the network"
 	}
 	if at := m.unsteady; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
 		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; end its other client, and check its log"

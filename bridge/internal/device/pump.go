@@ -49,12 +49,12 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	for {
 		n, err := read(buf)
 		if n > 0 {
-			m.fromPort.Add(uint64(n))
+			total := m.fromPort.Add(uint64(n))
 			m.silence.noteBytes()
 			m.unfinished.hear(buf[:n])
 			m.history.add(capture.Event{Kind: capture.FromDevice, Data: buf[:n]})
 			for _, l := range users {
-				l.role.fromDevice(buf[:n])
+				l.pass(buf[:n], total)
 			}
 			if m.want().isModbus() {
 				m.bus.receive(buf[:n]) // after the monitors have the bytes
@@ -67,36 +67,31 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 	}
 }
 
-// tellReopened tells the consumers whose sessions outlived a lost port what may be
-// missing: an unknown number of bytes from the device, and up to a counted number of
-// bytes to it. run calls it before it reads.
+// tellReopened tells the consumers whose sessions outlived a lost port that it is back, and that
+// an unknown number of bytes from the device is missing. run calls it before it reads.
 func (m *pump) tellReopened() {
-	doubt := m.slot.TakeUncertain()
+	m.tellWriters(m.slot.TakeUncertain()) // of a write that has returned after the loss of its port
 	opens, leases, shared := m.opens.Load(), m.leases.all(), m.want().isShared()
 	if opens > 1 {
 		m.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
 		m.history.add(capture.Event{Kind: capture.Port, Open: true})
 	}
 	for _, l := range leases {
-		if l.toldOpens == opens {
+		if l.opens.Load() == opens {
 			continue
 		}
-		l.toldOpens = opens
-		controls := []session.Control{{Kind: session.KindGap, Unknown: true}}
-		if doubt > 0 && !l.readOnly {
-			controls = append(controls, session.Control{Kind: session.KindLoss, Lost: doubt})
-			l.report(incident.Lost(incident.ToDevice, doubt, ""))
+		waits := !l.readOnly && !shared
+		if waits {
+			_ = l.link.AwaitRoom(context.Background(), session.KindGap) // fails only if the session has just ended
 		}
-		l.lost.Add(doubt) // of the same gap
-		l.countLost(incident.FromDevice, 0)
-		controls = append(controls, session.Control{Kind: session.KindPort, Bits: session.PortOpen})
-		for _, c := range controls {
-			if l.readOnly || shared {
-				l.link.OfferControl(c)
-			} else {
-				_ = l.link.Control(c) // fails only if the session has just ended
-			}
+		l.report(incident.Lost(incident.FromDevice, 0, ""))
+		l.tell(session.Control{Kind: session.KindGap, Unknown: true})
+		l.opens.Store(opens)
+		if back := (session.Control{Kind: session.KindPort, Bits: session.PortOpen}); waits {
+			_ = l.link.Control(back)
+		} else {
+			l.link.OfferControl(back)
 		}
-		m.log.Warn("device is back, its session goes on", "session", l.link.ID, "node", l.peer, "lost", doubt, "unknown", true)
+		m.log.Warn("device is back, its session goes on", "session", l.link.ID, "node", l.peer, "unknown", true)
 	}
 }

@@ -71,8 +71,7 @@ const otherProtocol = "the device's rule has another protocol now"
 // reaches the port. The other roles embed it, and replace what they do otherwise.
 type reader struct {
 	parts
-	lease  *lease
-	missed uint64 // dropped bytes of which the consumer was not told yet; only fromDevice uses it
+	lease *lease
 }
 
 // A reader drops what its consumer writes, which breaks the promise of its OPEN.
@@ -121,17 +120,17 @@ func (r *reader) whyUnfit(w *Want) string {
 // first.
 func (r *reader) fromDevice(p []byte) {
 	l := r.lease
-	if r.missed > 0 {
+	if missed := l.missed.Load(); missed > 0 {
 		// Wait for a quarter of the window, so that there are a few large gaps and not
 		// many small ones.
-		if l.link.Room() < r.config.Window/4 ||
-			!l.link.OfferControl(session.Control{Kind: session.KindGap, Lost: r.missed}) {
-			r.missed += uint64(len(p))
+		if l.link.Room() < r.config.Window/4 {
+			l.missed.Add(uint64(len(p)))
 			return
 		}
-		l.countLost(incident.FromDevice, r.missed)
-		r.log.Warn("consumer does not read, bytes of the device were dropped for it", "session", l.link.ID, "node", l.peer, "lost", r.missed)
-		r.missed = 0
+		l.tell(session.Control{Kind: session.KindGap, Lost: missed})
+		l.countLost(incident.FromDevice, missed)
+		r.log.Warn("consumer does not read, bytes of the device were dropped for it", "session", l.link.ID, "node", l.peer, "lost", missed)
+		l.missed.Store(0)
 	}
-	r.missed += uint64(len(p) - l.link.Offer(p))
+	l.missed.Add(uint64(len(p) - l.link.Offer(p)))
 }

@@ -14,7 +14,8 @@ import (
 )
 
 // writer is the role of a consumer that has the device: it gives bytes and settings to the
-// port. While there is no port, bytes wait, and settings are kept for the next open.
+// port. While there is no port, bytes wait up to the rule's stale limit, and settings are kept for
+// the next open.
 type writer struct {
 	reader
 	to        *slot.Writer
@@ -32,7 +33,9 @@ func (w *writer) start(open session.Open, log *slog.Logger) {
 	if others, _ := split(w.leases.all()); len(others) == 0 {
 		w.settings.prepareLine(open, log)
 		w.signals.restore(open, log)
-		w.purgeInput(log)
+		if !w.lease.isContinued { // nobody could count what a purge drops
+			w.purgeInput(log)
+		}
 		return
 	}
 	w.settings.confirmLine(open)
@@ -60,11 +63,15 @@ func (w *writer) TryWrite(p []byte) (int, error) {
 
 func (w *writer) Write(p []byte) (n int, err error) {
 	if len(p) > 0 {
-		n, err = w.to.Write(p)
+		n, err = w.to.WriteWithin(p, w.want().Rule.StaleLimitToDevice())
 		w.recordWritten(p[:n])
 	}
 	if errors.Is(err, slot.ErrStuck) {
 		w.drop(len(p) - n)
+		n, err = len(p), nil
+	}
+	if errors.Is(err, slot.ErrStale) { // the bytes behind them may be as old
+		w.lease.tellLost(uint64(len(p) - n + w.lease.link.Discard()))
 		n, err = len(p), nil
 	}
 	switch l := w.lease.link; {

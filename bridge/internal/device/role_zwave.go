@@ -178,12 +178,20 @@ func (a *assistant) tellLost(n int) {
 	}
 }
 
+// tellWaiting counts the frames that the stick has not taken, while the session that ends can still tell of them.
+func (a *assistant) tellWaiting() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.stopped {
+		a.tellLost(a.stick.Waiting())
+	}
+}
+
 func (a *assistant) stop(why session.Code) {
 	a.writer.stop(why)
 	a.mu.Lock()
 	a.stopped = true
 	a.timer.Stop()
-	a.tellLost(a.stick.Waiting())
 	a.mu.Unlock()
 	a.answerTo.SetDeadline(time.Unix(1, 0)) // in the past, so flush returns at once
 	a.flushes.Wait()

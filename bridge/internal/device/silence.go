@@ -132,6 +132,14 @@ func (s *silence) noteWrite(p []byte) {
 	}
 }
 
+// excuse notes that the device could not be reached for the last d, so its silence in that time says nothing.
+func (s *silence) excuse(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writes, s.why, s.heard = 0, "", s.heard.Add(min(d, time.Since(s.heard)))
+	wake(s.changed)
+}
+
 // disturb notes a reset, or a change of baud rate or modem lines.
 func (s *silence) disturb() {
 	s.mu.Lock()

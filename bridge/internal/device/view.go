@@ -56,7 +56,7 @@ func (d *Device) View() registry.Device {
 			v.Detail = fmt.Sprintf("shared by %d", len(writers))
 		}
 	}
-	if isOpen := port != nil || w.isGateway() && !unused; isOpen && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {
+	if isOpen := port != nil || w.isGateway() && !unused; isOpen && !isStalled(port) && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {
 		v.Silent = d.silence.whySilent()
 	}
 	if len(readers) > 0 && v.Detail == "" {

@@ -35,6 +35,12 @@ type Spec struct {
 	Line     line.Settings // zero: line.Default
 	DTR, RTS line.Drive    // zero: as the gateway leaves them
 	Timeout  time.Duration // of the dial; 0: dialTimeout
+	// LimitOf returns how long the gateway may take to acknowledge a write; 0: there is no limit. After that time the
+	// connection is reset. It must take no lock, and may be nil.
+	LimitOf func(write []byte) time.Duration
+	// OnStall is called at the end of a time in which the gateway has acknowledged nothing. isReset: a limit has
+	// ended it. It must not block, and may be nil.
+	OnStall func(lasted time.Duration, isReset bool)
 }
 
 // Dialer opens one gateway again and again. Only one goroutine may use it.

@@ -8,7 +8,14 @@
 // A raw connection carries nothing but the bytes of Write. Some gateways choose their mode by the
 // first bytes, or reset their chip, so the package never probes.
 //
+// # Late commands
+//
+// TCP delivers what it has kept when an outage ends. So a Port asks the kernel what the gateway has
+// acknowledged, and resets the connection when a write is older than its limit (Spec.LimitOf). Only
+// Linux tells that. Elsewhere a write counts as acknowledged once the socket has taken it.
+//
 // # Goroutines
 //
-// A Port has one goroutine that reads the socket and one that writes it. Close joins them.
+// A Port has one goroutine that reads the socket, one that writes it, and one that follows the
+// acknowledgements. Close joins them.
 package gateway

@@ -30,6 +30,10 @@ type Port struct {
 	conn    net.Conn
 	began   time.Time
 	workers sync.WaitGroup
+	limitOf func([]byte) time.Duration // see Spec
+	onStall func(time.Duration, bool)  // see Spec
+	written chan struct{}              // signals watch
+	ended   chan struct{}              // closed when err is set
 
 	mu       sync.Mutex
 	changed  *sync.Cond      // signals changes of the fields below
@@ -45,10 +49,12 @@ type Port struct {
 	isBrief  bool            // the gateway ended it within longProbation
 	active   time.Time       // when bytes last passed, or began
 	isCut    bool            // the gateway ended it within SteadyTime, and not for being idle
+	transit
 }
 
 func newPort(conn net.Conn, spec Spec) *Port {
 	p := &Port{conn: conn, began: time.Now(), active: time.Now(), line: spec.Line}
+	p.limitOf, p.onStall, p.written, p.ended = spec.LimitOf, spec.OnStall, make(chan struct{}, 1), make(chan struct{})
 	p.changed = sync.NewCond(&p.mu)
 	if spec.Gateway.RFC2217 {
 		p.telnet = rfc2217.NewClient()
@@ -56,6 +62,7 @@ func newPort(conn net.Conn, spec Spec) *Port {
 	}
 	p.workers.Go(func() { p.end(p.receive()) })
 	p.workers.Go(p.send)
+	p.workers.Go(p.watch)
 	return p
 }
 
@@ -126,16 +133,25 @@ func (p *Port) encodeLocked() {
 		p.telnet.Send(p.out)
 		p.wire = p.telnet.Output(p.wire)
 	}
-	p.out = p.out[:0]
+	p.emptyOutLocked()
 }
 
-// end ends the connection. The first reason counts.
+// end ends the connection. The first reason counts. The kernel goes on sending after an ordinary close, so end
+// drops the socket's bytes if a command is among them.
 func (p *Port) end(why error) {
 	p.mu.Lock()
 	if p.err == nil {
 		byGateway := why != port.ErrClosed && why != error(errReset)
 		p.err, p.isBrief = why, byGateway && time.Since(p.began) < longProbation
 		p.isCut = byGateway && time.Since(p.began) < SteadyTime && time.Since(p.active) < leastIdle
+		waiting := p.waiting // follow reports a stall that ends so
+		p.lookLocked()
+		if p.waiting = waiting; why == error(errReset) {
+			setLinger(p.conn, 0)
+		} else if len(p.commands) == 0 {
+			setLinger(p.conn, -1)
+		}
+		close(p.ended)
 	}
 	p.changed.Broadcast()
 	p.mu.Unlock()
@@ -192,6 +208,7 @@ func (p *Port) putLocked(b []byte) (int, error) {
 	n := min(len(b), buffered-len(p.out))
 	if n > 0 {
 		p.out = append(p.out, b[:n]...)
+		p.noteWriteLocked(b[:n])
 		p.changed.Broadcast()
 	}
 	return n, nil
@@ -240,7 +257,8 @@ func (p *Port) Queued() (int, error) {
 	if p.err != nil {
 		return 0, p.err
 	}
-	return len(p.out) + len(p.wire) + unacknowledged(p.conn, p.sent) + p.writing, nil
+	n, _ := unacknowledged(p.conn, p.sent)
+	return len(p.out) + len(p.wire) + n + p.writing, nil
 }
 
 // Drain waits until Queued is 0.
@@ -289,24 +307,19 @@ func (p *Port) PurgeInput() error {
 func (p *Port) PurgeOutput() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.out = p.out[:0]
+	p.emptyOutLocked()
 	p.changed.Broadcast()
 	return nil
 }
 
-// Reset ends the connection at once, and drops the bytes that the gateway has not acknowledged. After an
-// ordinary close the kernel would go on sending them.
-func (p *Port) Reset() {
-	if tcp, ok := p.conn.(*net.TCPConn); ok {
-		_ = tcp.SetLinger(0) // fails only if the connection is closed
-	}
-	p.end(errReset)
-}
+// Reset ends the connection at once, and drops the bytes that the gateway has not acknowledged.
+func (p *Port) Reset() { p.end(errReset) }
 
-// Close waits up to closeWait until the socket has taken the last bytes, and closes it.
+// Close waits up to closeWait until the socket has taken the last bytes and the gateway has acknowledged the
+// commands. Then it closes the socket.
 func (p *Port) Close() error {
 	p.mu.Lock()
-	p.waitLocked(closeWait, func() bool { return len(p.out)+len(p.wire)+p.writing == 0 })
+	p.waitLocked(closeWait, func() bool { return len(p.out)+len(p.wire)+p.writing+len(p.commands) == 0 })
 	p.mu.Unlock()
 	p.end(port.ErrClosed)
 	p.workers.Wait()

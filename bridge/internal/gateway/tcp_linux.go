@@ -16,20 +16,20 @@ func limitSilence(socket syscall.RawConn) error {
 	})
 }
 
-// unacknowledged returns how many of the sent bytes that a TCP connection has taken have not
-// reached the gateway yet; 0 for other connections.
-func unacknowledged(conn net.Conn, sent uint64) (n int) {
+// askKernel is unacknowledged for a socket. It returns 0 unless that is one of TCP.
+func askKernel(conn net.Conn, sent uint64) (n int, isFull bool) {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
-		return 0
+		return 0, false
 	}
 	if socket, err := tcp.SyscallConn(); err == nil {
 		_ = socket.Control(func(fd uintptr) { // fails only after Close
 			// The kernel counts the SYN as one byte. One that does not count at all says 0.
 			if info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO); err == nil && info.Bytes_acked > 0 {
 				n = int(sent - min(sent, info.Bytes_acked-1))
+				isFull = info.Unacked == 0 && info.Snd_wnd < info.Snd_mss
 			}
 		})
 	}
-	return n
+	return n, isFull
 }

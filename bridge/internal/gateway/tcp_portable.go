@@ -11,5 +11,5 @@ import (
 // retransmissions ends a busy one.
 func limitSilence(syscall.RawConn) error { return nil }
 
-// unacknowledged returns 0: the system does not say how many bytes are on their way.
-func unacknowledged(net.Conn, uint64) int { return 0 }
+// askKernel returns 0: the system does not say how many bytes are on their way.
+func askKernel(net.Conn, uint64) (n int, isFull bool) { return 0, false }

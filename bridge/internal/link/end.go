@@ -27,6 +27,9 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 	conn := l.conn
 	if conn != nil {
 		last := l.lastFrames()
+		if last == nil && l.end.Due(l.now()) { // such as the count of a loss
+			last = l.end.Output(l.now(), nil)
+		}
 		l.workers.Go(func() { l.sendClose(conn, last, why) })
 	}
 	l.closed, l.closeReason = true, why
@@ -75,15 +78,27 @@ func (l *Link) Wait() {
 	}
 }
 
+// Hurry says whether Finish waits for a device that is slow.
+type Hurry bool
+
+// The values of Hurry.
+const (
+	Hurried   Hurry = true
+	Unhurried Hurry = false
+)
+
 // Finish is WaitDelivered for a consumer whose application has closed; it tells the owner
 // that. When next is closed, it also tells the owner that another application waits. Then
 // the owner drops the bytes that the device does not take.
-func (l *Link) Finish(patience time.Duration, next <-chan struct{}) bool {
+//
+// With Unhurried, patience does not apply once there was a stream, unless the bytes can become stale or
+// another application waits. The caller must close the link after an outage.
+func (l *Link) Finish(patience time.Duration, hurry Hurry, next <-chan struct{}) bool {
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	settled := make(chan struct{})
 	defer close(settled)
-	waited, told := false, -1
+	waited, told, hadStream := false, -1, false
 	waiting.Go(func() {
 		select {
 		case <-next:
@@ -94,7 +109,7 @@ func (l *Link) Finish(patience time.Duration, next <-chan struct{}) bool {
 		case <-settled:
 		}
 	})
-	return l.waitDelivered(context.Background(), patience, func() {
+	return l.waitDelivered(context.Background(), patience, func() (isEndless bool) {
 		bits := 0
 		if waited {
 			bits = session.DoneOthersWait
@@ -105,6 +120,8 @@ func (l *Link) Finish(patience time.Duration, next <-chan struct{}) bool {
 				l.flushSoonLocked()
 			}
 		}
+		hadStream = hadStream || l.conn != nil
+		return hurry == Unhurried && hadStream && l.maxStale == 0 && !waited
 	})
 }
 
@@ -114,12 +131,12 @@ func (l *Link) Finish(patience time.Duration, next <-chan struct{}) bool {
 // session.DefaultHold: a longer hold time is meant for outages. The caller must not send
 // meanwhile.
 func (l *Link) WaitDelivered(ctx context.Context, patience time.Duration) bool {
-	return l.waitDelivered(ctx, patience, func() {})
+	return l.waitDelivered(ctx, patience, func() bool { return false })
 }
 
 // waitDelivered is WaitDelivered, but calls tell before each wait. tell may send controls; mu
-// is held.
-func (l *Link) waitDelivered(ctx context.Context, patience time.Duration, tell func()) bool {
+// is held. While it returns true, patience does not run.
+func (l *Link) waitDelivered(ctx context.Context, patience time.Duration, tell func() bool) bool {
 	wake := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -132,7 +149,11 @@ func (l *Link) waitDelivered(ctx context.Context, patience time.Duration, tell f
 	defer l.mu.Unlock()
 	confirmed, since := l.end.Acknowledged(), time.Now()
 	for l.end.Unacknowledged() > 0 && !l.closed && !l.suspended && ctx.Err() == nil {
-		tell()
+		if tell() {
+			l.changed.Wait()
+			since = time.Now()
+			continue
+		}
 		left := patience - time.Since(since)
 		if l.conn != nil {
 			left = min(patience, session.DefaultHold) - time.Since(since)
@@ -192,6 +213,7 @@ func (l *Link) Next(conn net.Conn) uint64 {
 func (l *Link) SetMaxStale(age time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.maxStale = age
 	l.end.SetMaxStale(age)
 }
 

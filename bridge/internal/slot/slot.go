@@ -56,6 +56,9 @@ type Writer struct {
 // ErrStuck ends a write when the port takes no bytes for too long; see SetPatience.
 var ErrStuck = errors.New("the device takes no bytes")
 
+// ErrStale ends a write whose bytes have become too old without a port; see WriteWithin.
+var ErrStale = errors.New("the bytes are too old")
+
 // NewWriter returns another writer. It need not be closed.
 func (s *Slot) NewWriter() *Writer { return &Writer{slot: s} }
 
@@ -191,8 +194,13 @@ func (w *Writer) TryWrite(p []byte) int {
 // Write writes all of p. It waits for a port, for its turn, and for the driver. It
 // returns os.ErrDeadlineExceeded at the deadline of w, and ErrStuck when its patience is
 // over.
-func (w *Writer) Write(p []byte) (int, error) {
+func (w *Writer) Write(p []byte) (int, error) { return w.WriteWithin(p, 0) }
+
+// WriteWithin is Write for bytes that must not wait for a lost port for longer than limit; 0: they may. It
+// returns ErrStale then. A port that is only slow still gets them.
+func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 	s, over := w.slot, w.until.passed()
+	first, began := s.Current(), time.Now()
 	for done := 0; ; {
 		port, changed, look := s.begin(w)
 		if isClosed(over) {
@@ -203,10 +211,19 @@ func (w *Writer) Write(p []byte) (int, error) {
 			s.finish(w, port, 0, over, nil)
 			return done, ErrStuck
 		}
+		var stale <-chan time.Time
+		if now := s.Current(); limit > 0 && (now == nil || now != first) {
+			if time.Since(began) >= limit {
+				s.finish(w, port, 0, over, nil)
+				return done, ErrStale
+			}
+			stale = time.After(limit - time.Since(began))
+		}
 		if port == nil {
 			select {
 			case <-changed:
 			case <-over:
+			case <-stale:
 			case <-look:
 			}
 			continue

@@ -130,7 +130,6 @@ func (l *Log) ReportOwner(i use.Incident) {
 func (l *Log) ReportConsumer(i use.Incident) {
 	if i.Way == string(client.KindESPHome) {
 		i.Program = "Home Assistant"
-		i.Text = strings.Replace(i.Text, "{program} was hung up", "{program} lost its session", 1) // it mostly stays connected
 	}
 	l.report(journal.Incident{Incident: i})
 }

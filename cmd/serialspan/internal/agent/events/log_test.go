@@ -24,7 +24,7 @@ func TestEventsNameTheProgram(t *testing.T) {
 		return use.Incident{Kind: "hangup", Device: "lock", Way: way, Program: program, Text: text}
 	}
 	const text = "{program} was hung up"
-	l.ReportConsumer(hangup("esphome", "", text))
+	l.ReportConsumer(hangup("esphome", "", "{program} lost its session"))
 	l.ReportProgram(hangup("console", "", text), "user 1000", false)
 	l.ReportProgram(hangup("run", "the pod of claim x", text), "user 1000", false)
 	l.ReportProgram(hangup("pty", "the pod of claim x", text), "user 0", true)

@@ -1,0 +1,316 @@
+package bridge_test
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// scene is one device, named "stick", and the incidents of both hosts.
+type scene struct {
+	*bridgetest.World
+	way       barrier // to the gateway
+	agent     barrier // of the consumer
+	conns     []*bridgetest.Stream
+	incidents []incident.Incident
+	isGateway bool
+}
+
+const gatewayPath = "tcp://gateway:23"
+
+func playScene(t *testing.T, rule profile.Rule, play func(*testing.T, *scene)) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &scene{isGateway: rule.Match.Path == gatewayPath}
+		config := publish.Config{Ports: publish.Ports{Dial: s.dial}}
+		var mu sync.Mutex // the world may report before NewWorld has returned
+		config.Report = func(i incident.Incident) {
+			mu.Lock()
+			defer mu.Unlock()
+			s.note(i)
+		}
+		if rule.Name = "stick"; !s.isGateway {
+			rule.Match.VID = "0658"
+		}
+		config.Policy.Rules = []profile.Rule{rule}
+		s.way.shut()
+		mu.Lock()
+		s.World = bridgetest.NewWorld(t, config, bridgetest.Zwave)
+		mu.Unlock()
+		s.way.open()
+		defer s.Close()
+		time.Sleep(time.Second)
+		play(t, s)
+	})
+}
+
+func (s *scene) note(i incident.Incident) { s.Set(func() { s.incidents = append(s.incidents, i) }) }
+
+func (s *scene) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+	if !s.way.passOr(ctx.Done()) {
+		return nil, ctx.Err()
+	}
+	near, far := bridgetest.NewStreams(1 << 20)
+	s.Set(func() { s.conns = append(s.conns, far) })
+	return newSocket(near, &s.way), nil
+}
+
+// atGateway returns what the gateway has got, and on how many connections.
+func (s *scene) atGateway() (got string, connections int) {
+	synctest.Wait()
+	s.Set(func() {
+		for _, c := range s.conns {
+			b, _ := bridgetest.ReadExactly(c, c.In.Len())
+			got += string(b)
+		}
+		connections = len(s.conns)
+	})
+	return got, connections
+}
+
+// told returns the texts of all incidents.
+func (s *scene) told() (all string) {
+	synctest.Wait()
+	s.Set(func() {
+		for _, i := range s.incidents {
+			all += string(i.Kind) + ": " + i.Text + "\n"
+		}
+	})
+	return all
+}
+
+// open starts a use whose program reads nothing.
+func (s *scene) open(o use.Options) *use.Use {
+	config := s.Uses(1, session.DefaultHold)
+	config.Report = s.note
+	config.Resolve = func(context.Context, string) (use.Target, error) {
+		target := use.Target{Owner: bridgetest.Owner, Node: "garage", Device: "stick"}
+		if s.isGateway {
+			target.Stick = registry.Hardware{Path: gatewayPath}
+		}
+		return target, nil
+	}
+	o.Device = "stick"
+	to := new(terminal)
+	to.Conn, _ = net.Pipe()
+	u := use.New(&config, s.Logger("consumer"), to, use.NewRight(session.TakeNormal), o)
+	u.Start(standstill.WithHold(s.Ctx, s.agent.pass), &s.Running, func(error) {})
+	synctest.Wait()
+	return u
+}
+
+func wantTold(t *testing.T, s *scene, has, lacks string) {
+	t.Helper()
+	if told := s.told(); !strings.Contains(told, has) || strings.Contains(told, lacks) {
+		t.Errorf("want %q and no %q in:\n%s", has, lacks, told)
+	}
+}
+
+// TestWayToGatewayIsCut: a command with a limit never arrives late. Nothing else resets the connection.
+func TestWayToGatewayIsCut(t *testing.T) {
+	const limit = 1500 * time.Millisecond
+	for name, c := range map[string]struct {
+		limit       time.Duration
+		cut         time.Duration
+		write, want string
+		told        string
+	}{
+		"commands":                  {limit, 10 * time.Second, "open", "", "so the connection was reset"},
+		"commands in a short cut":   {limit, time.Second, "open", "open", ""},
+		"a radio's acknowledgement": {limit, 3 * time.Second, "\x06", "\x06", "outage: the way to the gateway had an outage"},
+		"no limit":                  {0, 14 * time.Second, "open", "openopenopen", "outage: the way to the gateway had an outage"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			rule := profile.Rule{Match: profile.Match{Path: gatewayPath}, MaxStale: c.limit, Expect: 8 * time.Second}
+			if c.limit > 0 {
+				rule.Kind = "zwave"
+			}
+			playScene(t, rule, func(t *testing.T, s *scene) {
+				u, written := s.open(use.Options{}), ""
+				s.way.shut()
+				for left := c.cut; left > 0; left -= 5 * time.Second {
+					written += c.write
+					_ = u.Send([]byte(c.write))
+					time.Sleep(min(left, 5*time.Second))
+				}
+				problems := strings.Join(s.Publisher.Problems(), "\n")
+				if strings.Contains(problems, "silent") || strings.Contains(problems, "gateway") != (c.cut > 2*time.Second) {
+					t.Errorf("problems %q", problems)
+				}
+				s.way.open()
+				time.Sleep(6 * time.Second)
+				got, connections := s.atGateway()
+				if lost := int(u.Status().Lost); got != c.want || lost != len(written)-len(got) || (connections > 1) != (lost > 0) {
+					t.Errorf("the gateway has got %q of %q on %d connections, and %d bytes are counted", got, written, connections, lost)
+				}
+				wantTold(t, s, c.told, "unplugged")
+			})
+		})
+	}
+}
+
+// TestCommandForAbsentStick: a command does not wait for an unplugged stick for longer than its limit.
+func TestCommandForAbsentStick(t *testing.T) {
+	playScene(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *scene) {
+		u := s.open(use.Options{})
+		s.Unplug()
+		synctest.Wait()
+		_ = u.Send([]byte("open"))
+		time.Sleep(5 * time.Second)
+		s.Plug(bridgetest.Zwave)
+		time.Sleep(6 * time.Second)
+		if n := s.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != 0 || u.Status().Lost != 4 {
+			t.Errorf("the stick has got %d bytes: %+v", n, u.Status())
+		}
+	})
+}
+
+// TestLossOfStickThatStaysAway: the consumer has the count although its session does not see the next port.
+func TestLossOfStickThatStaysAway(t *testing.T) {
+	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+		u := s.open(use.Options{})
+		_ = u.Send(make([]byte, 1000))
+		time.Sleep(time.Second)
+		s.Unplug()
+		if u.Wait(); u.Status().Lost != 1000 {
+			t.Errorf("status %+v", u.Status())
+		}
+	})
+}
+
+// TestCountBetweenSessions: the owner also counts what the device has sent after the end of the session.
+func TestCountBetweenSessions(t *testing.T) {
+	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+		open := session.Open{Device: "stick", ID: session.ID{1}, Attempt: 1}
+		s.DialOwner(open)
+		s.Cut()
+		for range 22 {
+			_, _ = s.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10))
+			time.Sleep(time.Second)
+		}
+		open.Resume, open.Attempt = true, 2
+		again := s.DialOwner(open)
+		synctest.Wait()
+		if gaps := again.Told(session.KindGap); len(gaps) != 1 || gaps[0].Lost != 220 || gaps[0].Unknown {
+			t.Errorf("gaps %+v, want one of 220 bytes", gaps)
+		}
+		again.Close()
+	})
+}
+
+// TestConsumerStandsStill: it names itself as the cause, and its hold time begins anew.
+func TestConsumerStandsStill(t *testing.T) {
+	playScene(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *scene) {
+		u := s.open(use.Options{})
+		s.agent.shut()
+		s.Set(func() { s.Down = true })
+		s.Cut()
+		time.Sleep(22 * time.Second)
+		s.agent.open()
+		_ = u.Send([]byte("open")) // it has waited in the program's port
+		time.Sleep(3 * time.Second)
+		s.Set(func() { s.Down = false })
+		time.Sleep(3 * time.Second)
+		if status := u.Status(); status.State != use.Connected || status.Lost != 4 || status.Sent != 0 {
+			t.Errorf("status %+v", status)
+		}
+		wantTold(t, s, "the host of {program} stood still", "hung up")
+		wantTold(t, s, "went on with a new session: its own host stood still", "garage")
+	})
+}
+
+// TestOwnerStandsStill: it keeps the session for the hold time after the pause, and no longer.
+func TestOwnerStandsStill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var agent barrier
+		h := newHistory(1)
+		h.isGateway, h.ctx = false, standstill.WithHold(h.ctx, agent.pass)
+		h.startOwner()
+		synctest.Wait()
+		conn, _ := h.dial(h.ctx, identity.NodeID{1})
+		open, _ := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "stick", ID: session.ID{1}, Window: 1000})
+		_, _ = conn.Write(open)
+		synctest.Wait()
+		agent.shut()
+		h.each((*bridgetest.Stream).Cut)
+		time.Sleep(22 * time.Second)
+		agent.open()
+		time.Sleep(historyHold - time.Second)
+		before := len(h.publisher.Sessions())
+		time.Sleep(2 * time.Second)
+		if after := len(h.publisher.Sessions()); before != 1 || after != 0 || !strings.Contains(h.story(), "the device's host stood still") {
+			t.Errorf("%d sessions before the end of the hold time, and %d after it:\n%s", before, after, h.story())
+		}
+		h.stop()
+		h.owner.Wait()
+	})
+}
+
+// TestOnlyAProgramThatIsHungUpIsCalledSo: clients of ESPHome and Modbus TCP stay connected.
+func TestOnlyAProgramThatIsHungUpIsCalledSo(t *testing.T) {
+	for kind, told := range map[string][2]string{
+		"pty":              {"hangup: {program} was hung up", "lost its session"},
+		"esphome":          {"outage: {program} lost its session", "hangup: {program} was"},
+		session.ModbusKind: {"outage: {program} lost its session", "hangup: {program} was"},
+	} {
+		playScene(t, profile.Rule{Protocol: profile.ProtocolModbus}, func(t *testing.T, s *scene) {
+			u := s.open(use.Options{Kind: kind})
+			s.Unplug()
+			u.Wait()
+			wantTold(t, s, told[0], told[1])
+		})
+	}
+}
+
+// TestTailOfPrintJob: the printer pauses for a minute after the program has closed.
+func TestTailOfPrintJob(t *testing.T) {
+	const job = 60000
+	for name, c := range map[string]struct {
+		limit     time.Duration
+		meanwhile func(s *scene, next chan struct{})
+		isWhole   bool
+	}{
+		"nothing else happens": {isWhole: true},
+		"a short cut":          {isWhole: true, meanwhile: func(s *scene, _ chan struct{}) { s.Cut() }},
+		"a stale limit":        {limit: time.Second},
+		"a waiting program":    {meanwhile: func(_ *scene, next chan struct{}) { close(next) }},
+		"a long cut":           {meanwhile: func(s *scene, _ chan struct{}) { s.Set(func() { s.Down = true }); s.Cut() }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playScene(t, profile.Rule{MaxStale: c.limit}, func(t *testing.T, s *scene) {
+				u, next := s.open(use.Options{IsUnhurried: true}), make(chan struct{})
+				_ = u.Send(make([]byte, job))
+				s.Running.Go(func() { u.Finish(u.HoldTime(), next) })
+				if time.Sleep(30 * time.Second); c.meanwhile != nil {
+					c.meanwhile(s, next)
+				}
+				time.Sleep(30 * time.Second)
+				if u.View().Over == c.isWhole {
+					t.Errorf("after a minute: %+v", u.View())
+				}
+				printed := 0
+				for to := s.Port(bridgetest.Zwave.Path).ToDevice; to.Len() > 0; time.Sleep(time.Second) {
+					b, _ := bridgetest.ReadExactly(to, to.Len())
+					printed += len(b)
+				}
+				if u.Wait(); (printed == job) != c.isWhole || printed+int(u.Status().Lost) < job || c.isWhole && u.Status().Gaps > 0 {
+					t.Errorf("%d bytes are printed: %+v", printed, u.Status())
+				}
+				wantTold(t, s, "", "hung up")
+			})
+		})
+	}
+}
