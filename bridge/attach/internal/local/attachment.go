@@ -134,7 +134,7 @@ type Application struct {
 func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app Application) *use.Use {
 	o := app.Options
 	o.Device, o.Kind, o.Claim = a.Spec.Device, string(a.Spec.Kind()), a.claim
-	o.Program, o.ModbusRecord = a.program(), &a.Modbus
+	o.Program, o.ModbusRecord, o.IsUnhurried = a.program(), &a.Modbus, true
 	o.ReadOnly, o.Gather, o.AnswerWithin = a.Spec.ReadOnly, time.Duration(a.Spec.Gather), time.Duration(a.Spec.AnswerWithin)
 	switch a.Spec.Assist {
 	case client.AssistZWave:

@@ -33,7 +33,7 @@ type connection struct {
 // use's goroutine, which workers joins.
 func connect(ctx context.Context, config Config, right *use.Right, workers *sync.WaitGroup, carrierDropped func()) (*connection, error) {
 	c := &connection{note: config.Note, changed: make(chan struct{})}
-	config.Options.Unopened = true
+	config.Options.Unopened, config.Options.IsUnhurried = true, true
 	config.Options.OnEvent = func(e use.Event) {
 		if e.Kind == uart.ModemReported && c.noteModem(e.Status) {
 			carrierDropped()

@@ -10,7 +10,7 @@ import (
 )
 
 // finish delivers what programs have written, and ends the use. It drops the rest when ctx is done, or
-// when the device takes nothing for the hold time.
+// as use.Use.Finish does. Bytes for which the session has no room wait while the device takes some within the hold time.
 func (t *terminal) finish(ctx context.Context) {
 	t.workers.Go(func() { t.giveUpAfter(ctx) })
 	caughtUp := make(chan struct{})
