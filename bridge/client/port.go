@@ -328,8 +328,12 @@ var (
 	_ use.StatusObserver   = portSink{}
 )
 
-// ControlArrived reports what a control has changed in the use, and wakes Modem.
-func (s portSink) ControlArrived(session.Control) {
+// ControlArrived reports what a control has changed in the use, and wakes Modem. It counts bytes that were lost
+// on their way to the device: the session may end before Apply gets that control.
+func (s portSink) ControlArrived(c session.Control) {
+	if c.Kind == session.KindLoss {
+		s.port.gap(PortEvent{ToDevice: true, Lost: c.Lost, Unknown: c.Unknown})
+	}
 	s.mu.Lock()
 	s.changed.Broadcast()
 	s.mu.Unlock()
@@ -338,8 +342,8 @@ func (s portSink) ControlArrived(session.Control) {
 
 // Apply implements link.Sink. It counts gaps, whose place in the data matters.
 func (s portSink) Apply(_ context.Context, c session.Control) {
-	if c.Kind == session.KindGap || c.Kind == session.KindLoss {
-		s.port.gap(PortEvent{ToDevice: c.Kind == session.KindLoss, Lost: c.Lost, Unknown: c.Unknown})
+	if c.Kind == session.KindGap {
+		s.port.gap(PortEvent{Lost: c.Lost, Unknown: c.Unknown})
 	}
 }
 
