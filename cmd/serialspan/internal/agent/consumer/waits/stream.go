@@ -38,6 +38,7 @@ type stream struct {
 	ponged   time.Time     // of the last PONG, which follows the owner's kept bytes; zero: none yet
 	slack    time.Duration // how much longer than session.PingAfter the stream may rest
 	advanced bool          // an ACK has covered new bytes
+	isDone   bool          // the program has closed, and its last bytes are under way
 	proven   bool          // bytes flow in both directions
 	// owedSince is the begin of a wait in which bytes got stuck, until the owner acknowledges DATA of
 	// this stream. Zero: there was none.
@@ -107,7 +108,8 @@ func (s *stream) Close() error {
 	s.tracker.mu.Lock()
 	switch {
 	case !s.accepted.IsZero():
-		s.end(s.lastFlow(), ErrBroken)
+		// A consumer gives up a silent stream within seconds. If it took far longer, this host has stood still.
+		s.end(time.Now().Add(-min(time.Since(s.lastFlow()), minSpan)), ErrBroken)
 	case time.Since(s.heard) < s.record.answerTime():
 		s.end(s.heard, errAbandoned)
 	default:
@@ -189,6 +191,8 @@ func (s *stream) fromConsumer(f session.Frame) {
 	case session.TypeControl:
 		if _, c, err := session.ParseControl(f.Payload); err == nil && c.Kind == session.KindLine {
 			s.wanted, s.wrongLine, s.baud = c.Line, nil, baudOf(c.Line)
+		} else if err == nil && c.Kind == session.KindDone {
+			s.isDone = true
 		}
 	case session.TypeClose:
 		switch now := time.Now(); {
@@ -334,6 +338,8 @@ func (s *stream) lastFlow() time.Time {
 // fault returns what has been wrong for Limit on a stream whose owner answers, and since when.
 func (s *stream) fault(now time.Time) (since time.Time, cause error) {
 	switch {
+	case s.isStuck(now, Limit) && s.isDone:
+		return s.unacked, ErrTailStuck
 	case s.isStuck(now, Limit):
 		return s.unacked, ErrStuck
 	case s.wrongLine != nil && s.isServed(now) && now.Sub(s.wrongSince) >= Limit:

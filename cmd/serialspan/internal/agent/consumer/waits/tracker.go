@@ -43,6 +43,8 @@ var (
 	ErrBroken = errors.New("the connection breaks")
 	// ErrStuck: the owner answers, but the device takes no bytes.
 	ErrStuck = errors.New("the device takes no bytes")
+	// ErrTailStuck is ErrStuck for the last bytes of a program that has closed.
+	ErrTailStuck = fmt.Errorf("%w of a program that has closed", ErrStuck)
 )
 
 // errAbandoned: the program closed before the owner could answer. That says nothing new about the

@@ -116,6 +116,42 @@ func TestStuckDependsOnTheSpeed(t *testing.T) {
 	}
 }
 
+// The last bytes of a program that has closed are a wait of their own, which ends with their delivery.
+func TestTailIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracker := waits.New()
+		o, _, _ := begin(t, tracker, "", "115200n81")
+		o.Write(oneByte)
+		end := session.NewEnd(0)
+		_ = end.Connect(0, 0, session.DefaultWindow)
+		_, _ = end.Control(session.Control{Kind: session.KindDone})
+		o.Write(end.Output(0, nil))
+		o.idle(2 * waits.Limit)
+		if all := tracker.Waits(); len(all) != 1 || all[0].Cause != waits.ErrTailStuck || !all[0].IsProblem {
+			t.Errorf("while the device pauses: %+v", all)
+		}
+		o.fromOwner(ackOfOne)
+		o.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
+		if all := tracker.Waits(); len(all) > 0 {
+			t.Errorf("afterwards: %+v", all)
+		}
+	})
+}
+
+// A host that has stood still does not blame the network for that time.
+func TestPauseIsNoWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracker := waits.New()
+		o, _, _ := begin(t, tracker, "", "")
+		o.Write(oneByte)
+		time.Sleep(time.Minute)
+		o.Close()
+		if all := tracker.Waits(); len(all) != 1 || all[0].IsProblem {
+			t.Errorf("waits %+v", all)
+		}
+	})
+}
+
 // A program in another container has the port. Only an open shows it, so the first check that
 // finds the port free is wrong, and there is no second one.
 func TestHiddenProgramKeepsTheWait(t *testing.T) {
