@@ -106,6 +106,8 @@ func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem 
 	switch {
 	case h.monitor.Narrow.Cause(w.Owner) != "":
 		return problem.New(problem.PathNarrow, "", h.monitor.Narrow.Cause(w.Owner))
+	case errors.Is(w.Cause, waits.ErrTailStuck):
+		return problem.Newf(problem.DeviceStuck, "", "the program has closed, and the device at host %s takes no bytes of the rest; check its flow control and its cable, or drop the rest by taking the device: serialspan console %s --take", node, naming.ShellWord(w.Device))
 	case errors.Is(w.Cause, waits.ErrStuck):
 		return problem.Newf(problem.DeviceStuck, "", "the device at host %s takes no bytes; check its flow control and its cable, or restart it: serialspan replug %s", node, naming.ShellWord(w.Device))
 	case errors.Is(w.Cause, session.ErrProtocol):
