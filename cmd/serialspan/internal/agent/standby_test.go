@@ -55,6 +55,7 @@ func TestStandbyTakesOver(t *testing.T) {
 				mend()
 				time.Sleep(15 * time.Second)
 				program.wantAnswer(time.Second)
+				h.wantCounted(program, row.name != "no way to the gateway")
 				if h.wantConnections(2); h.dialler() != second {
 					t.Errorf("%s has not kept the gateway: %+v", second.name, h.desk.Devices())
 				}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/registry"
@@ -27,12 +28,28 @@ type echoGateway struct {
 	mu       sync.Mutex
 	client   *gatewayClient
 	accepted int
+	got      int                  // bytes that have reached the device
 	cut      map[string]time.Time // the hosts that do not reach it, and since when
 }
 
 type gatewayClient struct {
 	net.Conn
 	host string
+	lost atomic.Int64 // bytes that were sent while its way was cut
+}
+
+// hostSocket is the host's end of a client's connection.
+type hostSocket struct {
+	net.Conn
+	client *gatewayClient
+}
+
+func (s hostSocket) Unacknowledged() int { return int(s.client.lost.Load()) }
+
+func (g *echoGateway) received() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.got
 }
 
 func (g *echoGateway) connections() int {
@@ -79,10 +96,10 @@ func (g *echoGateway) dialFrom(host string) func(context.Context, string, string
 			return nil, syscall.ECONNREFUSED
 		}
 		near, far := net.Pipe()
-		g.client = &gatewayClient{far, host}
+		g.client = &gatewayClient{Conn: far, host: host}
 		g.accepted++
 		go g.serve(g.client)
-		return near, nil
+		return hostSocket{near, g.client}, nil
 	}
 }
 
@@ -92,6 +109,9 @@ func (g *echoGateway) serve(c *gatewayClient) {
 		_ = c.SetDeadline(time.Now().Add(200 * time.Millisecond))
 		n, err := c.Read(buf)
 		isCut, isOver := g.state(c)
+		if isCut {
+			c.lost.Add(int64(n))
+		}
 		if isOver || err == io.EOF || err == io.ErrClosedPipe {
 			g.mu.Lock()
 			defer g.mu.Unlock()
@@ -101,6 +121,9 @@ func (g *echoGateway) serve(c *gatewayClient) {
 			return
 		}
 		if n > 0 && !isCut {
+			g.mu.Lock()
+			g.got += n
+			g.mu.Unlock()
 			_ = c.SetDeadline(time.Now().Add(time.Second))
 			_, _ = c.Write(buf[:n])
 		}
@@ -192,21 +215,36 @@ func (h *standbyHouse) wantConnections(want int) {
 type poller struct {
 	t     *testing.T
 	port  *client.Port
+	wrote atomic.Int64
 	heard atomic.Int64
 	ended atomic.Pointer[error]
+
+	// What its incidents say of the bytes for the device.
+	counted   atomic.Int64
+	isUnknown atomic.Bool
+}
+
+func (p *poller) count(i use.Incident) {
+	if client.EventKind(i.Kind) == client.EventGap && i.Direction != "from_device" {
+		p.counted.Add(int64(i.Count))
+		p.isUnknown.CompareAndSwap(false, i.Count == 0)
+	}
 }
 
 func (h *standbyHouse) poll(at *node, query string) *poller {
-	port, err := at.Client().OpenPort(h.t.Context(), query, client.PortOptions{})
+	p, uses := &poller{t: h.t}, at.Uses()
+	uses.Report = p.count
+	port, err := client.New(client.Config{Sessions: &uses}).OpenPort(h.t.Context(), query, client.PortOptions{})
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	p := &poller{t: h.t, port: port}
+	p.port = port
 	var both sync.WaitGroup
 	h.t.Cleanup(func() { port.Close(); both.Wait() })
 	both.Go(func() {
 		for ; p.ended.Load() == nil; time.Sleep(200 * time.Millisecond) {
-			_, _ = port.Write([]byte("x")) // Read fails too
+			n, _ := port.Write([]byte("x")) // Read fails too
+			p.wrote.Add(int64(n))
 		}
 	})
 	both.Go(func() {
@@ -234,6 +272,17 @@ func (p *poller) wantAnswer(limit time.Duration) {
 		}
 	}
 	p.t.Logf("the program has an answer after %v", time.Since(began))
+}
+
+// wantCounted checks that the incidents of a program count each of its bytes that the device has not got. The
+// number may be unknown only if the host that had the gateway could not tell it.
+func (h *standbyHouse) wantCounted(p *poller, mayBeUnknown bool) {
+	h.t.Helper()
+	const underWay = 1
+	missing, counted, isUnknown := p.wrote.Load()-int64(h.gateway.received()), p.counted.Load(), p.isUnknown.Load()
+	if isUnknown && !mayBeUnknown || missing > counted+underWay || uint64(counted) != p.port.Losses().ToDevice {
+		h.t.Errorf("%d bytes for the device are missing; incidents count %d, unknown: %v; the port has %+v", missing, counted, isUnknown, p.port.Losses())
+	}
 }
 
 // says reports whether a problem or a note of a node has all the texts.
