@@ -483,7 +483,8 @@ type app struct {
 	times   []span   // of each one's Write
 	port    port     // nil: it has none
 	told    gaps
-	lost    uint64 // in the gaps of all its uses
+	stopped time.Time // when its agent last began to stand still
+	lost    uint64    // in the gaps of all its uses
 	gaps    int
 	uses    int
 	missed  int // words of the device
@@ -549,7 +550,10 @@ func (a *app) report(i incident.Incident) {
 	if strings.Contains(i.Text, bridgetest.Owner.Short()) {
 		a.fail("an incident lacks the owner's name: %s", i.Text)
 	}
-	if a.agent.isShut() && strings.Contains(i.Text, "was hung up after an outage") {
+	a.mu.Lock()
+	stood := time.Since(a.stopped) // the timers of a played pause run on, so its begin does not count
+	a.mu.Unlock()
+	if a.agent.isShut() && stood > standstill.Least && strings.Contains(i.Text, "was hung up after an outage") {
 		a.fail("it is hung up while its agent stands still")
 	}
 }
@@ -815,6 +819,7 @@ func (h *history) restartAgent() {
 func (h *history) pauseAgent(d time.Duration) {
 	h.note("the agent of app 0 stands still for %v", d)
 	a := h.apps[0]
+	a.set(func() { a.stopped = time.Now() })
 	a.agent.shut()
 	h.each(func(s *bridgetest.Stream) { s.In.Freeze(); s.Out.Freeze() })
 	h.pauses = append(h.pauses, span{time.Now(), time.Now().Add(d)})
