@@ -194,8 +194,9 @@ func TestOtherProtocolsPass(t *testing.T) {
 		"after a button": func(b *bench) {
 			b.reset()
 			b.fromStick(menu)
+			b.fromHost("\r\n")
 			b.wait(strayAfter)
-			b.want("the menu", menu, "")
+			b.want("the menu", menu, "\r\n")
 		},
 		"after a key": func(b *bench) {
 			b.reset()
@@ -249,6 +250,17 @@ func TestNoiseKeepsTheRun(t *testing.T) {
 	b.want("a damaged answer", "", wire(controlNAK, ""))
 	b.fromStick(wire(0x09, answer) + wire(0x09, answer))
 	b.want("its repeats", wire(0x01, answer), ack1+ack1)
+}
+
+// TestTextKeepsTheRun: a line that the stick prints costs one repeat, as on a cable.
+func TestTextKeepsTheRun(t *testing.T) {
+	b := newRun(t)
+	b.fromStick("\r\nassertion: the neighbour table is full\r\n")
+	b.wait(time.Minute)
+	b.fromStick(wire(0x00, report))
+	b.want("the frame after the text", "", wire(controlNAK, ""))
+	b.fromStick(wire(0x08, report))
+	b.want("its repeat", wire(0x00, report), ack1)
 }
 
 // TestPartedNumbers: a stick that goes on with ASH after the end of a run gets a reset.

@@ -13,7 +13,10 @@
 //
 //   - at RST, RSTACK and ERROR, which always pass;
 //   - when the stick has agreed to start its bootloader;
-//   - at bytes of the host that are no frame, and at a text of the stick.
+//   - at bytes of the host that are no frame.
+//
+// Bytes of the stick that are no frame do not end a run. Far holds those since the last flag, and passes them on
+// when the host ends the run. So a flasher gets the menu of a bootloader that a button has started.
 //
 // The host first gets the frames that wait for it. After a run the numbers of host and stick differ
 // until the next reset. If the stick goes on with ASH meanwhile, the host gets ERROR 51, and resets it.

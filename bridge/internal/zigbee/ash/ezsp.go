@@ -30,7 +30,7 @@ func refusal(command []byte) []byte {
 }
 
 // startsBootloader reports whether the stick agrees in p to start its bootloader. The frame of an
-// older stick has a shorter header; such a run ends at the bootloader's text.
+// older stick has a shorter header; such a run ends at the host's first bytes for the bootloader.
 func startsBootloader(p []byte) bool {
 	return hasPlainHead(p) && !isCallback(p) && bytes.HasPrefix(p[3:], []byte{idLaunchBootloader, 0, 0})
 }

@@ -15,8 +15,6 @@ const (
 	ackPatience = lastRepeat
 	// awayCheck is how often waiting commands look whether the port is back.
 	awayCheck = 50 * time.Millisecond
-	// minText is the length from which printable bytes without a flag are a bootloader's menu.
-	minText = 16
 
 	maxCommands = 16 // that wait for the stick, or for its answer; a host has one
 	maxOutbox   = 64 // messages; then the stick gets no acknowledgement
@@ -33,7 +31,6 @@ type Far struct {
 	run     run
 
 	fromHost, fromStick splitter
-	heard               time.Duration // when the stick last sent bytes
 	commands            []session.Control
 	repeatUntil         time.Duration // for the command in flight
 	kept                []keptRecord  // in the session, and not acknowledged yet
@@ -68,7 +65,6 @@ func (h *Far) IsOn() bool { return h.on }
 
 // FromStick takes bytes of the stick.
 func (h *Far) FromStick(now time.Duration, p []byte) {
-	h.heard = now
 	for len(p) > 0 {
 		raw, rest := h.fromStick.cut(p)
 		piece := p[:len(p)-len(rest)]
@@ -208,8 +204,6 @@ func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
 func (h *Far) serveStick(now time.Duration) {
 	r := &h.run
 	switch inFlight := len(r.End.Flight) > 0; {
-	case now >= h.textAt():
-		h.Control(session.Control{Kind: session.KindZigbeeOff})
 	case inFlight && now >= h.repeatUntil+ackPatience:
 		// Nobody knows whether the stick has counted this frame, and a repeat would be late.
 		h.Lose()
@@ -235,22 +229,6 @@ func (h *Far) serveStick(now time.Duration) {
 	}
 }
 
-// textAt returns when the held bytes of the stick count as a text. A button or a modem line starts a
-// bootloader without any command.
-func (h *Far) textAt() time.Duration {
-	printable := 0
-	for _, c := range slices.Backward(h.fromStick.Held) {
-		if (c < ' ' || c > '~') && c != '\r' && c != '\n' && c != 0 {
-			break
-		}
-		printable++
-	}
-	if printable < minText {
-		return Never
-	}
-	return h.heard + strayAfter
-}
-
 // IsBlocked reports whether messages wait for room in the session. Then call Flush again soon.
 func (h *Far) IsBlocked() bool { return len(h.outbox) > 0 }
 
@@ -259,7 +237,7 @@ func (h *Far) Wake(now time.Duration) time.Duration {
 	if !h.on {
 		return Never
 	}
-	at := min(h.textAt(), h.run.End.wake())
+	at := h.run.End.wake()
 	if len(h.run.End.Flight) > 0 {
 		at = min(at, h.repeatUntil+ackPatience)
 	}
