@@ -330,6 +330,36 @@ func TestBytesCrossTheRSTACK(t *testing.T) {
 	}
 }
 
+// TestTwoRSTACKs: the RSTACK of the power-on comes before the answer to RST. One host skips it. Another one
+// takes it, and sends a command to a stick that is still booting.
+func TestTwoRSTACKs(t *testing.T) {
+	powerOn := "\x1a" + wire(controlRSTACK, "\x02\x02")
+	for _, takesFirst := range []bool{false, true} {
+		b := newBench(t)
+		b.fromHost(rst)
+		b.fromStick(powerOn)
+		b.want("the power-on", powerOn, rst)
+		if takesFirst {
+			b.fromHost(wire(0x00, unlock))
+			b.want("an early command", ack1, wire(0x00, unlock))
+		}
+		b.wait(firstRepeat / 2)
+		b.fromStick(rstack[:3])
+		b.fromStick(rstack[3:])
+		b.want("the answer to RST", rstack, "")
+		if takesFirst {
+			b.wait(firstRepeat / 2)
+			b.fromStick(wire(0x01, answer))
+			b.want("the early command's answer", wire(0x00, answer), "\x1a"+wire(0x08, unlock)+ack1)
+		} else {
+			b.exchange(unlock, answer)
+		}
+		if !b.near.IsOn() || !b.far.IsOn() {
+			t.Errorf("the host takes the first RSTACK: %v; there is no run", takesFirst)
+		}
+	}
+}
+
 // TestDeadline: a command that the network has held is refused. The owner's clock decides.
 func TestDeadline(t *testing.T) {
 	command, refused := wire(0x00, unlock), wire(0x01, "\x07\x80\x01\x58\x00\x41")

@@ -15,6 +15,9 @@
 //   - when the stick has agreed to start its bootloader;
 //   - at bytes of the host that are no frame.
 //
+// A stick that has just got power may send two RSTACKs: its own, and then the answer to RST. Hosts differ in which
+// one they take. So a RSTACK begins the run again until the stick has sent or acknowledged DATA.
+//
 // Bytes of the stick that are no frame do not end a run. Far holds those since the last flag, and passes them on
 // when the host ends the run. So a flasher gets the menu of a bootloader that a button has started.
 //

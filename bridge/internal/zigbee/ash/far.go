@@ -72,15 +72,17 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 		f, ok := parse(raw)
 		switch {
 		case !h.on && ok && h.asked && f.control == controlRSTACK:
-			// One control is both the end of RSTACK and the switch, so no command can come between them.
-			h.outbox.addPlain(piece[:len(piece)-1])
 			h.on, h.asked, h.run = true, false, run{ID: h.nextRun}
 			h.nextRun++
-			h.tell(session.Control{Kind: session.KindZigbeeOn, Number: h.run.ID})
+			h.announce(piece)
 		case !h.on:
 			h.outbox.addPlain(piece)
 		case ok && f.isNumbered():
 			h.take(now, f)
+		case ok && f.control == controlRSTACK && h.run.isFresh() && len(h.outbox) < maxOutbox:
+			// The first RSTACK was that of the power-on. A command in flight is still repeated.
+			h.tell(session.Control{Kind: session.KindZigbeeOff})
+			h.announce(raw)
 		case ok:
 			h.switchOff(session.Control{Kind: session.KindZigbeeOff})
 			h.outbox.addPlain(raw)
@@ -89,6 +91,16 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 		}
 	}
 }
+
+// announce passes the last bytes of a RSTACK on, and begins the run at Near. One control is both the flag and
+// the switch, so no command can come between them.
+func (h *Far) announce(rstack []byte) {
+	h.outbox.addPlain(rstack[:len(rstack)-1])
+	h.tell(session.Control{Kind: session.KindZigbeeOn, Number: h.run.ID})
+}
+
+// isFresh reports whether the stick has neither sent nor acknowledged DATA. Then a reset does not change its numbers.
+func (r *run) isFresh() bool { return r.Count == 0 && r.End.Oldest == 0 }
 
 func (h *Far) take(now time.Duration, f frame) {
 	e := &h.run.End
