@@ -202,6 +202,13 @@ func (h *zigbeeHost) status() (AssistState, string) {
 	return AssistOff, "it begins when the program resets a stick of Silicon Labs; until then all bytes pass unchanged"
 }
 
+// reportsLostStick reports whether the assist makes the program reset a stick that has lost its power.
+func (h *zigbeeHost) reportsLostStick() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.refused == "" && h.near.ReportsLostStick()
+}
+
 func (h *zigbeeHost) doubt() { h.near.Doubt() }
 
 func (h *zigbeeHost) start() (stop func()) {
@@ -244,7 +251,7 @@ var errStickStarted = errors.New("the Zigbee stick may have been without power, 
 
 // zigbeePower hangs up the program of a Zigbee stick that may have lost its power, as a cable does. Such a
 // stick has left its network and reports nothing, and a program whose port stays open never learns of that.
-// The assist makes the program reset the stick instead. A gateway's stick has its own power.
+// An assist that is on makes the program reset the stick instead. A gateway's stick has its own power.
 //
 // It is safe for concurrent use. mu is taken before the locks of the assist and the use.
 type zigbeePower struct {
@@ -302,10 +309,8 @@ func (z *zigbeePower) lost() {
 	if !z.isStick || u.ReadOnly {
 		return
 	}
-	if u.Assist == session.AssistZigbee {
-		if state, _ := u.assist.status(); state != AssistRefused {
-			return
-		}
+	if h, ok := u.assist.(*zigbeeHost); ok && h.reportsLostStick() {
+		return
 	}
 	u.cancel(errStickStarted)
 }

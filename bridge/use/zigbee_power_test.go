@@ -20,19 +20,46 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 	restart := func(takes time.Duration) func(*zigbeeScene) {
 		return func(z *zigbeeScene) { z.cut(func() { z.restartOwner(true); time.Sleep(takes) }) }
 	}
+	isOff := func(then func(*zigbeeScene)) func(*zigbeeScene) {
+		return func(z *zigbeeScene) {
+			z.isIdle = true
+			z.run(time.Second)
+			z.program.out = []byte("\r\n") // no frame, so the run ends
+			z.run(time.Second)
+			then(z)
+		}
+	}
+	afterCrash := func(z *zigbeeScene) {
+		z.isIdle = true
+		z.cut(func() { z.restartConsumer(true, func() {}); z.restartOwner(true) }) // no owner knows of the run
+		time.Sleep(5 * time.Second)
+		replug(z)
+	}
+	resetsAtOnce := func(z *zigbeeScene) {
+		present := z.w.Present
+		z.w.Unplug()
+		z.run(3 * time.Second) // the program gets ERROR, and sends RST
+		z.w.Plug(present...)
+	}
+	const assist = session.AssistZigbee
 	for name, c := range map[string]struct {
 		kind    string
 		assist  session.Assist
 		happen  func(*zigbeeScene)
 		hangUps int
 	}{
-		"a replug":                   {kind: "zigbee", happen: replug, hangUps: 1},
-		"a replug in a cut":          {kind: "zigbee", happen: func(z *zigbeeScene) { z.cut(func() { replug(z) }) }, hangUps: 1},
-		"a reboot":                   {kind: "zigbee", happen: restart(20 * time.Second), hangUps: 1},
-		"a restart of the agent":     {kind: "zigbee", happen: restart(3 * time.Second)},
-		"a cut":                      {kind: "zigbee", happen: func(z *zigbeeScene) { z.cut(func() { time.Sleep(20 * time.Second) }) }},
-		"a replug with the assist":   {kind: "zigbee", assist: session.AssistZigbee, happen: replug},
-		"a replug of another device": {kind: "zwave", happen: replug},
+		"a replug":                               {kind: "zigbee", happen: replug, hangUps: 1},
+		"a replug in a cut":                      {kind: "zigbee", happen: func(z *zigbeeScene) { z.cut(func() { replug(z) }) }, hangUps: 1},
+		"a reboot":                               {kind: "zigbee", happen: restart(20 * time.Second), hangUps: 1},
+		"a restart of the agent":                 {kind: "zigbee", happen: restart(3 * time.Second)},
+		"a cut":                                  {kind: "zigbee", happen: func(z *zigbeeScene) { z.cut(func() { time.Sleep(20 * time.Second) }) }},
+		"a replug with the assist":               {kind: "zigbee", assist: assist, happen: replug},
+		"a replug that the program has heard of": {kind: "zigbee", assist: assist, happen: resetsAtOnce},
+		"a reboot with the assist":               {kind: "zigbee", assist: assist, happen: restart(20 * time.Second)},
+		"a replug while the assist is off":       {kind: "zigbee", assist: assist, happen: isOff(replug), hangUps: 1},
+		"a reboot while the assist is off":       {kind: "zigbee", assist: assist, happen: isOff(restart(20 * time.Second)), hangUps: 1},
+		"a replug after the assist's crash":      {kind: "zigbee", assist: assist, happen: afterCrash, hangUps: 1},
+		"a replug of another device":             {kind: "zwave", happen: replug},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

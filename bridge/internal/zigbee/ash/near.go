@@ -49,6 +49,7 @@ type Near struct {
 	outbox   outbox
 	refusals int
 	reset    bool // see TakeCounts
+	obeys    bool // the host has answered ERROR with RST, and the stick has sent nothing since
 	// A command that comes before unreadUntil may have waited since unreadSince.
 	unreadSince, unreadUntil time.Duration
 }
@@ -84,6 +85,10 @@ func (h *Near) IsOn() bool { return h.s.Mode == modeOn }
 
 // IsAdopting reports whether there is a run that the owner's present session has not taken over yet.
 func (h *Near) IsAdopting() bool { return h.s.Mode == modeOn && !h.s.Framed }
+
+// ReportsLostStick reports whether the host learns from Near that its stick has lost power. During a run, the
+// owner ends it with KindZigbeeLost. Otherwise the host must have an ERROR that is newer than the stick's last bytes.
+func (h *Near) ReportsLostStick() bool { return h.s.Mode == modeOn || h.s.Lost || h.obeys }
 
 // Doubt says that the host may be in a run of which nothing is known. Call it first, after a crash.
 func (h *Near) Doubt() { h.s.Mode, h.s.Parted = modeFailed, true }
@@ -131,8 +136,10 @@ func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 		case ok && f.isNumbered():
 			h.take(now, f)
 		case len(content(raw)) > 0:
+			isReset := ok && f.control == controlRST
+			h.obeys = s.Lost && isReset
 			h.leave(raw)
-			s.Parted = f.control != controlRST || !ok
+			s.Parted = !isReset
 		}
 	}
 	if !passes {
@@ -176,6 +183,7 @@ func (h *Near) take(now time.Duration, f frame) {
 // FromOwner takes DATA of the owner.
 func (h *Near) FromOwner(now time.Duration, p []byte) {
 	s := &h.s
+	h.obeys = h.obeys && len(p) == 0
 	switch {
 	case s.Framed:
 		for len(p) > 0 && s.Mode == modeOn {
