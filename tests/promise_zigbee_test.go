@@ -18,7 +18,7 @@ import (
 )
 
 // assistedRadio is a simulated Zigbee stick of Silicon Labs, and a program that uses it with
-// "assist: zigbee". The stick sends only answers, so it outlasts a restart of any length.
+// "assist: zigbee". The stick sends only answers, so it does not fail in a slow restart.
 type assistedRadio struct {
 	t        *testing.T
 	stick    *zigbeestick.Stick

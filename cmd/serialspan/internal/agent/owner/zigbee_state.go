@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh"
@@ -14,6 +13,10 @@ import (
 // zigbeeFile has the state of the Zigbee assist for each stick, from a clean stop to the next start.
 // It is a secret: an undelivered answer of a stick may have the network's key.
 const zigbeeFile = "zigbee.json"
+
+// longestRestart is how long the state stays valid. Nobody sees a replug while no agent runs. After a longer
+// stop, a program without the assist is hung up for that reason, and one with it has to reset its stick.
+const longestRestart = 10 * time.Second
 
 // savedZigbee is the content of zigbeeFile.
 type savedZigbee struct {
@@ -31,7 +34,7 @@ type moment struct {
 // follows reports whether m is the first start after stop, and came soon after it. Otherwise the sticks may
 // have lost their power, or another program may have used them, such as an older release.
 func (m moment) follows(stop moment) bool {
-	return m.Boot == stop.Boot && m.Epoch == stop.Epoch+1 && m.Uptime-stop.Uptime <= session.AssistHold
+	return m.Boot == stop.Boot && m.Epoch == stop.Epoch+1 && m.Uptime-stop.Uptime <= longestRestart
 }
 
 // zigbeeState carries the state of the Zigbee assist over a restart of the agent.

@@ -29,6 +29,7 @@ func TestHandoverIsOnlyForTheNextStart(t *testing.T) {
 		sticks int
 	}{
 		{"a restart", stoppedClock{boot: "a", uptime: 70 * time.Second}, 1, 1},
+		{"time for a replug", stoppedClock{boot: "a", uptime: 75 * time.Second}, 1, 0},
 		{"a long stop", stoppedClock{boot: "a", uptime: time.Hour}, 1, 0},
 		{"a reboot", stoppedClock{boot: "b", uptime: 70 * time.Second}, 1, 0},
 		{"an older release in between", stoppedClock{boot: "a", uptime: 70 * time.Second}, 2, 0},
