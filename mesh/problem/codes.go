@@ -96,6 +96,7 @@ const (
 	GatewayMode       Code = "gateway-mode"
 	GatewayUnsteady   Code = "gateway-unsteady"
 	GatewaySettings   Code = "gateway-settings"
+	GatewayAllow      Code = "gateway-allow"
 	GatewayNoTakeover Code = "gateway-no-takeover"
 	NoteGatewayTwice  Code = "note-gateway-twice"
 
