@@ -47,6 +47,9 @@ func (e *AwayError) IsRefusal() bool {
 // dialError explains a failed dial.
 func dialError(err error) error {
 	const checkNetwork = "check its power, its address and the network"
+	if away, ok := errors.AsType[*AwayError](err); ok {
+		return away
+	}
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
 		if lookup.IsNotFound {
 			return &AwayError{"the gateway's host name is not known", "check its power, and correct the name or write its IP address"}
