@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -22,6 +24,9 @@ type Config struct {
 	// OwnAddresses returns where this node listens, each as [IP]:PORT or as a path. These are
 	// refused as gateways. Default: none.
 	OwnAddresses func() []string
+	// WhyNoDial is called before each dial of a gateway, and may wait. If its result has a Cause, the gateway is
+	// away for that reason. Default: each dial is made.
+	WhyNoDial func(context.Context) problem.Problem
 	// PollInterval is how often Discover is called even if Watch reports nothing.
 	// Default: 30 s, or 1 s while Watch does not work.
 	PollInterval time.Duration
@@ -86,6 +91,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.OwnAddresses == nil {
 		c.OwnAddresses = func() []string { return nil }
+	}
+	if c.WhyNoDial == nil {
+		c.WhyNoDial = func(context.Context) problem.Problem { return problem.Problem{} }
 	}
 	c.Ports = c.Ports.withDefaults(c.Logger, c.OwnAddresses)
 	c.OnlyAsked = c.OnlyAsked && c.Ports.WhyUsersUnseen() != ""

@@ -25,6 +25,28 @@ func (p *Publisher) refuseLoop(ctx context.Context, port string) error {
 	return nil
 }
 
+// dial is Ports.Dial, unless Config.WhyNoDial has a reason.
+func (p *Publisher) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if why := p.config.WhyNoDial(ctx); why.Cause != "" {
+		return nil, &gateway.AwayError{Cause: why.Cause, Next: why.Next}
+	}
+	return p.config.Ports.Dial(ctx, network, address)
+}
+
+// RedialGateways ends the connection to each gateway, so that Config.WhyNoDial decides again. It does not block.
+func (p *Publisher) RedialGateways() {
+	done, cancel := context.WithCancel(context.Background())
+	cancel()
+	p.mu.Lock()
+	all := slices.Collect(maps.Values(p.devices))
+	p.mu.Unlock()
+	for _, d := range all {
+		if d.IsGateway() {
+			_ = d.Redial(done) // nobody waits for the dial
+		}
+	}
+}
+
 // awaitDial waits for the first dial of a gateway that a person has just published, so that the
 // answer says whether it works.
 func (p *Publisher) awaitDial(ctx context.Context, c profile.Candidate) {

@@ -61,7 +61,7 @@ func New(config Config) *Publisher {
 	p.histories = newHistoryOwners(config.Histories, p.inventory)
 	p.deviceConfig = device.Config{
 		Histories: config.Histories,
-		Open:      config.Ports.Open, Dial: config.Ports.Dial, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
+		Open:      config.Ports.Open, Dial: p.dial, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
 		Report: config.Report, IsDisplaced: isDisplaced,
 		Changed: func() {
 			signal(p.viewsChanged)

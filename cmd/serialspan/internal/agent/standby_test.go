@@ -251,3 +251,118 @@ func TestStandbyMetered(t *testing.T) {
 		program.wantAnswer(10 * time.Second)
 	})
 }
+
+// Only the rule of the host that dials counts. So each host reports a difference, whichever of them dials.
+func TestStandbyListsDiffer(t *testing.T) {
+	for name, narrow := range map[string]func(*configs.Rule){
+		"allow":      func(r *configs.Rule) { r.Allow = []string{"none"} },
+		"allow_read": func(r *configs.Rule) { r.AllowRead = nil },
+	} {
+		for narrower, codeOfB := range map[string]string{"a": "gateway-no-takeover", "b": "gateway-allow"} {
+			t.Run(name+" on "+narrower, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					h := newStandbyHouse(t, "a", "b")
+					a, b, differs := h.hosts[0], h.hosts[1], true
+					h.rule = func(host string, r *configs.Rule) {
+						r.Allow, r.AllowRead = []string{h.desk.Status().ID.String()}, []string{"all"}
+						if differs && host == narrower {
+							narrow(r)
+						}
+					}
+					h.start(a)
+					h.awaitDialler(30*time.Second, nil)
+					h.start(b)
+					wantSays(t, a, "gateway-allow", "host b", "write the same allow and allow_read")
+					wantSays(t, b, codeOfB, "host a", "write the same allow and allow_read")
+
+					differs = false
+					mended := map[string]*node{"a": a, "b": b}[narrower]
+					mended.stop()
+					h.start(mended)
+					h.net.WaitFor(time.Minute, "the problems to end", func() bool { return !says(a, "gateway-") && !says(b, "gateway-") })
+				})
+			})
+		}
+	}
+}
+
+// A removed host hears no member, so it would take the gateway from them again and again.
+func TestStandbyRemovedHostDoesNotDial(t *testing.T) {
+	for name, isOff := range map[string]bool{"while it dials": false, "while it is off": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newStandbyHouse(t, "a", "b")
+				h.gateway.keepsOld = !isOff // then the removed host has to hang up by itself
+				removed := h.startAll()
+				other, id := h.hosts[1-slices.Index(h.hosts, removed)], removed.Status().ID
+				if isOff {
+					removed.stop()
+				}
+				for _, n := range []*node{h.desk, other} {
+					if _, err := n.RemoveNode(t.Context(), id.String()); err != nil {
+						t.Fatal(err)
+					}
+				}
+				h.awaitDialler(time.Minute, removed)
+				if isOff {
+					h.start(removed)
+				}
+				wantSays(t, removed, "identity-removed")
+				time.Sleep(time.Minute)
+				h.poll(h.desk, "zwave")
+				h.wantConnections(2)
+			})
+		})
+	}
+}
+
+// A copy dials no gateway, with or without standby, until the original is gone.
+func TestCopyDialsNoGateway(t *testing.T) {
+	for name, standby := range map[string][]string{"standby": {"true"}, "plain": nil} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newStandbyHouse(t, "a")
+				h.rule = func(_ string, r *configs.Rule) { r.Standby = standby }
+				original := h.start(h.hosts[0])
+				h.net.WaitFor(15*time.Second, "the gateway", h.desk.resolves("zwave"))
+				time.Sleep(time.Second)
+				program := h.poll(h.desk, "zwave")
+				clone := h.cloneOf(original, radio(), "")
+				clone.change, clone.dial = original.change, h.gateway.dialFrom("copy")
+				h.start(clone)
+				wantSays(t, clone, "identity-is-copy")
+				time.Sleep(30 * time.Second)
+				program.wantAnswer(time.Second)
+				h.wantConnections(1)
+				if standby == nil {
+					wantSays(t, clone, "gateway-away", "counts as a copy", "see the problem of its identity")
+				}
+				original.crash()
+				h.net.WaitFor(time.Minute, "the copy to dial", func() bool { return h.gateway.connections() == 2 })
+			})
+		})
+	}
+}
+
+// A copy that starts without a way to the members dials. It hangs up when it learns what it is.
+func TestCopyLeavesTheGateway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newStandbyHouse(t, "a")
+		h.rule = func(_ string, r *configs.Rule) { r.Standby = nil }
+		h.gateway.keepsOld = true
+		h.gateway.setWay("a", false)
+		original := h.start(h.hosts[0])
+		h.net.WaitFor(15*time.Second, "the device", func() bool { return len(h.desk.Devices()) == 1 })
+		clone := h.cloneOf(original, radio(), "")
+		clone.change, clone.dial = original.change, h.gateway.dialFrom("copy")
+		h.setCut(clone, true)
+		h.start(clone)
+		h.net.WaitFor(5*time.Second, "the copy to dial", func() bool { return h.gateway.connections() == 1 })
+		h.gateway.setWay("a", true)
+		h.setCut(clone, false)
+		wantSays(t, clone, "identity-is-copy")
+		h.net.WaitFor(15*time.Second, "the original to dial", func() bool { return h.gateway.connections() == 2 })
+		time.Sleep(time.Second)
+		h.poll(h.desk, "zwave")
+	})
+}

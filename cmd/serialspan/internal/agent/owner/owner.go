@@ -6,6 +6,7 @@
 //	access.go          who may open a device
 //	signal.go          modem lines and resets on request
 //	standby.go         connects package standby, for gateways that several hosts can dial
+//	copy.go            keeps a cloned disk away from gateways
 //	problems.go        devices that should be published and are not
 //	zigbee_state.go, history_dir.go, bus_mark.go    other files in the state directory
 //
@@ -18,6 +19,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -64,6 +66,7 @@ type Owner struct {
 	log                *slog.Logger
 	ports              publish.Ports
 	onPeerRulesChanged func(identity.NodeID)
+	began              time.Time
 
 	names        *state.File[[]publish.Named]
 	choices      choiceFiles
@@ -81,7 +84,7 @@ func Open(config Config) *Owner {
 	c, dir, log := config.Cluster, config.Cluster.Store.Dir(), config.Logger
 	o := &Owner{
 		settings: config.Settings, cluster: c, mesh: c.Mesh, registry: c.Registry, log: log, ports: config.Ports,
-		onPeerRulesChanged: config.OnPeerRulesChanged, newRules: make(chan struct{}, 1),
+		onPeerRulesChanged: config.OnPeerRulesChanged, began: time.Now(), newRules: make(chan struct{}, 1),
 	}
 	o.openStandby()
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
@@ -98,6 +101,7 @@ func Open(config Config) *Owner {
 		Policy:       policy,
 		Ports:        config.Ports,
 		OwnAddresses: config.OwnAddresses,
+		WhyNoDial:    o.whyNoDial,
 		Names:        o.names.Get(),
 		OnlyKnown:    c.Board.IsOther(),
 		OnNames:      o.keepOwnNames,
@@ -138,6 +142,7 @@ func (o *Owner) Run(ctx context.Context) error {
 		return cluster.ServeRequests(ctx, o.cluster, standby.Protocol, cluster.RequestTimeout, o.serveStandby)
 	})
 	running.Go(func() error { o.Standby.Run(ctx); return nil })
+	running.Go(func() error { o.leaveGateways(ctx); return nil })
 	running.Go(func() error { o.tellRefused(ctx); return nil })
 	return running.Wait()
 }

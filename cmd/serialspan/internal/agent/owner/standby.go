@@ -3,11 +3,13 @@ package owner
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // openStandby makes the part for gateways with standby. The publisher is made later, since it needs that part.
@@ -22,8 +24,14 @@ func (o *Owner) openStandby() {
 			// Don't ping over a metered line. There, gossip or a waiting program notices a dead host.
 			return c.IsMetered(node) || len(c.Mesh.Ask(ctx, []identity.NodeID{node})) == 0
 		},
-		IsRemoved: c.Mesh.IsRemoved,
+		IsRemoved: c.Mesh.IsRemoved, IsOut: func() bool { return o.isCopy() || o.isRemoved() },
 	})
+}
+
+// isRemoved reports whether the status says that this node was removed. A host that was off at its removal has
+// no record of that, and learns it from a refusal.
+func (o *Owner) isRemoved() bool {
+	return slices.ContainsFunc(o.mesh.Keys().Diagnosis, func(p problem.Problem) bool { return p.Code == problem.IdentityRemoved })
 }
 
 func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (answer standby.Answer, err error) {

@@ -16,8 +16,8 @@ import (
 // maxNamed is how many devices a note names.
 const maxNamed = 8
 
-// Problems says why this host would not take a gateway over. Its notes recommend standby where several hosts dial
-// one address.
+// Problems says why this host would not take a gateway over, and where the hosts' rules differ. Its notes recommend
+// standby where several hosts dial one address.
 func (g *Gateways) Problems() (all []problem.Problem) {
 	g.mu.Lock()
 	if g.refused != nil {
@@ -26,9 +26,12 @@ func (g *Gateways) Problems() (all []problem.Problem) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(g.all)) {
-		if p := g.problemOf(g.all[name].orders); !p.IsZero() {
-			p.Object = "device " + name + " at " + g.all[name].orders.Own.Address
-			all = append(all, p)
+		o := g.all[name].orders
+		for _, p := range []problem.Problem{g.problemOf(o), allowProblem(o)} {
+			if !p.IsZero() {
+				p.Object = "device " + name + " at " + o.Own.Address
+				all = append(all, p)
+			}
 		}
 	}
 	g.mu.Unlock()
@@ -39,7 +42,7 @@ func (g *Gateways) Problems() (all []problem.Problem) {
 func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 	switch by := o.BarredBy; {
 	case o.Own.Role == registry.RoleBarred:
-		node := cmp.Or(by.NodeName, by.Node.Short())
+		node := nameOf(by)
 		p := problem.Problem{Code: problem.GatewayNoTakeover}
 		if by.Trusts.Has(g.config.Self) {
 			p.Cause = "this host does not take over, since its rule lets members use the device that the rule on host " + node + " keeps out"
@@ -48,9 +51,7 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 			p.Cause = "this host does not take over, since standby on host " + node + " does not list it"
 			p.Next = fmt.Sprintf("add %s to that list, or remove the rule here", g.config.Self)
 		}
-		if !by.IsAlive {
-			p.Next += fmt.Sprintf(", or if %s is gone for good: serialspan nodes remove %s", node, by.Node)
-		}
+		p.Next += orRemove(by)
 		return p
 	case o.IsContested:
 		return problem.New(problem.GatewayUnsteady, "", "the gateway has closed the connection while another host does not answer, so that host may dial it too, and this one pauses; check the network between the hosts: serialspan nodes")
@@ -62,6 +63,29 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 	}
 	return problem.Problem{}
 }
+
+// allowProblem is problemOf for hosts that let different members use the device. A barred host has its own text.
+func allowProblem(o takeover.Orders) problem.Problem {
+	other := o.DiffersFrom
+	if other.Node.IsZero() || o.Own.Role == registry.RoleBarred {
+		return problem.Problem{}
+	}
+	return problem.Problem{
+		Code:  problem.GatewayAllow,
+		Cause: "the rule on host " + nameOf(other) + " has another allow or allow_read, and only the rule of the host that dials counts",
+		Next:  "write the same allow and allow_read on both" + orRemove(other),
+	}
+}
+
+// orRemove returns a further next step for a host that is not alive, and else "".
+func orRemove(h registry.StandbyHost) string {
+	if h.IsAlive {
+		return ""
+	}
+	return fmt.Sprintf(", or if %s is gone for good: serialspan nodes remove %s", nameOf(h), h.Node)
+}
+
+func nameOf(h registry.StandbyHost) string { return cmp.Or(h.NodeName, h.Node.Short()) }
 
 // dialledTwice returns a note for each address that several hosts publish. It is no problem, since they may be at
 // different sites.

@@ -45,6 +45,7 @@ type Config struct {
 	Ping func(context.Context, identity.NodeID) bool                     // until the node answers, or the context ends
 
 	IsRemoved func(identity.NodeID) bool // the node was removed from the cluster
+	IsOut     func() bool                // this node knows that it was removed, or that it is a copy
 }
 
 // Cluster is what Gateways need of cluster.Cluster.
@@ -103,7 +104,7 @@ func (g *Gateways) step() (again time.Duration) {
 	if len(rules) == 0 && len(g.all) == 0 {
 		return 0
 	}
-	isStarting, now := g.config.Cluster.IsStarting(), time.Since(g.began)
+	isStarting, isOut, now := g.config.Cluster.IsStarting(), g.config.IsOut(), time.Since(g.began)
 	all, metered := map[string]*gateway{}, g.config.Cluster.LivingMetered()
 	var records []registry.Standby
 	for _, s := range rules {
@@ -112,7 +113,7 @@ func (g *Gateways) step() (again time.Duration) {
 			one = &gateway{machine: takeover.New(g.config.Self, now)}
 		}
 		hosts := g.bars.complete(s.Rule, g.config.Registry.StandbyHosts(s.Rule.Name))
-		o := one.machine.Step(now, takeover.Facts{Rule: s.Rule, Hosts: hosts, IsStarting: isStarting, Failed: s.Failed, IsUp: s.IsUp, InUse: s.InUse, Cost: costOf(metered, hosts)})
+		o := one.machine.Step(now, takeover.Facts{Rule: s.Rule, Hosts: hosts, IsStarting: isStarting, IsOut: isOut, Failed: s.Failed, IsUp: s.IsUp, InUse: s.InUse, Cost: costOf(metered, hosts)})
 		if o.Own.Role != one.orders.Own.Role {
 			g.config.Logger.Debug("standby role changed", "device", s.Rule.Name, "reason", o.Own.Role.String())
 		}

@@ -15,6 +15,9 @@
 // A host is Barred instead while its rule allows more than another host's, or while another host does not trust it.
 // A host ignores the hosts that it does not trust.
 //
+// A host that is out of the cluster hears nobody, and would take the gateway from a member again and again. It
+// stays Listening.
+//
 // # Rounds
 //
 // In a round a host sends its record to the others, and gets theirs. A host that does not answer within the

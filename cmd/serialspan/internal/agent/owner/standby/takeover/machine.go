@@ -42,6 +42,7 @@ type Facts struct {
 	Rule       registry.Standby       // its own; Role, Term and Turn are ignored
 	Hosts      []registry.StandbyHost // with the gateway's name; those with another address are ignored
 	IsStarting bool                   // the agent has not heard its members yet
+	IsOut      bool                   // it was removed from the cluster, or is a copy of a member
 	Failed     uint64                 // the last Orders.Dial whose dial has failed, or whose connection has ended
 	IsUp       bool                   // it has a connection to the gateway
 	InUse      bool                   // a program uses the device here
@@ -62,6 +63,7 @@ type Orders struct {
 	Dialler     identity.NodeID      // another host that has the gateway; zero: none is known to
 	Silent      identity.NodeID      // a silent host that had the gateway; zero: none
 	BarredBy    registry.StandbyHost // with registry.RoleBarred
+	DiffersFrom registry.StandbyHost // a host with another allow or allow_read; zero: there is none
 	IsContested bool                 // it makes a pause, since a silent host may dial too
 }
 
@@ -129,6 +131,9 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 		if hasGateway(h) && m.round.isSilent(h.Node) && h.Term >= max(m.term, m.above(termOf)-1) {
 			o.Silent = h.Node
 		}
+		if h.Role != registry.RolePlain && !(h.IsWithin(f.Rule) && f.Rule.IsWithin(h.Standby)) {
+			o.DiffersFrom = h
+		}
 	}
 	if isOpen := !m.isDue(m.round.ends); isOpen || m.role == registry.RoleTrying || m.role == registry.RoleRedialling {
 		// A host without a connection goes on asking, so that it hears a silent host as soon as that is back.
@@ -146,6 +151,11 @@ func (m *Machine) Step(now time.Duration, f Facts) Orders {
 const maxChanges = 8
 
 func (m *Machine) decide(o *Orders) {
+	if m.facts.IsOut {
+		m.notBefore, m.contest = m.now+listenTime, 0
+		m.become(registry.RoleListening)
+		return
+	}
 	if m.facts.IsUp && m.dials == 0 { // the connection is older than the rule's standby
 		m.dials, m.dial = 1, 1
 		m.connect()
