@@ -120,9 +120,17 @@ func (u *Use) send(p []byte, patience time.Duration) error {
 	return nil
 }
 
+// PurgeHeld makes Purge drop only what the use holds back for the application: the bytes of
+// Options.Gather, and the answer to a Modbus request. The session and the owner drop nothing.
+const PurgeHeld = 1 << 8
+
 // Purge drops waiting bytes, here and at the owner. bits are session.PurgeReceive and
-// PurgeTransmit.
+// PurgeTransmit, or PurgeHeld alone.
 func (u *Use) Purge(bits uint64) {
+	if bits == PurgeHeld {
+		u.sink().PurgeAsked()
+		return
+	}
 	if u.IsModbus() { // the owner has nothing to drop, and in an outage the controls would jam
 		if bits&session.PurgeReceive != 0 {
 			u.program.Flush()
