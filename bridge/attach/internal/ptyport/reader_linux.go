@@ -10,10 +10,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
-	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -23,6 +21,7 @@ type reader struct {
 	master    *pty.PTY
 	workers   *sync.WaitGroup
 	use       *use.Use      // nil: no application has it open
+	sink      *sink         // of use
 	eventLine line.Settings // in the last event
 	linesOff  bool          // the application has set B0
 	closing   bool          // it has closed, but its last bytes wait for the next process
@@ -80,7 +79,7 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 	// left, so the flush drops nothing. On a PTY the drain ends at once, so passing on the
 	// flush would drop bytes that are still on their way.
 	if e.What.Has(pty.PurgeInput) {
-		r.use.Purge(session.PurgeReceive)
+		r.sink.followFlush(r.use)
 	}
 	if e.What.Has(pty.Closed) {
 		if e.HangUpOnClose && !e.LinesOff {
@@ -94,8 +93,9 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 
 // begin starts a use for an application that has opened the PTY.
 func (r *reader) begin(ctx context.Context) {
+	r.sink = &sink{PTY: r.master}
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.Application{
-		Sink: sink{r.master}, Options: use.Options{Frameless: r.port.followsRule()},
+		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()},
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed && !errors.Is(err, use.ErrShutdown) {
 				r.port.Terminal.Drop()
@@ -169,12 +169,3 @@ func (r *reader) changed(e pty.Event) {
 	r.port.Terminal.SetWanted(e.Line)
 	r.use.SetLine(e.Line) // also equal settings: another consumer may have changed the line
 }
-
-// sink delivers a session's bytes to the PTY. It ignores controls.
-type sink struct{ *pty.PTY }
-
-var _ consumer.Terminal = sink{}
-
-func (sink) Apply(context.Context, session.Control) {}
-
-func (sink) Purge(uint64) {}

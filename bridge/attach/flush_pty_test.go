@@ -1,0 +1,61 @@
+package attach_test
+
+import (
+	"bytes"
+	"os"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+func flushInput(t *testing.T, app *os.File) {
+	t.Helper()
+	raw, err := app.SyscallConn()
+	if err == nil {
+		_ = raw.Control(func(fd uintptr) { err = unix.IoctlSetInt(int(fd), unix.TCFLSH, unix.TCIFLUSH) })
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestFlushCutsNoHole: the device answers after the flush, but before its owner could learn of that.
+func TestFlushCutsNoHole(t *testing.T) {
+	b := newLinesBench(t, profile.Rule{})
+	b.reach(true)
+	app := b.use()
+	taken, letGo := b.port.Slow()
+	b.reach(false)
+	flushInput(t, app)
+	mustWrite(t, b.port.FromDevice, []byte("one "))
+	wait.Receive(t, "the owner's read", taken)
+	mustWrite(t, b.port.FromDevice, []byte("two ")) // stays in the driver
+	b.reach(true)
+	b.writes(app) // the agents have dealt with the flush
+	close(letGo)
+	mustWrite(t, b.port.FromDevice, []byte("end "))
+	wantRead(t, app, []byte("one two "))
+}
+
+// TestFlushDropsBacklog: no byte that the application has left unread comes after its flush.
+func TestFlushDropsBacklog(t *testing.T) {
+	b := newLinesBench(t, profile.Rule{})
+	b.reach(true)
+	app := b.use()
+	for _, size := range []int{100, 24 << 10, 100 << 10} {
+		all := b.status().Received + uint64(size)
+		mustWrite(t, b.port.FromDevice, bytes.Repeat([]byte("o"), size))
+		wait.Until(t, "the old bytes arrive", func() bool { return b.status().Received == all })
+		b.reach(false)
+		b.becomes(use.Holding) // the stream's reader has passed on its last frame
+		flushInput(t, app)
+		b.reach(true)
+		b.writes(app) // the agents have dealt with the flush
+		mustWrite(t, b.port.FromDevice, []byte("new"))
+		wantRead(t, app, []byte("new"))
+	}
+}
