@@ -76,6 +76,21 @@ func TestHUPCLOfOldConsumer(t *testing.T) {
 	})
 }
 
+// An older consumer of RFC 2217 misses only a hupcl that the rule has.
+func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
+	for hupcl, want := range map[line.Drive]int{line.DriveUnchanged: 0, line.DriveOn: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			w, _ := megaWorld(t, profile.Rule{HUPCL: hupcl})
+			defer w.Close()
+			w.DialOwner(session.Open{Device: "lab", Kind: "rfc2217"}).Close()
+			synctest.Wait()
+			if have := w.Publisher.Problems(); len(have) != want {
+				t.Errorf("problems with hupcl %v: %q", hupcl, have)
+			}
+		})
+	}
+}
+
 // A board that becomes a Modbus unit gets its lines back, and keeps them.
 func TestNoHUPCLOnAModbusBus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

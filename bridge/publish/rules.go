@@ -16,9 +16,6 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// kindBoard is the kind of microcontroller boards. Their tools rely on a reset at each open.
-const kindBoard = "board"
-
 // choose returns how c is published, and what publishes it, as in client.SerialPort.By. by
 // is empty if c is not published.
 func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
@@ -46,9 +43,6 @@ func (v *inventory) choose(c profile.Candidate) (w device.Want, by string) {
 		kind = chosen.Kind
 	case isKnown:
 		kind = known.Kind
-	}
-	if kind == kindBoard && chosen.HUPCL == line.DriveUnchanged {
-		chosen.HUPCL = line.DriveOn
 	}
 	switch {
 	case by != "" || c.Skip != "":

@@ -109,7 +109,7 @@ type Open struct {
 	SinceMillis uint64 `cbor:"17,keyasint,omitempty"`
 	// Modbus: the consumer can send KindRequest, if the device is a Modbus bus.
 	Modbus bool `cbor:"18,keyasint,omitempty"`
-	// HUPCL: the consumer of Kind "pty" follows CapabilityHUPCL.
+	// HUPCL: the consumer of Kind "pty" follows CapabilityHUPCL, or that of Kind "rfc2217" CapabilityHUPCLRFC2217.
 	HUPCL bool `cbor:"25,keyasint,omitempty"`
 	// PingMillis is the longest interval of PINGs at rest that the consumer accepts. 0: PingAfter.
 	PingMillis uint64 `cbor:"20,keyasint,omitempty"`
@@ -336,6 +336,8 @@ const (
 	CapabilityModbus  = "modbus"  // the owner queues Modbus requests (Open.Modbus)
 	CapabilityModem   = "modem"   // consumers can set DTR, RTS and break, and read CTS, DSR, DCD and RI
 	CapabilityReset   = "reset:"  // prefix; the name of a reset recipe follows
+
+	CapabilityHUPCLRFC2217 = "hupcl-rfc2217" // as CapabilityHUPCL, at the orderly close of an RFC 2217 client
 )
 
 // maxAge is the longest hold and max_stale in ACCEPT, as in the configuration. An owner

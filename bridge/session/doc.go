@@ -90,6 +90,7 @@
 // If ACCEPT has CapabilityHUPCL, the consumer sends a KindModem with AtClose when a program has
 // closed its PTY. Key 25 of OPEN says that it will. The owner ignores that control while another
 // program shares the device, and switches the lines on again at the start of the next session.
+// With CapabilityHUPCLRFC2217 the same holds for the orderly close of an RFC 2217 client.
 // A consumer that plays a UART sends the control at each last close with HUPCL, with an empty Mask.
 //
 // # A program's open

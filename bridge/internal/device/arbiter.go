@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -24,7 +25,7 @@ type arbiter struct {
 
 	mu            sync.Mutex
 	refusalLogged map[identity.NodeID]bool // nodes whose refusal is in the log already
-	lacksHUPCL    identity.NodeID          // the node of the last PTY session, if that lacked Open.HUPCL
+	lacksHUPCL    identity.NodeID          // the node of the last session to which hupcl applied, if that lacked Open.HUPCL
 }
 
 // acquire gets the device for an OPEN. If another consumer has it and the rule says
@@ -276,9 +277,10 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 
 // noteHUPCL notes whether the consumer of a new session follows the capability.
 func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
+	applies := open.Kind == "pty" || open.Kind == "rfc2217" && a.want().Rule.HUPCL == line.DriveOn
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if open.Kind == "pty" && !open.ReadOnly {
+	if applies && !open.ReadOnly {
 		a.lacksHUPCL = peer
 		if open.HUPCL {
 			a.lacksHUPCL = identity.NodeID{}
@@ -286,7 +288,7 @@ func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
 	}
 }
 
-// withoutHUPCL returns the node of the last PTY session if it does not know the rule key hupcl; else zero.
+// withoutHUPCL returns the node of the last session to which the rule key hupcl applied, if it does not know the key; else zero.
 func (a *arbiter) withoutHUPCL() identity.NodeID {
 	a.mu.Lock()
 	defer a.mu.Unlock()

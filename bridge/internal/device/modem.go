@@ -24,7 +24,7 @@ const (
 	maxCapability   = 32 // bytes
 )
 
-// ruleCapabilities is the room for the capabilities that a rule adds.
+// ruleCapabilities is the room for the capabilities that a rule adds: history, and either modbus or the two of hupcl.
 const ruleCapabilities = 3
 
 // modem knows whether the port has modem lines and how they stand, and tells the consumers.
@@ -66,12 +66,16 @@ func (m *modem) mayExist() bool {
 	return m.exists || m.opens.Load() == 0
 }
 
+// kindBoard is the kind of microcontroller boards. Their tools rely on a reset at each open.
+const kindBoard = "board"
+
 // hasHUPCL reports whether the device has session.CapabilityHUPCL: a consumer then switches DTR and
 // RTS off when its program closes a PTY. That needs a line that may move, and no program moves those
 // of a Modbus bus.
 func (m *modem) hasHUPCL() bool {
 	w := m.want()
-	return w.Rule.HUPCL == line.DriveOn && !w.isModbus() && (w.Rule.DTR == line.DriveUnchanged || w.Rule.RTS == line.DriveUnchanged) && m.mayExist()
+	isOn := w.Rule.HUPCL == line.DriveOn || w.Rule.HUPCL == line.DriveUnchanged && w.Kind == kindBoard
+	return isOn && !w.isModbus() && (w.Rule.DTR == line.DriveUnchanged || w.Rule.RTS == line.DriveUnchanged) && m.mayExist()
 }
 
 // capabilities returns what the device can do. With modem lines that includes the reset recipes of its profile.
@@ -95,6 +99,9 @@ func (m *modem) capabilities() (can []string) {
 	}
 	if m.hasHUPCL() {
 		can = append(can, session.CapabilityHUPCL)
+		if w.Rule.HUPCL == line.DriveOn { // not by the kind: esptool leaves the lines as its board needs them
+			can = append(can, session.CapabilityHUPCLRFC2217)
+		}
 	}
 	return can
 }

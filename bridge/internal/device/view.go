@@ -178,7 +178,7 @@ func (d *Device) GatewayProblem() (problem.Code, string) {
 	return code, text
 }
 
-// HUPCLProblem returns "cause; what to do" if the last PTY that has used the device can't carry out
+// HUPCLProblem returns "cause; what to do" if the last PTY or RFC 2217 port that has used the device can't carry out
 // the rule key hupcl. Otherwise it returns "".
 func (d *Device) HUPCLProblem() string {
 	peer := d.arbiter.withoutHUPCL()
