@@ -26,8 +26,13 @@ var anyTCPPort = client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}
 
 // onVirtualBench runs test in a synctest bubble. spec is a TCP or RFC 2217 attachment of "lab".
 func onVirtualBench(t *testing.T, spec client.AttachmentSpec, test func(*testing.T, *virtualBench)) {
+	onVirtualBenchWith(t, profile.Rule{}, spec, test)
+}
+
+// onVirtualBenchWith is onVirtualBench for a device with a rule.
+func onVirtualBenchWith(t *testing.T, rule profile.Rule, spec client.AttachmentSpec, test func(*testing.T, *virtualBench)) {
 	synctest.Test(t, func(t *testing.T) {
-		rule := profile.Rule{Match: profile.Match{VID: bridgetest.Pinned.Hardware.VID}, Name: "lab"}
+		rule.Match, rule.Name = profile.Match{VID: bridgetest.Pinned.Hardware.VID}, "lab"
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
 		defer w.Close()
 		uses := w.Uses(1, 0)

@@ -62,7 +62,8 @@ type Rule struct {
 	// AllowRead lists more nodes, which may only read.
 	AllowRead []identity.NodeID
 	// HUPCL says whether a program's last close of a PTY switches DTR and RTS off. Unchanged: on
-	// for the kind "board" only. DriveOff also overrides the flag HUPCL of a program's terminal.
+	// for the kind "board" only. DriveOn also holds for the close of an RFC 2217 client. DriveOff also
+	// overrides the flag HUPCL of a program's terminal.
 	HUPCL line.Drive
 	// Access is the form of Allow. Zero: an empty Allow means all members.
 	Access Access

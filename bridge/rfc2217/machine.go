@@ -322,6 +322,9 @@ func appendNVT(dst, p []byte) []byte {
 	return dst
 }
 
+// Active reports whether the client has agreed to COM-PORT. A plain Telnet client has not.
+func (m *Machine) Active() bool { return m.active }
+
 // Suspended reports whether the client wants no data at the moment.
 func (m *Machine) Suspended() bool { return m.suspended }
 

@@ -3,6 +3,7 @@ package streamport
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -26,6 +27,7 @@ type clientAccess struct {
 	use     *use.Use
 	member  *member      // nil: the use is the client's own
 	program *use.Program // of member: on a Modbus bus it gets only its own answers
+	hangsUp bool         // it has closed a serial port in good order, so the rule's hupcl applies
 }
 
 // grantAccess gives a client the device. The device's bytes go to the Sink. ended is called when the device or the
@@ -84,10 +86,13 @@ func (a clientAccess) purge(bits uint64) {
 func (a clientAccess) leave(readErr error) {
 	a.conn.Pass()
 	listens := readErr == io.EOF && a.conn.HasSpoken()
+	if a.hangsUp && a.member == nil {
+		hangUp(a.use)
+	}
 	switch {
 	case a.member != nil:
 		a.program.End()
-		a.member.stopSending()
+		a.member.stopSending(a.hangsUp)
 		if listens {
 			a.awaitReply()
 		}
@@ -97,6 +102,16 @@ func (a clientAccess) leave(readErr error) {
 	default:
 		a.use.Finish(a.use.HoldTime(), a.conn.next)
 	}
+}
+
+// hangUp switches DTR and RTS off if the device's rule wants that at a client's close, and reports
+// whether it does. A use that has lost the device moves nothing.
+func hangUp(u *use.Use) bool {
+	lowers := u.HasSession() && slices.Contains(u.UART().Capabilities, session.CapabilityHUPCLRFC2217)
+	if lowers {
+		u.LowerOutputs()
+	}
+	return lowers
 }
 
 // awaitReply waits until the device is silent, the client is gone, or another client needs its place.

@@ -46,6 +46,7 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	if c.breaking && c.access.member != nil { // the owner ends a break only with the session
 		_ = c.access.inTurn(func() error { return c.do(rfc2217.Request{Kind: rfc2217.KindBreak}) })
 	}
+	c.access.hangsUp = err == io.EOF && c.hasNegotiated()
 	c.access.leave(err)
 	c.close()
 }
@@ -160,6 +161,13 @@ func (c *rfcClient) update() {
 	really.Line, really.Outputs = now.Line, really.Outputs&^known|now.On&known
 	c.machine.Correct(really)
 	c.flush()
+}
+
+// hasNegotiated reports whether the client uses the connection as a serial port. Call it after start.
+func (c *rfcClient) hasNegotiated() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.machine.Active()
 }
 
 // flush takes the machine's answers, for write. mu is held.

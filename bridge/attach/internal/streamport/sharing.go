@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
@@ -47,6 +48,7 @@ type group struct {
 	sending sync.Mutex    // held for one write of a member, so that it stays in one piece
 	next    chan struct{} // closed when a client waits for the end of the use
 	done    chan struct{} // closed at the end of the use
+	lowered bool          // the last sender's close has switched DTR and RTS off; sending guards it
 
 	members   []*member
 	senders   int // members that may still send
@@ -146,7 +148,7 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 		<-w.done
 	}
 	if isFirst {
-		g.updateListening()
+		g.updateSenders(false)
 	}
 	return m
 }
@@ -162,24 +164,33 @@ func (g *group) end(error) {
 	close(g.done)
 }
 
-// updateListening tells the use whether any member may still send.
-func (g *group) updateListening() {
+// updateSenders tells the use whether any member may still send. hangsUp is that of the last member that
+// could. The use outlasts that member by the wait for a reply, so the next one must raise DTR and RTS again.
+func (g *group) updateSenders(hangsUp bool) {
 	g.sending.Lock()
 	defer g.sending.Unlock()
 	g.sharing.mu.Lock()
 	senders := g.senders
 	g.sharing.mu.Unlock()
+	switch {
+	case senders == 0 && hangsUp:
+		g.lowered = hangUp(g.use)
+	case senders > 0 && g.lowered:
+		g.lowered = false
+		g.use.Control(uart.Opened())
+	}
 	g.use.SetListening(senders == 0)
 }
 
-func (m *member) stopSending() {
+// stopSending notes that the client has closed. hangsUp is that of its clientAccess.
+func (m *member) stopSending(hangsUp bool) {
 	g := m.group
 	g.sharing.mu.Lock()
 	g.senders--
 	isLast := g.senders == 0
 	g.sharing.mu.Unlock()
 	if isLast {
-		g.updateListening()
+		g.updateSenders(hangsUp)
 	}
 }
 
