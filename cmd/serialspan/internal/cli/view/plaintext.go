@@ -41,7 +41,9 @@ const (
 
 // TextLine is a line of text, without the line end. All its characters satisfy unicode.IsGraphic.
 type TextLine struct {
-	At   time.Duration // the time of its first character, or of its end if it has none
+	// At is the time of its first character, or of its end if it has none. If the device has gone back
+	// and written over the line, it is the time at which the last such text began.
+	At   time.Duration
 	Text string
 }
 
@@ -51,6 +53,9 @@ type TextLine struct {
 // tab, and the control sequences that move the cursor in the line, or erase, delete or insert
 // characters. A sequence that moves the cursor to another line ends the line. All other control
 // sequences and control characters are dropped. The text is UTF-8; an invalid byte becomes U+FFFD.
+//
+// A device may save the cursor, move it away and restore it, as a shell does to learn the terminal's
+// size. The line then goes on, unless the device has written or erased something elsewhere meanwhile.
 //
 //	text ──ESC──▶ escape ──[──────────▶ sequence ──final byte──▶ text
 //	                 │    ──] P X ^ _──▶ string ────BEL, ESC \──▶ text
@@ -76,15 +81,19 @@ type TextDecoder struct {
 
 	cells  []rune
 	column int
-	began  time.Duration // time of the first character in cells
+	next   int           // column after the last character that was written
+	began  time.Duration // see TextLine.At
 	now    time.Duration
 	ended  []TextLine
 
-	feeds       bool          // the device ends its lines with a line feed
-	hasReturned bool          // a carriage return has ended the last line, and no text has followed
-	overwritten []TextLine    // the texts of this line that a carriage return has followed
-	written     int           // column after the last character since the carriage return; 0: there is none
-	writtenAt   time.Duration // time of the first of these characters
+	savedColumn int
+	isSavedHere bool // the saved cursor is in the line of cells
+	isAway      bool // the cursor has left that line, and may come back
+
+	feeds       bool       // the device ends its lines with a line feed
+	hasReturned bool       // a carriage return has ended the last line, and no text has followed
+	overwritten []TextLine // the texts of this line that a carriage return has followed
+	written     int        // column after the last character since the carriage return; 0: there is none
 }
 
 // Decode takes the bytes p, which arrived at the time at, and returns the lines that they complete.
@@ -137,14 +146,38 @@ func (d *TextDecoder) take(b byte) {
 	case d.state == inEscape && strings.IndexByte("]PX^_", b) >= 0:
 		d.state = inString
 	default:
-		if d.state == inEscape && strings.IndexByte("DEMc", b) >= 0 { // index, next line, reverse index, reset
-			d.leaveLine()
+		if d.state == inEscape {
+			d.obeyEscape(b)
 		}
 		d.state = inText
 	}
 }
 
+// obeyEscape carries out ESC with this final byte.
+func (d *TextDecoder) obeyEscape(final byte) {
+	switch final {
+	case 'D', 'E', 'M', 'c': // index, next line, reverse index, reset
+		d.leaveLine()
+	case '7':
+		d.saveCursor()
+	case '8':
+		d.restoreCursor()
+	}
+}
+
+func (d *TextDecoder) saveCursor() {
+	d.stay()
+	d.savedColumn, d.isSavedHere = d.column, true
+}
+
+func (d *TextDecoder) restoreCursor() {
+	d.isAway = !d.isSavedHere
+	d.stay()
+	d.moveTo(d.savedColumn)
+}
+
 func (d *TextDecoder) control(b byte) {
+	d.stay()
 	switch b {
 	case '\n':
 		if !d.hasReturned {
@@ -179,7 +212,7 @@ func (d *TextDecoder) carriageReturn() {
 // remains on the line of an earlier, longer text.
 func (d *TextDecoder) holdBack() {
 	if text := strings.TrimRight(string(d.cells[:min(d.written, len(d.cells))]), " "); text != "" {
-		d.overwritten = append(d.overwritten, TextLine{At: d.writtenAt, Text: text})
+		d.overwritten = append(d.overwritten, TextLine{At: d.began, Text: text})
 	}
 	d.written = 0
 }
@@ -211,20 +244,20 @@ func (d *TextDecoder) dropPartial() {
 
 // put writes a character at the cursor.
 func (d *TextDecoder) put(r rune) {
+	d.stay()
 	if d.column >= MaxTextLine {
 		d.endLine()
 	}
-	if len(d.cells) == 0 {
+	overwrites := d.column != d.next && d.column < max(d.next, len(d.cells))
+	if len(d.cells) == 0 || overwrites {
 		d.began = d.now
 	}
 	for len(d.cells) <= d.column {
 		d.cells = append(d.cells, ' ')
 	}
-	if d.written == 0 {
-		d.writtenAt = d.now
-	}
 	d.cells[d.column] = r
 	d.column++
+	d.next = d.column
 	d.written, d.hasReturned = max(d.written, d.column), false
 }
 
@@ -243,9 +276,7 @@ func (d *TextDecoder) sequence(b byte) {
 
 // obey carries out the sequence with this final byte.
 func (d *TextDecoder) obey(final byte) {
-	n, at := max(d.numbers[0], 1), min(d.column, len(d.cells))
-	end := min(at+n, len(d.cells))
-	switch final {
+	switch n := max(d.numbers[0], 1); final {
 	case 'C':
 		d.moveTo(d.column + n)
 	case 'D':
@@ -253,14 +284,30 @@ func (d *TextDecoder) obey(final byte) {
 	case 'G', '`':
 		d.moveTo(n - 1)
 	case 'A', 'B', 'd':
-		column := d.column
-		d.leaveLine()
-		d.moveTo(column)
+		d.moveAway(d.column)
 	case 'E', 'F':
-		d.leaveLine()
+		d.moveAway(0)
 	case 'H', 'f':
-		d.leaveLine()
-		d.moveTo(d.numbers[1] - 1)
+		d.moveAway(d.numbers[1] - 1)
+	case 's':
+		if d.length == len("[s") { // with parameters it sets margins or saves modes
+			d.saveCursor()
+		}
+	case 'u':
+		if d.length == len("[u") { // with parameters it is about the keyboard
+			d.restoreCursor()
+		}
+	case 'J', 'K', 'X', 'P', '@':
+		d.stay()
+		d.edit(final, n)
+	}
+}
+
+// edit erases, deletes or inserts characters. n is the count, for a sequence that has one.
+func (d *TextDecoder) edit(final byte, n int) {
+	at := min(d.column, len(d.cells))
+	end := min(at+n, len(d.cells))
+	switch final {
 	case 'J':
 		if d.numbers[0] == 0 {
 			d.cells = d.cells[:at]
@@ -300,12 +347,31 @@ func blank(cells []rune) {
 
 func (d *TextDecoder) moveTo(column int) { d.column = max(0, min(column, max(len(d.cells), maxMove))) }
 
+// moveAway moves the cursor to a column of another line. If the cursor may be restored, the line does not end yet.
+func (d *TextDecoder) moveAway(column int) {
+	d.isAway = true
+	d.moveTo(column)
+	if !d.isSavedHere {
+		d.stay()
+	}
+}
+
+// stay ends the line that the cursor has left, if there is one.
+func (d *TextDecoder) stay() {
+	if d.isAway {
+		column := d.column
+		d.leaveLine()
+		d.moveTo(column)
+	}
+}
+
 // leaveLine ends the line unless it is empty.
 func (d *TextDecoder) leaveLine() {
 	if len(d.cells) > 0 {
 		d.endLine()
 	}
 	d.column, d.overwritten, d.written = 0, nil, 0
+	d.isSavedHere, d.isAway = false, false
 }
 
 func (d *TextDecoder) endLine() {
@@ -314,5 +380,5 @@ func (d *TextDecoder) endLine() {
 		line.At = d.now
 	}
 	d.ended, d.cells, d.column = append(d.ended, line), d.cells[:0], 0
-	d.overwritten, d.written = nil, 0
+	d.overwritten, d.written, d.isSavedHere = nil, 0, false
 }

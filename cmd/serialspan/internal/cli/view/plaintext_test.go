@@ -1,6 +1,7 @@
 package view_test
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"testing"
@@ -43,6 +44,12 @@ var cases = []struct{ name, in, want string }{
 	{"modes and character sets", "\x1b[?2004h\x1b(B\x1b=\x1b7a", "a"},
 	{"a menu", "\x1b[2J\x1b[1;1HBoot\x1b[2;3HDisk\x1b[Bx\x1b[2Jy\x1bcz", "Boot|  Disk|      x|y|z"},
 	{"question for the terminal's size", "\x1b[999;999H\x1b[6n\rlogin:", "login:"},
+	{"that question with a saved cursor", "up\r\n\x1b7\x1b[r\x1b[999;999H\x1b[6n\x1b8# \x1b[s\x1b[999B\x1b[999C\x1b[6n\x1b[uls", "up|# ls"},
+	{"a result before its text", "[..] disk\x1b7\x1b[2Gok\x1b8.\r\n", "[ok] disk."},
+	{"a status line", "ab\x1b7\x1b[24;1H\x1b[K50%\x1b8c", "ab|50%|  c"},
+	{"a cursor that is saved in an earlier line", "a\x1b7\r\nbcd\x1b8e", "a|bcd| e"},
+	{"a cursor that is never restored", "a\x1b7\x1b[2;3Hb\x1b[3;1H\x1b7c\x1b[H", "a|  b|c"},
+	{"modes of the keyboard", "a\x1b[?u\x1b[>1u\x1b[<ub\x1b[?1s", "ab"},
 	{"UTF-8", "grün €\b$", "grün $"},
 	{"wrong baud rate", "a\xff\xe2\x82b\x00\x7f\xc3", "a\ufffd\ufffdb\ufffd"},
 	{"characters that a terminal obeys", "a\u009b\u202e\u2028b", "ab"},
@@ -73,6 +80,25 @@ func TestTimes(t *testing.T) {
 	}
 }
 
+// TestTimeOfOverwrittenText: text that replaces other text brings its own time, however the cursor got there.
+func TestTimeOfOverwrittenText(t *testing.T) {
+	for back, want := range map[string]view.TextLine{
+		"\r":            {At: 1, Text: "failed"},
+		"\b\b\b\b\b":    {At: 1, Text: "failed"},
+		"\x1b8":         {At: 1, Text: "failed"},
+		"\x1b[3G\x1b[K": {At: 1, Text: "a failed"},
+		"\r\x1b[5C":     {At: 0, Text: "a oldfailed"},
+		"\t":            {At: 0, Text: "a old   failed"},
+	} {
+		var d view.TextDecoder
+		d.Decode(0, []byte("\n\x1b7a old"))
+		d.Decode(1, []byte(back+"fa"))
+		if have := d.Decode(2, []byte("iled\r\n")); !slices.Equal(have, []view.TextLine{want}) {
+			t.Errorf("after %q: have %v, want %v", back, have, want)
+		}
+	}
+}
+
 // TestCarriageReturnEndsAtOnce: "history --follow" must not wait for the next line of such a device.
 func TestCarriageReturnEndsAtOnce(t *testing.T) {
 	var d view.TextDecoder
@@ -90,7 +116,8 @@ func TestFlush(t *testing.T) {
 	}
 }
 
-// FuzzDecode: lines are bounded and only graphic, and the pieces in which bytes arrive do not matter.
+// FuzzDecode: lines are bounded and only graphic, their times are in order, and the pieces in which bytes
+// arrive do not matter.
 func FuzzDecode(f *testing.F) {
 	for _, test := range cases {
 		f.Add(test.in)
@@ -99,6 +126,14 @@ func FuzzDecode(f *testing.F) {
 		lines := decode(in, len(in)+1)
 		if len(lines) > len(in) || !slices.Equal(lines, decode(in, 1)) {
 			t.Fatalf("%q in one piece, %q byte by byte", lines, decode(in, 1))
+		}
+		var d view.TextDecoder
+		var timed []view.TextLine
+		for i := range len(in) {
+			timed = append(timed, d.Decode(time.Duration(i), []byte{in[i]})...)
+		}
+		if timed = append(timed, d.Flush()...); !slices.IsSortedFunc(timed, func(a, b view.TextLine) int { return cmp.Compare(a.At, b.At) }) {
+			t.Fatalf("times go back: %v", timed)
 		}
 		for _, line := range lines {
 			if !utf8.ValidString(line) || utf8.RuneCountInString(line) > view.MaxTextLine || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) {
