@@ -48,6 +48,21 @@ func TestRecipes(t *testing.T) {
 	}
 }
 
+// TestArchRecipesHold: ser2net loses nothing in an outage of 30 s, so neither may a program that can wait.
+func TestArchRecipesHold(t *testing.T) {
+	t.Parallel()
+	sections := recipeSections(t)
+	for _, title := range []string{"A meter for two programs", "Flashing an ESP32", "A console with last night's log"} {
+		var hold time.Duration
+		if m := regexp.MustCompile(`\$ sudo serialspan publish .* --hold (\S+)`).FindStringSubmatch(sections[title]); m != nil {
+			hold, _ = time.ParseDuration(m[1])
+		}
+		if hold < time.Minute {
+			t.Errorf("%s: the hold is %v", title, hold)
+		}
+	}
+}
+
 // stoppedRecipe has a test of its own, because that waits for over a minute.
 const stoppedRecipe = "Finding out why it stopped"
 
