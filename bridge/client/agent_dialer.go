@@ -35,7 +35,7 @@ func (c *Client) useConfig(w *agentDialer) (config use.Config, leave func()) {
 	w.client, w.changes = c, make(chan struct{}, 1)
 	incidents := &incidentPoster{client: c}
 	config, leave = use.Config{
-		Resolve: w.resolve, Dial: w.dial, Report: incidents.add,
+		Resolve: w.resolve, Look: c.look, Dial: w.dial, Report: incidents.add,
 		Watch: func() (<-chan struct{}, func()) { return w.changes, func() {} },
 	}, func() {
 		w.leave()
@@ -101,13 +101,24 @@ func (w *agentDialer) resolve(ctx context.Context, query string) (use.Target, er
 	}
 	r, d, err := w.ask(ctx, url.Values{"device": {cmp.Or(query, w.query)}})
 	w.found = r
+	target := targetOf(d)
+	target.RoundTrip = w.roundTrip
+	return target, err
+}
+
+// look is use.Config.Look. It opens no stream.
+func (c *Client) look(ctx context.Context, query string) (use.Target, error) {
+	found, err := c.Resolve(ctx, query)
+	return targetOf(found.Device), err
+}
+
+func targetOf(d Device) use.Target {
 	settings, _ := line.Parse(d.Line) // zero if it is empty
 	rule, _ := line.Parse(d.RuleLine)
 	return use.Target{
 		Owner: d.NodeID, Node: d.Node, Device: d.Name, Stick: d.Hardware,
 		Line: settings, RuleLine: rule, InUse: d.State == registry.StateInUse, Kind: d.Kind, Profile: d.Profile,
-		RoundTrip: w.roundTrip,
-	}, err
+	}
 }
 
 // dial continues the request of resolve. If resolve failed, package use resumes a session at the node

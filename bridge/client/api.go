@@ -18,7 +18,7 @@ const Version = "serialspan/v1"
 const Upgrade = "serialspan-session"
 
 // DeviceHeader is the HTTP header with the Device that was found for a session, as JSON: its
-// name, node, hardware and line settings.
+// name, node, hardware, kind, profile and line settings.
 const DeviceHeader = "Serialspan-Device"
 
 // Status is the state of an agent.

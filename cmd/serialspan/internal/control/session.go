@@ -154,7 +154,7 @@ func (p *programStream) reach(w http.ResponseWriter, r *http.Request) (err error
 		return err
 	}
 	t := p.target
-	device := registry.Device{Name: t.Device, Line: t.Line.String(), RuleLine: t.RuleLine.String(), Hardware: t.Stick}
+	device := registry.Device{Name: t.Device, Line: t.Line.String(), RuleLine: t.RuleLine.String(), Hardware: t.Stick, Kind: t.Kind, Profile: t.Profile}
 	if t.InUse {
 		device.State = registry.StateInUse
 	}

@@ -132,6 +132,27 @@ func TestSessionOfAnother(t *testing.T) {
 	}
 }
 
+// TestProgramLearnsTheKind: without it, the program of a Zigbee stick is not hung up after a replug.
+func TestProgramLearnsTheKind(t *testing.T) {
+	agent := newAgent()
+	defer agent.Close()
+	want := use.Target{Owner: controltest.ID(2), Node: "garage", Device: "radio", Kind: "zigbee", Profile: "skyconnect"}
+	config := control.Config{Agent: agent, Socket: filepath.Join(t.TempDir(), "agent.sock")}
+	config.Observe = func(_ control.Caller, _ string, uses use.Config) use.Config {
+		uses.Resolve = func(context.Context, string) (use.Target, error) { return want, nil }
+		return uses
+	}
+	run(t, config)
+	uses, leave := client.New(client.Config{Socket: config.Socket}).Attached("radio")
+	defer leave()
+	if got, err := uses.Resolve(t.Context(), "radio"); err != nil || got.Kind != want.Kind || got.Profile != want.Profile {
+		t.Errorf("Resolve: %+v, %v", got, err)
+	}
+	if got, err := uses.Look(t.Context(), "garage-zwave"); err != nil || got.Kind != "zwave" || got.Owner.IsZero() {
+		t.Errorf("Look: %+v, %v", got, err)
+	}
+}
+
 // TestProgramKilled: a killed program releases its device, also in the middle of a frame.
 func TestProgramKilled(t *testing.T) {
 	agent := newAgent()
