@@ -32,15 +32,25 @@ func (d *Devices) useConfig(device string) (config use.Config, leave func()) {
 		return d.Use, func() {}
 	}
 	config, leave = d.Agent.Attached(device)
-	resolve := config.Resolve
-	config.Resolve = func(ctx context.Context, device string) (use.Target, error) {
+	config.Resolve = d.byQuery(config.Resolve)
+	if config.Look != nil {
+		config.Look = d.byQuery(config.Look)
+	}
+	return config, leave
+}
+
+// lookup finds a device.
+type lookup = func(ctx context.Context, device string) (use.Target, error)
+
+// byQuery returns a lookup that gives find the result of Query.
+func (d *Devices) byQuery(find lookup) lookup {
+	return func(ctx context.Context, device string) (use.Target, error) {
 		query, err := d.Query(ctx, device)
 		if err != nil {
 			return use.Target{}, err
 		}
-		return resolve(ctx, query)
+		return find(ctx, query)
 	}
-	return config, leave
 }
 
 // Watch is as in use.Config. changes is nil if there are no signals; then the caller has to poll.
