@@ -20,6 +20,8 @@ type account struct {
 	opens  atomic.Int64  // the value of core.opens that the consumer knows of
 	// isContinued: the consumer is owed a count of each byte since the end of its last session.
 	isContinued bool
+	// isAbandoned: the consumer has given the session up in an outage, so its end is not orderly.
+	isAbandoned atomic.Bool
 
 	mu      sync.Mutex // taken before the lock of the link
 	notices []notice

@@ -183,6 +183,8 @@ func (a *arbiter) dismiss(leases []*lease, l *lease) []*lease {
 func (a *arbiter) endReplaced(leases []*lease, ids []session.ID, peer identity.NodeID) []*lease {
 	for _, id := range ids {
 		if l := leaseOf(leases, id, peer); l != nil {
+			_, isConnected := l.link.View() // then its CLOSE is on the way
+			l.isAbandoned.Store(!isConnected)
 			leases = a.dismiss(leases, l)
 		}
 		a.queue.leave(id)

@@ -98,7 +98,7 @@ func (c *core) end(l *lease, why session.CloseError) {
 	lost, ended := c.closeAccount(l, why)
 	stats, _ := l.link.View()
 	attributes := []any{"session", l.link.ID, "node", l.peer, "reason", why.Code.Error(), "sent", stats.Sent, "received", stats.Received}
-	if lost > 0 && why.Code != session.CodeNormal {
+	if lost > 0 && (why.Code != session.CodeNormal || l.isAbandoned.Load()) {
 		c.leases.countEndedGap(lost)
 		l.report(incident.Lost(incident.FromDevice, lost, "the session ended before they were confirmed"))
 		c.log.Warn("session ended with a gap", append(attributes, "lost", lost)...)
