@@ -97,7 +97,7 @@ func (s *scene) open(o use.Options) *use.Use {
 	config := s.Uses(1, session.DefaultHold)
 	config.Report = s.note
 	config.Resolve = func(context.Context, string) (use.Target, error) {
-		target := use.Target{Owner: bridgetest.Owner, Node: "garage", Device: "stick"}
+		target := use.Target{Owner: bridgetest.Owner, Node: "garage", Device: "stick", Kind: s.Kind}
 		if s.isGateway {
 			target.Stick = registry.Hardware{Path: gatewayPath}
 		}
@@ -208,6 +208,33 @@ func TestCountBetweenSessions(t *testing.T) {
 			t.Errorf("gaps %+v, want one of 220 bytes", gaps)
 		}
 		again.Close()
+	})
+}
+
+// TestCountOfReplacedSession: a program that was hung up in an outage opens the device again, while the owner still
+// holds its session.
+func TestCountOfReplacedSession(t *testing.T) {
+	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+		s.DialOwner(session.Open{Device: "stick", ID: session.ID{1}})
+		s.Cut()
+		_, _ = s.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10))
+		time.Sleep(5 * time.Second)
+		again := s.DialOwner(session.Open{Device: "stick", ID: session.ID{2}, Replaces: []session.ID{{1}}})
+		wantTold(t, s, "the session ended before they were confirmed", "unknown")
+		again.Close()
+	})
+}
+
+// TestReplugOfZigbeeStickIsNotBridged: its program is hung up.
+func TestReplugOfZigbeeStickIsNotBridged(t *testing.T) {
+	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+		s.Kind = "zigbee"
+		u := s.open(use.Options{})
+		s.Unplug()
+		time.Sleep(3 * time.Second)
+		s.Plug(bridgetest.Zwave)
+		u.Wait()
+		wantTold(t, s, "was unplugged", "bridged")
 	})
 }
 

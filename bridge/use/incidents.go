@@ -187,6 +187,9 @@ func (r *reporter) end() (lasted time.Duration, cause string, hadBegun bool) {
 
 // flows ends an outage well. isSame: the session is still the one from before the outage.
 func (r *reporter) flows(isSame bool) {
+	r.mu.Lock()
+	mayHaveStarted := r.target.isZigbeeStick() && (!isSame || errors.Is(r.cause, session.CodeGone))
+	r.mu.Unlock()
 	lasted, cause, hadBegun := r.end()
 	text := "{program} had an outage of {time}, which was bridged: "
 	switch {
@@ -194,6 +197,8 @@ func (r *reporter) flows(isSame bool) {
 		return
 	case !hadBegun:
 		text = "{program} waited {time} for the device: "
+	case mayHaveStarted: // a hang-up or a reset of the stick may follow
+		text = "{program} had an outage of {time}: "
 	case !isSame:
 		text = "{program} had an outage of {time}, and went on with a new session: "
 	}

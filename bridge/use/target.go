@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -32,6 +33,9 @@ var ErrNoAnswer = errors.New("does not answer")
 
 // node names the owner for people.
 func (t Target) node() string { return cmp.Or(t.Node, t.Owner.Short()) }
+
+// isZigbeeStick reports whether the device is a Zigbee radio that gets its power from its host.
+func (t Target) isZigbeeStick() bool { return t.Kind == "zigbee" && !profile.IsGateway(t.Stick.Path) }
 
 func (t Target) isSameDevice(o Target) bool { return t.Owner == o.Owner && t.Device == o.Device }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
-	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -268,7 +267,7 @@ type zigbeePower struct {
 func (z *zigbeePower) found(t Target) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	z.isKnown, z.isStick = true, t.Kind == "zigbee" && !profile.IsGateway(t.Stick.Path)
+	z.isKnown, z.isStick = true, t.isZigbeeStick()
 	if z.isDue {
 		z.isDue = false
 		z.lost()
