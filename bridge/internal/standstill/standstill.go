@@ -33,7 +33,7 @@ type Watch struct {
 // Run calls report with the length of each pause. It returns when ctx is done, or isNeeded returns false.
 func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.Duration)) {
 	hold, _ := ctx.Value(holdKey{}).(func())
-	tick := time.NewTicker(beat)
+	tick := time.NewTimer(untilBeat())
 	defer tick.Stop()
 	w.note(time.Now())
 	defer w.note(time.Time{})
@@ -46,11 +46,16 @@ func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.
 		if hold != nil {
 			hold()
 		}
+		tick.Reset(untilBeat())
 		if p := w.note(time.Now()); p.Lasted() > 0 {
 			report(p.Lasted())
 		}
 	}
 }
+
+// untilBeat returns the time until the next full second. All watches wake then, so that many sessions wake the
+// process no more often than one.
+func untilBeat() time.Duration { return beat - time.Duration(time.Now().Nanosecond()) }
 
 // note sets woke, and returns the pause that ends now; zero: there is none.
 func (w *Watch) note(woke time.Time) (p Pause) {

@@ -1,0 +1,33 @@
+package standstill_test
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
+)
+
+// TestWatchesWakeTogether: a second session costs the process no wakeups, and rest is no pause.
+func TestWatchesWakeTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 5500*time.Millisecond)
+		defer cancel()
+		var woke [2][]time.Time
+		var running sync.WaitGroup
+		for i := range woke {
+			time.Sleep(300 * time.Millisecond)
+			noting := standstill.WithHold(ctx, func() { woke[i] = append(woke[i], time.Now()) })
+			running.Go(func() {
+				new(standstill.Watch).Run(noting, func() bool { return true }, func(d time.Duration) { t.Errorf("a pause of %v", d) })
+			})
+		}
+		running.Wait()
+		if len(woke[0]) != 5 || !slices.EqualFunc(woke[0], woke[1], time.Time.Equal) {
+			t.Errorf("they woke at %v", woke)
+		}
+	})
+}
