@@ -37,6 +37,7 @@ func testMembers030(t *testing.T, near, far string) {
 	edge := start(far, "edge", radio.rule(), gateway, lab.Settings{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": "printer", "hold": "10m"})
 	waitDialler(t, attic, "zwave", "edge", 1)
 	desk := start(near, "desk", gateway)
+	radio.open(desk)
 	desk.WaitDevice("printer")
 	if found, err := desk.Client().Resolve(t.Context(), "printer"); err != nil || found.Device.LongHold != 600 {
 		t.Errorf("desk has %+v, %v; want a hold of 600 s", found.Device, err)
@@ -60,17 +61,12 @@ func testMembers030(t *testing.T, near, far string) {
 	wantEcho(edge)
 
 	edge.Stop()
+	radio.allowSlowStart(filepath.Join(edge.Dir, "state"))
 	wantEcho(desk)
 	edge.Start()
 	edge.WaitControl()
-	waitDialler(t, edge, "zwave", "desk", 2)
-
-	// The assist outlasts only a stop that is shorter than a takeover may be.
-	radio.open(desk)
-	edge.Stop()
-	edge.Start()
-	edge.WaitControl()
 	radio.wantResumed(edge)
+	waitDialler(t, edge, "zwave", "desk", 2)
 	wait.For(t, "an event that edge has stored before its restart", func() error {
 		answer, err := desk.Client().Events(t.Context(), "radio")
 		if err == nil && !slices.ContainsFunc(answer.Events, func(e client.Event) bool { return e.Host == "edge" && e.Kind == "stopped" }) {

@@ -190,10 +190,12 @@ func (s *state030) stop(home *lab.Agent) {
 // wantOpenedBy has another program open the state, and then the maker again.
 func (s *state030) wantOpenedBy(other release) {
 	s.t.Helper()
+	s.radio.allowSlowStart(s.path("home"))
 	home := s.start(other, listsEmptied)
 	s.radio.wantResumed(home)
 	s.wantKept(other, home)
 	s.stop(home)
+	s.radio.allowSlowStart(s.path("home"))
 	home = s.start(s.maker, listsEmptied)
 	s.radio.wantResumed(home)
 	s.wantKept(s.maker, home)

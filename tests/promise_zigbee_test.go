@@ -4,9 +4,12 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -72,6 +75,23 @@ func (r *assistedRadio) open(consumer *lab.Agent) {
 	}
 	r.ask([]byte{0, 0, 13})
 	r.wantAnswer()
+}
+
+// allowSlowStart dates the stop in a stopped owner's zigbee.json an hour ahead. An agent ignores that file after
+// 10 s, and on a busy machine the next start may take longer.
+func (r *assistedRadio) allowSlowStart(stateDir string) {
+	r.t.Helper()
+	path := filepath.Join(stateDir, "zigbee.json")
+	text, err := os.ReadFile(path)
+	found := regexp.MustCompile(`"uptime_ns": (\d+)`).FindSubmatch(text)
+	if found == nil {
+		r.t.Fatalf("zigbee.json has no time of the stop: %q, %v", text, err)
+	}
+	stop, _ := strconv.ParseInt(string(found[1]), 10, 64)
+	later := fmt.Appendf(nil, `"uptime_ns": %d`, stop+int64(time.Hour))
+	if err := os.WriteFile(path, bytes.Replace(text, found[0], later, 1), 0o600); err != nil {
+		r.t.Fatal(err)
+	}
 }
 
 // wantResumed checks that the program goes on without a reset after a restart of the owner.
