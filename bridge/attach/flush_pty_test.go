@@ -23,6 +23,16 @@ func flushInput(t *testing.T, app *os.File) {
 	}
 }
 
+// becomesReadable reports whether poll reports bytes within 50 ms.
+func becomesReadable(app *os.File) (is bool) {
+	raw, _ := app.SyscallConn() // flushInput has checked it
+	_ = raw.Control(func(fd uintptr) {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 50)
+		is = n > 0
+	})
+	return is
+}
+
 // TestFlushCutsNoHole: the device answers after the flush, but before its owner could learn of that.
 func TestFlushCutsNoHole(t *testing.T) {
 	b := newLinesBench(t, profile.Rule{})
@@ -53,6 +63,9 @@ func TestFlushDropsBacklog(t *testing.T) {
 		b.reach(false)
 		b.becomes(use.Holding) // the stream's reader has passed on its last frame
 		flushInput(t, app)
+		if becomesReadable(app) {
+			t.Errorf("%d bytes: some have moved up into the emptied PTY", size)
+		}
 		b.reach(true)
 		b.writes(app) // the agents have dealt with the flush
 		mustWrite(t, b.port.FromDevice, []byte("new"))

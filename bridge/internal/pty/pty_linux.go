@@ -55,6 +55,8 @@ type PTY struct {
 	toShow    atomic.Pointer[line.Settings] // from Show; nil: it was not called
 	// isReading: Read may have taken something from the master that its caller has not dealt with.
 	isReading atomic.Bool
+	// isFlushed: the same for the report of an input flush.
+	isFlushed atomic.Bool
 	opens     atomic.Int32 // as inotify has reported them, the package's own included; only noteUse changes it
 	holders   holders
 	// closedByApp: an app has closed since checkExclusive ran. closedByUs: the next close of a reader
@@ -77,6 +79,9 @@ type PTY struct {
 	writeN    int
 	writeErr  error
 	writePark func(fd uintptr) bool
+	// flushPolls is how often the present Write has waited for the caller of Read.
+	flushPolls    int
+	writeDeadline atomic.Pointer[time.Time]
 
 	reader reader
 }
@@ -279,13 +284,26 @@ func (p *PTY) TryWrite(b []byte) (int, error) {
 	return p.tryN, nil
 }
 
+// A Write looks every flushPoll whether the caller of Read has dealt with a flush. It gives up after maxFlushPolls,
+// since that caller may be waiting for a device.
+const (
+	flushPoll     = time.Millisecond
+	maxFlushPolls = 500
+)
+
+var errFlushed = errors.New("the app may have flushed its input")
+
 // Write gives all bytes to the app, and blocks while the app's input queue is full. It fails
 // with ErrClosed after Close, with os.ErrDeadlineExceeded at the write deadline, and with
 // ErrNotOpen when the last app has closed. It notices the latter only while Read runs.
+//
+// After the app has flushed its input, Write waits for the next call of Read. So the caller of Read can end it
+// by a deadline before older bytes fill the emptied queue.
 func (p *PTY) Write(b []byte) (int, error) {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
 	defer func() { p.writeRest = nil }()
+	p.flushPolls = 0
 	total := 0
 	for total < len(b) {
 		p.writeRest, p.writeN, p.writeErr = b[total:], 0, nil
@@ -298,6 +316,12 @@ func (p *PTY) Write(b []byte) (int, error) {
 			return total, ErrClosed
 		case errors.Is(p.writeErr, ErrNotOpen):
 			return total, p.notOpen()
+		case errors.Is(p.writeErr, errFlushed):
+			if t := p.writeDeadline.Load(); t != nil && !t.IsZero() && time.Until(*t) <= 0 {
+				return total, os.ErrDeadlineExceeded // the master looks at it only while the queue is full
+			}
+			p.flushPolls++
+			time.Sleep(flushPoll)
 		case p.writeErr != nil:
 			return total, fmt.Errorf("write pseudoterminal: %w", p.writeErr)
 		}
@@ -312,6 +336,11 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 	defer p.mu.Unlock()
 	if !p.opened.Load() {
 		p.writeErr = ErrNotOpen
+		return true
+	}
+	// POLLPRI: the kernel has a report. It makes that before it wakes a writer.
+	if p.flushPolls < maxFlushPolls && (pollNow(int(fd))&unix.POLLPRI != 0 || p.isFlushed.Load()) {
+		p.writeN, p.writeErr = 0, errFlushed
 		return true
 	}
 	p.writeN, p.writeErr = p.writeMaster(fd, p.writeRest)
@@ -339,6 +368,7 @@ func (p *PTY) notOpen() error {
 
 // SetWriteDeadline sets when a blocked Write gives up. The zero time means never.
 func (p *PTY) SetWriteDeadline(t time.Time) error {
+	p.writeDeadline.Store(&t)
 	if err := p.master.SetWriteDeadline(t); err != nil {
 		return ErrClosed
 	}

@@ -48,6 +48,7 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 	if len(b) < MinRead {
 		return 0, Event{}, io.ErrShortBuffer
 	}
+	p.isFlushed.Store(false)
 	r := &p.reader
 	for {
 		switch {
@@ -99,7 +100,9 @@ func (r *reader) readAttempt(fd uintptr) bool {
 
 // readOnce is one read that does not block.
 func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
+	r.pty.isFlushed.Store(true) // the read ends POLLPRI before its result is known
 	n, err := rawio.Read(fd, b)
+	r.pty.isFlushed.Store(err == nil && n > 0 && purges(b[0]).Has(PurgeInput))
 	switch {
 	case err != nil || n == 0:
 	case b[0] == unix.TIOCPKT_DATA:

@@ -10,10 +10,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// maxTakeBack limits the reads that empty a PTY, in case the device goes on sending. Each takes up to
-// 4 KiB, and the kernel queues about 20 KiB.
-const maxTakeBack = 16
-
 // sink delivers a session's bytes to the PTY. It ignores controls.
 type sink struct {
 	*pty.PTY
@@ -49,7 +45,8 @@ func (*sink) Purge(uint64) {}
 
 // followFlush follows the application's flush of its input, with which Linux has emptied the PTY. The
 // agent learns of that late, and the owner later still, so both would also drop newer bytes. Therefore
-// they drop only what is backed up behind a full PTY.
+// they drop only what is backed up behind a full PTY. Bytes in the PTY stay: if poll has reported them,
+// pyserial takes an empty read for a disconnect.
 func (s *sink) followFlush(u *use.Use) {
 	if !s.isBackedUp.Load() {
 		u.Purge(use.PurgeHeld)
@@ -59,12 +56,7 @@ func (s *sink) followFlush(u *use.Use) {
 	if l.Waiting() > 0 { // more may wait at the owner
 		u.Purge(session.PurgeReceive)
 	}
-	l.DiscardUntil(0) // also ends a Write that waits
+	l.DiscardUntil(0) // also ends a Write that waits, which has left the emptied PTY alone
 	u.Purge(use.PurgeHeld)
 	s.isBackedUp.Store(false)
-	for range maxTakeBack { // old bytes have moved up into the room that the flush has made
-		if s.TakeBack() == 0 {
-			return
-		}
-	}
 }
