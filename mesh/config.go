@@ -66,6 +66,10 @@ type Config struct {
 	// Protocols are the stream protocols that Accept will be called for;
 	// default none.
 	Protocols []string
+	// KeptProtocols are the protocols whose streams leave their connection open for a day, so that the
+	// next stream needs no handshake. Both members must list them. Default: none; a connection ends
+	// after 30 s without traffic.
+	KeptProtocols []string
 	// Admit says who may be a member besides holding the secret (admission:
 	// allowlist); default everybody. It must not block.
 	Admit func(identity.NodeID) bool

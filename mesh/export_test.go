@@ -1,6 +1,8 @@
 package mesh
 
 import (
+	"context"
+	"net"
 	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -40,4 +42,18 @@ func (m *Mesh) Misunderstand() error { return m.gossip.SetKeys([][32]byte{{1}}) 
 // DeadInGossip reports whether a member is dead for gossip.
 func (m *Mesh) DeadInGossip(id identity.NodeID) bool {
 	return !slices.Contains(m.members.Alive(), id)
+}
+
+// DialUnchecked is Dial, also for a member that was removed.
+func (m *Mesh) DialUnchecked(ctx context.Context, id identity.NodeID, protocol string) (net.Conn, error) {
+	return m.quic.Dial(ctx, id, protocol)
+}
+
+// SeeNewKey shows the paths a member with another WireGuard key, as after its restart, and then the true one again.
+func (m *Mesh) SeeNewKey(id identity.NodeID) {
+	record := m.RecordOf(id).Record()
+	restarted := record
+	restarted.WireGuard[1]++
+	m.paths.Follow(id, restarted)
+	m.paths.Follow(id, record)
 }

@@ -52,6 +52,19 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 	return &session{Conn: conn, mesh: m, with: id, done: done}, nil
 }
 
+// Connect makes a connection to a member and keeps it, as a stream of Config.KeptProtocols does. It blocks
+// as Dial does. It does nothing across a metered line, if there is such a connection, or if the member's
+// version keeps none. A failed attempt is repeated only after the path or the member has come back.
+//
+// The connection ends with an outage, a restart, a removal or a new cluster secret, so call Connect again
+// from time to time.
+func (m *Mesh) Connect(ctx context.Context, id identity.NodeID) error {
+	if _, known := m.roster.Get(id); !known || id == m.self || m.trust.IsRemoved(id) || m.IsMetered(id) {
+		return nil
+	}
+	return m.quic.Connect(ctx, id)
+}
+
 // Accept waits for the next stream of a protocol of Config.Protocols and says
 // who opened it. It fails when ctx ends, or with net.ErrClosed when Run is over.
 func (m *Mesh) Accept(ctx context.Context, protocol string) (net.Conn, identity.NodeID, error) {

@@ -20,6 +20,7 @@ type connection struct {
 	number        uint64    // counts the connections of the Net
 	since         time.Time // monotonic
 	local, remote net.Addr
+	mayRest       bool // the peer knows alpnKeeping
 
 	opened quota.Quota // streams that the peer opens; only serve uses it
 
@@ -27,11 +28,13 @@ type connection struct {
 	usedAt   time.Time     // when it was made, or a stream was last closed; guarded by Net.mu
 	freed    chan struct{} // capacity 1: streams has become 0
 	draining bool          // drain runs for it; guarded by Net.mu
+	keeping  keeping
 }
 
 func (n *Net) newConnection(conn *quic.Conn, node identity.NodeID, key connectionKey) *connection {
-	if certs := conn.ConnectionState().TLS.PeerCertificates; len(certs) == 1 {
-		key.instance = instanceOf(certs[0])
+	state := conn.ConnectionState().TLS
+	if len(state.PeerCertificates) == 1 {
+		key.instance = instanceOf(state.PeerCertificates[0])
 	}
 	return &connection{
 		conn:   conn,
@@ -43,6 +46,8 @@ func (n *Net) newConnection(conn *quic.Conn, node identity.NodeID, key connectio
 		local:  n.cfg.Addr(n.self),
 		remote: n.cfg.Addr(node),
 		freed:  make(chan struct{}, 1),
+
+		mayRest: state.NegotiatedProtocol == alpnKeeping,
 	}
 }
 
@@ -83,6 +88,7 @@ func (n *Net) add(c *connection, a *attempt) {
 		}
 		p.attempt = nil
 	}
+	p.hasTried, p.keepsNone = false, !c.mayRest
 	lost := p.pair.add(c, c.key)
 	n.drainOthers(p)
 	n.wg.Go(func() { n.serve(c) })
@@ -166,15 +172,22 @@ func (n *Net) serve(c *connection) {
 	n.mu.Lock()
 	p := n.peer(c.node)
 	p.pair.remove(c)
+	p.hasTried = false
 	n.mu.Unlock()
 	n.log.Debug("connection down", "node", c.node, "round", c.key.round, "err", endError(c))
 }
 
 // route reads the header of an incoming stream and queues it for Accept.
 func (n *Net) route(s *Stream) {
+	c := s.connection
 	var h [headerSize]byte
+	var age [ageSize]byte
 	_ = s.stream.SetReadDeadline(time.Now().Add(headerTimeout)) // always nil
-	if _, err := io.ReadFull(s.stream, h[:]); err != nil {
+	_, err := io.ReadFull(s.stream, h[:])
+	if err == nil && c.mayRest {
+		_, err = io.ReadFull(s.stream, age[:])
+	}
+	if err != nil {
 		s.refuse(streamBadHeader)
 		return
 	}
@@ -186,17 +199,25 @@ func (n *Net) route(s *Stream) {
 	}
 	n.mu.Lock()
 	q, ok := n.protocols[protocol]
+	isLate := c.mayRest && c.isLate(age)
+	n.mark(c, protocol)
 	n.mu.Unlock()
-	if !ok {
-		n.log.Debug("stream refused", "node", s.connection.node, "err", ErrUnknownProtocol, "protocol", protocol)
+	switch {
+	case isLate:
+		_ = c.conn.CloseWithError(connLate, "")
+		_ = s.Close()
+	case protocol == keepProtocol:
+		_ = s.Close()
+	case !ok:
+		n.log.Debug("stream refused", "node", c.node, "err", ErrUnknownProtocol, "protocol", protocol)
 		s.refuse(streamUnknownProtocol)
-		return
-	}
-	select {
-	case q <- s:
 	default:
-		n.log.Debug("stream refused", "node", s.connection.node, "err", ErrBusy, "protocol", protocol)
-		s.refuse(streamBusy)
+		select {
+		case q <- s:
+		default:
+			n.log.Debug("stream refused", "node", c.node, "err", ErrBusy, "protocol", protocol)
+			s.refuse(streamBusy)
+		}
 	}
 }
 
@@ -218,13 +239,6 @@ func (n *Net) release(c *connection) {
 		default:
 		}
 	}
-}
-
-// isExpiring reports whether the peer may have ended an unused connection by the time that a new stream
-// arrives. An idle timeout sends no packet, and the timers of both sides differ. mu is held.
-func (n *Net) isExpiring(c *connection) bool {
-	margin := n.cfg.IdleTimeout/30 + c.roundTrip()
-	return c.streams == 0 && n.cfg.KeepAlive == 0 && time.Since(c.usedAt) >= max(n.cfg.IdleTimeout-margin, n.cfg.IdleTimeout/2)
 }
 
 // endError returns why a connection ended.

@@ -38,10 +38,25 @@
 // resets (RFC 9000 section 10.3). Their key is derived from the identity, so it is
 // the same after the restart.
 //
+// # Kept connections
+//
+// A handshake has 4 kB, which take seconds on a thin line. So a connection is kept once it has carried a
+// stream of Config.KeptProtocols or of Connect. At rest it sends nothing, and ends after a day. All other
+// connections end after Config.IdleTimeout of silence, and so does a kept one that has a stream or waits
+// for an acknowledgement. QUIC has only one idle timeout, so it gets the day, and Run applies the
+// shorter one. Members up to 0.3.0 offer 30 s, and QUIC takes the smaller offer. The ALPN name shows which
+// kind a peer is.
+//
+// The peer of a kept connection does not notice an outage. It would accept a request that WireGuard or a
+// proxy delivers minutes late, such as one to reset a device. So the age of the connection follows each
+// stream's header, and the acceptor compares it with its own. If the header is late, the acceptor closes the
+// connection and never passes the stream on. Both ages are monotonic.
+//
 // # Streams
 //
 // The dialer writes a header of 32 bytes: the length of the protocol name (1 to
-// 31), the name, zeros. The acceptor reads it. The zeros have a purpose: a peer
+// 31), the name, zeros. With the ALPN name serialspan/2, the connection's age in seconds
+// follows: 4 bytes, big endian. The zeros have a purpose: a peer
 // that has restarted answers only packets longer than 42 bytes with a stateless
 // reset. Codes of stream resets and connection closes are in errors.go; they are
 // numbered and append-only.
@@ -50,6 +65,6 @@
 //
 // New starts none. Run owns the transport and the listener. It also owns two
 // goroutines for each connection, one for each stream whose header has not come
-// yet, and one for each dial. It ends them all before it returns. Everything runs
-// under testing/synctest.
+// yet, one for each dial, and one that looks for silent connections. It ends them all
+// before it returns. Everything runs under testing/synctest.
 package quicnet

@@ -29,6 +29,8 @@ const (
 	connRenewed   quic.ApplicationErrorCode = 2 // Renew
 	connForgotten quic.ApplicationErrorCode = 3 // Forget
 	connBadRound  quic.ApplicationErrorCode = 4 // the server name has not the form of roundName
+	connSilent    quic.ApplicationErrorCode = 5 // Config.IdleTimeout
+	connLate      quic.ApplicationErrorCode = 6 // see connection.isLate
 )
 
 // tlsBadCertificate is the CRYPTO_ERROR (RFC 9001 section 4.8) of the alert
@@ -177,6 +179,13 @@ func causeOf(err error) string {
 			return "this host has removed the peer"
 		case connBadRound:
 			return side + " could not read the connection's round number"
+		case connSilent:
+			if e.Remote {
+				return "the peer has heard nothing from this host"
+			}
+			return "nothing heard from the peer"
+		case connLate:
+			return side + " refused a stream that the network had held up"
 		}
 	}
 	if errors.Is(err, quic.ErrTransportClosed) {

@@ -47,3 +47,8 @@ func (n *Net) Connections() []Connection {
 	slices.SortFunc(out, func(a, b Connection) int { return a.Node.Compare(b.Node) })
 	return out
 }
+
+// BeOld makes a node that does not run yet offer what a member of 0.3.0 offers.
+func (n *Net) BeOld() {
+	n.tls.NextProtos, n.quic.MaxIdleTimeout = []string{alpnFirst}, defaultIdleTimeout
+}

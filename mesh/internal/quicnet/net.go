@@ -74,7 +74,7 @@ func New(cfg Config) (*Net, error) {
 	n.quic = &quic.Config{
 		Versions:                       []quic.Version{quic.Version1},
 		HandshakeIdleTimeout:           cfg.HandshakeTimeout,
-		MaxIdleTimeout:                 cfg.IdleTimeout,
+		MaxIdleTimeout:                 keptFor,
 		KeepAlivePeriod:                cfg.KeepAlive,
 		InitialStreamReceiveWindow:     initialStreamWindow,
 		MaxStreamReceiveWindow:         maxStreamWindow,
@@ -125,6 +125,7 @@ func (n *Net) Run(ctx context.Context) error {
 		return fmt.Errorf("listen for connections: %w", err)
 	}
 	close(n.ready)
+	n.wg.Go(func() { n.closeSilent(n.runCtx) })
 	for {
 		conn, err := listener.Accept(n.runCtx)
 		if err != nil {
@@ -232,12 +233,12 @@ func (c *tolerantConn) SetReadBuffer(int) error { return nil }
 func (c *tolerantConn) SetWriteBuffer(int) error { return nil }
 
 // RoundTrip returns the latest round trip of the connection that new streams to a member use; 0: there
-// is none. It calls nothing of Config.
+// is none, or it is dormant. It calls nothing of Config.
 func (n *Net) RoundTrip(node identity.NodeID) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.peers[node]; p != nil {
-		if c, ok := p.pair.current(); ok {
+		if c, ok := p.pair.current(); ok && !n.isDormant(c) {
 			return c.roundTrip()
 		}
 	}

@@ -45,6 +45,12 @@ type node struct {
 // start runs a node at the address of a NodeID, which need not be the node's own.
 func start(t *testing.T, hub *memnet.Hub, id *identity.Identity, addr identity.NodeID, change func(*quicnet.Config)) *node {
 	t.Helper()
+	return startPrepared(t, hub, id, addr, change, func(*quicnet.Net) {})
+}
+
+// startPrepared is start, and calls prepare before the node runs.
+func startPrepared(t *testing.T, hub *memnet.Hub, id *identity.Identity, addr identity.NodeID, change func(*quicnet.Config), prepare func(*quicnet.Net)) *node {
+	t.Helper()
 	conn := hub.Conn(memnet.AddrOf(addr))
 	cfg := quicnet.Config{Identity: id, PacketConn: conn, Addr: memnet.AddrOf, NodeOf: memnet.NodeOf}
 	if change != nil {
@@ -54,6 +60,7 @@ func start(t *testing.T, hub *memnet.Hub, id *identity.Identity, addr identity.N
 	if err != nil {
 		t.Fatal(err)
 	}
+	prepare(n)
 	for _, p := range []string{"echo", "sink"} {
 		if err := n.Listen(p); err != nil {
 			t.Fatal(err)

@@ -22,8 +22,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// alpn names the stream layer of this package and its version.
-const alpn = "serialspan/1"
+// The versions of this package's stream layer. Members up to 0.3.0 know only alpnFirst, and keep no connections.
+const alpnKeeping, alpnFirst = "serialspan/2", "serialspan/1"
 
 // instance names one run of a peer's process.
 type instance [16]byte
@@ -67,7 +67,7 @@ func certificate(id *identity.Identity, own instance) (tls.Certificate, error) {
 func baseTLS(cert tls.Certificate) *tls.Config {
 	return &tls.Config{
 		Certificates:       []tls.Certificate{cert},
-		NextProtos:         []string{alpn},
+		NextProtos:         []string{alpnKeeping, alpnFirst},
 		MinVersion:         tls.VersionTLS13,
 		ClientAuth:         tls.RequireAnyClientCert,
 		InsecureSkipVerify: true, // VerifyConnection pins the key instead

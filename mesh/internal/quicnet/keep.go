@@ -1,0 +1,156 @@
+package quicnet
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// The package comment says which connections are kept.
+const (
+	// keptFor is the idle timeout that QUIC offers. It ends a kept connection.
+	keptFor = 24 * time.Hour
+	// idleLooks is how often Run looks for silent connections within Config.IdleTimeout.
+	idleLooks = 10
+	// keepProtocol is a stream without content, which makes its connection a kept one.
+	keepProtocol = "keep/1"
+
+	// ageSize is the size of the connection's age after a stream's header, bytes.
+	ageSize = 4
+	// maxTransit is how much longer a header may be under way than the one before it.
+	maxTransit = 15 * time.Second
+)
+
+// keeping is the state of a connection that may outlast Config.IdleTimeout; Net.mu guards it.
+type keeping struct {
+	isMarked   bool          // it has carried a stream of keepProtocol or Config.KeptProtocols
+	isReleased bool          // see Net.Release
+	lag        time.Duration // its age here minus its age at the peer, by the last header
+
+	received, sent uint64    // packets, at the last look that found a new one received
+	silentSince    time.Time // that look, or the last one that found the connection at rest
+}
+
+func (k *keeping) isKept() bool { return k.isMarked && !k.isReleased }
+
+// Connect makes sure of a kept connection to a member, and blocks as Dial does. It sends nothing if there is
+// one, or if the member is known to keep none. After a failure it also sends nothing, until Renew is called or
+// a connection to the member has begun or ended. So it may be called often.
+func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
+	n.mu.Lock()
+	p := n.peer(node)
+	c, ok := p.pair.current()
+	isReady := ok && c.keeping.isMarked && !n.isExpiring(c)
+	isDue := !isReady && !p.hasTried && !p.keepsNone
+	p.hasTried = p.hasTried || isDue
+	n.mu.Unlock()
+	if !isDue {
+		return nil
+	}
+	stream, err := n.Dial(ctx, node, keepProtocol)
+	if err != nil {
+		return err
+	}
+	return stream.Close()
+}
+
+// Release keeps none of the present connections any longer. Their streams go on, and each connection ends after
+// Config.IdleTimeout of silence.
+func (n *Net) Release() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.peers {
+		for _, e := range p.pair.connections {
+			e.connection.keeping.isReleased = true
+		}
+	}
+}
+
+// mark notes the protocol of a stream on a connection. mu is held.
+func (n *Net) mark(c *connection, protocol string) {
+	if c.mayRest && (protocol == keepProtocol || slices.Contains(n.cfg.KeptProtocols, protocol)) {
+		c.keeping.isMarked = true
+	}
+}
+
+// isDormant reports whether a connection has had no stream for so long that it exists only because it is kept. Its
+// round trip is out of date then. mu is held.
+func (n *Net) isDormant(c *connection) bool {
+	return c.keeping.isMarked && c.streams == 0 && time.Since(c.usedAt) >= n.cfg.IdleTimeout
+}
+
+// isExpiring reports whether the peer may have ended an unused connection by the time that a new stream
+// arrives. The timers of both sides differ. mu is held.
+func (n *Net) isExpiring(c *connection) bool {
+	timeout := n.cfg.IdleTimeout
+	if c.keeping.isKept() {
+		timeout = keptFor
+	}
+	margin := timeout/30 + c.roundTrip()
+	return c.streams == 0 && n.cfg.KeepAlive == 0 && time.Since(c.usedAt) >= max(timeout-margin, timeout/2)
+}
+
+// closeSilent applies Config.IdleTimeout to the connections for which QUIC has keptFor, until ctx ends.
+func (n *Net) closeSilent(ctx context.Context) {
+	looks := time.NewTicker(n.cfg.IdleTimeout / idleLooks)
+	defer looks.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-looks.C:
+		}
+		var silent []*connection
+		n.mu.Lock()
+		for _, p := range n.peers {
+			for _, e := range p.pair.connections {
+				if c := e.connection; c.mayRest && c.silence() >= n.cfg.IdleTimeout {
+					silent = append(silent, c)
+					p.pair.remove(c)
+				}
+			}
+		}
+		n.mu.Unlock()
+		for _, c := range silent {
+			_ = c.conn.CloseWithError(connSilent, "")
+		}
+	}
+}
+
+// silence looks at a connection, and returns for how long nothing has come. That is 0 for a kept connection at
+// rest: one without a stream that waits for no acknowledgement. Net.mu is held.
+func (c *connection) silence() time.Duration {
+	k, stats := &c.keeping, c.conn.ConnectionStats()
+	isHeard := stats.PacketsReceived != k.received
+	if isHeard {
+		k.received, k.sent = stats.PacketsReceived, stats.PacketsSent
+	}
+	// One packet may acknowledge the peer's last one. More are repeats that get no answer.
+	isAtRest := k.isKept() && c.streams == 0 && stats.PacketsSent <= k.sent+1
+	if isHeard || isAtRest {
+		k.silentSince = time.Now()
+	}
+	return time.Since(k.silentSince)
+}
+
+// withAge returns a stream's header, followed by the age of the connection if the peer expects that.
+func (c *connection) withAge(header []byte) []byte {
+	if !c.mayRest {
+		return header
+	}
+	return binary.BigEndian.AppendUint32(slices.Clip(header), uint32(time.Since(c.since)/time.Second))
+}
+
+// isLate takes the age that has followed a header. It reports whether the header was held up on its way, or one of
+// the hosts was suspended, so that nobody can tell. Net.mu is held.
+func (c *connection) isLate(age [ageSize]byte) bool {
+	lag := time.Since(c.since) - time.Duration(binary.BigEndian.Uint32(age[:]))*time.Second
+	if (lag - c.keeping.lag).Abs() > maxTransit {
+		return true
+	}
+	c.keeping.lag = lag // it follows the drift of the two clocks
+	return false
+}

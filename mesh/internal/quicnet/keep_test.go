@@ -1,0 +1,175 @@
+package quicnet_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/internal/memnet"
+	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+)
+
+// keptPair starts two nodes whose connection has rested for ten minutes.
+func keptPair(t *testing.T) (*memnet.Hub, *node, *node) {
+	t.Helper()
+	hub, a, b := two(t)
+	if err := a.Connect(t.Context(), b.id); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(10 * time.Minute)
+	wantConnections(t, 1, a, b)
+	return hub, a, b
+}
+
+func wantConnections(t *testing.T, want int, nodes ...*node) {
+	t.Helper()
+	for _, n := range nodes {
+		if have := n.Connections(); len(have) != want {
+			t.Fatalf("%v has the connections %+v, want %d", n.id.Short(), have, want)
+		}
+	}
+}
+
+// echoTime returns how long a new stream takes for an echo.
+func echoTime(t *testing.T, from, to *node) time.Duration {
+	t.Helper()
+	began := time.Now()
+	c := dial(t, from, to)
+	defer c.Close()
+	roundTrip(t, c, "hello")
+	return time.Since(began)
+}
+
+func TestWhichConnectionsAreKept(t *testing.T) {
+	for name, test := range map[string]struct {
+		kept        []string
+		isOld       bool
+		connections int
+	}{
+		"a kept protocol":   {[]string{"echo"}, false, 1},
+		"another protocol":  {[]string{"sink"}, false, 0},
+		"a member of 0.3.0": {[]string{"echo"}, true, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				hub, ids := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}}), identities(t, 2)
+				keep := func(c *quicnet.Config) { c.KeptProtocols = test.kept }
+				a := start(t, hub, ids[0], ids[0].ID(), keep)
+				b := startPrepared(t, hub, ids[1], ids[1].ID(), keep, func(n *quicnet.Net) {
+					if test.isOld {
+						n.BeOld()
+					}
+				})
+				echoTime(t, a, b)
+				time.Sleep(34 * time.Second)
+				wantConnections(t, test.connections, a, b)
+				sent := hub.Stats().Sent
+				if test.isOld || test.connections > 0 {
+					_ = a.Connect(t.Context(), b.id)
+					a.DetectLoss(b.id, "sink")
+				}
+				time.Sleep(20 * time.Hour)
+				if n := hub.Stats().Sent - sent; n > 0 || a.RoundTrip(b.id) != 0 {
+					t.Errorf("%d packets at rest, and a round trip of %v", n, a.RoundTrip(b.id))
+				}
+				if took, want := echoTime(t, b, a), time.Duration(4-2*test.connections)*oneWay; took != want {
+					t.Errorf("an echo takes %v, want %v", took, want)
+				}
+			})
+		})
+	}
+}
+
+func TestKeptConnectionEndsAfterADay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := keptPair(t)
+		time.Sleep(24 * time.Hour)
+		wantConnections(t, 0, a, b)
+		if err := a.Connect(t.Context(), b.id); err != nil {
+			t.Fatal(err)
+		}
+		wantConnections(t, 1, a)
+	})
+}
+
+// Only a connection at rest outlasts a cut. Any other would hang its reader, or repeat its bytes for a day.
+func TestKeptConnectionThatWaitsEndsInACut(t *testing.T) {
+	for _, isClosed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			hub, a, b := keptPair(t)
+			hub.Cut([]net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)})
+			c := dial(t, a, b)
+			defer c.Close()
+			if _, err := c.Write([]byte("unlock")); err != nil {
+				t.Fatal(err)
+			}
+			if isClosed {
+				c.Close()
+			}
+			time.Sleep(26 * time.Second)
+			wantConnections(t, 1, a)
+			time.Sleep(5 * time.Second)
+			wantConnections(t, 0, a)
+		})
+	}
+}
+
+// WireGuard keeps packets while it has no keys, and a proxy keeps those of a WebSocket.
+func TestHeldUpStreamIsRefused(t *testing.T) {
+	for delay, arrives := range map[time.Duration]bool{13 * time.Second: true, 17 * time.Second: false, 10 * time.Minute: false} {
+		synctest.Test(t, func(t *testing.T) {
+			hub, a, b := keptPair(t)
+			hub.SetLink(memnet.AddrOf(a.id), memnet.AddrOf(b.id), memnet.Link{Delay: delay})
+			c, err := a.Dial(t.Context(), b.id, "sink")
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = c.Write([]byte("reset"))
+			c.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			late, _, err := b.Accept(ctx, "sink")
+			if err == nil {
+				late.Close()
+			}
+			if (err == nil) != arrives {
+				t.Errorf("held up for %v: %v", delay, err)
+			}
+		})
+	}
+}
+
+func TestReleasedConnectionEndsAfterItsStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := keptPair(t)
+		c := dial(t, a, b)
+		a.Release()
+		for range 10 {
+			time.Sleep(10 * time.Second)
+			roundTrip(t, c, "still here")
+		}
+		c.Close()
+		time.Sleep(34 * time.Second)
+		wantConnections(t, 0, a, b)
+	})
+}
+
+func TestConnectTriesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hub, a, b := two(t)
+		one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
+		hub.Cut(one, other)
+		if _, is := errors.AsType[*quicnet.HandshakeError](a.Connect(t.Context(), b.id)); !is {
+			t.Error("the first attempt does not fail")
+		}
+		hub.Heal(one, other)
+		_ = a.Connect(t.Context(), b.id)
+		wantConnections(t, 0, a)
+		a.RenewOlder(b.id, time.Second)
+		_ = a.Connect(t.Context(), b.id)
+		wantConnections(t, 1, a)
+	})
+}

@@ -1,0 +1,83 @@
+package mesh_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+var distant = meshtest.Link{Delay: 50 * time.Millisecond}
+
+// connected starts two nodes whose kept connection has rested for two minutes.
+func connected(t *testing.T, o meshtest.Options) (net *meshtest.Network, desk, shed *meshtest.Node) {
+	t.Helper()
+	net, o.Protocols = newNetwork(t, distant), []string{"chat/1"}
+	nodes := start(net, o, "desk", "shed")
+	time.Sleep(5 * time.Second) // both have dialed at the join, and one of these connections ends
+	if err := nodes[0].Connect(t.Context(), nodes[1].Self()); err != nil {
+		t.Fatal(err)
+	}
+	time.Sleep(2 * time.Minute)
+	return net, nodes[0], nodes[1]
+}
+
+func TestWhatEndsAKeptConnection(t *testing.T) {
+	for _, cause := range []string{"nothing", "a metered line", "a rotation", "a removal", "a restart"} {
+		t.Run(cause, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net, desk, shed := connected(t, meshtest.Options{Metered: cause == "a metered line"})
+				switch cause {
+				case "a rotation":
+					rotate(t, net, desk, mesh.RotateOptions{})
+				case "a removal":
+					if _, err := desk.Remove(shed.Self(), "shed"); err != nil {
+						t.Fatal(err)
+					}
+				case "a restart": // of a member that has left the tunnel, as it does in a large cluster
+					desk.RemoveIdlePeers()
+					desk.SeeNewKey(shed.Self())
+				}
+				time.Sleep(90 * time.Second)
+				// On a connection that exists, a dial takes no time.
+				began := time.Now()
+				conn, err := desk.DialUnchecked(t.Context(), shed.Self(), "chat/1")
+				if err == nil {
+					conn.Close()
+				}
+				if isKept := err == nil && time.Since(began) == 0; isKept != (cause == "nothing") {
+					t.Errorf("a dial takes %v: %v", time.Since(began), err)
+				}
+			})
+		})
+	}
+}
+
+// The side that accepts notices no outage while its connection rests.
+func TestKeptConnectionDeliversNothingAfterACut(t *testing.T) {
+	for _, cut := range []time.Duration{20 * time.Second, time.Minute, 10 * time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			net, desk, shed := connected(t, meshtest.Options{})
+			desk.RemoveIdlePeers() // without keys, WireGuard holds packets back
+			net.SetLink(desk, shed, meshtest.Link{Loss: 1})
+			conn, err := desk.Dial(t.Context(), shed.Self(), "chat/1")
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, _ = conn.Write([]byte("unlock"))
+			conn.Close()
+			time.Sleep(cut)
+			net.SetLink(desk, shed, distant)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+			defer cancel()
+			if late, _, err := shed.Accept(ctx, "chat/1"); err == nil {
+				late.Close()
+				t.Errorf("the stream has arrived after a cut of %v", cut)
+			}
+			say(t, desk, shed)
+		})
+	}
+}
