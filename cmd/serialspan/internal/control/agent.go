@@ -84,6 +84,8 @@ type Consumer interface {
 	// Accept makes this machine use the device that has the name now, whichever device it used
 	// under that name before.
 	Accept(name string) (client.Resolution, error)
+	// Connect is Resolve, but also connects to the device's owner ahead of a program's open.
+	Connect(ctx context.Context, name string) (client.Resolution, error)
 	Attachments() []client.Attachment
 	// Attach makes an attachment. spec has been checked, apart from its device. Attach returns when
 	// the PTY or listener is there. It doesn't wait for the device. CallerOf(ctx) is the caller.

@@ -162,6 +162,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("GET /v1/events", s.events)
 	mux.HandleFunc("POST /v1/events", s.addIncident)
 	mux.HandleFunc("GET /v1/resolve", s.byName("resolve", agent.Resolve))
+	mux.HandleFunc("POST /v1/connect", s.connect)
 	mux.HandleFunc("POST /v1/accept", governed("which devices names mean on this host", s.byName("accept", agent.Accept)))
 	mux.HandleFunc("POST /v1/board/accept", governed("what this host publishes", s.acceptBoard))
 	mux.HandleFunc("POST /v1/separate", governed("the identity of this host", s.separate))
@@ -212,6 +213,10 @@ func (s *server) byName(verb string, do func(name string) (client.Resolution, er
 		}
 		answer(w, client.ResolveAnswer{API: client.Version, Resolution: resolution})
 	}
+}
+
+func (s *server) connect(w http.ResponseWriter, r *http.Request) {
+	s.byName("connect to", func(name string) (client.Resolution, error) { return s.config.Agent.Connect(r.Context(), name) })(w, r)
 }
 
 func (s *server) ping(w http.ResponseWriter, r *http.Request) {

@@ -157,6 +157,8 @@ func (c *Cluster) openMesh(options Config) (err error) {
 		Digest:      func() [8]byte { return c.Sync.Digest() },
 		OnDiffer:    func(id identity.NodeID) { c.Sync.OnDiffer(id) },
 		Logger:      c.log,
+
+		KeptProtocols: []string{SessionProtocol},
 	})
 	if err != nil {
 		return err

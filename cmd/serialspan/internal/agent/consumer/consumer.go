@@ -123,11 +123,12 @@ func (c *Consumer) openOffers(s *settings.Settings, log *slog.Logger) {
 	})
 }
 
-// Run runs the attachments and the offers until ctx is done.
+// Run runs the attachments and the offers, and keeps connections for them, until ctx is done.
 func (c *Consumer) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error { return c.Attacher.Run(ctx) })
 	running.Go(func() error { return c.Offers.Run(ctx) })
+	running.Go(func() error { c.keepConnections(ctx); return nil })
 	return running.Wait()
 }
 

@@ -1,0 +1,51 @@
+package consumer
+
+import (
+	"context"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+)
+
+const (
+	// connectPause is the pause between a change and the next look at the owners. By then the members have mostly
+	// exchanged their news, and the connection that they made for it serves.
+	connectPause = 2 * time.Second
+	// connectEvery is the longest time between two looks. A connection can end without any change.
+	connectEvery = 30 * time.Second
+)
+
+// Connect implements control.Consumer.
+func (c *Consumer) Connect(ctx context.Context, name string) (client.Resolution, error) {
+	found, err := c.Resolve(name)
+	if err == nil {
+		err = c.mesh.Connect(ctx, found.Device.NodeID)
+	}
+	return found, err
+}
+
+// keepConnections connects to the owners of the devices that this host has attached or offers, until ctx is done. So a
+// program's open needs no handshake. It dials one owner at a time, because this host's line may be thin.
+func (c *Consumer) keepConnections(ctx context.Context) {
+	changes, stop := c.cluster.Changes.Watch()
+	defer stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(connectPause):
+		}
+		// Errors are ignored, because the open of a program dials again and reports them.
+		for _, x := range c.AttachmentSet.Places() {
+			_, _ = c.Connect(ctx, x.Device)
+		}
+		for _, s := range c.Offers.Statuses() {
+			_, _ = c.Connect(ctx, s.Offer.Device)
+		}
+		select {
+		case <-ctx.Done():
+		case <-changes:
+		case <-time.After(connectEvery):
+		}
+	}
+}
