@@ -46,7 +46,9 @@ type Plugin struct {
 	Dynamic dynamic.Interface
 	Log     *slog.Logger
 
+	agent    *client.Client
 	attacher *attach.Attacher
+	attached chan struct{} // capacity 1: there is a new terminal
 	known    serialdevice.Store
 	lost     sync.Map // use.Status of terminals that restore could not make, by link
 }
@@ -80,9 +82,9 @@ func (p *Plugin) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	agent := client.New(client.Config{})
+	p.agent, p.attached = client.New(client.Config{}), make(chan struct{}, 1)
 	p.attacher = attach.New(attach.Config{
-		Agent: agent, Query: p.known.Query(agent), Files: store, Devpts: devptsOf, Logger: p.Log,
+		Agent: p.agent, Query: p.known.Query(p.agent), Files: store, Devpts: devptsOf, Logger: p.Log,
 		Memory: p.readMemory(), OnMemory: p.writeMemory,
 	})
 	if err := p.restore(); err != nil {
@@ -137,10 +139,15 @@ func (p *Plugin) attach(t terminal) error {
 		return err
 	}
 	_, err := p.attacher.Attach(t.AttachmentSpec, attach.Requester{Claim: t.Pod})
-	if err == nil {
-		p.lost.Delete(t.PTY.Link)
+	if err != nil {
+		return err
 	}
-	return err
+	p.lost.Delete(t.PTY.Link)
+	select {
+	case p.attached <- struct{}{}:
+	default:
+	}
+	return nil
 }
 
 // work keeps the terminals open and serves the kubelet. It starts to serve after the terminals are
@@ -151,6 +158,9 @@ func (p *Plugin) work(ctx context.Context) error {
 	ended := make(chan error, 1)
 	go func() { ended <- p.attacher.Run(holding) }()
 	<-p.attacher.Started()
+	var connecting sync.WaitGroup
+	defer connecting.Wait()
+	connecting.Go(func() { p.keepConnections(holding) })
 	err := p.attacher.WaitSetUp(ctx)
 	if err == nil {
 		err = p.serve(ctx)
