@@ -9,6 +9,7 @@
 //	trust.go      invitations, rotation of the secret, removal of members; secret_file.go writes a new secret
 //	copies.go     cloned and moved disks; board.go tells one board from another
 //	stand_in.go   a new identity in place of a restored one, and the way back
+//	use_news.go   when the members hear that a device is in use
 //	changes.go    the signal that something has changed
 //
 // Run owns the package's goroutines. The agent runs the mesh itself, because the mesh stops last.
@@ -86,6 +87,7 @@ type Cluster struct {
 	webSocket        mesh.WebSocket
 	secret           identity.Secret
 	standIn          *standIn
+	useNews          useNews
 
 	separated atomic.Bool           // the identity is given up; the next agent makes a new one
 	listed    chan struct{}         // closed when the registry has this node's devices for the first time
@@ -233,6 +235,7 @@ func (c *Cluster) openRegistry(options Config) error {
 		IsMetered: c.Mesh.IsMetered,
 		Logger:    c.log,
 	})
+	c.useNews.publish, c.useNews.roundTrip = c.publish, c.Mesh.RoundTrip
 	return c.Sync.SetEpoch(c.Store.Epoch())
 }
 
@@ -246,6 +249,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 
 // Close closes the sockets and the state directory.
 func (c *Cluster) Close() {
+	c.useNews.close()
 	if c.Socket != nil {
 		c.Socket.Close()
 	}
@@ -271,7 +275,9 @@ func (c *Cluster) SessionKey() []byte {
 func (c *Cluster) ID() identity.ClusterID { return c.secret.Cluster }
 
 // PublishDevices tells the members which devices this node has. Only one goroutine may call it.
-func (c *Cluster) PublishDevices(devices []registry.Device) {
+func (c *Cluster) PublishDevices(devices []registry.Device) { c.useNews.set(devices) }
+
+func (c *Cluster) publish(devices []registry.Device) {
 	err := c.Sync.Publish(devices)
 	c.noteRefused(err)
 	if err != nil {
