@@ -8,7 +8,7 @@ import (
 // When bytes wait for one another; see the package comment.
 const (
 	// On a metered line, bytes wait for meteredWait if their stream has run for streamAfter without a
-	// pause of streamPause.
+	// pause of streamPause. On a full line, an answer becomes a stream after streamAfter.
 	meteredWait = 100 * time.Millisecond
 	streamAfter = time.Second
 	streamPause = 50 * time.Millisecond
@@ -58,6 +58,7 @@ type gatherer struct {
 	received           time.Duration // when bytes of the peer last came
 	peerSince          time.Duration // when they first came without a pause of requestPause
 	answerUntil        time.Duration
+	turnUntil          time.Duration // until then the bytes of a request or answer do not wait for a full line
 
 	// Bytes before offset waitedEnd have waited for up to waited.
 	waited    time.Duration
@@ -102,7 +103,11 @@ func (e *End) write(now time.Duration, p []byte, patience time.Duration) int {
 		return 0
 	}
 	isTurn := isIdle && g.received >= g.wrote // a request after an answer, or the reverse
-	if isTurn || now-g.wrote >= streamPause {
+	isAfterPause := now-g.wrote >= streamPause
+	if isTurn && isAfterPause && g.received > 0 { // without a pause, both sides stream
+		g.turnUntil = now + streamAfter
+	}
+	if isTurn || isAfterPause {
 		g.streamSince = now
 	}
 	if now-g.wrote > burstPause {
@@ -126,7 +131,7 @@ func (e *End) write(now time.Duration, p []byte, patience time.Duration) int {
 // leavesAt returns until when a byte that is written now waits; 0: it does not. isIdle: the peer has
 // acknowledged everything, so this side has nothing in a queue.
 func (g *gatherer) leavesAt(now time.Duration, isIdle bool, maxStale time.Duration) (at time.Duration) {
-	if g.pace.Gap > 0 && !isIdle {
+	if g.pace.Gap > 0 && !isIdle && now >= g.turnUntil {
 		at = g.sent + g.pace.Gap
 	}
 	if g.isMeteredStream(now) {

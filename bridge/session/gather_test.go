@@ -184,6 +184,21 @@ func TestRequestsAndAnswersDoNotWait(t *testing.T) {
 	}
 }
 
+// The line may be full of other traffic, and a program can take a pause for the end of the answer.
+func TestFirstSecondOfAnAnswerDoesNotWaitOnAFullLine(t *testing.T) {
+	w, program, device := newWire(t, session.Pace{Gap: 500 * milli}, 250*milli)
+	w.write(program, 8)
+	w.run(260*milli, 0)
+	w.run(time.Second, 16, device)
+	if wait := slices.Max(device.waits); wait > 0 || len(device.waits) != len(device.written) {
+		t.Errorf("%d of %d bytes have left, after up to %v", len(device.waits), len(device.written), wait)
+	}
+	device.packets = 0
+	if w.run(10*time.Second, 16, device); device.packets > 30 {
+		t.Errorf("the next 10 s take %d packets", device.packets)
+	}
+}
+
 func TestAnswerInAMeteredStreamDoesNotWait(t *testing.T) {
 	w, program, device := newWire(t, session.Pace{Metered: true}, 90*milli)
 	w.run(3*time.Second, 16, device)
