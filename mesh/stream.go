@@ -142,6 +142,19 @@ func (s *session) IsMetered() bool { return s.mesh.IsMetered(s.with) }
 // RoundTrip returns the latest round trip of the stream, with the time in queues. It takes no lock.
 func (s *session) RoundTrip() time.Duration { return s.Conn.(*quicnet.Stream).RoundTrip() }
 
+// Gap returns how far apart small writes should be, because the line to the member is full; 0: it is
+// free. Each call measures, so a writer calls it often. It does not wait for the network.
+func (s *session) Gap() time.Duration {
+	return s.mesh.paths.Quality.Observe(s.with, s.Conn.(*quicnet.Stream).Sample())
+}
+
+// IsCongested reports whether the line to the member is full, but has brought a datagram within a time. A silent
+// stream then most likely waits for a lost packet.
+func (s *session) IsCongested(within time.Duration) bool {
+	quality, sample := s.mesh.paths.Quality, s.Conn.(*quicnet.Stream).Sample()
+	return quality.Silence(s.with) < within && (sample.HasQueue() || quality.IsFull(s.with))
+}
+
 // Close ends both directions.
 func (s *session) Close() error {
 	s.done()

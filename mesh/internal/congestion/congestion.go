@@ -15,7 +15,7 @@
 // Without these signs the gap shrinks, and ends. The gap never limits bytes: a full packet need not wait. So
 // a queue that other programs fill cannot starve a session.
 //
-// On a line with a very short or very long queue, or with a policer, the gauge also sets Limits.
+// On a line with a very short queue or with a policer, the gauge also sets a rate.
 //
 // It is a pure machine. Times are monotonic, since any fixed start.
 package congestion
@@ -77,17 +77,12 @@ type Sample struct {
 	Sent, Lost, Received uint64        // packets
 	SentBytes            uint64
 
-	// Limits.Rate has let so many bytes pass, and dropped so many packets, of all connections to the member.
+	// Gauge.Rate has let so many bytes pass, and dropped so many packets, of all connections to the member.
 	Passed, Dropped uint64
 }
 
 // HasQueue reports whether the latest packet has waited in a queue.
 func (s Sample) HasQueue() bool { return s.RoundTrip-s.Shortest >= fullQueue }
-
-// IsQueued reports whether a single round trip shows a queue. On a LAN it never does.
-func IsQueued(roundTrip, shortest time.Duration) bool {
-	return shortest >= nearTrip && roundTrip-shortest >= fullQueue
-}
 
 // Finding is what a Gauge has just found out.
 type Finding int
@@ -102,7 +97,6 @@ const (
 // Gauge judges the line to one member. The zero value is a free line. It is not safe for concurrent use.
 type Gauge struct {
 	gap     time.Duration
-	queue   time.Duration // of the last round
 	base    base
 	round   round
 	trial   trial
@@ -216,20 +210,9 @@ func (g *Gauge) Observe(now time.Duration, s Sample) (gap time.Duration, found F
 	return g.gap, found
 }
 
-// Limits are what a full line needs besides the gap. The zero value limits nothing.
-type Limits struct {
-	Rate   int           // of long packets on a line with a short queue or a policer, bytes/s with all headers
-	AckGap time.Duration // between QUIC's acknowledgements on a line with a long queue
-}
-
-// Limits returns the limits as of the last Observe.
-func (g *Gauge) Limits() Limits {
-	limits := Limits{Rate: int(g.rate.bytes)}
-	if g.gap > 0 && g.queue >= MaxGap {
-		limits.AckGap = MaxGap
-	}
-	return limits
-}
+// Rate returns the rate for long packets on a line with a short queue or a policer, as of the last Observe. It is in
+// bytes/s with all headers; 0: there is none.
+func (g *Gauge) Rate() int { return int(g.rate.bytes) }
 
 // isThin reports whether the line is known to be thin, so that a short queue is no jitter.
 func (g *Gauge) isThin() bool { return g.gap > 0 || g.rate.bytes > 0 }
@@ -271,7 +254,6 @@ func (g *Gauge) endRound(now time.Duration, r round) Finding {
 	wasFree := !g.isThin()
 	queue := max(0, r.shortest-g.base.value())
 	isBusy := !wasFree || time.Duration(g.last.Sent-r.sent)*max(busyEvery, queue/2) >= now-r.previous
-	g.queue = queue
 	g.rate.waited(now, r.shortest, queue)
 	halfLife := max(minHalfLife, halfLifeTrips*r.shortest)
 	g.gap = time.Duration(float64(g.gap) * math.Exp2(-float64(now-r.previous)/float64(halfLife)))

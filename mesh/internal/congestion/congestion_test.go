@@ -147,25 +147,24 @@ func TestHeavyLoss(t *testing.T) {
 	}
 }
 
-func TestLimits(t *testing.T) {
+func TestOnlyAShortQueueGetsARate(t *testing.T) {
 	for _, test := range []struct {
 		name      string
 		roundTrip time.Duration
 		loss      float64
 		hasRate   bool
-		ackGap    time.Duration
 	}{
-		{"heavy random loss", 200 * ms, 0.4, false, 0},
-		{"a short queue", 350 * ms, 0.7, true, 0},
-		{"a long queue", 2 * time.Second, 0.7, false, congestion.MaxGap},
+		{"heavy random loss", 200 * ms, 0.4, false},
+		{"a short queue", 350 * ms, 0.7, true},
+		{"a long queue", 2 * time.Second, 0.7, false},
 	} {
 		l := newLine()
 		l.run(5*time.Second, test.roundTrip, ms, test.loss)
-		if got := l.Limits(); got.Rate > 0 != test.hasRate || got.AckGap != test.ackGap {
-			t.Errorf("%s: the limits are %+v", test.name, got)
+		if l.Rate() > 0 != test.hasRate {
+			t.Errorf("%s: the rate is %d", test.name, l.Rate())
 		}
-		if l.run(time.Minute, 200*ms, ms, 0); l.Limits() != (congestion.Limits{}) {
-			t.Errorf("%s: on the free line, the limits are %+v", test.name, l.Limits())
+		if l.run(time.Minute, 200*ms, ms, 0); l.Rate() != 0 {
+			t.Errorf("%s: on the free line, the rate is %d", test.name, l.Rate())
 		}
 	}
 }

@@ -26,7 +26,7 @@ func TestPolicer(t *testing.T) {
 		for _, spell := range c.spells {
 			l.run(spell.lasts, 200*ms, ms, spell.loss)
 		}
-		if rate := l.Limits().Rate; (rate > 0) != c.isPoliced || c.isPoliced && l.fulls == 0 {
+		if rate := l.Rate(); (rate > 0) != c.isPoliced || c.isPoliced && l.fulls == 0 {
 			t.Errorf("%s: the rate is %d, full %d times", name, rate, l.fulls)
 		}
 	}
@@ -39,7 +39,7 @@ func TestLossOfFewPacketsRefutesAPolicer(t *testing.T) {
 		l.run(5*time.Second, 200*ms, ms, 0.7)
 		l.every = 125 * ms
 		l.run(10*time.Second, 200*ms, ms, loss)
-		if rate := l.Limits().Rate; (rate > 0) != isPoliced || (l.fulls > 0) != isPoliced {
+		if rate := l.Rate(); (rate > 0) != isPoliced || (l.fulls > 0) != isPoliced {
 			t.Errorf("at a loss of %v the rate is %d, full %d times", loss, rate, l.fulls)
 		}
 	}
@@ -55,7 +55,7 @@ func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
 		l.run(5*time.Second, 200*ms, ms, 0.7)
 		l.every = 125 * ms
 		l.run(10*time.Second, 200*ms, ms, 0.3)
-		if rate := l.Limits().Rate; (rate > 0) != (round%10 > 0) {
+		if rate := l.Rate(); (rate > 0) != (round%10 > 0) {
 			t.Errorf("in round %d the rate is %d", round, rate)
 		}
 	}
@@ -65,12 +65,12 @@ func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
 func TestEndOfASuspicionKeepsTheRateOfAQueue(t *testing.T) {
 	l := newLine()
 	l.run(5*time.Second, 200*ms, ms, 0.7)
-	if l.run(50*time.Second, 200*ms, ms, 0); l.Limits().Rate > 0 {
-		t.Fatalf("the rate of the policer is still %d", l.Limits().Rate)
+	if l.run(50*time.Second, 200*ms, ms, 0); l.Rate() > 0 {
+		t.Fatalf("the rate of the policer is still %d", l.Rate())
 	}
 	l.run(time.Second, 400*ms, ms, 0)
 	l.run(3*time.Second, 400*ms, ms, 0.5)
-	if l.run(15*time.Second, 300*ms, ms, 0); l.Limits().Rate == 0 {
+	if l.run(15*time.Second, 300*ms, ms, 0); l.Rate() == 0 {
 		t.Error("the short queue has no rate")
 	}
 }
@@ -81,7 +81,7 @@ func TestRandomLossIsNoPolicer(t *testing.T) {
 		l := newLine()
 		l.every = every
 		for range 3600 {
-			if l.run(time.Second, 200*ms, ms, 0.3); l.Limits().Rate > 0 {
+			if l.run(time.Second, 200*ms, ms, 0.3); l.Rate() > 0 {
 				t.Fatalf("a packet every %v: a rate after %v", every, l.now)
 			}
 		}

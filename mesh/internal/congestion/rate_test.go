@@ -12,7 +12,7 @@ import (
 func ratedLine(t *testing.T) *line {
 	t.Helper()
 	l := newLine()
-	if l.run(5*time.Second, 350*ms, ms, 0.7); l.Limits().Rate == 0 {
+	if l.run(5*time.Second, 350*ms, ms, 0.7); l.Rate() == 0 {
 		t.Fatal("the line has no rate")
 	}
 	return l
@@ -23,8 +23,8 @@ func ratedLine(t *testing.T) *line {
 // early if the rate does, and returns the highest rate and the share that the line has lost.
 func (l *line) bulk(d time.Duration, carries int, dropped uint64) (highest int, loss float64) {
 	var sent, lost, room float64
-	for until := l.now + d; l.now < until && l.Limits().Rate > 0; sent++ {
-		rate := l.Limits().Rate
+	for until := l.now + d; l.now < until && l.Rate() > 0; sent++ {
+		rate := l.Rate()
 		highest = max(highest, rate)
 		l.now += 1000 * time.Second / time.Duration(rate)
 		l.sample.Sent += 1 + dropped
@@ -48,8 +48,8 @@ func (l *line) bulk(d time.Duration, carries int, dropped uint64) (highest int, 
 func TestRateEndsWhenTheLineIsFast(t *testing.T) {
 	for _, dropped := range []uint64{0, 3} {
 		l := ratedLine(t)
-		if l.bulk(10*time.Second, 1e9, dropped); l.Limits().Rate > 0 {
-			t.Errorf("with %d of its own drops for each packet, the rate is still %d", dropped, l.Limits().Rate)
+		if l.bulk(10*time.Second, 1e9, dropped); l.Rate() > 0 {
+			t.Errorf("with %d of its own drops for each packet, the rate is still %d", dropped, l.Rate())
 		}
 	}
 }
@@ -58,11 +58,11 @@ func TestRateStaysNearThatOfTheLine(t *testing.T) {
 	for _, carries := range []int{2500, 4000, 9000, 20000} {
 		l := ratedLine(t)
 		highest, loss := l.bulk(5*time.Minute, carries, 0)
-		if rate := l.Limits().Rate; rate < carries/2 || highest > 3*carries || loss > 0.3 {
+		if rate := l.Rate(); rate < carries/2 || highest > 3*carries || loss > 0.3 {
 			t.Errorf("on a line of %d bytes/s the rate is %d, was up to %d, and %.0f %% are lost", carries, rate, highest, 100*loss)
 		}
-		if l.bulk(25*time.Second, 1e9, 0); l.Limits().Rate > 0 {
-			t.Errorf("a line of %d bytes/s has become fast, and the rate is still %d", carries, l.Limits().Rate)
+		if l.bulk(25*time.Second, 1e9, 0); l.Rate() > 0 {
+			t.Errorf("a line of %d bytes/s has become fast, and the rate is still %d", carries, l.Rate())
 		}
 	}
 }
@@ -73,10 +73,10 @@ func TestRateDoesNotClimbOnADeadLine(t *testing.T) {
 	l.bulk(ms, 1e9, 0)
 	wait := func(d time.Duration) int {
 		for until := l.now + d; l.now < until; l.now += 100 * ms {
-			l.sample.Passed += uint64(l.Limits().Rate / 10)
+			l.sample.Passed += uint64(l.Rate() / 10)
 			l.Observe(l.now, l.sample)
 		}
-		return l.Limits().Rate
+		return l.Rate()
 	}
 	if before, after := wait(3*time.Second), wait(20*time.Second); after != before {
 		t.Errorf("the rate has gone from %d to %d", before, after)
@@ -105,7 +105,7 @@ func TestOutageIsNoShortQueue(t *testing.T) {
 		for range test.outages {
 			count(600*ms, 95*ms, 26, 19, 1)
 		}
-		if rate := l.Limits().Rate; rate > 0 {
+		if rate := l.Rate(); rate > 0 {
 			t.Errorf("%s: a rate of %d bytes/s", name, rate)
 		}
 	}
@@ -121,7 +121,7 @@ func TestBurstAfterAPauseGetsNoRate(t *testing.T) {
 			s.Sent, s.SentBytes = s.Sent+2, s.SentBytes+2400
 			g.Observe(now, s)
 		}
-		if rate := g.Limits().Rate; rate > 0 {
+		if rate := g.Rate(); rate > 0 {
 			t.Errorf("after %v: a rate of %d bytes/s", pause, rate)
 		}
 	}
@@ -138,7 +138,7 @@ func TestCutOfALineWithJitterGetsNoRate(t *testing.T) {
 		}
 		g.Observe(now, s)
 	}
-	if rate := g.Limits().Rate; rate > 0 {
+	if rate := g.Rate(); rate > 0 {
 		t.Errorf("a rate of %d bytes/s", rate)
 	}
 }
@@ -146,12 +146,12 @@ func TestCutOfALineWithJitterGetsNoRate(t *testing.T) {
 // Each burst waits for the rate, which looks like a queue. QUIC measures only one round trip for it.
 func TestRateEndsUnderBursts(t *testing.T) {
 	l := ratedLine(t)
-	for until := l.now + 2*time.Minute; l.now < until && l.Limits().Rate > 0; l.now += 4 * time.Second {
+	for until := l.now + 2*time.Minute; l.now < until && l.Rate() > 0; l.now += 4 * time.Second {
 		l.sample.Sent, l.sample.SentBytes, l.sample.Passed = l.sample.Sent+4, l.sample.SentBytes+3644, l.sample.Passed+4140
 		l.sample.Received, l.sample.RoundTrip = l.sample.Received+2, 300*ms+l.now/1e5
 		l.Observe(l.now, l.sample)
 	}
-	if rate := l.Limits().Rate; rate > 0 {
+	if rate := l.Rate(); rate > 0 {
 		t.Errorf("the rate is still %d", rate)
 	}
 }

@@ -88,7 +88,7 @@ func (r *Recall) trySilent(ctx context.Context, waiting bool) (silent bool, roun
 		if s.Node.IsZero() || c.cfg.Trust.IsRemoved(s.Node) || !c.cfg.Paths.Status(s.Node).Route.IsZero() {
 			continue
 		}
-		silent, roundTrip = true, max(roundTrip, c.cfg.Paths.RoundTrip(s.Node))
+		silent, roundTrip = true, max(roundTrip, c.cfg.Paths.Quality.RoundTrip(s.Node))
 		trying.Go(func() {
 			c.try(slices.DeleteFunc(slices.Clone(c.resolveSeed(ctx, s.Address)), func(addr netip.AddrPort) bool {
 				return !waiting && c.cfg.Paths.IsAt(addr, []identity.NodeID{s.Node})

@@ -85,17 +85,3 @@ func TestAcrossRouter(t *testing.T) {
 		}
 	}
 }
-
-// TestJamEnds: a queue that stays long is a jam only at first. After a calm minute the next one is a jam again.
-func TestJamEnds(t *testing.T) {
-	var j jam
-	for now := time.Second; now < time.Hour; now += 5 * time.Second {
-		j.note(now)
-	}
-	if j.until != time.Second+jamFor {
-		t.Errorf("the jam lasts until %v", j.until)
-	}
-	if j.note(time.Hour + jamFor); j.until != time.Hour+2*jamFor {
-		t.Errorf("the next jam lasts until %v", j.until)
-	}
-}

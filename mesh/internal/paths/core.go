@@ -55,9 +55,7 @@ type peer struct {
 	inTunnel     time.Duration    // when it was added to the tunnel
 	skew         time.Duration    // how far its wall clock is ahead of ours, for people
 	skewKnown    bool
-	fullUntil    time.Duration // see Paths.LineIsFull
-	answers      spacedAnswers
-	queue        probedQueue
+	fullUntil    time.Duration // until then its line counts as full; see Quality.Observe
 
 	homeRelays []roster.RelayHint // in its record
 	// beyondWebSocket is a relay that reaches the member through a WebSocket; zero: none is known.
@@ -325,12 +323,12 @@ func (c *core) crossesWebSocket(id identity.NodeID) bool {
 	return c.peering.Status(r.Via).Route.IsWebSocket() || c.peers[id] != nil && c.peers[id].beyondWebSocket == r.Via
 }
 
-// isFull reports whether Paths.LineIsFull is still in effect for a member; mu is held.
+// isFull reports whether the line to a member was full within fullFor; mu is held.
 func (c *core) isFull(id identity.NodeID) bool {
 	return c.peers[id] != nil && c.now() < c.peers[id].fullUntil
 }
 
-// roundTrip is Paths.RoundTrip with mu held.
+// roundTrip is Quality.RoundTrip with mu held.
 func (c *core) roundTrip(id identity.NodeID) time.Duration {
 	return max(c.peering.Status(id).Latest, c.streamRoundTrip(id))
 }

@@ -32,18 +32,19 @@
 //	Self          the addresses and home relays of this node                  (self.go)
 //	HostKubeSpan  the KubeSpan of this host                                   (kubespan.go)
 //	core          members, tunnel and plane; carries out peering's effects    (core.go)
+//	Quality       how slow and how full the line to a member is               (quality.go)
 //	Hubs          opens and closes WebSockets                                 (hubs.go)
 //	relays        relays for others, and chooses our relays                   (relays.go)
 //	sizes         measures how large datagrams may be                         (sizes.go)
 //
-// Paths itself runs the loop, hands records and probes to the parts, and reports status and line
-// quality. It and all parts embed one base, which has the configuration, the clock and the lock.
+// Paths itself runs the loop, hands records and probes to the parts, and reports the status.
+// It and all parts embed one base, which has the configuration, the clock and the lock.
 // Paths also changes fields of the parts directly, with the lock held or in New.
 //
 // # Concurrency
 //
 // One lock, base.mu, guards all parts, because peering is one state machine and its effects must be
-// applied in order. "mu is held" in a comment means this lock. relay.mu and notes.mu are leaves.
+// applied in order. "mu is held" in a comment means this lock. relay.mu, notes.mu and Quality.gaugesMu are leaves.
 //
 // All exported methods are safe for concurrent use and may be called with a lock held: under base.mu
 // only those leaves and the locks of lower packages, such as roster, tunnel and websocket, are taken.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/congestion"
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
@@ -117,6 +118,7 @@ type Paths struct {
 	Self     *Self
 	KubeSpan *HostKubeSpan
 	core     *core
+	Quality  *Quality
 	Hubs     *Hubs
 	relays   *relays
 	sizes    *sizes
@@ -127,7 +129,6 @@ type Paths struct {
 
 	// base.mu guards what follows.
 	waiting map[chan struct{}]struct{} // calls of Ask that wait for answers
-	jam     jam
 }
 
 // New finds out the addresses of this host. Nothing is sent before Run.
@@ -149,6 +150,7 @@ func New(cfg Config) *Paths {
 		holders:     make(map[probe.Sender]identity.NodeID),
 		openStreams: make(map[identity.NodeID]int),
 	}
+	p.Quality = &Quality{base: b, core: p.core, gauges: make(map[identity.NodeID]*congestion.Gauge)}
 	p.Hubs = &Hubs{base: b, core: p.core, byID: make(map[identity.NodeID]*hub), seeds: make(map[string]*hub), expected: make(expected)}
 	p.relays = &relays{base: b, self: p.Self, core: p.core}
 	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeAnswer)}
@@ -173,7 +175,7 @@ func New(cfg Config) *Paths {
 		NewDevice:   cfg.NewDevice,
 		Logger:      cfg.Logger,
 	})
-	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsThin: p.isThin, Relay: p.relays.passOn, Relayed: p.takeRelayed})
+	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsThin: p.Quality.isThin, Relay: p.relays.passOn, Relayed: p.takeRelayed})
 	return p
 }
 

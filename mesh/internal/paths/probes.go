@@ -38,7 +38,6 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	p.KubeSpan.classify(id, &d.route)
 	switch {
 	case p.sizes.takeTrial(id, d, opened):
-	case opened.Kind == probe.Request && d.size <= probe.Len && !p.core.peers[id].answers.allow(p.now(), d.route):
 	case opened.Kind == probe.Request:
 		if p.core.mayRepeat(id) { // without a report there are no repeats
 			p.core.plane.SetLoss(id, float64(opened.Lost)/256)
@@ -68,9 +67,6 @@ func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Pro
 		}
 	}
 	member := p.core.peers[id]
-	if r.Via == status.Route.Via && r.Remote == status.Route.Remote { // other routes are not measured
-		member.queue.note(p.now(), status.Route, status.Latest)
-	}
 	if r.IsRelay() {
 		p.Hubs.takeRelayedAnswer(id, r.Via, answer.Seen)
 	} else if !r.KubeSpan {

@@ -48,12 +48,6 @@ func (p *Paths) IsLeftToRelay(id identity.NodeID) bool {
 	return route.IsRelay() && p.isHeard(route.Via, freshMetered) && p.isHeard(id, freshRelayed)
 }
 
-// Silence returns how long no datagram has come from a member.
-func (p *Paths) Silence(id identity.NodeID) time.Duration {
-	_, heard := p.core.tunnel.Activity(id)
-	return p.now() - heard
-}
-
 // isHeard reports whether a member has a path, and has sent a datagram or probe within a time; mu is held.
 func (p *Paths) isHeard(id identity.NodeID, within time.Duration) bool {
 	_, heard := p.core.tunnel.Activity(id)

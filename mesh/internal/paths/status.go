@@ -17,7 +17,7 @@ type Status struct {
 	Path      string        // "kubespan", "direct", "websocket", "via NAME", or empty: no path
 	Endpoint  string        // where datagrams go, for people; empty: no path, a relay, or a WebSocket that it has dialled
 	RoundTrip time.Duration // smoothed; 0: not measured
-	Latest    time.Duration // see Paths.RoundTrip
+	Latest    time.Duration // see Quality.RoundTrip
 	Heard     time.Duration // since data last came from it; negative: never
 	Lost      Loss
 	Skew      time.Duration // how far its wall clock is ahead of ours, for people

@@ -6,13 +6,16 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// When the round trip jumps while both sides wait for an acknowledgement, two quic-go can probe each other
-// for ever. Each forgets its probes before their acknowledgement comes, and so never measures the new round
-// trip. Its pause between probes does not grow either: that begins anew whenever the other side
-// acknowledges a packet that has only an acknowledgement. After a jump from 20 to 600 ms, an idle session then
-// costs 140 kbit/s.
+// This file works around a fault of quic-go v0.67. When the round trip jumps while both sides wait for an
+// acknowledgement, they can probe each other for ever. QueueProbePacket forgets a packet when it probes, so
+// its acknowledgement measures no round trip. The pause between probes does not grow either: receivedAck resets
+// ptoCount at any newly acknowledged packet, even one that has asked for no acknowledgement. After a jump from
+// 20 to 600 ms, an idle session then costs 140 kbit/s.
 //
 // If one side is silent for a few round trips, both pauses grow beyond the round trip, and the loop ends.
+//
+// Delete this file and StreamMoved when the quic-go of the oldest supported member resets ptoCount only for a packet
+// that has asked for an acknowledgement.
 const (
 	// A loop has loopRounds rounds, at most loopRoundGap apart, while no stream reads or writes. In a round,
 	// two packets leave in a row, as probes do, and then one arrives.
