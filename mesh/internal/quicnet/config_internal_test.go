@@ -34,7 +34,7 @@ func TestConfigDefaults(t *testing.T) {
 	}
 	v := reflect.ValueOf(full)
 	for i := range v.NumField() {
-		if name := v.Type().Field(i).Name; name != "KeepAlive" && name != "KeptProtocols" && v.Field(i).IsZero() {
+		if name := v.Type().Field(i).Name; name != "KeptProtocols" && v.Field(i).IsZero() {
 			t.Errorf("%s has no default", name)
 		}
 	}

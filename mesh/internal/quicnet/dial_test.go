@@ -73,21 +73,6 @@ func TestIdleTimeoutIsALoss(t *testing.T) {
 	})
 }
 
-func TestKeepAlive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cryptotest.SetGlobalRandom(t, seeds.One(t))
-		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
-		ids := identities(t, 2)
-		a := start(t, hub, ids[0], ids[0].ID(), func(c *quicnet.Config) { c.KeepAlive = 10 * time.Second })
-		b := start(t, hub, ids[1], ids[1].ID(), nil)
-		c := dial(t, a, b)
-		defer c.Close()
-		roundTrip(t, c, "hello")
-		time.Sleep(10 * time.Minute)
-		roundTrip(t, c, "still here")
-	})
-}
-
 func TestLossyNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))

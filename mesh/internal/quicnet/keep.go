@@ -90,7 +90,7 @@ func (n *Net) isExpiring(c *connection) bool {
 		timeout = keptFor
 	}
 	margin := timeout/30 + c.roundTrip()
-	return c.streams == 0 && n.cfg.KeepAlive == 0 && time.Since(c.usedAt) >= max(timeout-margin, timeout/2)
+	return c.streams == 0 && time.Since(c.usedAt) >= max(timeout-margin, timeout/2)
 }
 
 // closeSilent applies Config.IdleTimeout to the connections for which QUIC has keptFor, until ctx ends.

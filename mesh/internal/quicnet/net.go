@@ -75,7 +75,6 @@ func New(cfg Config) (*Net, error) {
 		Versions:                       []quic.Version{quic.Version1},
 		HandshakeIdleTimeout:           cfg.HandshakeTimeout,
 		MaxIdleTimeout:                 keptFor,
-		KeepAlivePeriod:                cfg.KeepAlive,
 		InitialStreamReceiveWindow:     initialStreamWindow,
 		MaxStreamReceiveWindow:         maxStreamWindow,
 		InitialConnectionReceiveWindow: initialConnWindow,
