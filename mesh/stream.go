@@ -49,7 +49,7 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 		done()
 		return nil, err
 	}
-	return &session{Conn: conn, mesh: m, with: id, done: done}, nil
+	return &session{Stream: conn.(*quicnet.Stream), mesh: m, with: id, done: done}, nil
 }
 
 // Connect makes a connection to a member and keeps it, as a stream of Config.KeptProtocols does. It blocks
@@ -94,7 +94,7 @@ func (m *Mesh) acceptLoop(ctx context.Context, protocol string, to chan<- accept
 			continue
 		}
 		select {
-		case to <- accepted{&session{Conn: conn, mesh: m, with: from, done: m.paths.InUse(from)}, from}:
+		case to <- accepted{&session{Stream: conn.(*quicnet.Stream), mesh: m, with: from, done: m.paths.InUse(from)}, from}:
 		case <-ctx.Done():
 			conn.Close()
 			return
@@ -122,7 +122,7 @@ func (m *Mesh) dialSelf(ctx context.Context, protocol string) (net.Conn, error) 
 
 // session is a stream whose member is in use until it is closed.
 type session struct {
-	net.Conn
+	*quicnet.Stream
 	mesh *Mesh
 	with identity.NodeID
 	done func()
@@ -133,39 +133,27 @@ func (s *session) Write(p []byte) (int, error) {
 	if len(p) > 0 {
 		s.mesh.paths.Wrote(s.with)
 	}
-	return s.Conn.Write(p)
+	return s.Stream.Write(p)
 }
 
 // IsMetered reports whether either end is on a line that is paid by the byte.
 func (s *session) IsMetered() bool { return s.mesh.IsMetered(s.with) }
 
-// RoundTrip returns the latest round trip of the stream, with the time in queues. It takes no lock.
-func (s *session) RoundTrip() time.Duration { return s.Conn.(*quicnet.Stream).RoundTrip() }
-
 // Gap returns how far apart small writes should be, because the line to the member is full; 0: it is
 // free. Each call measures, so a writer calls it often. It does not wait for the network.
 func (s *session) Gap() time.Duration {
-	return s.mesh.paths.Quality.Observe(s.with, s.Conn.(*quicnet.Stream).Sample())
+	return s.mesh.paths.Quality.Observe(s.with, s.Sample())
 }
 
 // IsCongested reports whether the line to the member is full, but has brought a datagram within a time. A silent
 // stream then most likely waits for a lost packet.
 func (s *session) IsCongested(within time.Duration) bool {
-	quality, sample := s.mesh.paths.Quality, s.Conn.(*quicnet.Stream).Sample()
-	return quality.Silence(s.with) < within && (sample.HasQueue() || quality.IsFull(s.with))
+	quality := s.mesh.paths.Quality
+	return quality.Silence(s.with) < within && (s.Sample().HasQueue() || quality.IsFull(s.with))
 }
 
 // Close ends both directions.
 func (s *session) Close() error {
 	s.done()
-	return s.Conn.Close()
-}
-
-// CloseWrite ends the direction to the other side.
-func (s *session) CloseWrite() error {
-	c, ok := s.Conn.(interface{ CloseWrite() error })
-	if !ok {
-		return errors.ErrUnsupported
-	}
-	return c.CloseWrite()
+	return s.Stream.Close()
 }
