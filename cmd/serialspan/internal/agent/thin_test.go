@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"net"
 	"regexp"
 	"slices"
 	"strconv"
@@ -11,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/seeds"
@@ -66,6 +69,65 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 	}
 }
 
+// attach restarts the desk with an attachment of the meter. Its port is taken, because a listener would stop virtual time.
+func (w *thinWorld) attach() {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { taken.Close() })
+	w.desk.stop()
+	w.desk.change = func(c *configs.Config) {
+		c.Attachments = []client.AttachmentSpec{{Device: "meter", TCP: taken.Addr().String()}}
+	}
+	w.start(w.desk)
+}
+
+// An open takes one round trip, and a handshake 2 s more at 32 kbit/s. The news of the open follows later.
+func TestOpenOnAThinLine(t *testing.T) {
+	restartOwner := func(w *thinWorld) { w.shed.crash(); w.start(w.shed) }
+	cut := func(w *thinWorld) {
+		w.line.Set(meshtest.Shape{Loss: 1})
+		time.Sleep(time.Minute)
+		w.line.Set(meshtest.Shape{Delay: w.scene.roundTrip / 2})
+	}
+	for name, test := range map[string]struct {
+		metered, isReady bool
+		steps            []func(*thinWorld)
+	}{
+		"attached":                  {false, true, []func(*thinWorld){(*thinWorld).attach}},
+		"the owner has restarted":   {false, true, []func(*thinWorld){(*thinWorld).attach, restartOwner}},
+		"after a cut":               {false, true, []func(*thinWorld){(*thinWorld).attach, cut}},
+		"metered and opened before": {true, true, nil},
+		"metered and only attached": {true, false, []func(*thinWorld){(*thinWorld).attach}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := mobile(thinDirect, 32000)
+				s.metered = test.metered
+				w := newThinWorld(t, s, 1)
+				w.program.Close()
+				for _, step := range test.steps {
+					time.Sleep(time.Minute)
+					step(w)
+				}
+				time.Sleep(100 * time.Second)
+				w.throttle()
+				began := time.Now()
+				if w.open(); time.Since(began) < time.Second != test.isReady {
+					t.Errorf("the open takes %v", time.Since(began))
+				}
+				time.Sleep(time.Second)
+				isFree := w.desk.resolves("meter")
+				if test.isReady && !isFree() {
+					t.Error("the news of the open has not waited")
+				}
+				w.net.WaitFor(10*time.Second, "the news of the open", func() bool { return !isFree() })
+			})
+		})
+	}
+}
+
 // The hosts have no connection when the program opens the device. The short queue holds no half of a full packet.
 func TestHostsConnectOnAThinLine(t *testing.T) {
 	short := mobile(thinDirect, 32000)
@@ -74,7 +136,9 @@ func TestHostsConnectOnAThinLine(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newThinWorld(t, s, 1)
 			w.program.Close()
-			time.Sleep(190 * time.Second) // until the hosts know that the line loses nothing; see docs/mobile.md
+			w.desk.stop() // that ends the connection of the session
+			w.start(w.desk)
+			time.Sleep(190 * time.Second) // until the hosts know that the line loses nothing
 			w.throttle()
 			began := time.Now()
 			w.open()
@@ -241,7 +305,15 @@ func (s thinScene) lossLeavesRoom() bool {
 	return 2*s.payload()*roundTrip*math.Sqrt(2*s.loss) <= 1.22*packetBits
 }
 
-// TestThinLines throttles a line while a stream begins. Nothing is hung up, and the delay does not grow.
+// isPromised reports whether docs/performance.md promises that the session stays and its delay is level.
+func (s thinScene) isPromised() bool {
+	const packetBits = 1500 * 8
+	isLossyWebSocket := s.path == thinWebSocket && s.loss > 0
+	return s.rate >= 32000 && float64(s.rate)*s.queue.Seconds() >= packetBits && s.isInReach() && !isLossyWebSocket
+}
+
+// TestThinLines throttles a line while a stream begins. Where that is promised, nothing is hung up, and the delay does
+// not grow. On any line, the pieces arrive once and in order, and none is missing without a counted gap or a hang-up.
 func TestThinLines(t *testing.T) {
 	for seed := range seeds.Few(t, 4) {
 		s := randomThinScene(rand.New(rand.NewPCG(seed, 0)))
@@ -259,12 +331,16 @@ func TestThinLines(t *testing.T) {
 					return time.Hour // most have not arrived
 				}
 				early, late := median(quarter), median(3*quarter)
-				t.Logf("%v: in reach %v, %d resumes, delay %v and then %v", s, s.isInReach(), w.program.Status().Resumed, early, late)
-				if _, isWhole := got.count(); got.hungUp() != nil || !isWhole {
-					t.Fatalf("%v: whole %v; %v", s, isWhole, got.hungUp())
+				t.Logf("%v: promised %v, %d resumes, delay %v and then %v", s, s.isPromised(), w.program.Status().Resumed, early, late)
+				if s.isPromised() && (got.hungUp() != nil || late == time.Hour || late > early+s.queue+s.roundTrip) {
+					t.Errorf("%v: the delay goes from %v to %v; %v", s, early, late, got.hungUp())
 				}
-				if s.isInReach() && (late == time.Hour || late > early+s.queue+s.roundTrip) {
-					t.Errorf("%v: the delay grows from %v to %v", s, early, late)
+				w.line.Set(meshtest.Shape{})
+				time.Sleep(quarter)
+				n, isWhole := got.count()
+				hasGap, isCutShort := w.program.Status().Gaps > 0, n < int(4*quarter/pieceEvery) && got.hungUp() == nil
+				if !got.isInOrder() || hasGap && s.isPromised() || !hasGap && (!isWhole || isCutShort) {
+					t.Errorf("%v: %d pieces have arrived, in order: %v, whole: %v; a gap is counted: %v", s, n, got.isInOrder(), isWhole, hasGap)
 				}
 			})
 		})

@@ -225,6 +225,18 @@ func (a *arrivals) count() (n int, isWhole bool) {
 	return len(a.pieces), true
 }
 
+// isInOrder reports whether no piece has arrived twice or after a later one.
+func (a *arrivals) isInOrder() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := 1; i < len(a.pieces); i++ {
+		if a.pieces[i].number <= a.pieces[i-1].number {
+			return false
+		}
+	}
+	return true
+}
+
 // stream sends the scene's pieces for a time, on a goroutine of its own. It returns what the other end gets.
 func (w *thinWorld) stream(lasts time.Duration) *arrivals {
 	got, to := newArrivals(), io.Writer(w.device)
