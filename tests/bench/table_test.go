@@ -126,9 +126,7 @@ const programMB = 27
 
 // targets are the budgets that docs/performance.md lists.
 var targets = []target{
-	{what: "16 B median, own tunnel × plain ser2net", chain: chainTunnel, to: chainPlain, measure: "rt16_p50", bound: 1.3},
-	{what: "16 B median, own tunnel × ser2net with TLS", chain: chainTunnel, to: chainTLS, measure: "rt16_p50", bound: 1},
-	{what: "16 B median, own tunnel × wireguard-go", chain: chainTunnel, to: chainWireGuard, measure: "rt16_p50", bound: 0.6},
+	{what: "16 B median, own tunnel × ser2net with TLS", chain: chainTunnel, to: chainTLS, measure: "rt16_p50", bound: 1.5},
 	{what: "16 B median, run × an attachment's PTY", chain: chainRun, to: chainTunnel, measure: "rt16_p50", bound: 1.3},
 	{what: "paced p99, own tunnel, 5 % lost each way", chain: chainTunnel, measure: "paced_lost5_p99", bound: 0.005},
 	{what: "paced p99, own tunnel, 10 % lost each way", chain: chainTunnel, measure: "paced_lost10_p99", bound: 0.01},
@@ -178,9 +176,9 @@ func targetTable(w io.Writer, s *samples) {
 
 func TestTargetTable(t *testing.T) {
 	s := &samples{}
-	for round, v := range []float64{1.2, 1.4, 1.3} { // the median is just reached
+	for round, v := range []float64{1.4, 1.6, 1.5} { // the median is just reached
 		s.add(chainTunnel, "rt16_p50", round, v, "s")
-		s.add(chainPlain, "rt16_p50", round, 1, "s")
+		s.add(chainTLS, "rt16_p50", round, 1, "s")
 		s.add(chainTunnel, "echo", round, 2, "B/s")
 		s.add(chainPlain, "echo", round, 1, "B/s")
 	}
@@ -189,7 +187,7 @@ func TestTargetTable(t *testing.T) {
 	targetTable(&text, s)
 	got := strings.Join(strings.Fields(text.String()), " ")
 	for _, want := range []string{
-		"plain ser2net 1.300 ≤ 1.300 reached 1.200 … 1.400",
+		"with TLS 1.500 ≤ 1.500 reached 1.400 … 1.600",
 		"plain ser2net 2.000 ≥ 2.500 NOT reached 2.000 … 2.000",
 		"idle 11.0 MB ≤ 10.0 MB NOT reached",
 	} {
