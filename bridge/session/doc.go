@@ -74,7 +74,8 @@
 // # Full and metered lines
 //
 // On a free line, bytes leave at once. While Pace has a gap, bytes wait until that long after the last
-// ones, unless the peer has acknowledged everything. On a metered line, the bytes of a stream wait for up
+// ones, unless the peer has acknowledged everything. The first second of a request or answer does not wait either:
+// pauses would tear it, and the queue may be that of others. On a metered line, the bytes of a stream wait for up
 // to 100 ms. A full packet, a control and bytes of End.WriteWithin never wait, and take earlier bytes
 // along. ACKs and PINGs wait with the bytes. The receiver needs to know nothing of this. With a gap, a sender
 // also limits its unacknowledged bytes (flight.go), and an owner waits longer for an ACK if no bytes have an age limit.
