@@ -81,3 +81,16 @@ func TestKeptConnectionDeliversNothingAfterACut(t *testing.T) {
 		})
 	}
 }
+
+// The path's return ends the connection that was kept, so a stream must wait for a new one.
+func TestFirstStreamAfterACut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, desk, shed := connected(t, meshtest.Options{})
+		net.SetLink(desk, shed, meshtest.Link{Loss: 1})
+		time.Sleep(10 * time.Minute)
+		net.SetLink(desk, shed, distant)
+		if err := desk.Ping(t.Context(), shed.Self(), 1, 0, func(mesh.Pong) bool { return true }); err != nil {
+			t.Error(err)
+		}
+	})
+}
