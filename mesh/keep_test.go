@@ -48,7 +48,7 @@ func TestWhatEndsAKeptConnection(t *testing.T) {
 				if err == nil {
 					conn.Close()
 				}
-				if isKept := err == nil && time.Since(began) == 0; isKept != (cause == "nothing") {
+				if isKept := err == nil && time.Since(began) == 0; isKept != (cause == "nothing" || cause == "a rotation") {
 					t.Errorf("a dial takes %v: %v", time.Since(began), err)
 				}
 			})

@@ -56,8 +56,7 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 // as Dial does. It does nothing across a metered line, if there is such a connection, or if the member's
 // version keeps none. A failed attempt is repeated only after the path or the member has come back.
 //
-// The connection ends with an outage, a restart, a removal or a new cluster secret, so call Connect again
-// from time to time.
+// The connection ends with an outage, a restart or a removal, so call Connect again from time to time.
 func (m *Mesh) Connect(ctx context.Context, id identity.NodeID) error {
 	if _, known := m.roster.Get(id); !known || id == m.self || m.trust.IsRemoved(id) || m.IsMetered(id) {
 		return nil

@@ -26,15 +26,12 @@ const (
 
 // keeping is the state of a connection that may outlast Config.IdleTimeout; Net.mu guards it.
 type keeping struct {
-	isMarked   bool          // it has carried a stream of keepProtocol or Config.KeptProtocols
-	isReleased bool          // see Net.Release
-	lag        time.Duration // its age here minus its age at the peer, by the last header
+	isKept bool          // it has carried a stream of keepProtocol or Config.KeptProtocols
+	lag    time.Duration // its age here minus its age at the peer, by the last header
 
 	received, sent uint64    // packets, at the last look that found a new one received
 	silentSince    time.Time // that look, or the last one that found the connection at rest
 }
-
-func (k *keeping) isKept() bool { return k.isMarked && !k.isReleased }
 
 // Connect makes sure of a kept connection to a member, and blocks as Dial does. It sends nothing if there is
 // one, or if the member is known to keep none. After a failure it also sends nothing, until Renew is called or
@@ -43,7 +40,7 @@ func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
 	n.mu.Lock()
 	p := n.peer(node)
 	c, ok := p.pair.current()
-	isReady := ok && c.keeping.isMarked && !n.isExpiring(c)
+	isReady := ok && c.keeping.isKept && !n.isExpiring(c)
 	isDue := !isReady && !p.hasTried && !p.keepsNone
 	p.hasTried = p.hasTried || isDue
 	n.mu.Unlock()
@@ -57,36 +54,24 @@ func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
 	return stream.Close()
 }
 
-// Release keeps none of the present connections any longer. Their streams go on, and each connection ends after
-// Config.IdleTimeout of silence.
-func (n *Net) Release() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, p := range n.peers {
-		for _, e := range p.pair.connections {
-			e.connection.keeping.isReleased = true
-		}
-	}
-}
-
 // mark notes the protocol of a stream on a connection. mu is held.
 func (n *Net) mark(c *connection, protocol string) {
 	if c.mayRest && (protocol == keepProtocol || slices.Contains(n.cfg.KeptProtocols, protocol)) {
-		c.keeping.isMarked = true
+		c.keeping.isKept = true
 	}
 }
 
 // isDormant reports whether a connection has had no stream for so long that it exists only because it is kept. Its
 // round trip is out of date then. mu is held.
 func (n *Net) isDormant(c *connection) bool {
-	return c.keeping.isMarked && c.streams == 0 && time.Since(c.usedAt) >= n.cfg.IdleTimeout
+	return c.keeping.isKept && c.streams == 0 && time.Since(c.usedAt) >= n.cfg.IdleTimeout
 }
 
 // isExpiring reports whether the peer may have ended an unused connection by the time that a new stream
 // arrives. The timers of both sides differ. mu is held.
 func (n *Net) isExpiring(c *connection) bool {
 	timeout := n.cfg.IdleTimeout
-	if c.keeping.isKept() {
+	if c.keeping.isKept {
 		timeout = keptFor
 	}
 	margin := timeout/30 + c.roundTrip()
@@ -129,7 +114,7 @@ func (c *connection) silence() time.Duration {
 		k.received, k.sent = stats.PacketsReceived, stats.PacketsSent
 	}
 	// One packet may acknowledge the peer's last one. More are repeats that get no answer.
-	isAtRest := k.isKept() && c.streams == 0 && stats.PacketsSent <= k.sent+1
+	isAtRest := k.isKept && c.streams == 0 && stats.PacketsSent <= k.sent+1
 	if isHeard || isAtRest {
 		k.silentSince = time.Now()
 	}

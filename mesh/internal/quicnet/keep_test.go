@@ -142,21 +142,6 @@ func TestHeldUpStreamIsRefused(t *testing.T) {
 	}
 }
 
-func TestReleasedConnectionEndsAfterItsStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, a, b := keptPair(t)
-		c := dial(t, a, b)
-		a.Release()
-		for range 10 {
-			time.Sleep(10 * time.Second)
-			roundTrip(t, c, "still here")
-		}
-		c.Close()
-		time.Sleep(34 * time.Second)
-		wantConnections(t, 0, a, b)
-	})
-}
-
 func TestConnectTriesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hub, a, b := two(t)
