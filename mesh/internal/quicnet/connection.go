@@ -88,7 +88,7 @@ func (n *Net) add(c *connection, a *attempt) {
 		}
 		p.attempt = nil
 	}
-	p.hasTried, p.keepsNone = false, !c.mayRest
+	p.isFutile = !c.mayRest
 	lost := p.pair.add(c, c.key)
 	n.drainOthers(p)
 	n.wg.Go(func() { n.serve(c) })
@@ -172,7 +172,6 @@ func (n *Net) serve(c *connection) {
 	n.mu.Lock()
 	p := n.peer(c.node)
 	p.pair.remove(c)
-	p.hasTried = false
 	n.mu.Unlock()
 	n.log.Debug("connection down", "node", c.node, "round", c.key.round, "err", endError(c))
 }

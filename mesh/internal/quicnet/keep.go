@@ -34,17 +34,15 @@ type keeping struct {
 }
 
 // Connect makes sure of a kept connection to a member, and blocks as Dial does. It sends nothing if there is
-// one, or if the member is known to keep none. After a failure it also sends nothing, until Renew is called or
-// a connection to the member has begun or ended. So it may be called often.
+// one. After a failed dial, or a connection to a member that keeps none, it sends nothing until Renew is called or
+// there is a new connection. So it may be called often.
 func (n *Net) Connect(ctx context.Context, node identity.NodeID) error {
 	n.mu.Lock()
 	p := n.peer(node)
 	c, ok := p.pair.current()
-	isReady := ok && c.keeping.isKept && !n.isExpiring(c)
-	isDue := !isReady && !p.hasTried && !p.keepsNone
-	p.hasTried = p.hasTried || isDue
+	needsNothing := p.isFutile || ok && (!c.mayRest || c.keeping.isKept && !n.isExpiring(c))
 	n.mu.Unlock()
-	if !isDue {
+	if needsNothing {
 		return nil
 	}
 	stream, err := n.Dial(ctx, node, keepProtocol)
