@@ -23,7 +23,7 @@
 //	GET    /v1/sessions                        {"sessions": [Session…]}
 //	GET    /v1/events[?device=NAME[@NODE]]     {"events": [Event…]}
 //	GET    /v1/resolve?name=NAME[@NODE]        Resolution
-//	POST   /v1/connect?name=NAME[@NODE]        Resolution; connects to the device's host ahead of an open
+//	POST   /v1/connect?node=NAME               {}; connects to a member ahead of an open
 //	POST   /v1/events                          use.Incident → {}; see "Sessions of programs"
 //	POST   /v1/ping?node=NAME                  Pong
 //	POST   /v1/sizes                           {"paths": [PathSize…]}; takes up to 8 s

@@ -10,14 +10,13 @@ import (
 const connectEvery = time.Minute
 
 // keepConnections has the agent connect to the hosts of the claimed devices, until ctx is done. So a pod's open needs no
-// handshake.
+// handshake. The SerialDevices name these hosts; a question for the agent's devices would ping metered members.
 func (p *Plugin) keepConnections(ctx context.Context) {
-	query := p.known.Query(p.agent)
 	for {
 		for _, s := range p.attacher.Statuses() {
 			// Errors are ignored: an older agent refuses the request, and the pod's open reports all others.
-			if name, err := query(ctx, s.Device); err == nil {
-				_ = p.agent.Connect(ctx, name)
+			if d, _, _ := p.known.Get(s.Device); d.Status.NodeID != "" {
+				_ = p.agent.Connect(ctx, d.Status.NodeID)
 			}
 		}
 		select {

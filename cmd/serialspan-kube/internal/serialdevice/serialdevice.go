@@ -157,7 +157,8 @@ func (s Store) All() (all []SerialDevice, failed error) {
 	return all, failed
 }
 
-func (s Store) get(name string) (d SerialDevice, found bool, err error) {
+// Get returns the device of a name.
+func (s Store) Get(name string) (d SerialDevice, found bool, err error) {
 	object, found, err := s.informer.GetStore().GetByKey(name)
 	if found {
 		d, err = read(object)

@@ -145,7 +145,7 @@ func (s Store) Query(agent *client.Client) func(ctx context.Context, name string
 		if len(named) == 0 {
 			return "", fmt.Errorf("no member of the cluster publishes device %q; see: kubectl describe serialdevice %s", name, name)
 		}
-		d, known, err := s.get(name)
+		d, known, err := s.Get(name)
 		switch {
 		case err != nil:
 			return "", err

@@ -86,6 +86,17 @@ func (w *thinWorld) attach() {
 // An open takes one round trip, and a handshake 2 s more at 32 kbit/s. The news of the open follows later.
 func TestOpenOnAThinLine(t *testing.T) {
 	restartOwner := func(w *thinWorld) { w.shed.crash(); w.start(w.shed) }
+	offer := func(w *thinWorld) {
+		w.desk.change = offering("desk", []string{"meter"}).change
+		w.restart(w.desk)
+	}
+	claim := func(w *thinWorld) { // as the plugin does for a pod
+		w.restart(w.desk)
+		time.Sleep(time.Minute)
+		if err := w.desk.Connect(w.t.Context(), w.shed.Status().ID.String()); err != nil {
+			w.t.Error(err)
+		}
+	}
 	cut := func(w *thinWorld) {
 		w.line.Set(meshtest.Shape{Loss: 1})
 		time.Sleep(time.Minute)
@@ -96,6 +107,8 @@ func TestOpenOnAThinLine(t *testing.T) {
 		steps            []func(*thinWorld)
 	}{
 		"attached":                  {false, true, []func(*thinWorld){(*thinWorld).attach}},
+		"offered":                   {false, true, []func(*thinWorld){offer}},
+		"claimed":                   {false, true, []func(*thinWorld){claim}},
 		"the owner has restarted":   {false, true, []func(*thinWorld){(*thinWorld).attach, restartOwner}},
 		"after a cut":               {false, true, []func(*thinWorld){(*thinWorld).attach, cut}},
 		"metered and opened before": {true, true, nil},

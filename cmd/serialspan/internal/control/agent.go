@@ -40,6 +40,8 @@ type Cluster interface {
 	AwaitStart(ctx context.Context)
 	// Ping measures the path to the member with this name, alias or NodeID.
 	Ping(ctx context.Context, node string) (client.Pong, error)
+	// Connect makes a kept connection to such a member, ahead of a program's open.
+	Connect(ctx context.Context, node string) error
 	// Invite makes an invitation to the cluster.
 	Invite() (client.Invitation, error)
 	// RotateSecret begins to rotate the cluster secret, and returns the new key number. Status
@@ -84,8 +86,6 @@ type Consumer interface {
 	// Accept makes this machine use the device that has the name now, whichever device it used
 	// under that name before.
 	Accept(name string) (client.Resolution, error)
-	// Connect is Resolve, but also connects to the device's owner ahead of a program's open.
-	Connect(ctx context.Context, name string) (client.Resolution, error)
 	Attachments() []client.Attachment
 	// Attach makes an attachment. spec has been checked, apart from its device. Attach returns when
 	// the PTY or listener is there. It doesn't wait for the device. CallerOf(ctx) is the caller.

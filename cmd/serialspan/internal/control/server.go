@@ -216,7 +216,13 @@ func (s *server) byName(verb string, do func(name string) (client.Resolution, er
 }
 
 func (s *server) connect(w http.ResponseWriter, r *http.Request) {
-	s.byName("connect to", func(name string) (client.Resolution, error) { return s.config.Agent.Connect(r.Context(), name) })(w, r)
+	if err := s.config.Agent.Connect(r.Context(), r.URL.Query().Get("node")); err != nil {
+		refuse(w, err)
+		return
+	}
+	answer(w, struct {
+		API string `json:"api"`
+	}{client.Version})
 }
 
 func (s *server) ping(w http.ResponseWriter, r *http.Request) {

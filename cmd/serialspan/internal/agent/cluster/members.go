@@ -135,6 +135,18 @@ func (c *Cluster) Answers(ctx context.Context, node identity.NodeID) bool {
 	return c.Mesh.Ping(ctx, node, 1, 0, func(mesh.Pong) bool { return true }) == nil
 }
 
+// Connect implements control.Cluster.
+func (c *Cluster) Connect(ctx context.Context, node string) error {
+	m, err := c.member(ctx, node)
+	if err != nil {
+		return err
+	}
+	if err := c.Mesh.Connect(ctx, m.ID); err != nil {
+		return client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "connect to %q: %v", node, err)
+	}
+	return nil
+}
+
 // Ping implements control.Cluster.
 func (c *Cluster) Ping(ctx context.Context, node string) (client.Pong, error) {
 	m, err := c.member(ctx, node)

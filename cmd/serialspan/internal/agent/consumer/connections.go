@@ -3,8 +3,6 @@ package consumer
 import (
 	"context"
 	"time"
-
-	"github.com/serialspan/serialspan/bridge/client"
 )
 
 const (
@@ -15,13 +13,11 @@ const (
 	connectEvery = 30 * time.Second
 )
 
-// Connect implements control.Consumer.
-func (c *Consumer) Connect(ctx context.Context, name string) (client.Resolution, error) {
-	found, err := c.Resolve(name)
-	if err == nil {
-		err = c.mesh.Connect(ctx, found.Device.NodeID)
+// connect connects to the owner of a device. It ignores errors, because the open of a program dials again and reports them.
+func (c *Consumer) connect(ctx context.Context, device string) {
+	if found, err := c.Resolver.Resolve(device); err == nil {
+		_ = c.mesh.Connect(ctx, found.Owner)
 	}
-	return found, err
 }
 
 // keepConnections connects to the owners of the devices that this host has attached or offers, until ctx is done. So a
@@ -35,12 +31,11 @@ func (c *Consumer) keepConnections(ctx context.Context) {
 			return
 		case <-time.After(connectPause):
 		}
-		// Errors are ignored, because the open of a program dials again and reports them.
 		for _, x := range c.AttachmentSet.Places() {
-			_, _ = c.Connect(ctx, x.Device)
+			c.connect(ctx, x.Device)
 		}
 		for _, s := range c.Offers.Statuses() {
-			_, _ = c.Connect(ctx, s.Offer.Device)
+			c.connect(ctx, s.Offer.Device)
 		}
 		select {
 		case <-ctx.Done():

@@ -262,10 +262,8 @@ func (a *Agent) Resolve(name string) (client.Resolution, error) {
 // Accept finds a device as Resolve does.
 func (a *Agent) Accept(name string) (client.Resolution, error) { return a.Resolve(name) }
 
-// Connect only resolves the name.
-func (a *Agent) Connect(_ context.Context, name string) (client.Resolution, error) {
-	return a.Resolve(name)
-}
+// Connect does nothing.
+func (a *Agent) Connect(context.Context, string) error { return nil }
 
 // AcceptBoard finds the recorded board.
 func (a *Agent) AcceptBoard() (bool, error) { return false, nil }
