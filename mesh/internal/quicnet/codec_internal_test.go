@@ -3,11 +3,13 @@ package quicnet
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/binary"
 	"encoding/hex"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -46,6 +48,24 @@ func FuzzHeader(f *testing.F) {
 		if back, err := parseHeader([headerSize]byte(again)); err != nil || back != name {
 			t.Fatalf("%q came back as %q, %v", name, back, err)
 		}
+	})
+}
+
+// Any age is judged, and only one that fits the connection's own is on time.
+func FuzzAge(f *testing.F) {
+	const day = 24 * 60 * 60
+	for _, seconds := range []uint32{0, day - 16, day - 9, day, day + 9, day + 16, 1<<32 - 1} { // 9 s a day are 100 ppm
+		f.Add(seconds)
+	}
+	f.Fuzz(func(t *testing.T, seconds uint32) {
+		synctest.Test(t, func(t *testing.T) {
+			c := &connection{since: time.Now()}
+			time.Sleep(day * time.Second)
+			isLate := c.isLate([ageSize]byte(binary.BigEndian.AppendUint32(nil, seconds)))
+			if isLate != (seconds < day-15 || seconds > day+15) {
+				t.Errorf("an age of %d s after a day is late: %v", seconds, isLate)
+			}
+		})
 	})
 }
 
