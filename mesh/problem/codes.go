@@ -129,6 +129,7 @@ const (
 	ModbusUnitLate    Code = "modbus-unit-late"
 	ModbusUnitZero    Code = "modbus-unit-zero"
 	ModbusUnitSilent  Code = "modbus-unit-silent"
+	ModbusMisfit      Code = "modbus-misfit"
 	ModbusDamaged     Code = "modbus-damaged"
 	ModbusUnsent      Code = "modbus-unsent"
 	ModbusMixedUp     Code = "modbus-mixed-up"
