@@ -211,18 +211,37 @@ func TestModbusServerLosesItsConnection(t *testing.T) {
 			}
 		}
 		g.wantValue(program, 1, 1, soon)
-		g.ask(program, readRegister(1, 100), 200*time.Millisecond)
-		g.wantValue(program, 1, 2, soon) // without a wait for the timeout
-		wantDials(2)
-		g.ask(program, readRegister(1, 101), 11*time.Second)
-		wantDials(2)
-		g.ask(program, readRegister(1, 3), 11*time.Second)
-		g.wantValue(program, 1, 4, soon)
+		g.pass(time.Second)
+		g.ask(program, readRegister(1, 100), time.Second) // it is sent twice
+		g.wantValue(program, 1, 2, 5*soon)                // without a wait for the timeout
 		wantDials(3)
-		for range 20 { // a unit that sleeps behind a gateway costs one connection
+		g.ask(program, readRegister(1, 101), 11*time.Second)
+		wantDials(3)
+		g.ask(program, readRegister(1, 3), 11*time.Second)
+		g.wantValue(program, 1, 4, 5*soon)
+		wantDials(4)
+		for range 20 { // a server that stays silent gets a new connection after each 20 s
 			g.ask(program, readRegister(1, 101), 11*time.Second)
 		}
-		wantDials(4)
+		wantDials(14)
+		g.pass(time.Hour) // but only while it is asked
+		wantDials(14)
+	})
+}
+
+// TestModbusServerAnswerThatDoesNotCount: status shows the answer, and does not advise another mode.
+func TestModbusServerAnswerThatDoesNotCount(t *testing.T) {
+	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, _ []byte) { _, _ = conn.Write(modbus.TCP(0, registerValue(7, 42))) }}
+	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
+		program := g.program()
+		for range 12 {
+			if got := g.ask(program, readRegister(1, 0), 11*time.Second); len(got) > 0 {
+				t.Fatalf("the program got % x", got)
+			}
+		}
+		if got := g.problems(); !strings.Contains(got, `"00 00 00 00 00 05 07 03 02 00 2a"`) || !strings.Contains(got, "names unit 7") || strings.Contains(got, "\n") {
+			t.Errorf("problems %q", got)
+		}
 	})
 }
 

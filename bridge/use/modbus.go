@@ -17,6 +17,9 @@ type ModbusCounts = consumer.Counts
 // IsModbus reports whether the owner has said that the device is a Modbus bus.
 func (u *Use) IsModbus() bool { return u.requests.grant.Load() == granted }
 
+// IsModbusServer reports whether the owner has said that the device of u is a Modbus TCP server.
+func IsModbusServer(u *Use) bool { return u.requests.known().Server }
+
 // AskModbus is ModbusClient.Ask, for a use that has only one client.
 func (u *Use) AskModbus(frame []byte, done func(answer []byte)) {
 	u.requests.askNumbered(0, frame, done)
@@ -52,7 +55,8 @@ func (q *requests) askNumbered(client uint64, frame []byte, done func(answer []b
 	}})
 }
 
-// Leave cancels the client's reads that are not sent yet. Its writes stay.
+// Leave cancels the client's reads that are not sent yet. Its writes stay. A Modbus TCP server may get the
+// next request before it has answered the client's read.
 func (c *ModbusClient) Leave(u *Use) {
 	if number := c.number.Load(); number != 0 {
 		u.requests.cancelReads(number)

@@ -44,8 +44,9 @@ type bus struct {
 	timer   *time.Timer
 	counts  unitCounts
 	mode    gatewayMode
-	opened  int64 // core.opens at the last step
-	leaving bool  // the port may still hold bytes of the last request
+	opened  int64         // core.opens at the last step
+	leaving bool          // the port may still hold bytes of the last request
+	hadPort time.Duration // the last step at which there was a port
 	// withdrawAt is when these bytes are taken back, because they are a write that would be late.
 	withdrawAt time.Duration
 	settling   bool // no more requests are sent
@@ -77,10 +78,10 @@ func (b *bus) configure(w *Want) {
 		}
 	}
 	b.queue.Config = w.busConfig()
-	b.chooseWire(w)
 	if b.mode.path != w.Candidate.Path {
-		b.mode = gatewayMode{path: w.Candidate.Path}
+		b.mode, b.queue.Wire = gatewayMode{path: w.Candidate.Path}, nil
 	}
+	b.chooseWire(w)
 }
 
 // receive takes bytes from the port.
@@ -106,7 +107,9 @@ func (b *bus) step(change func(now time.Duration)) {
 	switch {
 	case b.settling:
 		b.queue.Expire(now, modbus.Never)
-	case b.slot.Current() == nil:
+	case b.slot.Current() != nil:
+		b.hadPort = now
+	case !b.queue.Config.Server || now >= b.hadPort+awayPatience: // some servers close after each answer
 		b.queue.Expire(now, now-awayPatience)
 	}
 	report, wake := b.queue.Step(now, b.write)
@@ -211,23 +214,33 @@ func (w *Want) isModbusServer() bool { return profile.IsModbusTCP(w.Candidate.Pa
 // chooseWire gives the queue the framing of the device's address. mu is held.
 func (b *bus) chooseWire(w *Want) {
 	if !w.isModbusServer() {
-		b.queue.Wire = nil
 		return
 	}
 	wire, ok := b.queue.Wire.(*modbus.ServerWire)
 	if !ok { // a gateway may still bring an answer for the previous process
-		wire = &modbus.ServerWire{Number: uint16(rand.Uint32())}
+		wire = modbus.NewServerWire(&b.queue.Config, uint16(rand.Uint32()))
 	}
-	wire.ConnectPause, wire.Pause = w.Rule.Modbus.ConnectPause, w.Rule.Modbus.Pause
+	wire.ConnectPause = w.Rule.Modbus.ConnectPause
 	b.queue.Wire = wire
 }
 
 // redialIfStuck ends the connection to a server that has stopped answering on it. mu is held.
 func (b *bus) redialIfStuck() {
 	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
-	if port, ok := b.slot.Current().(*gateway.Port); ok && isServer && wire.IsStuck() && b.opens.Load() == b.opened {
+	if port, ok := b.slot.Current().(*gateway.Port); ok && isServer && wire.NeedsRedial() && b.opens.Load() == b.opened {
 		port.Reset()
 	}
+}
+
+// isOneShot reports whether the device is a server that closes the connection after each answer.
+func (b *bus) isOneShot() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.queue == nil {
+		return false
+	}
+	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
+	return isServer && wire.IsOneShot()
 }
 
 // UnitTotals counts the requests for one Modbus unit since its device was published. Each request that has
@@ -340,6 +353,10 @@ func describeHeard(h modbus.Heard) string {
 		return fmt.Sprintf("unit %d answers the other master after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
 	case modbus.HeardStray:
 		return fmt.Sprintf("unit %d answers no known request: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
+	case modbus.HeardUnasked:
+		return fmt.Sprintf("unit %d sends function %d by itself: %s", h.Frame[0], h.Frame[1], modbus.DescribeAnswer(h.Frame))
+	case modbus.HeardMisfit, modbus.HeardUnsure:
+		return "the answer does not count: it " + h.Why
 	case modbus.HeardAtZero:
 		return fmt.Sprintf("unit %d answers a broadcast: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
 	}
@@ -398,6 +415,8 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 			f.Took.Round(10*time.Millisecond), b.queue.Config.AnswerTimeout(), (f.Took+f.Took/4).Truncate(time.Second)+time.Second)
 	case modbus.AnswersAtZero:
 		return problem.New(problem.ModbusUnitZero, unit, `it answers requests to unit 0, and no program gets these answers; ask it by its own address, or write "modbus: {unit_zero: answers}" in the device's rule`)
+	case modbus.Misfit:
+		return problem.Newf(problem.ModbusMisfit, unit, `a request (%s) got the answer "% .20x", which no program gets: it %s`, modbus.DescribeRequest(f.Request), f.Answer.Frame, f.Answer.Why)
 	case modbus.Garbled:
 		return problem.Newf(problem.ModbusDamaged, unit, "its answers have been damaged for more than %v; check the line settings, the cable and its terminators, and that no other unit has its address", modbus.FailingLimit)
 	case modbus.Starved:

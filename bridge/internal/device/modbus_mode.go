@@ -51,7 +51,7 @@ func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
 // noteReport takes a step of the bus. isReopened: the step has found a new connection.
 func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master], isReopened bool) {
 	for _, h := range report.Heard {
-		m.isRight = m.isRight || h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer
+		m.isRight = m.isRight || h.Kind == modbus.HeardAnswer || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherAnswer || h.Why != ""
 	}
 	for _, r := range report.Ended {
 		if r.Outcome != modbus.TimedOut && r.Outcome != modbus.Damaged {

@@ -71,6 +71,9 @@ func (b *Bus[C]) wire() Wire {
 func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
 	e := &entry[C]{Request: r, isRead: IsRead(r.Frame), queued: now}
 	b.schedule.unitOf(e).asked = now
+	if b.current != nil && (e.replaces(b.current) || b.asksAgain(e)) {
+		b.current.isAbandoned = true
+	}
 	if !b.schedule.add(e) {
 		b.finish(now, Result[C]{Request: e.Request, Outcome: Unsent})
 	}
@@ -79,8 +82,18 @@ func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
 	})
 }
 
-// Cancel ends the waiting requests for which is returns true.
+// asksAgain reports whether a new request shows that a Modbus TCP client has given up the one under way. Client 0
+// may be several programs.
+func (b *Bus[C]) asksAgain(e *entry[C]) bool {
+	return e.Client != 0 && e.client() == b.current.client() && e.queued >= b.current.queued+LeastPatience &&
+		!slices.ContainsFunc(b.schedule.waiting, func(other *entry[C]) bool { return other.client() == e.client() })
+}
+
+// Cancel ends the waiting requests for which is returns true. Nobody waits for such a request that is under way.
 func (b *Bus[C]) Cancel(now time.Duration, is func(Request[C]) bool) {
+	if b.current != nil && is(b.current.Request) {
+		b.current.isAbandoned = true
+	}
 	b.drop(now, Cancelled, func(e *entry[C]) bool { return is(e.Request) })
 }
 
@@ -101,12 +114,16 @@ func (b *Bus[C]) Bequeath(now time.Duration, from, heir C) {
 // drop ends the waiting requests for which is returns true.
 func (b *Bus[C]) drop(now time.Duration, outcome Outcome, is func(*entry[C]) bool) {
 	for _, e := range b.schedule.take(is) {
-		b.finish(now, Result[C]{Request: e.Request, Outcome: outcome})
+		result := Result[C]{Request: e.Request, Outcome: outcome}
+		if len(e.resentFor) > 0 { // it was sent once
+			result.Outcome = TimedOut
+		}
+		b.finish(now, result)
 	}
 }
 
 // Suspect says that another process may have sent requests until this time, which it did not live to see
-// answered. An RTU bus then sends nothing while these answers may still come.
+// answered. A wire without numbers then sends nothing while these answers may still come.
 func (b *Bus[C]) Suspect(until time.Duration) { b.notBefore = until + b.Config.LateLimit() }
 
 // Receive takes bytes from the port.
@@ -118,12 +135,14 @@ func (b *Bus[C]) Delay(now time.Duration) {
 	b.wire().Delay(now)
 }
 
-// Reopen says that the port was opened again. The request under way gets no answer.
+// Reopen says that the port was opened again. The request under way gets no answer, but a server gets a
+// read once more.
 func (b *Bus[C]) Reopen(now time.Duration) {
-	if b.listen(now); b.current != nil {
-		b.end(now, b.wire().GiveUp(now), nil)
+	if b.listen(now); b.current != nil && b.Wire == nil {
+		b.giveUp(now)
 	}
 	b.wire().Reopen(now)
+	b.listen(now)
 }
 
 // SettledAt returns from when on no answer can come any more. It is Never while a request is under way.
@@ -131,7 +150,7 @@ func (b *Bus[C]) SettledAt() time.Duration {
 	switch {
 	case b.current != nil:
 		return Never
-	case b.Wire == nil:
+	case b.wire().LacksNumbers():
 		return max(b.notBefore, b.wire().SettledAt())
 	}
 	return b.Wire.SettledAt()
@@ -149,7 +168,7 @@ func (b *Bus[C]) Faults(now time.Duration) []Fault {
 func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C], wake time.Duration) {
 	b.listen(now)
 	if b.current != nil && now >= b.giveUpAt() {
-		b.end(now, b.wire().GiveUp(now), nil)
+		b.giveUp(now)
 	}
 	b.drop(now, Unsent, func(e *entry[C]) bool { return b.schedule.expiresAt(e) <= now })
 	wake = Never
@@ -168,15 +187,38 @@ func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C],
 }
 
 func (b *Bus[C]) giveUpAt() time.Duration {
-	return max(b.schedule.giveUpAt(b.Config, b.current, b.left), b.wire().BusyUntil())
+	return max(b.schedule.giveUpAt(b.Config, b.wire(), b.current, b.left), b.wire().BusyUntil())
+}
+
+func (b *Bus[C]) giveUp(now time.Duration) {
+	outcome := b.wire().GiveUp(now)
+	if b.Wire != nil {
+		b.listen(now) // a partial frame is the request's misfit
+	}
+	b.end(now, outcome, nil)
+}
+
+// resend puts the read under way back to the head of the queue, once for each cause. It ends any other request.
+func (b *Bus[C]) resend(now time.Duration, cause HeardKind) {
+	e := b.current
+	mayResend := e.isRead && !slices.Contains(e.resentFor, cause)
+	if mayResend { // that is no fault so far
+		e.misfit = Heard{}
+	}
+	if !mayResend || e.isAbandoned {
+		b.end(now, TimedOut, nil)
+		return
+	}
+	e.resentFor = append(e.resentFor, cause)
+	b.current, b.schedule.waiting = nil, slices.Insert(b.schedule.waiting, 0, e)
 }
 
 // sendNext sends a request if one is due. It returns when one may be due, unless one is under way.
 func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake time.Duration) {
-	if b.Wire == nil && now < b.notBefore {
+	w := b.wire()
+	if w.LacksNumbers() && now < b.notBefore {
 		return b.notBefore
 	}
-	w := b.wire()
 	e, wake := b.schedule.next(now, b.Config, w)
 	if e == nil {
 		return wake
@@ -200,7 +242,12 @@ func (b *Bus[C]) listen(now time.Duration) time.Duration {
 	all, wake := b.wire().Listen(now)
 	for _, h := range all {
 		b.evidence.heard(now, b.Config, h)
+		if h.Why != "" && b.current != nil {
+			b.current.misfit = h
+		}
 		switch {
+		case (h.Kind == HeardUnsure || h.Kind == HeardClose) && b.current != nil:
+			b.resend(now, h.Kind)
 		case h.Kind == HeardAnswer && b.current != nil:
 			b.end(now, Answered, h.Frame)
 		case h.Kind == HeardDamage && b.current != nil:
@@ -229,6 +276,9 @@ func (b *Bus[C]) end(now time.Duration, outcome Outcome, answer []byte) {
 	e, s, c := b.current, &b.schedule, b.Config
 	b.current = nil
 	s.endTurn(e.client())
+	if outcome != Answered && e.misfit.Why != "" {
+		b.evidence.misfit(now, e.Frame, e.misfit)
+	}
 	address, u, took := e.Frame[0], s.unitOf(e), now-b.left
 	b.learn(address, func() {
 		switch {
@@ -278,8 +328,10 @@ func (b *Bus[C]) finish(now time.Duration, r Result[C]) {
 
 // Wire is the framing below a Bus. It turns requests into bytes, and finds out which request an answer
 // belongs to. Requests and answers are RTU frames with their CRC, whatever the bytes are. One request at a
-// time is under way: from Begin until a HeardAnswer, a HeardDamage or GiveUp. A broadcast never is.
+// time is under way: from Begin until a HeardAnswer, HeardDamage, HeardUnsure, HeardClose or GiveUp. A broadcast never is.
 type Wire interface {
+	// LacksNumbers reports whether an answer does not say which request it belongs to.
+	LacksNumbers() bool
 	// FreeAt returns the earliest time at which the request may be sent. The Bus calls it only for waiting requests.
 	FreeAt(now time.Duration, request []byte) time.Duration
 	// Encode returns the bytes for the port. If the port takes nothing, no Begin follows.
@@ -296,7 +348,7 @@ type Wire interface {
 	GiveUp(now time.Duration) Outcome
 	// Delay says that the port still holds bytes of the last request.
 	Delay(now time.Duration)
-	// Reopen says that the port was opened again. No request is under way.
+	// Reopen says that the port was opened again. On a serial bus no request is under way then.
 	Reopen(now time.Duration)
 	// SettledAt returns the time after which no answer to an earlier request can arrive.
 	SettledAt() time.Duration
@@ -316,11 +368,16 @@ const (
 	HeardOtherAnswer                   // the answer to that
 	HeardStray                         // an answer to no known request
 	HeardAtZero                        // an answer to a broadcast
+	HeardUnasked                       // a frame of a vendor's function that a unit has sent by itself
+	HeardMisfit                        // a frame of a server that does not count
+	HeardUnsure                        // an answer that may be that to the request under way, or another's
+	HeardClose                         // the connection of the request under way has ended
 )
 
 // Heard is something that came from the port.
 type Heard struct {
 	Kind  HeardKind
-	Frame []byte        // an RTU frame; any bytes for HeardNoise, none for HeardDamage
+	Frame []byte        // an RTU frame; any bytes for HeardNoise, HeardMisfit and HeardUnsure, none for HeardDamage and HeardClose
 	Took  time.Duration // for HeardLate and HeardOtherAnswer: since its request
+	Why   string        // "cause; next step", if the frame may have been meant for the request under way and does not count
 }

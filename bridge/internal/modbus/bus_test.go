@@ -20,6 +20,7 @@ type bus struct {
 	events    []string
 	answer    []byte // the last
 	changes   []modbus.UnitChange
+	sent      []byte // the last bytes for the port
 }
 
 func newBus(c modbus.Config) *bus {
@@ -30,7 +31,7 @@ func newBus(c modbus.Config) *bus {
 
 func (b *bus) step() {
 	var report modbus.Report[string]
-	report, b.wake = b.Step(b.now, func([]byte) bool { return true })
+	report, b.wake = b.Step(b.now, func(p []byte) bool { b.sent = p; return true })
 	for _, r := range report.Ended {
 		if r.Outcome == modbus.Answered {
 			b.answer = r.Answer
@@ -228,6 +229,64 @@ func TestBus(t *testing.T) {
 				b.hear(50*ms, frame(other))
 			}
 		}, events: "0s send a1, 1s timeout a1"},
+		"a confirmation with another address": {play: func(b *bus) {
+			b.add("a", 1, frame("01 06 0258 0007"))
+			b.hear(10*ms, writeOf(1, 7))
+		}, events: "0s send a1, 10ms answered a1", answer: writeOf(1, 7)},
+		"another address and another value are a second master's": {play: func(b *bus) {
+			b.add("a", 1, frame("01 06 0258 0007"))
+			b.hear(10*ms, writeOf(1, 8))
+		}, events: "0s send a1, 10ms damaged a1"},
+		"another address, after a write was given up": {play: func(b *bus) {
+			b.add("a", 1, frame("01 10 0001 0001 02 0007"))
+			b.add("b", 1, frame("01 10 0002 0001 02 0007"))
+			b.hear(1010*ms, written)
+		}, events: "0s send a1, 1s timeout a1, 1.001s send b1, 2.001s timeout b1"},
+		"a doubled confirmation is not that of the next write": {play: func(b *bus) {
+			b.add("a", 1, block(1))
+			b.add("b", 1, frame("01 10 0002 0001 02 0007"))
+			b.hear(10*ms, written)
+			b.hear(10*ms, written)
+		}, events: "0s send a1, 10ms answered a1, 11ms send b1, 1.011s timeout b1"},
+		"unit 255 answers as 1": {play: func(b *bus) {
+			b.add("a", 1, readOf(255, 1, 1))
+			b.hear(10*ms, valueOf(1, 1))
+		}, events: "0s send a1, 10ms answered a1", answer: valueOf(1, 1)},
+		"unit 1 answers as 255, but not with another size": {play: func(b *bus) {
+			b.add("a", 1, one)
+			b.hear(10*ms, frame("ff 03 04 0003 0004"))
+			b.hear(10*ms, valueOf(255, 1))
+		}, events: "0s send a1, 20ms answered a1", answer: valueOf(255, 1)},
+		"a late answer for unit 255 is not that of the next read": {play: func(b *bus) {
+			b.add("a", 1, readOf(255, 1, 1))
+			b.add("b", 1, two)
+			b.hear(1500*ms, valueOf(1, 1))
+			b.hear(30*ms, valueOf(1, 2))
+		}, events: "0s send a1, 1s timeout a1, 1.52s send b1, 1.53s answered b1", answer: valueOf(1, 2)},
+		"a dead unit 255 holds back no other for long": {play: func(b *bus) {
+			for range 4 {
+				b.add("a", 1, readOf(255, 1, 1))
+				b.pass(1500 * ms)
+			}
+			b.events = nil
+			b.add("b", 1, two)
+			b.hear(10*ms, valueOf(1, 2))
+		}, events: "6s send b1, 6.01s answered b1"},
+		"beside a second master, unit and address must be right": {play: func(b *bus) {
+			b.hear(0, two)
+			b.hear(10*ms, valueOf(1, 2))
+			b.add("a", 1, frame("01 10 0002 0001 02 0007"))
+			b.add("a", 2, readOf(255, 1, 1))
+			b.hear(30*ms, written)
+			b.hear(time.Second, valueOf(1, 1))
+		}, events: "30ms send a1, 1.03s timeout a1, 1.031s send a2, 2.031s timeout a2"},
+		"a vendor's frame holds the bus only while it lasts": {play: func(b *bus) {
+			for range 2 {
+				b.hear(0, frame("01 41 0102"))
+				b.add("a", 1, readOf(255, 1, 1))
+				b.hear(30*ms, valueOf(1, 1))
+			}
+		}, events: "20ms send a1, 30ms answered a1, 50ms send a1, 60ms answered a1"},
 		"an unusual byte count": {play: func(b *bus) {
 			b.add("a", 1, one)
 			b.hear(10*ms, wideValue)
@@ -396,16 +455,17 @@ func TestFaults(t *testing.T) {
 		play func(b *bus)
 		want []modbus.FaultKind
 	}{
-		"healthy":            {func(b *bus) { poll(b, 30, one, 10*ms, valueOf(1, 1)) }, nil},
-		"nine requests":      {func(b *bus) { poll(b, 9, one, 0, nil) }, nil},
-		"ten requests":       {func(b *bus) { poll(b, 10, one, 0, nil) }, []modbus.FaultKind{modbus.NeverAnswered}},
-		"a late answer":      {func(b *bus) { poll(b, 1, one, 1200*ms, valueOf(1, 1)) }, []modbus.FaultKind{modbus.AnswersLate}},
-		"an echo":            {func(b *bus) { poll(b, 1, one, 10*ms, slices.Concat(one, valueOf(1, 1))) }, []modbus.FaultKind{modbus.Echoes}},
-		"unit 0 answers":     {func(b *bus) { poll(b, 1, readOf(0, 1, 1), 10*ms, valueOf(0, 1)) }, []modbus.FaultKind{modbus.AnswersAtZero}},
-		"a unit sleeps":      {func(b *bus) { b.know(1); poll(b, 30, one, 0, nil) }, []modbus.FaultKind{modbus.Asleep}},
-		"a wrong address":    {func(b *bus) { b.know(2); poll(b, 15, one, 0, nil) }, []modbus.FaultKind{modbus.Silent}},
-		"not for 20 s":       {func(b *bus) { b.know(2); poll(b, 13, one, 0, nil) }, nil},
-		"answers with noise": {func(b *bus) { b.know(1); poll(b, 15, one, 10*ms, raw("01 03 02 002a 0000")) }, []modbus.FaultKind{modbus.Garbled}},
+		"healthy":              {func(b *bus) { poll(b, 30, one, 10*ms, valueOf(1, 1)) }, nil},
+		"nine requests":        {func(b *bus) { poll(b, 9, one, 0, nil) }, nil},
+		"ten requests":         {func(b *bus) { poll(b, 10, one, 0, nil) }, []modbus.FaultKind{modbus.NeverAnswered}},
+		"a late answer":        {func(b *bus) { poll(b, 1, one, 1200*ms, valueOf(1, 1)) }, []modbus.FaultKind{modbus.AnswersLate}},
+		"an echo":              {func(b *bus) { poll(b, 1, one, 10*ms, slices.Concat(one, valueOf(1, 1))) }, []modbus.FaultKind{modbus.Echoes}},
+		"unit 0 answers":       {func(b *bus) { poll(b, 1, readOf(0, 1, 1), 10*ms, valueOf(0, 1)) }, []modbus.FaultKind{modbus.AnswersAtZero}},
+		"another unit answers": {func(b *bus) { poll(b, 10, one, 10*ms, valueOf(2, 1)) }, []modbus.FaultKind{modbus.Misfit}},
+		"a unit sleeps":        {func(b *bus) { b.know(1); poll(b, 30, one, 0, nil) }, []modbus.FaultKind{modbus.Asleep}},
+		"a wrong address":      {func(b *bus) { b.know(2); poll(b, 15, one, 0, nil) }, []modbus.FaultKind{modbus.Silent}},
+		"not for 20 s":         {func(b *bus) { b.know(2); poll(b, 13, one, 0, nil) }, nil},
+		"answers with noise":   {func(b *bus) { b.know(1); poll(b, 15, one, 10*ms, raw("01 03 02 002a 0000")) }, []modbus.FaultKind{modbus.Garbled}},
 		"the bus is never silent": {func(b *bus) {
 			for range 2200 {
 				b.hear(10*ms, []byte{0x55})

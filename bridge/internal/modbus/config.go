@@ -8,6 +8,10 @@ import (
 // Never is a time that does not come.
 const Never = time.Duration(math.MaxInt64)
 
+// LeastPatience is a little less than the shortest timeout of a common client, which is libmodbus. A client
+// that asks again or closes sooner after a request still waits for its answer.
+const LeastPatience = 450 * time.Millisecond
+
 const (
 	defaultTimeout = time.Second
 	// serverTimeout is the default for a Modbus TCP server. Inverters take several seconds.
@@ -31,7 +35,7 @@ type Config struct {
 	Echo     bool          // the bytes from the bus begin with the request
 	UnitZero bool          // unit 0 is an ordinary unit, and there are no broadcasts
 	// Server says that the device is a Modbus TCP server. That implies UnitZero. Only the wait for a
-	// unit that is down ends before its timeout.
+	// unit that is down, or for a read that its client has abandoned, ends before its timeout.
 	Server bool
 }
 

@@ -68,6 +68,19 @@ func DescribeAnswer(frame []byte) string {
 	return "data" + octets(data)
 }
 
+// whyUnfit returns "cause; next step" for an answer that does not count for a request.
+func whyUnfit(request, answer []byte) string {
+	switch {
+	case !hasFunctionOf(request, answer):
+		return "has another function; end the other masters or clients"
+	case answer[0] != request[0]:
+		return fmt.Sprintf("names unit %d, and may be that unit's; ask for that unit, and end the other masters or clients", answer[0])
+	case hasOtherAddress(request, answer):
+		return "confirms another address, and may belong to another write; read the register to check it, and end the other masters or clients"
+	}
+	return "has another size or value, and may belong to another request; ask for the size that it has"
+}
+
 func registers(p []byte) string {
 	return list(len(p)/2, func(i int) string { return fmt.Sprint(word(p, 2*i)) })
 }

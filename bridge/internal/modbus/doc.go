@@ -1,6 +1,6 @@
 // Package modbus frames Modbus RTU and Modbus TCP, and runs the queue of an RTU bus. It is a pure
 // machine: bytes and the monotonic time in, bytes and decisions out. It reads no register, keeps no
-// answer and repeats no request.
+// answer and never repeats a write.
 //
 //	RTU   unit (1) | function (1) | data | CRC-16 (2, low byte first)
 //	TCP   transaction (2) | 0 (2) | length (2) | unit (1) | function (1) | data
@@ -20,7 +20,9 @@
 //	Wire       the framing; rtu is that of a serial bus, and has:
 //	  input    the bytes that are no frame so far
 //	  doubts   the requests whose answers may still come
-//	           ServerWire is that of a Modbus TCP server, whose answers are numbered
+//	           ServerWire is that of a Modbus TCP server, and has:
+//	  connection  when to dial again, and when the server may close
+//	  unnumbered  the answers of a server that repeats no transaction number
 //
 // An RTU answer does not say which registers it holds. So a request without an answer stays a doubt:
 //
@@ -30,6 +32,28 @@
 // A live doubt holds back the reads whose answers look like its own. With an overdue one, such an answer
 // waits a moment: if a second one follows, the first was the late one. A doubt ends when its answer is
 // heard, or when its unit answers a later request.
+//
+// A write's answer names its address, so writes are not held back. Neither is a repeat of the same read. A second
+// master's request leaves a doubt too, and its exchange may end first.
+//
+// An answer may name another unit if it or the request names 0 or 255. The two units then share their doubts.
+// Until the bus knows who answers for 255, all units share those of 255. A bus takes such an answer, or a write's
+// with another address, only while it has heard no second master. A frame of a vendor's function
+// shows no second master.
+//
+// # Servers
+//
+// The program cannot judge a server's answer, since it gets its own number and unit back. So an answer counts only
+// if it can be no other request's, and a read is sent once more where that tells.
+//
+// A simple gateway gives a late answer the latest number. So after a read was given up, the first answer for its
+// unit and function is dropped, unless both reads are equal. The read is sent again when a second answer would
+// have come.
+//
+// The first answer with a foreign number may be another client's, or one for the previous process. It is dropped,
+// and the read is sent again. If that answer has the same number, the server counts as unnumbered until it repeats a
+// number. Its requests leave doubts as on a bus, which outlast the connection. An answer that equals a recent one
+// waits for a second. More answers than requests show another client, and then none counts.
 //
 // References: MODBUS Application Protocol Specification V1.1b3, and MODBUS over Serial Line V1.02.
 package modbus

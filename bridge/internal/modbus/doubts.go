@@ -11,6 +11,8 @@ const (
 	doubtMemory = time.Minute
 	// maxDoubts bounds the doubts. It has room for a scan of all units.
 	maxDoubts = 512
+	// mostDirectMisses is how many doubts about unit 255 show that no other unit answers for it.
+	mostDirectMisses = 4
 )
 
 // doubt is a request whose answer may still come.
@@ -35,10 +37,66 @@ type doubt struct {
 type doubts struct {
 	all []doubt
 	odd [256]bool // the unit has given an answer of an unusual size, so sizes tell nothing
+
+	names map[byte]byte // by unit: the other one that its answers have named
+	// directMisses counts the doubts about unit 255. Any answer to a request for it sets mostDirectMisses.
+	directMisses int
+}
+
+// isLoose reports whether the answer to a request for a unit may name any other. If unit 255 always were loose, a
+// dead one would hold back all others.
+func (s *doubts) isLoose(unit byte) bool {
+	return unit == broadcast || unit == direct && s.directMisses < mostDirectMisses
+}
+
+// nameOf returns the unit that the answers to requests for this one name.
+func (s *doubts) nameOf(unit byte) byte {
+	if name, ok := s.names[unit]; ok {
+		return name
+	}
+	return unit
+}
+
+// mayMix reports whether the answers of two units may look the same.
+func (s *doubts) mayMix(a, b byte) bool {
+	return s.nameOf(a) == s.nameOf(b) || s.nameOf(a) == b || a == s.nameOf(b) || s.isLoose(a) || s.isLoose(b)
+}
+
+// noteName learns from the unit that the answer to a request names.
+func (s *doubts) noteName(request, answer []byte) {
+	if request[0] == direct {
+		s.directMisses = mostDirectMisses
+	}
+	if s.names == nil {
+		s.names = map[byte]byte{}
+	}
+	if request[0] != answer[0] {
+		s.names[request[0]] = answer[0]
+	}
+}
+
+// fitOf is the function fitOf, with what is known of the request's unit.
+func (s *doubts) fitOf(request, p []byte) fit {
+	if p[0] != request[0] && p[0] != s.nameOf(request[0]) && !s.isLoose(request[0]) {
+		return noFit
+	}
+	return fitOf(request, p)
+}
+
+// hasSameTarget reports whether two requests have the same unit and function. An exception response could then
+// belong to either.
+func (s *doubts) hasSameTarget(a, b []byte) bool { return a[1] == b[1] && s.mayMix(a[0], b[0]) }
+
+// count returns how many doubts are not forgotten.
+func (s *doubts) count(now time.Duration) int {
+	return len(slices.DeleteFunc(slices.Clone(s.all), func(d doubt) bool { return d.forget <= now }))
 }
 
 // add notes a request without an answer.
 func (s *doubts) add(now time.Duration, d doubt) {
+	if d.request[0] == direct {
+		s.directMisses = min(s.directMisses+1, mostDirectMisses)
+	}
 	for _, old := range s.all {
 		if old.until > now && bytes.Equal(old.request, d.request) {
 			d.isRepeat, d.hasHeldBack = true, d.hasHeldBack || old.hasHeldBack
@@ -58,7 +116,7 @@ func (s *doubts) add(now time.Duration, d doubt) {
 func (s *doubts) holdUntil(now time.Duration, request []byte) (until time.Duration) {
 	for i := range s.all {
 		switch d := &s.all[i]; {
-		case d.until <= now || !hasSameTarget(d.request, request):
+		case d.until <= now || !s.hasSameTarget(d.request, request):
 		case d.isStrict:
 			until = max(until, d.until)
 		case !IsRead(request):
@@ -75,7 +133,7 @@ func (s *doubts) holdUntil(now time.Duration, request []byte) (until time.Durati
 
 // expects reports whether p begins as the usual answer to a doubt does.
 func (s *doubts) expects(now time.Duration, p []byte) bool {
-	return slices.ContainsFunc(s.all, func(d doubt) bool { return d.forget > now && fitOf(d.request, p) == exactFit })
+	return slices.ContainsFunc(s.all, func(d doubt) bool { return d.forget > now && s.fitOf(d.request, p) == exactFit })
 }
 
 // claims are the doubts that an answer fits.
@@ -89,7 +147,7 @@ type claims struct {
 func (s *doubts) claimsOn(now time.Duration, answer, underWay []byte, least fit) claims {
 	c := claims{oldest: -1}
 	for i, d := range slices.Backward(s.all) {
-		if d.forget > now && fitOf(d.request, answer) >= least {
+		if d.forget > now && s.mayMix(d.request[0], answer[0]) && fitOf(d.request, answer) >= least {
 			isLive, isRival := d.until > now, d.isShared || !bytes.Equal(d.request, underWay)
 			c = claims{i, c.isLive || isLive, c.isRival || isRival, c.isLiveRival || isLive && isRival}
 		}
@@ -109,15 +167,15 @@ func (s *doubts) take(i int) doubt {
 // is prolonged only once: else a master that polls often would keep it for ever.
 func (s *doubts) takeOthers(now time.Duration, answer []byte) (d doubt, ok bool) {
 	last := len(s.all) - 1
-	if last < 0 || !s.all[last].isOthers || fitOf(s.all[last].request, answer) == noFit {
+	if last < 0 || !s.all[last].isOthers || s.fitOf(s.all[last].request, answer) == noFit {
 		return doubt{}, false
 	}
-	if fitOf(s.all[last].request, answer) == oddFit && s.expects(now, answer) {
+	if s.fitOf(s.all[last].request, answer) == oddFit && s.expects(now, answer) {
 		return doubt{}, false
 	}
 	d = s.take(last)
 	for i := range s.all {
-		if old := &s.all[i]; old.until > now && !old.isShared && fitOf(old.request, answer) != noFit {
+		if old := &s.all[i]; old.until > now && !old.isShared && s.fitOf(old.request, answer) != noFit {
 			old.isShared, old.isStrict, old.until = true, true, max(old.until, d.until)
 		}
 	}
@@ -131,8 +189,8 @@ func (s *doubts) hasOthers(now time.Duration, unit byte) bool {
 
 // settleBefore removes the doubts that a unit has skipped: it has answered a request that was sent later.
 // An exception shows nothing, since a unit that is still at work may send "busy" at once.
-func (s *doubts) settleBefore(sent time.Duration, answer []byte) {
-	if !isException(answer) {
+func (s *doubts) settleBefore(later doubt, answer []byte) {
+	if sent := later.sent; !isException(answer) && later.request[0] == answer[0] {
 		s.all = slices.DeleteFunc(s.all, func(d doubt) bool {
 			return d.request[0] == answer[0] && d.sent < sent && (!d.isShared || d.until < sent)
 		})

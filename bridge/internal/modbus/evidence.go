@@ -20,6 +20,7 @@ const (
 	Echoes                         // the adapter echoes, and Config.Echo is not set
 	AnswersLate                    // after the timeout
 	AnswersAtZero                  // the unit answers broadcasts
+	Misfit                         // a request has failed although something like its answer came
 	Silent                         // the unit has never answered
 	Garbled                        // its answers are damaged
 	Starved                        // its requests are not sent
@@ -33,6 +34,9 @@ type Fault struct {
 	Count int           // for NeverAnswered: requests that were sent
 	Took  time.Duration // for AnswersLate: the last such answer
 	Noise bool          // for NeverAnswered: bytes came that were no answer
+
+	Request []byte // for Misfit
+	Answer  Heard  // for Misfit
 }
 
 // sign is the last evidence for something. The zero value says that there was none.
@@ -45,6 +49,8 @@ func (s sign) isRecent(now time.Duration) bool { return now < s.until }
 type unitEvidence struct {
 	late, atZero sign
 	lateTook     time.Duration
+	misfit       sign
+	lastMisfit   *Fault
 
 	isFailing    bool          // no request was answered since failingSince
 	failingSince time.Duration // the end of the first of them
@@ -59,6 +65,7 @@ type evidence struct {
 	unanswered  int // requests that were sent, until hasAnswered
 	failed      sign
 	echo, noise sign
+	anyMisfit   sign
 	units       [256]unitEvidence
 }
 
@@ -82,6 +89,14 @@ func (e *evidence) heard(now time.Duration, c Config, h Heard) {
 	case h.Kind == HeardLate:
 		e.hasAnswered, e.units[h.Frame[0]].isFailing = true, false
 	}
+}
+
+// misfit notes a frame that has not counted for a request, which has then failed.
+func (e *evidence) misfit(now time.Duration, request []byte, h Heard) {
+	u := &e.units[request[0]]
+	u.lastMisfit = &Fault{Kind: Misfit, Unit: request[0], Request: request, Answer: h}
+	u.misfit.note(now)
+	e.anyMisfit.note(now)
 }
 
 // ended notes the end of a request to one unit.
@@ -114,7 +129,7 @@ func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 	if e.echo.isRecent(now) {
 		all = append(all, Fault{Kind: Echoes})
 	}
-	if !e.hasAnswered && e.unanswered >= unansweredLimit && e.failed.isRecent(now) {
+	if !e.hasAnswered && e.unanswered >= unansweredLimit && e.failed.isRecent(now) && !e.anyMisfit.isRecent(now) {
 		return append(all, Fault{Kind: NeverAnswered, Count: e.unanswered, Noise: e.noise.isRecent(now)})
 	}
 	for i := range e.units {
@@ -123,6 +138,8 @@ func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 			all = append(all, Fault{Kind: AnswersAtZero, Unit: address})
 		case u.late.isRecent(now):
 			all = append(all, Fault{Kind: AnswersLate, Unit: address, Took: u.lateTook})
+		case u.misfit.isRecent(now):
+			all = append(all, *u.lastMisfit)
 		case !u.isFailing || !u.failed.isRecent(now):
 		case u.cause == Silent && units.all[i].hasAnswered:
 			if units.all[i].isAsleep() {

@@ -23,6 +23,8 @@ const (
 
 const (
 	broadcast    = 0    // the unit that means all units
+	direct       = 255  // the server itself, as is unit 0 (Messaging on TCP/IP Implementation Guide V1.0b, 4.4.1.2)
+	acknowledge  = 5    // the first of the exception codes that say nothing about the request itself
 	exceptionBit = 0x80 // in the function of an answer
 	readDeviceID = 14   // the first byte of data of function 43
 )
@@ -237,16 +239,30 @@ type fit uint8
 
 const (
 	noFit    fit = iota
-	oddFit       // unit and function are right, but the byte count or the written value is unusual
+	oddFit       // unit and function are right, but the byte count, the written value or its address is unusual
 	exactFit     // also an exception
 )
 
-// fitOf compares a request with p, which has at least minFrame bytes of an answer. Some units answer a
-// request to unit 0 with their own address, so any address fits that request.
+// isGeneral reports whether a unit's address can stand for any other.
+func isGeneral(unit byte) bool { return unit == broadcast || unit == direct }
+
+// mayName reports whether the answer to a request for one unit may name the other.
+func mayName(asked, named byte) bool { return asked == named || isGeneral(asked) || isGeneral(named) }
+
+func hasFunctionOf(request, answer []byte) bool {
+	return answer[1]|exceptionBit == request[1]|exceptionBit
+}
+
+// isVendors reports whether the standard does not know a function.
+func isVendors(function byte) bool {
+	return function != 8 && function != 43 && answerSize([]byte{0, function, 0, 0}) == sizeUnknown
+}
+
+// fitOf compares a request with p, which has at least minFrame bytes of an answer.
 func fitOf(request, p []byte) fit {
 	function := request[1]
 	switch {
-	case p[0] != request[0] && request[0] != broadcast, p[1]&^exceptionBit != function&^exceptionBit:
+	case !mayName(request[0], p[0]), !hasFunctionOf(request, p):
 		return noFit
 	case p[1] != function, requestSize(request) != len(request):
 		return exactFit
@@ -257,20 +273,20 @@ func fitOf(request, p []byte) fit {
 			return oddFit
 		}
 	case 5, 6, 15, 16, 22:
-		if word(p, 2) != word(request, 2) { // the address
+		n := min(len(p), AnswerSize(request)-crcSize)
+		switch isMoved, isChanged := hasOtherAddress(request, p), !bytes.Equal(p[4:n], request[4:n]); {
+		case isMoved && isChanged:
 			return noFit
-		}
-		if n := min(len(p), AnswerSize(request)-crcSize); !bytes.Equal(p[4:n], request[4:n]) {
+		case isMoved || isChanged:
 			return oddFit
 		}
 	}
 	return exactFit
 }
 
-// hasSameTarget reports whether two requests have the same unit and function. An exception response could then
-// belong to either.
-func hasSameTarget(a, b []byte) bool {
-	return a[1] == b[1] && (a[0] == b[0] || a[0] == broadcast || b[0] == broadcast)
+// hasOtherAddress reports whether p confirms a write with another address than that of the request.
+func hasOtherAddress(request, p []byte) bool {
+	return slices.Contains([]byte{5, 6, 15, 16, 22}, p[1]) && p[1] == request[1] && word(p, 2) != word(request, 2)
 }
 
 // mayMirror reports whether the answer to a request can be equal to it, and so look like an echo.

@@ -121,7 +121,7 @@ func (p *program) current() *use.Use {
 // run sends requests by exchange, until the world's time is over.
 func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 	random, began := rand.New(rand.NewPCG(pl.Seed, uint64(10+p.number))), time.Now()
-	for n := 0; time.Since(began) < worldEnd; n++ {
+	for n := 0; time.Since(began) < pl.end(); n++ {
 		unit, address := byte(1+random.IntN(len(pl.Units))*random.IntN(2)), byte(p.number*32+random.IntN(32))
 		request := readOf(unit, address, byte(1+random.IntN(4)/3*random.IntN(20)))
 		switch value := []byte{byte(p.number<<5 | n>>8), byte(n)}; { // each write is unique
@@ -136,9 +136,15 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 		case pl.Units[0].AtZero && time.Since(began) < stormEnd && random.IntN(20) == 0:
 			request = readOf(0, address, 1)
 		}
+		switch {
+		case pl.Server != nil && request[0] == 0:
+			continue
+		case pl.General != 0 && request[0] == pl.General && (pl.Server != nil || n%2 == 1):
+			request = modbus.Seal(append([]byte{255}, request[1:len(request)-2]...))
+		}
 		for again := p.Repeats && request[0] != 0; ; again = false {
 			t := try{request: request, at: time.Now()}
-			if answer := exchange(request); modbus.IsFrame(answer) && answer[0] == request[0] && answer[1]&0x7f == request[1] {
+			if answer := exchange(request); modbus.IsFrame(answer) && (answer[0] == request[0] || request[0] == 255) && answer[1]&0x7f == request[1] {
 				t.answer = answer
 			}
 			if p.tries = append(p.tries, t); t.answer != nil || !again {
@@ -210,11 +216,18 @@ type tally struct{ right, failed, wrong int }
 
 // judge says how a try has ended. A write is right only if its unit has carried it out.
 func (w *wire) judge(t try) (is tally) {
+	address := w.plan.addressOf(t.request)
+	if address == 0 {
+		return is
+	}
+	right := w.units[address-1].answerOf(address, t.request)
+	if w.plan.Server != nil { // a program gets the unit that it has asked
+		right = modbus.Seal(append([]byte{t.request[0]}, right[1:len(right)-2]...))
+	}
 	switch {
-	case t.request[0] == 0:
 	case t.answer == nil, t.answer[1] >= 0x80 && t.answer[2] >= modbus.PathUnavailable:
 		is.failed++
-	case !bytes.Equal(t.answer, w.units[t.request[0]-1].answerOf(t.request[0], t.request)):
+	case !bytes.Equal(t.answer, right):
 		if is.wrong++; len(t.answer) != modbus.AnswerSize(t.request) && t.answer[1] < 0x80 && w.plan.isControl {
 			return tally{failed: 1} // masters notice another size
 		}

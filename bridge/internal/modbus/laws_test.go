@@ -2,6 +2,7 @@ package modbus_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"testing/cryptotest"
@@ -14,56 +15,85 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
+// score is what the worlds of one kind have shown. The worlds with a control have one program.
+type score struct {
+	worlds, controls   int
+	all, alone, direct tally
+}
+
 // TestLaws plays seeded worlds through an owner and its consumers, with default settings, and holds each
-// against the four laws of docs/modbus.md. A world with one RTU program also runs on a plain wire.
+// against the four laws of docs/modbus.md. A world with one program also runs without the agents.
 func TestLaws(t *testing.T) {
-	var all, alone, onCable tally
-	worlds, controls := 0, 0
+	scores, worlds := map[string]*score{}, 0
 	for seed := range seeds.Few(t, 48) {
 		cryptotest.SetGlobalRandom(t, seed)
-		pl := newPlan(seed)
-		var own []try
-		var through *wire
-		synctest.Test(t, func(t *testing.T) {
-			play(t, pl, func(w *world) {
-				worlds, own, through = worlds+1, w.programs[0].tries, w.wire
-				all.add(w.checkAnswers(t))
-				w.checkWrites(t)
-				w.checkService(t)
-				w.checkCounts(t)
-				if t.Failed() {
-					t.Logf("%+v", *pl)
-				}
-			})
-		})
-		if len(pl.Programs) > 1 || pl.Programs[0].Way == consumer.Numbered || t.Failed() {
-			continue
+		plans := []*plan{newPlan(seed), newOddBusPlan(seed)}
+		for i := range uint64(3) {
+			plans = append(plans, newServerPlan(3*seed+i, servers[(3*seed+i)%uint64(len(servers))]))
 		}
-		synctest.Test(t, func(t *testing.T) {
-			p, w := playOnCable(*pl)
-			controls++
-			alone.add(through.sum(own, everything))
-			onCable.add(w.sum(p.tries, everything))
-			isHealthy := func(t try) bool { return pl.kindOf(t) == fast }
-			lost := 0
-			if pl.Programs[0].Sleeps { // such a script loses answers until the agent has seen how long it sleeps
-				lost = 2
+		for _, pl := range plans {
+			if scores[pl.Name] == nil {
+				scores[pl.Name] = new(score)
 			}
-			if cable, agents := w.sum(p.tries, isHealthy), through.sum(own, isHealthy); pl.IsCalm && cable.failed == 0 && agents.failed > lost {
-				t.Errorf("fast units through the agents: %+v; on a cable: %+v\n%+v", agents, cable, *pl)
+			if worlds++; !t.Failed() {
+				scores[pl.Name].play(t, pl)
 			}
-		})
+		}
 	}
-	t.Logf("%d worlds: %+v. The %d with one program: %+v; on a cable: %+v", worlds, all, controls, alone, onCable)
-	if controls >= 20 && onCable.wrong == 0 {
+	t.Logf("%d worlds; each tally is {right failed wrong}", worlds)
+	for _, name := range slices.Sorted(maps.Keys(scores)) {
+		s := scores[name]
+		t.Logf("%s: %d worlds %v; %d with a control %v, directly %v", name, s.worlds, s.all, s.controls, s.alone, s.direct)
+	}
+	if s := scores["bus"]; s.controls >= 20 && s.direct.wrong == 0 {
 		t.Error("no program on a cable got a wrong value, so these worlds show nothing")
 	}
+}
+
+// play plays a world, and its control if it has one.
+func (s *score) play(t *testing.T, pl *plan) {
+	var own []try
+	var through *wire
+	synctest.Test(t, func(t *testing.T) {
+		play(t, pl, func(w *world) {
+			s.worlds, own, through = s.worlds+1, w.programs[0].tries, w.wire
+			s.all.add(w.checkAnswers(t))
+			w.checkWrites(t)
+			if pl.Server != nil {
+				w.checkServer(t)
+			} else {
+				w.checkService(t)
+			}
+			w.checkCounts(t)
+			if t.Failed() {
+				t.Logf("%+v", *pl)
+			}
+		})
+	})
+	hasControl := pl.Server == nil && pl.Programs[0].Way != consumer.Numbered || pl.Server != nil && pl.IsCalm
+	if len(pl.Programs) > 1 || !hasControl || t.Failed() {
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		p, w := playOnCable(*pl)
+		s.controls++
+		s.alone.add(through.sum(own, everything))
+		s.direct.add(w.sum(p.tries, everything))
+		isHealthy := func(t try) bool { return pl.kindOf(t) == fast }
+		lost := 0
+		if pl.Programs[0].Sleeps { // such a script loses answers until the agent has seen how long it sleeps
+			lost = 2
+		}
+		if cable, agents := w.sum(p.tries, isHealthy), through.sum(own, isHealthy); pl.IsCalm && pl.Server == nil && cable.failed == 0 && agents.failed > lost {
+			t.Errorf("fast units through the agents: %+v; on a cable: %+v\n%+v%s", agents, cable, *pl, through.before(through.began.Add(worldEnd)))
+		}
+	})
 }
 
 func everything(try) bool { return true }
 
 func (p *plan) kindOf(t try) string {
-	if t.request[0] == 0 {
+	if t.request[0] == 0 || t.request[0] == 255 { // a read of 255 waits for the doubts of all units
 		return ""
 	}
 	return p.Units[t.request[0]-1].Kind
@@ -100,6 +130,9 @@ func (w *world) checkWrites(t *testing.T) {
 	limit := consumer.Patience + ms
 	if w.plan.Gateway {
 		limit += 300 * ms // it gets a moment to acknowledge a write that was sent at its deadline
+	}
+	if w.server != nil {
+		limit += modbus.Config{Server: true}.AnswerTimeout() // for the request under way
 	}
 	for _, p := range w.programs {
 		var last time.Time
@@ -148,6 +181,23 @@ func (w *world) checkService(t *testing.T) {
 	}
 }
 
+// checkServer is checkService for a server. A patient program gets each answer of one that is served, and
+// values again from one that has slept.
+func (w *world) checkServer(t *testing.T) {
+	for _, p := range w.programs {
+		if p.Timeout < 5*time.Second || p.Way == consumer.Stream || !w.plan.IsCalm {
+			continue
+		}
+		for _, try := range p.tries {
+			isAwake := w.server.Sleeps && try.at.Sub(w.wire.began) > stormEnd+time.Minute
+			if (w.server.IsServed || isAwake) && w.wire.judge(try).failed > 0 {
+				t.Errorf("a server's answer is lost: %s%s", w.describe(p, try), w.wire.before(try.at.Add(time.Second)))
+				break
+			}
+		}
+	}
+}
+
 // checkCounts: each request ends in one counted way, a lasting fault is a problem, and nothing else is.
 func (w *world) checkCounts(t *testing.T) {
 	var codes []problem.Code
@@ -169,14 +219,15 @@ func (w *world) checkCounts(t *testing.T) {
 			t.Errorf("the owner counts %+v", unit)
 		}
 	}
-	if len(w.plan.Faults) == 0 && sent != w.wire.requests {
+	if len(w.plan.Faults) == 0 && w.server == nil && sent != w.wire.requests {
 		t.Errorf("the owner counts %d requests, and the wire %d", sent, w.wire.requests)
 	}
 	if echoes := w.plan.Echoes && !w.plan.KnowsEcho; slices.Contains(codes, problem.ModbusEcho) != echoes && (echoes || w.plan.IsCalm) {
 		t.Errorf("problems: %v", codes)
 	}
 	isHealthy := w.plan.IsCalm && !slices.ContainsFunc(w.plan.Programs, func(h habits) bool { return h.Timeout < time.Second || h.Sleeps }) &&
-		!slices.ContainsFunc(w.plan.Units, func(u simUnit) bool { return u.Kind == dead || u.Kind == sleeping })
+		!slices.ContainsFunc(w.plan.Units, func(u simUnit) bool { return u.Kind == dead || u.Kind == sleeping }) &&
+		(w.server == nil || w.server.IsServed && !slices.ContainsFunc(w.plan.Programs, func(h habits) bool { return h.Timeout < 3*time.Second || h.Way == consumer.Stream }))
 	if codes = slices.DeleteFunc(codes, func(c problem.Code) bool { return c == problem.ModbusEcho }); isHealthy && len(codes) > 0 {
 		t.Errorf("a healthy bus has the problems %v", codes)
 	}

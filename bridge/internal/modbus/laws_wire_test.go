@@ -29,6 +29,7 @@ type simUnit struct {
 	Think  time.Duration
 	Queues bool // it answers a request that comes while it is busy; others drop that
 	AtZero bool // it answers reads of unit 0
+	Moves  bool // it confirms writes with another address
 
 	free time.Time
 }
@@ -37,8 +38,10 @@ type simUnit struct {
 func (u *simUnit) answerOf(address byte, request []byte) []byte {
 	at, count := binary.BigEndian.Uint16(request[2:]), uint16(request[5])
 	switch {
+	case request[1] != 3 && u.Moves:
+		return modbus.Seal([]byte{address, request[1], 0, 9, request[4], request[5]})
 	case request[1] != 3:
-		return modbus.Seal(slices.Clone(request[:6]))
+		return modbus.Seal(append([]byte{address}, request[1:6]...))
 	case at%16 == 15:
 		return modbus.Seal([]byte{address, 0x83, byte(at/16%4) + 1})
 	case u.Kind == odd && count == 1:
@@ -75,7 +78,7 @@ type wire struct {
 func (w *wire) before(end time.Time) (text string) {
 	for _, f := range w.frames {
 		if f.at.Before(end) && end.Sub(f.at) < 5*time.Second {
-			text += fmt.Sprintf("\n%v % .8x, whole: %v", f.at.Sub(w.began), f.request, f.answer != nil)
+			text += fmt.Sprintf("\n%v % .12x, whole: %v", f.at.Sub(w.began), f.request, f.answer != nil)
 		}
 	}
 	return text
@@ -155,7 +158,7 @@ func (w *wire) serve(request []byte) {
 		u, address, now := &w.units[i], byte(i+1), time.Now()
 		age, think := now.Sub(w.began), u.Think+time.Duration(w.random.Int64N(int64(u.Think/4)))
 		switch {
-		case request[0] != address && (request[0] != 0 || !u.AtZero || request[1] != 3):
+		case w.plan.addressOf(request) != address && (request[0] != 0 || !u.AtZero || request[1] != 3):
 			continue
 		case u.Kind == dead, u.Kind == sleeping && age > 5*time.Second && age < stormEnd, u.Kind == lossy && w.random.IntN(15) == 0:
 			continue
@@ -189,12 +192,25 @@ func (w *wire) otherMaster() {
 	}
 }
 
+// push sends a frame of a vendor's function now and then, whenever the wire is silent. mu is held.
+func (w *wire) push() {
+	if w.driving > 0 || time.Since(w.quiet) < 5*ms {
+		w.after(3*ms, w.push)
+		return
+	}
+	w.drive(modbus.Seal([]byte{1, 0x41, 3, byte(len(w.frames)), 0x77, 0x55}), true, func([]byte) {})
+	w.after(time.Duration(1_000_000+w.random.IntN(2_000_000))*time.Microsecond, w.push)
+}
+
 // begin starts the world's time.
 func (w *wire) begin() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.began = time.Now(); w.plan.OtherMaster {
 		w.after(500*ms, w.otherMaster)
+	}
+	if w.plan.Pushes {
+		w.after(700*ms, w.push)
 	}
 }
 

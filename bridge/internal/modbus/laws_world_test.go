@@ -46,6 +46,10 @@ type plan struct {
 	Faults                               []string
 	Gateway, Echoes, KnowsEcho, AddsZero bool
 	OtherMaster                          bool
+	Pushes                               bool    // unit 1 sends frames of a vendor's function by itself
+	General                              byte    // the unit that answers for unit 255, with its own address; 0: none
+	Server                               *quirks // nil: the device is a bus
+	Name                                 string  // of the kind of world
 	// IsCalm: nothing disturbs an exchange with a fast unit, so each must succeed.
 	IsCalm bool
 
@@ -57,7 +61,7 @@ func oneOf[T any](r *rand.Rand, all ...T) T { return all[r.IntN(len(all))] }
 func newPlan(seed uint64) *plan {
 	r := rand.New(rand.NewPCG(seed, 0))
 	chance := func(n int) bool { return r.IntN(n) == 0 }
-	p := &plan{Seed: seed, Baud: oneOf(r, 9600, 9600, 38400), Gateway: chance(3), Echoes: chance(5), AddsZero: chance(6), IsCalm: chance(3)}
+	p := &plan{Name: "bus", Seed: seed, Baud: oneOf(r, 9600, 9600, 38400), Gateway: chance(3), Echoes: chance(5), AddsZero: chance(6), IsCalm: chance(3)}
 	p.KnowsEcho, p.OtherMaster = p.Echoes && chance(2), !p.IsCalm && chance(3)
 	for i := range 2 + r.IntN(4) {
 		u := simUnit{Kind: oneOf(r, fast, dead, sleeping, odd), Think: time.Duration(5+r.IntN(40)) * ms, Queues: chance(2)}
@@ -91,6 +95,45 @@ func newPlan(seed uint64) *plan {
 	return p
 }
 
+// newOddBusPlan returns a bus with a unit that differs from the standard.
+func newOddBusPlan(seed uint64) *plan {
+	p, r := newPlan(seed+1<<50), rand.New(rand.NewPCG(seed, 4))
+	switch unit := r.IntN(2); seed % 3 {
+	case 0:
+		p.Name, p.Units[unit].Moves = "bus: confirms another address", true
+		for i := range p.Programs {
+			p.Programs[i].Writes = true
+		}
+	case 1:
+		p.Name, p.General = "bus: answers for unit 255", byte(1+unit)
+		if p.Units[unit].Kind == odd { // with another name, only the usual size counts
+			p.General = 1
+		}
+		p.IsCalm = p.IsCalm && p.Units[p.General-1].Kind == fast // a silent unit 255 holds back all units at first
+	default:
+		p.Name, p.Pushes, p.IsCalm = "bus: a vendor's frames", true, false
+	}
+	if p.OtherMaster {
+		p.Name += ", second master"
+	}
+	return p
+}
+
+// addressOf returns the unit that a request is for; 0: all.
+func (p *plan) addressOf(request []byte) byte {
+	if request[0] == 255 {
+		return p.General
+	}
+	return request[0]
+}
+
+func (p *plan) end() time.Duration {
+	if p.Server != nil {
+		return serverEnd
+	}
+	return worldEnd
+}
+
 // hold delays whoever calls wait.
 type hold struct{ until atomic.Int64 }
 
@@ -122,6 +165,7 @@ type world struct {
 	*bridgetest.World
 	plan     *plan
 	wire     *wire
+	server   *server // nil: there is a bus
 	programs []*program
 	port     *bridgetest.Port // nil: there is a gateway
 	network  hold
@@ -137,11 +181,19 @@ func (w *world) config() publish.Config {
 	if rule.Modbus.Echo = w.plan.KnowsEcho; w.plan.Gateway {
 		rule.Match = profile.Match{Path: "tcp://192.0.2.1:4196"}
 	}
+	if w.server != nil {
+		rule = profile.Rule{Match: profile.Match{Path: "modbus://192.0.2.1:502"}, Name: "bus", Hold: time.Minute}
+	}
 	return publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}, Ports: publish.Ports{Dial: w.dialGateway}}
 }
 
 // dialGateway connects to a gateway in memory. A write to it lasts until it is acknowledged.
 func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
+	if w.server != nil {
+		near, far := w.server.accept()
+		w.Set(func() { w.far = far })
+		return near, nil
+	}
 	near, far := net.Pipe()
 	answers, ended := make(chan []byte, 4096), make(chan struct{})
 	w.wire.connect(func(p []byte) {
@@ -281,6 +333,9 @@ func (w *world) restartOwner(crashes bool) {
 // play runs the programs of a plan through agents. It calls check when all requests have ended.
 func play(t *testing.T, pl *plan, check func(*world)) {
 	w := &world{plan: pl, wire: newWire(pl)}
+	if pl.Server != nil {
+		w.server = newServer(w.wire)
+	}
 	var hardware []profile.Candidate
 	if !pl.Gateway {
 		hardware = append(hardware, bridgetest.Zwave)
@@ -316,6 +371,9 @@ func play(t *testing.T, pl *plan, check func(*world)) {
 	}
 	running.Wait()
 	time.Sleep(15 * time.Second)
+	if w.server != nil { // a read on a PTY may wait for five of its timeouts
+		time.Sleep(40 * time.Second)
+	}
 	w.wire.end()
 	check(w)
 }
@@ -327,11 +385,17 @@ func programsOf(pl *plan) (all []*program) {
 	return all
 }
 
-// playOnCable runs the only program of a plan on the wire itself.
+// playOnCable runs the only program of a plan on the wire itself, or connected to the server itself.
 func playOnCable(pl plan) (*program, *wire) {
 	pl.isControl = true
 	w, p := newWire(&pl), programsOf(&pl)[0]
 	defer w.end()
+	if pl.Server != nil {
+		exchange, hangUp := newServer(w).direct(p.Timeout)
+		defer hangUp()
+		p.run(&pl, exchange)
+		return p, w
+	}
 	w.connect(func(b []byte) { _, _ = p.in.Write(b) })
 	w.begin()
 	p.run(&pl, p.byRTU(func(request []byte) {

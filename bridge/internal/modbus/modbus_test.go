@@ -222,7 +222,7 @@ func FuzzFrames(f *testing.F) {
 			b.hear(time.Duration(piece)*ms/4, p)
 		}
 		b.pass(time.Minute)
-		if a := b.answer; len(b.events) != 2 || a != nil && (!modbus.IsFrame(a) || !bytes.Contains(stream, a) || a[0] != request[0] || a[1]|0x80 != request[1]|0x80) {
+		if a := b.answer; len(b.events) != 2 || a != nil && (!modbus.IsFrame(a) || !bytes.Contains(stream, a) || a[0] != request[0] && !slices.ContainsFunc([]byte{a[0], request[0]}, func(unit byte) bool { return unit == 0 || unit == 255 }) || a[1]|0x80 != request[1]|0x80) {
 			t.Fatalf("%v, answer % x", b.events, a)
 		}
 	})

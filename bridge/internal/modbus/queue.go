@@ -34,6 +34,11 @@ type entry[C comparable] struct {
 	isRead bool
 	queued time.Duration
 	turn   uint64 // the same for all requests of a client; the lowest is next
+
+	// While it is under way:
+	isAbandoned bool        // its client has left, or has asked again
+	misfit      Heard       // the last answer that did not count for it
+	resentFor   []HeardKind // why it was put back into the queue
 }
 
 func (e *entry[C]) client() client[C] { return client[C]{e.From, e.Client} }

@@ -22,6 +22,9 @@ type rtu struct {
 	echoDue  bool          // its echo was not heard yet
 	echoes   bool          // the adapter was heard to echo
 
+	answer   []byte        // the last one to an own request
+	answered time.Duration // when it came
+
 	// likely is the answer to asked, unless another one comes before likelyUntil. Then the first
 	// was that of an overdue doubt.
 	likely      []byte
@@ -36,6 +39,9 @@ type rtu struct {
 func (r *rtu) FreeAt(now time.Duration, request []byte) time.Duration {
 	return max(r.quietUntil, r.othersUntil, r.doubts.holdUntil(now, request))
 }
+
+// LacksNumbers implements Wire.
+func (r *rtu) LacksNumbers() bool { return true }
 
 // Encode implements Wire.
 func (r *rtu) Encode(request []byte) []byte { return request }
@@ -115,6 +121,9 @@ func (r *rtu) BusyUntil() time.Duration {
 
 // GiveUp implements Wire.
 func (r *rtu) GiveUp(now time.Duration) Outcome {
+	if !r.underWay { // the device has got another address
+		return TimedOut
+	}
 	r.underWay, r.likely = false, nil
 	r.doubts.add(now, r.askedDoubt())
 	r.keepQuiet(now, 0)
@@ -156,8 +165,13 @@ func (r *rtu) takeEcho(frame []byte) {
 
 // takeRequest takes a request of another master, whose exchange may end before the next own request.
 func (r *rtu) takeRequest(now time.Duration, request []byte) {
+	if isVendors(request[1]) && !r.hasOthers { // its doubt keeps an answer to it from an own request of that function
+		r.heard = append(r.heard, Heard{Kind: HeardUnasked, Frame: request})
+		r.doubts.add(now, r.lasting(doubt{request: request, sent: now, isOthers: true}, now))
+		return
+	}
 	r.heard, r.hasOthers = append(r.heard, Heard{Kind: HeardOtherRequest, Frame: request}), true
-	if r.underWay && hasSameTarget(r.asked.request, request) { // nobody knows which one the unit has got first
+	if r.underWay && r.doubts.hasSameTarget(r.asked.request, request) { // nobody knows which one the unit has got first
 		r.underWay, r.likely = false, nil
 		r.doubts.add(now, r.askedDoubt())
 		r.heard = append(r.heard, Heard{Kind: HeardDamage})
@@ -173,19 +187,49 @@ func (r *rtu) takeRequest(now time.Duration, request []byte) {
 	r.doubts.add(now, r.lasting(doubt{request: request, sent: now, isOthers: true}, now))
 }
 
+// ownFit says how well p begins with the answer to the request under way. One with another unit or address
+// counts only when it is whole, and while no other master was heard.
+func (r *rtu) ownFit(p []byte) fit {
+	if !r.underWay {
+		return noFit
+	}
+	asked := r.asked.request
+	own, isRenamed := fitOf(asked, p), p[0] != asked[0] && asked[0] != broadcast
+	if own == noFit || !isRenamed && !hasOtherAddress(asked, p) {
+		return own
+	}
+	if size := answerSize(p); size > 0 && size <= len(p) {
+		p = p[:size]
+	}
+	isUsual := isRenamed && r.doubts.nameOf(asked[0]) == p[0] || !isRenamed && r.doubts.odd[asked[0]]
+	isCopy := !isUsual && r.asked.sent < r.answered+copyTime && bytes.Equal(p, r.answer)
+	if r.hasOthers || isRenamed && own != exactFit || !IsFrame(p) || isCopy {
+		return noFit
+	}
+	return own
+}
+
+// takeStray takes an answer that belongs to no known request.
+func (r *rtu) takeStray(answer []byte) {
+	h := Heard{Kind: HeardStray, Frame: answer}
+	if asked := r.asked.request; r.underWay && hasFunctionOf(asked, answer) {
+		if h.Why = whyUnfit(asked, answer); r.hasOthers && fitOf(asked, answer) == exactFit {
+			r.doubts.noteName(asked, answer) // its next such answer may be late
+		}
+	}
+	r.heard = append(r.heard, h)
+}
+
 // takeAnswer finds the request that an answer belongs to.
 func (r *rtu) takeAnswer(now time.Duration, answer []byte) {
 	if now < r.othersUntil {
 		if d, ok := r.doubts.takeOthers(now, answer); ok {
 			r.took[answer[0]] = slower(r.took[answer[0]], now-d.sent)
-			r.othersUntil, r.heard = 0, append(r.heard, Heard{HeardOtherAnswer, answer, now - d.sent})
+			r.othersUntil, r.heard = 0, append(r.heard, Heard{Kind: HeardOtherAnswer, Frame: answer, Took: now - d.sent})
 			return
 		}
 	}
-	own := noFit
-	if r.underWay {
-		own = fitOf(r.asked.request, answer)
-	}
+	own := r.ownFit(answer)
 	c := r.doubts.claimsOn(now, answer, r.asked.request, exactFit)
 	switch isOdd := r.doubts.odd[answer[0]]; {
 	case isOdd || c.oldest < 0 && own != exactFit:
@@ -195,10 +239,10 @@ func (r *rtu) takeAnswer(now time.Duration, answer []byte) {
 	}
 	switch {
 	case own == noFit && c.oldest < 0:
-		r.heard = append(r.heard, Heard{Kind: HeardStray, Frame: answer})
+		r.takeStray(answer)
 	case own == noFit:
 		if d := r.takeLate(now, c.oldest, answer); !d.isOthers { // an own request may have reached the wire after it
-			r.doubts.settleBefore(d.sent, answer)
+			r.doubts.settleBefore(d, answer)
 		}
 	case c.isLiveRival:
 		r.asked.isStrict = true
@@ -227,13 +271,18 @@ func (r *rtu) nextAnswerIn(unit byte) time.Duration {
 // takeLate gives an answer to a doubt.
 func (r *rtu) takeLate(now time.Duration, i int, answer []byte) doubt {
 	d, kind := r.doubts.take(i), HeardLate
-	if d.isOthers {
+	switch {
+	case d.isOthers && !r.hasOthers:
+		kind = HeardUnasked
+	case d.isOthers:
 		kind = HeardOtherAnswer
-	} else if r.config.IsBroadcast(d.request) {
+	case r.config.IsBroadcast(d.request):
 		kind = HeardAtZero
+	case d.request[0] == direct && d.until > now:
+		r.doubts.noteName(d.request, answer)
 	}
 	r.noteSize(d.request, answer)
-	r.heard = append(r.heard, Heard{kind, answer, now - d.sent})
+	r.heard = append(r.heard, Heard{Kind: kind, Frame: answer, Took: now - d.sent})
 	return d
 }
 
@@ -244,7 +293,7 @@ func (r *rtu) accept(now time.Duration, answer []byte, mayComeAgain bool) {
 		d.isRepeat = true
 		r.doubts.add(now, d)
 	} else {
-		r.doubts.settleBefore(r.asked.sent, answer)
+		r.doubts.settleBefore(r.asked, answer)
 	}
 	if r.likely == nil {
 		r.took[answer[0]] = slower(r.took[answer[0]], now-r.left)
@@ -253,7 +302,8 @@ func (r *rtu) accept(now time.Duration, answer []byte, mayComeAgain bool) {
 		r.echoDue, r.echoes = false, false
 	}
 	r.noteSize(r.asked.request, answer)
-	r.underWay, r.likely = false, nil
+	r.doubts.noteName(r.asked.request, answer)
+	r.underWay, r.likely, r.answer, r.answered = false, nil, answer, now
 	r.keepQuiet(now, 0)
 	r.heard = append(r.heard, Heard{Kind: HeardAnswer, Frame: answer})
 }
@@ -327,11 +377,7 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	} else if r.mayBeEcho(now) && bytes.HasPrefix(asked, p) && !(silent && IsFrame(p)) {
 		return unfinished, 0
 	}
-	own := noFit
-	if r.underWay {
-		own = fitOf(r.asked.request, p)
-	}
-	size, request := answerSize(p), BeginsWithRequest(p)
+	own, size, request := r.ownFit(p), answerSize(p), BeginsWithRequest(p)
 	isWhole := size > 0 && size <= len(p)
 	isExpected := own == exactFit || r.doubts.expects(now, p)
 	switch {

@@ -1,6 +1,7 @@
 package modbus
 
 import (
+	"bytes"
 	"slices"
 	"time"
 )
@@ -95,9 +96,18 @@ func (s *schedule[C]) expectedIn(c Config, e *entry[C]) time.Duration {
 	return s.unitOf(e).expectedIn(c.AnswerTimeout()) + c.WireTime(len(e.Frame)+AnswerSize(e.Frame))
 }
 
+// mayOvertake reports whether a request to a server need not wait for the one under way. Only the first
+// silent read is overtaken, so that none pile up at a server that stalls. Without numbers, overtaking costs a
+// connection, and gains nothing for a read that would be held back then.
+func (s *schedule[C]) mayOvertake(w Wire, e, current *entry[C]) bool {
+	u, a, b := s.unitOf(current), e.Frame, current.Frame
+	looksAlike := bytes.HasPrefix(a, b[:2]) && AnswerSize(a) == AnswerSize(b) && !bytes.Equal(a, b)
+	return current.isAbandoned && current.isRead && u.hasAnswered && u.misses == 0 && !(w.LacksNumbers() && looksAlike)
+}
+
 // giveUpAt returns when the wait for a request ends that has left at this time. That is at its timeout,
 // or sooner if its answer is not expected any more and another request needs the bus.
-func (s *schedule[C]) giveUpAt(c Config, current *entry[C], left time.Duration) time.Duration {
+func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], left time.Duration) time.Duration {
 	at, expected, u := left+c.WireTime(len(current.Frame))+c.AnswerTimeout(), left+s.expectedIn(c, current), s.unitOf(current)
 	if current.Hurry > 0 && !u.needsTime && (u.isDown() || left <= current.queued+writeLead) {
 		at = min(at, max(expected, current.Hurry))
@@ -107,6 +117,8 @@ func (s *schedule[C]) giveUpAt(c Config, current *entry[C], left time.Duration) 
 		case !e.isRead && (u.isDown() || u.misses > 0 && !c.Server):
 			at = min(at, expected, max(e.Until-writeLead, left+c.WireTime(len(current.Frame))))
 		case u.isDown() && !u.needsTime && !s.unitOf(e).isDown():
+			at = min(at, expected)
+		case c.Server && s.mayOvertake(w, e, current):
 			at = min(at, expected)
 		case c.Server:
 		case e.replaces(current):

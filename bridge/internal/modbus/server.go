@@ -1,156 +1,285 @@
 package modbus
 
 import (
-	"encoding/binary"
+	"bytes"
+	"fmt"
+	"math/bits"
 	"slices"
 	"time"
 )
 
+// maxTransactions is how many requests are remembered. An answer to an older one is noise.
+const maxTransactions = 64
+
+// numbering says what a server does with the transaction number of a request.
+type numbering uint8
+
 const (
-	// direct is the unit by which Modbus TCP addresses the server itself, as unit 0 does (MODBUS
-	// Messaging on TCP/IP Implementation Guide V1.0b, 4.4.1.2).
-	direct = 255
-	// maxUnanswered is how many requests without an answer are remembered. An answer to an older one
-	// is noise.
-	maxUnanswered = 64
-	// stuckAfter is how long a server that has answered may be silent on a connection although it is
-	// asked. Some keep a connection open and serve only a new one.
-	stuckAfter = 20 * time.Second
+	notSeen  numbering = iota // no answer has had it so far
+	repeated                  // as the standard says
+	swapped                   // its two bytes change places
 )
 
-// ServerWire is the Wire to a Modbus TCP server. It gives each request a transaction number, and takes
-// only the answer with that number. Of the server's bytes it keeps less than one frame. The zero
-// value is ready.
+// ServerWire is the Wire to a Modbus TCP server. It gives each request a transaction number. Once the server
+// has repeated one, only the answer with the request's number counts. Of the server's bytes it keeps less than
+// one frame.
 type ServerWire struct {
 	ConnectPause time.Duration // from Reopen to the first request
-	Pause        time.Duration // from the end of a request to the next one
-	Number       uint16        // of the latest request
 
-	connected, ended time.Duration
-	hasEnded         bool
-	waits            bool          // for the last of unanswered
-	unanswered       []transaction // oldest first
-	rest             []byte        // the begin of a frame
+	config     *Config
+	number     uint16         // of the latest request
+	sent       []*transaction // oldest first
+	open       *transaction   // under way; nil: none
+	nextAt     time.Duration  // the end of the last request, and Config.Pause
+	took       [256]time.Duration
+	numbering  numbering
+	unnumbered unnumbered // in use while numbering is notSeen
+	connection connection
+	heard      []Heard
+
+	rest []byte // the begin of a frame
 	// isLost: bytes came that are no frame, such as a gateway's heartbeat. Any bytes may look like a
-	// header then, so only one with the number of an unanswered request counts.
+	// header then, so only one that belongs to a request counts.
 	isLost bool
-	heard  []Heard
+}
 
-	hasAnswered bool          // on this connection
-	misses      int           // requests that were given up since the last answer
-	missesSince time.Duration // the begin of the first of them
+// NewServerWire returns a wire that follows config, and numbers its requests from after number.
+func NewServerWire(config *Config, number uint16) *ServerWire {
+	return &ServerWire{config: config, number: number, unnumbered: unnumbered{bus: rtu{config: config}}}
 }
 
 // transaction is a request that was sent to a server.
 type transaction struct {
-	number         uint16
-	unit, function byte
-	began          time.Duration
+	number     uint16
+	request    []byte
+	began      time.Duration
+	isAnswered bool
+	// Before owedUntil its answer may still come with the number of a later request. Before holdUntil
+	// it also holds back the reads of its unit and function.
+	owedUntil, holdUntil time.Duration
+	mayHideOthers        bool // the answer to one of its rivals may come before its own
 }
 
-// isAnsweredBy checks unit and function too, because simple gateways give the latest number to whatever
-// their bus sends next. A server that was asked as unit 0 or 255 may answer with its own address.
-func (t transaction) isAnsweredBy(frame []byte) bool {
-	return frame[1]|exceptionBit == t.function|exceptionBit && (frame[0] == t.unit || t.unit == 0 || t.unit == direct)
+// isAnsweredBy checks function and unit too, because simple gateways give the latest number to whatever
+// their bus sends next.
+func (t *transaction) isAnsweredBy(answer []byte) bool {
+	if answer[0] == t.request[0] || isGeneral(t.request[0]) {
+		return hasFunctionOf(t.request, answer)
+	}
+	return fitOf(t.request, answer) == exactFit
 }
 
-// IsStuck reports whether the server has answered on this connection, and then left several requests
-// unanswered for a long time. The wire sends nothing more until Reopen.
-func (w *ServerWire) IsStuck() bool {
-	return w.hasAnswered && w.misses >= 2 && w.ended >= w.missesSince+stuckAfter
-}
+// NeedsRedial reports whether the connection is of no more use. The wire sends nothing until Reopen.
+func (w *ServerWire) NeedsRedial() bool { return w.connection.isSpent }
+
+// IsOneShot reports whether the server has closed the last connection right after its only answer.
+func (w *ServerWire) IsOneShot() bool { return w.connection.isOneShot }
+
+// LacksNumbers implements Wire.
+func (w *ServerWire) LacksNumbers() bool { return w.numbering == notSeen && w.unnumbered.isSuspected }
 
 // FreeAt implements Wire.
-func (w *ServerWire) FreeAt(time.Duration, []byte) time.Duration {
-	if w.IsStuck() {
-		return Never
+func (w *ServerWire) FreeAt(now time.Duration, request []byte) time.Duration {
+	at := max(w.nextAt, w.connection.opened+w.ConnectPause, w.connection.freeAt(request))
+	if w.LacksNumbers() {
+		return max(at, w.unnumbered.freeAt(now, request))
 	}
-	at := w.connected + w.ConnectPause
-	if w.hasEnded {
-		at = max(at, w.ended+w.Pause)
+	for _, t := range w.sent {
+		if t.request[1] == request[1] && mayName(t.request[0], request[0]) {
+			at = max(at, t.holdUntil)
+		}
 	}
 	return at
 }
 
+// nextNumber leaves out the numbers by which an answer would not show the server's numbering.
+func (w *ServerWire) nextNumber() uint16 {
+	n := w.number + 1
+	for n == bits.ReverseBytes16(n) || n == w.unnumbered.number {
+		n++
+	}
+	return n
+}
+
 // Encode implements Wire.
-func (w *ServerWire) Encode(request []byte) []byte { return TCP(w.Number+1, request) }
+func (w *ServerWire) Encode(request []byte) []byte { return TCP(w.nextNumber(), request) }
 
 // Begin implements Wire.
 func (w *ServerWire) Begin(now time.Duration, request []byte) {
-	w.Number, w.waits = w.Number+1, true
-	if w.misses == 0 {
-		w.missesSince = now
+	w.number = w.nextNumber()
+	w.open = &transaction{number: w.number, request: request, began: now}
+	if w.sent = append(w.sent, w.open); len(w.sent) > maxTransactions {
+		w.sent = slices.Delete(w.sent, 0, 1)
 	}
-	w.unanswered = slices.DeleteFunc(w.unanswered, func(t transaction) bool { return t.number == w.Number })
-	if len(w.unanswered) == maxUnanswered {
-		w.unanswered = slices.Delete(w.unanswered, 0, 1)
-	}
-	w.unanswered = append(w.unanswered, transaction{w.Number, request[0], request[1], now})
-}
-
-// Receive implements Wire.
-func (w *ServerWire) Receive(now time.Duration, p []byte) {
-	var noise []byte
-	for p = append(w.rest, p...); len(p) >= tcpHeader; {
-		at := slices.IndexFunc(w.unanswered, func(t transaction) bool { return t.number == binary.BigEndian.Uint16(p) })
-		_, frame, size, err := ParseTCP(p)
-		if err != nil || w.isLost && at < 0 {
-			noise, p, w.isLost = append(noise, p[0]), p[1:], true
-			continue
-		}
-		if size == 0 {
-			break
-		}
-		if at >= 0 && w.unanswered[at].isAnsweredBy(frame) {
-			w.takeAnswer(now, at, frame)
-		} else {
-			noise = append(noise, p[:size]...)
-		}
-		p, w.isLost = p[size:], false
-	}
-	w.rest = slices.Clone(p)
-	if len(noise) > 0 {
-		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: noise})
+	w.connection.noteRequest(now)
+	if w.numbering == notSeen {
+		w.unnumbered.begin(now, request)
 	}
 }
 
-// takeAnswer takes the answer to unanswered[at]. It gets the unit of its request.
-func (w *ServerWire) takeAnswer(now time.Duration, at int, frame []byte) {
-	t, kind := w.unanswered[at], HeardLate
-	if w.waits && t.number == w.Number {
-		kind = HeardAnswer
-		w.end(now)
+// find returns the request whose number an answer has; nil: there is none.
+func (w *ServerWire) find(number uint16) *transaction {
+	maySwap := w.numbering == swapped || w.numbering == notSeen && !w.unnumbered.isSuspected
+	for _, t := range slices.Backward(w.sent) {
+		if t.number == number && w.numbering != swapped || t.number == bits.ReverseBytes16(number) && maySwap {
+			return t
+		}
 	}
-	w.unanswered = slices.Delete(w.unanswered, at, at+1)
-	w.hasAnswered, w.misses, w.missesSince, frame[0] = true, 0, now, t.unit
-	w.heard = append(w.heard, Heard{Kind: kind, Frame: Seal(frame[:len(frame)-crcSize]), Took: now - t.began})
+	return nil
 }
 
-func (w *ServerWire) end(now time.Duration) { w.waits, w.ended, w.hasEnded = false, now, true }
+// take takes a whole frame, with its header.
+func (w *ServerWire) take(now time.Duration, frame []byte) {
+	number, answer := uint16(word(frame, 0)), Seal(slices.Clone(frame[tcpHeader:]))
+	why := ""
+	switch t := w.find(number); {
+	case t == nil && w.numbering == notSeen:
+		before := w.unnumbered.held
+		why = w.unnumbered.take(received{number, answer, now})
+		if held := w.unnumbered.held; held != nil && held != before {
+			w.connection.noteAnswer(now)
+		}
+	case t == nil && w.open != nil && w.open.isAnsweredBy(answer):
+		why = fmt.Sprintf("has not the request's transaction number %04x, although the server repeats numbers; end the server's other clients, or restart the agent if the server was replaced", w.number)
+	case t == nil, t.isAnswered:
+		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: frame})
+	case !t.isAnsweredBy(answer) || w.confirmsAnother(now, t, answer):
+		why = whyUnfit(t.request, answer)
+	default:
+		if w.numbering = repeated; number != t.number {
+			w.numbering = swapped
+		}
+		w.takeAnswer(now, t, answer)
+	}
+	if why != "" {
+		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: frame, Why: why})
+	}
+}
+
+// rivals returns the requests before t that were given up, and that an answer fits at least as well as least.
+func (w *ServerWire) rivals(now time.Duration, t *transaction, answer []byte, least fit) []*transaction {
+	return slices.DeleteFunc(slices.Clone(w.sent[:slices.Index(w.sent, t)]), func(old *transaction) bool {
+		return old.owedUntil <= now || fitOf(old.request, answer) < least
+	})
+}
+
+// confirmsAnother reports whether the answer to a write fits one that was given up better.
+func (w *ServerWire) confirmsAnother(now time.Duration, t *transaction, answer []byte) bool {
+	return !IsRead(t.request) && fitOf(t.request, answer) != exactFit && len(w.rivals(now, t, answer, exactFit)) > 0
+}
+
+// takeAnswer takes an answer that has the number of t.
+func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte) {
+	h := Heard{Kind: HeardAnswer, Frame: answer, Took: now - t.began}
+	if t != w.open {
+		h.Kind = HeardLate
+	}
+	switch rivals := w.rivals(now, t, answer, oddFit); {
+	case len(rivals) == 0, !IsRead(t.request):
+		t.isAnswered, t.owedUntil, t.holdUntil = true, 0, 0
+	case isException(answer) && answer[2] >= acknowledge: // it is no value, and the unit may still be at work
+		t.owedUntil = t.began + w.config.LateLimit()
+	case t != w.open:
+		rivals[0].owedUntil = 0
+	case !w.resolve(now, t, rivals):
+		h.Kind, h.Why = HeardUnsure, "may be the late one to an earlier read; check why the server leaves requests unanswered"
+	}
+	w.took[t.request[0]] = slower(w.took[t.request[0]], h.Took)
+	w.connection.noteAnswer(now)
+	w.pass(now, t, h)
+}
+
+// resolve is for a read whose answer may be that of a rival. Its own answer would follow then, so the next such
+// reads wait: a moment for each rival if the answer has come in the usual time, else for the timeout. It reports
+// whether the answer is right in either case.
+func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transaction) (isRight bool) {
+	usual := max(2*w.took[t.request[0]], settleTime)
+	isPrompt := now <= t.began+usual
+	if t.holdUntil = t.began + w.config.AnswerTimeout(); isPrompt {
+		t.holdUntil = min(t.holdUntil, now+usual*time.Duration(len(rivals)))
+	}
+	isRight = true
+	for _, old := range rivals {
+		old.owedUntil = min(old.owedUntil, t.holdUntil)
+		isRight = isRight && bytes.Equal(old.request, t.request) && (isPrompt || !old.mayHideOthers)
+	}
+	rivals[0].owedUntil, t.mayHideOthers = 0, len(rivals) > 1
+	if !isRight || t.mayHideOthers {
+		t.owedUntil = t.began + w.config.LateLimit()
+	}
+	return isRight
+}
+
+// pass gives an answer the unit of its request, and passes it to the Bus.
+func (w *ServerWire) pass(now time.Duration, t *transaction, h Heard) {
+	if h.Frame = h.Frame[:len(h.Frame)-crcSize]; h.Kind != HeardUnsure {
+		h.Frame = Seal(append([]byte{t.request[0]}, h.Frame[1:]...))
+	}
+	w.heard = append(w.heard, h)
+	if t == w.open {
+		w.open, w.nextAt = nil, now+w.config.Pause
+	}
+}
 
 // Listen implements Wire.
-func (w *ServerWire) Listen(time.Duration) (heard []Heard, wake time.Duration) {
+func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
+	if wake = Never; w.numbering == notSeen {
+		heard, wake = w.unnumbered.listen(now)
+	}
+	for _, h := range heard {
+		if h.Kind == HeardAnswer || h.Kind == HeardUnsure {
+			w.open.isAnswered = h.Kind == HeardAnswer
+			w.pass(now, w.open, h)
+		} else {
+			w.heard = append(w.heard, h)
+		}
+	}
 	heard, w.heard = w.heard, nil
-	return heard, Never
+	return heard, wake
 }
 
 // GiveUp implements Wire.
 func (w *ServerWire) GiveUp(now time.Duration) Outcome {
-	w.end(now)
-	w.misses++
+	if w.open == nil { // the device has got another address
+		return TimedOut
+	}
+	w.open.owedUntil = w.open.began + w.config.LateLimit()
+	w.open, w.nextAt = nil, now+w.config.Pause
+	w.dropPartialFrame()
+	w.connection.noteMiss(now)
+	if w.numbering == notSeen {
+		w.unnumbered.giveUp(now)
+		w.connection.isSpent = w.connection.isSpent || w.LacksNumbers()
+	}
 	return TimedOut
 }
 
-// Reopen implements Wire.
+// Reopen implements Wire. A request stays under way only if its answer has come and is held.
 func (w *ServerWire) Reopen(now time.Duration) {
-	w.connected, w.rest, w.isLost, w.hasAnswered = now, nil, false, false
+	byServer := !w.connection.isSpent
+	if w.open != nil && w.BusyUntil() <= now {
+		w.GiveUp(now)
+		w.heard = append(w.heard, Heard{Kind: HeardClose})
+	}
+	w.connection.reopen(now, byServer)
+	w.rest, w.isLost = nil, false
 }
 
 // BusyUntil implements Wire.
-func (*ServerWire) BusyUntil() time.Duration { return 0 }
+func (w *ServerWire) BusyUntil() time.Duration {
+	if !w.LacksNumbers() {
+		return 0
+	}
+	return w.unnumbered.busyUntil()
+}
 
 // Delay implements Wire.
-func (*ServerWire) Delay(time.Duration) {}
+func (w *ServerWire) Delay(now time.Duration) { w.unnumbered.bus.Delay(now) }
 
-// SettledAt implements Wire: a late answer is harmless.
-func (*ServerWire) SettledAt() time.Duration { return 0 }
+// SettledAt implements Wire: a late answer with a number is harmless.
+func (w *ServerWire) SettledAt() time.Duration {
+	if !w.LacksNumbers() {
+		return 0
+	}
+	return w.unnumbered.bus.SettledAt()
+}

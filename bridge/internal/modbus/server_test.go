@@ -28,21 +28,29 @@ var serverBytes = []struct {
 	{"an unusual byte count", "01", "0002 0000 0007 01 03 04 002a 002b", "answer 010304002a002b after 1s; "},
 	{"a late answer first", "01", "0001 0000 0005 01 03 02 0007  0002 0000 0005 01 03 02 002a", "late 0103020007 after 11s; answer 010302002a after 1s; "},
 	{"a late answer whose values look like the answer", "01", "0001 0000 000f 01 03 0c 00 0002 0000 0005 01 03 02 0007", "late 01030c000002000000050103020007 after 11s; "},
-	{"the answer twice", "01", "0002 0000 0005 01 03 02 002a  0002 0000 0005 01 03 02 0007", "answer 010302002a after 1s; noise 11"},
-	{"a number that was never sent", "01", "0000 0000 0005 01 03 02 002a", "noise 11"},
-	{"another unit", "01", "0002 0000 0005 02 03 02 002a", "noise 11"},
-	{"another function", "01", "0002 0000 0005 01 04 02 002a", "noise 11"},
+	{"the answer twice", "01", "0001 0000 0003 01 83 02  0002 0000 0005 01 03 02 002a  0002 0000 0005 01 03 02 0007", "late 018302 after 11s; answer 010302002a after 1s; noise 11"},
+	{"a number that was never sent", "01", "0001 0000 0005 01 03 02 0007  0000 0000 0005 01 03 02 002a", "late 0103020007 after 11s; misfit; "},
+	{"a swapped number", "01", "0200 0000 0005 01 03 02 002a", "answer 010302002a after 1s; "},
+	{"a swapped number from a server that repeats them", "01", "0001 0000 0005 01 03 02 0007  0200 0000 0005 01 03 02 002a", "late 0103020007 after 11s; misfit; "},
+	{"another unit", "01", "0002 0000 0005 02 03 02 002a", "misfit; "},
+	{"unit 1 answers as 255", "01", "0002 0000 0005 ff 03 02 002a", "answer 010302002a after 1s; "},
+	{"unit 1 answers as 255, with another size", "01", "0002 0000 0007 ff 03 04 002a 002b", "misfit; "},
+	{"another function", "01", "0002 0000 0005 01 04 02 002a", "misfit; "},
+	{"a length that is too long", "01", "0002 0000 0006 01 03 02 002a", "answer 010302002a after 1s; "},
+	{"a length that is too short", "01", "0002 0000 0003 01 03 02 002a", "answer 010302002a after 1s; "},
+	{"an exception that claims a byte more", "01", "0002 0000 0004 01 83 02", "answer 018302 after 1s; "},
+	{"an exception that claims a byte less", "01", "0002 0000 0002 01 83 02", "answer 018302 after 1s; "},
 	{"unit 0 answers as 1", "00", "0002 0000 0005 01 03 02 002a", "answer 000302002a after 1s; "},
 	{"unit 255 answers as 1", "ff", "0002 0000 0005 01 03 02 002a", "answer ff0302002a after 1s; "},
 	{"a heartbeat first", "01", "51  0002 0000 0005 01 03 02 002a", "answer 010302002a after 1s; noise 1"},
 	{"a greeting with a header in it", "01", "ffff ffff 0000 00f0  0002 0000 0005 01 03 02 002a", "answer 010302002a after 1s; noise 8"},
-	{"a length beyond a frame", "01", "0002 0000 00ff 01 03", "noise 3"},
+	{"a length beyond a frame", "01", "0002 0000 00ff 01 03 fc ffff ffff ffff", "noise 10"},
 	{"RTU", "01", "01 03 02 002a 399b", "noise 2"},
 }
 
 // askedTwice returns a wire that has sent the request at 0, and again at 10 s.
 func askedTwice(request []byte) *ServerWire {
-	w := new(ServerWire)
+	w := NewServerWire(&Config{Server: true}, 0)
 	w.Begin(0, request)
 	w.GiveUp(10 * time.Second)
 	w.Begin(10*time.Second, request)
@@ -58,6 +66,8 @@ func hearInPieces(w *ServerWire, all []byte, size int) (text string) {
 		for _, h := range heard {
 			if h.Kind == HeardNoise {
 				noise += len(h.Frame)
+			} else if h.Kind == HeardMisfit {
+				text += "misfit; "
 			} else if IsFrame(h.Frame) {
 				text += fmt.Sprintf("%s %x after %v; ", map[HeardKind]string{HeardAnswer: "answer", HeardLate: "late"}[h.Kind], h.Frame[:len(h.Frame)-crcSize], h.Took)
 			}
@@ -81,8 +91,8 @@ func TestServerWire(t *testing.T) {
 }
 
 func TestServerWireNumbers(t *testing.T) {
-	w, request := ServerWire{Number: 0xfffe}, Seal(fromHex("01 03 002a 0001"))
-	for _, number := range []string{"ffff", "0000"} {
+	w, request := NewServerWire(&Config{Server: true}, 0xfffd), Seal(fromHex("01 03 002a 0001"))
+	for _, number := range []string{"fffe", "0001"} { // ffff and 0000 look the same when they are swapped
 		w.Encode(request) // the port takes nothing
 		if got, want := w.Encode(request), fromHex(number+"0000 0006 01 03 002a 0001"); !bytes.Equal(got, want) {
 			t.Errorf("the request is % x, want % x", got, want)
@@ -90,17 +100,17 @@ func TestServerWireNumbers(t *testing.T) {
 		w.Begin(0, request)
 		w.GiveUp(0)
 	}
-	w.Receive(0, fromHex("ffff 0000 0005 01"))
+	w.Receive(0, fromHex("fffe 0000 0005 01"))
 	w.Reopen(0) // drops that half frame
-	if got, want := hearInPieces(&w, fromHex("0000 0000 0003 01 83 02"), 9), "late 018302 after 11s; "; got != want {
+	if got, want := hearInPieces(w, fromHex("0001 0000 0003 01 83 02"), 9), "late 018302 after 11s; "; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
-	for range 3 * maxUnanswered {
+	for range 3 * maxTransactions {
 		w.Begin(0, request)
 		w.GiveUp(0)
 	}
-	if len(w.unanswered) != maxUnanswered {
-		t.Errorf("the wire remembers %d requests", len(w.unanswered))
+	if len(w.sent) != maxTransactions {
+		t.Errorf("the wire remembers %d requests", len(w.sent))
 	}
 }
 
@@ -110,16 +120,18 @@ func FuzzServerWire(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, all []byte, size uint8) {
 		w, answers := askedTwice(Seal(fromHex("01 03 002a 0001"))), 0
+		now := 10 * time.Second
 		for piece := range slices.Chunk(all, int(size)+1) {
-			if w.Receive(0, piece); len(w.rest) >= tcpHeader+maxFrame-crcSize {
+			now += 100 * time.Millisecond
+			if w.Receive(now, piece); len(w.rest) >= tcpHeader+maxFrame-crcSize || len(w.unnumbered.recent) > maxTransactions+1 {
 				t.Fatalf("the wire keeps %d bytes", len(w.rest))
 			}
-			heard, _ := w.Listen(0)
+			heard, _ := w.Listen(now)
 			for _, h := range heard {
 				if h.Kind != HeardAnswer {
 					continue
 				}
-				if answers++; answers > 1 || !IsFrame(h.Frame) || h.Frame[0] != 1 || h.Frame[1]&^exceptionBit != 3 || !bytes.Contains(all, TCP(2, h.Frame)) {
+				if answers++; answers > 1 || !IsFrame(h.Frame) || h.Frame[0] != 1 || h.Frame[1]&^exceptionBit != 3 || !bytes.Contains(all, h.Frame[1:len(h.Frame)-crcSize]) {
 					t.Fatalf("answer %d is % x", answers, h.Frame)
 				}
 			}

@@ -4,6 +4,7 @@
 package modbusport
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -113,8 +114,13 @@ func (s *server) serve(conn net.Conn) error {
 		}
 	})
 	var asker use.ModbusClient
-	defer func() { // a client that has closed its sending side still gets its answers
-		defer time.AfterFunc(lastWait, func() { s.leave(&asker) }).Stop()
+	var latest atomic.Pointer[time.Time] // of the client's requests
+	defer func() {                       // a client that has closed its sending side still gets its answers
+		wait := lastWait
+		if asked := latest.Load(); asked != nil && s.hasGivenUp(time.Since(*asked)) {
+			wait = 0
+		}
+		defer time.AfterFunc(wait, func() { s.leave(&asker) }).Stop()
 		for range maxPipelined {
 			places <- struct{}{}
 		}
@@ -138,11 +144,15 @@ func (s *server) serve(conn net.Conn) error {
 		}
 		buf, isFirst = buf[:copy(buf, buf[size:])], false
 		places <- struct{}{}
+		asked := time.Now()
+		latest.Store(&asked)
 		s.ask(&asker, request, func(answer []byte) {
-			if answer != nil {
-				answer = modbus.TCP(transaction, answer)
+			isMiss := modbus.IsRead(request) && bytes.Equal(answer, modbus.Exception(request, modbus.NoAnswer))
+			if answer == nil || isMiss && s.hasGivenUp(latest.Load().Sub(asked)) { // libmodbus would take it for the next answer
+				answers <- nil
+			} else {
+				answers <- modbus.TCP(transaction, answer)
 			}
-			answers <- answer
 		})
 	}
 }
@@ -152,6 +162,14 @@ func (s *server) serve(conn net.Conn) error {
 func isRTU(p []byte, size int) bool {
 	n := modbus.BeginsWithRequest(p)
 	return n > 0 && (n >= size || modbus.BeginsWithRequest(p[n:]) > 0)
+}
+
+// hasGivenUp reports whether a client of a Modbus TCP server waits no more for a read, if it has closed or asked
+// again this long after it.
+func (s *server) hasGivenUp(waited time.Duration) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return waited >= modbus.LeastPatience && s.use != nil && use.IsModbusServer(s.use)
 }
 
 // leave cancels the reads of a client that has left.

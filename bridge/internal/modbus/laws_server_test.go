@@ -1,0 +1,299 @@
+package modbus_test
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+)
+
+// serverEnd is worldEnd for a server, whose timeout is longer.
+const serverEnd = 100 * time.Second
+
+// What a simulated server writes as the transaction number, if not that of the request.
+const (
+	constant   = "constant"
+	swaps      = "swaps"
+	ownCounter = "own counter"
+	latest     = "latest" // that of the last request that it has got
+)
+
+// quirks say how a Modbus TCP server differs from the standard.
+type quirks struct {
+	Name string
+
+	Number   string
+	Six      bool // each header has the length 6
+	Surplus  int  // bytes that the header of an exception claims too many
+	CutsByte bool // some answers lack their last byte
+	Names255 bool // each answer names that unit
+	Asked255 bool // programs ask unit 1 as 255, and it names itself
+	Moves    bool // it confirms writes with another address
+
+	Ignores     bool // some requests
+	Hiccups     bool // some answers take up to 25 s
+	Drops       bool // the requests that come while it is at work; others queue them
+	Sleeps      bool // for a while, and then serves only new connections
+	ClosesAfter int  // so many answers
+	ClosesIdle  bool
+	ClosesEarly bool // after it has carried out some requests, and before their answers
+
+	Doubles     int  // one of so many answers
+	ToNewest    bool // answers go to the newest connection
+	OtherClient bool // it passes on another client's answers
+	Neighbour   bool // before some answers comes one of another unit
+
+	// IsServed: without faults, a patient program gets each answer, and nothing is a problem.
+	IsServed bool
+}
+
+var servers = []quirks{
+	{Name: "keeps to the standard", IsServed: true},
+	{Name: "length 6", Six: true, IsServed: true},
+	{Name: "long exceptions", Surplus: 1, IsServed: true},
+	{Name: "short exceptions", Surplus: -1, IsServed: true},
+	{Name: "drops a last byte", CutsByte: true},
+	{Name: "constant number", Number: constant, IsServed: true},
+	{Name: "constant number, length 6, asked as 255", Number: constant, Six: true, Asked255: true, IsServed: true},
+	{Name: "swapped number", Number: swaps, IsServed: true},
+	{Name: "own counter", Number: ownCounter},
+	{Name: "names unit 255", Names255: true, IsServed: true},
+	{Name: "asked as 255", Asked255: true, IsServed: true},
+	{Name: "confirms another address", Moves: true, IsServed: true},
+	{Name: "ignores requests", Ignores: true},
+	{Name: "has hiccups", Hiccups: true},
+	{Name: "sleeps", Sleeps: true},
+	{Name: "closes after each answer", ClosesAfter: 1, IsServed: true},
+	{Name: "closes after three answers", ClosesAfter: 3},
+	{Name: "closes when idle", ClosesIdle: true},
+	{Name: "constant number, closes after each answer", Number: constant, ClosesAfter: 1, IsServed: true},
+	{Name: "constant number, ignores requests", Number: constant, Ignores: true},
+
+	{Name: "tempts: doubled answers", Doubles: 3, Six: true, IsServed: true},
+	{Name: "tempts: constant number, all answers doubled, ignores requests", Number: constant, Doubles: 1, Ignores: true},
+	{Name: "tempts: constant number, some answers doubled", Number: constant, Doubles: 10},
+	{Name: "tempts: constant number, late on a new connection", Number: constant, Hiccups: true, ToNewest: true},
+	{Name: "tempts: swapped number, late on a new connection", Number: swaps, Hiccups: true, ToNewest: true},
+	{Name: "tempts: late with the latest number", Number: latest, Hiccups: true, ToNewest: true},
+	{Name: "tempts: late with the latest number, drops requests", Number: latest, Hiccups: true, Drops: true, ToNewest: true},
+	{Name: "tempts: another client, ignores requests", OtherClient: true, Ignores: true},
+	{Name: "tempts: another client, drops a last byte", OtherClient: true, CutsByte: true},
+	{Name: "tempts: constant number, another client", Number: constant, OtherClient: true},
+	{Name: "tempts: closes before an answer", ClosesEarly: true},
+	{Name: "tempts: a neighbour", Neighbour: true, IsServed: true},
+	{Name: "tempts: constant number, a neighbour", Number: constant, Neighbour: true},
+}
+
+// newServerPlan returns a world whose device is a server with two units.
+func newServerPlan(seed uint64, q quirks) *plan {
+	r := rand.New(rand.NewPCG(seed, 3))
+	p := &plan{Name: q.Name, Seed: seed, Baud: 9600, Gateway: true, Server: &q, IsCalm: r.IntN(3) > 0, Programs: newPlan(seed).Programs}
+	for range 2 {
+		p.Units = append(p.Units, simUnit{Kind: fast, Think: time.Duration(5+r.IntN(100)) * ms, Moves: q.Moves})
+	}
+	if q.Asked255 {
+		p.General = 1
+	}
+	if r.IntN(2) == 0 {
+		p.Programs = p.Programs[:1]
+	}
+	for i := range p.Programs {
+		h := &p.Programs[i]
+		if h.Pause *= 3; r.IntN(2) == 0 {
+			h.Way, h.Sleeps, h.Timeout = consumer.Numbered, false, oneOf(r, time.Second, 3*time.Second, 15*time.Second)
+		}
+	}
+	for n := 1 + r.IntN(4); n > 0 && !p.IsCalm; n-- {
+		switch fault := oneOf(r, cut, silence, stall, ownerRestart, ownerCrash, consumerRestart); {
+		// The first law does not cover an answer for the previous process, unless it has its old number.
+		case fault == ownerRestart && q.Hiccups && q.Number == constant:
+		case (fault == ownerRestart || fault == ownerCrash) && q.Number == latest:
+		default:
+			p.Faults = append(p.Faults, fault)
+		}
+	}
+	return p
+}
+
+// server is a Modbus TCP server in virtual time. It has the units, the lock and the records of a wire.
+type server struct {
+	*wire
+	quirks
+	newest          *serverConn
+	free            time.Time
+	latest, counter uint16
+}
+
+type serverConn struct {
+	*bridgetest.Stream
+	began, active    time.Time
+	answers          int
+	isDeaf, isClosed bool
+}
+
+func newServer(w *wire) *server {
+	s := &server{wire: w, quirks: *w.plan.Server}
+	if s.OtherClient {
+		s.after(300*ms, s.otherClient)
+	}
+	return s
+}
+
+func (s *server) chance(n int) bool { return s.random.IntN(n) == 0 }
+
+func (s *server) upTo(d time.Duration) time.Duration { return time.Duration(s.random.Int64N(int64(d))) }
+
+// accept returns both ends of a new connection.
+func (s *server) accept() (*bridgetest.Stream, *serverConn) {
+	near, far := bridgetest.NewStreams(1 << 20)
+	c := &serverConn{Stream: far, began: time.Now(), active: time.Now()}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.newest = c
+	go func() {
+		for {
+			head, err := bridgetest.ReadExactly(far, 6)
+			if err != nil {
+				return
+			}
+			body, _ := bridgetest.ReadExactly(far, int(head[5]))
+			s.serve(c, binary.BigEndian.Uint16(head), modbus.Seal(body))
+		}
+	}()
+	return near, c
+}
+
+// close lets a connection take no more requests, and closes it a moment later. mu is held.
+func (s *server) close(c *serverConn, within time.Duration) {
+	c.isDeaf = true
+	s.after(s.upTo(within), func() { c.isClosed = c.Close() == nil })
+}
+
+func (s *server) serve(c *serverConn, number uint16, request []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now, wakes := time.Now(), s.began.Add(stormEnd+10*time.Second)
+	if c.isDeaf {
+		return
+	}
+	if s.latest, c.active = number, now; !modbus.IsRead(request) {
+		s.writes[string(request)] = append(s.writes[string(request)], now)
+	}
+	address := s.plan.addressOf(request)
+	u := &s.units[address-1]
+	think := u.Think + s.upTo(u.Think/4)
+	if s.Hiccups && modbus.IsRead(request) && s.chance(25) {
+		think = 500*ms + s.upTo(oneOf(s.random, 3*time.Second, 24*time.Second))
+	}
+	if now.Before(s.free) {
+		if think += s.free.Sub(now); s.Drops || think > 28*time.Second { // the laws end at three timeouts
+			return
+		}
+	}
+	if s.Ignores && s.chance(25) || s.Sleeps && now.Sub(s.began) > 5*time.Second && c.began.Before(wakes) {
+		return
+	}
+	s.free, s.done[string(request)] = now.Add(think), true
+	if s.ClosesEarly && s.chance(10) {
+		s.close(c, u.Think)
+		return
+	}
+	if s.Neighbour && s.chance(20) {
+		s.send(c, s.frame(number, u.answerOf(3-address, request)))
+	}
+	s.after(think, func() { s.answer(c, number, u.answerOf(address, request)) })
+}
+
+// answer sends an answer. mu is held.
+func (s *server) answer(c *serverConn, number uint16, answer []byte) {
+	frame := s.frame(number, answer)
+	if s.CutsByte && s.chance(25) {
+		frame = frame[:len(frame)-1]
+	}
+	if s.send(c, frame); s.Doubles > 0 && s.chance(s.Doubles) {
+		s.after(s.upTo(oneOf(s.random, 5*ms, 400*ms)), func() { s.send(c, frame) })
+	}
+	if c.answers++; c.answers == s.ClosesAfter {
+		s.close(c, 150*ms)
+	}
+	if idle, since := 2*time.Second, c.active; s.ClosesIdle {
+		s.after(idle, func() {
+			if c.active.Equal(since) {
+				s.close(c, 50*ms)
+			}
+		})
+	}
+}
+
+func (s *server) frame(number uint16, answer []byte) []byte {
+	s.counter++
+	if other, ok := map[string]uint16{constant: uint16(s.plan.Seed % 2), swaps: bits.ReverseBytes16(number), ownCounter: s.counter, latest: s.latest}[s.Number]; ok {
+		number = other
+	}
+	frame := modbus.TCP(number, answer)
+	switch {
+	case s.Six:
+		frame[5] = 6
+	case frame[7] >= 0x80:
+		frame[5] += byte(s.Surplus)
+	case s.Names255:
+		frame[6] = 255
+	}
+	return frame
+}
+
+func (s *server) send(c *serverConn, frame []byte) {
+	if s.ToNewest {
+		c = s.newest
+	}
+	s.frames = append(s.frames, try{request: frame, at: time.Now(), answer: frame})
+	_, _ = c.Write(frame) // fails after a close
+}
+
+// otherClient sends the answer to a read of another client, which counts its numbers or has only one. mu is held.
+func (s *server) otherClient() {
+	if s.newest != nil {
+		number := oneOf(s.random, 7, uint16(len(s.frames)))
+		s.send(s.newest, s.frame(number, s.units[0].answerOf(1, readOf(1, byte(240+s.random.IntN(8)), 1))))
+	}
+	s.after(50*ms+s.upTo(time.Second), s.otherClient)
+}
+
+// direct returns the exchange of a client that is connected to the server itself, and suits it: it ignores the
+// header's length and the unit, and the number unless the server repeats it. It connects again after a close or
+// an error.
+func (s *server) direct(timeout time.Duration) (exchange func(request []byte) []byte, hangUp func()) {
+	conn, far := s.accept()
+	number := uint16(0)
+	return func(request []byte) []byte {
+		s.mu.Lock()
+		isClosed := far.isClosed
+		s.mu.Unlock()
+		if isClosed {
+			conn, far = s.accept()
+		}
+		number++
+		_, _ = conn.Write(modbus.TCP(number, request))
+		_ = conn.SetReadDeadline(time.Now().Add(timeout))
+		for {
+			head, err := bridgetest.ReadExactly(conn, 9)
+			var rest []byte
+			if err == nil && head[7] < 0x80 {
+				rest, err = bridgetest.ReadExactly(conn, map[bool]int{true: int(head[8]), false: 3}[head[7] == 3])
+			}
+			if err != nil || head[2] != 0 || head[3] != 0 {
+				_ = conn.Close()
+				conn, far = s.accept()
+				return nil
+			}
+			if binary.BigEndian.Uint16(head) == number || s.Number != "" && s.Number != latest {
+				return modbus.Seal(slices.Concat(request[:1], head[7:], rest))
+			}
+		}
+	}, func() { _ = conn.Close() }
+}

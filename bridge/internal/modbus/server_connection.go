@@ -1,0 +1,67 @@
+package modbus
+
+import "time"
+
+const (
+	// stuckAfter is how long a server may be silent on a connection although it is asked. Some keep a
+	// connection open and serve only a new one.
+	stuckAfter = 20 * time.Second
+	// closeTime is how long after an answer a server may take to close. The next connection is then open
+	// within reopenTime after the answer.
+	closeTime, reopenTime = 400 * time.Millisecond, time.Second
+	// steadyTime is how long a server must have answered on a connection until its close is not expected.
+	steadyTime = time.Minute
+)
+
+// connection knows when the connection to a server is of no more use, and when the server may close it.
+type connection struct {
+	opened        time.Duration
+	answers       int
+	first, latest time.Duration // of these answers
+	misses        int           // requests that were given up since the last answer
+	missesSince   time.Duration // the begin of the first of them
+	isSpent       bool          // the server must be dialled again
+
+	closes     bool // the server has closed a connection right after an answer
+	isOneShot  bool // it has closed the last one so, and after its only answer
+	writeWaits bool // a write waits for the close, and the answer to a read would prolong that
+}
+
+// freeAt returns from when on a request will not meet a close. Only a write needs to wait for that, since a read
+// is sent again.
+func (c *connection) freeAt(request []byte) time.Duration {
+	switch {
+	case c.isSpent:
+		return Never
+	case !c.closes || c.answers == 0 || c.latest >= c.first+steadyTime:
+		return 0
+	}
+	if c.writeWaits = c.writeWaits || !IsRead(request); c.writeWaits || c.isOneShot && c.answers == 1 {
+		return c.latest + closeTime
+	}
+	return 0
+}
+
+func (c *connection) noteRequest(now time.Duration) {
+	if c.writeWaits = c.writeWaits && now < c.latest+closeTime; c.misses == 0 {
+		c.missesSince = now
+	}
+}
+
+func (c *connection) noteAnswer(at time.Duration) {
+	if c.answers++; c.answers == 1 {
+		c.first = at
+	}
+	c.latest, c.misses, c.missesSince = at, 0, at
+}
+
+func (c *connection) noteMiss(now time.Duration) {
+	c.misses++
+	c.isSpent = c.misses >= 2 && now >= c.missesSince+stuckAfter
+}
+
+// reopen begins the next connection. byServer: the agent has not ended the last one.
+func (c *connection) reopen(now time.Duration, byServer bool) {
+	hasClosed := byServer && c.answers > 0 && now < c.latest+reopenTime
+	*c = connection{opened: now, closes: c.closes || hasClosed, isOneShot: hasClosed && c.answers == 1}
+}
