@@ -109,6 +109,15 @@ func TestBusToAServer(t *testing.T) {
 			b.says(10*ms, valueOf(1, 1))
 			b.says(2*time.Second, valueOf(1, 2))
 		}, events: "0s send a1, 10s timeout a1, 10s send b1, 20s timeout b1, 20s send a2, 20.21s send a2, 22.01s timeout a2"},
+		"a slow answer to a repeat leaves the other one owed": {play: func(b serverBus) {
+			b.meet(b.says)
+			b.next("a", 1, one)
+			b.pass(time.Second)
+			b.next("a", 2, one)
+			b.says(time.Second, valueOf(1, 1))
+			b.add("b", 1, two)
+			b.says(9100*ms, valueOf(1, 1))
+		}, events: "10s send a1, 11s timeout a1, 11s send a2, 12s answered a2, 21s send b1, 23.1s send b1, 33.1s timeout b1"},
 		"a client asks again": {play: func(b serverBus) {
 			b.meet(b.says)
 			b.queue(request{From: "a", Client: 1, Number: 1, Frame: one})

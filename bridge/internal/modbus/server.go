@@ -204,7 +204,7 @@ func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transa
 		isRight = isRight && bytes.Equal(old.request, t.request) && (isPrompt || !old.mayHideOthers)
 	}
 	rivals[0].owedUntil, t.mayHideOthers = 0, len(rivals) > 1
-	if !isRight || t.mayHideOthers {
+	if !isRight || !isPrompt || t.mayHideOthers {
 		t.owedUntil = t.began + w.config.LateLimit()
 	}
 	return isRight
