@@ -83,6 +83,11 @@ func (s *score) play(t *testing.T, pl *plan) {
 		lost := 0
 		if pl.Programs[0].Sleeps { // such a script loses answers until the agent has seen how long it sleeps
 			lost = 2
+			for i, t := range own[:len(own)-1] { // the agent looks at the PTY every 20 ms, so it cannot see that in a shorter pause
+				if isHealthy(t) && through.judge(t).failed > 0 && own[i+1].at.Sub(t.at) < p.Timeout+20*ms {
+					lost++
+				}
+			}
 		}
 		if cable, agents := w.sum(p.tries, isHealthy), through.sum(own, isHealthy); pl.IsCalm && pl.Server == nil && cable.failed == 0 && agents.failed > lost {
 			t.Errorf("fast units through the agents: %+v; on a cable: %+v\n%+v%s", agents, cable, *pl, through.before(through.began.Add(worldEnd)))
@@ -167,6 +172,7 @@ func (w *world) checkService(t *testing.T) {
 		for _, try := range p.tries {
 			is, kind := w.wire.judge(try), w.plan.kindOf(try)
 			switch isRead := modbus.IsRead(try.request); {
+			case !isRead && len(w.wire.writes[string(try.request)]) == 0 && w.wire.meetsFirstSilence(try):
 			case w.plan.IsCalm && (kind == fast || kind == odd) && is.failed > 0:
 				t.Errorf("a healthy unit is not served: %s", w.describe(p, try))
 			case w.plan.IsCalm && !isRead && len(w.wire.writes[string(try.request)]) == 0:

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 )
 
 // The kinds of simulated units.
@@ -31,7 +32,7 @@ type simUnit struct {
 	AtZero bool // it answers reads of unit 0
 	Moves  bool // it confirms writes with another address
 
-	free time.Time
+	free, fellSilent time.Time // the latter: when it has slept through its first request
 }
 
 // answerOf returns the right answer of a unit.
@@ -161,6 +162,9 @@ func (w *wire) serve(request []byte) {
 		case w.plan.addressOf(request) != address && (request[0] != 0 || !u.AtZero || request[1] != 3):
 			continue
 		case u.Kind == dead, u.Kind == sleeping && age > 5*time.Second && age < stormEnd, u.Kind == lossy && w.random.IntN(15) == 0:
+			if u.Kind == sleeping && u.fellSilent.IsZero() {
+				u.fellSilent = now
+			}
 			continue
 		case u.Kind == hiccups && w.random.IntN(15) == 0:
 			think = time.Duration(500+w.random.IntN(2200)) * ms
@@ -177,6 +181,15 @@ func (w *wire) serve(request []byte) {
 		u.free, w.done[string(request)] = now.Add(think+w.time(len(answer))), true
 		w.after(think, func() { w.drive(answer, true, func([]byte) {}) })
 	}
+}
+
+// meetsFirstSilence reports whether a write was due while the bus waited for a unit that had always answered. The
+// manual allows it to expire then.
+func (w *wire) meetsFirstSilence(t try) bool {
+	due := t.at.Add(consumer.Patience)
+	return slices.ContainsFunc(w.units, func(u simUnit) bool {
+		return due.After(u.fellSilent) && due.Before(u.fellSilent.Add(modbus.Config{}.AnswerTimeout()+100*ms))
+	})
 }
 
 // otherMaster reads registers of its own now and then, whenever the wire is silent. mu is held.

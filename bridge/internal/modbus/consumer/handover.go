@@ -171,9 +171,10 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 			h.sleep, h.caution, h.hasSlept = h.unread-h.asked, 0, true
 		}
 		return h.give(now, h.answer.Frame[1:])
-	case (h.isPrompt() || h.hadStray) && now >= h.offered+promptLimit:
+	case (h.isPrompt() || h.hadStray && h.isSlow) && now >= h.offered+promptLimit:
 		// A stray byte ends a read early: libmodbus waits only 0.5 s for the next one. If the answer takes
-		// longer, its first byte would be the next stray one, and so on for ever.
+		// longer, its first byte would be the next stray one, and so on for ever. That of a fast answer stays,
+		// since it shows how long a script sleeps.
 		if h.Terminal.TakeBack() == 0 { // it was read just now
 			return now + firstLook
 		}

@@ -120,6 +120,15 @@ func TestHandover(t *testing.T) {
 			s.exchange(500 * ms)
 			s.reads(500*ms, answer)
 		}, 0},
+		"a script that repeats a failed request at once": {func(s *scene) {
+			s.exchange(500 * ms)
+			s.reads(500*ms, answer[:1])
+			s.exchange(30 * ms)
+			s.reads(970*ms, answer[:1])
+			s.pass(50 * ms)
+			s.exchange(30 * ms)
+			s.reads(970*ms, answer)
+		}, 1},
 		"a program that flushes before each request": {func(s *scene) {
 			for _, want := range []string{answer[:1], answer} { // any program may flush at its open
 				s.Flushed()
