@@ -114,10 +114,11 @@ func (s *server) serve(conn net.Conn) error {
 		}
 	})
 	var asker use.ModbusClient
-	var latest atomic.Pointer[time.Time] // of the client's requests
-	defer func() {                       // a client that has closed its sending side still gets its answers
+	var latest atomic.Int64 // when the client has last asked, as a duration since began
+	began := time.Now()
+	defer func() { // a client that has closed its sending side still gets its answers
 		wait := lastWait
-		if asked := latest.Load(); asked != nil && s.hasGivenUp(time.Since(*asked)) {
+		if s.hasGivenUp(time.Since(began) - time.Duration(latest.Load())) {
 			wait = 0
 		}
 		defer time.AfterFunc(wait, func() { s.leave(&asker) }).Stop()
@@ -144,11 +145,11 @@ func (s *server) serve(conn net.Conn) error {
 		}
 		buf, isFirst = buf[:copy(buf, buf[size:])], false
 		places <- struct{}{}
-		asked := time.Now()
-		latest.Store(&asked)
+		asked := time.Since(began)
+		latest.Store(int64(asked))
 		s.ask(&asker, request, func(answer []byte) {
 			isMiss := modbus.IsRead(request) && bytes.Equal(answer, modbus.Exception(request, modbus.NoAnswer))
-			if answer == nil || isMiss && s.hasGivenUp(latest.Load().Sub(asked)) { // libmodbus would take it for the next answer
+			if answer == nil || isMiss && s.hasGivenUp(time.Duration(latest.Load())-asked) { // libmodbus would take it for the next answer
 				answers <- nil
 			} else {
 				answers <- modbus.TCP(transaction, answer)
