@@ -75,6 +75,9 @@ func (b *bus) configure(w *Want) {
 		b.queue = &modbus.Bus[*master]{Config: w.busConfig()}
 		if at := b.config.CrashedAt; !at.IsZero() {
 			b.queue.Suspect(at.Sub(b.began))
+			if left := b.queue.SettledAt() - time.Since(b.began); left > 0 && w.isModbusServer() {
+				b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf("no request is sent for %v, since answers to earlier ones may still come", left.Round(time.Second))})
+			}
 		}
 	}
 	b.queue.Config = w.busConfig()
@@ -232,15 +235,18 @@ func (b *bus) redialIfStuck() {
 	}
 }
 
-// isOneShot reports whether the device is a server that closes the connection after each answer.
-func (b *bus) isOneShot() bool {
+// survivesCloses reports whether the device is a server whose closes have not cost a request lately.
+func (b *bus) survivesCloses() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.queue == nil {
-		return false
-	}
-	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
-	return isServer && wire.IsOneShot()
+	return b.want().isModbusServer() && time.Since(b.began) >= b.mode.cutUntil
+}
+
+// AwaitsAnswers reports whether answers to the device's Modbus requests may still come.
+func (d *Device) AwaitsAnswers() bool {
+	d.bus.mu.Lock()
+	defer d.bus.mu.Unlock()
+	return d.bus.queue != nil && time.Since(d.bus.began) < d.bus.queue.SettledAt()
 }
 
 // UnitTotals counts the requests for one Modbus unit since its device was published. Each request that has
@@ -353,8 +359,6 @@ func describeHeard(h modbus.Heard) string {
 		return fmt.Sprintf("unit %d answers the other master after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
 	case modbus.HeardStray:
 		return fmt.Sprintf("unit %d answers no known request: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
-	case modbus.HeardUnasked:
-		return fmt.Sprintf("unit %d sends function %d by itself: %s", h.Frame[0], h.Frame[1], modbus.DescribeAnswer(h.Frame))
 	case modbus.HeardMisfit, modbus.HeardUnsure:
 		return "the answer does not count: it " + h.Why
 	case modbus.HeardAtZero:

@@ -30,6 +30,7 @@ type gatewayMode struct {
 	closes    int           // the latest of them, in a row, at which the connection ended
 	isOther   bool          // an answer has come in the other framing
 	seenUntil time.Duration // when the last of all this is too old to report
+	cutUntil  time.Duration // the same for the last request that has failed at the end of a connection
 }
 
 // noteBytes takes bytes from the gateway.
@@ -58,7 +59,9 @@ func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master
 			continue
 		}
 		m.misses, m.closes, m.seenUntil = m.misses+1, m.closes+1, now+modbus.FaultMemory
-		if !isReopened {
+		if isReopened {
+			m.cutUntil = m.seenUntil
+		} else {
 			m.closes = 0
 		}
 	}

@@ -175,7 +175,7 @@ func (d *Device) GatewayProblem() (problem.Code, string) {
 	if mode := d.bus.modeProblem(); mode != "" && code != problem.GatewayAway && code != problem.GatewayKept {
 		return problem.GatewayMode, mode
 	}
-	if code == problem.GatewayUnsteady && d.bus.isOneShot() { // no request is lost by that
+	if code == problem.GatewayUnsteady && d.bus.survivesCloses() {
 		return "", ""
 	}
 	return code, text

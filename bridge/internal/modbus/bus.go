@@ -123,7 +123,8 @@ func (b *Bus[C]) drop(now time.Duration, outcome Outcome, is func(*entry[C]) boo
 }
 
 // Suspect says that another process may have sent requests until this time, which it did not live to see
-// answered. A wire without numbers then sends nothing while these answers may still come.
+// answered. The bus sends nothing while these answers may still come: a simple gateway would give them the
+// number of a new request.
 func (b *Bus[C]) Suspect(until time.Duration) { b.notBefore = until + b.Config.LateLimit() }
 
 // Receive takes bytes from the port.
@@ -147,13 +148,10 @@ func (b *Bus[C]) Reopen(now time.Duration) {
 
 // SettledAt returns from when on no answer can come any more. It is Never while a request is under way.
 func (b *Bus[C]) SettledAt() time.Duration {
-	switch {
-	case b.current != nil:
+	if b.current != nil {
 		return Never
-	case b.wire().LacksNumbers():
-		return max(b.notBefore, b.wire().SettledAt())
 	}
-	return b.Wire.SettledAt()
+	return max(b.notBefore, b.wire().SettledAt())
 }
 
 // Faults returns what there was evidence for within the last minute.
@@ -216,7 +214,7 @@ func (b *Bus[C]) resend(now time.Duration, cause HeardKind) {
 // sendNext sends a request if one is due. It returns when one may be due, unless one is under way.
 func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake time.Duration) {
 	w := b.wire()
-	if w.LacksNumbers() && now < b.notBefore {
+	if now < b.notBefore {
 		return b.notBefore
 	}
 	e, wake := b.schedule.next(now, b.Config, w)
@@ -320,7 +318,7 @@ func (b *Bus[C]) finish(now time.Duration, r Result[C]) {
 	if outcome == Answered && b.Config.Server && isGatewayFailure(r.Answer) {
 		outcome = TimedOut
 	}
-	if !b.Config.IsBroadcast(r.Frame) {
+	if !b.Config.IsBroadcast(r.Frame) && now >= b.notBefore {
 		b.evidence.ended(now, r.Frame[0], outcome, r.IsDown)
 	}
 	b.report.Ended = append(b.report.Ended, r)
@@ -330,8 +328,6 @@ func (b *Bus[C]) finish(now time.Duration, r Result[C]) {
 // belongs to. Requests and answers are RTU frames with their CRC, whatever the bytes are. One request at a
 // time is under way: from Begin until a HeardAnswer, HeardDamage, HeardUnsure, HeardClose or GiveUp. A broadcast never is.
 type Wire interface {
-	// LacksNumbers reports whether an answer does not say which request it belongs to.
-	LacksNumbers() bool
 	// FreeAt returns the earliest time at which the request may be sent. The Bus calls it only for waiting requests.
 	FreeAt(now time.Duration, request []byte) time.Duration
 	// Encode returns the bytes for the port. If the port takes nothing, no Begin follows.
@@ -366,9 +362,8 @@ const (
 	HeardEcho                          // the request itself
 	HeardOtherRequest                  // a request of another master
 	HeardOtherAnswer                   // the answer to that
-	HeardStray                         // an answer to no known request
+	HeardStray                         // an answer to no known request, or a vendor's unasked frame
 	HeardAtZero                        // an answer to a broadcast
-	HeardUnasked                       // a frame of a vendor's function that a unit has sent by itself
 	HeardMisfit                        // a frame of a server that does not count
 	HeardUnsure                        // an answer that may be that to the request under way, or another's
 	HeardClose                         // the connection of the request under way has ended

@@ -84,16 +84,15 @@ func TestBusToAServer(t *testing.T) {
 			b.add("b", 1, two)
 			b.says(10*ms, valueOf(1, 1)) // a simple gateway's late answer
 			b.says(110*ms, valueOf(1, 2))
-		}, events: "10s send a1, 11s timeout a1, 11s send b1, 11.11s send b1, 11.12s answered b1", answer: valueOf(1, 2)},
-		"after an answer out of time, reads wait for a second one": {play: func(b serverBus) {
+		}, events: "10s send a1, 11s timeout a1, 11s send b1, 11.01s send b1, 11.12s answered b1", answer: valueOf(1, 2)},
+		"the answer to the repeat counts, however slow it is": {play: func(b serverBus) {
 			b.meet(b.says)
 			b.add("a", 1, one)
 			b.leaves(time.Second, "a")
 			b.add("b", 1, two)
 			b.says(2*time.Second, valueOf(1, 1))
 			b.says(3*time.Second, valueOf(1, 2))
-			b.says(10*ms, valueOf(1, 2))
-		}, events: "10s send a1, 11s timeout a1, 11s send b1, 16s send b1, 16.01s answered b1", answer: valueOf(1, 2)},
+		}, events: "10s send a1, 11s timeout a1, 11s send b1, 13s send b1, 16s answered b1", answer: valueOf(1, 2)},
 		"requests do not pile up at a server that stalls": {play: func(b serverBus) {
 			b.meet(b.says)
 			for _, from := range []string{"a", "b", "c"} {
@@ -117,7 +116,31 @@ func TestBusToAServer(t *testing.T) {
 			b.says(time.Second, valueOf(1, 1))
 			b.add("b", 1, two)
 			b.says(9100*ms, valueOf(1, 1))
-		}, events: "10s send a1, 11s timeout a1, 11s send a2, 12s answered a2, 21s send b1, 23.1s send b1, 33.1s timeout b1"},
+		}, events: "10s send a1, 11s timeout a1, 11s send a2, 12s answered a2, 12s send b1, 21.1s send b1, 31.1s timeout b1"},
+		"so does a prompt one, until an answer of another size": {play: func(b serverBus) {
+			b.meet(b.says)
+			b.next("a", 1, one)
+			b.pass(time.Second)
+			b.next("a", 2, one)
+			b.says(50*ms, valueOf(1, 1))
+			b.add("b", 1, two)
+			b.says(time.Second, valueOf(1, 1))
+			b.says(10*ms, valueOf(1, 2))
+			b.add("c", 1, readOf(1, 3, 2))
+			b.says(10*ms, frame("01 03 04 0003 0004"))
+			b.add("d", 1, one)
+			b.says(10*ms, valueOf(1, 1))
+		}, events: "10s send a1, 11s timeout a1, 11s send a2, 11.05s answered a2, 11.05s send b1, 12.05s send b1, 12.06s answered b1, " +
+			"12.06s send c1, 12.07s answered c1, 12.07s send d1, 12.08s answered d1"},
+		"no read is overtaken while another answer is owed": {play: func(b serverBus) {
+			b.meet(b.says)
+			for n := range uint64(2) {
+				b.next("a", 2*n+1, one)
+				b.pass(time.Second)
+				b.next("a", 2*n+2, one)
+				b.says(10*time.Second*time.Duration(n)+10*ms, valueOf(1, 1))
+			}
+		}, events: "10s send a1, 11s timeout a1, 11s send a2, 11.01s answered a2, 11.01s send a3, 21.01s timeout a3, 21.01s send a4, 22.02s answered a4"},
 		"a client asks again": {play: func(b serverBus) {
 			b.meet(b.says)
 			b.queue(request{From: "a", Client: 1, Number: 1, Frame: one})
@@ -222,11 +245,13 @@ func TestBusToAServer(t *testing.T) {
 			b.reopen(11 * time.Second)
 			b.saysZero(10*ms, valueOf(2, 1))
 		}, events: "10s send a1, 20s timeout a1, 21s send b1, 21.01s answered b1"},
-		"without numbers, after a crash": {play: func(b serverBus) {
+		"after a crash, an answer for the previous process has no effect": {play: func(b serverBus) {
 			b.Suspect(0)
 			b.add("a", 1, one)
 			b.saysZero(10*ms, valueOf(1, 2))
-		}, events: "0s send a1, 30s send a1, 40s timeout a1"},
+			b.saysZero(30*time.Second, valueOf(1, 1))
+			b.saysZero(510*ms, valueOf(1, 1))
+		}, events: "30s send a1, 30.51s send a1, 30.77s answered a1", answer: valueOf(1, 1)},
 	} {
 		b := newServerBus()
 		test.play(b)
@@ -234,6 +259,18 @@ func TestBusToAServer(t *testing.T) {
 		if got := strings.Join(b.events, ", "); got != test.events || test.answer != nil && !bytes.Equal(b.answer, test.answer) {
 			t.Errorf("%s:\ngot  %s, last answer % x\nwant %s", name, got, b.answer, test.events)
 		}
+	}
+}
+
+func TestLateAnswerThatNames255(t *testing.T) {
+	b := newBus(modbus.Config{})
+	b.know(1, 2, 255)
+	b.add("a", 1, readOf(1, 1, 1))
+	b.add("b", 1, readOf(2, 1, 1))
+	b.hear(1100*ms, valueOf(255, 11))
+	b.hear(50*ms, valueOf(2, 21))
+	if !bytes.Equal(b.answer, valueOf(2, 21)) {
+		t.Errorf("%v, last answer % x", b.events, b.answer)
 	}
 }
 

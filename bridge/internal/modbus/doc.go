@@ -46,9 +46,9 @@
 // The program cannot judge a server's answer, since it gets its own number and unit back. So an answer counts only
 // if it can be no other request's, and a read is sent once more where that tells.
 //
-// A simple gateway gives a late answer the latest number. So after a read was given up, the first answer for its
-// unit and function is dropped, unless both reads are equal. The read is sent again when a second answer would
-// have come.
+// A simple gateway gives a late answer the latest number, and may stay one answer behind from then on. So after a read
+// was given up, each read of its unit and function is sent twice, unless it equals the one before. That ends with a
+// surplus answer, with one that can be no earlier read's, or after a pause of three timeouts.
 //
 // The first answer with a foreign number may be another client's, or one for the previous process. It is dropped,
 // and the read is sent again. If that answer has the same number, the server counts as unnumbered until it repeats a

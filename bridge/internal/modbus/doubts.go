@@ -146,8 +146,9 @@ type claims struct {
 // claimsOn returns the doubts that an answer fits at least as well as least.
 func (s *doubts) claimsOn(now time.Duration, answer, underWay []byte, least fit) claims {
 	c := claims{oldest: -1}
+	mayBeAny := underWay != nil && answer[0] != underWay[0] && isGeneral(answer[0])
 	for i, d := range slices.Backward(s.all) {
-		if d.forget > now && s.mayMix(d.request[0], answer[0]) && fitOf(d.request, answer) >= least {
+		if d.forget > now && (mayBeAny || s.mayMix(d.request[0], answer[0])) && fitOf(d.request, answer) >= least {
 			isLive, isRival := d.until > now, d.isShared || !bytes.Equal(d.request, underWay)
 			c = claims{i, c.isLive || isLive, c.isRival || isRival, c.isLiveRival || isLive && isRival}
 		}

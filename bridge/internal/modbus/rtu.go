@@ -40,9 +40,6 @@ func (r *rtu) FreeAt(now time.Duration, request []byte) time.Duration {
 	return max(r.quietUntil, r.othersUntil, r.doubts.holdUntil(now, request))
 }
 
-// LacksNumbers implements Wire.
-func (r *rtu) LacksNumbers() bool { return true }
-
 // Encode implements Wire.
 func (r *rtu) Encode(request []byte) []byte { return request }
 
@@ -166,7 +163,7 @@ func (r *rtu) takeEcho(frame []byte) {
 // takeRequest takes a request of another master, whose exchange may end before the next own request.
 func (r *rtu) takeRequest(now time.Duration, request []byte) {
 	if isVendors(request[1]) && !r.hasOthers { // its doubt keeps an answer to it from an own request of that function
-		r.heard = append(r.heard, Heard{Kind: HeardUnasked, Frame: request})
+		r.heard = append(r.heard, Heard{Kind: HeardStray, Frame: request})
 		r.doubts.add(now, r.lasting(doubt{request: request, sent: now, isOthers: true}, now))
 		return
 	}
@@ -273,7 +270,7 @@ func (r *rtu) takeLate(now time.Duration, i int, answer []byte) doubt {
 	d, kind := r.doubts.take(i), HeardLate
 	switch {
 	case d.isOthers && !r.hasOthers:
-		kind = HeardUnasked
+		kind = HeardStray
 	case d.isOthers:
 		kind = HeardOtherAnswer
 	case r.config.IsBroadcast(d.request):

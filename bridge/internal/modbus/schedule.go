@@ -102,7 +102,8 @@ func (s *schedule[C]) expectedIn(c Config, e *entry[C]) time.Duration {
 func (s *schedule[C]) mayOvertake(w Wire, e, current *entry[C]) bool {
 	u, a, b := s.unitOf(current), e.Frame, current.Frame
 	looksAlike := bytes.HasPrefix(a, b[:2]) && AnswerSize(a) == AnswerSize(b) && !bytes.Equal(a, b)
-	return current.isAbandoned && current.isRead && u.hasAnswered && u.misses == 0 && !(w.LacksNumbers() && looksAlike)
+	server, isServer := w.(*ServerWire)
+	return isServer && current.isAbandoned && current.isRead && u.hasAnswered && u.misses == 0 && !(server.LacksNumbers() && looksAlike)
 }
 
 // giveUpAt returns when the wait for a request ends that has left at this time. That is at its timeout,
@@ -118,8 +119,8 @@ func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], left time.Du
 			at = min(at, expected, max(e.Until-writeLead, left+c.WireTime(len(current.Frame))))
 		case u.isDown() && !u.needsTime && !s.unitOf(e).isDown():
 			at = min(at, expected)
-		case c.Server && s.mayOvertake(w, e, current):
-			at = min(at, expected)
+		case s.mayOvertake(w, e, current): // two owed answers could not be told apart
+			at = min(at, max(expected, w.SettledAt()))
 		case c.Server:
 		case e.replaces(current):
 			at = min(at, expected)

@@ -58,6 +58,8 @@ type transaction struct {
 	// it also holds back the reads of its unit and function.
 	owedUntil, holdUntil time.Duration
 	mayHideOthers        bool // the answer to one of its rivals may come before its own
+	metClose             bool // it is owed only because a connection has ended, so the server was never slow
+	size                 int  // of the values that it has got from an equal read; 0: none
 }
 
 // isAnsweredBy checks function and unit too, because simple gateways give the latest number to whatever
@@ -72,10 +74,7 @@ func (t *transaction) isAnsweredBy(answer []byte) bool {
 // NeedsRedial reports whether the connection is of no more use. The wire sends nothing until Reopen.
 func (w *ServerWire) NeedsRedial() bool { return w.connection.isSpent }
 
-// IsOneShot reports whether the server has closed the last connection right after its only answer.
-func (w *ServerWire) IsOneShot() bool { return w.connection.isOneShot }
-
-// LacksNumbers implements Wire.
+// LacksNumbers reports whether an answer does not say which request it belongs to.
 func (w *ServerWire) LacksNumbers() bool { return w.numbering == notSeen && w.unnumbered.isSuspected }
 
 // FreeAt implements Wire.
@@ -149,6 +148,7 @@ func (w *ServerWire) take(now time.Duration, frame []byte) {
 		if w.numbering = repeated; number != t.number {
 			w.numbering = swapped
 		}
+		w.unnumbered.held, w.unnumbered.bus.likely = nil, nil
 		w.takeAnswer(now, t, answer)
 	}
 	if why != "" {
@@ -159,7 +159,8 @@ func (w *ServerWire) take(now time.Duration, frame []byte) {
 // rivals returns the requests before t that were given up, and that an answer fits at least as well as least.
 func (w *ServerWire) rivals(now time.Duration, t *transaction, answer []byte, least fit) []*transaction {
 	return slices.DeleteFunc(slices.Clone(w.sent[:slices.Index(w.sent, t)]), func(old *transaction) bool {
-		return old.owedUntil <= now || fitOf(old.request, answer) < least
+		hasOtherSize := old.size != 0 && old.size != len(answer) && !isException(answer)
+		return old.owedUntil <= now || fitOf(old.request, answer) < least || hasOtherSize
 	})
 }
 
@@ -177,34 +178,47 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 	switch rivals := w.rivals(now, t, answer, oddFit); {
 	case len(rivals) == 0, !IsRead(t.request):
 		t.isAnswered, t.owedUntil, t.holdUntil = true, 0, 0
+		for _, old := range w.sent[:slices.Index(w.sent, t)] { // the unit has skipped its earlier reads
+			if len(rivals) == 0 && !isException(answer) && old.request[0] == t.request[0] && IsRead(old.request) {
+				old.owedUntil = 0
+			}
+		}
 	case isException(answer) && answer[2] >= acknowledge: // it is no value, and the unit may still be at work
 		t.owedUntil = t.began + w.config.LateLimit()
 	case t != w.open:
 		rivals[0].owedUntil = 0
 	case !w.resolve(now, t, rivals):
 		h.Kind, h.Why = HeardUnsure, "may be the late one to an earlier read; check why the server leaves requests unanswered"
+	case !isException(answer):
+		t.size = len(answer)
 	}
 	w.took[t.request[0]] = slower(w.took[t.request[0]], h.Took)
 	w.connection.noteAnswer(now)
 	w.pass(now, t, h)
 }
 
-// resolve is for a read whose answer may be that of a rival. Its own answer would follow then, so the next such
-// reads wait: a moment for each rival if the answer has come in the usual time, else for the timeout. It reports
-// whether the answer is right in either case.
+// resolve is for a read whose answer may be that of a rival. It reports whether the answer is right in either case.
+//
+// The read's own answer may still follow, so it becomes the rival of the next one. Of several rivals only that one
+// stays, and the next such reads wait for the others: a moment for each if the answer has come in the usual time,
+// else for the timeout. A close is no sign of a slow server, so after one that moment ends the doubt.
 func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transaction) (isRight bool) {
 	usual := max(2*w.took[t.request[0]], settleTime)
 	isPrompt := now <= t.began+usual
-	if t.holdUntil = t.began + w.config.AnswerTimeout(); isPrompt {
-		t.holdUntil = min(t.holdUntil, now+usual*time.Duration(len(rivals)))
+	t.mayHideOthers = len(rivals) > 1
+	t.metClose = !slices.ContainsFunc(rivals, func(old *transaction) bool { return !old.metClose })
+	if t.mayHideOthers || t.metClose && isPrompt {
+		if t.holdUntil = t.began + w.config.AnswerTimeout(); isPrompt {
+			t.holdUntil = min(t.holdUntil, now+usual*time.Duration(len(rivals)))
+		}
 	}
 	isRight = true
 	for _, old := range rivals {
 		old.owedUntil = min(old.owedUntil, t.holdUntil)
 		isRight = isRight && bytes.Equal(old.request, t.request) && (isPrompt || !old.mayHideOthers)
 	}
-	rivals[0].owedUntil, t.mayHideOthers = 0, len(rivals) > 1
-	if !isRight || !isPrompt || t.mayHideOthers {
+	rivals[0].owedUntil = 0
+	if !isRight || !isPrompt || t.mayHideOthers || !t.metClose {
 		t.owedUntil = t.began + w.config.LateLimit()
 	}
 	return isRight
@@ -258,6 +272,7 @@ func (w *ServerWire) GiveUp(now time.Duration) Outcome {
 func (w *ServerWire) Reopen(now time.Duration) {
 	byServer := !w.connection.isSpent
 	if w.open != nil && w.BusyUntil() <= now {
+		w.open.metClose = true
 		w.GiveUp(now)
 		w.heard = append(w.heard, Heard{Kind: HeardClose})
 	}
@@ -266,20 +281,100 @@ func (w *ServerWire) Reopen(now time.Duration) {
 }
 
 // BusyUntil implements Wire.
-func (w *ServerWire) BusyUntil() time.Duration {
-	if !w.LacksNumbers() {
-		return 0
-	}
-	return w.unnumbered.busyUntil()
-}
+func (w *ServerWire) BusyUntil() time.Duration { return w.unnumbered.busyUntil() }
 
 // Delay implements Wire.
 func (w *ServerWire) Delay(now time.Duration) { w.unnumbered.bus.Delay(now) }
 
-// SettledAt implements Wire: a late answer with a number is harmless.
-func (w *ServerWire) SettledAt() time.Duration {
-	if !w.LacksNumbers() {
-		return 0
+// SettledAt implements Wire.
+func (w *ServerWire) SettledAt() (at time.Duration) {
+	if w.LacksNumbers() {
+		return w.unnumbered.bus.SettledAt()
 	}
-	return w.unnumbered.bus.SettledAt()
+	for _, t := range w.sent {
+		at = max(at, t.owedUntil)
+	}
+	return at
+}
+
+// Receive implements Wire.
+func (w *ServerWire) Receive(now time.Duration, p []byte) {
+	var noise []byte
+	for p = append(w.rest, p...); len(p) >= tcpHeader; {
+		size := w.frameSize(p)
+		if size == sizeLater || size > len(p) {
+			break
+		}
+		if size == sizeUnknown || isCutShort(p, size) {
+			noise, p, w.isLost = append(noise, p[0]), p[1:], true
+			continue
+		}
+		w.take(now, p[:size])
+		p, w.isLost = p[size:], false
+	}
+	w.rest = slices.Clone(p)
+	if len(noise) > 0 {
+		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: noise})
+	}
+}
+
+// frameSize returns the size of the frame that p begins with; sizeUnknown: there is none. Many servers write
+// a wrong length into the header, so that counts only if no request tells the size.
+func (w *ServerWire) frameSize(p []byte) int {
+	if word(p, 2) != 0 {
+		return sizeUnknown
+	}
+	if len(p) <= tcpHeader+2 && len(p) != tcpHeader+word(p, 4) {
+		return sizeLater
+	}
+	_, _, _, err := ParseTCP(p)
+	own := w.find(uint16(word(p, 0)))
+	mayBeAny := own == nil && err == nil && (!w.isLost || w.numbering == notSeen)
+	for _, t := range w.sent {
+		if t == own || mayBeAny && mayName(t.request[0], p[tcpHeader]) {
+			if size := agreedSize(t.request, p[tcpHeader:]); size > 0 {
+				return tcpHeader + size
+			}
+		}
+	}
+	if err != nil || w.isLost && own == nil {
+		return sizeUnknown
+	}
+	return tcpHeader + word(p, 4)
+}
+
+// agreedSize returns the size, without a CRC, of the answer that p begins with, if that is an exception to the
+// request or has its usual byte count. Otherwise it returns 0.
+func agreedSize(request, p []byte) int {
+	switch {
+	case len(p) < 2 || !hasFunctionOf(request, p):
+	case p[1] != request[1]:
+		return 3
+	case AnswerSize(request) == maxFrame:
+	case p[1] > 4 && p[1] != 23, len(p) > 2 && int(p[2]) == byteCount(request):
+		return AnswerSize(request) - crcSize
+	}
+	return 0
+}
+
+// isCutShort reports whether the frame that p begins with lacks its last bytes, so that the next frame would
+// complete it. That one then begins within its size, and ends with p.
+func isCutShort(p []byte, size int) bool {
+	if _, _, next, _ := ParseTCP(p[size:]); next > 0 || size == len(p) {
+		return false
+	}
+	for at := tcpHeader; at < size; at++ {
+		if _, _, next, _ := ParseTCP(p[at:]); at+next == len(p) {
+			return true
+		}
+	}
+	return false
+}
+
+// dropPartialFrame drops the begin of a frame whose request is given up. Its rest may still come, or never.
+func (w *ServerWire) dropPartialFrame() {
+	if len(w.rest) > tcpHeader {
+		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: w.rest, Why: "is incomplete; check the server's firmware, or the gateway's line settings"})
+	}
+	w.rest, w.isLost = nil, w.isLost || len(w.rest) > 0
 }

@@ -78,7 +78,7 @@ func (u *unnumbered) take(r received) (why string) {
 	now, asked, own := r.at, u.bus.asked.request, u.bus.ownFit(r.frame)
 	fits := own == exactFit || own == oddFit && len(r.frame) == AnswerSize(asked)
 	late := u.bus.doubts.claimsOn(now, r.frame, nil, exactFit).oldest
-	if !fits && late < 0 && isVendors(r.frame[1]) {
+	if asked == nil || !fits && late < 0 && isVendors(r.frame[1]) { // the former is for the previous process
 		return ""
 	}
 	isCopy := u.isCopy(r)
