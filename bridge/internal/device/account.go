@@ -86,7 +86,7 @@ func (l *lease) pass(p []byte, total uint64) {
 // tellWriters counts n bytes that the port has taken and may never send. Nobody knows whose they are, so each
 // writer is told of all. Without a writer they are of a program that has left.
 func (c *core) tellWriters(n uint64) {
-	if n == 0 {
+	if n == 0 || c.want().isModbusServer() { // a program learns what has become of each request to a server
 		return
 	}
 	writers, _ := split(c.leases.all())
@@ -111,7 +111,7 @@ func (c *core) openAccount(l *lease, open session.Open) {
 	}
 	l.succeeds = &predecessor{next: open.Next}
 	past, _ := c.config.EndedSessions.find(l.peer, open.ID)
-	gap := session.Control{Kind: session.KindGap, Lost: past.fromDevice, Unknown: past.unknown || past.opens != l.opens.Load(), Bits: past.bits}
+	gap := session.Control{Kind: session.KindGap, Lost: past.fromDevice, Unknown: past.unknown || past.opens != l.opens.Load() && !c.want().isModbusServer(), Bits: past.bits}
 	switch {
 	case past.device == 0:
 		gap.Unknown, gap.Bits = true, session.GapBothWays

@@ -195,7 +195,7 @@ func (m *portManager) takeOut(ctx context.Context, port slot.Port, why error) {
 		m.settings.drainEarlier()
 	}
 	isOrderly := (isEnding || errors.Is(why, errUnused)) && !m.slot.IsDead()
-	if unsent := queued(port); !isOrderly || unsent > 0 {
+	if unsent := queued(port); (!isOrderly || unsent > 0) && !m.want().isModbusServer() {
 		for _, l := range m.leases.all() {
 			l.gaps.Add(1)
 		}

@@ -72,8 +72,11 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 func (m *pump) tellReopened() {
 	m.tellWriters(m.slot.TakeUncertain()) // of a write that has returned after the loss of its port
 	opens, leases, shared := m.opens.Load(), m.leases.all(), m.want().isShared()
+	isGap := !m.want().isModbusServer() // a server sends only answers, and each request is counted
 	if opens > 1 {
-		m.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
+		if isGap {
+			m.history.add(capture.Event{Kind: capture.Gap, Direction: capture.FromDevice, Unknown: true})
+		}
 		m.history.add(capture.Event{Kind: capture.Port, Open: true})
 	}
 	for _, l := range leases {
@@ -84,14 +87,16 @@ func (m *pump) tellReopened() {
 		if waits {
 			_ = l.link.AwaitRoom(context.Background(), session.KindGap) // fails only if the session has just ended
 		}
-		l.report(incident.Lost(incident.FromDevice, 0, ""))
-		l.tell(session.Control{Kind: session.KindGap, Unknown: true})
+		if isGap {
+			l.report(incident.Lost(incident.FromDevice, 0, ""))
+			l.tell(session.Control{Kind: session.KindGap, Unknown: true})
+			m.log.Warn("device is back, its session goes on", "session", l.link.ID, "node", l.peer, "unknown", true)
+		}
 		l.opens.Store(opens)
 		if back := (session.Control{Kind: session.KindPort, Bits: session.PortOpen}); waits {
 			_ = l.link.Control(back)
 		} else {
 			l.link.OfferControl(back)
 		}
-		m.log.Warn("device is back, its session goes on", "session", l.link.ID, "node", l.peer, "unknown", true)
 	}
 }
