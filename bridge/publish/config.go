@@ -75,8 +75,8 @@ type Config struct {
 	// Window is how many bytes each direction of a session keeps. Default
 	// session.DefaultWindow.
 	Window int
-	// AfterCrash says that the last process has ended without a clean stop. Modbus buses then wait for
-	// the answers that it may have left behind.
+	// AfterCrash says that the last process has ended without a clean stop, or with Publisher.LeavesAnswers. Modbus
+	// buses and servers then wait for the answers that it may have left behind.
 	AfterCrash bool
 	// Logger. Default: discard.
 	Logger *slog.Logger

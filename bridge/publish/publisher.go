@@ -24,7 +24,7 @@ import (
 type Publisher struct {
 	config            Config
 	log               *slog.Logger
-	deviceConfig      device.Config    // the configuration of all devices
+	deviceConfig      device.Config    // the configuration of all devices; mu guards its CrashedAt
 	viewsChanged      chan struct{}    // signals that the devices' Views may have changed
 	rescan            chan struct{}    // signals that rules or hardware may have changed
 	savedNames        []Named          // as OnNames last got them; only Run uses it
@@ -41,7 +41,8 @@ type Publisher struct {
 	nextName  time.Time                 // when a stick that waits for its name can have it; zero: none waits
 	devices   map[string]*device.Device // by name
 
-	absent map[string]absence // devices that are away, by name
+	absent        map[string]absence // devices that are away, by name
+	leavesAnswers bool               // see LeavesAnswers
 }
 
 // New returns a Publisher, which does nothing until Run.
@@ -77,6 +78,14 @@ func New(config Config) *Publisher {
 		p.deviceConfig.CrashedAt = time.Now()
 	}
 	return p
+}
+
+// LeavesAnswers reports whether Run has ended while Modbus answers could still come. The next Publisher then needs
+// Config.AfterCrash.
+func (p *Publisher) LeavesAnswers() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.leavesAnswers
 }
 
 // Update replaces the policy, except its Choices, which only Publish and Unpublish change.
@@ -247,7 +256,13 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		}
 		p.takeOverLocked(name, d)
 		p.devices[name] = d
-		running.Go(func() { d.Run(deviceCtx) })
+		running.Go(func() {
+			if d.Run(deviceCtx); d.AwaitsAnswers() {
+				p.mu.Lock()
+				defer p.mu.Unlock()
+				p.deviceConfig.CrashedAt, p.leavesAnswers = time.Now(), ctx.Err() != nil
+			}
+		})
 	}
 	return waiting, failure
 }

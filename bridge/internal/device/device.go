@@ -37,8 +37,8 @@ type Config struct {
 	Window int
 	// EndedSessions remembers ended sessions, for all devices of the node.
 	EndedSessions *EndedSessions
-	// CrashedAt is a time until which an agent may have used the ports, before it ended without a clean
-	// stop. It may be zero.
+	// CrashedAt is a time until which an agent or a device may have sent Modbus requests, whose
+	// answers it did not await. It may be zero.
 	CrashedAt time.Time
 	// Changed is called when the results of View or Sessions may have changed. It must
 	// not block.
@@ -89,10 +89,14 @@ func New(config Config, w Want, cancel context.CancelCauseFunc) *Device {
 // Renamed is New for the hardware of d, which is withdrawn, under another name. The new device takes the
 // history of d. A stored history must have its new name already.
 func (d *Device) Renamed(w Want, cancel context.CancelCauseFunc) *Device {
-	if d.want().Rule.History == 0 {
-		return New(d.config, w, cancel) // a rule may have kept a file under the new name
+	config := d.config
+	if d.AwaitsAnswers() {
+		config.CrashedAt = time.Now()
 	}
-	c := newCore(d.config, w)
+	if d.want().Rule.History == 0 {
+		return New(config, w, cancel) // a rule may have kept a file under the new name
+	}
+	c := newCore(config, w)
 	d.historyFile.close()
 	c.history.takeFrom(&d.history)
 	c.historyFile.goOn(&d.historyFile, &c.history, w)

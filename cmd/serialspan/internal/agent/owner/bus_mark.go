@@ -10,9 +10,9 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// busMark is an empty file that exists from the first Modbus bus of an agent until its clean stop. If the
-// next agent finds it, answers to requests of the last one may still come. It needs no sync: after a loss
-// of power they have come long ago. Only the publisher's goroutine uses it.
+// busMark is an empty file that exists from the first Modbus bus of an agent until a clean stop that leaves no
+// answer owed. If the next agent finds it, answers to requests of the last one may still come. It needs no sync: after
+// a loss of power they have come long ago. Only the publisher's goroutine uses it.
 type busMark struct {
 	path  string
 	isSet bool
@@ -34,10 +34,10 @@ func (m *busMark) follow(devices []registry.Device) {
 	}
 }
 
-// remove deletes the mark at a clean stop. If that fails, the next agent waits for late answers as it does after a
-// crash.
-func (m *busMark) remove() {
-	if m.isSet {
+// stop deletes the mark at a clean stop, unless answers may still come. If that fails, the next agent waits for late
+// answers as it does after a crash.
+func (m *busMark) stop(leavesAnswers bool) {
+	if m.isSet && !leavesAnswers {
 		_ = os.Remove(m.path)
 	}
 }

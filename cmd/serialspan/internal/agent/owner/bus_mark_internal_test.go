@@ -18,7 +18,13 @@ func TestOnlyACrashWithABusCostsAWait(t *testing.T) {
 			t.Errorf("start %d finds a crash: %v", i, crashed)
 		}
 		if mark.follow([]registry.Device{run.device}); run.stops {
-			mark.remove()
+			mark.stop(false)
 		}
+	}
+	mark, _ := openBusMark(dir)
+	mark.follow([]registry.Device{bus})
+	mark.stop(true)
+	if _, crashed := openBusMark(dir); !crashed {
+		t.Error("a stop that leaves answers owed has removed the mark")
 	}
 }

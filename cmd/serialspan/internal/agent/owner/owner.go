@@ -128,7 +128,7 @@ func Open(config Config) *Owner {
 func (o *Owner) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
-		defer o.busMark.remove()
+		defer func() { o.busMark.stop(o.Publisher.LeavesAnswers()) }()
 		return o.Publisher.Run(ctx)
 	})
 	running.Go(func() error { return o.serveSessions(ctx) })
