@@ -229,6 +229,51 @@ func TestModbusServerLosesItsConnection(t *testing.T) {
 	})
 }
 
+// TestModbusServerIsRenamed: the new device waits for the answer that the old one has left behind.
+func TestModbusServerIsRenamed(t *testing.T) {
+	server := &modbusServer{react: func(net.Conn, time.Duration, []byte) {}}
+	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
+		g.ask(g.program(), readRegister(1, 0), time.Second)
+		g.Publisher.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: "modbus://inverter:502"}, Name: "roof"}}})
+		g.pass(20 * time.Second)
+		program := g.DialOwner(session.Open{Device: "roof"})
+		defer program.Close()
+		program.Write(readRegister(1, 1))
+		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} {
+			if g.pass(wait); server.requests() != 1+i {
+				t.Errorf("the server has %d requests, want %d", server.requests(), 1+i)
+			}
+		}
+	})
+}
+
+// TestModbusServerThatCloses: a close is a gap for nobody, and a problem only if it costs a request.
+func TestModbusServerThatCloses(t *testing.T) {
+	server := &modbusServer{react: func(conn net.Conn, age time.Duration, p []byte) {
+		if age > time.Second || p[7] == 6 {
+			_ = conn.Close()
+		} else {
+			answerTCP(conn, p, 0)
+		}
+	}}
+	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
+		program, other := g.program(), g.DialOwner(session.Open{Device: "radio", Modbus: true})
+		defer other.Close()
+		for i := range byte(30) {
+			g.wantValue(program, 1, i, 400*time.Millisecond)
+		}
+		gaps := append(other.Told(session.KindGap), other.Told(session.KindLoss)...)
+		if _, dials := g.latest(); dials < 8 || len(gaps) > 0 || g.problems() != "" {
+			t.Errorf("%d dials, gaps %+v, problems %q", dials, gaps, g.problems())
+		}
+		g.pass(200 * time.Millisecond)
+		g.ask(program, modbus.Seal([]byte{1, 6, 0, 1, 0, 2}), time.Second)
+		if !strings.Contains(g.problems(), "keeps closing") {
+			t.Errorf("after a lost write: problems %q", g.problems())
+		}
+	})
+}
+
 // TestModbusServerAnswerThatDoesNotCount: status shows the answer, and does not advise another mode.
 func TestModbusServerAnswerThatDoesNotCount(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, _ []byte) { _, _ = conn.Write(modbus.TCP(0, registerValue(7, 42))) }}

@@ -37,6 +37,7 @@ type quirks struct {
 
 	Ignores     bool // some requests
 	Hiccups     bool // some answers take up to 25 s
+	Slows       bool // for a while, each answer takes a little longer than many programs wait
 	Drops       bool // the requests that come while it is at work; others queue them
 	Sleeps      bool // for a while, and then serves only new connections
 	ClosesAfter int  // so many answers
@@ -81,6 +82,7 @@ var servers = []quirks{
 	{Name: "tempts: swapped number, late on a new connection", Number: swaps, Hiccups: true, ToNewest: true},
 	{Name: "tempts: late with the latest number", Number: latest, Hiccups: true, ToNewest: true},
 	{Name: "tempts: late with the latest number, drops requests", Number: latest, Hiccups: true, Drops: true, ToNewest: true},
+	{Name: "tempts: slows down, with the latest number", Number: latest, Slows: true, ToNewest: true},
 	{Name: "tempts: another client, ignores requests", OtherClient: true, Ignores: true},
 	{Name: "tempts: another client, drops a last byte", OtherClient: true, CutsByte: true},
 	{Name: "tempts: constant number, another client", Number: constant, OtherClient: true},
@@ -109,13 +111,7 @@ func newServerPlan(seed uint64, q quirks) *plan {
 		}
 	}
 	for n := 1 + r.IntN(4); n > 0 && !p.IsCalm; n-- {
-		switch fault := oneOf(r, cut, silence, stall, ownerRestart, ownerCrash, consumerRestart); {
-		// The first law does not cover an answer for the previous process, unless it has its old number.
-		case fault == ownerRestart && q.Hiccups && q.Number == constant:
-		case (fault == ownerRestart || fault == ownerCrash) && q.Number == latest:
-		default:
-			p.Faults = append(p.Faults, fault)
-		}
+		p.Faults = append(p.Faults, oneOf(r, cut, silence, stall, ownerRestart, ownerCrash, consumerRestart))
 	}
 	return p
 }
@@ -189,6 +185,9 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	think := u.Think + s.upTo(u.Think/4)
 	if s.Hiccups && modbus.IsRead(request) && s.chance(25) {
 		think = 500*ms + s.upTo(oneOf(s.random, 3*time.Second, 24*time.Second))
+	}
+	if age := now.Sub(s.began); s.Slows && age > 3*time.Second && age < stormEnd {
+		think = time.Second + s.upTo(100*ms)
 	}
 	if now.Before(s.free) {
 		if think += s.free.Sub(now); s.Drops || think > 28*time.Second { // the laws end at three timeouts

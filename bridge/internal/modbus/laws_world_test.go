@@ -322,10 +322,12 @@ func (w *world) restartOwner(crashes bool) {
 			w.port.Unplug(net.ErrClosed)
 		}
 	}
-	config := w.config()
-	config.AfterCrash = crashes
 	w.Set(func() { w.Down = true })
-	w.RestartOwner(config)
+	w.RestartOwnerWith(func() publish.Config {
+		config := w.config()
+		config.AfterCrash = crashes || w.Publisher.LeavesAnswers()
+		return config
+	})
 	w.plugPort()
 	w.Set(func() { w.Down, w.Broken = false, nil })
 }
