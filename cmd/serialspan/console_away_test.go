@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // shortHold is a hold time after which a port ends soon.
@@ -179,6 +181,74 @@ func TestConsoleLogFails(t *testing.T) {
 	d.sees("two")
 	d.types("\x01\x18")
 	d.leaves(1)
+}
+
+// TestConsoleMaps: the device echoes. So the log has what it got, and the screen has that through the input map.
+func TestConsoleMaps(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	d := sit(t, &controltest.Agent{}, "--omap", "crlf", "--imap", "lfcrlf", "--log", path)
+	d.types("one\rtwo")
+	d.sees("one\r\ntwo")
+	d.types("\x01\x18")
+	d.leaves(0)
+	if log, err := os.ReadFile(path); string(log) != "one\ntwo" {
+		t.Errorf("the log has %q, %v", log, err)
+	}
+	for _, wrong := range []string{"--imap=crhex", "--omap=crlf,igncr", "--char-delay=-1ms", "--line-delay=-1s", "--line-delay=5"} {
+		if r := command(t, "", "console", "stick", wrong); r.code != 2 {
+			t.Errorf("%s: %+v", wrong, r)
+		}
+	}
+}
+
+// TestConsolePauses: in a pause the console shows the device's bytes, obeys its keys, and can end. A device that
+// was away does not get the rest of a paste.
+func TestConsolePauses(t *testing.T) {
+	agent := &controltest.Agent{}
+	d := sit(t, agent, "--line-delay", "1h")
+	d.types("one\r" + strings.Repeat("late\r", 2000))
+	d.sees("one\r")
+	d.types("\x01\x1c")
+	d.sees("what you typed is still being sent")
+	d.types("\x03")
+	d.sees("stopped: 10 kB that you typed were not sent")
+	d.types("late")
+	wait.For(t, "the count of sent bytes, which their echo can overtake", func() error {
+		d.types("\x01\x16")
+		d.sees("4 B received")
+		if !strings.Contains(string(d.all), " 4 B sent") {
+			return fmt.Errorf("the screen has %q", d.all)
+		}
+		return nil
+	})
+	agent.Refuse(unplugged())
+	agent.EndSessions(session.CloseError{Code: session.CodeGone, Text: "unplugged"})
+	d.sees("waiting for it")
+	agent.Refuse(nil)
+	d.sees("5 B that you typed did not reach it")
+	d.types("late\x01\x18")
+	d.sees("stopped: 4 B that you typed were not sent")
+	d.leaves(0)
+	if strings.Contains(string(d.all), "late") || len(agent.Opened()[0].Requests()) > 0 {
+		t.Errorf("the device was asked for %v, and the screen has %q", agent.Opened()[0].Requests(), d.all)
+	}
+}
+
+// TestConsolePipeWithPauses: the time of --linger begins after the last pause.
+func TestConsolePipeWithPauses(t *testing.T) {
+	const want = "a\rb\rc\r"
+	host, device := net.Pipe()
+	got := make(chan []byte, 1)
+	go func() {
+		data, _ := io.ReadAll(io.LimitReader(device, int64(len(want))))
+		got <- data
+	}()
+	socket := serve(t, &controltest.Agent{Open: func() io.ReadWriteCloser { return host }})
+	r := command(t, "a\nb\nc\n", "console", "stick", "--omap=lfcr", "--line-delay=30ms", "--linger=1ms", "--socket", socket)
+	_ = device.SetReadDeadline(time.Now().Add(wait.Limit))
+	if data := <-got; r.code != 0 || string(data) != want {
+		t.Errorf("the device got %q; %+v", data, r)
+	}
 }
 
 func TestConsoleEscape(t *testing.T) {

@@ -1,4 +1,8 @@
 // Package console connects a terminal or a pipe to a device, with the keys of picocom(1).
+//
+// Typed bytes pass the keys, the local echo, the output map and the pauses, in that order. A file
+// passes only the pauses. The device's bytes go to the log, and then pass the input map and the timestamps.
+//
 // Run starts all goroutines. It joins them, except the one that reads the input.
 package console
 
@@ -12,6 +16,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -34,12 +39,18 @@ type Config struct {
 	Log        string // file to which the device's bytes are appended; empty: none
 	Timestamps bool   // put the time before each line, in Out and in Log
 	Escape     Escape // begins each command
+
+	InputMap  CharMap       // for the device's bytes in Out, but not in Log
+	OutputMap CharMap       // for the bytes of In
+	CharDelay time.Duration // pause between two characters for the device; 0: none
+	LineDelay time.Duration // pause between two lines for the device; at least CharDelay is used
 }
 
 // Run opens a device and connects the streams to it. If In is a terminal, Run makes it raw, obeys the
 // Keys, and waits for a device that is away. Run returns nil when the user quits, In ends, or ctx is done.
 func Run(ctx context.Context, agent *client.Client, name string, config Config) (err error) {
 	c := &console{in: config.In, out: config.Out, linger: config.Linger, opened: time.Now(), restore: func() {}, notes: make(chan client.PortEvent, 64)}
+	c.inputMap, c.outputMap = config.InputMap, config.OutputMap
 	c.say = &speaker{to: config.Err, terminal: config.In}
 	var logStamps stamper
 	if config.Timestamps {
@@ -59,7 +70,8 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		right = client.TakeForce
 	}
 	c.device = &device{agent: agent, name: name, waits: terminal.Is(config.In), options: client.PortOptions{Take: right, Kind: client.KindConsole, Event: c.note}}
-	past := pastOf(ctx, config.In, agent, name)
+	c.pacer = &pacer{port: c.device, charDelay: config.CharDelay, lineDelay: config.LineDelay}
+	past := c.inputMap.apply(pastOf(ctx, config.In, agent, name))
 	if err := c.device.open(ctx); err != nil {
 		return view.Reason(name, err)
 	}
@@ -79,10 +91,13 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		}
 		defer c.restore()
 		c.in = terminal.Keys(config.In.(*os.File))
+		if c.pacer.hasDelays() {
+			c.backlog = &backlog{pacer: c.pacer, tell: c.say.tell, sent: c.count, lost: c.countDiscarded, added: make(chan struct{}, 1)}
+		}
 		c.keys = &consoleKeys{
-			say: c.say, escape: config.Escape, port: c.device,
+			say: c.say, escape: config.Escape, port: c.device, backlog: c.backlog,
 			status: func() string { return c.status(ctx) },
-			file:   &consoleFile{port: c.device, say: c.say, sent: c.count, restoreOnPanic: c.restoreOnPanic},
+			file:   &consoleFile{port: c.device, pacer: c.pacer, say: c.say, sent: c.count, restoreOnPanic: c.restoreOnPanic},
 		}
 		if len(past) > 0 {
 			fmt.Fprintf(config.Out, "%s\r\n", past)
@@ -142,6 +157,10 @@ type console struct {
 	say     *speaker              // for messages to the user
 	notes   chan client.PortEvent // to be shown to the user
 
+	inputMap, outputMap CharMap
+	pacer               *pacer   // all bytes for the device pass it
+	backlog             *backlog // nil without a terminal, or without pauses
+
 	opened         time.Time
 	sent, received atomic.Uint64 // bytes
 	discarded      atomic.Uint64 // typed bytes, since the device was last connected
@@ -153,16 +172,16 @@ const joinTimeout = time.Second
 // run returns nil when the user quits, in ends, or ctx is done.
 //
 // It starts three goroutines: one copies from in to the device, one from the device to out,
-// and one shows events. A fourth sends a file while there is one. On return the one that
-// reads the device has ended, unless out is stuck. The one that reads in may still block in
-// Read, which cannot be interrupted for a terminal. It ends with the process.
+// and one shows events. A fourth sends the backlog, and a fifth a file while there is one. On return
+// the one that reads the device has ended, unless out is stuck. The one that reads in may still
+// block in Read, which cannot be interrupted for a terminal. It ends with the process.
 func (c *console) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	typed := make(chan error, 1) // nil: end of input or quit
 	go func() {
 		defer c.restoreOnPanic()
-		typed <- c.send()
+		typed <- c.send(ctx)
 	}()
 	received := make(chan error, 1)
 	activity := make(chan struct{}, 1)
@@ -176,11 +195,20 @@ func (c *console) run(ctx context.Context) error {
 		defer c.restoreOnPanic()
 		defer close(shown)
 		c.showNotes(over)
+		c.backlog.stop()
 	}()
+	var pacing sync.WaitGroup
+	if c.backlog != nil {
+		pacing.Go(func() {
+			defer c.restoreOnPanic()
+			c.backlog.run(ctx)
+		})
+	}
 	err := c.wait(ctx, typed, received, activity)
-	close(over)
 	cancel()
+	close(over)
 	c.device.close()
+	pacing.Wait()
 	select {
 	case <-received:
 	case <-time.After(joinTimeout): // out is stuck
@@ -240,7 +268,7 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 var errQuit = errors.New("quit")
 
 // send copies from the user to the device; the error is nil at the end of in.
-func (c *console) send() error {
+func (c *console) send(ctx context.Context) error {
 	buf := make([]byte, 4096)
 	for {
 		n, readErr := c.in.Read(buf)
@@ -249,7 +277,7 @@ func (c *console) send() error {
 			if c.keys != nil {
 				send, action, rest = c.keys.feed(p)
 			}
-			if err := c.write(send); err != nil {
+			if err := c.write(ctx, send); err != nil {
 				return err
 			}
 			if action == quit {
@@ -266,27 +294,36 @@ func (c *console) send() error {
 	}
 }
 
-func (c *console) write(p []byte) error {
-	if len(p) == 0 {
+// write sends typed bytes. Without a backlog it waits for their pauses.
+func (c *console) write(ctx context.Context, typed []byte) error {
+	if len(typed) == 0 {
 		return nil
 	}
-	n := 0
-	err := c.device.with(func(port *client.Port) (err error) {
+	p := c.outputMap.apply(typed)
+	taken := 0
+	err := c.device.with(func(*client.Port) (err error) {
 		if c.echo != nil {
-			c.echo.Write(bytes.ReplaceAll(p, []byte("\r"), []byte("\r\n")))
+			c.echo.Write(bytes.ReplaceAll(typed, []byte("\r"), []byte("\r\n")))
 		}
-		n, err = port.Write(p)
+		if c.backlog != nil {
+			c.backlog.add(p)
+			taken = len(p)
+			return nil
+		}
+		taken, err = c.pacer.write(ctx, p)
+		c.count(taken)
 		return err
 	})
-	c.count(n)
 	if c.device.waits { // the reader of the device decides whether the console ends
-		c.discarded.Add(uint64(len(p) - n))
+		c.countDiscarded(len(p) - taken)
 		return nil
 	}
 	return err
 }
 
 func (c *console) count(n int) { c.sent.Add(uint64(max(n, 0))) }
+
+func (c *console) countDiscarded(n int) { c.discarded.Add(uint64(n)) }
 
 // receive copies from the device to the user and returns what ended it.
 func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
@@ -296,7 +333,7 @@ func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 		if n > 0 {
 			c.received.Add(uint64(n))
 			c.logged(c.log.write(buf[:n]))
-			if _, err := c.out.Write(c.stamper.stamp(buf[:n])); errors.Is(err, syscall.EPIPE) {
+			if _, err := c.out.Write(c.stamper.stamp(c.inputMap.apply(buf[:n]))); errors.Is(err, syscall.EPIPE) {
 				return io.EOF // the reader has enough, as head(1)
 			} else if err != nil {
 				return fmt.Errorf("write output: %w", err)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -24,24 +25,24 @@ const (
 
 // filePort has the methods of a port that are needed to send a file.
 type filePort interface {
-	io.Writer
 	Drain() error             // waits until the device has all written bytes
 	ResetOutputBuffer() error // drops those that it doesn't have yet
 }
 
-// consoleFile sends files to the device, one at a time, as fast as the device takes them.
+// consoleFile sends files to the device, one at a time, as fast as the device and the pacer take them.
 // A nil consoleFile sends none.
 type consoleFile struct {
-	port filePort
-	say  io.Writer
-	sent func(n int) // counts sent bytes
+	port  filePort
+	pacer *pacer // writes to port
+	say   io.Writer
+	sent  func(n int) // counts sent bytes
 
 	restoreOnPanic func() // of the terminal; deferred by the goroutine that sends
 
 	mu      sync.Mutex
 	sending bool
-	ended   chan struct{} // closed after the last message about the last file; nil: no file yet
-	aborted bool
+	ended   chan struct{}      // closed after the last message about the last file; nil: no file yet
+	stop    context.CancelFunc // of the last file
 }
 
 // busy reports whether a file is being sent.
@@ -74,18 +75,20 @@ func (f *consoleFile) start(path string) error {
 		return fmt.Errorf("send file %q: %w", path, err)
 	}
 	ended := make(chan struct{})
+	ctx, stop := context.WithCancel(context.Background())
 	f.mu.Lock()
 	before := f.ended
-	f.sending, f.ended, f.aborted = true, ended, false
+	f.sending, f.ended, f.stop = true, ended, stop
 	f.mu.Unlock()
 	go func() {
 		defer f.restoreOnPanic()
 		defer close(ended)
 		defer file.Close()
+		defer stop()
 		if before != nil {
 			<-before
 		}
-		outcome := f.send(file, filepath.Base(path), info.Size())
+		outcome := f.send(ctx, file, filepath.Base(path), info.Size())
 		f.mu.Lock()
 		f.sending = false // before the message, after which the user may type the next file
 		f.mu.Unlock()
@@ -97,22 +100,23 @@ func (f *consoleFile) start(path string) error {
 // abort stops sending, and drops bytes that the device doesn't have yet.
 func (f *consoleFile) abort() {
 	f.mu.Lock()
-	f.aborted = true
+	f.stop()
 	f.mu.Unlock()
 	f.port.ResetOutputBuffer() // unblocks Write; if this fails, Write fails too
 }
 
-// join waits until no file is being sent, at most as long as patience.
+// join stops a file, and waits until its goroutine has ended, at most as long as patience.
 func (f *consoleFile) join(patience time.Duration) {
 	if f == nil {
 		return
 	}
 	f.mu.Lock()
-	ended := f.ended
+	ended, stop := f.ended, f.stop
 	f.mu.Unlock()
 	if ended == nil {
 		return
 	}
+	stop()
 	select {
 	case <-ended:
 	case <-time.After(patience):
@@ -121,12 +125,15 @@ func (f *consoleFile) join(patience time.Duration) {
 
 // send copies the file and shows the progress. It returns the last message. Lines end with
 // CR LF, since the terminal is in raw mode.
-func (f *consoleFile) send(file io.Reader, name string, total int64) (outcome string) {
+func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, total int64) (outcome string) {
 	began, shown := time.Now(), time.Time{}
 	var done uint64
-	buf := make([]byte, 1024)
+	buf, most := make([]byte, 1024), fileStep
+	if f.pacer.hasDelays() { // a whole fileStep could take minutes
+		buf, most = buf[:pacedPiece], pacedPiece
+	}
 	for {
-		step, err := f.step(file, buf)
+		step, err := f.step(ctx, file, buf, most)
 		done += uint64(step)
 		took := time.Since(began)
 		switch {
@@ -147,21 +154,18 @@ func (f *consoleFile) send(file io.Reader, name string, total int64) (outcome st
 // errAborted means that the user stopped it.
 var errAborted = errors.New("aborted")
 
-// step sends up to fileStep bytes, and waits until the device has them. It returns their
+// step sends up to most bytes, and waits until the device has them. It returns their
 // number, and io.EOF with the last ones.
-func (f *consoleFile) step(file io.Reader, buf []byte) (done int, err error) {
-	for done < fileStep && err == nil {
+func (f *consoleFile) step(ctx context.Context, file io.Reader, buf []byte, most int) (done int, err error) {
+	for done < most && err == nil {
 		var n int
 		if n, err = file.Read(buf); n == 0 {
 			continue
 		}
-		wrote, failed := f.port.Write(buf[:n])
+		wrote, failed := f.pacer.write(ctx, buf[:n])
 		done += wrote
 		f.sent(wrote)
-		f.mu.Lock()
-		aborted := f.aborted
-		f.mu.Unlock()
-		if aborted {
+		if ctx.Err() != nil {
 			failed = errAborted
 		}
 		if failed != nil {
@@ -171,9 +175,7 @@ func (f *consoleFile) step(file io.Reader, buf []byte) (done int, err error) {
 	if failed := f.port.Drain(); failed != nil {
 		return 0, failed
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.aborted {
+	if ctx.Err() != nil {
 		return 0, errAborted
 	}
 	return done, err

@@ -85,6 +85,7 @@ type consoleKeys struct {
 	status  func() string // one line
 	port    consolePort
 	file    *consoleFile                  // sends files
+	backlog *backlog                      // typed bytes that wait for their pauses
 	pending bool                          // Ctrl-A was typed
 	prompt  *prompt                       // open question; nil: typed bytes go to the device
 	line    atomic.Pointer[line.Settings] // last settings that the user asked for
@@ -188,6 +189,10 @@ func (k *consoleKeys) do(a action) {
 	default:
 		if k.file.busy() {
 			k.tell("a file is being sent; Ctrl-C stops it")
+			return
+		}
+		if k.backlog.busy() {
+			k.tell("what you typed is still being sent, so nothing was done; Ctrl-C stops it")
 			return
 		}
 		k.command(a)

@@ -31,6 +31,9 @@ func (c *console) showNotes(over <-chan struct{}) {
 			text := before.text(e)
 			if e.Kind == client.PortNote {
 				text = c.change(&before)
+				if before.reach == away { // it may be back before the end of a pause
+					c.countDiscarded(c.backlog.discard())
+				}
 			}
 			if text != "" && (c.keys != nil || e.Kind == client.PortGap) && !c.keys.asked(e) {
 				c.logged(c.log.note(naming.Printable(text)))

@@ -1,0 +1,125 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+)
+
+// maxBacklog is how many typed bytes may wait for their pauses.
+const maxBacklog = 1_000_000
+
+// backlog has the typed bytes that wait for their pauses. With it the console goes on reading the terminal
+// during a long paste, and sees the escape key behind that paste. A nil backlog is always empty. One
+// goroutine calls run; the other methods are safe for concurrent use.
+type backlog struct {
+	pacer *pacer
+	tell  func(text string) // shows a message
+	sent  func(n int)       // counts sent bytes
+	lost  func(n int)       // counts bytes that the device did not take
+	added chan struct{}     // capacity 1
+
+	writing sync.Mutex // held from taking a piece until the port has it
+
+	mu      sync.Mutex
+	waiting []byte
+	isFull  bool // add discards until waiting is empty, so that the device gets no text with a hole
+}
+
+// add queues typed bytes, and does not wait for the device. Ctrl-C first discards those that wait, if it
+// comes alone. Among other bytes it is a part of a paste.
+func (b *backlog) add(p []byte) {
+	if len(p) == 1 && p[0] == ctrlC {
+		b.stop()
+	}
+	b.mu.Lock()
+	wasFull := b.isFull && len(b.waiting) > 0
+	isFull := wasFull || len(b.waiting)+len(p) > maxBacklog
+	if !isFull {
+		b.waiting = append(b.waiting, p...)
+	}
+	b.isFull = isFull
+	b.mu.Unlock()
+	if isFull && !wasFull {
+		b.tell(fmt.Sprintf("%s wait for their pauses; discarding what you type until they are sent, or until Ctrl-C", output.Size(maxBacklog)))
+	}
+	select {
+	case b.added <- struct{}{}:
+	default:
+	}
+}
+
+// discard empties the backlog, and returns how many bytes it had.
+func (b *backlog) discard() int {
+	if b == nil {
+		return 0
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := len(b.waiting)
+	b.waiting = nil
+	return n
+}
+
+// stop empties the backlog, and tells the user if it had bytes.
+func (b *backlog) stop() {
+	if n := b.discard(); n > 0 {
+		b.tell(fmt.Sprintf("stopped: %s that you typed were not sent", output.Size(uint64(n))))
+	}
+}
+
+// busy reports whether bytes wait. If not, the port has all typed bytes, so a command cannot overtake one.
+func (b *backlog) busy() bool {
+	if b == nil {
+		return false
+	}
+	if _, ok := b.first(); ok {
+		return true
+	}
+	b.writing.Lock() // waits for the last piece
+	defer b.writing.Unlock()
+	return false
+}
+
+// first returns the next byte.
+func (b *backlog) first() (next byte, ok bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.waiting) == 0 {
+		return 0, false
+	}
+	return b.waiting[0], true
+}
+
+// run sends the bytes until ctx is done.
+func (b *backlog) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		next, ok := b.first()
+		if !ok {
+			select {
+			case <-ctx.Done():
+			case <-b.added:
+			}
+		} else if b.pacer.await(ctx, next) == nil {
+			b.writePiece()
+		}
+	}
+}
+
+// writePiece sends the bytes up to the next pause. If the device does not take them, it gets none of the
+// rest either: a board that has just restarted must not get the second half of a paste.
+func (b *backlog) writePiece() {
+	b.writing.Lock()
+	defer b.writing.Unlock()
+	b.mu.Lock()
+	piece := b.pacer.firstPiece(b.waiting)
+	b.waiting = b.waiting[len(piece):]
+	b.mu.Unlock()
+	n, err := b.pacer.writePiece(piece)
+	b.sent(n)
+	if err != nil {
+		b.lost(len(piece) - n + b.discard())
+	}
+}

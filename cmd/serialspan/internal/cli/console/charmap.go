@@ -1,0 +1,88 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// mapping replaces one byte.
+type mapping struct {
+	name string
+	from byte
+	to   string
+}
+
+// mappings have the names and the meanings that they have in picocom(1).
+var mappings = []mapping{
+	{"crlf", '\r', "\n"}, {"crcrlf", '\r', "\r\n"}, {"igncr", '\r', ""},
+	{"lfcr", '\n', "\r"}, {"lfcrlf", '\n', "\r\n"}, {"ignlf", '\n', ""},
+	{"bsdel", '\b', "\x7f"}, {"delbs", '\x7f', "\b"},
+}
+
+// Mappings says which names a CharMap has.
+const Mappings = `  crlf    CR becomes LF       lfcr    LF becomes CR
+  crcrlf  CR becomes CR LF    lfcrlf  LF becomes CR LF
+  igncr   CR is left out      ignlf   LF is left out
+  bsdel   BS becomes DEL      delbs   DEL becomes BS
+`
+
+// CharMap replaces line ends and backspaces in one direction. It maps each byte by itself and only
+// once, so crlf with lfcr exchanges the two. The zero value changes nothing.
+type CharMap struct{ chosen []mapping }
+
+// Set reads names with commas between them, such as crcrlf,delbs. It refuses two names for the same
+// byte, of which picocom would ignore one. It implements pflag.Value.
+func (m *CharMap) Set(text string) error {
+	var next CharMap
+	for name := range strings.FieldsSeq(strings.ReplaceAll(text, ",", " ")) {
+		at := slices.IndexFunc(mappings, func(known mapping) bool { return known.name == name })
+		if at < 0 {
+			return fmt.Errorf("%q is no mapping; write one or more of %s", name, CharMap{mappings})
+		}
+		if other, ok := next.of(mappings[at].from); ok && other.name != name {
+			return fmt.Errorf("%s and %s map the same character; leave one out", other.name, name)
+		}
+		next.chosen = append(next.chosen, mappings[at])
+	}
+	*m = next
+	return nil
+}
+
+// Type implements pflag.Value.
+func (CharMap) Type() string { return "map" }
+
+// String returns the names as Set reads them.
+func (m CharMap) String() string {
+	var names []string
+	for _, one := range m.chosen {
+		names = append(names, one.name)
+	}
+	return strings.Join(names, ",")
+}
+
+// of returns the mapping of a byte.
+func (m CharMap) of(b byte) (mapping, bool) {
+	for _, one := range m.chosen {
+		if one.from == b {
+			return one, true
+		}
+	}
+	return mapping{}, false
+}
+
+// apply returns the mapped bytes. It does not change p, but may return it.
+func (m CharMap) apply(p []byte) []byte {
+	if len(m.chosen) == 0 {
+		return p
+	}
+	mapped := make([]byte, 0, len(p))
+	for _, b := range p {
+		if one, ok := m.of(b); ok {
+			mapped = append(mapped, one.to...)
+		} else {
+			mapped = append(mapped, b)
+		}
+	}
+	return mapped
+}

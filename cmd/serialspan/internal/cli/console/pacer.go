@@ -1,0 +1,111 @@
+package console
+
+import (
+	"context"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/line"
+)
+
+// pacedPiece is the most bytes that a pacer writes at once. Written bytes cannot be taken back, so it is small.
+const pacedPiece = 64
+
+// pacedPort has the methods of a port that a pacer needs.
+type pacedPort interface {
+	io.Writer
+	Line() line.Settings
+}
+
+// pacer writes to a device with pauses between characters and between lines. Without delays it writes
+// at once. It is safe for concurrent use, but the pauses hold only for one writer at a time.
+//
+// A pause begins when the serial line has had the time to carry the bytes before it. Otherwise 80 characters
+// at 9600 baud would use up a pause of 80 ms. The pacer calculates that time and does not ask the device's
+// host, which would add a round trip to each pause. A byte enters the session only after its pause, so the pause
+// does not count towards max_stale.
+type pacer struct {
+	port                 pacedPort
+	charDelay, lineDelay time.Duration
+
+	mu   sync.Mutex
+	last byte      // the last byte that was written
+	idle time.Time // when the serial line has carried it; zero: nothing was written
+}
+
+// hasDelays reports whether the pacer makes any pause.
+func (p *pacer) hasDelays() bool { return p.charDelay > 0 || p.lineDelay > 0 }
+
+// pause returns the time between two bytes. A line ends with CR, LF or CR LF.
+func (p *pacer) pause(before, next byte) time.Duration {
+	if before == '\n' || before == '\r' && next != '\n' {
+		return max(p.charDelay, p.lineDelay)
+	}
+	return p.charDelay
+}
+
+// write writes all of b with its pauses. The end of ctx ends a pause with an error.
+func (p *pacer) write(ctx context.Context, b []byte) (done int, err error) {
+	if !p.hasDelays() {
+		return p.port.Write(b)
+	}
+	for done < len(b) && err == nil {
+		if err := p.await(ctx, b[done]); err != nil {
+			return done, err
+		}
+		var n int
+		n, err = p.writePiece(p.firstPiece(b[done:]))
+		done += n
+	}
+	return done, err
+}
+
+// await waits until the byte next may be written. It fails if ctx is done.
+func (p *pacer) await(ctx context.Context, next byte) error {
+	p.mu.Lock()
+	due := p.idle.Add(p.pause(p.last, next))
+	p.mu.Unlock()
+	select {
+	case <-ctx.Done():
+	case <-time.After(time.Until(due)):
+	}
+	return ctx.Err()
+}
+
+// firstPiece returns the first bytes of b that have no pause between them.
+func (p *pacer) firstPiece(b []byte) []byte {
+	n := min(len(b), 1)
+	for n < min(len(b), pacedPiece) && p.pause(b[n-1], b[n]) == 0 {
+		n++
+	}
+	return b[:n]
+}
+
+// writePiece writes a result of firstPiece at once, and notes when the next pause begins.
+func (p *pacer) writePiece(piece []byte) (int, error) {
+	n, err := p.port.Write(piece)
+	if n > 0 {
+		idle := time.Now().Add(timeOnLine(p.port.Line(), n))
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.last, p.idle = piece[n-1], idle
+	}
+	return n, err
+}
+
+// timeOnLine returns how long a serial line takes for n characters; 0 if its settings are not known.
+// One and a half stop bits count as two.
+func timeOnLine(s line.Settings, n int) time.Duration {
+	if s.Baud == 0 {
+		return 0
+	}
+	bits := 2 + int(s.DataBits) // with the start bit and one stop bit
+	if s.Parity != line.ParityNone {
+		bits++
+	}
+	if s.StopBits != line.StopOne {
+		bits++
+	}
+	return time.Duration(n*bits) * time.Second / time.Duration(s.Baud)
+}
