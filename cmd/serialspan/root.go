@@ -21,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
@@ -45,6 +46,7 @@ type app struct {
 // runner is an agent that runs until its context ends.
 type runner interface {
 	control.Agent
+	web.Agent
 	Run(ctx context.Context) error
 }
 
