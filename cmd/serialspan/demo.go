@@ -17,8 +17,8 @@ func (a *app) demoCommand() *cobra.Command {
 		Use:   "demo",
 		Short: "Try it without hardware: three agents and a simulated stick",
 		Long: "demo runs three agents in this process: edge has a simulated stick, consumer opens it as a PTY and a TCP " +
-			"port, and cloud lets the two find each other. It needs no root, no hardware and no network, and removes " +
-			"everything at the end.",
+			"port, and cloud lets the two find each other. It prints the address of the web UI. It needs no root, no " +
+			"hardware and no network. Ctrl-C ends it, and removes everything.",
 		Args: cobra.NoArgs,
 	}
 	once := c.Flags().Bool("once", false, "prove a round trip through the PTY and the TCP port, and exit")

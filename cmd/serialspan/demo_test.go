@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"io"
+	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -33,6 +35,31 @@ func TestDemoOnce(t *testing.T) {
 	}
 	if left, _ := os.ReadDir(os.TempDir()); len(left) != 0 {
 		t.Errorf("left behind: %v", left)
+	}
+}
+
+// TestDemoNamesItsWebUI: the printed address has the web UI of the demo's consumer.
+func TestDemoNamesItsWebUI(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	shown, out := io.Pipe()
+	var errOut buffer
+	ended := make(chan int, 1)
+	go func() {
+		defer out.Close()
+		ended <- (&app{in: strings.NewReader(""), out: out, err: &errOut, newAgent: newAgent, openStick: openStick}).run(ctx, []string{"demo"})
+	}()
+	address := regexp.MustCompile(`http://\S+`).FindString(expect(t, shown, "Ctrl-C ends the demo, and removes its files.\n"))
+	answer, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(address + "/live")
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, answer.Body, `"node":"consumer"`)
+	answer.Body.Close()
+	cancel()
+	if code := <-ended; code != 0 {
+		t.Errorf("exit %d: %s", code, errOut.String())
 	}
 }
 

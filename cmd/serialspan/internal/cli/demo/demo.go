@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -47,6 +49,7 @@ type Config struct {
 // Agent is an agent that runs until its context ends.
 type Agent interface {
 	control.Agent
+	web.Agent
 	Run(ctx context.Context) error
 }
 
@@ -81,7 +84,7 @@ func Run(ctx context.Context, config Config) (err error) {
 		if d.Once {
 			err = d.prove(running)
 		} else {
-			<-running.Done()
+			err = d.serveWeb(running)
 		}
 	}
 	stop()
@@ -166,6 +169,17 @@ func (d *demo) settle(ctx context.Context) error {
 	})
 }
 
+// serveWeb serves the consumer's web UI until ctx is done. It takes a free port, since the usual one
+// may belong to a real agent of this host.
+func (d *demo) serveWeb(ctx context.Context) error {
+	return web.Run(ctx, web.Config{
+		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger,
+		OnListening: func(address net.Addr) {
+			fmt.Fprintf(d.Out, "The web UI of \"consumer\" is at http://%v\n\nCtrl-C ends the demo, and removes its files.\n", address)
+		},
+	})
+}
+
 // config returns the configuration of a node.
 func (d *demo) config(name, through string) configs.Config {
 	dir := filepath.Join(d.dir, name)
@@ -175,6 +189,7 @@ func (d *demo) config(name, through string) configs.Config {
 	config.Cluster.SecretFile = filepath.Join(d.dir, configs.SecretFileName)
 	config.Mesh.Listen = "127.0.0.1:0"
 	config.Mesh.LAN, config.Mesh.KubeSpan = false, "off"
+	config.HTTP.Listen = "off" // see serveWeb
 	config.Devices.Publish = "listed"
 	config.Control.Socket = filepath.Join(dir, "agent.sock")
 	config.Control.LinkDirs = nil

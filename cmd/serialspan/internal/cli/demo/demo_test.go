@@ -87,6 +87,9 @@ func TestDemoConfigurations(t *testing.T) {
 		if c.Mesh.Listen != "127.0.0.1:0" || (len(c.Cluster.Join) == 1) != (i > 0) {
 			t.Errorf("%s: %+v %+v", c.Node.Name, c.Mesh, c.Cluster)
 		}
+		if c.HTTP.IsOn() {
+			t.Errorf("%s takes %s from a real agent", c.Node.Name, c.HTTP.Listen)
+		}
 		sockets[c.Control.Socket], states[c.Node.StateDir] = true, true
 		for _, path := range []string{c.Control.Socket, c.Node.StateDir, c.Cluster.SecretFile} {
 			if !strings.HasPrefix(path, filepath.Clean(os.TempDir())+"/") {
