@@ -17,7 +17,7 @@ import (
 )
 
 // TestPage opens the page of a machine in a real browser: when all is well, of a device with
-// traffic, of one that is not attached, when a machine is reached through another, and when a stick was unplugged. Pictures
+// traffic, of one that is not attached, of its own, when a machine is reached through another, and when a stick was unplugged. Pictures
 // stay with `go test -artifacts`.
 func TestPage(t *testing.T) {
 	t.Parallel()
@@ -39,7 +39,9 @@ func TestPage(t *testing.T) {
 	lab.StartAgent(t, network.Host("attic"), "attic", secret, lab.Settings{"devices": device("attic-zigbee", "zigbee", zigbee.Path)})
 	join := lab.Settings{"join": []string{network.Host("attic").Addr.String()}}
 	lab.StartAgent(t, network.Host("garage"), "garage", secret, lab.Settings{"cluster": join, "devices": device("garage-zwave", "zwave", plugged)})
-	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"cluster": join})
+	closed := device("server-ups", "serial", lab.NewTTY(t).Path)
+	closed["rules"].([]lab.Settings)[0]["allow"] = "none"
+	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{"cluster": join, "devices": closed})
 	server.WaitDevice("garage-zwave")
 	server.WaitDevice("attic-zigbee")
 	link := filepath.Join(server.Dir, "zwave")
@@ -67,6 +69,7 @@ func TestPage(t *testing.T) {
 	browse("healthy", "Everything works")
 	browse("traffic", "by a PTY\n"+link+"\nPTY · in use", "garage-zwave")
 	browse("idle", "serialspan attach attic-zigbee\nAt most 5 B in 30 s", "attic-zigbee")
+	browse("access", "Read and write\ndevices.rules[0].allow", "server-ups")
 	unblock := network.Block(t, network.Host("garage").Addr, server.Host().Addr)
 	wait.For(t, "the server to reach garage through attic", func() error {
 		if nodes := server.MustRun("nodes"); !strings.Contains(nodes, "via attic") {
@@ -79,8 +82,8 @@ func TestPage(t *testing.T) {
 	if err := os.Remove(plugged); err != nil {
 		t.Fatal(err)
 	}
-	browse("unplugged", "it is unplugged from host garage\nwaits for garage-zwave")
-	browse("story", "garage-zwave was unplugged from garage", "garage-zwave")
+	browse("unplugged", "garage-zwave => it is unplugged from host garage\nwaits for garage-zwave")
+	browse("story", "garage-zwave was unplugged from garage\nit is unplugged from host garage\nThe web UI of garage shows that", "garage-zwave")
 	server.MustRun("detach", link)
 	browse("unused", "1 device unplugged")
 }

@@ -6,6 +6,8 @@
 // DIR: NAME-wide-light.png, NAME-narrow-dark.png and so on. Fails if the browser complains, which it does about
 // everything that the page's Content-Security-Policy forbids, if anything is loaded from elsewhere, or if the page is wider
 // than its window.
+//
+// A line "NAME => WORDS" of TEXT wants the words in the row of that device. Without DEVICE it also opens a host's heading.
 "use strict";
 const path = require("node:path");
 const { chromium } = require("playwright-core");
@@ -30,7 +32,17 @@ async function shoot(browser, url, file, text, device, width, colorScheme) {
     await page.keyboard.press("Enter");
     await page.getByRole("heading", { level: 1, name: device }).waitFor({ timeout: 10000 });
   }
-  for (const line of text.split("\n")) await page.getByText(line).first().waitFor({ timeout: 30000 });
+  for (const line of text.split("\n")) {
+    const [wanted, row] = line.split(" => ").reverse();
+    await (row ? page.getByRole("link", { name: row }) : page).getByText(wanted).first().waitFor({ timeout: 30000 });
+  }
+  if (!device) {
+    const host = page.locator("details").last();
+    await host.locator("summary").press("Enter");
+    await page.evaluate(() => draw()); // an update must leave it open
+    await host.getByText("NodeID").waitFor({ timeout: 10000 });
+    if (await page.locator(".headline + :not(.machines)").count()) wrong.push("the devices are not the first below the headline");
+  }
   await page.waitForTimeout(300); // for the picture's sake
   if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) wrong.push(`wider than a ${width} window`);
   await page.screenshot({ path: `${file}-${width}-${colorScheme}.png`, fullPage: true });

@@ -8,6 +8,8 @@
 //
 // # Who may read it
 //
+// The page gets no data that the GET routes of the control API do not have.
+//
 // On a loopback address: every user of this machine. On any other address a request needs the
 // token, or has to come from a proxy that checks who people are. Without either, only /livez and
 // /readyz answer, which reveal nothing.

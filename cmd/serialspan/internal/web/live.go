@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -109,7 +110,7 @@ func (l *live) look(ctx context.Context, devices []string, ask bool) {
 		var asking sync.WaitGroup
 		for _, device := range devices {
 			asking.Go(func() {
-				report := orError(l.agent.FollowReport(ctx, device))
+				report := l.devicePage(ctx, device, l.agent.FollowReport)
 				mu.Lock()
 				defer mu.Unlock()
 				all[devicePart+device] = report
@@ -124,7 +125,7 @@ func (l *live) look(ctx context.Context, devices []string, ask bool) {
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}
 	}
-	all["about"] = about{status.Node, status.ID, status.Version, status.Problems, status.Details(), status.Notes, status.Starting}
+	all["about"] = about{status.Node, status.ID, status.Version, status.Listen, status.Problems, status.Details(), status.Notes, status.Starting}
 	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), events[max(0, len(events)-maxShown):]
 	all["attachments"] = attachments(l.agent.Attachments())
 	l.set(all)
@@ -143,12 +144,31 @@ func longestRoundTrip(nodes []client.Node) (longest time.Duration) {
 // devicePart is the start of the name of a part for the page of one device.
 const devicePart = "device "
 
-// orError returns the report of a device's machine, or the error.
-func orError(report client.DeviceReport, err error) any {
+// devicePage is the part for the page of one device.
+type devicePage struct {
+	client.DeviceReport
+	// Access is that of the device's port in GET /v1/ports. It is nil for a device of another node, and for
+	// one that is unplugged.
+	Access *client.PortAccess `json:"access,omitempty"`
+}
+
+// devicePage asks for the report on a device, and returns a devicePage or the error. A page names its device
+// as NAME@NODEID, since several nodes can have the same name.
+func (l *live) devicePage(ctx context.Context, device string, ask func(context.Context, string) (client.DeviceReport, error)) any {
+	report, err := ask(ctx, device)
 	if err != nil {
 		return client.ErrorAnswer{API: client.Version, Error: client.AsError(err)}
 	}
-	return report
+	page := devicePage{DeviceReport: report}
+	name, owner, _ := strings.Cut(device, "@")
+	if slices.ContainsFunc(l.agent.Nodes(), func(n client.Node) bool { return n.Self && n.ID.String() == owner }) {
+		for _, port := range l.agent.Ports() {
+			if port.Device == name {
+				page.Access = &port.Access
+			}
+		}
+	}
+	return page
 }
 
 // about is the part with data on the agent itself.
@@ -156,6 +176,7 @@ type about struct {
 	Node     string           `json:"node"`
 	ID       identity.NodeID  `json:"id"`
 	Version  string           `json:"version"`
+	Listen   string           `json:"listen"`
 	Problems []string         `json:"problems"`
 	Details  []client.Problem `json:"problem_details,omitempty"`
 	Notes    []client.Problem `json:"notes,omitempty"`
@@ -267,7 +288,7 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if device != "" { // at once, since the next look may be seconds away
-		l.set(map[string]any{devicePart + device: orError(l.agent.Report(r.Context(), device))})
+		l.set(map[string]any{devicePart + device: l.devicePage(r.Context(), device, l.agent.Report)})
 	}
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx buffers the events

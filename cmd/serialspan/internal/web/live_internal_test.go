@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"reflect"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -26,6 +27,20 @@ func (a *slowAgent) Reports(ctx context.Context) map[identity.NodeID][]client.De
 		return nil
 	case <-time.After(6 * time.Second):
 		return map[identity.NodeID][]client.DeviceReport{{2}: {{Device: "lock"}}}
+	}
+}
+
+// TestPageOfADeviceHasItsAccess: only the owner says who may open a device. A device of the same name on another
+// machine does not get that answer, and an unplugged one does not pass for open to all.
+func TestPageOfADeviceHasItsAccess(t *testing.T) {
+	limited := client.PortAccess{Allow: "attic", AllowRead: "all", By: "devices.rules[0].allow"}
+	l := newLive(&controltest.Agent{Serial: []client.SerialPort{{Device: "lock", Access: limited}, {Device: "meter"}, {}}})
+	here, there := "@"+controltest.ID(1).String(), "@"+controltest.ID(2).String()
+	for device, want := range map[string]*client.PortAccess{"lock" + here: &limited, "meter" + here: {}, "lock" + there: nil, "unplugged" + here: nil} {
+		page := l.devicePage(t.Context(), device, func(context.Context, string) (client.DeviceReport, error) { return client.DeviceReport{}, nil })
+		if have := page.(devicePage).Access; !reflect.DeepEqual(have, want) {
+			t.Errorf("%s: %+v, want %+v", device, have, want)
+		}
 	}
 }
 

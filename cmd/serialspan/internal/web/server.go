@@ -22,6 +22,7 @@ type Agent interface {
 	Nodes() []client.Node
 	Devices() []client.Device
 	Attachments() []client.Attachment
+	Ports() []client.SerialPort
 	DeviceReports
 	// FollowNodes pings the other nodes, for less than two seconds. It sends nothing over a metered line.
 	FollowNodes(ctx context.Context)

@@ -96,10 +96,35 @@ function useOf(device, sessions = [], part) {
 	return ['free', ''];
 }
 
-// troubles shows problems or notes as "serialspan status" lists them.
-function troubles(tag, label, all) {
-	return all.length > 0 && h(tag, {'aria-label': label}, all.map(p => h('li', null,
-		h('strong', null, p.summary), p.next && h('span', null, advice(p.next)), p.code && h('small.soft', null, p.code))));
+// devicesOf returns the devices that a problem or a note is about. If several fit its object, it returns
+// none: a device that works must not show the fault of another with its name.
+function devicesOf(trouble) {
+	const [kind, name, quoted] = (trouble.object || '').split(' '), all = value('devices');
+	if (trouble.code === 'device-name-twice') return all.filter(d => `"${d.name}"` === quoted);
+	let query; // NAME, NAME@NODE or labels
+	if (kind === 'device') query = name;
+	if (kind === 'attachment') query = (value('attachments') || []).find(a => trouble.object === `attachment ${a.where}`)?.device;
+	if (kind === 'program') query = /"([^"]+)"/.exec(trouble.cause)?.[1];
+	const found = query ? all.filter(d => isFor({device: query}, d)) : [];
+	return found.length === 1 ? found : [];
+}
+
+// troubles returns the problems and then the notes, each with its devices.
+function troubles() {
+	const about = value('about'), placed = isNote => p => ({...p, isNote, devices: devicesOf(p)});
+	return [...(about.problem_details || []).map(placed(false)), ...(about.notes || []).map(placed(true))];
+}
+
+// summaryAt returns the summary of a problem for a place that has its device's name already.
+function summaryAt(trouble, device) {
+	const name = [`device ${device.name}: `, `device ${device.name} `].find(start => trouble.summary.startsWith(start)) || '';
+	return sentence(trouble.summary.slice(name.length));
+}
+
+// counted writes how many problems and notes there are.
+function counted(all) {
+	const notes = all.filter(p => p.isNote).length, problems = all.length - notes;
+	return list([problems && plural(problems, 'problem'), notes && plural(notes, 'note')].filter(Boolean));
 }
 
 // paces has the bytes per second from and to each device, which follow from two reports.
@@ -127,6 +152,20 @@ function h(tag, attributes, ...children) {
 	element.append(...children.flat(3).filter(c => c !== undefined && c !== null && c !== false));
 	return element;
 }
+
+// jump makes a link to the element with an id on the same page. It cannot have an href, since the
+// part of the address after # names a device.
+const jump = (id, text) => h('button.jump', {type: 'button', 'data-to': id}, text);
+
+// troubleList shows problems and notes as "serialspan status" lists them. device is set on the page of that device.
+function troubleList(all, device) {
+	const next = p => device && p.code === 'note-recent-events' ? jump('story', 'See what happened') : p.next && h('span', null, advice(p.next));
+	return h('ul.troubles', {'aria-label': 'Problems and notes'}, all.map(p => h(p.isNote ? 'li.note' : 'li', null,
+		h('strong', null, device ? summaryAt(p, device) : p.summary), next(p), p.code && h('small.soft', null, p.code))));
+}
+
+// fact makes a row of a list of facts, unless it has no text.
+const fact = (name, ...text) => text.some(Boolean) && [h('dt', null, name), h('dd', null, ...text.filter(Boolean))];
 
 // patch changes the element was into now. It keeps equal parts, so that focus, selection and scroll
 // position stay.
@@ -225,7 +264,7 @@ function strip(day, isOld) {
 
 // story shows what this machine and the device's have seen of it.
 function story(report) {
-	return h('section.story', {'aria-labelledby': 'story'}, h('h2', {id: 'story'}, 'What happened'),
+	return h('section.story', {'aria-labelledby': 'story'}, h('h2', {id: 'story', tabindex: -1}, 'What happened'),
 		report.day && strip(report.day, isKept(report)),
 		report.note && h('p.soft', null, `${report.note}.`),
 		report.events?.length ? eventList(report.events, 'device', 20) : h('p.soft', null, 'Nothing is known'));
@@ -236,6 +275,7 @@ function story(report) {
 function overview() {
 	const devices = value('devices'), machines = value('nodes').filter(n => n.state !== 'removed' && (n.state !== 'left' || devices.some(d => d.node_id === n.id)));
 	const wrong = value('about').problem_details || [], used = devices.filter(d => d.state === 'in-use').length;
+	const all = troubles(), others = all.filter(p => p.devices.length === 0), notes = all.filter(p => p.isNote);
 	const there = machines.filter(isThere).length;
 	// A stick that only other machines use is their problem, but not everything works.
 	const unplugged = devices.filter(d => d.state === 'away' && machines.some(m => m.id === d.node_id && isThere(m))).length;
@@ -245,14 +285,14 @@ function overview() {
 	return h('div.overview', null,
 		h('div.headline', null,
 			h('h1', {'aria-live': 'polite'}, wrong.length ? plural(wrong.length, 'problem') : value('about').starting ? 'Starting' : unplugged ? `${plural(unplugged, 'device')} unplugged` : devices.length ? 'Everything works' : 'No devices yet'),
-			h('p.soft', null, `${there === machines.length ? '' : `${there} of `}${plural(machines.length, 'host')} online, ${plural(devices.length, 'device')}, ${used || 'none'} in use`)),
-		troubles('ul.troubles', 'What is wrong', wrong),
-		troubles('ul.troubles.notes', 'Notes', value('about').notes || []),
-		h('div.machines', null, machines.map(m => machine(m, devices))),
+			h('p.soft', null, `${there === machines.length ? '' : `${there} of `}${plural(machines.length, 'host')} online, ${plural(devices.length, 'device')}, ${used || 'none'} in use`,
+				notes.length > 0 && `, ${counted(notes)}`, others.length > 0 && jump('others', `${counted(others)} below the devices`))),
+		h('div.machines', null, machines.map(m => machine(m, devices, all)),
+			others.length > 0 && h('section.others', {'aria-labelledby': 'others'}, h('h2', {id: 'others', tabindex: -1}, 'Other problems and notes'), troubleList(others))),
 		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'What happened'), eventList(value('events') || [], 'events', 14)));
 }
 
-function machine(m, devices) {
+function machine(m, devices, all) {
 	const state = m.heard_by ? 'no path to it' : {alive: way(m.path, m.rtt_ms, m.lost), left: 'switched off', known: 'not seen yet'}[m.state] || 'does not answer';
 	const heard = m.metered && isThere(m) && ` · metered, ${m.heard_s === undefined ? 'not heard lately' : m.heard_s < 60 ? 'heard in the last minute' : `heard ${span(m.heard_s)} ago`}`;
 	const own = devices.filter(d => d.node_id === m.id);
@@ -263,23 +303,29 @@ function machine(m, devices) {
 		const device = devices.find(d => isFor(a, d));
 		return device ? h('a', {href: `#${keyOf(device)}`}, device.name) : a.device;
 	};
+	const id = `about-${m.id}`, isOpen = document.getElementById(id)?.open; // otherwise patch would close it
 	return h('section.machine', {'aria-labelledby': `m-${m.id}`},
-		h('header', null, h('h2', {id: `m-${m.id}`}, m.name), h(m.state === 'dead' || m.state === 'silent' ? 'span.way.wrong' : 'span.way', null, isThere(m) && !m.self && m.path && pathIcon(m.path), m.self ? 'this host' : state, heard)),
-		own.length > 0 && h('ul', null, own.map(row)),
+		h('details', isOpen ? {id, open: ''} : {id}, h('summary', null, h('h2', {id: `m-${m.id}`}, m.name), h(m.state === 'dead' || m.state === 'silent' ? 'span.way.wrong' : 'span.way', null, isThere(m) && !m.self && m.path && pathIcon(m.path), m.self ? 'this host' : state, heard)),
+			h('dl.facts', null,
+				m.self ? fact('Listens at', value('about').listen) : fact('Address', m.endpoint || 'none in use'), fact('KubeSpan', m.kubespan),
+				fact('Version', m.version || 'not known'), fact('NodeID', h('code', null, m.id)))),
+		own.length > 0 && h('ul', null, own.map(d => row(d, all.filter(p => p.devices.includes(d))))),
 		uses.length > 0 && h('p.uses', null, 'uses ', uses.map((d, i) => [i > 0 && ', ', h('a', {href: `#${keyOf(d)}`}, d.name)])),
 		waiting.map(a => h('p.uses', null, `a program at ${a.where} waits for `, awaited(a))),
 		own.length + uses.length + waiting.length === 0 && h('p.uses', null, 'has no device'));
 }
 
-function row(device) {
+// row shows a device with its problems and notes. All of it is a link to the page of the device.
+function row(device, own) {
 	const report = reportOf(device), key = keyOf(device), pace = paceOf(key), [use, since] = useOf(device, report?.sessions, 'reports');
-	const kind = isWrong(device) ? 'wrong' : device.state === 'in-use' ? 'used' : 'free';
+	const kind = isWrong(device) || own.some(p => !p.isNote) ? 'wrong' : device.state === 'in-use' ? 'used' : 'free';
 	const flow = pace.from + pace.to;
 	return h('li', null, h(`a.device.${kind}`, {href: `#${key}`},
 		h('span.name', null, device.name, h('small', null, device.product || kinds[device.kind] || device.kind)),
 		h('span.use', null, use, device.conflict && ', another device has this name', since && h('small', null, ` ${since}`)),
 		spark(report?.hour),
-		h('span.pace', null, flow >= 1 ? `${size(flow)}/s` : '')));
+		h('span.pace', null, flow >= 1 ? `${size(flow)}/s` : ''),
+		own.map(p => h(p.isNote ? 'span.trouble.note' : 'span.trouble', null, h('b', null, p.isNote ? 'Note ' : 'Problem '), summaryAt(p, device)))));
 }
 
 function page(key) {
@@ -289,9 +335,10 @@ function page(key) {
 	document.title = `${device.name} – SerialSpan`;
 	const sessions = report.sessions || [], traffic = report.traffic, pace = paceOf(key), hardware = device.hardware || {};
 	const figure = (name, text, key) => h(key ? `div.${key}` : 'div', null, h('dt', null, name), h('dd', null, text));
-	const fact = (name, ...text) => text.some(Boolean) && [h('dt', null, name), h('dd', null, ...text)];
+	const own = troubles().filter(p => p.devices.includes(device));
 	return h('div.page', null, back,
 		h('div.headline', null, h('h1', null, device.name), h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last' : 'plugged in'} at ${device.node}`)),
+		own.length > 0 && troubleList(own, device),
 		isKept(report) && h('p.soft', null, `To spare a metered line, the figures, sessions and events below are those of ${span(elapsed('device'))} ago. Reload the page for newer ones.`),
 		traffic && h('dl.figures', null,
 			figure('From the device', isKept(report) ? size(traffic.bytes_from_device) : `${size(pace.from)}/s`, 'from'),
@@ -306,7 +353,7 @@ function page(key) {
 				sessions[0]?.modem && fact('Modem lines', modem(sessions[0].modem)),
 				fact('USB', hardware.vid && `${hardware.vid}:${hardware.pid}`, hardware.serial && ` serial number ${hardware.serial}`),
 				fact('Plugged in at', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`))),
-			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : h('p.soft', null, 'Nobody'), attached(device))),
+			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : h('p.soft', null, 'Nobody'), attached(device), access(device, report.access))),
 		story(report));
 }
 
@@ -319,6 +366,21 @@ function attached(device) {
 	return h('div.attached', null, h('h2', null, `Attached on ${value('about').node}`), here.length ?
 		h('ul.sessions', null, here.map(a => h('li', null, h('code', null, a.where), h('span.soft', null, `${kinds[a.kind] || a.kind} · ${states[a.state] || a.state}`)))) :
 		[h('p.soft', null, 'Not yet. This command gives it a PTY on the host where you run it:'), h('code.command', null, `serialspan attach ${hasTwin ? keyOf(device) : device.name}`)]);
+}
+
+// access shows who may open a device. Only its owner knows that, and only while it is plugged in.
+function access(device, lists) {
+	const member = word => {
+		const known = value('nodes').find(n => n.id === word);
+		return known ? `${known.name} (${word.slice(0, 8)})` : word; // any member can claim a name
+	};
+	const members = text => ({all: 'every member', none: 'nobody'})[text] || list(text.split(', ').map(member));
+	const unknown = device.node_id !== value('about').id ? `The web UI of ${device.node} shows that.` : device.state === 'away' ? 'This shows when it is plugged in.' : 'Not known yet.';
+	return h('div.access', null, h('h2', null, 'Who may open it'), lists ?
+		h('dl.facts', null,
+			fact('Read and write', members(lists.allow || 'all')), fact('Others who may read', lists.allow_read && members(lists.allow_read)),
+			fact('Decided by', lists.by || 'the default: no key limits it')) :
+		h('p.soft', null, unknown));
 }
 
 // units shows the counts of each unit of a Modbus bus.
@@ -401,6 +463,11 @@ addEventListener('hashchange', () => {
 document.querySelector('.skip').addEventListener('click', e => {
 	e.preventDefault();
 	main.focus();
+});
+main.addEventListener('click', e => {
+	const target = document.getElementById(e.target.dataset.to);
+	target?.focus({preventScroll: true});
+	target?.scrollIntoView();
 });
 addEventListener('keydown', e => { if (e.key === 'Escape' && wanted()) location.hash = ''; });
 document.addEventListener('visibilitychange', connect);
