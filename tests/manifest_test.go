@@ -41,6 +41,32 @@ func TestManifest(t *testing.T) {
 	}
 }
 
+// TestManifestExamplesNameTheirKubernetes: each example names the oldest Kubernetes that has all that it uses.
+// The test cluster is newer, so it would hide a mistake.
+func TestManifestExamplesNameTheirKubernetes(t *testing.T) {
+	t.Parallel()
+	examples, _ := filepath.Glob("../deploy/kubernetes/examples/*.yaml")
+	if len(examples) == 0 {
+		t.Fatal("no examples")
+	}
+	for _, path := range examples {
+		text, err := os.ReadFile(path)
+		has := func(part string) bool { return strings.Contains(string(text), part) }
+		hasLimit, evicts, want := has("{serialspan.io/"), has("evict: true"), "1.30"
+		switch {
+		case hasLimit && evicts:
+			want = "1.37.2"
+		case hasLimit || evicts:
+			want = "1.36"
+		case has("resourceClaims:"):
+			want = "1.34"
+		}
+		if !has("\n# Needs Kubernetes " + want + " or newer") {
+			t.Errorf("%s does not say that it needs Kubernetes %s (%v)", path, want, err)
+		}
+	}
+}
+
 // TestManifestOfOlderKubernetes: without a cluster Helm assumes the API of claims for every
 // version. The chart has the plugin only for versions that can use it.
 func TestManifestOfOlderKubernetes(t *testing.T) {

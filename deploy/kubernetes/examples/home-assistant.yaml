@@ -1,4 +1,5 @@
 # Home Assistant, with the stick garage-zigbee for ZHA. See docs/kubernetes/applications.md.
+# Needs Kubernetes 1.36 or newer, for its limit.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: home-assistant, namespace: home}

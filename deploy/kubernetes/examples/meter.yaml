@@ -1,4 +1,5 @@
 # A pod that logs what shed-meter sends. Its claim sets the line. See docs/kubernetes/applications.md.
+# Needs Kubernetes 1.34 or newer, for its claim.
 apiVersion: resource.k8s.io/v1
 kind: ResourceClaimTemplate
 metadata: {name: shed-meter, namespace: home}

@@ -1,4 +1,5 @@
 # An MQTT broker without passwords. See docs/kubernetes/applications.md.
+# Needs Kubernetes 1.30 or newer, as SerialSpan does.
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: mosquitto, namespace: home}

@@ -1,8 +1,17 @@
 # OctoPrint, which runs only while the printer workshop-printer is there. See docs/kubernetes/applications.md.
+# Needs Kubernetes 1.36 or newer, for evict. With a limit in place of the claim, evict would need 1.37.2.
 apiVersion: serialspan.io/v1alpha1
 kind: SerialDevice
 metadata: {name: workshop-printer}
 spec: {namespaces: [home], evict: true}
+---
+apiVersion: resource.k8s.io/v1
+kind: ResourceClaimTemplate
+metadata: {name: workshop-printer, namespace: home}
+spec:
+  spec:
+    devices:
+      requests: [{name: port, exactly: {deviceClassName: workshop-printer.serialspan.io}}]
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -18,10 +27,11 @@ spec:
   template:
     metadata: {labels: {app: octoprint}}
     spec:
+      resourceClaims: [{name: printer, resourceClaimTemplateName: workshop-printer}]
       containers:
       - name: octoprint
         image: docker.io/octoprint/octoprint:1.11
-        resources: {limits: {serialspan.io/workshop-printer: 1}}
+        resources: {claims: [{name: printer}]}
         volumeMounts: [{name: data, mountPath: /octoprint}]
       volumes: [{name: data, persistentVolumeClaim: {claimName: octoprint}}]
 ---

@@ -1,4 +1,5 @@
 # Zigbee2MQTT with the stick garage-zigbee. See docs/kubernetes/applications.md.
+# Needs Kubernetes 1.36 or newer, for its limit.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: zigbee2mqtt, namespace: home}

@@ -1,4 +1,5 @@
 # Z-Wave JS UI with the stick garage-zwave. See docs/kubernetes/applications.md.
+# Needs Kubernetes 1.36 or newer, for its limit.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: zwave-js-ui, namespace: home}

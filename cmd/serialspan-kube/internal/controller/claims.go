@@ -96,7 +96,7 @@ func (c *Controller) publish(ctx context.Context, devices []serialdevice.SerialD
 	for _, d := range devices {
 		endsPod, why := c.evictions.decide(d.Name)
 		if pod, ok := c.pods.of(d.Name); ok && why != "" && !c.lacks.taints.Load() {
-			c.event(ctx, pod, core.EventTypeWarning, "Evict", "serial device "+d.Name+" has spec.evict, and "+why)
+			c.event(ctx, pod, core.EventTypeWarning, "Evict", evictNote(d.Name, why, c.pods.isByLimit(d.Name)))
 		}
 		entry := inSlice(d, endsPod)
 		if len(entry.Taints) > 0 && c.lacks.taints.Load() {

@@ -133,6 +133,16 @@ func (all evictions) confirmUnplugs() {
 	}
 }
 
+// evictNote is the text of the event Evict. The controller only taints the device. It cannot know whether the
+// pod ends, since that depends on the version of the kube-controller-manager (kubernetes/kubernetes#141290).
+func evictNote(device, why string, isByLimit bool) string {
+	note := fmt.Sprintf("serial device %s has spec.evict, and %s, so Kubernetes is asked to end this pod", device, why)
+	if isByLimit {
+		note += "; the pod asks by a limit, so that needs Kubernetes 1.37.2; on an older one delete the pod, and give it a claim"
+	}
+	return note
+}
+
 // decide reports whether the pod of a device has to end. The first time that it does, why has the cause.
 func (all evictions) decide(device string) (ends bool, why string) {
 	a := all[device]

@@ -96,9 +96,24 @@ func TestEvict(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			k.wantSlices("then", podEnds)
 			time.Sleep(time.Hour)
-			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged")
+			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged, so Kubernetes is asked to end this pod")
 			k.sees(here)
 			k.wantSlices("when it is back", podStarts)
+		},
+		"the pod asks by a limit": func(k *cluster) {
+			claims := k.api.ResourceV1().ResourceClaims("home")
+			claim, err := claims.Get(k.t.Context(), "printer", metav1.GetOptions{})
+			if err == nil {
+				claim.Annotations = map[string]string{resource.ExtendedResourceClaimAnnotation: "true"}
+				_, err = claims.Update(k.t.Context(), claim, metav1.UpdateOptions{})
+			}
+			if err != nil {
+				k.t.Fatal(err)
+			}
+			k.sees(unplugged)
+			k.endsAfter(unplugTime)
+			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged, so Kubernetes is asked to end this pod; " +
+				"the pod asks by a limit, so that needs Kubernetes 1.37.2; on an older one delete the pod, and give it a claim")
 		},
 		"a reset while the API server is slow": func(k *cluster) {
 			k.slices.isSlow.Store(true)
@@ -122,7 +137,7 @@ func TestEvict(t *testing.T) {
 		"host away": func(k *cluster) {
 			k.sees(away)
 			k.endsAfter(5 * time.Minute)
-			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it has been away for 5m0s")
+			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it has been away for 5m0s, so Kubernetes is asked to end this pod")
 		},
 		"nobody publishes it": func(k *cluster) {
 			k.sees()

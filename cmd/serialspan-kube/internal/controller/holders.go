@@ -59,18 +59,28 @@ func podOf(claim *resource.ResourceClaim) (core.ObjectReference, bool) {
 	return core.ObjectReference{}, false
 }
 
-// of returns the pod that has a device.
-func (h holders) of(device string) (core.ObjectReference, bool) {
+// claimOf returns the claim by which a pod has a device; an empty one if no pod has it.
+func (h holders) claimOf(device string) *resource.ResourceClaim {
 	if h.claims == nil {
-		return core.ObjectReference{}, false
+		return new(resource.ResourceClaim)
 	}
 	found, _ := h.claims.ByIndex(byDevice, device) // fails only without that index
 	for _, object := range found {
-		if pod, ok := podOf(object.(*resource.ResourceClaim)); ok {
-			return pod, true
+		claim := object.(*resource.ResourceClaim)
+		if _, ok := podOf(claim); ok {
+			return claim
 		}
 	}
-	return core.ObjectReference{}, false
+	return new(resource.ResourceClaim)
+}
+
+// of returns the pod that has a device.
+func (h holders) of(device string) (core.ObjectReference, bool) { return podOf(h.claimOf(device)) }
+
+// isByLimit reports whether the pod that has a device has asked by a limit. The scheduler then makes the
+// claim, and marks it.
+func (h holders) isByLimit(device string) bool {
+	return h.claimOf(device).Annotations[resource.ExtendedResourceClaimAnnotation] == "true"
 }
 
 // CheckUnused returns an error with the pods that have a device, nil if there are none.

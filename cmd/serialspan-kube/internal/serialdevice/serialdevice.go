@@ -59,7 +59,7 @@ type Spec struct {
 	Assist       string `json:"assist,omitempty"`
 	AnswerWithin string `json:"answer_within,omitempty"`
 	// Evict ends the pod that has the device when the device is unplugged, or when its host stays away.
-	// Otherwise the pod waits.
+	// Otherwise the pod waits. Kubernetes before 1.37.2 ends no pod that asks by a limit.
 	Evict bool `json:"evict,omitempty"`
 }
 

@@ -59,7 +59,7 @@ spec:
                 description: How long an answer of a Modbus bus may take, such as 2500ms. A running pod keeps its setting.
               evict:
                 type: boolean
-                description: A pod ends when its device is unplugged, or when the device's host has been away for 5 minutes or for a longer hold. Otherwise it keeps its terminal and waits. Needs Kubernetes 1.36.
+                description: A pod ends when its device is unplugged, or when the device's host has been away for 5 minutes or for a longer hold. Otherwise it keeps its terminal and waits. Needs Kubernetes 1.36 for a pod with a claim, and 1.37.2 for a pod with a limit.
           status:
             type: object
             properties:
