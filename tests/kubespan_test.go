@@ -32,10 +32,10 @@ var linkLocal = regexp.MustCompile(`(?m)^local fe80::\S+ dev eth0 `)
 
 // newSpanned starts the two agents with no configuration but the secret, and
 // each with what more says of its name.
-func newSpanned(t *testing.T, prepare func(*spanned), more map[string]lab.Settings) *spanned {
+func newSpanned(t *testing.T, mtu int, prepare func(*spanned), more map[string]lab.Settings) *spanned {
 	t.Helper()
 	s := &spanned{net: lab.NewNetwork(t, "edge", "consumer", "plain"), device: lab.NewTTY(t), secret: lab.NewSecret(t), before: map[string]string{}}
-	s.span = s.net.AddKubeSpan(t, s.net.Host("edge"), s.net.Host("consumer"))
+	s.span = s.net.AddKubeSpan(t, mtu, s.net.Host("edge"), s.net.Host("consumer"))
 	s.net.SetMTU(t, "consumer", 1420)
 	if prepare != nil {
 		prepare(s)
@@ -117,7 +117,7 @@ func (s *spanned) open(t *testing.T) io.ReadWriteCloser {
 // whichever way, and hands back when it is well again. Of Talos's settings
 // nothing has changed afterwards.
 func TestKubeSpan(t *testing.T) {
-	s := newSpanned(t, nil, nil)
+	s := newSpanned(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)
 	waitPath(t, s.consumer, "edge", "kubespan")
 	waitPath(t, s.edge, "consumer", "kubespan")
@@ -152,6 +152,44 @@ func TestKubeSpan(t *testing.T) {
 	}
 }
 
+// TestKubeSpanBehindFirewall has the default MTU of Talos, and its firewall on the stick's node. With the
+// manual's ports the tunnel takes over as fast as without a firewall. With only that of the KubeSpan it may
+// take longer, but loses no byte.
+func TestKubeSpanBehindFirewall(t *testing.T) {
+	for _, test := range []struct {
+		name  string
+		ports []int
+		limit time.Duration
+	}{
+		{"the manual's ports", manualUDPPorts(t), time.Second},
+		{"only 51820", []int{51820}, wait.Limit},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			s := newSpanned(t, lab.KubeSpanDefaultMTU, func(s *spanned) { s.span.Firewall(0, test.ports...) }, nil)
+			stream := s.open(t)
+			waitPath(t, s.consumer, "edge", "kubespan")
+			waitPath(t, s.edge, "consumer", "kubespan")
+			long := strings.Repeat("datagrams of the full size ", 300)
+			if _, err := io.WriteString(stream, long); err != nil {
+				t.Fatal(err)
+			}
+			if back, err := io.ReadAll(io.LimitReader(stream, int64(len(long)))); string(back) != long {
+				t.Fatalf("%d bytes of %d came back: %v", len(back), len(long), err)
+			}
+			var heal func()
+			silent := exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
+			waitPath(t, s.consumer, "edge", "direct")
+			t.Logf("without data, no byte lost: %v", silent)
+			if silent > test.limit {
+				t.Errorf("more than %v without data", test.limit)
+			}
+			heal()
+			waitPath(t, s.consumer, "edge", "kubespan")
+			exchange(t, stream, 500*time.Millisecond, 0, nil)
+		})
+	}
+}
+
 func statusOf(t *testing.T, a *lab.Agent) client.KubeSpan {
 	t.Helper()
 	status, err := a.Client().Status(t.Context())
@@ -169,7 +207,7 @@ func statusOf(t *testing.T, a *lab.Agent) client.KubeSpan {
 // member outside passes messages on.
 func TestKubeSpanWithoutRights(t *testing.T) {
 	join := lab.Settings{}
-	s := newSpanned(t, func(s *spanned) {
+	s := newSpanned(t, lab.KubeSpanLeastMTU, func(s *spanned) {
 		s.span.WithoutNetAdmin(0)
 		s.span.WithoutNetAdmin(1)
 		join["cluster"] = lab.Settings{"join": []string{s.net.Host("plain").Addr.String()}}
@@ -196,7 +234,7 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 // TestKubeSpanAddress: the address in the KubeSpan vanishes, changes and comes
 // back while the agents run.
 func TestKubeSpanAddress(t *testing.T) {
-	s := newSpanned(t, nil, nil)
+	s := newSpanned(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)
 	waitPath(t, s.consumer, "edge", "kubespan")
 	host, address, other := s.net.Host("consumer"), s.span.Devices[1].Address, s.span.Devices[1].Address.Next()

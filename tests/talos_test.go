@@ -136,7 +136,43 @@ func TestTalosValidators(t *testing.T) {
 	}
 }
 
-// TestTalosFirewall: the manual's firewall lets pods reach the chart's WebSocket hub, and nobody else.
+// talosRule is a NetworkRuleConfig.
+type talosRule struct {
+	Selector struct {
+		Ports    []int
+		Protocol string
+	} `yaml:"portSelector"`
+	Ingress any
+}
+
+// manualFirewall returns the documents of the manual's patches. Those that are no rule have no ports.
+func manualFirewall(t *testing.T) (rules []talosRule) {
+	t.Helper()
+	for _, b := range manualBlocks(t, "yaml talos") {
+		for document := range strings.SplitSeq(b.text, "---\n") {
+			var rule talosRule
+			if err := yaml.Unmarshal([]byte(document), &rule); err != nil {
+				t.Fatalf("%s: %v", b.where, err)
+			}
+			rules = append(rules, rule)
+		}
+	}
+	return rules
+}
+
+// manualUDPPorts returns the UDP ports that the manual's firewall opens.
+func manualUDPPorts(t *testing.T) (ports []int) {
+	t.Helper()
+	for _, rule := range manualFirewall(t) {
+		if rule.Selector.Protocol == "udp" {
+			ports = append(ports, rule.Selector.Ports...)
+		}
+	}
+	return ports
+}
+
+// TestTalosFirewall: the manual's firewall lets pods reach the chart's WebSocket hub, and nobody else. It
+// opens the ports of the KubeSpan and of the tunnel.
 func TestTalosFirewall(t *testing.T) {
 	t.Parallel()
 	var values struct{ Websocket struct{ Port int } }
@@ -145,22 +181,16 @@ func TestTalosFirewall(t *testing.T) {
 		t.Fatal(err)
 	}
 	var subnets []string
-	for _, b := range manualBlocks(t, "yaml talos") {
-		for document := range strings.SplitSeq(b.text, "---\n") {
-			var rule struct {
-				Selector struct{ Ports []int } `yaml:"portSelector"`
-				Ingress  any
-			}
-			if err := yaml.Unmarshal([]byte(document), &rule); err != nil {
-				t.Fatalf("%s: %v", b.where, err)
-			}
-			if slices.Contains(rule.Selector.Ports, values.Websocket.Port) {
-				subnets = append(subnets, fmt.Sprint(rule.Ingress))
-			}
+	for _, rule := range manualFirewall(t) {
+		if slices.Contains(rule.Selector.Ports, values.Websocket.Port) {
+			subnets = append(subnets, fmt.Sprint(rule.Ingress))
 		}
 	}
 	if want := []string{"[map[subnet:10.244.0.0/16]]"}; !slices.Equal(subnets, want) {
 		t.Errorf("port %d is open to %v, want %v, the default subnet of pods", values.Websocket.Port, subnets, want)
+	}
+	if have, want := manualUDPPorts(t), []int{51820, 51821}; !slices.Equal(have, want) {
+		t.Errorf("the UDP ports %v are open, want %v", have, want)
 	}
 }
 

@@ -63,7 +63,7 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	lab.NeedTools(t, "wg", "nft")
 	network, secret := lab.NewNetwork(t, "edge", "consumer", "plain"), lab.NewSecret(t)
 	hosts := []*lab.Host{network.Host("edge"), network.Host("consumer")}
-	devices := lab.NewKubeSpan(t, hosts[0].Addr, hosts[1].Addr)
+	devices := lab.NewKubeSpan(t, lab.KubeSpanLeastMTU, hosts[0].Addr, hosts[1].Addr)
 	edgeVM := talosGuest(t, hosts[0], secret, devices[0], vm.Stick{ID: "stick", Serial: "Z1", Port: "1"})
 	consumerVM := talosGuest(t, hosts[1], secret, devices[1])
 	var before string

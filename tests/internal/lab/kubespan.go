@@ -22,8 +22,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// KubeSpanMTU is the least that Talos lets one set.
-const KubeSpanMTU = 1280
+// The MTUs of a KubeSpan: the least that Talos lets one set, and its default.
+const (
+	KubeSpanLeastMTU   = 1280
+	KubeSpanDefaultMTU = 1420
+)
 
 // KubeSpanDevice configures a host's device kubespan, its addresses, routes,
 // rules and nftables as Talos does it with default settings. The values are from
@@ -34,6 +37,7 @@ type KubeSpanDevice struct {
 	Private wgtypes.Key
 	Shared  wgtypes.Key // pre-shared key: the cluster's secret
 	Peers   []KubeSpanPeer
+	MTU     int
 }
 
 // KubeSpanPeer is another node.
@@ -76,10 +80,10 @@ func (d KubeSpanDevice) Rules() []string {
 // Link are the arguments of ip(8) that follow once the device is there.
 func (d KubeSpanDevice) Link() []string {
 	return []string{
-		fmt.Sprintf("link set kubespan mtu %d up", KubeSpanMTU),
+		fmt.Sprintf("link set kubespan mtu %d up", d.MTU),
 		fmt.Sprintf("-6 address add %s/64 dev kubespan nodad", d.Address),
-		fmt.Sprintf("-4 route add default dev kubespan table 180 metric 1 mtu %d proto static", KubeSpanMTU),
-		fmt.Sprintf("-6 route add default dev kubespan table 180 metric 1 mtu %d proto static", KubeSpanMTU),
+		fmt.Sprintf("-4 route add default dev kubespan table 180 metric 1 mtu %d proto static", d.MTU),
+		fmt.Sprintf("-6 route add default dev kubespan table 180 metric 1 mtu %d proto static", d.MTU),
 	}
 }
 
@@ -109,12 +113,12 @@ table inet talos {
 		ip daddr @nodes4 meta mark set meta mark and 0xffffff9f xor 0x40
 	}
 }
-`, strings.Join(nodes, ", "), KubeSpanMTU-40)
+`, strings.Join(nodes, ", "), d.MTU-40)
 }
 
 // NewKubeSpan lays out a KubeSpan between nodes, given by their addresses, and
 // returns the device of each.
-func NewKubeSpan(tb testing.TB, nodes ...netip.Addr) []KubeSpanDevice {
+func NewKubeSpan(tb testing.TB, mtu int, nodes ...netip.Addr) []KubeSpanDevice {
 	tb.Helper()
 	shared, err := wgtypes.GenerateKey()
 	if err != nil {
@@ -127,7 +131,7 @@ func NewKubeSpan(tb testing.TB, nodes ...netip.Addr) []KubeSpanDevice {
 			tb.Fatal(err)
 		}
 		ula := netip.MustParseAddr(fmt.Sprintf("fd7f:175a:b97c:5602:2c1a:b6ff:fe53:%x", 0x8101+i))
-		devices[i] = KubeSpanDevice{Address: ula, Private: private, Shared: shared}
+		devices[i] = KubeSpanDevice{Address: ula, Private: private, Shared: shared, MTU: mtu}
 	}
 	for i := range devices {
 		for j, other := range devices {
@@ -152,14 +156,14 @@ type KubeSpan struct {
 
 // AddKubeSpan makes a KubeSpan between hosts, and returns when they hear each
 // other.
-func (n *Network) AddKubeSpan(tb testing.TB, hosts ...*Host) *KubeSpan {
+func (n *Network) AddKubeSpan(tb testing.TB, mtu int, hosts ...*Host) *KubeSpan {
 	tb.Helper()
 	NeedTools(tb, "nft")
 	var nodes []netip.Addr
 	for _, h := range hosts {
 		nodes = append(nodes, h.Addr)
 	}
-	k := &KubeSpan{Devices: NewKubeSpan(tb, nodes...), tb: tb, hosts: hosts, wg: make([]*device.Device, len(hosts))}
+	k := &KubeSpan{Devices: NewKubeSpan(tb, mtu, nodes...), tb: tb, hosts: hosts, wg: make([]*device.Device, len(hosts))}
 	program := tunProgram(tb)
 	for i, h := range hosts {
 		h.program, h.wireguard = program, shortDir(tb)
@@ -191,7 +195,7 @@ func (k *KubeSpan) Start(i int) {
 	k.tb.Helper()
 	h := k.hosts[i]
 	if err := h.Do(func() error {
-		t, err := tun.CreateTUN("kubespan", KubeSpanMTU)
+		t, err := tun.CreateTUN("kubespan", k.Devices[i].MTU)
 		if err != nil {
 			return err
 		}
@@ -230,6 +234,33 @@ func (b hostBind) Open(port uint16) (receive []conn.ReceiveFunc, actual uint16, 
 		return nil
 	})
 	return receive, actual, errors.Join(failed, err)
+}
+
+// Firewall gives a host, given by its index, the ingress firewall of Talos with the default action block, as far
+// as it concerns UDP. The host then takes new flows only by loopback, by the KubeSpan, and at the ports. The
+// source is internal/app/machined/pkg/controllers/network/nftables_chain_config.go.
+//
+// The host forgets a flow after a second instead of two minutes. Otherwise the first datagrams of its agent
+// would keep the firewall open for a whole test.
+func (k *KubeSpan) Firewall(i int, ports ...int) {
+	k.tb.Helper()
+	var open strings.Builder
+	for _, port := range ports {
+		fmt.Fprintf(&open, "udp dport %d accept; ", port)
+	}
+	nft(k.tb, k.hosts[i].namespace, fmt.Sprintf(`
+table inet talos {
+	chain ingress {
+		type filter hook input priority mangle + 10; policy accept
+		iifname { "lo", "kubespan" } accept
+		ct state established,related accept
+		%smeta l4proto udp drop
+	}
+}
+`, open.String()))
+	for _, key := range []string{"nf_conntrack_udp_timeout", "nf_conntrack_udp_timeout_stream"} {
+		ip(k.tb, "netns", "exec", k.hosts[i].namespace, "sysctl", "-qw", "net.netfilter."+key+"=1")
+	}
 }
 
 // Remove takes the device of a host away.
