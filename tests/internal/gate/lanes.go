@@ -57,7 +57,8 @@ var longest = []string{"TestReadme", "TestZWaveUpdate", "TestZWave"}
 // The longest come first.
 var light = []string{
 	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
-	"TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestSilenceIsSaid", "TestNarrowLinksInTime", "TestDemoOnceInTime",
+	"TestKubeSpanBehindFirewall", "TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestSilenceIsSaid", "TestNarrowLinksInTime",
+	"TestDemoOnceInTime",
 }
 
 // simulated are the packages whose tests compute, or run in virtual time. The longest come first.

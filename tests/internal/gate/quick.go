@@ -25,7 +25,7 @@ var quickTests = []string{
 	"TestEventsOutliveAKill", "TestFullDisk", "TestGatewayByCommand", "TestGrafana", "TestHangup", "TestHistory",
 	"TestHostileControls", "TestHostileFarewell", "TestHostileFrames", "TestHostileIsMember", "TestHostileSizes", "TestHostileStrand",
 	"TestImport", "TestImportDifferential", "TestJunk", "TestKeptHistory", "TestLAN", "TestLastCloseOverRestarts",
-	"TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestNotesRecommendStandby",
+	"TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestExamplesNameTheirKubernetes", "TestManifestNotesRecommendStandby",
 	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
 	"TestMeteredNamesOldMembers", "TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
 	"TestModbusServerWithRelease", "TestModbusThroughCuts", "TestModbusWithRelease", "TestNATChangesAtRest", "TestNATDirect",
