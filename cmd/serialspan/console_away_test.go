@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -232,6 +233,49 @@ func TestConsolePauses(t *testing.T) {
 	if strings.Contains(string(d.all), "late") || len(agent.Opened()[0].Requests()) > 0 {
 		t.Errorf("the device was asked for %v, and the screen has %q", agent.Opened()[0].Requests(), d.all)
 	}
+}
+
+// TestConsoleStopsAPasteAtABreak: the lines of an outage would arrive at once. A slow device would lose some, and
+// then obey the lines behind that hole.
+func TestConsoleStopsAPasteAtABreak(t *testing.T) {
+	socket, cut := relay(t, serve(t, &controltest.Agent{}))
+	d := sit(t, &controltest.Agent{}, "--line-delay", "1h", "--socket", socket)
+	d.types("one\rlate\r")
+	d.sees("one\r")
+	cut()
+	d.sees("the connection to the device is broken")
+	d.sees("stopped: 5 B that you typed were not sent")
+	d.types("\x01\x18")
+	d.leaves(0)
+}
+
+// relay returns a socket that leads to another. cut closes it, and breaks its connections.
+func relay(t *testing.T, to string) (socket string, cut func()) {
+	t.Helper()
+	socket = to + "2"
+	listener, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cut := context.WithCancel(t.Context())
+	context.AfterFunc(ctx, func() { listener.Close() })
+	go func() {
+		for {
+			near, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			far, err := net.Dial("unix", to)
+			if err != nil {
+				near.Close()
+				continue
+			}
+			context.AfterFunc(ctx, func() { near.Close(); far.Close() })
+			go io.Copy(near, far)
+			go io.Copy(far, near)
+		}
+	}()
+	return socket, cut
 }
 
 // TestConsolePipeWithPauses: the time of --linger begins after the last pause.

@@ -39,6 +39,9 @@ func (c *console) showNotes(over <-chan struct{}) {
 				c.logged(c.log.note(naming.Printable(text)))
 				c.tell(text)
 			}
+			if before.reach == interrupted { // the session would gather the rest, and deliver it without its pauses
+				c.backlog.stop()
+			}
 		case <-over:
 			return
 		}
