@@ -59,9 +59,10 @@ func TestPage(t *testing.T) {
 	}
 
 	dir := t.ArtifactDir()
+	host := server.Host() // whose page the browser opens
 	browse := func(name, text string, device ...string) {
 		t.Helper()
-		cmd := node(t.Context(), server.Host(), modules, "page.cjs", append([]string{"http://127.0.0.1:9646/", dir, name, text}, device...)...)
+		cmd := node(t.Context(), host, modules, "page.cjs", append([]string{"http://127.0.0.1:9646/", dir, name, text}, device...)...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
@@ -86,6 +87,8 @@ func TestPage(t *testing.T) {
 	browse("story", "garage-zwave was unplugged from garage\nit is unplugged from host garage\nThe web UI of garage shows that", "garage-zwave")
 	server.MustRun("detach", link)
 	browse("unused", "1 device unplugged")
+	host = network.Host("garage")
+	browse("owner", "garage-zwave => devices.rules[0].match.path")
 }
 
 // chatter has an application ask a stick, which answers, four times a second until the test ends.

@@ -43,6 +43,7 @@ async function shoot(browser, url, file, text, device, width, colorScheme) {
     await host.getByText("NodeID").waitFor({ timeout: 10000 });
     if (await page.locator(".headline + :not(.machines)").count()) wrong.push("the devices are not the first below the headline");
   }
+  if (/\b0 B/.test(await page.evaluate(() => loss({ gaps: 1, bytes_lost: 0 })))) wrong.push("a gap of unknown size shows as 0 B");
   await page.waitForTimeout(300); // for the picture's sake
   if (await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)) wrong.push(`wider than a ${width} window`);
   await page.screenshot({ path: `${file}-${width}-${colorScheme}.png`, fullPage: true });

@@ -35,6 +35,9 @@ function size(bytes) {
 	return `${Math.round(bytes)} B`;
 }
 
+// loss writes how much was lost. A gap of unknown size adds nothing to the bytes.
+const loss = ({gaps, bytes_lost}) => bytes_lost ? `${size(bytes_lost)} in ${plural(gaps, 'gap')}` : `${plural(gaps, 'gap')} of unknown size`;
+
 const milliseconds = ms => `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
 const kinds = {zwave: 'Z-Wave', zigbee: 'Zigbee', thread: 'Thread', rfxtrx: 'RFXtrx', serial: 'serial device'};
@@ -99,10 +102,13 @@ function useOf(device, sessions = [], part) {
 // devicesOf returns the devices that a problem or a note is about. If several fit its object, it returns
 // none: a device that works must not show the fault of another with its name.
 function devicesOf(trouble) {
-	const [kind, name, quoted] = (trouble.object || '').split(' '), all = value('devices');
-	if (trouble.code === 'device-name-twice') return all.filter(d => `"${d.name}"` === quoted);
+	const [kind, name, third] = (trouble.object || '').split(' '), all = value('devices');
+	if (trouble.code === 'device-name-twice') return all.filter(d => `"${d.name}"` === third);
+	// Its object is a line of the configuration, but it hides the problem of the device that is unplugged.
+	if (trouble.code === 'rule-path-missing') return (trouble.hides || []).flatMap(devicesOf);
 	let query; // NAME, NAME@NODE or labels
 	if (kind === 'device') query = name;
+	if (kind === 'history') query = third;
 	if (kind === 'attachment') query = (value('attachments') || []).find(a => trouble.object === `attachment ${a.where}`)?.device;
 	if (kind === 'program') query = /"([^"]+)"/.exec(trouble.cause)?.[1];
 	const found = query ? all.filter(d => isFor({device: query}, d)) : [];
@@ -344,7 +350,7 @@ function page(key) {
 			figure('From the device', isKept(report) ? size(traffic.bytes_from_device) : `${size(pace.from)}/s`, 'from'),
 			figure('To the device', isKept(report) ? size(traffic.bytes_to_device) : `${size(pace.to)}/s`, 'to'),
 			figure('Bytes in total', size(traffic.bytes_from_device + traffic.bytes_to_device)),
-			figure('Lost', traffic.gaps ? `${size(traffic.bytes_lost)} in ${plural(traffic.gaps, 'gap')}` : 'nothing')),
+			figure('Lost', traffic.gaps ? loss(traffic) : 'nothing')),
 		report.hour && chart(report.hour, isKept(report)),
 		report.modbus && units(report.modbus),
 		h('div.details', null,
@@ -402,7 +408,7 @@ function modem(on) {
 
 function session(s) {
 	const by = {pty: 'by a PTY', usb: 'by a USB tty', run: 'by serialspan run', tcp: 'by TCP', rfc2217: 'by RFC 2217', unix: 'by a socket', modbus: 'by Modbus TCP', console: 'by serialspan console', port: 'by a program', monitor: 'reads along', esphome: 'for Home Assistant'}[s.kind] || s.kind;
-	const broke = [s.resumed && `continued after ${plural(s.resumed, 'broken connection')}`, s.gaps && `${size(s.bytes_lost)} lost in ${plural(s.gaps, 'gap')}`].filter(Boolean);
+	const broke = [s.resumed && `continued after ${plural(s.resumed, 'broken connection')}`, s.gaps && `lost: ${loss(s)}`].filter(Boolean);
 	return h('li', null,
 		h('strong', null, s.peer), ` ${by}`, s.user && ` (${s.user})`,
 		h('span.soft', null, `${span(s.since_s + elapsed('device'))} · ${s.state === 'holding' ? 'out of reach, the device is reserved for it' : way(s.path, s.rtt_ms)}${broke.map(b => ' · ' + b).join('')}`));
