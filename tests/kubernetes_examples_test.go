@@ -48,8 +48,14 @@ func (w *kubeWorld) extension(t *testing.T) {
 const octoprintVolume = `{apiVersion: v1, kind: PersistentVolume, metadata: {name: octoprint},
  spec: {capacity: {storage: 2Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /var/lib/octoprint, type: DirectoryOrCreate}}}`
 
+// octoprintByLimit is a patch with which OctoPrint asks by a limit instead of its claim.
+const octoprintByLimit = `[{"op": "remove", "path": "/spec/template/spec/resourceClaims"},
+ {"op": "add", "path": "/spec/template/metadata/labels/asks", "value": "limit"},
+ {"op": "replace", "path": "/spec/template/spec/containers/0/resources", "value": {"limits": {"serialspan.io/workshop-printer": "1"}}}]`
+
 // octoprint applies the manual's manifest before its printer was ever seen. The pod, with a stand-in
 // image, starts when the printer is plugged in, lives through outages, and ends when the printer is pulled.
+// In the second round it asks by a limit, which Kubernetes evicts by other code.
 func (w *kubeWorld) octoprint(t *testing.T) {
 	w.AddPause("docker.io/octoprint/octoprint:1.11")
 	w.Apply(octoprintVolume)
@@ -69,6 +75,10 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 	}
 	pods("Pending", "Unknown")
 	for round := range 2 {
+		if round == 1 {
+			w.MustKubectl("patch", "deployment", "octoprint", "--namespace=home", "--type=json", "--patch="+octoprintByLimit)
+			w.WaitFor("the pod with a limit", "wait", "--for=jsonpath={.status.phase}=Pending", "pods", "--namespace=home", "--selector=asks=limit", "--timeout=1s")
+		}
 		if err := os.Symlink(printer.Path, plug); err != nil {
 			t.Fatal(err)
 		}
