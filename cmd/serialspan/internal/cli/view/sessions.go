@@ -34,5 +34,8 @@ func gaps(n int, lost uint64) string {
 	if n == 0 {
 		return "0"
 	}
+	if lost == 0 { // a gap of unknown size adds nothing to the bytes
+		return fmt.Sprintf("%d (size unknown)", n)
+	}
 	return fmt.Sprintf("%d (%s)", n, output.Size(lost))
 }
