@@ -100,10 +100,15 @@ func dropAfterPause(u *Use, n int) bool {
 	}
 	u.mu.Unlock()
 	if isStale {
-		u.observers.bytesLost(uint64(n))
-		u.Report(incident.Lost(incident.ToDevice, uint64(n), incident.TooOld))
+		tellStale(u, uint64(n), incident.TooOld)
 	}
 	return isStale
+}
+
+// tellStale tells the application and the events that n bytes for the device were dropped for their age.
+func tellStale(u *Use, n uint64, why string) {
+	u.observers.bytesLost(n)
+	u.Report(incident.Lost(incident.ToDevice, n, why))
 }
 
 // send is Send without assist. The bytes are useless after patience, because the application

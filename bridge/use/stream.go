@@ -212,7 +212,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	if u.assist == nil && !accept.Modbus {
 		l.SetExtending()
 	}
-	l.OnStale(func(n uint64) { u.Report(incident.Lost(incident.ToDevice, n, incident.TooOldBehindLine)) })
+	l.OnStale(func(n uint64) { tellStale(u, n, incident.TooOldBehindLine) })
 	l.SetKind(target.Kind)
 	l.SetRoundTrip(u.roundTrip)
 	l.SetPingAfter(session.AgreedPing(accept.PingMillis, session.MeteredPing))
@@ -222,7 +222,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		return nil, err
 	}
 	if now, _ := l.View(); now.Stale > before.Stale {
-		u.Report(incident.Lost(incident.ToDevice, now.Stale-before.Stale, incident.TooOld))
+		tellStale(u, now.Stale-before.Stale, incident.TooOld)
 	}
 	u.requests.connected()
 	return l, nil

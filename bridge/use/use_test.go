@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/registry"
@@ -161,6 +162,29 @@ func TestConsumerNoticesFirst(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		_ = r.Close()
+	})
+}
+
+// TestProgramLearnsOfStaleBytes: a Go program or a console has the same count as the events.
+func TestProgramLearnsOfStaleBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rule := profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: time.Second}
+		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer w.Close()
+		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		defer r.Close()
+		w.Set(func() { w.Down = true })
+		w.Cut()
+		if _, err := r.Write([]byte("open")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(5 * time.Second)
+		w.Set(func() { w.Down = false })
+		w.Changed()
+		time.Sleep(3 * time.Second)
+		if lost, got := r.(*client.Port).Losses(), w.Port(bridgetest.Zwave.Path).ToDevice.Len(); lost != (client.Losses{Gaps: 1, ToDevice: 4}) || got != 0 {
+			t.Errorf("the device has got %d bytes, and the program knows of %+v", got, lost)
+		}
 	})
 }
 
