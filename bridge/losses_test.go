@@ -26,6 +26,7 @@ type scene struct {
 	way       barrier // to the gateway
 	agent     barrier // of the consumer
 	conns     []*bridgetest.Stream
+	socket    *socket // the owner's end of the last of conns
 	incidents []incident.Incident
 	isGateway bool
 }
@@ -64,8 +65,9 @@ func (s *scene) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 		return nil, ctx.Err()
 	}
 	near, far := bridgetest.NewStreams(1 << 20)
-	s.Set(func() { s.conns = append(s.conns, far) })
-	return newSocket(near, &s.way), nil
+	socket := newSocket(near, &s.way)
+	s.Set(func() { s.conns, s.socket = append(s.conns, far), socket })
+	return socket, nil
 }
 
 // atGateway returns what the gateway has got, and on how many connections.
@@ -160,6 +162,26 @@ func TestWayToGatewayIsCut(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestModbusWriteEndsWithItsAgent: the kernel does not deliver a write that waits in the socket of a killed agent.
+func TestModbusWriteEndsWithItsAgent(t *testing.T) {
+	playScene(t, profile.Rule{Match: profile.Match{Path: gatewayPath}, Protocol: "modbus"}, func(t *testing.T, s *scene) {
+		u := s.open(use.Options{})
+		time.Sleep(10 * time.Second)
+		s.way.shut()
+		defer s.way.open()
+		write := []byte{1, 6, 0, 1, 0, 3, 0x98, 0x0b}
+		_ = u.Send(write)
+		time.Sleep(200 * time.Millisecond)
+		var socket *socket
+		s.Set(func() { socket = s.socket })
+		socket.mu.Lock()
+		defer socket.mu.Unlock()
+		if len(socket.kept) != len(write) || !socket.isAbortive {
+			t.Errorf("the socket keeps % x; a close drops that: %v", socket.kept, socket.isAbortive)
+		}
+	})
 }
 
 // TestCommandForAbsentStick: a command does not wait for an unplugged stick for longer than its limit.

@@ -548,10 +548,14 @@ func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error
 	return port, err
 }
 
-// limitOf is gateway.Spec.LimitOf. A Modbus bus has its own deadlines, and a radio's acknowledgement is no command.
+// limitOf is gateway.Spec.LimitOf. A radio's acknowledgement is no command. A Modbus bus takes a request back at its own
+// deadline, long before this limit. It has one so that the request is also dropped when this process ends.
 func (m *portManager) limitOf(write []byte) time.Duration {
 	w := m.want()
-	if w.isModbus() || (w.Kind == "zwave" || w.Kind == "zigbee") && onlyAcknowledges(write) {
+	if w.isModbus() {
+		return time.Hour
+	}
+	if (w.Kind == "zwave" || w.Kind == "zigbee") && onlyAcknowledges(write) {
 		return 0
 	}
 	return w.Rule.StaleLimitToDevice()
