@@ -98,9 +98,17 @@ func (n *Net) closeSilent(ctx context.Context) {
 		}
 		n.mu.Unlock()
 		for _, c := range silent {
-			_ = c.conn.CloseWithError(connSilent, "")
+			n.closeQuietly(c)
 		}
 	}
+}
+
+// closeQuietly ends a connection without a packet, as QUIC's own idle timeout does. A packet would keep an unused
+// path in use, or start the search for one. A packet of another connection that is dropped with it is repeated.
+func (n *Net) closeQuietly(c *connection) {
+	n.socket.muted.Store(new(c.conn.RemoteAddr().String()))
+	defer n.socket.muted.Store(nil)
+	_ = c.conn.CloseWithError(connSilent, "") // returns after it has written the packet
 }
 
 // silence looks at a connection, and returns for how long nothing has come. That is 0 for a kept connection at

@@ -64,9 +64,10 @@ func TestWhichConnectionsAreKept(t *testing.T) {
 					}
 				})
 				echoTime(t, a, b)
-				time.Sleep(34 * time.Second)
+				time.Sleep(5 * time.Second)
+				sent := hub.Stats().Sent // a connection that ends sends nothing either
+				time.Sleep(29 * time.Second)
 				wantConnections(t, test.connections, a, b)
-				sent := hub.Stats().Sent
 				if test.isOld || test.connections > 0 {
 					_ = a.Connect(t.Context(), b.id)
 					a.DetectLoss(b.id, "sink")

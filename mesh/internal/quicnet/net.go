@@ -27,6 +27,7 @@ type Net struct {
 	log      *slog.Logger
 
 	transport *quic.Transport
+	socket    *tolerantConn
 	ready     chan struct{}      // closed when Run has the transport listening
 	done      chan struct{}      // closed when Run ends
 	runCtx    context.Context    // ends dials; written before ready is closed
@@ -65,6 +66,7 @@ func New(cfg Config) (*Net, error) {
 		self:      cfg.Identity.ID(),
 		instance:  own,
 		tls:       baseTLS(cert),
+		socket:    &tolerantConn{PacketConn: cfg.PacketConn},
 		log:       cfg.Logger,
 		ready:     make(chan struct{}),
 		done:      make(chan struct{}),
@@ -86,7 +88,7 @@ func New(cfg Config) (*Net, error) {
 		GetConfigForClient:             n.admit,
 	}
 	n.transport = &quic.Transport{
-		Conn:                             &tolerantConn{PacketConn: cfg.PacketConn},
+		Conn:                             n.socket,
 		ConnectionIDLength:               connectionIDSize,
 		StatelessResetKey:                key,
 		DisableVersionNegotiationPackets: true,
@@ -214,10 +216,14 @@ func (n *Net) Accept(ctx context.Context, protocol string) (net.Conn, identity.N
 // later. The buffer setters do nothing; without them quic-go prints a warning to the standard log.
 type tolerantConn struct {
 	net.PacketConn
+	muted atomic.Pointer[string] // packets to this address are dropped
 }
 
 // WriteTo fails only with net.ErrClosed.
 func (c *tolerantConn) WriteTo(p []byte, addr net.Addr) (int, error) {
+	if muted := c.muted.Load(); muted != nil && *muted == addr.String() {
+		return len(p), nil
+	}
 	n, err := c.PacketConn.WriteTo(p, addr)
 	if err != nil && !errors.Is(err, net.ErrClosed) {
 		return len(p), nil
