@@ -80,8 +80,8 @@ type PTY struct {
 	writeErr  error
 	writePark func(fd uintptr) bool
 	// flushPolls is how often the present Write has waited for the caller of Read.
-	flushPolls    int
-	writeDeadline atomic.Pointer[time.Time]
+	flushPolls int
+	isOverdue  atomic.Bool // the write deadline was set to a time that has passed
 
 	reader reader
 }
@@ -317,8 +317,8 @@ func (p *PTY) Write(b []byte) (int, error) {
 		case errors.Is(p.writeErr, ErrNotOpen):
 			return total, p.notOpen()
 		case errors.Is(p.writeErr, errFlushed):
-			if t := p.writeDeadline.Load(); t != nil && !t.IsZero() && time.Until(*t) <= 0 {
-				return total, os.ErrDeadlineExceeded // the master looks at it only while the queue is full
+			if p.isOverdue.Load() {
+				return total, os.ErrDeadlineExceeded // the master looks at its deadline only while the queue is full
 			}
 			p.flushPolls++
 			time.Sleep(flushPoll)
@@ -368,7 +368,7 @@ func (p *PTY) notOpen() error {
 
 // SetWriteDeadline sets when a blocked Write gives up. The zero time means never.
 func (p *PTY) SetWriteDeadline(t time.Time) error {
-	p.writeDeadline.Store(&t)
+	p.isOverdue.Store(!t.IsZero() && time.Until(t) <= 0)
 	if err := p.master.SetWriteDeadline(t); err != nil {
 		return ErrClosed
 	}
