@@ -262,7 +262,10 @@ func playGuest(t *testing.T, r repair) {
 	server.use("/dev/serialspan/meter", meter)
 
 	shed.configure(strings.Replace(withGuest, ", guest]", "]", 1))
-	server.WaitDevice("switch") // the guest's session has ended
+	wait.Until(t, "the end of the guest's session", func() bool {
+		sessions, err := shed.Client().Sessions(t.Context())
+		return err == nil && !slices.ContainsFunc(sessions, func(s client.Session) bool { return s.Device == "switch" })
+	})
 	guest.wantRefused("switch")
 }
 
