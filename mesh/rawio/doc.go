@@ -12,6 +12,6 @@
 // A reader that knows when it has taken everything can also save the system call that finds nothing; see
 // File.Dedicate.
 //
-// A net.UDPConn in its place costs delay, processor time and throughput;
-// docs/performance.md has the figures. Other systems than Linux have only Conn.
+// With a net.UDPConn in its place, a round trip takes 1.2 times as long, and 1.45 times the
+// processor time. GOMAXPROCS=1 alone gains nothing. Other systems than Linux have only Conn.
 package rawio

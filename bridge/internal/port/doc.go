@@ -38,6 +38,9 @@
 // way. Neither matters, because nothing reads from that descriptor. Its Break can't be
 // interrupted by a close; ours can.
 //
+// After a short read, the reader reads again before it waits. Otherwise bytes would stay in the tty
+// once another program has run "stty min 100" or "stty icanon".
+//
 // # Pseudoterminals
 //
 // Any tty can be a port, also a PTY slave. A PTY has no modem lines, framing or low

@@ -15,7 +15,9 @@
 // Without these signs the gap shrinks, and ends. The gap never limits bytes: a full packet need not wait. So
 // a queue that other programs fill cannot starve a session.
 //
-// On a line with a very short queue or with a policer, the gauge also sets a rate.
+// On a line with a very short queue or with a policer, the gauge also sets a rate. Two simpler rules fail on
+// lines with jitter. Without a rate, the latest round trip and the lost bytes make such a line look full. And
+// if a second without an answer gave a line the lowest rate, a stream would be slow after each cut.
 //
 // It is a pure machine. Times are monotonic, since any fixed start.
 package congestion

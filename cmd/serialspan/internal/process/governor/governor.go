@@ -8,6 +8,8 @@
 //
 // The governor also returns free memory to the system after such work, and once a minute while the agent
 // is idle. It limits the memory that garbage may take (MemoryLimit).
+// It leaves GOGC alone: 200 takes more memory for the same delay, and 50 only costs CPU time.
+// Huge pages for the program's code gain 1 % of the delay, but keep 22 MB mapped.
 package governor
 
 import (
