@@ -306,16 +306,22 @@ func checkAppOptions(t *testing.T, b manualBlock) error {
 }
 
 // TestArchManualLinks: each link into the repository leads to a file, and to a heading of it. The
-// README links each page below docs.
+// index links each other page below docs.
 func TestArchManualLinks(t *testing.T) {
+	const indexPage = "docs/README.md"
 	pages := manualPages(t)
-	readme := pages[slices.IndexFunc(pages, func(p manualPage) bool { return p.path == "README.md" })]
+	at := slices.IndexFunc(pages, func(p manualPage) bool { return p.path == indexPage })
+	if at < 0 {
+		t.Fatalf("%s is missing", indexPage)
+	}
+	index := pages[at]
 	for _, p := range pages {
 		for _, link := range p.brokenLinks(pages) {
 			t.Errorf("%s: the link to %s leads nowhere", p.path, link)
 		}
-		if below("docs", p.path) && !strings.Contains(readme.prose, "]("+p.path+")") {
-			t.Errorf("README.md does not link %s", p.path)
+		name, isInDocs := strings.CutPrefix(p.path, "docs/")
+		if isInDocs && p.path != indexPage && !strings.Contains(index.prose, "]("+name+")") {
+			t.Errorf("%s does not link %s", indexPage, p.path)
 		}
 	}
 }
