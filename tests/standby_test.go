@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// standbyScene is a row of the table in docs/gateways.md.
+// standbyScene is one way in which the host that dials fails.
 type standbyScene struct {
 	isCut  bool // the host that dials is cut off silently; otherwise its agent is killed
 	kicks  bool // ser2net has kickolduser
@@ -30,7 +30,7 @@ func (s standbyScene) String() string {
 }
 
 // TestStandby has Z-Wave JS use a stick behind a real ser2net, for which three agents have a rule with standby. The one
-// that dials fails, and returns. A soak plays the table of docs/gateways.md.
+// that dials fails, and returns. A soak plays every scene for the figures in docs/gateways.md.
 //
 //	zwave_driver.cjs ─ PTY ─ agent c ═══ agent a, b or c ─ TCP ─ ser2net ─ PTY ─ zwave_stick.cjs
 func TestStandby(t *testing.T) {

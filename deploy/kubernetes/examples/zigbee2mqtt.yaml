@@ -20,7 +20,7 @@ spec:
         image: ghcr.io/koenkk/zigbee2mqtt:2
         env:
         - {name: ZIGBEE2MQTT_CONFIG_SERIAL_PORT, value: /dev/serialspan/garage-zigbee}
-        - {name: ZIGBEE2MQTT_CONFIG_SERIAL_ADAPTER, value: ember} # docs/home-assistant.md lists the adapters
+        - {name: ZIGBEE2MQTT_CONFIG_SERIAL_ADAPTER, value: ember} # docs/zigbee.md lists the adapters
         - {name: ZIGBEE2MQTT_CONFIG_MQTT_SERVER, value: "mqtt://mosquitto"}
         - {name: ZIGBEE2MQTT_CONFIG_FRONTEND_ENABLED, value: "true"}
         - {name: Z2M_ONBOARD_NO_SERVER, value: "1"} # skip the onboarding form
