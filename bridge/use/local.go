@@ -163,14 +163,13 @@ func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
 // deliverRest is the wait of Finish. It reports whether all bytes are delivered.
 func deliverRest(u *Use, limit time.Duration, next <-chan struct{}) bool {
 	u.reporter.hasClosed.Store(true)
-	hurry := link.Hurried
+	u.program.End()
 	if u.assist != nil {
 		limit = min(limit, maxFinish)
 	} else if u.IsUnhurried {
-		hurry = link.Unhurried
+		return link.FinishUnhurried(u.Link(), limit, next)
 	}
-	u.program.End()
-	return u.Link().Finish(limit, hurry, next)
+	return u.Link().Finish(limit, next)
 }
 
 // HadSession reports whether the use ever had a session.

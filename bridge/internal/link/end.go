@@ -78,22 +78,20 @@ func (l *Link) Wait() {
 	}
 }
 
-// Hurry says whether Finish waits for a device that is slow.
-type Hurry bool
-
-// The values of Hurry.
-const (
-	Hurried   Hurry = true
-	Unhurried Hurry = false
-)
-
 // Finish is WaitDelivered for a consumer whose application has closed; it tells the owner
 // that. When next is closed, it also tells the owner that another application waits. Then
 // the owner drops the bytes that the device does not take.
-//
-// With Unhurried, patience does not apply once there was a stream, unless the bytes can become stale or
-// another application waits. The caller must close the link after an outage.
-func (l *Link) Finish(patience time.Duration, hurry Hurry, next <-chan struct{}) bool {
+func (l *Link) Finish(patience time.Duration, next <-chan struct{}) bool {
+	return finish(l, patience, next, false)
+}
+
+// FinishUnhurried is Link.Finish, but patience does not apply once there was a stream, unless the bytes can
+// become stale or another application waits. The caller must close the link after an outage.
+func FinishUnhurried(l *Link, patience time.Duration, next <-chan struct{}) bool {
+	return finish(l, patience, next, true)
+}
+
+func finish(l *Link, patience time.Duration, next <-chan struct{}, isUnhurried bool) bool {
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	settled := make(chan struct{})
@@ -121,7 +119,7 @@ func (l *Link) Finish(patience time.Duration, hurry Hurry, next <-chan struct{})
 			}
 		}
 		hadStream = hadStream || l.conn != nil
-		return hurry == Unhurried && hadStream && l.maxStale == 0 && !waited
+		return isUnhurried && hadStream && l.maxStale == 0 && !waited
 	})
 }
 
