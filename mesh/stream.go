@@ -53,7 +53,7 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 }
 
 // Connect makes a connection to a member and keeps it, as a stream of Config.KeptProtocols does. It blocks
-// as Dial does. It does nothing across a metered line, if there is such a connection, or if the member's
+// as Dial does. It does nothing if the line is metered, if a kept connection exists, or if the member's
 // version keeps none. A failed attempt is repeated only after the path or the member has come back.
 //
 // The connection ends with an outage, a restart or a removal, so call Connect again from time to time.

@@ -548,8 +548,9 @@ func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error
 	return port, err
 }
 
-// limitOf is gateway.Spec.LimitOf. A radio's acknowledgement is no command. A Modbus bus takes a request back at its own
-// deadline, long before this limit. It has one so that the request is also dropped when this process ends.
+// limitOf is gateway.Spec.LimitOf. A radio's acknowledgement is no command, and has no limit. The Modbus bus
+// withdraws a request at its own deadline, so the hour never passes. The limit only makes the kernel discard
+// the request if this process ends.
 func (m *portManager) limitOf(write []byte) time.Duration {
 	w := m.want()
 	if w.isModbus() {

@@ -55,10 +55,10 @@
 // # Streams
 //
 // The dialer writes a header of 32 bytes: the length of the protocol name (1 to
-// 31), the name, zeros. With the ALPN name serialspan/2, the connection's age in seconds
-// follows: 4 bytes, big endian. The zeros have a purpose: a peer
-// that has restarted answers only packets longer than 42 bytes with a stateless
-// reset. Codes of stream resets and connection closes are in errors.go; they are
+// 31), the name, zeros. The zeros have a purpose: a peer that has restarted answers
+// only packets longer than 42 bytes with a stateless reset. With the ALPN name
+// serialspan/2, the connection's age in seconds follows the header: 4 bytes, big
+// endian. Codes of stream resets and connection closes are in errors.go; they are
 // numbered and append-only.
 //
 // QUIC datagrams (RFC 9221) would save 0.04 ms, but take a third more packets and a fifth more CPU time.

@@ -104,7 +104,8 @@ func (n *Net) closeSilent(ctx context.Context) {
 }
 
 // closeQuietly ends a connection without a packet, as QUIC's own idle timeout does. A packet would keep an unused
-// path in use, or start the search for one. A packet of another connection that is dropped with it is repeated.
+// path in use, or start the search for one. The mute can also drop a packet of another connection to
+// that member, which QUIC then retransmits.
 func (n *Net) closeQuietly(c *connection) {
 	n.socket.muted.Store(new(c.conn.RemoteAddr().String()))
 	defer n.socket.muted.Store(nil)
