@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // TestModbusServerDeadlines has a Modbus TCP server that takes 8 s for each answer, and all defaults.
@@ -75,6 +76,31 @@ func TestModbusServerDeadlines(t *testing.T) {
 		gets("a write in an outage", ask(request(6, 2)), modbus.Exception(request(6, 2), modbus.PathUnavailable))
 		if time.Sleep(time.Minute); writes.Load() != 1 {
 			t.Errorf("the server has got %d writes, want only the first", writes.Load())
+		}
+	})
+}
+
+func TestModbusServerWaitIsANote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dial := func(context.Context, string, string) (net.Conn, error) {
+			near, _ := bridgetest.NewStreams(4096)
+			return near, nil
+		}
+		rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName}
+		w := &busWorld{World: bridgetest.NewWorld(t, publish.Config{AfterCrash: true, Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+		defer w.Close()
+		time.Sleep(time.Second)
+		u, _ := w.start(use.Options{})
+		for range 2 {
+			askTCP(u, request(3, 1))
+			time.Sleep(14 * time.Second)
+			if all := w.Publisher.Diagnose(); len(all) != 1 || all[0].Code != problem.NoteModbusWaits {
+				t.Errorf("during the wait: %+v", all)
+			}
+		}
+		time.Sleep(2 * time.Second)
+		if all := w.Publisher.Diagnose(); len(all) != 0 {
+			t.Errorf("after the wait: %+v", all)
 		}
 	})
 }

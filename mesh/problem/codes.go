@@ -138,6 +138,7 @@ const (
 	ModbusAnswerLate  Code = "modbus-answer-late"
 	ModbusNotServed   Code = "modbus-not-served"
 	NoteModbusAsleep  Code = "note-modbus-asleep"
+	NoteModbusWaits   Code = "note-modbus-waits"
 
 	ClientNotAccepted Code = "client-not-accepted"
 	ClientTurnedAway  Code = "client-turned-away"

@@ -414,6 +414,8 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 		return problem.New(problem.ModbusNoAnswers, device, b.whyNoAnswers(f))
 	case modbus.Echoes:
 		return problem.New(problem.ModbusEcho, device, `its adapter receives each request that it sends, and that echo can pass for the answer to a write; write "modbus: {echo: true}" in the device's rule`)
+	case modbus.Waits:
+		return problem.Newf(problem.NoteModbusWaits, device, "its server gets no request for another %v, since answers to requests from before the device was opened may still come", f.Left.Truncate(time.Second)+time.Second)
 	case modbus.AnswersLate:
 		return problem.Newf(problem.ModbusUnitLate, unit, `it has answered after %v, and the timeout is %v; write "modbus: {timeout: %v}" in the device's rule`,
 			f.Took.Round(10*time.Millisecond), b.queue.Config.AnswerTimeout(), (f.Took+f.Took/4).Truncate(time.Second)+time.Second)

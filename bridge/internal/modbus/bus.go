@@ -154,8 +154,11 @@ func (b *Bus[C]) SettledAt() time.Duration {
 	return max(b.notBefore, b.wire().SettledAt())
 }
 
-// Faults returns what there was evidence for within the last minute.
+// Faults returns what there was evidence for within the last minute, or a server's wait after Suspect.
 func (b *Bus[C]) Faults(now time.Duration) []Fault {
+	if b.Config.Server && now < b.notBefore {
+		return []Fault{{Kind: Waits, Left: b.notBefore - now}}
+	}
 	return b.evidence.faults(now, &b.schedule.units)
 }
 

@@ -14,10 +14,11 @@ const (
 // FaultKind says what is wrong with a bus.
 type FaultKind uint8
 
-// The kinds of Fault. The first two are of the whole bus, the others of one unit.
+// The kinds of Fault. The first three are of the whole bus, the others of one unit.
 const (
 	NeverAnswered FaultKind = iota // no unit has answered so far
 	Echoes                         // the adapter echoes, and Config.Echo is not set
+	Waits                          // a server gets no request yet; see Bus.Suspect
 	AnswersLate                    // after the timeout
 	AnswersAtZero                  // the unit answers broadcasts
 	Misfit                         // a request has failed although something like its answer came
@@ -33,6 +34,7 @@ type Fault struct {
 	Unit  byte
 	Count int           // for NeverAnswered: requests that were sent
 	Took  time.Duration // for AnswersLate: the last such answer
+	Left  time.Duration // for Waits
 	Noise bool          // for NeverAnswered: bytes came that were no answer
 
 	Request []byte // for Misfit
