@@ -13,12 +13,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testUpdateWithDevices updates two hosts from 0.2.0, one after the other. Meanwhile numbered lines
-// pass a PTY, libmodbus and pymodbus poll a bus, and zigbee-herdsman uses two sticks. The PTY's device
-// and three attachments are stored by commands of 0.2.0. The log says what each update has cost.
+// testUpdateWithDevices updates two hosts from the newest release, one after the other, and then takes
+// them back. Meanwhile numbered lines pass a PTY, libmodbus and pymodbus poll a bus, and zigbee-herdsman
+// uses two sticks. The PTY's device and three attachments are stored by commands of the release. The log
+// says what each step has cost.
 func testUpdateWithDevices(t *testing.T, order ...string) {
 	lab.NeedTools(t, "node", "npm", "python3")
-	before, now, bus := lab.ProgramOf(t, release020), lab.Program(t), lab.NewModbusBus(t, 38400)
+	newest := promisedReleases[len(promisedReleases)-1]
+	before, now, bus := lab.ProgramOf(t, newest.revision), lab.Program(t), lab.NewModbusBus(t, 38400)
 	ways := slices.Concat(zigbeeWays(zigbeestick.SiliconLabs, 5, "pty"), zigbeeWays(zigbeestick.TI, 5, "pty"))
 	bed := newZigbeeBed(t, before, before, ways, lab.Settings{"match": lab.Settings{"path": bus.Path}, "name": "bus", "line": "38400n81", "protocol": "modbus"})
 	agents := map[string]*lab.Agent{"owner": bed.owner, "consumer": bed.consumer}
@@ -49,44 +51,49 @@ func testUpdateWithDevices(t *testing.T, order ...string) {
 	settle()
 	state := map[string][]string{"owner": updatedState(t, bed.owner), "consumer": updatedState(t, bed.consumer)}
 
-	for _, name := range order {
+	replace := func(step, name, program string) {
 		_, _ = s.app.SetReadDeadline(time.Time{}), s.device.SetDeadline(time.Time{})
 		s.stop = make(chan struct{})
 		from, gaps, printed := zigbeestick.Now(), attachmentAt(t, bed.consumer, s.link).Gaps, map[string]int{}
-		for program, master := range masters {
-			printed[program] = len(master.Output())
+		for who, master := range masters {
+			printed[who] = len(master.Output())
 		}
 		there, back := s.traffic() // fails if the application is hung up
-		agents[name].Program = now
+		agents[name].Program = program
 		silent := s.restart(agents[name].Restart)
 		until := settle()
 		s.finish()
 
 		gaps = attachmentAt(t, bed.consumer, s.link).Gaps - gaps
-		t.Logf("update of the %s: PTY: %v without data, %d gaps; %s: %s; %s: %s", name, silent, gaps, there.way, there, back.way, back)
+		t.Logf("%s: PTY: %v without data, %d gaps; %s: %s; %s: %s", step, silent, gaps, there.way, there, back.way, back)
 		for _, f := range []*numbers{there, back} {
 			if isLossy := f.missing()+f.torn != 0; f.doubled+f.reordered != 0 || isLossy && (name == "consumer" || gaps == 0) {
-				t.Errorf("update of the %s: %s: %s, and %d gaps", name, f.way, f, gaps)
+				t.Errorf("%s: %s: %s, and %d gaps", step, f.way, f, gaps)
 			}
 		}
-		for program, master := range masters {
-			polls := countPolls(master.Output()[printed[program]:])
-			if t.Logf("update of the %s: %s: %+v", name, program, polls); polls.wrong > 0 {
-				t.Errorf("update of the %s: %s has wrong values", name, program)
+		for who, master := range masters {
+			polls := countPolls(master.Output()[printed[who]:])
+			if t.Logf("%s: %s: %+v", step, who, polls); polls.wrong > 0 {
+				t.Errorf("%s: %s has wrong values", step, who)
 			}
 		}
 		for i, way := range ways {
 			var cost zigbeeCost
 			cost.add(bed.story(i), from, until)
-			t.Logf("update of the %s: %v:\n%s\n%v", name, way, zigbeeColumns, cost)
+			t.Logf("%s: %v:\n%s\n%v", step, way, zigbeeColumns, cost)
 			if cost.doubled > 0 || cost.late != nil || name == "consumer" && !cost.isSurvived() {
-				t.Errorf("update of the %s: %v: too much harm, with %d doubled", name, way, cost.doubled)
+				t.Errorf("%s: %v: too much harm, with %d doubled", step, way, cost.doubled)
 			}
 		}
 	}
-	for name, a := range agents {
-		awaitState(t, a, state[name])
-		t.Logf("the %s has the same state, and no problem: %q", name, state[name])
+	for _, to := range []struct{ name, program string }{{"this tree", now}, {newest.version, before}} {
+		for _, name := range order {
+			replace(fmt.Sprintf("the %s goes to %s", name, to.name), name, to.program)
+		}
+		for name, a := range agents {
+			awaitState(t, a, state[name])
+			t.Logf("with %s, the %s has the same state, and no problem: %q", to.name, name, state[name])
+		}
 	}
 }
 
