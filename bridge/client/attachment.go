@@ -77,7 +77,7 @@ type AttachmentSpec struct {
 	AnswerWithin Duration `json:"answer_within,omitempty" mapstructure:"answer_within"`
 	// `zwave`: for programs that use a Z-Wave stick, such as Z-Wave JS. They then lose no
 	// command in outages of up to 30 s: this host confirms their commands at once. A
-	// command never reaches the stick after the program gave it up. `zigbee`: for Zigbee2MQTT
+	// command can then reach the stick 40 s late or more. `zigbee`: for Zigbee2MQTT
 	// or ZHA with a stick of Silicon Labs. An outage then resets nothing and loses no report,
 	// and a command that cannot reach the stick within 6 s fails. Empty: only the stick
 	// confirms commands.
