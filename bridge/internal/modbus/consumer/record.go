@@ -136,7 +136,7 @@ func (r *Record) Problem() problem.Problem {
 	case failsLong && r.isNoRequest:
 		return problem.Newf(problem.ModbusNotServed, "", "for more than %v its program has sent only bytes that are no Modbus RTU request; switch the program to RTU, or remove \"protocol: modbus\" from the device's rule", modbus.FailingLimit)
 	case failsLong:
-		return problem.Newf(problem.ModbusNotServed, "", "for more than %v no Modbus request was answered in time, since the bus is too busy or too far away; poll less, or raise the program's timeout and answer_within", modbus.FailingLimit)
+		return problem.Newf(problem.ModbusNotServed, "", "for more than %v no Modbus request was answered in time; see status on the device's host, and if the bus is too busy or too far away, poll less or raise the program's timeout and answer_within", modbus.FailingLimit)
 	}
 	return problem.Problem{}
 }
