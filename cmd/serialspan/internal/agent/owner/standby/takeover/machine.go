@@ -351,9 +351,7 @@ func (m *Machine) fail() {
 		pause = lonelyPause
 	}
 	m.notBefore = m.now + pause
-	if m.facts.Cost != Free { // there may be no round whose end wakes the Machine
-		m.wake = min(m.wake, m.notBefore)
-	}
+	m.wake = min(m.wake, m.notBefore) // there may be no round whose end wakes the Machine
 	m.become(registry.RoleTrying)
 }
 

@@ -195,6 +195,22 @@ func TestAllTryInTurn(t *testing.T) {
 	}
 }
 
+// A gateway that returns is found after one pause at most, whenever it returns and whatever messages cost.
+func TestGatewayReturns(t *testing.T) {
+	const pause = 5 * time.Second
+	for _, cost := range []takeover.Cost{takeover.Free, takeover.Records, takeover.Rounds} {
+		for hosts := 1; hosts <= 3; hosts++ {
+			for off := 2 * time.Minute; off < 2*time.Minute+40*time.Second; off += 2 * time.Second {
+				w, _ := running(t, seeds.One(t), hosts, kicks)
+				w.cost, w.isOff, w.clients = cost, true, nil
+				w.pass(off)
+				w.isOff = false
+				w.await(pause+time.Second, nil)
+			}
+		}
+	}
+}
+
 // A gateway that is off for long causes few messages on a metered line, and is found as soon as it is back.
 func TestLongOutageOnAMeteredLine(t *testing.T) {
 	for _, cost := range []takeover.Cost{takeover.Records, takeover.Rounds} {
