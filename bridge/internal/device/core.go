@@ -88,7 +88,6 @@ func (c *core) end(l *lease, why session.CloseError) {
 	if !l.readOnly {
 		c.queue.noteRelease() // first, since the next step wakes those who wait
 	}
-	c.tellWriters(c.slot.TakeUncertain()) // of a write that has returned after the loss of its port
 	if a, ok := l.role.(*assistant); ok {
 		a.tellWaiting()
 	}

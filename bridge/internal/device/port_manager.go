@@ -206,8 +206,7 @@ func (m *portManager) takeOut(ctx context.Context, port slot.Port, why error) {
 	if isEnding {
 		m.endAll(closing(ctx)) // while the sessions still have the port
 	}
-	m.slot.Remove()
-	if uncertain := m.slot.TakeUncertain(); !isOrderly {
+	if uncertain := m.slot.Remove(); !isOrderly {
 		m.tellWriters(uncertain)
 	}
 }

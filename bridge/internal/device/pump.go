@@ -70,7 +70,6 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 // tellReopened tells the consumers whose sessions outlived a lost port that it is back, and that
 // an unknown number of bytes from the device is missing. run calls it before it reads.
 func (m *pump) tellReopened() {
-	m.tellWriters(m.slot.TakeUncertain()) // of a write that has returned after the loss of its port
 	opens, leases, shared := m.opens.Load(), m.leases.all(), m.want().isShared()
 	isGap := !m.want().isModbusServer() // a server sends only answers, and each request is counted
 	if opens > 1 {

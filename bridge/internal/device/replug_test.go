@@ -2,6 +2,7 @@ package device_test
 
 import (
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -81,6 +82,36 @@ func TestSessionOutlivesPort(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestLostPortIsOneGap: the consumer learns at once and in one notice what a lost port had taken, also of a
+// write that was still under way.
+func TestLostPortIsOneGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
+		defer w.Close()
+		p := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
+		defer p.Close()
+		port := w.Port(bridgetest.Zwave.Path)
+		p.Write(bridgetest.Noise(1, 20000))
+		synctest.Wait()
+		const sent = 64 // the blocked write fills the room that they leave
+		if _, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), sent); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		taken := uint64(sent + port.ToDevice.Len())
+		port.FromDevice.Close(io.ErrUnexpectedEOF, true) // the reader notices first
+		for _, wait := range []time.Duration{10 * time.Millisecond, 5 * time.Second} {
+			time.Sleep(wait)
+			if told := p.Told(session.KindLoss); len(told) != 1 || told[0].Lost != taken {
+				t.Errorf("after %v the consumer was told %+v, want one loss of %d bytes", wait, told, taken)
+			}
+		}
+		if w.Port(bridgetest.Zwave.Path) == port {
+			t.Error("the port was not opened again")
+		}
+	})
 }
 
 // TestReplugWhileNobodyReads: the consumer has not read all bytes of the old port. It still

@@ -37,7 +37,6 @@ type Slot struct {
 
 	taken            time.Time // when port last took a byte, or when it was put in
 	written, settled uint64    // bytes that port has taken; how many of them have surely left it
-	uncertain        uint64    // bytes that lost ports had taken, and that may not have left them
 	sentBefore       uint64    // how many of written had left the driver at the last tick
 	timer            *time.Timer
 	ticking          bool
@@ -81,31 +80,31 @@ func (s *Slot) Put(port Port, lost func()) {
 	s.wakeLocked()
 }
 
-// Remove removes the port. Call it before the port is closed.
-func (s *Slot) Remove() {
+// Remove removes the port. Call it before the port is closed. It returns how many bytes, at most, are lost with
+// the port: its driver has taken them, and they may not have reached the device.
+//
+// Remove interrupts a write that is under way and waits for it, so that the count is complete.
+func (s *Slot) Remove() (uncertain uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.port == nil {
-		return
+		return 0
 	}
 	s.settleLocked()
-	s.uncertain += s.written - s.settled
 	s.port = nil
 	if s.timer != nil {
 		s.timer.Stop()
 		s.ticking = false
 	}
 	s.wakeLocked()
-}
-
-// TakeUncertain returns how many bytes, at most, were lost with earlier ports: their drivers had
-// taken them, and they may not have reached the device. The next call begins at 0.
-func (s *Slot) TakeUncertain() uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	n := s.uncertain
-	s.uncertain = 0
-	return n
+	for s.writing != nil {
+		_ = s.writing.SetWriteDeadline(time.Now())
+		changed := s.changed
+		s.mu.Unlock()
+		<-changed
+		s.mu.Lock()
+	}
+	return s.written - s.settled
 }
 
 // Current returns the port, or nil if there is none.
@@ -310,15 +309,15 @@ func (s *Slot) finish(w *Writer, port Port, n int, over <-chan struct{}, err err
 		return
 	}
 	s.writing = nil
-	if s.turn != w {
-		s.wakeLocked() // w has called Leave meanwhile
+	if s.turn != w || s.port != port {
+		s.wakeLocked() // w has called Leave meanwhile, or Remove waits
 	}
 	late := isClosed(over) || errors.Is(err, os.ErrDeadlineExceeded)
 	if late || w.patience > 0 || !w.until.deadline().IsZero() {
 		_ = port.SetWriteDeadline(time.Time{})
 	}
 	if s.port != port {
-		s.uncertain += uint64(max(n, 0))
+		s.written += uint64(max(n, 0))
 		return
 	}
 	s.countLocked(n)
@@ -334,7 +333,7 @@ func (w *Writer) SetDeadline(t time.Time) {
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.turn == w && s.writing != nil {
+	if s.turn == w && s.writing != nil && s.port != nil { // without a port, the deadline is that of Remove
 		_ = s.writing.SetWriteDeadline(t)
 	}
 }

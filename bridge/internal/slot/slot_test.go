@@ -122,15 +122,54 @@ func TestUncertain(t *testing.T) {
 				}
 				take(t, port)
 				time.Sleep(test.waits)
-				s.Remove()
-				if have := s.TakeUncertain(); have != test.want {
+				if have := s.Remove(); have != test.want {
 					t.Errorf("%d bytes in doubt, want %d", have, test.want)
 				}
-				if again := s.TakeUncertain(); again != 0 {
+				if again := s.Remove(); again != 0 {
 					t.Errorf("%d bytes in doubt again", again)
 				}
 				_ = port.Close()
 			})
 		})
 	}
+}
+
+// latePort begins a Write only when begin is closed.
+type latePort struct {
+	*bridgetest.Port
+	begin chan struct{}
+}
+
+func (p latePort) Write(b []byte) (int, error) {
+	<-p.begin
+	return p.Port.Write(b)
+}
+
+// TestRemoveEndsAWrite: Remove ends a write that the driver blocks, also if its writer sets another deadline
+// meanwhile. The rest of the write goes to the next port.
+func TestRemoveEndsAWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := slot.New()
+		first, next := latePort{bridgetest.NewPort(), make(chan struct{})}, bridgetest.NewPort()
+		defer first.Close()
+		defer next.Close()
+		s.Put(first, func() { t.Error("the port has failed") })
+		w := s.NewWriter()
+		go func() { _, _ = w.Write(append(make([]byte, 4096), "rest"...)) }()
+		synctest.Wait()
+		removed := make(chan uint64)
+		go func() { removed <- s.Remove() }()
+		synctest.Wait()
+		w.SetDeadline(time.Time{})
+		close(first.begin)
+		uncertain := <-removed
+		if taken := first.ToDevice.Len(); uncertain != uint64(taken) {
+			t.Errorf("%d bytes in doubt, but the driver has %d", uncertain, taken)
+		}
+		s.Put(next, func() {})
+		if have := take(t, next); have != "rest" {
+			t.Errorf("the next port got %d bytes, want the rest", len(have))
+		}
+		s.Remove()
+	})
 }
