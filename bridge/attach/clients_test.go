@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach"
@@ -178,22 +179,26 @@ func TestBusyOfListener(t *testing.T) {
 		b.says(b.dial(address), "next")
 	})
 	t.Run("wait", func(t *testing.T) {
-		b := newBench(t, 0)
-		address := b.listen(profile.BusyWait)
-		first := b.dial(address)
-		b.says(first, "first")
-		left, second := b.dial(address), b.dial(address)
-		for conn, text := range map[net.Conn]string{left: "left", second: "second"} {
-			if _, err := conn.Write([]byte(text)); err != nil {
-				t.Fatal(err)
+		spec := anyTCPPort
+		spec.Busy = profile.BusyWait
+		// Only in virtual time is it certain that the agent sees the others while the first client is still there.
+		onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
+			first := b.connect()
+			b.says(first, "first")
+			left, second := b.connect(), b.connect()
+			for conn, text := range map[net.Conn]string{left: "left", second: "second"} {
+				if _, err := conn.Write([]byte(text)); err != nil {
+					t.Fatal(err)
+				}
 			}
-		}
-		_ = left.Close()
-		exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
-		_ = first.Close()
-		if have, err := bridgetest.ReadExactly(b.stick, 6); err != nil || string(have) != "second" {
-			t.Errorf("the device got %q, %v", have, err)
-		}
+			synctest.Wait()
+			_ = left.Close()
+			exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
+			_ = first.Close()
+			if have, err := bridgetest.ReadExactly(b.stick, 6); err != nil || string(have) != "second" {
+				t.Errorf("the device got %q, %v", have, err)
+			}
+		})
 	})
 	for _, spec := range []client.AttachmentSpec{
 		{Device: "lab", TCP: "127.0.0.1:0", Busy: "stay"}, {Device: "lab", PTY: client.File{Link: "/x"}, Busy: profile.BusyWait},
