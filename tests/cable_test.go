@@ -32,12 +32,12 @@ var cableScenes = map[string]string{
 		"set 115200n81; write f; close, open, write g; exit",
 	"signals":    "open; write a; break; dtr off; write b; open; write c; close; set 1200n81, write d; clocal off; write d; dcd off; dcd on; write e; exit",
 	"lock":       "root; open; lock; open; write a; exit; open; write b; exit",
-	"lock, unit": "open; lock; write a; restart consumer; write b; kill consumer; write c; flush, set 1200n81, write d; close; open; write e; exit",
+	"lock, unit": "open; lock; set 19200n81; write a; restart consumer; write b; kill consumer; write c; flush, set 1200n81, write d; close; open; write e; exit",
 	"restarts": "open; set 19200n82, write a; replug; write b; outage 500ms, write c, drain; restart consumer; write d; " +
 		"rts off, write e; speed 0; restart owner; set 1200n81; write f; close; kill owner; open; write g; exit",
 	"other": "open; dtr off, write a; other 19200n82; write b; other 300e71; set 1200n81, write c; other 19200n82; write d; set 1200n81; write e; " +
 		"close, open, write f; write g; exit",
-	"blackout": "open; set 19200n81, dtr off, write a; blackout; write b; exit",
+	"blackout": "open; set 19200n81, dtr off, write a; blackout; write b; close; open; write c; exit",
 }
 
 func cableTable(t *testing.T) cable.Table {

@@ -57,6 +57,7 @@ func (m *Model) restart(s Step) {
 	m.hungUp = m.IsOpen() && m.differs("connection")
 	if s.Verb == "kill" && m.differs("new-stick") {
 		m.hungUp, m.isLate = m.IsOpen(), true
+		m.shown, m.inForce = FirstLine(), FirstLine()
 	}
 }
 
