@@ -77,10 +77,12 @@ func TestStickMoves(t *testing.T) {
 	// A gap from the stick at each move, and up to two to it: the owner tells
 	// what the driver had taken and may have sent, the consumer counts what the
 	// owner had not taken. What the stick would have sent nobody can say.
+	// The stick leaves each node right after the lines that have waited for it.
+	// So nearly all bytes are in doubt, but none may be counted twice.
 	s := sessionOf(t, consumer.Client(), "stick")
-	t.Logf("%d gaps, %d bytes said to be lost; %d to the stick and %d from it did not arrive", s.Gaps, s.Lost, lostThere, lostBack)
-	if s.Gaps < 2*moves || s.Gaps > 3*moves || int(s.Lost) < lostThere || int(s.Lost) > lostThere+moves*inDriver {
-		t.Errorf("the session counts %d gaps and %d bytes; want %d to %d and %d, at most %d more by move", s.Gaps, s.Lost, 2*moves, 3*moves, lostThere, inDriver)
+	t.Logf("%d gaps, %d of %d bytes said to be lost; %d to the stick and %d from it did not arrive", s.Gaps, s.Lost, s.Sent, lostThere, lostBack)
+	if s.Gaps < 2*moves || s.Gaps > 3*moves || int(s.Lost) < lostThere || s.Lost > s.Sent {
+		t.Errorf("the session counts %d gaps and %d bytes; want %d to %d and %d to %d", s.Gaps, s.Lost, 2*moves, 3*moves, lostThere, s.Sent)
 	}
 	_, _ = app.Close(), stick.Close()
 	there.done.Wait()
@@ -90,13 +92,9 @@ func TestStickMoves(t *testing.T) {
 	}
 }
 
-const (
-	// movedTime bounds the way of a stick to another node: as replugTime, and
-	// then two nodes and the consumer, all on one machine here, have to agree.
-	movedTime = 5 * time.Second
-	// inDriver is more than a second of what count sends, in bytes.
-	inDriver = 2000
-)
+// movedTime bounds the way of a stick to another node: as replugTime, and
+// then two nodes and the consumer, all on one machine here, have to agree.
+const movedTime = 5 * time.Second
 
 // count sends lines of 16 bytes, one each 10 ms, which have a number twice, and
 // looks at what arrives: numbers that grow. Where bytes are lost, the beginning
