@@ -61,6 +61,14 @@ func TestHistories(t *testing.T) {
 	}
 }
 
+// TestLossWithoutNextSession plays a history in which the owner restarts before it can tell of a loss, and the
+// program is hung up before it gets another session. About half of the orders of its goroutines lead there.
+func TestLossWithoutNextSession(t *testing.T) {
+	for range 20 {
+		runHistories(t, 184952036830827, 0, 1)
+	}
+}
+
 // runHistories runs the histories from number from up to number to, 50 in one synctest
 // bubble.
 func runHistories(t *testing.T, first uint64, from, to int) {

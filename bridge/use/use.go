@@ -438,6 +438,10 @@ func (u *Use) finished() {
 		return
 	}
 	u.mu.Lock()
+	if u.ledger.isUnsettled { // no next session will count this gap
+		u.ledger.count(0)
+		u.Report(incident.Lost(incident.ToDevice, 0, "its session could not be resumed"))
+	}
 	u.over = true
 	u.changed.Broadcast()
 	u.mu.Unlock()
