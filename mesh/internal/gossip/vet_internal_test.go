@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/roster"
@@ -240,24 +242,30 @@ func FuzzVetExchange(f *testing.F) {
 // TestTooManyRecords: one member sends forged records without end. Some thousand are verified,
 // and then only a few a second. Records of another member are still verified.
 func TestTooManyRecords(t *testing.T) {
-	g := newVetted(t)
-	looked, honest := 0, g.cfg.Verify
-	g.cfg.Verify = func(meta []byte) (Record, error) { looked++; return honest(meta) }
-	tell := func(from identity.NodeID, i int) {
-		id := identity.NodeID{5, byte(i), byte(i >> 8)}
-		g.vetPacket(from, saidAlive(id, 1, []byte("forged")))
-	}
-	for i := range 3 * newsBurst {
-		tell(vetSender, i)
-	}
-	if looked < newsBurst || looked > newsBurst+newsRate*10 {
-		t.Errorf("%d records were looked at, want about %d", looked, newsBurst)
-	}
-	before := looked
-	tell(vetAlive, 3*newsBurst+1)
-	if looked != before+1 {
-		t.Error("another member is not heard")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		g := newVetted(t)
+		looked, honest := 0, g.cfg.Verify
+		g.cfg.Verify = func(meta []byte) (Record, error) { looked++; return honest(meta) }
+		// tell sends forged records, and returns how many of them were looked at.
+		tell := func(from identity.NodeID, records int) int {
+			before := looked
+			for i := range records {
+				id := identity.NodeID{5, byte(i), byte(i >> 8)}
+				g.vetPacket(from, saidAlive(id, 1, []byte("forged")))
+			}
+			return looked - before
+		}
+		if got := tell(vetSender, newsBurst+100); got != newsBurst {
+			t.Errorf("%d records were looked at, want %d", got, newsBurst)
+		}
+		if tell(vetAlive, 1) != 1 {
+			t.Error("another member is not heard")
+		}
+		time.Sleep(time.Second)
+		if got := tell(vetSender, 100); got != newsRate {
+			t.Errorf("%d records were looked at a second later, want %d", got, newsRate)
+		}
+	})
 }
 
 // TestListIsFull: the list takes only so many members that others announce, but each member
