@@ -169,7 +169,7 @@ func (w *world) carryMesh(h *host) {
 		if other == h || h.machine == nil {
 			continue
 		}
-		if r := h.view[other.n]; reaches && (r == nil || r.Version != other.version) && w.random.IntN(6) == 0 {
+		if r := h.view[other.n]; reaches && (r == nil || r.Version != other.version) && (w.random.IntN(6) == 0 || w.now%time.Second == 0) {
 			h.learn(other.n, other.record())
 		}
 		if r := h.view[other.n]; r != nil && r.IsAlive != reaches && (reaches || w.now-w.changed[p] > gossipDeath) {
