@@ -1,8 +1,10 @@
 package ptyuart_test
 
 import (
+	"context"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -67,6 +69,38 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	if info, err := os.Stat(r.port.Path()); r.read(1) != "y" || err != nil || info.Mode().Perm() != 0o640 {
 		t.Errorf("the new terminal is %v, %v", info, err)
 	}
+}
+
+// TestFirstBytesFollowTheOpen: a device gets a program's bytes after its DTR, also if the program opens and
+// writes while the port is catching up.
+func TestFirstBytesFollowTheOpen(t *testing.T) {
+	r := newRig(t, session.CapabilityModem)
+	ctx, stop := context.WithCancel(t.Context())
+	var busy sync.WaitGroup
+	defer busy.Wait()
+	defer stop()
+	busy.Go(func() {
+		for ctx.Err() == nil {
+			r.port.CatchUp()
+		}
+	})
+	for range 200 {
+		r.must(unix.Close(r.fd))
+		r.fd = -1
+		r.want("close")
+		r.open()
+		r.write("x")
+		r.want("dtr+rts of dtr+rts", "'x")
+	}
+}
+
+func TestBytesWithoutAnOpen(t *testing.T) {
+	r := newRig(t, session.CapabilityModem)
+	r.must(unix.Close(r.fd))
+	r.fd = -1
+	r.want("close")
+	r.must(r.port.WriteUnseen("x"))
+	r.want("'x")
 }
 
 func TestCarrier(t *testing.T) {

@@ -139,6 +139,12 @@ func (t *terminal) inOrder(f func()) {
 // catchUp passes on opens, closes and bytes. The kernel does not tell their order, so all bytes
 // count as written before a close. order is held.
 func (t *terminal) catchUp() {
+	// A program may open and write right after the call of changes, and its bytes must wait for its open.
+	// So a closed terminal sends only if it had bytes before that call, as from a write to /dev/tty.
+	maySend := t.users > 0
+	if !maySend {
+		_, maySend, _ = t.tty.Unread()
+	}
 	for _, change := range t.opens.changes() {
 		switch t.users = max(0, t.users+change); {
 		case t.users == 1 && change > 0:
@@ -148,8 +154,11 @@ func (t *terminal) catchUp() {
 		case t.users == 0:
 			t.closed()
 		}
+		maySend = t.users > 0
 	}
-	t.sendBytes()
+	if maySend {
+		t.sendBytes()
+	}
 }
 
 // maxBatch bounds the bytes of one sendBytes, for a program that goes on writing. It is more than a
