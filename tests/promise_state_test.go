@@ -294,12 +294,12 @@ func (h *storingHome) wantCommandsForDropped(stored []byte, v010, today release)
 // without them, and must leave it for this tree's program.
 func (h *storingHome) wantRestrictionsKept(v010, today release) {
 	h.t.Helper()
-	const where = "127.0.0.1:4001"
+	const where = "127.0.0.1:4001" // another attachment has a random port, which may begin with these digits
 	home := h.startHome(today)
 	home.MustRun("attach", "meter", "--tcp", where, "--read-only", "--from", "127.0.0.9")
 	home.Stop()
 	home = h.startHome(v010)
-	if out := home.MustRun("attachments"); strings.Contains(out, where) {
+	if out := home.MustRun("attachments"); strings.Contains(out, where+" ") {
 		h.t.Errorf("%s has started it:\n%s", v010.name, out)
 	}
 	home.Stop()
@@ -320,7 +320,7 @@ func (h *storingHome) wantNothingRevived(v010, today release) {
 	h.write("home/attachments.json", make([]byte, 100))
 	home = h.startHome(today)
 	waitProblem(h.t, home, "state file attachments.json: it was damaged and had no usable second copy")
-	if out := home.MustRun("attachments"); strings.Contains(out, ":4000") {
+	if out := home.MustRun("attachments"); strings.Contains(out, ":4000 ") {
 		h.t.Errorf("the removed attachment is back:\n%s", out)
 	}
 }
