@@ -24,7 +24,6 @@ import (
 var (
 	realTTY     = flag.String("tty", "", "a tty with modem lines, for the tests on a real driver")
 	realHold    = flag.String("hold", "", "flock or exclusive, for TestRealHold")
-	realLatency = flag.String("low-latency", "", "on or off, for TestRealLatency")
 	realChanges = flag.Int("changes", 1, "how many changes of its modem lines TestRealModem waits for")
 )
 
@@ -53,60 +52,6 @@ func TestRealModem(t *testing.T) {
 	if took := time.Since(began); took > 2*time.Second {
 		t.Errorf("closing took %v", took)
 	}
-}
-
-// TestRealLatency sets or clears low latency of a tty. Root can do that even if another
-// program has the tty open exclusively.
-func TestRealLatency(t *testing.T) {
-	if *realTTY == "" {
-		return // tests/vm_drivers_test.go runs it in a guest with real drivers
-	}
-	want, err := line.ParseDrive(*realLatency)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f := openPlain(t, *realTTY)
-	if err := port.SetLowLatency(int(f.Fd()), want); err != nil {
-		t.Error(err)
-	}
-}
-
-// TestRealRate measures how many requests of 16 bytes a second a device can echo: with low
-// latency, as Open sets it ("on"), and without, in turns.
-func TestRealRate(t *testing.T) {
-	if *realTTY == "" {
-		return // tests/vm_drivers_test.go runs it in a guest with real drivers
-	}
-	for range 5 {
-		p := open(t, port.Config{Path: *realTTY})
-		fmt.Fprintf(os.Stdout, "low latency on: %.1f/s\n", rate(t, p))
-		if err := port.SetLowLatency(int(openPlain(t, *realTTY).Fd()), line.DriveOff); err != nil {
-			t.Fatal(err)
-		}
-		fmt.Fprintf(os.Stdout, "low latency off: %.1f/s\n", rate(t, p))
-		if err := p.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
-}
-
-func rate(t *testing.T, p *port.Port) float64 {
-	t.Helper()
-	const trips = 40
-	began := time.Now()
-	for range trips {
-		request := make([]byte, 16)
-		if _, err := p.Write(request); err != nil {
-			t.Fatal(err)
-		}
-		for n := 0; n < len(request); {
-			more, err := p.Read(request[n:])
-			if n += more; err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	return trips / time.Since(began).Seconds()
 }
 
 // TestRealHold plays another program that has a tty: it locks the tty by flock or by
