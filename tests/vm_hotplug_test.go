@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,13 +46,12 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	if text, err := v.ReadFile(timer); err != nil || strings.TrimSpace(string(text)) != "1" {
 		t.Errorf("the latency timer is %q, %v; want 1", text, err)
 	}
-	var took []time.Duration
+	var idle []time.Duration
 	for _, place := range []string{"3", "2", "1", "3", "2", "1"} {
-		took = append(took, replug(t, v, edge, app, place))
+		idle = append(idle, replug(t, v, edge, app, place))
 	}
-	t.Logf("data %v after it was plugged in (median of %d)", median(took).Round(time.Millisecond), len(took))
-	if slices.Min(took) > replugTime { // other load on this machine only adds
-		t.Errorf("data %v after it was plugged in, want %v at most", took, replugTime)
+	if median(idle) > replugIdleTime {
+		t.Errorf("the machine was idle for %v between the plug and the data, want %v at most as a rule", idle, replugIdleTime)
 	}
 	after := sessionOf(t, edge.Client, s.device)
 	if after.ID != before.ID {
@@ -71,11 +69,12 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	edge.stop(t)
 }
 
-// replugTime is the budget from the plug to data.
-const replugTime = time.Second
+// replugIdleTime is how long an emulated machine may sit idle between the plug and the data. The kernel's
+// own waits for a new USB device count. The machine's work does not, since it takes longer on a slower host.
+const replugIdleTime = time.Second
 
 // replug pulls the stick "a" out while the application writes, plugs it in at
-// the place given, and returns how long what was written then took.
+// the place given, and returns how long the machine was idle until that data arrived.
 func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string) time.Duration {
 	t.Helper()
 	meter := v.Stick("a")
@@ -88,7 +87,7 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 	if _, err := io.WriteString(app, want); err != nil {
 		t.Fatal(err)
 	}
-	start := time.Now()
+	idle, start := v.Idle(), time.Now()
 	v.Plug("a", place)
 	got := make([]byte, len(want))
 	if err := meter.SetDeadline(time.Now().Add(tripTime)); err != nil {
@@ -98,12 +97,13 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 		t.Fatalf("at port %s came %q, %v", place, got[:n], err)
 	}
 	took := time.Since(start)
+	idle = v.Idle() - idle
 	transfers, err := meter.Transfers()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("at port %s: %s, data after %v", place, stages(transfers, start), took.Round(time.Millisecond))
-	return took
+	t.Logf("at port %s: %s, data after %v, %v of them idle", place, stages(transfers, start), took.Round(time.Millisecond), idle)
+	return idle
 }
 
 // stages tells when what happened at a device that was plugged in: the kernel

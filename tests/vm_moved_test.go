@@ -92,8 +92,9 @@ func TestStickMoves(t *testing.T) {
 	}
 }
 
-// movedTime bounds the way of a stick to another node: as replugTime, and
+// movedTime bounds the way of a stick to another node: it is opened there, and
 // then two nodes and the consumer, all on one machine here, have to agree.
+// Idle time would say little, since the traffic keeps the machines busy.
 const movedTime = 5 * time.Second
 
 // count sends lines of 16 bytes, one each 10 ms, which have a number twice, and
