@@ -202,8 +202,13 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(rescanTimeout):
-		return errors.New("the serial ports of this host cannot be listed; the agent's log says why")
 	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := p.inventory.listErr; err != nil {
+		return fmt.Errorf("the serial ports of this host cannot be listed: %v; check that /sys is mounted, and that the agent may read it", err)
+	}
+	return fmt.Errorf("listing the serial ports takes over %v, since this host is busy or a stick does not answer its driver; try again", rescanTimeout)
 }
 
 // ports returns the ports that are plugged in, and those that are unplugged.

@@ -94,6 +94,34 @@ func TestPortsThatCannotBePublished(t *testing.T) {
 	}
 }
 
+// A command that gets no list of the ports says whether listing fails or is slow, and works when it is repeated.
+func TestPublishWithoutList(t *testing.T) {
+	for want, trouble := range map[string]func() error{
+		"cannot be listed: no sysfs; check that": func() error { return errors.New("no sysfs") },
+		"listing the serial ports takes over 5s": func() error { time.Sleep(8 * time.Second); return nil },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var isTroubled atomic.Bool
+			p := publish.New(publish.Config{Ports: publish.Ports{Discover: func() (all []profile.Candidate, err error) {
+				if isTroubled.Swap(false) {
+					err = trouble()
+				}
+				return []profile.Candidate{bridgetest.Zwave}, err
+			}}, PollInterval: time.Hour})
+			go p.Run(t.Context())
+			synctest.Wait()
+			isTroubled.Store(true)
+			lock := profile.Choice{Name: "lock"}
+			if _, err := p.Publish(t.Context(), bridgetest.Zwave.Path, lock); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("publish: %v, want %q", err, want)
+			}
+			if have, err := p.Publish(t.Context(), bridgetest.Zwave.Path, lock); err != nil || have.Device != "lock" {
+				t.Errorf("publish again: device %q, %v", have.Device, err)
+			}
+		})
+	}
+}
+
 // An edit counts while the ports cannot be listed. A tty that appears meanwhile stays unpublished, since it
 // may be a restricted stick.
 func TestPolicyCountsWithoutList(t *testing.T) {
