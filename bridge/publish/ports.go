@@ -206,7 +206,7 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.inventory.listErr; err != nil {
-		return fmt.Errorf("the serial ports of this host cannot be listed: %v; check that /sys is mounted, and that the agent may read it", err)
+		return fmt.Errorf("the serial ports of this host cannot be listed: %v; %s", err, nextNotListed)
 	}
 	return fmt.Errorf("listing the serial ports takes over %v, since this host is busy or a stick does not answer its driver; try again", rescanTimeout)
 }

@@ -38,6 +38,9 @@ func (p *Publisher) noteAbsent(devices []registry.Device) {
 // Problems returns those of Diagnose, each as "object: cause; what to do".
 func (p *Publisher) Problems() []string { return problem.Texts(p.Diagnose()) }
 
+// nextNotListed is the next step for a user if the ports cannot be listed.
+const nextNotListed = "check that /sys is mounted, and that the agent may read it"
+
 // Diagnose says why devices that the policy wants are not there, or silent. Devices in
 // registry.StateFault are left out, since OnDevices reports their cause.
 func (p *Publisher) Diagnose() []problem.Problem {
@@ -45,7 +48,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	defer p.mu.Unlock()
 	var all []problem.Problem
 	if err := p.inventory.listErr; err != nil {
-		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so no new stick is published: %v; check that /sys is mounted, and that the agent may read it", err))
+		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so no new stick is published: %v; %s", err, nextNotListed))
 	}
 	all = append(all, p.modbusProblems()...)
 	all = append(all, p.inventory.accessProblems()...)
