@@ -62,8 +62,8 @@ func waitTTY(t *testing.T, v *vm.VM, name string) {
 	})
 }
 
-// latency checks that an FTDI chip in use keeps a short answer for 1 ms. Package usbip tests what
-// that timer does, in virtual time: a round trip through an emulated machine can take 16 ms by itself.
+// latency checks that the agent sets the latency timer of an FTDI chip to 1 ms. It measures no round trip,
+// because the emulator alone can take 16 ms for one. Package usbip tests the timer's effect in virtual time.
 func (d *drivers) latency(t *testing.T) {
 	chip := d.chips["ftdi"]
 	link := filepath.Join(d.consumer.Dir, "ftdi")

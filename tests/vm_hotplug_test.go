@@ -69,8 +69,8 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	edge.stop(t)
 }
 
-// replugIdleTime is how long an emulated machine may sit idle between the plug and the data. The kernel's
-// own waits for a new USB device count. The machine's work does not, since it takes longer on a slower host.
+// replugIdleTime is how long an emulated machine may sit idle between the plug and the data. It includes the
+// kernel's delays for a new USB device. It excludes processor time, which depends on the emulator's speed.
 const replugIdleTime = time.Second
 
 // replug pulls the stick "a" out while the application writes, plugs it in at

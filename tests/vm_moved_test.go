@@ -92,9 +92,9 @@ func TestStickMoves(t *testing.T) {
 	}
 }
 
-// movedTime bounds the way of a stick to another node: it is opened there, and
-// then two nodes and the consumer, all on one machine here, have to agree.
-// Idle time would say little, since the traffic keeps the machines busy.
+// movedTime bounds the time from plugging a stick in at another node until data flows. The new owner opens
+// the stick, and the consumer moves its session there. The test does not bound idle time, because its
+// traffic keeps the emulated machines busy.
 const movedTime = 5 * time.Second
 
 // count sends lines of 16 bytes, one each 10 ms, which have a number twice, and
