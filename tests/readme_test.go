@@ -74,7 +74,7 @@ func TestReadme(t *testing.T) {
 		t.Fatal(packages, err)
 	}
 	for name, m := range machines {
-		m.Copy(packages[0], "/root/serialspan_0.3.0_amd64.deb")
+		m.Copy(packages[0], "/root/serialspan_0.4.0_amd64.deb")
 		m.MustRun("hostname", name)
 	}
 

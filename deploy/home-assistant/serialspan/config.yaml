@@ -1,5 +1,5 @@
 name: SerialSpan
-version: "0.3.0"
+version: "0.4.0"
 slug: serialspan
 description: Zigbee, Z-Wave and other serial sticks that are plugged into another host, or offered to others from here
 url: https://github.com/serialspan/serialspan
