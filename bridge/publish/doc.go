@@ -20,6 +20,8 @@
 //
 // A bootloader counts as the board that was last in its USB port, if the board's profile lists it (bootloader.go).
 //
+// A returning stick counts as unplugged until udev has created the link in its rule (link_waits.go).
+//
 // A machine remembers the twins that it has seen at its own ports. A twin at another node
 // counts while that node is alive. The registry shows both kinds as registry.Device.HasTwin,
 // and no name follows such a stick to another node.

@@ -42,6 +42,7 @@ type inventory struct {
 	starts   map[identity.NodeID]start // of the owners of others
 
 	restrictions *restrictions
+	linkWaits    linkWaits
 
 	here    []profile.Candidate // the last result of followHardware
 	listErr error               // why the ports cannot be listed now; meanwhile the hardware counts as unchanged
@@ -145,7 +146,7 @@ func (v *inventory) noteOpened(name string) {
 }
 
 // wanted applies the policy to all sticks, also to those that are unplugged. It returns the devices
-// to run. If a stick must wait for its name, or may have a twin, again says when to call wanted
+// to run. If a stick must wait for its name or link, or may have a twin, again says when to call wanted
 // again; otherwise it is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Want, again time.Duration) {
 	before := estates(v)
@@ -183,6 +184,8 @@ func followHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 			candidates = append(candidates, profile.Candidate{Path: path})
 		}
 	}
+	// This comes after the paths: a link that appears just now must not become a port of its own.
+	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
 	v.restrictions.follow(v.policy.Rules)
 	v.noteRestricted(func(s *stick) bool { return !s.isHere() })
 	v.update(candidates, multiports, bootloaders)
@@ -201,6 +204,9 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 	v.updateRestrictions(v.here)
 	v.pinChoices()
 	_, again = v.noteRivals()
+	if len(v.linkWaits) > 0 && v.listErr == nil {
+		again = sooner(again, linkPoll)
+	}
 	waits := false
 	v.dropOldest()
 	chosen := map[string]device.Want{} // by key
