@@ -82,3 +82,14 @@ func TestDefaultAllow(t *testing.T) {
 		t.Errorf("an empty variable counts as no list: %v", err)
 	}
 }
+
+func TestIsFileEmpty(t *testing.T) {
+	for text, want := range map[string]bool{
+		"": true, " \r\n\n": true, "# devices:\n": true, "\ufeff": true, "---\n# rendered\n": true,
+		"{}": false, "devices:\n": false, "# note\nlog: {level: info}": false,
+	} {
+		if config, err := load(t, text); err != nil || config.IsFileEmpty() != want {
+			t.Errorf("%q: empty %v, error %v", text, config.IsFileEmpty(), err)
+		}
+	}
+}

@@ -184,7 +184,8 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	if err != nil {
 		return Config{}, err
 	}
-	if root != nil {
+	isEmpty := root == nil || yamlfile.IsNull(root) && root.Value == "" // "---" alone is a null without text
+	if !isEmpty {
 		w := newWalker(where, file)
 		if values, ok := w.value(root, reflect.TypeFor[Config](), "", "").(map[string]any); ok {
 			if err := v.MergeConfigMap(values); err != nil {

@@ -133,7 +133,7 @@ of a list with commas, and write a list of mappings as YAML in one line.
 
 **Changes.** The agent watches the file. Changes of ` + "`devices`, `attachments`, `esphome`, `cluster.join`, `cluster.nodes`, `cluster.admins`, `node.labels`" + `
 and ` + "`log.level`" + ` count at once, and so do new items in ` + "`cluster.allow`" + `. For other keys ` + "`serialspan status`" + ` says that the agent has to be restarted.
-If the file has a mistake, the agent keeps its last valid configuration, and ` + "`serialspan status`" + ` shows the mistake.
+If the file has a mistake or becomes empty, the agent keeps its last valid configuration, and ` + "`serialspan status`" + ` shows the mistake.
 
 **Checking.** ` + "`serialspan config check`" + ` finds mistakes without an agent, and ` + "`serialspan config show`" + ` prints the result with its defaults. Editors
 complete and check the file with its [JSON Schema](serialspan.schema.json), which the packages install as ` + "`/usr/share/serialspan/serialspan.schema.json`" + `.

@@ -34,6 +34,7 @@ const (
 	IdentityRemoved    Code = "identity-removed"
 
 	ConfigInvalid       Code = "config-invalid"
+	ConfigEmpty         Code = "config-empty"
 	ConfigRestart       Code = "config-restart"
 	ConfigRemovedNode   Code = "config-removed-node"
 	ConfigProfileUnread Code = "config-profile-unread"

@@ -35,6 +35,7 @@
 //	            published.json             ports published and unpublished by command
 //	            published-options.json     their options that 0.2.0 lacks
 //	            restrictions.json          rules with allow, and the sticks that they have matched
+//	            access.json                whether the last valid configuration restricted access; settings writes it
 //	            standby.json               hosts that keep this one from taking a gateway over
 //	            zigbee.json                the assist of Zigbee sticks, over a restart
 //	            modbus.running             empty; a clean stop removes it

@@ -3,6 +3,7 @@ package owner
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -84,6 +85,11 @@ const (
 type savedRestrictions struct {
 	Version int                   `json:"version"`
 	Rules   []publish.Restriction `json:"rules"`
+}
+
+// hasRestrictingRule reports whether a rule of the last run listed hosts, or had restricted a stick.
+func (s savedRestrictions) hasRestrictingRule() bool {
+	return slices.ContainsFunc(s.Rules, func(r publish.Restriction) bool { return !r.Removed && len(r.Allow)+len(r.Sticks) > 0 })
 }
 
 // keepRestrictions writes at once: if a power cut lost the file, a restricted device could become open to all

@@ -71,6 +71,7 @@ type Owner struct {
 	names        *state.File[[]publish.Named]
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
+	access       state.AnyFile // whether the configuration restricts access
 	histories    *HistoryDir
 	zigbee       zigbeeState
 	busMark      *busMark
@@ -90,6 +91,7 @@ func Open(config Config) *Owner {
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
 	o.choices = openChoiceFiles(dir, log)
 	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
+	o.access = o.settings.OpenState(dir, o.restrictions.Get().hasRestrictingRule())
 	o.histories = NewHistoryDir(dir)
 	mark, mayHaveCrashed := openBusMark(dir)
 	o.busMark = mark
@@ -211,5 +213,5 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 
 // Files returns the state files of this part.
 func (o *Owner) Files() []state.AnyFile {
-	return []state.AnyFile{o.names, o.choices.plain, o.choices.options, o.restrictions, o.histories, o.zigbee.file, o.Standby.File()}
+	return []state.AnyFile{o.names, o.choices.plain, o.choices.options, o.restrictions, o.access, o.histories, o.zigbee.file, o.Standby.File()}
 }

@@ -2,7 +2,8 @@
 // change, applies what needs no restart, and reports the rest. A wrong file changes nothing.
 //
 // rules.go translates the section devices into a profile.Policy, profiles_dir.go notices changed
-// profiles, and admission.go answers who may be a member. Package configs has the schema.
+// profiles, and admission.go answers who may be a member. empty_file.go keeps an emptied file from lifting
+// restrictions. Package configs has the schema.
 //
 // It starts no goroutine. The agent runs WatchFile, and calls Reload and FollowProfiles.
 package settings
@@ -20,6 +21,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/pathwatch"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -57,6 +59,9 @@ type Settings struct {
 	wrong    error             // why the present file is not in use; nil: it is
 	restart  []string          // changed keys that need a restart
 	profiles [sha256.Size]byte // profilesSum at the last look
+
+	access   *state.File[savedAccess] // set by OpenState
+	isLocked bool                     // policy admits nobody, because the file was empty at the start
 }
 
 // New checks the first configuration, and reads the profiles that it names.
@@ -98,6 +103,10 @@ func (s *Settings) Problems() []problem.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := fileNotes(s.config, s.policy.Profiles)
+	if s.isLocked {
+		all = append(all, problem.New(problem.ConfigEmpty, s.config.File,
+			"the file is empty, and the last valid one restricted access, so nobody may open this host's devices; "+nextEmpty))
+	}
 	if s.wrong != nil {
 		for line := range strings.SplitSeq(s.wrong.Error(), "\n") {
 			all = append(all, problem.Parse(problem.ConfigInvalid, line+" (the last valid configuration stays in use)"))
@@ -142,6 +151,9 @@ func (s *Settings) Reload() {
 	config, err := s.options.Reload()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err == nil && config.IsFileEmpty() && !s.config.IsFileEmpty() {
+		err = fmt.Errorf("%s: the file is empty; %s", config.File, nextEmpty)
+	}
 	if err != nil {
 		if s.wrong == nil || s.wrong.Error() != err.Error() {
 			s.log.Error("configuration is wrong, the last valid one stays in use", "err", err)
@@ -158,13 +170,20 @@ func (s *Settings) Reload() {
 		s.log.Error("configuration is wrong, the last valid one stays in use", "err", err)
 		return
 	}
+	wasLocked := s.isLocked
+	if !config.IsFileEmpty() {
+		s.isLocked = false
+		s.recordAccess(config, policy)
+	} else if s.isLocked {
+		policy = locked(policy)
+	}
 	wasWrong := s.wrong != nil
 	s.wrong = nil
 	changes := s.config.Differences(config)
 	s.config = config
 	s.options.OnConfig(&config) // even without changes: the line numbers may be others
 	if !reflect.DeepEqual(s.policy, policy) {
-		if s.policy = policy; len(changes) == 0 {
+		if s.policy = policy; len(changes) == 0 && !wasLocked {
 			s.log.Info("profiles changed", "path", config.Devices.ProfilesDir)
 		}
 		s.options.OnPolicy(policy)
