@@ -105,6 +105,8 @@ type access struct {
 	lists profile.Rule // only its fields for access count
 	by    []string     // the keys of the configuration that decide it
 	rule  int          // index of the stick's rule in restrictions.rules; -1: it has none
+
+	isCapped bool // the rule admits more hosts than lists, but has caught the stick by a tty number
 }
 
 // hasDefaultAllow reports whether the policy says who may open the devices that have no allow.
@@ -112,10 +114,27 @@ func hasDefaultAllow(p profile.Policy) bool {
 	return profile.Rule{Allow: p.DefaultAllow, Access: p.DefaultAccess}.HasAllow()
 }
 
-// accessOf returns the allow of a stick's rule, or else the default, within all the rules that have restricted the
+// accessOf returns who may use a stick. If its rule has caught it by a tty number, that is at most the access that
+// the stick has at any other tty.
+func (v *inventory) accessOf(s *stick) access {
+	a := accessUnder(v, v.ruleOf(s), s)
+	if !v.ttyGuard.hasCaught(v, a.rule, s) {
+		return a
+	}
+	tty := v.policy.Rules[a.rule].Match.Path
+	next := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return r.Match.Path != tty && mayMatch(r.Match, s.forRules()) })
+	limit := accessUnder(v, next, s)
+	capped, sorted := a.lists.Within(limit.lists), a.lists.Within(a.lists)
+	if limit.lists.IsRestricted() && !capped.HasSameAccess(sorted) {
+		a.lists, a.isCapped = capped, true
+		a.by = append(a.by, slices.DeleteFunc(limit.by, func(key string) bool { return slices.Contains(a.by, key) })...)
+	}
+	return a
+}
+
+// accessUnder returns the allow of the rule own, or else the default, within all the rules that have restricted the
 // stick. Those only narrow it: a rule that has caught a stick by accident must not open it beyond the default.
-func (v *inventory) accessOf(s *stick) (a access) {
-	own := v.ruleOf(s)
+func accessUnder(v *inventory, own int, s *stick) (a access) {
 	if a.rule = own; own >= 0 {
 		a.lists = v.restrictions.rule(own)
 	}
@@ -187,7 +206,7 @@ func (v *inventory) accessProblems() (all []problem.Problem) {
 		if slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Subject == stray.Subject }) {
 			stray.Subject = "" // each stick needs its own rule, so none may hide another
 		}
-		all = append(all, stray, v.kindProblem(s), v.unaskedNote(s))
+		all = append(all, v.ttyGuard.caughtProblem(v, s), stray, v.kindProblem(s), v.unaskedNote(s))
 	}
 	return slices.DeleteFunc(all, problem.Problem.IsZero)
 }

@@ -53,6 +53,7 @@ func (g *guarded) restart(change ...func(*Config)) {
 	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.restrictions.saved()) {
 		g.t.Errorf("each start would write the restrictions again: %+v", config.Restrictions)
 	}
+	config.TTYRules, config.TTYRulesLost = throughJSON(g.t, g.ttyGuard.saved()), false
 	for _, f := range change {
 		f(&config)
 	}

@@ -46,6 +46,12 @@ type Config struct {
 	// OnRestrictions is called with all restrictions when one has changed, to save them. Default: a
 	// restart forgets them.
 	OnRestrictions func([]Restriction)
+	// TTYRules is what the last process saved with OnTTYRules. Default: it is derived from Names and Restrictions.
+	TTYRules TTYRules
+	// TTYRulesLost says that the saved value cannot be read. Then no stick of Names counts as a rule's first.
+	TTYRulesLost bool
+	// OnTTYRules is called when the value has changed, to save it. Default: a restart forgets it.
+	OnTTYRules func(TTYRules)
 	// OnNames is called with all named sticks when one has changed, to save them. Default: a
 	// restart forgets them.
 	OnNames func([]Named)
@@ -99,6 +105,9 @@ func (c Config) withDefaults() Config {
 	c.OnlyAsked = c.OnlyAsked && c.Ports.WhyUsersUnseen() != ""
 	if c.OnRestrictions == nil {
 		c.OnRestrictions = func([]Restriction) {}
+	}
+	if c.OnTTYRules == nil {
+		c.OnTTYRules = func(TTYRules) {}
 	}
 	if c.OnNames == nil {
 		c.OnNames = func([]Named) {}

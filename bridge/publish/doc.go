@@ -53,7 +53,8 @@
 // whichever rule, profile or choice publishes it later. Only a person ends that: by removing the rule or
 // its allow, or by a rule with allow that can match only this stick (access.go). A list that has become
 // empty allows nobody. One that was always empty counts as no list. A stick without a list has
-// Policy.DefaultAllow, of which nothing is remembered.
+// Policy.DefaultAllow, of which nothing is remembered. A rule with a tty number cannot widen the access to a known
+// stick other than its first one (tty_rules.go).
 //
 // # Goroutines
 //

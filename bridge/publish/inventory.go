@@ -42,6 +42,7 @@ type inventory struct {
 	starts   map[identity.NodeID]start // of the owners of others
 
 	restrictions *restrictions
+	ttyGuard     *ttyGuard
 	linkWaits    linkWaits
 
 	here    []profile.Candidate // the last result of followHardware
@@ -111,6 +112,8 @@ func newInventory(config Config) *inventory {
 	}
 	v.takeFences()
 	v.restrictions = newRestrictions(config.Restrictions)
+	v.ttyGuard = newTTYGuard(config.TTYRules)
+	v.ttyGuard.adoptNames(v)
 	return v
 }
 
@@ -202,6 +205,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		v.restrictions.follow(v.policy.Rules)
 	}
 	v.updateRestrictions(v.here)
+	v.ttyGuard.update(v)
 	v.pinChoices()
 	_, again = v.noteRivals()
 	if len(v.linkWaits) > 0 && v.listErr == nil {

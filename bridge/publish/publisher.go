@@ -30,6 +30,7 @@ type Publisher struct {
 	savedNames        []Named          // as OnNames last got them; only Run uses it
 	savedChoices      []profile.Choice // as OnChoices last got them; only Run uses it
 	savedRestrictions []Restriction    // as OnRestrictions last got them; only Run uses it
+	savedTTYRules     TTYRules         // as OnTTYRules last got them; only Run uses it
 
 	pendingOpens pendingOpens
 	pace         pace // limits calls of OnDevices; only Run uses it
@@ -58,6 +59,7 @@ func New(config Config) *Publisher {
 		savedNames:        config.Names,
 		savedChoices:      config.Policy.Choices,
 		savedRestrictions: config.Restrictions,
+		savedTTYRules:     config.TTYRules,
 	}
 	p.histories = newHistoryOwners(config.Histories, p.inventory)
 	p.deviceConfig = device.Config{
@@ -304,7 +306,7 @@ func (p *Publisher) view() []registry.Device {
 	return devices
 }
 
-// save calls OnRestrictions, OnChoices and OnNames for what has changed. First it notes in the
+// save calls OnTTYRules, OnRestrictions, OnChoices and OnNames for what has changed. First it notes in the
 // inventory which devices were opened.
 func (p *Publisher) save() {
 	p.mu.Lock()
@@ -314,8 +316,13 @@ func (p *Publisher) save() {
 		}
 	}
 	now, chosen, restricted := p.inventory.names(), p.inventory.savedChoices(), p.inventory.restrictions.saved()
+	ttyRules := p.inventory.ttyGuard.saved()
 	p.mu.Unlock()
-	if !reflect.DeepEqual(restricted, p.savedRestrictions) { // first: the old names are what could replace them
+	if !reflect.DeepEqual(ttyRules, p.savedTTYRules) { // before the restrictions and names, from which it can be derived
+		p.savedTTYRules = ttyRules
+		p.config.OnTTYRules(ttyRules)
+	}
+	if !reflect.DeepEqual(restricted, p.savedRestrictions) { // before the names, which could replace them
 		p.savedRestrictions = restricted
 		p.config.OnRestrictions(restricted)
 	}

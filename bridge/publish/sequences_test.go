@@ -96,6 +96,7 @@ type ownedStick struct {
 	// must has the rules that restrict it. may also has those that have matched it while the owner
 	// need not have known it.
 	must, may map[*writtenRule]bool
+	ttys      []string // all paths that it has had
 }
 
 // household is an owner with its disk and its sticks.
@@ -124,6 +125,7 @@ func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
 		OnNames:        func(all []publish.Named) { h.disk.Names = all },
 		OnChoices:      func(all []profile.Choice) { h.disk.Policy.Choices = all },
 		OnRestrictions: func(all []publish.Restriction) { h.disk.Restrictions = all },
+		OnTTYRules:     func(all publish.TTYRules) { h.disk.TTYRules = all },
 	}
 	h.World = bridgetest.NewWorld(t, h.config())
 	time.Sleep(11 * time.Second) // until no stick waits for its name
@@ -238,6 +240,7 @@ func (h *household) replug(s *ownedStick) {
 		for s.Path = h.someTTY(); slices.ContainsFunc(h.sticks, func(o *ownedStick) bool { return o != s && o.isPlugged && o.Path == s.Path }); {
 			s.Path = h.someTTY()
 		}
+		s.ttys = append(s.ttys, s.Path)
 	}
 	h.tell("replug", s.Hardware.Serial, s.Path, s.isPlugged)
 	var here []profile.Candidate
@@ -492,6 +495,14 @@ func (h *household) check(s *ownedStick) {
 	}
 	mostOpen, mostRead := h.allowed(own, s.must)
 	leastOpen, leastRead := h.allowed(own, s.may)
+	if slices.ContainsFunc(h.sticks, func(o *ownedStick) bool { return o != s && slices.Contains(o.ttys, own.match.Path) }) {
+		// The rule's first stick may be that other one. Then the rule can only narrow the access.
+		elsewhere := *s
+		elsewhere.Path = "/dev/tty-without-rule"
+		next, _ := h.ruleOf(&elsewhere)
+		nextOpen, nextRead := h.allowed(next, s.may)
+		leastOpen, leastRead = leastOpen&nextOpen, leastRead&nextRead
+	}
 	if open&^mostOpen|leastOpen&^open|read&^mostRead|leastRead&^read != 0 {
 		h.fail("%s: %03b may open it, want %03b to %03b; %03b may read, want %03b to %03b", s.Hardware.Serial, open, leastOpen, mostOpen, read, leastRead, mostRead)
 	}

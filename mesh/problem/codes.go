@@ -81,6 +81,7 @@ const (
 	PortNotListed Code = "port-not-listed"
 	PortNotInDev  Code = "port-not-in-dev"
 
+	RuleCaughtStick  Code = "rule-caught-stick"
 	RuleLostStick    Code = "rule-lost-stick"
 	RuleWrongKind    Code = "rule-wrong-kind"
 	RuleAllowEmptied Code = "rule-allow-emptied"

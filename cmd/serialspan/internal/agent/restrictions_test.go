@@ -94,3 +94,26 @@ func TestLastNodeTakenOut(t *testing.T) {
 	r.write(head)
 	r.wantOpen("the key is deleted", true)
 }
+
+// TestCaughtStickOverRestarts: an open rule's tty leads to the lock after a reboot. The match in status opens it.
+func TestCaughtStickOverRestarts(t *testing.T) {
+	const text = base + "http: {listen: 'off'}\ndevices: {default_allow: none, rules: [{match: %s, allow: all}]}\n"
+	first, second := tty(t), tty(t)
+	cable, lock := registry.Hardware{VID: "ffff", PID: "0001", Port: "1-1"}, registry.Hardware{VID: "ffff", PID: "0002", Serial: "L0CK77", Port: "1-2"}
+	r := newReal(t, fmt.Sprintf(text, "{path: "+first+"}"))
+	r.ttys = []profile.Candidate{{Path: first, Hardware: cable}, {Path: second, Hardware: lock}}
+	r.start()
+	r.wantOpen("the cable is open", true)
+	for _, damaged := range [][]string{nil, nil, {"tty-rules.json"}, {"tty-rules.json", "tty-rules.json.copy"}, nil} {
+		r.stop()
+		for _, name := range damaged {
+			r.putState(name, "{")
+		}
+		r.ttys[0].Path, r.ttys[1].Path = second, first
+		r.start()
+		r.wantOpen("the lock is closed", false)
+	}
+	advice := r.problem("has led to different sticks")
+	r.write(fmt.Sprintf(text, advice[strings.LastIndex(advice, "{"):strings.LastIndex(advice, "}")+1]))
+	r.wantOpen("the printed match opens the lock", true)
+}

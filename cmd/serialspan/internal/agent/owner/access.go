@@ -97,3 +97,12 @@ func (s savedRestrictions) hasRestrictingRule() bool {
 func (o *Owner) keepRestrictions(all []publish.Restriction) {
 	_ = o.restrictions.Put(savedRestrictions{Version: 1, Rules: all})
 }
+
+// ttyRulesFile has the rules that match a tty number, and the sticks that this host knows.
+const (
+	ttyRulesFile = "tty-rules.json"
+	ttyRulesLoss = "it is not known which stick a rule with a tty number is meant for"
+)
+
+// keepTTYRules writes at once, for the same reason as keepRestrictions.
+func (o *Owner) keepTTYRules(all publish.TTYRules) { _ = o.ttyRules.Put(all) }

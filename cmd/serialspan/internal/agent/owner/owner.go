@@ -72,6 +72,7 @@ type Owner struct {
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
 	access       state.AnyFile // whether the configuration restricts access
+	ttyRules     *state.File[publish.TTYRules]
 	histories    *HistoryDir
 	zigbee       zigbeeState
 	busMark      *busMark
@@ -92,6 +93,7 @@ func Open(config Config) *Owner {
 	o.choices = openChoiceFiles(dir, log)
 	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
 	o.access = o.settings.OpenState(dir, o.restrictions.Get().hasRestrictingRule())
+	o.ttyRules = state.Open[publish.TTYRules](dir, ttyRulesFile, ttyRulesLoss, log)
 	o.histories = NewHistoryDir(dir)
 	mark, mayHaveCrashed := openBusMark(dir)
 	o.busMark = mark
@@ -122,6 +124,9 @@ func Open(config Config) *Owner {
 		Restrictions:     o.restrictions.Get().Rules,
 		RestrictionsLost: o.restrictions.WasLost(),
 		OnRestrictions:   o.keepRestrictions,
+		TTYRules:         o.ttyRules.Get(),
+		TTYRulesLost:     o.ttyRules.WasLost(),
+		OnTTYRules:       o.keepTTYRules,
 	})
 	return o
 }
@@ -213,5 +218,5 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 
 // Files returns the state files of this part.
 func (o *Owner) Files() []state.AnyFile {
-	return []state.AnyFile{o.names, o.choices.plain, o.choices.options, o.restrictions, o.access, o.histories, o.zigbee.file, o.Standby.File()}
+	return []state.AnyFile{o.names, o.choices.plain, o.choices.options, o.restrictions, o.access, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
 }

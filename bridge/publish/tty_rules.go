@@ -1,0 +1,228 @@
+package publish
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// TTYRules is what a host remembers about its rules that match a USB stick by tty number, such as /dev/ttyUSB0.
+// After a reboot, such a rule can catch a different stick that the host already knows. It may then only narrow that
+// stick's access. Callers store the value as JSON. Each stick is identified by its profile.MatchOf.
+type TTYRules struct {
+	Rules  []ttyRule    `json:"rules,omitempty"`
+	Sticks []knownStick `json:"sticks,omitempty"` // also those without a name; oldest first
+}
+
+// ttyRule is a rule that has matched a USB stick by its tty number.
+type ttyRule struct {
+	Match   profile.Match `json:"match"`
+	Name    string        `json:"name,omitempty"`
+	First   profile.Match `json:"first,omitzero"`    // its first stick; zero: unknown
+	Removed bool          `json:"removed,omitempty"` // the policy lacks the rule, but it may come back
+}
+
+// knownStick is a USB stick that this host has seen.
+type knownStick struct {
+	ID profile.Match `json:"id"`
+	// OnlyAt is the path of its rule, if the stick has never been seen without that. It may be a replacement
+	// for the rule's first stick, so it does not count as caught there.
+	OnlyAt string `json:"only_at,omitempty"`
+}
+
+// ttyGuard maintains TTYRules. It is not safe for concurrent use.
+type ttyGuard struct {
+	rules   map[int]ttyRule // by index in the policy
+	removed []ttyRule       // newest first; before the first follow, all saved rules
+	sticks  []knownStick
+}
+
+func newTTYGuard(saved TTYRules) *ttyGuard {
+	return &ttyGuard{removed: slices.Clone(saved.Rules), sticks: slices.Clone(saved.Sticks)}
+}
+
+// saved returns a copy of what is remembered. A host without such rules stores nothing.
+func (g *ttyGuard) saved() (all TTYRules) {
+	for _, at := range slices.Sorted(maps.Keys(g.rules)) {
+		all.Rules = append(all.Rules, g.rules[at])
+	}
+	all.Rules = append(all.Rules, g.removed...)
+	if len(all.Rules) > 0 {
+		all.Sticks = slices.Clone(g.sticks)
+	}
+	return all
+}
+
+// follow finds the remembered rules among the present ones. A rule stays the same one until its path is edited.
+func (g *ttyGuard) follow(rules []profile.Rule) {
+	isUnchanged := func(was ttyRule, now profile.Rule) bool { return was.Match == now.Match && was.Name == now.Name }
+	isEdited := func(was ttyRule, now profile.Rule) bool {
+		if was.Removed || was.Match.Path != now.Match.Path {
+			return false
+		}
+		// If two rules swap their paths, each is a new rule.
+		hasMoved := func(r profile.Rule) bool { return r.Name != "" && r.Name == was.Name && r.Match.Path != "" }
+		return was.Name == now.Name || !slices.ContainsFunc(rules, hasMoved)
+	}
+	left := g.saved().Rules
+	g.rules = map[int]ttyRule{}
+	for _, isSame := range []func(ttyRule, profile.Rule) bool{isUnchanged, isEdited} {
+		for at, now := range rules {
+			i := slices.IndexFunc(left, func(was ttyRule) bool { return isSame(was, now) })
+			if _, isFound := g.rules[at]; i >= 0 && !isFound {
+				g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: left[i].First}
+				left = slices.Delete(left, i, i+1)
+			}
+		}
+	}
+	for i := range left {
+		left[i].Removed = true
+	}
+	g.removed = left[:min(len(left), maxRemoved)]
+}
+
+// adoptNames fills in from the saved names what TTYRules lacks, as after an upgrade from 0.4.0. That
+// must happen before the first listing, because the upgrade may come with a reboot.
+func (g *ttyGuard) adoptNames(v *inventory) {
+	g.follow(v.policy.Rules)
+	for _, s := range usbSticks(v) {
+		if id := idOf(v, s); g.find(id) == nil {
+			g.sticks = append(g.sticks, knownStick{ID: id})
+		}
+		if at := v.ruleOf(s); g.isNewRule(v, at, s) {
+			rule := v.policy.Rules[at]
+			g.rules[at] = ttyRule{Match: rule.Match, Name: rule.Name, First: savedFirst(v, rule.Match)}
+		}
+	}
+}
+
+// savedFirst returns the first stick of a rule, judging by the saved names and restrictions. It returns zero if
+// the rule may have caught a wrong stick already.
+func savedFirst(v *inventory, rule profile.Match) profile.Match {
+	matched := slices.DeleteFunc(usbSticks(v), func(s *stick) bool { return !rule.Matches(s.forRules()) })
+	if len(matched) != 1 || v.config.TTYRulesLost {
+		return profile.Match{}
+	}
+	return asFirst(v, rule, matched[0])
+}
+
+// asFirst returns the ID of s, or zero if the saved restrictions show that the rule has matched a different stick
+// before. A stick that was replaced has left the inventory, and does not count.
+func asFirst(v *inventory, rule profile.Match, s *stick) profile.Match {
+	at := slices.IndexFunc(v.config.Restrictions, func(r Restriction) bool { return r.Match == rule })
+	if at < 0 {
+		return idOf(v, s)
+	}
+	for _, earlier := range v.config.Restrictions[at].Sticks {
+		isEarlier := func(o *stick) bool { return earlier.is(restrictedStickOf(o.Candidate)) }
+		if isEarlier(s) {
+			break
+		}
+		if slices.ContainsFunc(usbSticks(v), isEarlier) {
+			return profile.Match{}
+		}
+	}
+	return idOf(v, s)
+}
+
+// update records the sticks that are plugged in, and their rules.
+func (g *ttyGuard) update(v *inventory) {
+	g.follow(v.policy.Rules)
+	sticks := slices.DeleteFunc(usbSticks(v), func(s *stick) bool { return !s.isHere() })
+	here := map[profile.Match]bool{}
+	for _, s := range sticks {
+		here[idOf(v, s)] = true
+	}
+	for _, s := range sticks {
+		at, id := v.ruleOf(s), idOf(v, s)
+		if g.isNewRule(v, at, s) {
+			now := v.policy.Rules[at]
+			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: asFirst(v, now.Match, s)}
+		}
+		rule := g.rules[at] // zero for any other kind of rule
+		// Without a unique serial number, a new stick may be a missing one that was moved to a different USB port.
+		mayHaveMoved := func(k knownStick) bool {
+			isSameModel := k.ID.VID == id.VID && k.ID.PID == id.PID && (k.ID.Serial == "" || k.ID.Serial == s.Hardware.Serial)
+			return isSameModel && !here[k.ID] && !rule.isMeantFor(k)
+		}
+		switch known := g.find(id); {
+		case known == nil && v.byPort(s.Candidate) && slices.ContainsFunc(g.sticks, mayHaveMoved):
+			g.sticks = append(g.sticks, knownStick{ID: id})
+		case known == nil:
+			g.sticks = append(g.sticks, knownStick{ID: id, OnlyAt: rule.Match.Path})
+		case known.OnlyAt != rule.Match.Path:
+			known.OnlyAt = ""
+		}
+	}
+	g.dropOldest(v)
+}
+
+// dropOldest bounds the known sticks, for benches that test many boards. It keeps those that the inventory has.
+func (g *ttyGuard) dropOldest(v *inventory) {
+	excess := len(g.sticks) - 2*maxSticks
+	g.sticks = slices.DeleteFunc(g.sticks, func(k knownStick) bool {
+		if excess <= 0 || slices.ContainsFunc(usbSticks(v), func(s *stick) bool { return idOf(v, s) == k.ID }) {
+			return false
+		}
+		excess--
+		return true
+	})
+}
+
+// isNewRule reports whether the rule of s, with index at, matches a tty number and is not recorded yet.
+func (g *ttyGuard) isNewRule(v *inventory, at int, s *stick) bool {
+	_, isRecorded := g.rules[at]
+	return at >= 0 && !isRecorded && v.policy.Rules[at].Match.Path == s.Path
+}
+
+func (g *ttyGuard) find(id profile.Match) *knownStick {
+	if i := slices.IndexFunc(g.sticks, func(k knownStick) bool { return k.ID == id }); i >= 0 {
+		return &g.sticks[i]
+	}
+	return nil
+}
+
+func (r ttyRule) isMeantFor(k knownStick) bool { return k.ID == r.First || k.OnlyAt == r.Match.Path }
+
+// hasCaught reports whether the rule of s, with index at, matches it only because tty numbers have changed.
+func (g *ttyGuard) hasCaught(v *inventory, at int, s *stick) bool {
+	rule, ok := g.rules[at]
+	if !ok || v.selectsOnly(rule.Match, s.Candidate) {
+		return false
+	}
+	known := g.find(idOf(v, s))
+	return known == nil || !rule.isMeantFor(*known)
+}
+
+// caughtProblem returns the problem of a stick whose rule has caught it and would have opened it to more hosts.
+func (g *ttyGuard) caughtProblem(v *inventory, s *stick) problem.Problem {
+	if !s.access.isCapped || !s.isPublished {
+		return problem.Problem{}
+	}
+	rule := g.rules[s.access.rule]
+	next := "tty numbers change, so replace the rule's match with "
+	if rule.First != (profile.Match{}) {
+		next += rule.First.YAML() + " for its first stick, or with "
+	}
+	return problem.Problem{
+		Code: problem.RuleCaughtStick, Object: ruleKey(s.access.rule),
+		Cause: rule.Match.Path + " has led to different sticks, so the rule cannot give more hosts access to the current one",
+		Next:  next + idOf(v, s).YAML() + " if it is meant for the current stick",
+	}
+}
+
+// usbSticks returns the USB sticks of the inventory in the order of their keys, also unplugged ones.
+func usbSticks(v *inventory) (all []*stick) {
+	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
+		if s := v.sticks[k]; s.Hardware.VID != "" {
+			all = append(all, s)
+		}
+	}
+	return all
+}
+
+func idOf(v *inventory, s *stick) profile.Match {
+	return profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
+}

@@ -1,0 +1,138 @@
+package publish
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+const caught = problem.RuleCaughtStick
+
+// withGuest returns a node whose default admits members 1 and 2. Member 3 is the guest.
+func withGuest(t *testing.T, rules ...profile.Rule) *guarded {
+	g := newGuarded(t, rules...)
+	g.policy.DefaultAllow = []identity.NodeID{{1}, {2}}
+	return g
+}
+
+func cableAt(tty int) profile.Candidate { return stickAt("", tty, "1-4") }
+
+func openTTY(tty int, name string) profile.Rule {
+	return with(allowing(byTTY(tty), name), profile.AccessAll)
+}
+
+func TestTTYRuleOnlyNarrowsACaughtStick(t *testing.T) {
+	g := withGuest(t, allowing(byTTY(0), "switch", 1, 3))
+	g.plug(cableAt(0), lockAt(1)).want("at first", "13 12")
+	g.plug(cableAt(1), lockAt(0)).want("swapped", "1 1", caught, lost)
+	cable, lock := profile.MatchOf(cableAt(1), true), profile.MatchOf(lockAt(0), false)
+	if next := g.accessProblems()[0].Next; !strings.Contains(next, cable.YAML()+" for its first stick, or with "+lock.YAML()) {
+		t.Errorf("the advice is %s", next)
+	}
+	g.plug(cableAt(0), lockAt(1)).want("swapped back", "13 1", lost)
+	g.plug(cableAt(1), lockAt(0)).edit(allowing(cable, "switch", 1, 3)).want("the first advice", "13 1", lost)
+	g.edit(allowing(lock, "switch", 1, 3)).want("the second advice", "1 13", lost)
+}
+
+func TestEditsOfATTYRule(t *testing.T) {
+	g := withGuest(t, openTTY(0, "switch"))
+	g.plug(cableAt(0), lockAt(1)).want("at first", "123 12")
+	g.plug(cableAt(1), lockAt(0)).want("swapped", "12 12", caught)
+	g.edit().want("removed", "12 12")
+	g.edit(openTTY(0, "switch")).want("back", "12 12", caught)
+	g.edit(openTTY(5, "other"), openTTY(0, "router")).want("renamed and moved down", "12 12", caught)
+	g.edit(openTTY(0, "router"), openTTY(0, "copy")).want("a second rule for the tty", "12 12", caught)
+	g.edit(openTTY(0, "router"), allowing(profile.Match{Serial: "L0CK77"}, "", 2)).want("a later rule for the lock", "12 2", caught)
+	g.edit(profile.Rule{Match: byTTY(0), Name: "router", AllMayRead: true}).want("only allow_read", "12 12", caught)
+	g.edit(openTTY(1, "router"), openTTY(0, "door")).want("a corrected path, and a new rule", "123 123")
+}
+
+func TestTTYRuleAndNewSticks(t *testing.T) {
+	g := withGuest(t, openTTY(0, "switch"))
+	g.plug(lockAt(1), stickAt("", 2, "1-5"), cableAt(3)).want("no stick yet", "12 12 12")
+	g.plug(cableAt(0)).want("a known stick is the first", "123")
+	g.plug(meterAt(0)).want("a replacement", "123")
+	g.plug(meterAt(1)).want("it is used elsewhere", "12")
+	g.plug(meterAt(0)).want("and so is known", "12", caught)
+	g.plug(stickAt("", 0, "1-6"), stickAt("", 2, "1-5")).want("the cable in a different port", "123 12")
+	g.plug(stickAt("", 0, "1-7")).want("it may be the cable's twin", "12", caught)
+}
+
+func TestTTYRuleWithoutItsState(t *testing.T) {
+	as040 := func(c *Config) { c.TTYRules = TTYRules{} }
+	start := func(rule profile.Rule) *guarded {
+		g := withGuest(t, rule)
+		g.plug(cableAt(0), lockAt(1)).want("at first", "123 12")
+		return g
+	}
+	listed := allowing(byTTY(0), "switch", 1, 2, 3)
+
+	g := start(openTTY(0, "switch"))
+	g.restart(as040)
+	g.plug(cableAt(1), lockAt(0)).want("swapped at the upgrade", "12 12", caught)
+	g.plug(cableAt(0), lockAt(1)).want("swapped back", "123 12")
+
+	g = start(listed)
+	g.plug(cableAt(2), lockAt(1)).access()
+	g.restart(as040)
+	g.plug(cableAt(1), lockAt(0)).want("the tty was free before the upgrade", "12 12", caught, lost)
+
+	g = start(listed)
+	g.plug(cableAt(1), lockAt(0)).access()
+	g.restart(as040)
+	g.want("swapped before the upgrade", "12 12", caught, lost)
+
+	g = start(listed)
+	g.plug(meterAt(0), lockAt(1)).access()
+	g.restart(as040)
+	g.want("replaced before the upgrade", "123 12")
+
+	g = start(openTTY(0, "switch"))
+	g.plug(cableAt(1), lockAt(0)).access()
+	g.restart(as040, func(c *Config) { c.TTYRulesLost = true })
+	g.want("damaged", "12 12", caught)
+}
+
+func TestTTYRuleForgetsOnlyOldBoards(t *testing.T) {
+	g := withGuest(t, openTTY(0, "switch"))
+	g.plug(cableAt(0), lockAt(1)).access()
+	for n := range 3 * maxSticks {
+		g.ttyGuard.sticks = append(g.ttyGuard.sticks, knownStick{ID: profile.Match{Serial: fmt.Sprint("BOARD", n)}})
+	}
+	g.plug(cableAt(0)).access()
+	g.plug(cableAt(1), lockAt(0)).want("swapped", "12 12", caught)
+	if n := len(g.ttyGuard.saved().Sticks); n != 2*maxSticks {
+		t.Errorf("%d sticks are stored", n)
+	}
+}
+
+// TestGuestGetsOnlyItsCable renumbers, unplugs and restarts at random.
+func TestGuestGetsOnlyItsCable(t *testing.T) {
+	for seed := range seeds.Few(t, 40) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		g := withGuest(t, []profile.Rule{openTTY(0, ""), openTTY(0, "switch"), allowing(byTTY(0), "switch", 1, 3)}[random.IntN(3)])
+		g.policy.Publish = []profile.Publish{profile.PublishAll, profile.PublishListed}[random.IntN(2)]
+		sticks := list(cableAt(0), lockAt(1), meterAt(2), stickAt("", 3, "1-5"))
+		g.plug(sticks...).access()
+		for step := range 25 {
+			if random.IntN(2) == 0 {
+				g.restart()
+			}
+			g.here = nil
+			for tty, i := range random.Perm(len(sticks))[:1+random.IntN(len(sticks))] {
+				g.here = append(g.here, stickAt(sticks[i].Hardware.Serial, tty, sticks[i].Hardware.Port))
+			}
+			for i, access := range g.access() {
+				if strings.Contains(access, "3") != (g.here[i] == cableAt(0)) {
+					t.Fatalf("seed %d, step %d: %q may open %+v", seed, step, access, g.here[i])
+				}
+			}
+		}
+	}
+}
