@@ -30,5 +30,6 @@
 //
 // A profile whose name is a kind, such as "zwave", needs no Match. It is used if a rule
 // gives that kind and nothing else is known of the device: a radio behind a bridge chip,
-// or one that is not on USB.
+// or one that is not on USB. A radio kind also overrides a detected profile of a different kind,
+// except for its line settings, DTR, RTS and recipes.
 package profile

@@ -68,17 +68,21 @@ func (v *inventory) ruleFor(c profile.Candidate) int {
 func ruleKey(rule int) string { return fmt.Sprintf("devices.rules[%d]", rule) }
 
 // profileFor returns the profile for c, and false if there is none. The rule may name a profile, or
-// "none". If no profile matches the device itself, that of the rule's kind is used.
+// "none". If no profile matches the device itself, that of the rule's kind is used. The same applies to a
+// radio kind that differs from the detected one: the stick has different firmware.
 func (v *inventory) profileFor(chosen profile.Rule, c profile.Candidate) (profile.Profile, bool) {
 	switch chosen.Profile {
 	case profile.ProfileNone:
 		return profile.Profile{}, false
 	case "":
 		known, ok := profile.Find(v.policy.Profiles, c)
-		if !ok || known.Generic {
-			if of, has := profile.OfKind(v.policy.Profiles, chosen.Kind); has {
-				return of, true
-			}
+		ofKind, hasKind := profile.OfKind(v.policy.Profiles, chosen.Kind)
+		switch {
+		case !hasKind:
+		case !ok || known.Generic:
+			return ofKind, true
+		case chosen.Kind != known.Kind && slices.Contains(radioKinds, chosen.Kind):
+			return withWiringOf(known, ofKind), true
 		}
 		return known, ok
 	}
@@ -88,6 +92,13 @@ func (v *inventory) profileFor(chosen profile.Rule, c profile.Candidate) (profil
 		return profile.Profile{}, false
 	}
 	return v.policy.Profiles[at], true
+}
+
+// withWiringOf returns p with the settings that depend on the detected hardware and not on its protocol.
+func withWiringOf(detected, p profile.Profile) profile.Profile {
+	p.Line = cmp.Or(detected.Line, p.Line)
+	p.DTR, p.RTS, p.Pulse, p.Recipes = detected.DTR, detected.RTS, detected.Pulse, detected.Recipes
+	return p
 }
 
 // Why a port is not published while Config.OnlyKnown holds, and what to do about it.

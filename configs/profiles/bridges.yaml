@@ -35,6 +35,7 @@ profiles:
       - {vid: "1a86", pid: "55d4"}
       - {vid: "1a86", pid: "7523"}
       - {driver: ch341}
+      - {driver: ch341-uart}
     kind: serial
     generic: true
     recipes: {bootloader: esp-bootloader, run: esp-run}

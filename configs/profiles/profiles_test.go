@@ -103,6 +103,8 @@ func TestFind(t *testing.T) {
 		{"10c4", "ea60", "SONOFF ZWave Dongle-PZG23", "SONOFF", "00", "cp210x", "sonoff-pzg23"},
 		{"10c4", "ea60", "SMLIGHT SLZB-06M", "SMLIGHT", "00", "cp210x", "slzb-06m"},
 		{"1a86", "55d4", "800 Z-Wave Stick", "Zooz", "00", "cdc_acm", "zooz-800"},
+		{"10c4", "ea60", "Zooz ZST10 700 Z-Wave Stick", "Silicon Labs", "00", "cp210x", "zooz-700"},
+		{"1a86", "5523", "", "", "00", "ch341-uart", "ch34x"},
 		{"10c4", "ffff", "something", "", "00", "cp210x", "cp210x"},
 		{"1a86", "55d4", "SONOFF Zigbee 3.0 USB Dongle Plus V2", "ITEAD", "00", "cdc_acm", "sonoff-dongle-e"},
 		{"1a86", "55d4", "USB Single Serial", "", "00", "cdc_acm", "ch34x"},

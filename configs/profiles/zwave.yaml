@@ -35,6 +35,17 @@ profiles:
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
       - https://github.com/NabuCasa/zwave-esp-bridge/pull/20
       - https://github.com/zwave-js/zwave-js/pull/9118
+  - name: zooz-700
+    title: Zooz ZST10 700 Z-Wave Stick
+    match: [{vid: "10c4", pid: "ea60", product: "zst10 700"}]
+    kind: zwave
+    always_answers: true
+    line: 115200n81
+    max_stale: 1500ms
+    busy: kick
+    sources:
+      - https://github.com/home-assistant/core/pull/54986
+    notes: Early ones have the serial number 0001, so only the USB port tells two of them apart.
   - name: zooz-800
     title: Zooz 800 Z-Wave Stick (ZST39)
     match: [{vid: "1a86", pid: "55d4", product: "800 z-wave stick"}]
