@@ -55,6 +55,11 @@ type Config struct {
 	// OnNames is called with all named sticks when one has changed, to save them. Default: a
 	// restart forgets them.
 	OnNames func([]Named)
+	// USBBuses are those that the last process saved with OnUSBBuses.
+	USBBuses []USBBus
+	// OnUSBBuses is called with all known buses when they have changed, to save them. Default: after a
+	// restart, port paths have the kernel's bus numbers.
+	OnUSBBuses func([]USBBus)
 	// OnChoices is called with Policy.Choices when they have changed, to save them. Default: a
 	// restart forgets them.
 	OnChoices func([]profile.Choice)
@@ -88,7 +93,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-func (c Config) withDefaults() Config {
+func (c Config) withDefaults(system *discovery) Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -101,7 +106,7 @@ func (c Config) withDefaults() Config {
 	if c.WhyNoDial == nil {
 		c.WhyNoDial = func(context.Context) problem.Problem { return problem.Problem{} }
 	}
-	c.Ports = c.Ports.withDefaults(c.Logger, c.OwnAddresses)
+	c.Ports = c.Ports.withDefaults(c.Logger, c.OwnAddresses, system)
 	c.OnlyAsked = c.OnlyAsked && c.Ports.WhyUsersUnseen() != ""
 	if c.OnRestrictions == nil {
 		c.OnRestrictions = func([]Restriction) {}

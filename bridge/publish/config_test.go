@@ -9,8 +9,8 @@ import (
 // TestConfigDefaults fails for a new field of Config without a default. A field whose zero
 // value is the default is listed here.
 func TestConfigDefaults(t *testing.T) {
-	zeroIsDefault := []string{"Policy", "Names", "OnlyKnown", "OnlyAsked", "Restrictions", "RestrictionsLost", "TTYRules", "TTYRulesLost", "Handovers", "OnHandovers", "AfterCrash", "Histories", "PollInterval"}
-	config := Config{}.withDefaults()
+	zeroIsDefault := []string{"Policy", "Names", "USBBuses", "OnUSBBuses", "OnlyKnown", "OnlyAsked", "Restrictions", "RestrictionsLost", "TTYRules", "TTYRulesLost", "Handovers", "OnHandovers", "AfterCrash", "Histories", "PollInterval"}
+	config := Config{}.withDefaults(new(discovery))
 	for _, v := range []reflect.Value{reflect.ValueOf(config), reflect.ValueOf(config.Ports)} {
 		for i := range v.NumField() {
 			name := v.Type().Field(i).Name

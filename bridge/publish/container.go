@@ -14,6 +14,9 @@ const SkipNotInDev = "no node"
 
 // whyNotInDev returns why a port is missing in /dev, and how to get it there.
 func whyNotInDev(path string) (why, next string) {
+	if name, isTaken := strings.CutPrefix(path, "/sys/class/tty/"); isTaken {
+		return "the host's " + name + " has no node here, and /dev/" + name + " is a different device", "to use both, give this one to the container under a different name in /dev"
+	}
 	switch container() {
 	case "":
 		return "the kernel has it, but " + path + " is missing", "mount devtmpfs at /dev, or start udev"

@@ -16,6 +16,9 @@
 // another, it counts as the same stick only within the hold time, and only if no other
 // stick of that model has come or gone.
 //
+// Port paths keep their bus numbers across boots (bus_numbers.go). A device node belongs to the stick with
+// its device number, whatever its name (discovery.go).
+//
 // Several ttys on one USB interface are several sticks; identity.go says how they differ.
 //
 // A bootloader counts as the board that was last in its USB port, if the board's profile lists it (bootloader.go).

@@ -3,23 +3,25 @@ package publish
 import (
 	"testing"
 
+	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/registry"
 )
 
 // TestDisplacedHere uses the ports of the machine that runs the test. It opens none.
 func TestDisplacedHere(t *testing.T) {
-	here, err := discoverPorts()
+	system := newDiscovery(port.ThisHost(), Config{})
+	here, err := system.list()
 	if err != nil {
 		t.Fatal(err)
 	}
 	var ports Ports
 	stick := profile.Candidate{Path: "/dev/ttyNone", Hardware: registry.Hardware{VID: "1209", PID: "0001", Serial: "ELSEWHERE"}}
-	if ports.isDisplaced(stick) {
+	if ports.isDisplaced(system, stick) {
 		t.Error("a stick is displaced from a path without a port")
 	}
 	for _, present := range here {
-		if stick.Path = present.Path; !ports.isDisplaced(stick) || ports.isDisplaced(present) {
+		if stick.Path = present.Path; !ports.isDisplaced(system, stick) || ports.isDisplaced(system, present) {
 			t.Errorf("%+v must displace a stick from its path, and not itself", present)
 		}
 	}

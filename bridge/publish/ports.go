@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"net"
+	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -28,6 +29,10 @@ import (
 // none of them.
 func (p *Publisher) Ports() []client.SerialPort {
 	here, _ := p.ports()
+	if p.system != nil {
+		here = append(here, p.system.withoutTTY()...)
+		sortPorts(here)
+	}
 	return here
 }
 
@@ -73,9 +78,14 @@ func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 }
 
 // LocalPorts lists the serial ports of this machine if no agent runs here. It opens none of them.
-func LocalPorts() ([]client.SerialPort, error) {
-	found, err := discoverPorts()
-	var all []client.SerialPort
+func LocalPorts() ([]client.SerialPort, error) { return LocalPortsWith(Config{}) }
+
+// LocalPortsWith is LocalPorts with the bus numbers of config.USBBuses. It also lists the sticks
+// without a tty that config.Policy knows.
+func LocalPortsWith(config Config) ([]client.SerialPort, error) {
+	system := newDiscovery(port.ThisHost(), config)
+	found, err := system.list()
+	all := system.withoutTTY()
 	for _, c := range found {
 		one := client.SerialPort{Candidate: c}
 		if one.Why, one.Next = whyNever(c); one.Why == "" {
@@ -252,7 +262,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 func whyNever(c profile.Candidate) (why, next string) {
 	switch c.Skip {
 	case string(port.SkipConsole):
-		return "the kernel writes its messages there", "remove console=" + filepath.Base(c.Path) + " from the kernel's command line"
+		return "the kernel writes its messages there", consoleAdvice(c, "/sys/firmware/devicetree/base/model")
 	case string(port.SkipNoHardware):
 		return "there is no hardware behind it", ""
 	case string(port.SkipVirtual):
@@ -261,6 +271,16 @@ func whyNever(c profile.Candidate) (why, next string) {
 		return whyNotInDev(c.Path)
 	}
 	return "", ""
+}
+
+// consoleAdvice says how to take the kernel's console off a port. modelFile has the name of the board.
+func consoleAdvice(c profile.Candidate, modelFile string) string {
+	option := "console=" + filepath.Base(c.Path)
+	model, _ := os.ReadFile(modelFile)
+	if strings.HasPrefix(string(model), "Raspberry Pi") { // its firmware replaces serial0 with the tty's name
+		return "remove console=serial0 (or " + option + ") and its baud rate from cmdline.txt on the boot partition, then reboot"
+	}
+	return "remove " + option + " from the kernel's command line"
 }
 
 // whyNot returns why a port is not published, and what to do about it. by is SerialPort.By.
@@ -346,6 +366,9 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 			c = s.Candidate
 		}
 	}
+	if c.Path == "" && !v.config.Ports.Exists(path) {
+		c = portWithShortPath(v.here, what)
+	}
 	for _, absent := range v.notInDev {
 		if path == absent.Path {
 			c = absent
@@ -368,6 +391,16 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 		return c, client.Errorf(client.Refused, next, "%s %s: %s", verb, c.Path, why)
 	}
 	return c, nil
+}
+
+// portWithShortPath returns the only port that messages call name, such as a container's node in
+// /dev/serial/by-id. The result is zero if there are none or several.
+func portWithShortPath(ports []profile.Candidate, name string) profile.Candidate {
+	ports = slices.DeleteFunc(slices.Clone(ports), func(c profile.Candidate) bool { return c.ShortPath() != name })
+	if len(ports) != 1 {
+		return profile.Candidate{}
+	}
+	return ports[0]
 }
 
 // unpublish replaces the choices for a port by one that says "unpublished"; others are the

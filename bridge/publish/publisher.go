@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -32,6 +33,7 @@ type Publisher struct {
 	savedRestrictions []Restriction    // as OnRestrictions last got them; only Run uses it
 	savedTTYRules     TTYRules         // as OnTTYRules last got them; only Run uses it
 
+	system       *discovery // nil if Config.Ports has its own Discover
 	pendingOpens pendingOpens
 	pace         pace // limits calls of OnDevices; only Run uses it
 
@@ -47,9 +49,12 @@ type Publisher struct {
 }
 
 // New returns a Publisher, which does nothing until Run.
-func New(config Config) *Publisher {
-	isDisplaced := config.Ports.isDisplaced // before Discover has its default, which reads all ports
-	config = config.withDefaults()
+func New(config Config) *Publisher { return newOnHost(port.ThisHost(), config) }
+
+func newOnHost(host port.Host, config Config) *Publisher {
+	system, given := newDiscovery(host, config), config.Ports // before Discover has its default, which reads all ports
+	isDisplaced := func(stick profile.Candidate) bool { return given.isDisplaced(system, stick) }
+	config = config.withDefaults(system)
 	config.Handovers = maps.Clone(config.Handovers)
 	p := &Publisher{
 		config: config, log: config.Logger,
@@ -60,6 +65,10 @@ func New(config Config) *Publisher {
 		savedChoices:      config.Policy.Choices,
 		savedRestrictions: config.Restrictions,
 		savedTTYRules:     config.TTYRules,
+	}
+	system.policy = p.currentPolicy
+	if given.Discover == nil {
+		p.system = system
 	}
 	p.histories = newHistoryOwners(config.Histories, p.inventory)
 	p.deviceConfig = device.Config{
@@ -274,6 +283,12 @@ func (p *Publisher) nameDue() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.nextName
+}
+
+func (p *Publisher) currentPolicy() profile.Policy {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.inventory.policy.Clone()
 }
 
 func (p *Publisher) rulePaths() []string {

@@ -34,7 +34,6 @@ func watchPaths(ctx context.Context, paths []string, changed func()) error {
 // errNoPlace is why a port without a known place on USB cannot be replugged.
 var errNoPlace = ErrNotUSB
 
-func replugUSB(place, ids string) (switched bool, err error) { return port.USB{}.Replug(place, ids) }
-
-// portsAt returns the port at a path, if there is one.
-func portsAt(path string) []port.Candidate { return port.DiscoverAt("/sys", path) }
+func replugUSB(host port.Host, place, ids string) (switched bool, err error) {
+	return port.USB{Sysfs: host.Sysfs}.Replug(place, ids)
+}

@@ -52,10 +52,4 @@ type needsLinux struct{}
 func (needsLinux) Error() string { return "only a host with Linux can replug a stick" }
 func (needsLinux) Unwrap() error { return ErrNotUSB }
 
-func replugUSB(string, string) (switched bool, err error) { return false, errNoPlace }
-
-// portsAt returns the port at a path, if there is one.
-func portsAt(path string) []port.Candidate {
-	listed, _ := port.List() // the Publisher reports the error of its own list
-	return slices.DeleteFunc(listed, func(c port.Candidate) bool { return c.Path != path })
-}
+func replugUSB(port.Host, string, string) (switched bool, err error) { return false, errNoPlace }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/ser2net"
@@ -54,7 +53,7 @@ func (a *app) importCommand() *cobra.Command {
 		} else if err != nil {
 			config = configs.Default()
 		}
-		imported, err := readSer2net(c.Context(), path, config.Node.Name)
+		imported, err := readSer2net(c.Context(), path, config)
 		if err != nil {
 			return fmt.Errorf("import %q: %w", path, err)
 		}
@@ -65,7 +64,7 @@ func (a *app) importCommand() *cobra.Command {
 		case !imported.HasAttachments():
 			a.note("the file has no connection that can be added")
 		case *write:
-			ports, _ := publish.LocalPorts() // after an error the list has the ports found before it
+			ports, _ := localPorts(config) // after an error the list has the ports found before it
 			if err = checkOldRules(config, ports, &imported); err == nil {
 				err = a.writeImport(imported)
 			}
@@ -122,13 +121,13 @@ func findSer2net(args []string) (string, error) {
 }
 
 // readSer2net returns when ctx ends, also while the file is a pipe or a terminal that blocks.
-func readSer2net(ctx context.Context, path, node string) (ser2net.Import, error) {
+func readSer2net(ctx context.Context, path string, config configs.Config) (ser2net.Import, error) {
 	var imported ser2net.Import
 	done := make(chan error, 1)
 	go func() {
-		ports, _ := publish.LocalPorts() // after an error the list has the ports found before it
+		ports, _ := localPorts(config) // after an error the list has the ports found before it
 		var err error
-		imported, err = ser2net.ReadFile(ctx, path, node, matcher(ports))
+		imported, err = ser2net.ReadFile(ctx, path, config.Node.Name, matcher(ports))
 		done <- err
 	}()
 	select {

@@ -13,9 +13,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/configs/profiles"
 	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -28,7 +30,7 @@ func (a *app) portsCommand() *cobra.Command {
 			answer := client.PortsAnswer{API: client.Version, Ports: ports}
 			if errors.Is(err, client.ErrNoAgent) || errors.Is(err, client.Refused) {
 				answer.Unasked = err.Error()
-				answer.Ports, err = publish.LocalPorts()
+				answer.Ports, err = localPorts(configOrDefault(a))
 			} else if err == nil {
 				var failure error
 				if answer.Gateways, failure = c.Gateways(ctx); failure != nil {
@@ -46,6 +48,25 @@ func (a *app) portsCommand() *cobra.Command {
 		"It also lists the gateways that announce themselves by mDNS, unless mesh.lan is off or --watch is given. None of " +
 		"them is published until you publish it."
 	return c
+}
+
+// configOrDefault returns the default configuration if this user cannot load the host's.
+func configOrDefault(a *app) configs.Config {
+	defer a.mustCleanUp.Store(a.mustCleanUp.Swap(false)) // the file may be a named pipe
+	config, err := configs.Load(a.configPath)
+	if err != nil {
+		return configs.Default()
+	}
+	return config
+}
+
+// localPorts lists the ports without asking the agent, but with its bus numbers, which rules must use.
+func localPorts(config configs.Config) ([]client.SerialPort, error) {
+	known, err := profiles.Embedded()
+	if err != nil {
+		return nil, err
+	}
+	return publish.LocalPortsWith(publish.Config{Policy: profile.Policy{Profiles: known}, USBBuses: owner.StoredUSBBuses(config.Node.StateDir)})
 }
 
 func (a *app) publishCommand() *cobra.Command {

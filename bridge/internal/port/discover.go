@@ -19,6 +19,8 @@ const (
 	SkipConsole    Skip = "console"     // the kernel writes its messages there
 	SkipNoHardware Skip = "no hardware" // a placeholder of the 8250 driver without a chip
 	SkipVirtual    Skip = "virtual"     // an agent plays it, for "attach --usb"
+	SkipNoNode     Skip = "no node"     // it has no device node; Path is in sysfs if a different device has its name in /dev
+	SkipNoTTY      Skip = "no tty"      // see Unbound
 )
 
 // Candidate is a serial port that the kernel knows. Control characters are removed from
@@ -26,6 +28,8 @@ const (
 type Candidate struct {
 	Path         string // "/dev/ttyUSB0"
 	Name         string // "ttyUSB0", the kernel's name
+	Number       string // device number, "188:0"
+	IsRenamed    bool   // Path is not the kernel's name for the node
 	VID, PID     string // USB IDs, four lower-case hexadecimal digits; empty: not on USB
 	Serial       string // USB serial number
 	Manufacturer string
@@ -55,13 +59,6 @@ func Discover(sysfsRoot string) ([]Candidate, error) {
 		}
 	}
 	return nil, fmt.Errorf("list serial ports: %w", err)
-}
-
-// DiscoverAt is Discover for the one tty at a path in /dev. It reads nothing of other ports, so it
-// does not wait while a driver probes another stick.
-func DiscoverAt(sysfsRoot, path string) []Candidate {
-	name := strings.ReplaceAll(strings.TrimPrefix(path, "/dev/"), "/", "!") // as the kernel spells it in sysfs
-	return candidates(filepath.Join(sysfsRoot, "class", "tty"), []string{name})
 }
 
 // maxListings bounds how often Discover begins again because ttys have come or gone meanwhile.
@@ -106,7 +103,7 @@ func candidate(dir, name string) (Candidate, bool) {
 	if err != nil {
 		return Candidate{}, false // virtual, or gone
 	}
-	c := Candidate{Name: name, Path: "/dev/" + name, PortNumber: attribute(device, "port_number")}
+	c := Candidate{Name: name, Path: "/dev/" + name, Number: attribute(tty, "dev"), PortNumber: attribute(device, "port_number")}
 	for line := range strings.Lines(attribute(tty, "uevent")) {
 		if node, ok := strings.CutPrefix(strings.TrimSpace(line), "DEVNAME="); ok {
 			c.Path = "/dev/" + node
@@ -129,12 +126,7 @@ func candidate(dir, name string) (Candidate, bool) {
 			continue
 		}
 		attribute(up, "bConfigurationValue") // the kernel holds this read back while a driver probes the device
-		c.PID = attribute(up, "idProduct")
-		c.Release = attribute(up, "bcdDevice")
-		c.Serial = attribute(up, "serial")
-		c.Manufacturer = attribute(up, "manufacturer")
-		c.Product = attribute(up, "product")
-		c.PortPath = filepath.Base(up)
+		c.readUSB(up)
 	}
 	// The controller does not tell: real sticks of other machines are on vhci-hcd too.
 	if ftdi.IsVirtual(c.VID, c.PID, c.Manufacturer, c.Serial) {
@@ -143,6 +135,16 @@ func candidate(dir, name string) (Candidate, bool) {
 	// While a stick is pulled out, the kernel removes the interface's attributes before
 	// the tty. Without them the stick would look like another one, so it is left out.
 	return c, c.VID == "" || c.Interface != ""
+}
+
+// readUSB fills in the attributes of the USB device with this directory in sysfs, except its VID.
+func (c *Candidate) readUSB(device string) {
+	c.PID = attribute(device, "idProduct")
+	c.Release = attribute(device, "bcdDevice")
+	c.Serial = attribute(device, "serial")
+	c.Manufacturer = attribute(device, "manufacturer")
+	c.Product = attribute(device, "product")
+	c.PortPath = filepath.Base(device)
 }
 
 func isTop(dir string) bool {

@@ -159,28 +159,6 @@ func TestDiscover(t *testing.T) {
 	}
 }
 
-func TestDiscoverAt(t *testing.T) {
-	root := sysfs(t, machine+`
-class/tty/usb!tty0 -> devices/usb1/1-5/1-5:1.0/tty/usb!tty0
-devices/usb1/1-5/1-5:1.0/tty/usb!tty0/uevent = DEVNAME=usb/tty0
-devices/usb1/1-5/1-5:1.0/tty/usb!tty0/device -> devices/usb1/1-5/1-5:1.0
-`)
-	all, err := port.Discover(root)
-	if err != nil || len(all) != 10 {
-		t.Fatalf("Discover gives %+v, %v; want 10 ports", all, err)
-	}
-	for _, want := range all {
-		if have := port.DiscoverAt(root, want.Path); !slices.Equal(have, []port.Candidate{want}) {
-			t.Errorf("at %s is %+v, want %+v", want.Path, have, want)
-		}
-	}
-	for _, path := range []string{"/dev/ttyUSB1", "/dev/ttyUSB97", "/dev/ttyUSB99", "/dev/tty0", "/tmp/ttyUSB0", ""} {
-		if have := port.DiscoverAt(root, path); len(have) != 0 {
-			t.Errorf("at %q is %+v, want no port", path, have)
-		}
-	}
-}
-
 func TestDiscoverWithoutTTYs(t *testing.T) {
 	if _, err := port.Discover(t.TempDir()); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Discover of no sysfs = %v", err)

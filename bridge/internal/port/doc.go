@@ -7,7 +7,8 @@
 // # Discovery
 //
 // Discover reads sysfs and opens nothing: opening a tty raises its DTR and RTS lines,
-// which may reset the device, or disturb a console.
+// which may reset the device, or disturb a console. Host adds the device nodes, the USB buses and
+// the sticks that have no tty.
 //
 // # Two descriptors
 //

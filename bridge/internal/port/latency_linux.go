@@ -27,7 +27,7 @@ func (p *Port) lowLatency(sysfsRoot string) error {
 	if pathErr != nil {
 		return errors.Join(err, pathErr)
 	}
-	timer := filepath.Join(sysfsRoot, "bus", "usb-serial", "devices", filepath.Base(real), "latency_timer")
+	timer := filepath.Join(sysfsRoot, "bus", "usb-serial", "devices", ttyName(sysfsRoot, real, filepath.Base(real)), "latency_timer")
 	if _, statErr := os.Stat(timer); statErr != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
@@ -17,16 +16,6 @@ type file = rawio.File
 func newFile(fd int, name string) (*file, error) { return rawio.NewFile(fd, name) }
 func read(fd uintptr, b []byte) (int, error)     { return rawio.Read(fd, b) }
 func write(fd uintptr, b []byte) (int, error)    { return rawio.Write(fd, b) }
-
-// List returns the serial ports of this host, as Discover does. Without sysfs, for example in a
-// chroot, there are none.
-func List() ([]Candidate, error) {
-	found, err := Discover("/sys")
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	return found, err
-}
 
 // tune does the steps 5 and 6 of the package comment.
 func (p *Port) tune(c Config) error {

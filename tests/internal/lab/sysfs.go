@@ -29,6 +29,13 @@ func (h *Host) withSysfs(program string, args []string) (string, []string) {
 	return "sh", append([]string{"-ec", script, h.sysfs, program}, args...)
 }
 
+// RunWithSysfs runs a command that sees the agent's configuration and Sysfs, and returns its output.
+func (a *Agent) RunWithSysfs(args ...string) (string, error) {
+	program, args := a.host.withSysfs(a.Program, append([]string{"--config", a.config()}, args...))
+	out, err := a.host.Command(a.tb.Context(), program, args...).CombinedOutput()
+	return string(out), err
+}
+
 // SetBoard sets the board's serial number in the device tree, and the two numbers of DMI.
 func (s *Sysfs) SetBoard(number string) {
 	s.tb.Helper()
@@ -40,13 +47,30 @@ func (s *Sysfs) SetBoard(number string) {
 // Plug shows a tty as a USB stick with the IDs 1209:0001, at a port such as "1-2".
 func (s *Sysfs) Plug(tty *TTY, port, serial string) {
 	s.tb.Helper()
+	s.plugAt(tty, port, serial)
+}
+
+// PlugInto is Plug for a stick without a serial number, on the root hub of a named controller. Unplug does not remove it.
+func (s *Sysfs) PlugInto(tty *TTY, controller, port string) {
+	s.tb.Helper()
+	bus, _, _ := strings.Cut(port, "-")
+	hub, links := filepath.Join(controller, "usb"+bus), filepath.Join(s.dir, "bus/usb/devices")
+	s.plugAt(tty, filepath.Join(hub, port), "")
+	if err := errors.Join(os.MkdirAll(links, 0o755), os.Symlink(filepath.Join("../../../devices", hub), filepath.Join(links, "usb"+bus))); err != nil {
+		s.tb.Fatal(err)
+	}
+}
+
+// plugAt adds a stick whose directory is at the path port below /sys/devices.
+func (s *Sysfs) plugAt(tty *TTY, port, serial string) {
+	s.tb.Helper()
 	for name, text := range map[string]string{
 		"idVendor": "1209", "idProduct": "0001", "bcdDevice": "0260", "serial": serial, "manufacturer": "Lab", "product": "Stick",
 		"interface/bInterfaceNumber": "00", "interface/bInterfaceClass": "02", "interface/port_number": "1",
 	} {
 		s.write(filepath.Join("devices", port, name), text)
 	}
-	class := filepath.Join("class/tty", "tty"+port)
+	class := filepath.Join("class/tty", "tty"+filepath.Base(port))
 	s.write(filepath.Join(class, "uevent"), "DEVNAME="+strings.TrimPrefix(tty.Path, "/dev/"))
 	if err := os.Symlink(filepath.Join("../../../devices", port, "interface"), filepath.Join(s.dir, class, "device")); err != nil {
 		s.tb.Fatal(err)

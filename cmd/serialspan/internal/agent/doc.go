@@ -32,6 +32,7 @@
 //	            cluster.secret             a copy, if the secret's own file cannot be written
 //	events      events-v1                  events
 //	owner       names.json                 the names of this machine's own sticks
+//	            usb-buses.json             the bus number of each USB root hub
 //	            published.json             ports published and unpublished by command
 //	            published-options.json     their options that 0.2.0 lacks
 //	            restrictions.json          rules with allow, and the sticks that they have matched

@@ -8,7 +8,7 @@
 //	standby.go         connects package standby, for gateways that several hosts can dial
 //	copy.go            keeps a cloned disk away from gateways
 //	problems.go        devices that should be published and are not
-//	zigbee_state.go, history_dir.go, bus_mark.go    other files in the state directory
+//	zigbee_state.go, history_dir.go, bus_mark.go, usb_buses.go    other files in the state directory
 //
 // Owner.Run owns all goroutines.
 package owner
@@ -69,6 +69,7 @@ type Owner struct {
 	began              time.Time
 
 	names        *state.File[[]publish.Named]
+	usbBuses     *state.File[[]publish.USBBus]
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
 	access       state.AnyFile // whether the configuration restricts access
@@ -90,6 +91,7 @@ func Open(config Config) *Owner {
 	}
 	o.openStandby()
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
+	o.usbBuses = state.Open[[]publish.USBBus](dir, usbBusesFile, "sticks without a unique serial number may lose or swap their names", log)
 	o.choices = openChoiceFiles(dir, log)
 	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
 	o.access = o.settings.OpenState(dir, o.restrictions.Get().hasRestrictingRule())
@@ -109,6 +111,8 @@ func Open(config Config) *Owner {
 		Names:        o.names.Get(),
 		OnlyKnown:    c.Board.IsOther(),
 		OnNames:      o.keepOwnNames,
+		USBBuses:     o.usbBuses.Get(),
+		OnUSBBuses:   o.keepUSBBuses,
 		OnChoices:    o.choices.put,
 		Handovers:    o.zigbee.take(),
 		AfterCrash:   mayHaveCrashed,
@@ -218,5 +222,5 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 
 // Files returns the state files of this part.
 func (o *Owner) Files() []state.AnyFile {
-	return []state.AnyFile{o.names, o.choices.plain, o.choices.options, o.restrictions, o.access, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
+	return []state.AnyFile{o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.access, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
 }

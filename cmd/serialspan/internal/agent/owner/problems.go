@@ -63,6 +63,8 @@ func (o *Owner) ruleProblems() []problem.Problem {
 		switch {
 		case at < 0:
 			all = append(all, problem.Newf(problem.RuleUnmatched, place, "no serial port matches it, so there is no device %q; plug the stick in, or correct the rule: `serialspan ports` lists the IDs", rule.Name).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+		case ports[at].Skip == publish.SkipNoTTY:
+			all = append(all, problem.Newf(problem.RuleUnmatched, place, "the stick for device %q is plugged in, but %s; %s", rule.Name, ports[at].Why, ports[at].Next).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
 		case strings.HasPrefix(ports[at].By, "devices.rules[") && ports[at].By != fmt.Sprintf("devices.rules[%d]", i):
 			all = append(all, problem.Newf(problem.RuleShadowed, place, "%s comes first and takes %s, so there is no device %q; put this rule before that one", ports[at].By, ports[at].Path, rule.Name).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
 		}

@@ -261,7 +261,8 @@ func checkDevices(p facts) []Finding {
 		}
 	}
 	for _, one := range p.ports {
-		if one.Why != "" && (one.IsUndecided() || one.Skip == publish.SkipNotInDev) {
+		isMissing := one.Skip == publish.SkipNotInDev || one.Skip == publish.SkipNoTTY
+		if one.Why != "" && (one.IsUndecided() || isMissing) {
 			all = append(all, Finding{What: "port " + filepath.Base(one.Path), Evidence: "not published: " + one.Why, Do: one.Next, Hint: true})
 		}
 	}

@@ -1,0 +1,40 @@
+package publish
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+func TestRadioKindKeepsWiring(t *testing.T) {
+	detected := profile.Profile{
+		Name: "model", Kind: "zigbee", Matches: []profile.Match{{VID: "0403"}}, Radio: "ezsp", Hold: 2 * time.Minute, MaxStaleToDevice: 9 * time.Second,
+		Line: line.Settings{Baud: 460800, DataBits: 8}, DTR: line.DriveOff, RTS: line.DriveOn, Recipes: []profile.Recipe{{Name: "run"}},
+	}
+	thread := profile.Profile{Name: "thread", Kind: "thread", Line: line.Default(), MaxStale: 2 * time.Second}
+	v := newInventory(Config{Policy: profile.Policy{Profiles: []profile.Profile{detected, thread, {Name: "zigbee", Kind: "zigbee"}}}})
+	thread.Line, thread.DTR, thread.RTS, thread.Recipes = detected.Line, line.DriveOff, line.DriveOn, detected.Recipes
+	for kind, want := range map[string]profile.Profile{"thread": thread, "zigbee": detected, "": detected} {
+		if have, _ := v.profileFor(profile.Rule{Kind: kind}, adapter("", "1-1")); !reflect.DeepEqual(have, want) {
+			t.Errorf("kind %q: %+v, want %+v", kind, have, want)
+		}
+	}
+}
+
+func TestConsoleAdvice(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "model")
+	for model, want := range map[string]string{"Raspberry Pi 4 Model B\x00": "remove console=serial0 ", "ODROID-N2\x00": "remove console=ttyS0 "} {
+		if err := os.WriteFile(file, []byte(model), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if have := consoleAdvice(profile.Candidate{Path: "/dev/ttyS0"}, file); !strings.HasPrefix(have, want) {
+			t.Errorf("on %q: %s", model, have)
+		}
+	}
+}
