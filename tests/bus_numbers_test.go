@@ -3,10 +3,14 @@ package tests
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestBusNumbersSwapAtBoot: two identical sticks keep their names, and import writes the port that the agent uses.
@@ -44,4 +48,55 @@ func TestBusNumbersSwapAtBoot(t *testing.T) {
 	if err != nil || paths["boiler"] != boiler.Path || paths["pump"] != pump.Path {
 		t.Errorf("devices %v, %v; want boiler at %s and pump at %s", paths, err, boiler.Path, pump.Path)
 	}
+}
+
+// TestRenumberedBusAndDetachedDriver makes Linux probe two controllers in the opposite order, and then detaches
+// a stick's driver. The stick keeps its port, replug reaches it, and "ports" lists it without a tty.
+func TestRenumberedBusAndDetachedDriver(t *testing.T) {
+	t.Parallel()
+	v := vm.Start(t, vm.Config{
+		Name: "garage", Files: guestFiles(t, lab.NewSecret(t)), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
+		Sticks: []vm.Stick{{ID: "a", Port: "2"}},
+	})
+	edge := startGuestAgent(t, v, "garage", lab.Settings{
+		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"port": "1-2"}, "name": "furnace"}}},
+	})
+	waitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
+	write := func(file, text string) {
+		t.Helper()
+		if err := v.WriteFile("/sys/bus/"+file, []byte(text), 0o200); err != nil {
+			t.Fatal(err)
+		}
+	}
+	controller, err := v.ReadFile("/sys/bus/usb/devices/usb1/serial") // its PCI address
+	if err != nil {
+		t.Fatal(err)
+	}
+	write("pci/drivers/xhci_hcd/unbind", string(controller))
+	write("platform/drivers/vhci_hcd/unbind", "vhci_hcd.0")
+	waitDeviceState(t, edge.Client, "furnace", client.DeviceAway)
+	write("platform/drivers/vhci_hcd/bind", "vhci_hcd.0")
+	write("pci/drivers/xhci_hcd/bind", string(controller))
+	waitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
+
+	const mark = "usb-serial/devices/ttyUSB0/power/control" // a new tty has "auto"
+	write(mark, "on")
+	if _, err := edge.Client.Replug(t.Context(), "furnace"); err != nil {
+		t.Fatal(err)
+	}
+	wait.Until(t, "the stick to return with a new tty", func() bool {
+		text, _ := v.ReadFile("/sys/bus/" + mark)
+		return string(text) == "auto\n"
+	})
+
+	write("usb/drivers/ftdi_sio/unbind", "3-2:1.0")
+	waitDeviceState(t, edge.Client, "furnace", client.DeviceAway)
+	ports, err := edge.Client.Ports(t.Context())
+	isExplained := func(p client.SerialPort) bool {
+		return p.Hardware.Port == "1-2" && strings.Contains(p.Next, "modprobe ftdi_sio")
+	}
+	if err != nil || !slices.ContainsFunc(ports, isExplained) {
+		t.Errorf("ports does not explain the missing tty: %+v, %v", ports, err)
+	}
+	edge.stop(t)
 }
