@@ -12,7 +12,8 @@
 // All clients can read what the device is, but only one at a time has it. Its turn lasts from its
 // open to its close. A turn never takes the device from another user. It can have several sessions,
 // one after another: the client's connection stays open while the device is out of reach, unplugged
-// or moved, however long that takes.
+// or moved, however long that takes. The exception is a Zigbee stick that may have lost power. When it
+// returns, the connection is closed, so that the client sets the stick up again.
 //
 // When Home Assistant sees a Z-Wave stick, it gives the stick to its own Z-Wave JS. So the package
 // hides a stick from Home Assistant while another program uses it, for example through a PTY, and

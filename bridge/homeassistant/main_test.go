@@ -20,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -35,6 +36,7 @@ type bench struct {
 	mu     sync.Mutex
 	seen   homeassistant.DeviceState
 	resets []string
+	path   string // of the device, as the registry has it
 }
 
 // newBench offers one device of the kind.
@@ -43,8 +45,17 @@ func newBench(t *testing.T, config publish.Config, kind string) *bench {
 		World: bridgetest.NewWorld(t, config, bridgetest.Zwave), changes: make(chan struct{}, 1), conns: make(chan net.Conn),
 		seen: homeassistant.DeviceState{Connected: true, Link: homeassistant.Direct, RoundTrip: 1234 * time.Microsecond},
 	}
+	uses := h.Uses(7, 5*time.Second)
+	resolve := uses.Resolve
+	uses.Resolve = func(ctx context.Context, query string) (use.Target, error) {
+		target, err := resolve(ctx, query)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		target.Kind, target.Stick.Path = kind, h.path
+		return target, err
+	}
 	h.server = homeassistant.New(homeassistant.Config{
-		Use: h.Uses(7, 5*time.Second),
+		Use: uses,
 		State: func(string) homeassistant.DeviceState {
 			h.mu.Lock()
 			defer h.mu.Unlock()

@@ -81,7 +81,7 @@ func (t *turn) addLocked(r esphome.Request) {
 	t.waiting += len(r.Data)
 }
 
-// run serves the client until it closes the device, or until the device's node refuses it.
+// run serves the client until it closes the device, the device's node refuses it, or its Zigbee stick restarts.
 func (t *turn) run(ctx context.Context) {
 	d := t.device
 	u, err := t.open(ctx)
@@ -108,9 +108,11 @@ func (t *turn) run(ctx context.Context) {
 			return
 		case errors.Is(err, session.CodeRefused), errors.Is(err, session.CodeRemoved):
 			d.log.Warn("client is disconnected: this host may not use the device any more", "address", t.client.RemoteAddr().String(), "err", err)
-			d.mu.Lock()
-			t.client.closeLocked()
-			d.mu.Unlock()
+			t.disconnect()
+			return
+		case errors.Is(err, use.ErrStickRestarted):
+			d.log.Info("client is disconnected, so that it sets up its Zigbee stick again", "address", t.client.RemoteAddr().String())
+			t.disconnect()
 			return
 		case err != nil:
 			d.log.Info("device is still out of reach; its client stays connected; trying again", "err", err)
@@ -119,6 +121,13 @@ func (t *turn) run(ctx context.Context) {
 			t.do(ctx, u, r)
 		}
 	}
+}
+
+// disconnect closes the client's connection, which ends the turn.
+func (t *turn) disconnect() {
+	t.device.mu.Lock()
+	defer t.device.mu.Unlock()
+	t.client.closeLocked()
 }
 
 // open waits for the device, and returns a use that has a session. The caller holds inUse then. If a
@@ -198,6 +207,9 @@ func (t *turn) begin(ctx context.Context, before uart.Status) *use.Use {
 		config = d.config.Observe(o.Device, config)
 	}
 	u := use.New(&config, d.log, t, d.right, o)
+	if t.use != nil {
+		u.Succeed(t.use)
+	}
 	if o.Assist == session.AssistZigbee && t.use != nil { // the client goes on with the frame numbers of the last use
 		u.Replace(session.ID{})
 	}

@@ -1,6 +1,9 @@
 package homeassistant_test
 
 import (
+	"cmp"
+	"context"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -8,13 +11,17 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 )
+
+// Frames of ASH, the serial protocol of Silicon Labs sticks.
+const rst, rstack, failed = "\x1a\xc0\x38\xbc\x7e", "\x1a\xc1\x02\x0b\x0a\x52\x7e", "\x1a\xc2\x02\x51\xa8\xbd\x7e"
 
 // TestZigbeeAssist: this node acknowledges a command in an outage. The client stays connected after the
 // hold time, and must not go on with its frame numbers then.
 func TestZigbeeAssist(t *testing.T) {
-	const rst, rstack, failed = "\x1a\xc0\x38\xbc\x7e", "\x1a\xc1\x02\x0b\x0a\x52\x7e", "\x1a\xc2\x02\x51\xa8\xbd\x7e"
 	const version, ack1 = "\x00\x42\x21\xa8\x5c\x2c\xa0\x7e", "\x81\x60\x59\x7e"
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, sharedBoard, "zigbee")
@@ -48,4 +55,93 @@ func TestZigbeeAssist(t *testing.T) {
 		write(version)
 		want(failed)
 	})
+}
+
+// staysConnected pings for about that long, and reports whether the server has kept the connection.
+func (g *testClient) staysConnected(length time.Duration) bool {
+	for end := time.Now().Add(length); time.Now().Before(end); {
+		if _, err := g.conn.Write([]byte{0, 0, 7}); err != nil || g.isClosed() {
+			return false
+		}
+	}
+	return true
+}
+
+// TestZigbeeStickLosesPower checks that the client is disconnected when such a stick returns, and not before.
+func TestZigbeeStickLosesPower(t *testing.T) {
+	const hold = 30 * time.Second
+	stick := bridgetest.USB("/dev/ttyACM1", "1209", "0001", "K7Q2M9XA", "1-2")
+	unplug := func(h *bench) (end func()) {
+		h.Unplug()
+		return func() { h.Plug(stick) }
+	}
+	cut := func(h *bench) (end func()) {
+		h.Set(func() { h.Down = true })
+		h.Cut()
+		return func() { h.Set(func() { h.Down = false }) }
+	}
+	for name, c := range map[string]struct {
+		kind, path   string
+		assist       session.Assist
+		fault        func(*bench) func()
+		hold, length time.Duration
+		isClosed     bool
+	}{
+		"short unplug":                    {fault: unplug, length: 3 * time.Second, isClosed: true},
+		"unplug beyond hold":              {fault: unplug, length: hold + 10*time.Second, isClosed: true},
+		"unplug for many holds":           {fault: unplug, length: 5 * hold, isClosed: true},
+		"short unplug beyond hold":        {fault: unplug, hold: 4 * time.Second, length: 5 * time.Second, isClosed: true},
+		"outage within hold":              {fault: cut, length: 20 * time.Second},
+		"outage beyond hold":              {fault: cut, length: 3 * hold, isClosed: true}, // it looks like a power cut
+		"short unplug with the assist":    {assist: session.AssistZigbee, fault: unplug, length: 3 * time.Second},
+		"short unplug of another device":  {kind: "serial", fault: unplug, length: 3 * time.Second},
+		"long unplug of another device":   {kind: "serial", fault: unplug, length: 5 * hold},
+		"outage of a gateway beyond hold": {path: "tcp://esp:23", fault: cut, length: 3 * hold},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				rule := profile.Rule{Match: profile.Match{Path: cmp.Or(c.path, stick.Path)}, Name: "radio", Kind: cmp.Or(c.kind, "zigbee"), Hold: cmp.Or(c.hold, hold)}
+				config := publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}
+				config.Ports.Dial = func(context.Context, string, string) (net.Conn, error) {
+					near, _ := bridgetest.NewStreams(4096)
+					return near, nil
+				}
+				h := newBench(t, config, rule.Kind)
+				defer h.Close()
+				h.mu.Lock()
+				h.path = rule.Match.Path
+				h.mu.Unlock()
+				h.Plug(stick)
+				time.Sleep(15 * time.Second)
+				h.offer(func(o *homeassistant.Offer) { o.Device, o.Assist = "radio", c.assist })
+				open := func() *testClient {
+					zha := h.connect("ZHA")
+					zha.send(144, nil)
+					if have := zha.receive(147); string(have) != opened {
+						t.Fatalf("open: %x", have)
+					}
+					return zha
+				}
+				zha := open()
+				if c.assist == session.AssistZigbee { // a reset switches it on
+					zha.send(140, append([]byte{0x12, byte(len(rst))}, rst...))
+					_, _ = h.Port(stick.Path).FromDevice.Write([]byte(rstack))
+					synctest.Wait()
+				}
+
+				end := c.fault(h)
+				if !zha.staysConnected(c.length) {
+					t.Fatal("the client was disconnected before the device returned")
+				}
+				end()
+				if isClosed := !zha.staysConnected(10 * time.Second); isClosed != c.isClosed {
+					t.Fatalf("disconnected: %v, want %v", isClosed, c.isClosed)
+				}
+				if c.isClosed && !open().staysConnected(2*hold) {
+					t.Error("the client was disconnected again after it had reconnected")
+				}
+				h.Only() // the client has a session
+			})
+		})
+	}
 }

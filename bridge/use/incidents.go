@@ -158,7 +158,7 @@ func isSilence(err error) bool {
 func isVague(err error) bool {
 	_, isMissing := errors.AsType[*TargetError](err)
 	_, isSaved := err.(savedCause)
-	return !isMissing && !isSaved && !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol) && !errors.Is(err, errStickStarted)
+	return !isMissing && !isSaved && !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol) && !errors.Is(err, ErrStickRestarted)
 }
 
 // recoveryTime is how long a host that has stood still may need to reach its members again.
@@ -216,7 +216,8 @@ func (r *reporter) ended(err error, isHungUp bool) {
 		r.mu.Unlock()
 	}
 	i, what := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}, "was hung up"
-	if r.way == "esphome" || r.way == session.ModbusKind { // their clients stay connected
+	staysConnected := r.way == session.ModbusKind || r.way == "esphome" && !errors.Is(err, ErrStickRestarted)
+	if staysConnected {
 		i.Kind, what = incident.Outage, "lost its session"
 	}
 	hasClosed := r.hasClosed.Load()

@@ -217,7 +217,9 @@ func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 		s.use.assist.apply(c)
 	}
 	s.Sink.Apply(ctx, c)
-	if c.Kind == session.KindPort && c.Bits != session.PortAway { // after the gap, which a hang-up would hide
+	if c.Kind == session.KindPort && c.Bits == session.PortAway {
+		s.use.power.away()
+	} else if c.Kind == session.KindPort { // after the gap, which a hang-up would hide
 		s.use.power.back()
 	}
 }

@@ -196,7 +196,7 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 	workers.Go(func() {
 		defer close(u.done)
 		err := u.run(ctx)
-		u.reportEnd(err, ctx.Err() == nil || err == errStickStarted)
+		u.reportEnd(err, ctx.Err() == nil || err == ErrStickRestarted)
 		if errors.Is(err, errHoldOver) && u.reporter.hasClosed.Load() && u.HadSession() {
 			err = ErrLocalClosed // there is nobody to hang up
 		}

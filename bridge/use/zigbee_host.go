@@ -2,7 +2,6 @@ package use
 
 import (
 	"cmp"
-	"errors"
 	"sync"
 	"time"
 
@@ -11,7 +10,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // zigbeeHost ends ASH for a Zigbee program on the program's node: it runs an ash.Near. The caller of
@@ -241,75 +239,4 @@ func (h *zigbeeHost) restore(from *SavedZigbee) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.near, h.began, h.refused = near, time.Now().Add(-now), from.Refused
-}
-
-// shortestReboot is less than a host needs to reboot, and more than its agent needs to restart.
-const shortestReboot = 10 * time.Second
-
-var errStickStarted = errors.New("the Zigbee stick may have been without power, so its program must set it up again")
-
-// zigbeePower hangs up the program of a Zigbee stick that may have lost its power, as a cable does. Such a
-// stick has left its network and reports nothing, and a program whose port stays open never learns of that.
-// An assist that is on makes the program reset the stick instead. A gateway's stick has its own power.
-//
-// It is safe for concurrent use. mu is taken before the locks of the assist and the use.
-type zigbeePower struct {
-	use *Use
-
-	mu      sync.Mutex
-	isKnown bool // the registry has told the device's kind
-	isStick bool
-	isDue   bool            // the device may have lost its power while its kind was not known, or the use was suspended
-	owner   identity.NodeID // of the last session; zero: not known
-}
-
-// found takes what the registry says about the device.
-func (z *zigbeePower) found(t Target) {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	z.isKnown, z.isStick = true, t.isZigbeeStick()
-	if z.isDue {
-		z.isDue = false
-		z.lost()
-	}
-}
-
-// accepted takes each ACCEPT, with the length of the outage that it ends. isNext: a session follows a lost one.
-func (z *zigbeePower) accepted(owner identity.NodeID, isNext bool, outage time.Duration) {
-	z.mu.Lock()
-	hasMoved := !z.owner.IsZero() && z.owner != owner
-	z.owner = owner
-	z.mu.Unlock()
-	if isNext && (hasMoved || outage >= shortestReboot) {
-		z.back()
-	}
-}
-
-// back says that a device which may have lost its power is usable again.
-func (z *zigbeePower) back() {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	if z.isDue = !z.isKnown || z.use.IsSuspended(); !z.isDue {
-		z.lost()
-	}
-}
-
-// save returns what the next process needs.
-func (z *zigbeePower) save() (owner identity.NodeID, isDue bool) {
-	z.mu.Lock()
-	defer z.mu.Unlock()
-	return z.owner, z.isDue
-}
-
-// lost hangs up the program of a Zigbee stick, unless the use is read-only or the assist resets the stick. Call it
-// when a stick that may have lost its power is usable again.
-func (z *zigbeePower) lost() {
-	u := z.use
-	if !z.isStick || u.ReadOnly {
-		return
-	}
-	if h, ok := u.assist.(*zigbeeHost); ok && h.reportsLostStick() {
-		return
-	}
-	u.cancel(errStickStarted)
 }
