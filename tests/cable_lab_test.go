@@ -233,8 +233,9 @@ func (l *cableLab) replug() {
 		l.t.Fatal(err)
 	}
 	l.uart().Unplug()
-	wait.For(l.t, "the owner to miss the device", func() error {
-		r, err := l.owner.Client().Resolve(l.t.Context(), cableDevice)
+	// Otherwise awaitDevice could mistake the consumer's outdated entry for the device's return.
+	wait.For(l.t, "the consumer to miss the device", func() error {
+		r, err := l.consumer.Client().Resolve(l.t.Context(), cableDevice)
 		if err == nil && (r.Device.State == client.DeviceAvailable || r.Device.State == client.DeviceInUse) {
 			return fmt.Errorf("it is %s", r.Device.State)
 		}
