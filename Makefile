@@ -40,7 +40,7 @@ push: ## put the images and the chart of dist/ into REGISTRY=HOST[:PORT][/OWNER]
 publish: push ## push, and make the GitHub release TAG=v1.2.3 of dist/
 	@gh release create '$(TAG)' --verify-tag --title 'SerialSpan $(TAG:v%=%)' --notes-file dist/RELEASE_NOTES.md dist/*
 
-gate: ## what CI runs: lint, test, and test-change or for a release most of test-all; no test may skip
+gate: ## what CI runs: lint, test and test-change; no test may skip
 	@./.ci/run
 
 test: ## the tests that need Go alone

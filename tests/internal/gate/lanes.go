@@ -100,7 +100,7 @@ func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
 		}
 	}
 	virtual, others := splitUnits(g.units)
-	l.add("builds", narrow("simulated packages", arch, virtual)) // too slow for the gate of a release
+	l.add("builds", narrow("simulated packages", arch, virtual))
 	l.add("units", narrow("other packages", arch, others), kubeTests())
 	return l
 }
