@@ -12,12 +12,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestClonedDisk: a copy of the owner's disk is switched on while a session runs. The consumer runs
-// 0.1.0, which knows nothing of copies, and the copy joins through it.
+// TestClonedDisk: a copy of the owner's disk is switched on while a session runs. The copy joins through
+// the consumer. Outside the quick gate, that runs 0.1.0, which knows nothing of copies.
 func TestClonedDisk(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	before := lab.ProgramOf(t, release010)
+	before := oldestProgramSince(t, release010)
 	network := lab.NewNetwork(t, "server", "laptop", "shed", "copy")
 	secret, radio := lab.NewSecret(t), lab.NewTTY(t)
 	server := lab.StartAgentBy(t, before, network.Host("server"), "server", secret, nil)

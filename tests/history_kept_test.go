@@ -104,20 +104,22 @@ func TestKeptHistory(t *testing.T) {
 	wantHistory(desk, `^serialspan history .*access refused`)
 	wantHistory(edge, said)
 
-	stored, today := read(path), edge.Program
-	edge.Program = lab.ProgramOf(t, release020)
-	restartWith(`"keep_history": true,`, "")
-	wait.For(t, "the device of 0.2.0", func() error {
-		if out := edge.MustRun("devices"); !strings.Contains(out, "router") {
-			return errors.New(out)
+	if isTested(release020) {
+		stored, today := read(path), edge.Program
+		edge.Program = lab.ProgramOf(t, release020)
+		restartWith(`"keep_history": true,`, "")
+		wait.For(t, "the device of 0.2.0", func() error {
+			if out := edge.MustRun("devices"); !strings.Contains(out, "router") {
+				return errors.New(out)
+			}
+			return nil
+		})
+		if out := edge.MustRun("status"); strings.Contains(out, "state file") || !bytes.Equal(read(path), stored) {
+			t.Errorf("0.2.0 has changed the file, or says:\n%s", out)
 		}
-		return nil
-	})
-	if out := edge.MustRun("status"); strings.Contains(out, "state file") || !bytes.Equal(read(path), stored) {
-		t.Errorf("0.2.0 has changed the file, or says:\n%s", out)
+		edge.Program = today
 	}
-	edge.Program = today
-	restartWith("", "")
+	restartWith(`"keep_history": true,`, "")
 	wantHistory(edge, "^<nil>$")
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("without the key, the file is there: %v", err)

@@ -32,6 +32,10 @@ func TestPromiseMembers(t *testing.T) {
 			play("as the host that takes over", testMembers030, before, now)
 			play("as the host that stops", testMembers030, now, before)
 		}
+		if r.isAtLeast("0.4.0") {
+			play("as the user of a board", testMembers040, before, now)
+			play("as the owner of a board", testMembers040, now, before)
+		}
 	})
 }
 

@@ -55,6 +55,9 @@ func TestPromisePrograms(t *testing.T) {
 	today := loadTree(t, lab.Root(t))
 	surface := today.surface(t)
 	for _, release := range promisedReleases {
+		if !isTested(release.revision) {
+			continue
+		}
 		t.Run(release.version, func(t *testing.T) {
 			released := loadTree(t, promiseExport(t, release.revision))
 			for _, change := range incompatibleChanges(t, released, today) {
@@ -99,7 +102,7 @@ var newPublicPackages = []string{}
 
 func TestArchPublicPackages(t *testing.T) {
 	t.Parallel()
-	list := promised(t, promisedReleases[len(promisedReleases)-1].version)
+	list := promised(t, newestRelease().version)
 	for _, name := range newTree(lab.Root(t), house(t)).public() {
 		if !slices.Contains(list, "package "+name) && !slices.Contains(newPublicPackages, name) {
 			t.Errorf("%s is a new public package: move it below an internal/ folder, or add it to newPublicPackages", name)

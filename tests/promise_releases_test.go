@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"os"
 	"slices"
 	"testing"
 
@@ -16,6 +17,7 @@ const (
 	release010   = "77054bb4fd4d35cf8d7e35ffd07fa80505b8f8e6"
 	release020   = "f50d576c45dce78632134a4606844cffbd450eed"
 	release030   = "b87831bdfb439cb18a3785ff667640dec4c05853"
+	release040   = "40c82635ecc8b20aab48cd223af6154138664f8b"
 )
 
 // promisedRelease is a release whose programs, state and members work with this tree.
@@ -34,6 +36,24 @@ var promisedReleases = []promisedRelease{
 	{"0.3.0", release030, []string{
 		"events-v1", "history/NAME.history", "published-options.json", "restrictions.json", "standby.json", "zigbee.json",
 	}},
+	{"0.4.0", release040, []string{"identity.from-another-machine", "modbus.running", "stand-in.json"}},
+}
+
+func newestRelease() promisedRelease { return promisedReleases[len(promisedReleases)-1] }
+
+// isTested reports whether this run tests against a release. The quick gate tests only against the newest.
+func isTested(revision string) bool {
+	return os.Getenv("SERIALSPAN_TEST_RELEASES") != "newest" || revision == newestRelease().revision
+}
+
+// oldestProgramSince returns the program of a release, or that of the newest if this run leaves the release out.
+// It is for a test that works with either.
+func oldestProgramSince(t *testing.T, revision string) string {
+	t.Helper()
+	if !isTested(revision) {
+		revision = newestRelease().revision
+	}
+	return lab.ProgramOf(t, revision)
 }
 
 // releasesSince returns the release of a version and all later ones.
@@ -56,10 +76,13 @@ func (r promisedRelease) files() (names []string) {
 	return names
 }
 
-// forReleases runs a parallel subtest for the release of a version and for each later one. The subtest's
-// name is the version, so that -skip can leave a release out. Build a release only inside its subtest.
+// forReleases runs a parallel subtest for the release of a version and for each later one, if this run tests
+// against it. The subtest's name is the version. Build a release only inside its subtest.
 func forReleases(t *testing.T, since string, test func(t *testing.T, r promisedRelease)) {
 	for _, r := range releasesSince(since) {
+		if !isTested(r.revision) {
+			continue
+		}
 		t.Run(r.version, func(t *testing.T) {
 			t.Parallel()
 			test(t, r)

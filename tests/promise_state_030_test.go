@@ -298,7 +298,7 @@ func (s *state030) wantRecovered(home *lab.Agent, reader release) {
 	if !slices.ContainsFunc(s.events, func(e client.Event) bool { return e.Kind == "crashed" }) {
 		s.t.Errorf("%s has no event for the crash of %s: %+v", reader.name, s.maker.name, s.events)
 	}
-	if reader.name == "this tree" { // it keeps the mark while it waits for late answers
+	if reader.isAtLeast("0.4.0") { // it keeps the mark while it waits for late answers
 		if !slices.ContainsFunc(s.events, func(e client.Event) bool { return strings.Contains(e.Text, "no request is sent for") }) {
 			s.t.Errorf("%s has not heeded the modbus.running of %s: %+v", reader.name, s.maker.name, s.events)
 		}

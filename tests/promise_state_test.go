@@ -23,20 +23,22 @@ func TestPromiseStoredData(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	today := release{name: "this tree", program: lab.Program(t)}
-	t.Run("f90d25b", func(t *testing.T) {
-		t.Parallel()
-		next := release{name: "0.1.0", program: lab.ProgramOf(t, release010)}
-		h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, firstRelease), isFirst: true}, promisedRelease{})
-		stored := h.readState("attachments.json")
-		h.wantWhole(today)
-		h.wantWhole(next)
-		h.wantCommandsForDropped(stored, next, today)
-	})
+	if isTested(firstRelease) {
+		t.Run("f90d25b", func(t *testing.T) {
+			t.Parallel()
+			next := release{name: "0.1.0", program: lab.ProgramOf(t, release010)}
+			h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, firstRelease), isFirst: true}, promisedRelease{})
+			stored := h.readState("attachments.json")
+			h.wantWhole(today)
+			h.wantWhole(next)
+			h.wantCommandsForDropped(stored, next, today)
+		})
+	}
 	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
 		old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
-		var released, present [2]fileShapes // of makeState and of makeState030
+		var released, present [3]fileShapes // of makeState, makeState030 and makeState040
 		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
-		play := func(maker, reader release, name string, shapes *[2]fileShapes) {
+		play := func(maker, reader release, name string, shapes *[3]fileShapes) {
 			t.Run("made by "+name, func(t *testing.T) {
 				t.Parallel()
 				h := makeState(t, maker, r)
@@ -48,13 +50,23 @@ func TestPromiseStoredData(t *testing.T) {
 				}
 			})
 			if !r.isAtLeast("0.3.0") {
-				shapes[1] = fileShapes{}
+				shapes[1], shapes[2] = fileShapes{}, fileShapes{}
 				return
 			}
 			t.Run("restrictions, standby and Zigbee made by "+name, func(t *testing.T) {
 				t.Parallel()
 				s := makeState030(t, maker)
 				shapes[1] = s.shapes()
+				s.wantOpenedBy(reader)
+			})
+			if !r.isAtLeast("0.4.0") {
+				shapes[2] = fileShapes{}
+				return
+			}
+			t.Run("repairs and default_allow made by "+name, func(t *testing.T) {
+				t.Parallel()
+				s := makeState040(t, maker)
+				shapes[2] = s.shapes()
 				s.wantOpenedBy(reader)
 			})
 		}
@@ -64,7 +76,7 @@ func TestPromiseStoredData(t *testing.T) {
 }
 
 // wantShapesKept checks that a release has made all its files, and that this tree's have the same shapes.
-func wantShapesKept(t *testing.T, r promisedRelease, released, present [2]fileShapes) {
+func wantShapesKept(t *testing.T, r promisedRelease, released, present [3]fileShapes) {
 	t.Helper()
 	var have []string
 	for i := range released {
@@ -95,6 +107,11 @@ type release struct {
 	name, program string
 	// isFirst: it has no publish, accept, UNIX sockets and ESPHome, and forgets the names of sticks.
 	isFirst bool
+}
+
+// isAtLeast reports whether the program has the features of a version.
+func (r release) isAtLeast(version string) bool {
+	return r.name == "this tree" || promisedRelease{version: r.name}.isAtLeast(version)
 }
 
 // storingHome is the machine whose state is tested, and its neighbour shed.
@@ -146,7 +163,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *storingHo
 	}
 	home.MustRun(remove...)
 	rotate := []string{"secret", "rotate", "--drop-old"} // only the file of keys knows that key 1 is refused
-	if maker.name == "this tree" {
+	if maker.isAtLeast("0.4.0") {
 		rotate = append(rotate, "--force") // shed has not removed gone
 	}
 	home.MustRun(rotate...)

@@ -22,7 +22,9 @@ func TestSpeed(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	t.Run("this tree", func(t *testing.T) { testSpeed(t, lab.Program(t)) })
-	t.Run("0.1.0", func(t *testing.T) { testSpeed(t, lab.ProgramOf(t, release010)) })
+	if isTested(release010) {
+		t.Run("0.1.0", func(t *testing.T) { testSpeed(t, lab.ProgramOf(t, release010)) })
+	}
 }
 
 func testSpeed(t *testing.T, owner string) {

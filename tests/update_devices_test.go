@@ -19,7 +19,7 @@ import (
 // says what each step has cost.
 func testUpdateWithDevices(t *testing.T, order ...string) {
 	lab.NeedTools(t, "node", "npm", "python3")
-	newest := promisedReleases[len(promisedReleases)-1]
+	newest := newestRelease()
 	before, now, bus := lab.ProgramOf(t, newest.revision), lab.Program(t), lab.NewModbusBus(t, 38400)
 	ways := slices.Concat(zigbeeWays(zigbeestick.SiliconLabs, 5, "pty"), zigbeeWays(zigbeestick.TI, 5, "pty"))
 	bed := newZigbeeBed(t, before, before, ways, lab.Settings{"match": lab.Settings{"path": bus.Path}, "name": "bus", "line": "38400n81", "protocol": "modbus"})

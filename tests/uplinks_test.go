@@ -96,7 +96,7 @@ func TestSmallMTU(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	for _, way := range []struct{ name, path, cloud string }{
-		{"direct", "direct", ""}, {"relayed", "via cloud", ""}, {"relayed by 0.1.0", "via cloud", lab.ProgramOf(t, release010)},
+		{"direct", "direct", ""}, {"relayed", "via cloud", ""}, {"relayed by a release", "via cloud", oldestProgramSince(t, release010)},
 	} {
 		for _, c := range []struct {
 			ipv6 bool

@@ -38,7 +38,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	startNginx(t, hubHost)
 	byUDP := lab.Settings{"cluster": lab.Settings{"secret_file": secret, "join": []string{hubHost.Addr.String()}}}
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, byUDP)
-	old := lab.StartAgentBy(t, lab.ProgramOf(t, release010), network.Host("old"), "old", secret, byUDP)
+	old := lab.StartAgentBy(t, oldestProgramSince(t, release010), network.Host("old"), "old", secret, byUDP)
 
 	_, command, _ := strings.Cut(hub.MustRun("invite"), "  serialspan ")
 	command, _, _ = strings.Cut(command, "\n")
@@ -55,7 +55,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	})
 	consumer.WaitDevice("garage-zwave")
 	old.WaitDevice("garage-zwave")
-	wait.For(t, "the member of 0.1.0 to reach the edge", func() error { _, err := old.Run("ping", "edge"); return err })
+	wait.For(t, "the older member to reach the edge", func() error { _, err := old.Run("ping", "edge"); return err })
 
 	link := filepath.Join(consumer.Dir, "zwave")
 	consumer.MustRun("attach", "garage-zwave", "--pty", link)

@@ -9,7 +9,7 @@ import (
 
 // quickTests are the tests of ./tests that run for each change. Any other runs only in make test-all, and
 // so does a new one. None of them starts a machine or builds a release. If the quick gate takes more
-// than 20 minutes with warm caches, take the slowest out.
+// than 20 minutes with warm caches, take the slowest out. A test that needs a release before the newest stays out.
 var quickTests = []string{
 	// The lanes builds and cable.
 	"TestTypesOfOtherSystems", cableTest,
@@ -21,17 +21,17 @@ var quickTests = []string{
 	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableRowsAreMet", "TestCannotStart",
 	"TestChartCapabilities", "TestChartLeave", "TestChartOwnTaints", "TestChartReusedValues", "TestChartSlips",
 	"TestChartTolerations", "TestClientLost", "TestClocks", "TestClonedDisk", "TestConsoleOutlivesItsAgent", "TestConsoleSocket",
-	"TestDamagedIdentityOnFullDisk", "TestDeviceIsPlainFile", "TestDoctorPacketSize", "TestESPHome", "TestESPHomeMesh",
+	"TestDamagedIdentityOnFullDisk", "TestDeviceIsPlainFile", "TestESPHome", "TestESPHomeMesh",
 	"TestEventsOutliveAKill", "TestFullDisk", "TestGatewayByCommand", "TestGrafana", "TestHangup", "TestHistory",
 	"TestHostileControls", "TestHostileFarewell", "TestHostileFrames", "TestHostileIsMember", "TestHostileSizes", "TestHostileStrand",
 	"TestImport", "TestImportDifferential", "TestJunk", "TestKeptHistory", "TestLAN", "TestLastCloseOverRestarts",
 	"TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestExamplesNameTheirKubernetes", "TestManifestNotesRecommendStandby",
 	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
-	"TestMeteredNamesOldMembers", "TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
-	"TestModbusServerWithRelease", "TestModbusThroughCuts", "TestModbusWithRelease", "TestNATChangesAtRest", "TestNATDirect",
-	"TestNoDescriptors", "TestOldSeedOnSmallMTU", "TestOutdatedMember",
+	"TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
+	"TestModbusThroughCuts", "TestNATChangesAtRest", "TestNATDirect",
+	"TestNoDescriptors",
 	"TestProgramsOnPTY", "TestProgramsUnderRun", "TestPromiseMembers", "TestPromisePrograms", "TestPromiseStoredData",
-	"TestPublishOptionsWithRelease", "TestPublishStandby", "TestReadOnlyDisk", "TestRecipeWhyItStopped", "TestRelayMoves",
+	"TestPublishStandby", "TestReadOnlyDisk", "TestRecipeWhyItStopped", "TestRelayMoves",
 	"TestReplayAndOversize", "TestRestart", "TestRestartAfterKill", "TestRestartWithoutAttachment", "TestRotateAndRemove",
 	"TestRunStandsInForItsProgram", "TestSameLink", "TestSameNameElsewhere", "TestSilenceIsCheap", "TestSmallMTU", "TestSpeed",
 	"TestStaleLinks", "TestStandby", "TestTalosFirewall", "TestUpdateUnderTraffic", "TestVersions", "TestWrongSecret", "TestZWave",
@@ -60,6 +60,7 @@ func (g *gate) change(ctx context.Context, chosen []string) string {
 	if !ok {
 		return ""
 	}
+	g.env = append(g.env, "SERIALSPAN_TEST_RELEASES=newest")
 	tests, units := quickPart(all, g.units)
 	l := g.lanesOf(tests, units)
 	if !slices.ContainsFunc(chosen, l.hasJobs) {
@@ -68,6 +69,6 @@ func (g *gate) change(ctx context.Context, chosen []string) string {
 	g.runLanes(ctx, l, chosen)
 	return fmt.Sprintf(`
 the quick gate leaves out: %d of %d tests of whole programs, the race detector for %d of %d packages, the %d packages that the tests are made of, `+
-		`32 bits, builds for other systems, and %s; "make test-all" runs them`,
+		`releases before the newest, 32 bits, builds for other systems, and %s; "make test-all" runs them`,
 		len(all)-len(tests), len(all), len(g.units)-len(units), len(g.units), len(g.harness), kubeModule)
 }

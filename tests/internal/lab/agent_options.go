@@ -17,7 +17,17 @@ type AgentOptions struct {
 	UARTs   []*UART // that the agent shall see
 	// AsUnit gives the agent only the capabilities of the systemd unit.
 	AsUnit bool
+	// MachineID replaces that of machine-id(5) for the agent. It needs root.
+	MachineID string
 }
+
+// withMachineID is a script that runs a command with $0 as its machine ID. A container may lack /etc/machine-id,
+// and the agent then reads that of D-Bus.
+const withMachineID = `mount -t tmpfs tmpfs /var/lib
+mkdir /var/lib/dbus
+echo "$0" >/var/lib/dbus/machine-id
+[ ! -e /etc/machine-id ] || mount --bind /var/lib/dbus/machine-id /etc/machine-id
+exec "$@"`
 
 // StartAgentWith is StartAgent with options.
 func StartAgentWith(tb testing.TB, o AgentOptions, name, secretFile string, more Settings) *Agent {
@@ -37,6 +47,9 @@ func StartAgentWith(tb testing.TB, o AgentOptions, name, secretFile string, more
 		}
 		set := regexp.MustCompile(`(?m)^CapabilityBoundingSet=(.*)`).FindStringSubmatch(string(unit))[1]
 		a.wrapper = []string{"setpriv", "--no-new-privs", "--bounding-set", "-all" + strings.ToLower(strings.ReplaceAll(" "+set, " CAP_", ",+"))}
+	}
+	if o.MachineID != "" {
+		a.wrapper = append([]string{"unshare", "--mount", "sh", "-ec", withMachineID, o.MachineID}, a.wrapper...)
 	}
 	return startAgent(tb, a, secretFile, more)
 }
