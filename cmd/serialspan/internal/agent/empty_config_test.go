@@ -81,6 +81,7 @@ func TestStartWithEmptyConfiguration(t *testing.T) {
 		must(r, os.WriteFile(r.expand("$DIR/var/access.json"), []byte("{"), 0o600))
 		must(r, os.Remove(r.expand("$DIR/var/access.json.copy")))
 	}
+	moveBeside := func(r *real) { must(r, os.Rename(r.expand("$DIR/var"), r.expand("$DIR/state"))) }
 	const openRules = "[{match: {vid: '0658'}, allow: all}]"
 	for name, row := range map[string]struct {
 		before   string
@@ -93,7 +94,8 @@ func TestStartWithEmptyConfiguration(t *testing.T) {
 		"state of 0.4.0":            {closedByRule, as040, true},
 		"damaged state":             {closedByDefault, damage, true},
 		"a rule in the environment": {closedByDefault, func(r *real) { r.t.Setenv("SERIALSPAN_DEVICES_RULES", openRules) }, true},
-		"state beside the file":     {closedByDefault, func(r *real) { must(r, os.Rename(r.expand("$DIR/var"), r.expand("$DIR/state"))) }, true},
+		"state beside the file":     {closedByDefault, moveBeside, true},
+		"damaged state beside it":   {closedByDefault, func(r *real) { damage(r); moveBeside(r) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := startWithZWave(t, row.before)

@@ -1,8 +1,6 @@
 package settings
 
 import (
-	"encoding/json"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -53,12 +51,8 @@ func (s *Settings) OpenState(dir string, hadRestrictingRule bool) state.AnyFile 
 // isRestrictedBeside reads accessFile in the state directory that "init --dir" puts beside the configuration file.
 // An empty file has lost node.state_dir too, so the agent is running in a different directory.
 func isRestrictedBeside(configFile string) bool {
-	content, err := os.ReadFile(filepath.Join(filepath.Dir(configFile), "state", accessFile))
-	if err != nil {
-		return false
-	}
-	var saved savedAccess
-	return json.Unmarshal(content, &saved) != nil || saved.Restricted
+	saved, isDamaged := state.Peek[savedAccess](filepath.Join(filepath.Dir(configFile), "state", accessFile))
+	return isDamaged || saved.Restricted
 }
 
 // recordAccess stores whether a valid configuration, whose file is not empty, restricts access. mu is held.

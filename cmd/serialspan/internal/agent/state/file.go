@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
+	"os"
 	"reflect"
 	"sync"
 	"time"
@@ -64,6 +65,26 @@ func Open[T any](dir, name, loss string, log *slog.Logger) *File[T] {
 		log.Warn("file of the state directory cannot be read, it is kept as "+name+".broken: "+loss, "err", err)
 	}
 	return f
+}
+
+// maxPeek is the largest file that Peek reads, in bytes.
+const maxPeek = 64 << 10
+
+// Peek reads a small file of a state directory that this agent has not locked, so it repairs nothing. A file
+// that it cannot find gives the zero value.
+func Peek[T any](path string) (value T, isDamaged bool) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return value, false
+	}
+	if !info.Mode().IsRegular() || info.Size() > maxPeek {
+		return value, true
+	}
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(content, &value)
+	}
+	return value, err != nil
 }
 
 // WasLost reports whether Open has found a file that it could neither read nor restore.
