@@ -37,9 +37,13 @@ func (a *app) configCheckCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	load := a.configLoader(c)
+	skipFiles := c.Flags().Bool("skip-files", false, "do not read the cluster secret, token files or devices.profiles_dir, as when checking another host's configuration")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		config, err := load()
-		if err == nil {
+		if err == nil && *skipFiles {
+			dropProfilesDir(&config.Devices)
+			err = settings.Check(config)
+		} else if err == nil {
 			err = setup.CheckAgentConfig(config)
 		}
 		if err != nil {
@@ -63,6 +67,18 @@ func (a *app) configCheckCommand() *cobra.Command {
 		return err
 	}
 	return c
+}
+
+// dropProfilesDir removes devices.profiles_dir. If it was set, the rules also lose their profile names,
+// because the directory could define any of them.
+func dropProfilesDir(devices *configs.Devices) {
+	if devices.ProfilesDir == "" {
+		return
+	}
+	devices.ProfilesDir = ""
+	for i := range devices.Rules {
+		devices.Rules[i].Profile = ""
+	}
 }
 
 func (a *app) configShowCommand() *cobra.Command {
