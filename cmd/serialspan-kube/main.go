@@ -71,7 +71,9 @@ func run(ctx context.Context, log *slog.Logger, args []string) error {
 		flags.StringVar(&p.CDI, "cdi", "/run/cdi", "the `folder` in which the container runtime looks for devices")
 		flags.StringVar(&p.Ready, "ready", ":9647", "`address` that accepts connections while this program serves the kubelet")
 	case "controller":
-		c.LacksPlugin = os.Getenv("SERIALSPAN_KUBE_PLUGIN") == "absent" // no flag, since an older image.tag would refuse one
+		// These two are not flags, since an older image.tag would refuse them.
+		c.LacksPlugin = os.Getenv("SERIALSPAN_KUBE_PLUGIN") == "absent"
+		c.Secret.IsExternal = os.Getenv("SERIALSPAN_KUBE_SECRET") == "external"
 		flags.StringVar(&c.Role, "owner", "serialspan", "`name` of the ClusterRole that owns all objects of this program; Kubernetes removes them with it")
 		flags.StringVar(&c.Nodes, "nodes", "", "`selector` of the nodes that have a plugin, KEY=VALUE,...; default: all have one")
 		flags.BoolVar(&c.Services, "services", false, "the pods of the plugin also serve devices by TCP")

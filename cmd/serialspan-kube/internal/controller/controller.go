@@ -74,7 +74,7 @@ const (
 	retryPause = time.Second
 	// renewPause is how often all objects are written again, in case somebody has changed one.
 	renewPause = 10 * time.Minute
-	// secretPause is how often the file with the cluster secret is read, refused objects are tried again, and
+	// secretPause is how often the cluster secret is checked, refused objects are tried again, and
 	// the agent is asked for hosts that are away.
 	secretPause = 10 * time.Second
 	// membersTime is how long the agent may take to list the members.

@@ -38,6 +38,7 @@ type cluster struct {
 
 	slices      keptSlices
 	lacksPlugin bool
+	secret      Secret
 }
 
 // newCluster starts a controller, after the calls of prepare.
@@ -70,7 +71,7 @@ func (k *cluster) start() {
 		Namespace: "serialspan", Services: true, API: k.api, Dynamic: k.objects, Log: slog.New(slog.DiscardHandler),
 		changed: make(chan struct{}, 1), faults: faults{}, status: map[types.UID]serialdevice.Status{},
 	}
-	c.LacksPlugin, c.slices = k.lacksPlugin, &k.slices
+	c.LacksPlugin, c.slices, c.Secret = k.lacksPlugin, &k.slices, k.secret
 	c.members = func(context.Context) ([]client.Node, error) {
 		if all := k.members.Load(); all != nil {
 			return *all, nil

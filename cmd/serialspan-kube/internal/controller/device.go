@@ -26,7 +26,7 @@ type pair struct {
 	named []client.Device
 }
 
-// pair finds the SerialDevice of each device. For a new device it has only the name.
+// pair finds the SerialDevice of each device. For a new device it has only the name and any inherited namespaces.
 func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.Device) []pair {
 	pairs := map[string]pair{}
 	for _, d := range known {
@@ -43,9 +43,30 @@ func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.De
 	}
 	var all []pair
 	for _, name := range slices.Sorted(maps.Keys(pairs)) {
-		all = append(all, pairs[name])
+		p := pairs[name]
+		if p.UID == "" {
+			p.Spec.Namespaces = inheritedNamespaces(known, p.named)
+		}
+		all = append(all, p)
 	}
 	return all
+}
+
+// inheritedNamespaces returns Spec.Namespaces for a new SerialDevice, so that renaming a stick does not open it to
+// every namespace. The list comes from the newest restricted SerialDevice that fits one of the sticks.
+// If several were created in the same second, the first in known wins.
+func inheritedNamespaces(known []serialdevice.SerialDevice, sticks []client.Device) []string {
+	var namespaces []string
+	var newest metav1.Time
+	for _, d := range known {
+		if len(d.Spec.Namespaces) == 0 || !slices.ContainsFunc(sticks, d.CanBe) {
+			continue
+		}
+		if namespaces == nil || newest.Before(&d.CreationTimestamp) {
+			namespaces, newest = d.Spec.Namespaces, d.CreationTimestamp
+		}
+	}
+	return namespaces
 }
 
 // writeDevice writes the changes of a SerialDevice, and an event about them.
@@ -57,7 +78,7 @@ func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bo
 	if pod, ok := c.pods.of(d.Name); ok {
 		status.User = pod.Namespace + "/" + pod.Name
 	}
-	status.Conditions = append(status.Conditions, freeOf(status))
+	status.Conditions = append(status.Conditions, freeOf(status, localHolder(status, p.named)))
 	status.Conditions = append(status.Conditions, c.lacks.condition(d.Name)...)
 	status.Conditions = append(status.Conditions, c.faults.condition()...)
 	status = c.serve(p, status, ports)

@@ -30,12 +30,33 @@ func eventOf(before, now serialdevice.Status) (kind, reason, note string) {
 	return core.EventTypeWarning, is.Reason, is.Message
 }
 
-// tell writes the event of a change, for the device and for the pod that has it.
-func (c *Controller) tell(ctx context.Context, d serialdevice.SerialDevice, before serialdevice.Status) {
-	kind, reason, note := eventOf(before, d.Status)
-	if reason == "" {
-		return
+// localProgramNote returns the note of an event when a local program takes the port, or when a pod claims
+// the device while that program holds it. Otherwise it returns "".
+func localProgramNote(before, now serialdevice.Status) string {
+	was, is := meta.FindStatusCondition(before.Conditions, serialdevice.Free), meta.FindStatusCondition(now.Conditions, serialdevice.Free)
+	if is == nil || is.Reason != reasonLocalProgram {
+		return ""
 	}
+	wasHeld := was != nil && was.Reason == reasonLocalProgram
+	hasNewPod := now.User != "" && now.User != before.User
+	if wasHeld && !hasNewPod {
+		return ""
+	}
+	return is.Message
+}
+
+// tell writes the events of a change.
+func (c *Controller) tell(ctx context.Context, d serialdevice.SerialDevice, before serialdevice.Status) {
+	if kind, reason, note := eventOf(before, d.Status); reason != "" {
+		c.deviceEvent(ctx, d, kind, reason, note)
+	}
+	if note := localProgramNote(before, d.Status); note != "" {
+		c.deviceEvent(ctx, d, core.EventTypeWarning, reasonLocalProgram, note)
+	}
+}
+
+// deviceEvent writes an event for the device and for the pod that has it.
+func (c *Controller) deviceEvent(ctx context.Context, d serialdevice.SerialDevice, kind, reason, note string) {
 	c.Log.Info("device has changed", "device", d.Name, "reason", reason, "note", note)
 	c.event(ctx, referenceTo(d), kind, reason, note)
 	if pod, ok := c.pods.of(d.Name); ok {

@@ -13,14 +13,16 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Secret is the Kubernetes object with the cluster secret for the agents of new nodes. This program makes it
-// once. A template of the chart would make another secret at each update.
+// Secret is the Kubernetes object with the cluster secret for the agents of new nodes. This program creates it,
+// and restores it if it is deleted. A template of the chart would make another secret at each update.
 type Secret struct {
 	// Name of the object; empty: agents are not started by Kubernetes.
 	Name string
 	// File is the file in which the agent of this node keeps the secret. After a rotation it has the new
 	// one.
 	File string
+	// IsExternal says that the operator supplies the object, so this program never creates it.
+	IsExternal bool
 
 	given identity.Secret // the last one that was written to the object
 }
@@ -46,7 +48,15 @@ func (s *Secret) provide(ctx context.Context, c *Controller) error {
 	if err != nil {
 		return err
 	}
-	_, err = secrets.Create(ctx, &core.Secret{ObjectMeta: c.meta(s.Name), StringData: map[string]string{SecretKey: secret.Text()}}, metav1.CreateOptions{})
+	return s.create(ctx, c, secret)
+}
+
+// create creates the missing object, unless the operator supplies it.
+func (s *Secret) create(ctx context.Context, c *Controller, secret identity.Secret) error {
+	if s.IsExternal {
+		return fmt.Errorf("secret %s/%s does not exist; create it, or correct agent.secretName", c.Namespace, s.Name)
+	}
+	_, err := c.API.CoreV1().Secrets(c.Namespace).Create(ctx, &core.Secret{ObjectMeta: c.meta(s.Name), StringData: map[string]string{SecretKey: secret.Text()}}, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("make the cluster secret: %w", err)
 	}
@@ -56,20 +66,27 @@ func (s *Secret) provide(ctx context.Context, c *Controller) error {
 
 // renew writes a newer secret to the object. It does so only once for each secret, since another program,
 // such as a GitOps tool, may write the old one back each time.
+//
+// It restores a deleted object, but only from File: with a new secret, the existing agents would not start again.
 func (s *Secret) renew(ctx context.Context, c *Controller) error {
 	if s.Name == "" || s.File == "" {
 		return nil
 	}
 	now, err := identity.ReadSecretFile(s.File)
-	if errors.Is(err, fs.ErrNotExist) || now == s.given {
-		return nil
-	}
-	if err != nil {
+	hasFile := !errors.Is(err, fs.ErrNotExist)
+	if hasFile && err != nil {
 		return err
 	}
 	secrets := c.API.CoreV1().Secrets(c.Namespace)
 	object, err := secrets.Get(ctx, s.Name, metav1.GetOptions{})
-	if err != nil {
+	switch {
+	case apierrors.IsNotFound(err) && hasFile:
+		return s.create(ctx, c, now)
+	case apierrors.IsNotFound(err):
+		return fmt.Errorf("secret %s/%s does not exist, and this node has no copy; create it with a member's cluster secret in the key %q", c.Namespace, s.Name, SecretKey)
+	case !hasFile || now == s.given:
+		return nil // nothing to write, so an unreachable API server does not matter
+	case err != nil:
 		return fmt.Errorf("renew the cluster secret: %w", err)
 	}
 	has, err := identity.ParseSecret(string(object.Data[SecretKey]))

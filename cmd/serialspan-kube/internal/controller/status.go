@@ -27,6 +27,10 @@ const (
 	reasonBadName  = "BadName"  // no device can have the name of the SerialDevice
 )
 
+// reasonLocalProgram is the reason of the condition Free, and of an event, while a program on the stick's host
+// holds the port. The host refuses pods meanwhile.
+const reasonLocalProgram = "LocalProgram"
+
 // mostListed bounds the sticks in a message: a bad member can publish thousands.
 const mostListed = 8
 
@@ -100,9 +104,27 @@ func statusOf(d serialdevice.SerialDevice, named []client.Device) serialdevice.S
 	return judge(metav1.ConditionTrue, reasonPlugged, message)
 }
 
-// freeOf returns the condition Free for a status that has its user and the condition Ready.
-func freeOf(s serialdevice.Status) metav1.Condition {
+// localHolder returns a message if a program on the stick's host holds the port, and "" otherwise.
+// s is the result of statusOf.
+func localHolder(s serialdevice.Status, named []client.Device) string {
+	d := serialdevice.SerialDevice{Spec: serialdevice.Spec{Hardware: s.Hardware}, Status: s}
+	stick, ok := d.Choose(named)
+	if !ok || stick.State != client.DeviceInUse || stick.User != "" {
+		return ""
+	}
+	cause := "a program on host " + stick.Node + " holds the port"
+	if stick.Detail != "" {
+		cause += ": " + stick.Detail
+	}
+	return cause + "; stop that program so that pods can use the device"
+}
+
+// freeOf returns the condition Free for a status that has its user and the condition Ready. holder is the result
+// of localHolder. It takes precedence, because a pod that has claimed the device is refused.
+func freeOf(s serialdevice.Status, holder string) metav1.Condition {
 	switch ready := meta.FindStatusCondition(s.Conditions, serialdevice.Ready); {
+	case holder != "":
+		return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionFalse, Reason: reasonLocalProgram, Message: holder}
 	case s.User != "":
 		return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionFalse, Reason: "InUse", Message: "used by " + s.User}
 	case ready.Reason == reasonNotHeard || ready.Reason == reasonSeveral || ready.Reason == reasonOther || ready.Reason == reasonBadName:

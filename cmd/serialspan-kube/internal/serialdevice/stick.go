@@ -90,6 +90,10 @@ func (d SerialDevice) fits(e client.Device, hadTwin bool) bool {
 	return want == placeOf(e)+e.Node || want == HardwareOf(e)
 }
 
+// CanBe reports whether e, under any name, can be the stick of this SerialDevice. A twin with the same serial
+// number may match too, so use Choose to give a stick to a pod.
+func (d SerialDevice) CanBe(e client.Device) bool { return d.fits(e, false) }
+
 // nodeIDIn returns the NodeID in a text of HardwareAtNodeID.
 func nodeIDIn(hardware string) (identity.NodeID, bool) {
 	last := hardware[strings.LastIndexByte(hardware, ' ')+1:]
