@@ -49,7 +49,7 @@ func TestChartReusedValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, set := range []string{
-			"failover.after=", "agent.enabled=false", "websocket.node=cloud,websocket.host=hub.example.net",
+			"failover.after=", "agent.config.log.level=debug", "agent.enabled=false", "websocket.node=cloud,websocket.host=hub.example.net",
 			"service.enabled=true,failover.after=2m,agent.secretName=mesh,metrics.secretName=token,metrics.podMonitor=true",
 		} {
 			have, want := strings.Split(chartObjects(t, reused, "--set", set), "\n"), strings.Split(chartObjects(t, today, "--set", set), "\n")
@@ -103,12 +103,12 @@ func TestChartCapabilities(t *testing.T) {
 	}
 }
 
-// TestChartTolerations: the scheduler puts the controller and its Job on a control plane, and on a node with a
-// taint that the values name. It puts neither on a node that is dead or drained.
+// TestChartTolerations: the scheduler puts the controller and the Jobs on a control plane, and on a node with a
+// taint that the values name. It puts none on a node that is dead or drained.
 func TestChartTolerations(t *testing.T) {
 	t.Parallel()
 	type toleration struct{ Key, Effect string }
-	manifest := chartObjects(t, chartCopy(t), `--set-json=tolerations=[{"operator": "Exists"}, {"key": "edge"}, {"key": "node.kubernetes.io/unschedulable"}]`)
+	manifest := chartObjects(t, chartCopy(t), someConfig, `--set-json=tolerations=[{"operator": "Exists"}, {"key": "edge"}, {"key": "node.kubernetes.io/unschedulable"}]`)
 	found := 0
 	for d := yaml.NewDecoder(strings.NewReader(manifest)); ; {
 		var object struct {
@@ -140,12 +140,12 @@ func TestChartTolerations(t *testing.T) {
 			}
 		}
 	}
-	if found != 2 {
-		t.Errorf("%d Deployments and Jobs, want 2", found)
+	if found != 3 {
+		t.Errorf("%d Deployments and Jobs, want 3", found)
 	}
 }
 
-// TestChartOwnTaints: the controller and its Job can run if all nodes of nodeSelector have a taint that the
+// TestChartOwnTaints: the controller and the Jobs can run if all nodes of nodeSelector have a taint that the
 // values do not name. The copy takes the nodes from its values.
 func TestChartOwnTaints(t *testing.T) {
 	t.Parallel()
@@ -158,14 +158,18 @@ func TestChartOwnTaints(t *testing.T) {
 	const nodes = `global.items=[
 		{"metadata": {"labels": {"os": "linux", "sticks": ""}}, "spec": {"taints": [
 			{"key": "edge", "effect": "NoSchedule"}, {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}]}},
-		{"metadata": {"labels": {"os": "linux"}}, "spec": {}}]`
-	for selector, want := range map[string]int{"sticks=": 2, "os=linux": 0} {
-		manifest := chartObjects(t, chart, "--set-json", nodes, "--set", "nodeSelector."+selector)
-		if have := strings.Count(manifest, `{key: "edge", operator: Exists, effect: NoSchedule}`); have != want {
-			t.Errorf("nodeSelector %s: %d pods tolerate the taint edge, want %d", selector, have, want)
+		{"metadata": {"labels": {"os": "linux", "site": "shed"}}, "spec": {"taints": [
+			{"key": "edge", "effect": "NoExecute"}, {"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]}},
+		{"metadata": {"labels": {"os": "linux"}}, "spec": {"taints": [{"key": "edge", "effect": "PreferNoSchedule"}]}}]`
+	for selector, want := range map[string]map[string]int{"sticks=": {"NoSchedule": 3}, "site=shed": {"NoExecute": 3}, "os=linux": nil} {
+		manifest := chartObjects(t, chart, someConfig, "--set-json", nodes, "--set", "nodeSelector."+selector)
+		for _, effect := range []string{"NoSchedule", "NoExecute"} {
+			if have := strings.Count(manifest, `{key: "edge", operator: Exists, effect: `+effect+`}`); have != want[effect] {
+				t.Errorf("nodeSelector %s: %d pods tolerate the taint edge:%s, want %d", selector, have, effect, want[effect])
+			}
 		}
-		if strings.Contains(manifest, "unschedulable") {
-			t.Errorf("nodeSelector %s: a pod tolerates a drained node", selector)
+		if strings.Contains(manifest, "unschedulable") || strings.Contains(manifest, "out-of-service") {
+			t.Errorf("nodeSelector %s: a pod tolerates a drained or dead node", selector)
 		}
 	}
 }
@@ -185,12 +189,16 @@ func TestChartSlips(t *testing.T) {
 	}
 }
 
-// TestChartLeave: agents leave their cluster only for a Secret that a person has named.
+// TestChartLeave: agents leave their cluster only for a Secret that a person has named. The controller never creates that one.
 func TestChartLeave(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
 	for name, want := range map[string]bool{"": false, "mesh": true} {
-		if have := strings.Contains(chartObjects(t, chart, "--set=agent.secretName="+name), `{name: SERIALSPAN_LEAVE, value: "true"}`); have != want {
+		manifest := chartObjects(t, chart, "--set=agent.secretName="+name)
+		if have := strings.Contains(manifest, "{name: SERIALSPAN_KUBE_SECRET, value: external}"); have != want {
+			t.Errorf("with agent.secretName %q the Secret is external: %v, want %v", name, have, want)
+		}
+		if have := strings.Contains(manifest, `{name: SERIALSPAN_LEAVE, value: "true"}`); have != want {
 			t.Errorf("with agent.secretName %q the agents may leave: %v, want %v", name, have, want)
 		}
 	}

@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -93,17 +92,36 @@ func TestManifestOfGitOps(t *testing.T) {
 	}
 }
 
+// chartWithNotes returns a copy of the chart that has its notes in the object Notes/all, since "helm template" omits them.
+func chartWithNotes(t *testing.T) string {
+	t.Helper()
+	chart := chartCopy(t)
+	const object = `{kind: Notes, metadata: {name: all}, spec: {{ include "serialspan/templates/NOTES.txt" . | toJson }}}`
+	if err := os.WriteFile(filepath.Join(chart, "templates", "notes.yaml"), []byte(object), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return chart
+}
+
+// TestChartNotesByVersion: the notes recommend only what works on the cluster's version.
+func TestChartNotesByVersion(t *testing.T) {
+	t.Parallel()
+	chart := chartWithNotes(t)
+	const tcp, claim, limit = "service.enabled=true", "kind: ResourceClaimTemplate", "{limits:"
+	for version, want := range map[string]string{"1.33.4+k3s1": tcp, "1.34.0": claim, "1.35.9-eks-1": claim, "1.36.0-eks-1": limit} {
+		notes := printedSpecs(t, []byte(chartObjects(t, chart, "--kube-version="+version)))["Notes/all"]
+		for _, advice := range []string{tcp, claim, limit} {
+			if strings.Contains(notes, advice) != (advice == want) {
+				t.Errorf("Kubernetes %s: want only the advice %q:\n%s", version, want, notes)
+			}
+		}
+	}
+}
+
 // TestManifestNotesRecommendStandby: the chart's notes name each gateway that all nodes would dial.
 func TestManifestNotesRecommendStandby(t *testing.T) {
 	t.Parallel()
-	lab.NeedTools(t, "helm")
-	// "helm template" leaves the notes out, so a copy of the chart has them in an object.
-	chart := t.TempDir()
-	copyErr := os.CopyFS(chart, os.DirFS("../deploy/helm/serialspan"))
-	const object = `{kind: Notes, metadata: {name: all}, spec: {{ include "serialspan/templates/NOTES.txt" . | toJson }}}`
-	if err := errors.Join(copyErr, os.WriteFile(filepath.Join(chart, "templates", "notes.yaml"), []byte(object), 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	chart := chartWithNotes(t)
 	const gateway = `{connect: "tcp://192.168.1.23:23", name: zwave}`
 	withRules := func(rules string) string { return "agent: {config: {devices: {rules: " + rules + "}}}\n" }
 	for values, want := range map[string]string{

@@ -19,6 +19,8 @@ agent:
   # Further configuration of all agents, with the keys of configs/REFERENCE.md. For example a member outside of this
   # cluster: {cluster: {join: [cloud.example.net]}}
   config: {}
+  # Checks config in a Job before each install and upgrade. To see its errors: kubectl logs job/config-check
+  checkConfig: true
   # Name of an existing Secret in this namespace, with the cluster secret of SerialSpan in the key "secret". Empty: the
   # controller makes one at the first installation, and updates it after "serialspan secret rotate". With a name here,
   # a node that has the secret of another cluster leaves that one.

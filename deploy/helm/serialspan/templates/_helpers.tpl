@@ -33,6 +33,38 @@ of the terms, so each term gets the condition.
 {{- toYaml $affinity }}
 {{- end }}
 
+{{- /* The text of the agents' configuration file. */ -}}
+{{- define "serialspan.config" -}}
+{{- $config := deepCopy (.Values.agent.config | default dict) }}
+{{- $cluster := $config.cluster | default dict }}
+{{- $agents := printf "serialspan-agents.%s.svc" .Release.Namespace }}
+{{- $_ := set $config "cluster" (set $cluster "join" (prepend ($cluster.join | default list) $agents)) }}
+{{- with .Values.metrics.secretName }}
+{{- $_ := set $config "http" (merge (dict "listen" ":9646" "token_file" "/etc/serialspan-metrics/token") ($config.http | default dict)) }}
+{{- end }}
+{{- toYaml $config }}
+{{- end }}
+
+{{- /* Not empty if agent.config should be checked. A missing agent.checkConfig means true. */ -}}
+{{- define "serialspan.wantsCheck" -}}
+{{- if and .Values.agent.enabled .Values.agent.config (ne (toString .Values.agent.checkConfig) "false") }}yes{{ end }}
+{{- end }}
+
+{{- /*
+Why the Job cannot check agent.config; empty if it can. Images up to 0.4.0 lack "config check --skip-files", and a tag
+such as "latest" or "2026.12.1" may be one of them. A pod's annotations are limited to 256 KiB in total.
+*/ -}}
+{{- define "serialspan.whyNoCheck" -}}
+{{- $tag := .Values.image.tag | default "" }}
+{{- $version := regexFind `^v?(0|[1-9]\d{0,8})(\.(0|[1-9]\d{0,8})){2}` $tag | default "0.0.0" }}
+{{- $hasFlag := and (semverCompare ">0.4.0" $version) (le (semver $version).Major (semver .Chart.AppVersion).Major) }}
+{{- if and $tag (not $hasFlag) -}}
+image.tag {{ quote $tag }} does not name a release after 0.4.0
+{{- else if gt (len (include "serialspan.config" .)) 250000 -}}
+it is larger than 250 kB
+{{- end }}
+{{- end }}
+
 {{- define "serialspan.secret" -}}
 {{ .Values.agent.secretName | default "serialspan" }}
 {{- end }}
@@ -63,7 +95,7 @@ no kinds, and lists the APIs of the Kubernetes that it was built with. It also a
 {{- end }}
 
 {{- /*
-The taints that the controller and its Job tolerate. No toleration without a key is among them, nor one for the
+The taints that the controller and the Jobs tolerate. No toleration without a key is among them, nor one for the
 state of a node: the scheduler would choose a node that is dead or drained.
 */ -}}
 {{- define "serialspan.tolerations" -}}
@@ -76,16 +108,16 @@ state of a node: the scheduler would choose a node that is dead or drained.
 {{- end }}
 {{- end }}
 {{- range include "serialspan.ownTaints" . | splitList " " | compact }}
-- {key: {{ quote . }}, operator: Exists, effect: NoSchedule}
+- {key: {{ splitList ":" . | first | quote }}, operator: Exists, effect: {{ splitList ":" . | last }}}
 {{- end }}
 {{- end }}
 
 {{- /*
-The keys of the taints with which people have set the nodes of nodeSelector aside. It is empty if one of these
+The taints, as KEY:EFFECT, with which people have set the nodes of nodeSelector aside. It is empty if one of these
 nodes has none, since the controller can run there. Without a cluster, Helm finds no nodes.
 */ -}}
 {{- define "serialspan.ownTaints" -}}
-{{- $keys := list }}
+{{- $taints := list }}
 {{- $hasFreeNode := false }}
 {{- with $selector := .Values.nodeSelector }}
 {{- range $node := (lookup "v1" "Node" "" "").items }}
@@ -96,16 +128,18 @@ nodes has none, since the controller can run there. Without a cluster, Helm find
 {{- if $isSelected }}
 {{- $own := list }}
 {{- range ($node.spec).taints }}
-{{- if and (eq .effect "NoSchedule") (not (regexMatch `^(node\.kubernetes\.io/.*|node-role\.kubernetes\.io/(control-plane|master)|CriticalAddonsOnly)$` .key)) }}
-{{- $own = append $own .key }}
+{{- $taint := printf "%s:%s" .key .effect }}
+{{- $isStandard := regexMatch `^(node\.kubernetes\.io/|node-role\.kubernetes\.io/(control-plane|master):NoSchedule|CriticalAddonsOnly:)` $taint }}
+{{- if and (ne .effect "PreferNoSchedule") (not $isStandard) }}
+{{- $own = append $own $taint }}
 {{- end }}
 {{- end }}
-{{- $keys = concat $keys $own }}
+{{- $taints = concat $taints $own }}
 {{- $hasFreeNode = or $hasFreeNode (empty $own) }}
 {{- end }}
 {{- end }}
 {{- end }}
-{{- if not $hasFreeNode }}{{ $keys | uniq | sortAlpha | join " " }}{{ end }}
+{{- if not $hasFreeNode }}{{ $taints | uniq | sortAlpha | join " " }}{{ end }}
 {{- end }}
 
 {{- /* A container without any rights besides the agent's socket. */ -}}

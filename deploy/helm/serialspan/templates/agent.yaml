@@ -1,17 +1,11 @@
 {{- if .Values.agent.enabled }}
-{{- $config := deepCopy (.Values.agent.config | default dict) }}
-{{- $cluster := $config.cluster | default dict }}
-{{- $agents := printf "serialspan-agents.%s.svc" .Release.Namespace }}
-{{- $_ := set $config "cluster" (set $cluster "join" (prepend ($cluster.join | default list) $agents)) }}
-{{- with .Values.metrics.secretName }}
-{{- $_ := set $config "http" (merge (dict "listen" ":9646" "token_file" "/etc/serialspan-metrics/token") ($config.http | default dict)) }}
-{{- end }}
+{{- $config := include "serialspan.config" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {name: serialspan, namespace: {{ .Release.Namespace }}}
 data:
   serialspan.yaml: |
-    {{- toYaml $config | nindent 4 }}
+    {{- $config | nindent 4 }}
 ---
 # Agents find each other by this name.
 apiVersion: v1
@@ -39,7 +33,7 @@ spec:
       labels: {serialspan.io/part: agent{{ if $isHub }}, serialspan.io/websocket: "true"{{ end }}}
       annotations:
         # Without the keys that the agent applies without a restart.
-        serialspan.io/configuration: {{ omit $config "devices" "attachments" "log" | toJson | sha256sum | trunc 16 | quote }}
+        serialspan.io/configuration: {{ omit (fromYaml $config) "devices" "attachments" "log" | toJson | sha256sum | trunc 16 | quote }}
     spec:
       hostNetwork: true # KubeSpan, and one UDP port that hosts outside can reach
       hostPID: true # to see which program of the node has a port open

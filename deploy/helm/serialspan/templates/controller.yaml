@@ -99,6 +99,9 @@ spec:
         # Rendered for Kubernetes {{ .Capabilities.KubeVersion.Version }} without claims, so without the plugin and the admission policy.
         - {name: SERIALSPAN_KUBE_PLUGIN, value: absent}
         {{- end }}
+        {{- if .Values.agent.secretName }}
+        - {name: SERIALSPAN_KUBE_SECRET, value: external}
+        {{- end }}
         resources: {{- toYaml .Values.controller.resources | nindent 10 }}
         securityContext:
           runAsUser: 0 # only root can read the agent's files

@@ -1,4 +1,22 @@
 {{- if include "serialspan.claims" . }}
+{{- $hook := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" | toJson }}
+# The Job has its own account, because the controller's does not exist if config-check has stopped the install.
+apiVersion: v1
+kind: ServiceAccount
+metadata: {name: unused, namespace: {{ .Release.Namespace }}, annotations: {{ $hook }}}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: serialspan-unused, annotations: {{ $hook }}}
+rules:
+- {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [list]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: serialspan-unused, annotations: {{ $hook }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan-unused}
+subjects: [{kind: ServiceAccount, name: unused, namespace: {{ .Release.Namespace }}}]
+---
 # Stops "helm uninstall" while pods use devices, since these pods can't end without the plugin.
 apiVersion: batch/v1
 kind: Job
@@ -14,7 +32,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      serviceAccountName: controller
+      serviceAccountName: unused
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       tolerations: {{- include "serialspan.tolerations" . | nindent 6 }}
       {{- with .Values.imagePullSecrets }}
