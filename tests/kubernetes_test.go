@@ -3,11 +3,13 @@ package tests
 import (
 	"encoding/base64"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -72,18 +74,26 @@ func newKubeWorld(t testing.TB) *kubeWorld {
 	return w
 }
 
+var kubeSteps = flag.String("kube-steps", "", "run only the steps of TestKubernetes that match this `regexp`, after the installation")
+
 // TestKubernetes installs the chart as people do, and goes through what happens to it.
 func TestKubernetes(t *testing.T) {
 	t.Parallel()
+	selected, err := regexp.Compile(*kubeSteps)
+	if err != nil {
+		t.Fatalf("-kube-steps: %v", err)
+	}
 	w := newKubeWorld(t)
 	defer w.explain() // while the API server runs
 
+	w.invalidInstall(t)
 	w.firstHour()
 	w.joinGarage()
 	for _, step := range []struct { // no subtests: each stands on the one before
 		name string
 		do   func(*testing.T)
 	}{
+		{"invalid config", w.invalidUpgrade}, {"local program", w.localProgram}, {"rename", w.rename},
 		{"updates", w.updates}, {"who may", w.whoMay}, {"user namespace", w.userNamespace},
 		{"extension of Talos", w.extension}, {"by TCP", w.byTCP}, {"settings", w.settings},
 		{"Z-Wave JS", w.zwave}, {"OctoPrint", w.octoprint},
@@ -91,6 +101,9 @@ func TestKubernetes(t *testing.T) {
 		// These two come last: after an outage of the API server, Kubernetes is slow for minutes.
 		{"older versions", w.older}, {"API server away", w.outage},
 	} {
+		if !selected.MatchString(step.name) {
+			continue
+		}
 		began := time.Now()
 		step.do(t)
 		t.Logf("%s took %.0f s", step.name, time.Since(began).Seconds())

@@ -1,0 +1,103 @@
+package tests
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/tests/internal/kube"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// invalidInstall: a typo stops the first install, and Helm can remove the failed release.
+func (w *kubeWorld) invalidInstall(t *testing.T) {
+	w.wantConfigError(t, "publsh", "install", "--create-namespace", "--set=agent.config.devices.publsh=all")
+	if out, err := w.Helm("uninstall", "serialspan", "--namespace=serialspan", "--timeout="+kube.Limit.String()); err != nil {
+		t.Fatal(out, err)
+	}
+}
+
+// invalidUpgrade: an invalid agent.config never reaches the agents, and the next valid one does.
+func (w *kubeWorld) invalidUpgrade(t *testing.T) {
+	config := func() string {
+		return w.MustKubectl("get", "configmap", "serialspan", "--namespace=serialspan", "--output=jsonpath={.data}")
+	}
+	before := config()
+	w.wantConfigError(t, "publsh", "upgrade", "--reuse-values", "--set=agent.config.devices.publsh=all")
+	w.wantConfigError(t, "devices.default_allow[0]", "upgrade", "--reuse-values", "--set=agent.config.devices.default_allow={n2}")
+	if after := config(); after != before {
+		t.Errorf("failed upgrades changed the ConfigMap from %s to %s", before, after)
+	}
+	w.upgrade("--set=agent.config.log.level=info")
+	if after := config(); !strings.Contains(after, "level: info") {
+		t.Errorf("after a valid upgrade the ConfigMap is %s, want the log level in it", after)
+	}
+	if jobs := w.MustKubectl("get", "jobs", "--namespace=serialspan", "--output=name"); jobs != "" {
+		t.Errorf("a valid upgrade left %s", jobs)
+	}
+}
+
+// wantConfigError runs a Helm command that must fail, and reads the error as the manual describes.
+func (w *kubeWorld) wantConfigError(t *testing.T, want, verb string, flags ...string) {
+	t.Helper()
+	out, err := w.Helm(append([]string{verb, "serialspan", kubeChart, "--plain-http", "--namespace=serialspan"}, flags...)...)
+	if err == nil {
+		t.Fatalf("helm %s %v succeeded: %s", verb, flags, out)
+	}
+	t.Logf("helm %v", err)
+	if log, err := w.Kubectl("logs", "--namespace=serialspan", "job/config-check"); err != nil || !strings.Contains(log, want) {
+		t.Errorf("the Job's log is %q, %v; want %q in it", log, err, want)
+	}
+}
+
+// localProgram: while a program on the stick's host holds the port, the SerialDevice and the pod's events
+// say so. The pod gets the device when that program ends.
+func (w *kubeWorld) localProgram(t *testing.T) {
+	waitFree := func(reason string) {
+		t.Helper()
+		w.WaitFor("Free to have the reason "+reason, "wait", `--for=jsonpath={.status.conditions[?(@.type=="Free")].reason}=`+reason,
+			"serialdevice/garage-ups", "--timeout=1s")
+	}
+	stick := lab.NewTTY(t)
+	program := lab.OpenTTY(t, stick.Path)
+	if err := unix.Flock(int(program.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		t.Fatal(err)
+	}
+	w.garage.MustRun("publish", stick.Path, "--name", "garage-ups")
+	w.waitReady("garage-ups")
+	waitFree("LocalProgram")
+	w.Apply(fmt.Sprintf(kubeApp, "ups", "default", "garage-ups", ""))
+	w.waits(t, "ups", "default", "serial device garage-ups: a program on host garage holds the port")
+	waitFree("LocalProgram") // the pod's claim must not hide it
+
+	_ = program.Close()
+	waitFree("InUse")
+	app := w.connect("ups", "default")
+	w.talk(app, stick)
+	_ = app.Close()
+	w.MustKubectl("delete", "deployment", "ups", "--cascade=foreground")
+	w.garage.MustRun("unpublish", "garage-ups")
+}
+
+// rename: a device stays restricted to its namespaces under a new name.
+func (w *kubeWorld) rename(t *testing.T) {
+	w.garage.MustRun("publish", lab.NewTTY(t).Path, "--name", "garage-lock")
+	w.waitReady("garage-lock")
+	// The condition Served shows that the controller has seen the patch.
+	w.MustKubectl("patch", "serialdevice", "garage-lock", "--type=merge", `--patch={"spec": {"service": true, "namespaces": ["home"]}}`)
+	w.WaitFor("the Service", "wait", "--for=condition=Served", "serialdevice/garage-lock", "--timeout=1s")
+
+	w.garage.MustRun("publish", "garage-lock", "--name", "front-door")
+	w.waitReady("front-door")
+	// Generation 1 means that the object never existed without the list.
+	if have := w.MustKubectl("get", "serialdevice", "front-door", "--output=jsonpath={.metadata.generation} {.spec.namespaces[*]}"); have != "1 home" {
+		t.Errorf("generation and namespaces of the renamed device are %q, want 1 and home", have)
+	}
+	w.Apply(fmt.Sprintf(kubeApp, "door", "default", "front-door", ""))
+	w.waits(t, "door", "default", "serial device front-door is not for pods of namespace default")
+	w.MustKubectl("delete", "deployment", "door")
+	w.MustKubectl("delete", "serialdevice", "garage-lock")
+	w.garage.MustRun("unpublish", "front-door")
+}
