@@ -90,6 +90,7 @@ func (r *writtenRule) restricts() bool {
 type ownedStick struct {
 	profile.Candidate
 	isPlugged, isUnpublished bool
+	isKnown                  bool   // the owner remembers its name, even if it is not published
 	hadPathRule              bool   // when it was last plugged in
 	given                    flags  // by commands
 	name, lastName           string // of its device now, and the last one that it had
@@ -386,13 +387,14 @@ func (h *household) followNames(mayRename bool) {
 			h.tell("replace by rule", old.Hardware.Serial, s.Hardware.Serial)
 			maps.Copy(s.must, old.must)
 			isByTTY := r.match.Path != "" && (s.isPlugged || s.hadPathRule) // then a known stick is no replacement
-			if !isByTTY || s.name == "" {
+			if !isByTTY || !s.isKnown {
 				s.given = s.given.or(flags{line: old.given.line, expect: old.given.expect})
 			}
 		}
 	}
 	for _, s := range h.sticks {
 		s.name, s.lastName = names[s], cmp.Or(names[s], s.lastName)
+		s.isKnown = slices.ContainsFunc(h.disk.Names, func(n publish.Named) bool { return n.Hardware.Serial == s.Hardware.Serial && n.Name != "" })
 	}
 }
 
