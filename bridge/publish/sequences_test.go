@@ -497,7 +497,9 @@ func (h *household) check(s *ownedStick) {
 	}
 	mostOpen, mostRead := h.allowed(own, s.must)
 	leastOpen, leastRead := h.allowed(own, s.may)
-	if slices.ContainsFunc(h.sticks, func(o *ownedStick) bool { return o != s && slices.Contains(o.ttys, own.match.Path) }) {
+	// A rule may also have matched a stick before its match was changed to a tty.
+	wasMatched := func(o *ownedStick) bool { return o != s && (slices.Contains(o.ttys, own.match.Path) || o.may[own]) }
+	if own.match.Path != "" && slices.ContainsFunc(h.sticks, wasMatched) {
 		// The rule's first stick may be that other one. Then the rule can only narrow the access.
 		elsewhere := *s
 		elsewhere.Path = "/dev/tty-without-rule"
