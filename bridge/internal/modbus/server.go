@@ -60,6 +60,7 @@ type transaction struct {
 	mayHideOthers        bool // the answer to one of its rivals may come before its own
 	metClose             bool // it is owed only because a connection has ended, so the server was never slow
 	size                 int  // of the values that it has got from an equal read; 0: none
+	lag                  lag
 }
 
 // isAnsweredBy checks function and unit too, because simple gateways give the latest number to whatever
@@ -106,7 +107,7 @@ func (w *ServerWire) Encode(request []byte) []byte { return TCP(w.nextNumber(), 
 // Begin implements Wire.
 func (w *ServerWire) Begin(now time.Duration, request []byte) {
 	w.number = w.nextNumber()
-	w.open = &transaction{number: w.number, request: request, began: now}
+	w.open = &transaction{number: w.number, request: request, began: now, lag: lag{since: now}}
 	if w.sent = append(w.sent, w.open); len(w.sent) > maxTransactions {
 		w.sent = slices.Delete(w.sent, 0, 1)
 	}
@@ -187,7 +188,7 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 		t.owedUntil = t.began + w.config.LateLimit()
 	case t != w.open:
 		rivals[0].owedUntil = 0
-	case !w.resolve(now, t, rivals):
+	case !w.resolve(now, t, rivals, answer):
 		h.Kind, h.Why = HeardUnsure, "may be the late one to an earlier read; check why the server leaves requests unanswered"
 	case !isException(answer):
 		t.size = len(answer)
@@ -202,8 +203,9 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 // The read's own answer may still follow, so it becomes the rival of the next one. Of several rivals only that one
 // stays, and the next such reads wait for the others: a moment for each if the answer has come in the usual time,
 // else for the timeout. A close is no sign of a slow server, so after one that moment ends the doubt.
-func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transaction) (isRight bool) {
-	usual := max(2*w.took[t.request[0]], settleTime)
+// Any other doubt ends as type lag describes.
+func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transaction, answer []byte) (isRight bool) {
+	usual := w.usualTime(t)
 	isPrompt := now <= t.began+usual
 	t.mayHideOthers = len(rivals) > 1
 	t.metClose = !slices.ContainsFunc(rivals, func(old *transaction) bool { return !old.metClose })
@@ -221,7 +223,15 @@ func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transa
 	if !isRight || !isPrompt || t.mayHideOthers || !t.metClose {
 		t.owedUntil = t.began + w.config.LateLimit()
 	}
-	return isRight
+	if t.mayHideOthers || t.metClose {
+		return isRight
+	}
+	return w.followLag(now, t, rivals[0], answer, isRight)
+}
+
+// usualTime returns the time within which a response to t counts as prompt.
+func (w *ServerWire) usualTime(t *transaction) time.Duration {
+	return max(2*w.took[t.request[0]], settleTime)
 }
 
 // pass gives an answer the unit of its request, and passes it to the Bus.

@@ -1,0 +1,125 @@
+package modbus_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
+)
+
+// lagGateway works through its requests in order, and gives each response the latest transaction number.
+type lagGateway struct {
+	serverBus
+	think    func() time.Duration
+	values   func(address byte) (high, low byte)
+	keeps    int // responses that stay in its buffer until the next request
+	pending  []lagResponse
+	requests int
+	number   uint16
+}
+
+type lagResponse struct {
+	at      time.Duration
+	address byte
+}
+
+// tick lets 10 ms pass. It returns the address whose values it has sent; 0: none.
+func (g *lagGateway) tick() (address byte) {
+	if number, read, _, _ := modbus.ParseTCP(g.sent); number != g.number {
+		g.number, g.requests = number, g.requests+1
+		start := g.now
+		if n := len(g.pending); n > 0 {
+			start = max(start, g.pending[n-1].at)
+		}
+		if think := g.think(); think != modbus.Never {
+			g.pending = append(g.pending, lagResponse{start + think, read[3]})
+		}
+	}
+	g.pass(10 * ms)
+	if len(g.pending) > g.keeps && g.pending[0].at <= g.now {
+		address, g.pending = g.pending[0].address, g.pending[1:]
+		high, low := g.values(address)
+		g.hear(0, modbus.TCP(g.number, modbus.Seal([]byte{1, 3, 2, high, low})))
+	}
+	return address
+}
+
+// poll reads the addresses 1 to n in turn, and returns the number of reads.
+func (g *lagGateway) poll(t *testing.T, n int, gap, until time.Duration) (reads int) {
+	t.Helper()
+	for ; g.now < until; reads++ {
+		want, got := byte(1+reads%n), byte(0)
+		g.answer = nil
+		g.add("a", 1, readOf(1, want, 1))
+		for end := g.now + 25*time.Second; g.answer == nil && g.now < end; {
+			got = g.tick()
+		}
+		if g.answer == nil || got != want {
+			t.Fatalf("at %v, the read of %d gets % x, from address %d", g.now, want, g.answer, got)
+		}
+		for end := g.now + gap; g.now < end; {
+			g.tick()
+		}
+	}
+	return reads
+}
+
+// After one read has timed out, no read fails or gets a wrong value, and the doubt ends if that is safe.
+func TestLagEnds(t *testing.T) {
+	const late = 10100 * ms
+	for name, test := range map[string]struct {
+		first, think, gap time.Duration
+		hiccup            time.Duration // of one response, at about the first probe
+		addresses, keeps  int
+	}{
+		"ignored":                      {first: modbus.Never, think: 50 * ms, addresses: 5},
+		"ignored, slow server":         {first: modbus.Never, think: 2 * time.Second, addresses: 5},
+		"ignored, single read":         {first: modbus.Never, think: 50 * ms, gap: 4 * time.Second, addresses: 1},
+		"behind":                       {first: late, think: 200 * ms, addresses: 5},
+		"behind, short hiccup":         {first: late, think: 200 * ms, hiccup: 500 * ms, addresses: 5},
+		"behind, long hiccup":          {first: late, think: 200 * ms, hiccup: 5 * time.Second, addresses: 5},
+		"behind, but seems fast":       {first: late, think: time.Second, gap: 950 * ms, addresses: 1},
+		"behind, and sends no surplus": {first: late, think: 200 * ms, addresses: 5, keeps: 1},
+	} {
+		for _, values := range []string{"distinct", "equal", "changing"} {
+			if test.keeps > 0 && values != "distinct" { // nothing else gives such a gateway away
+				continue
+			}
+			for hiccupAt := 39400 * ms; hiccupAt < 41*time.Second; hiccupAt += 200 * ms {
+				t.Run(fmt.Sprint(name, "/", values, "/", hiccupAt), func(t *testing.T) {
+					g, hiccup := &lagGateway{serverBus: newServerBus(), keeps: test.keeps}, test.hiccup
+					g.values = func(address byte) (high, low byte) {
+						switch values {
+						case "equal":
+							return 0, 0
+						case "changing":
+							return byte(g.requests), address
+						}
+						return 0, address
+					}
+					g.think = func() (think time.Duration) {
+						if g.requests == 1 {
+							return test.first
+						}
+						if g.now >= hiccupAt {
+							think, hiccup = hiccup, 0
+						}
+						return max(think, test.think)
+					}
+					g.meet(g.says)
+					g.add("b", 1, readOf(1, 1, 1))
+					g.poll(t, test.addresses, test.gap, 80*time.Second)
+					isSettled, before := g.SettledAt() <= g.now, g.requests
+					reads := g.poll(t, 5, 0, 90*time.Second)
+					if test.keeps == 0 && (!isSettled || g.requests-before != reads) {
+						t.Errorf("%d reads are sent as %d; settled: %v", reads, g.requests-before, isSettled)
+					}
+				})
+				if test.hiccup == 0 {
+					break
+				}
+			}
+		}
+	}
+}
