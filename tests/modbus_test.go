@@ -191,3 +191,31 @@ func TestModbusWithRelease(t *testing.T) {
 		t.Errorf("the Modbus TCP client has taken the device from another program:\n%s", log)
 	}
 }
+
+// TestPlainModbusNote follows the advice that status gives for a Modbus program on a plain device.
+func TestPlainModbusNote(t *testing.T) {
+	t.Parallel()
+	a := lab.StartAgent(t, lab.NewNetwork(t, "edge").Host("edge"), "edge", lab.NewSecret(t), nil)
+	a.MustRun("publish", lab.NewModbusBus(t, 38400).Path, "--name", "meter", "--line", "38400n81")
+	a.WaitDevice("meter")
+	link := filepath.Join(a.Dir, "meter")
+	a.MustRun("attach", "meter", "--pty", link)
+	tty := lab.OpenTTY(t, link)
+	m := lab.ModbusMaster{Conn: tty}
+	for range 3 {
+		wait.For(t, "a value", func() error { return m.Read(1, 1) })
+	}
+	_ = tty.Close()
+	wait.Until(t, "the session ends", func() bool { return strings.Contains(a.MustRun("attachments"), "ready") })
+
+	const advice = "publish meter --protocol modbus --line 38400n81"
+	isAdvised := func() bool {
+		out, _ := a.Run("status", "--json")
+		return strings.Contains(out, advice)
+	}
+	wait.Until(t, "status recommends the protocol", isAdvised)
+	a.MustRun(strings.Fields(advice)...)
+	wait.Until(t, "the note ends", func() bool { return !isAdvised() })
+	m.Conn = lab.OpenTTY(t, link)
+	wait.For(t, "a value with the protocol", func() error { return m.Read(2, 1) })
+}

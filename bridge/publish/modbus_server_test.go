@@ -239,8 +239,10 @@ func TestModbusServerIsRenamed(t *testing.T) {
 		program := g.DialOwner(session.Open{Device: "roof"})
 		defer program.Close()
 		program.Write(readRegister(1, 1))
-		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} {
-			if g.pass(wait); server.requests() != 1+i {
+		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} { // only the last request follows the wait
+			g.pass(wait)
+			program.Write(readRegister(1, 1))
+			if g.pass(100 * time.Millisecond); server.requests() != 1+i {
 				t.Errorf("the server has %d requests, want %d", server.requests(), 1+i)
 			}
 		}

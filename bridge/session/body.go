@@ -194,6 +194,8 @@ type Accept struct {
 	// BusUnitZero.
 	BusMillis uint64 `cbor:"21,keyasint,omitempty"`
 	BusBits   uint64 `cbor:"22,keyasint,omitempty"`
+	// WaitMillis is for how much longer the owner rejects all Modbus requests. Owners up to 0.4.0 omit it.
+	WaitMillis uint64 `cbor:"23,keyasint,omitempty"`
 	// PingMillis is the interval of PINGs at rest, at most Open.PingMillis. 0: PingAfter.
 	PingMillis uint64 `cbor:"15,keyasint,omitempty"`
 	// FollowsOpen: the owner knows Open.Unopened and Control.AtOpen.

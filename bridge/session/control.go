@@ -89,6 +89,7 @@ type Control struct {
 	ClockMillis uint64      `cbor:"12,keyasint,omitempty"`
 	Replaces    uint64      `cbor:"13,keyasint,omitempty"`
 	Client      uint64      `cbor:"21,keyasint,omitempty"`
+	WaitMillis  uint64      `cbor:"23,keyasint,omitempty"`
 	// Cause belongs to KindFailed. An owner of 0.2.0 sends none, so consumers call Failure.
 	Cause Cause `cbor:"14,keyasint,omitempty"`
 	// AtOpen marks a KindModem that a program's open has caused; its Mask is empty. The owner switches

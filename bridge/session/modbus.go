@@ -16,7 +16,8 @@ const (
 	KindRequest Kind = 13
 	// KindAnswer, from the owner: the end of the request with this Number. Frame is the device's
 	// answer; empty: there is none. Bits: AnswerUnsent and its neighbours. ClockMillis is the owner's
-	// clock now. Millis and Mask are Accept.BusMillis and Accept.BusBits as they are now.
+	// clock now. Millis and Mask are Accept.BusMillis and Accept.BusBits as they are now, and
+	// WaitMillis is Accept.WaitMillis.
 	KindAnswer Kind = 14
 )
 

@@ -80,6 +80,7 @@ func (u *Use) sendBytes(p []byte) error {
 	if u.assist != nil {
 		return u.assist.send(p)
 	}
+	u.plain.inspect(p)
 	return u.send(p, 0)
 }
 

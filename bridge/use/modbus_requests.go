@@ -262,6 +262,7 @@ func (q *requests) sendLocked() {
 func (q *requests) accepted(l *link.Link, a session.Accept) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.noteWait(a.WaitMillis)
 	if !a.Modbus {
 		q.grant.Store(notGranted)
 	}
@@ -295,6 +296,11 @@ func (q *requests) noteOwnerLocked(clock, timeout, bits uint64) {
 	q.bus.UnitZero, q.bus.Server, q.bus.IsOld = bits&session.BusUnitZero != 0, bits&session.BusServer != 0, timeout == 0
 }
 
+// noteWait takes session.Accept.WaitMillis. It affects only the status.
+func (q *requests) noteWait(millis uint64) {
+	consumer.NotesOf(q.record).SetWait(time.Duration(min(millis, uint64(time.Hour.Milliseconds()))) * time.Millisecond)
+}
+
 // mayResendLocked reports whether a request that the owner has returned is sent again. Its deadline may
 // have come from an old reading of the owner's clock. A later write with a better one must not be passed.
 func (q *requests) mayResendLocked(r *request) bool {
@@ -308,6 +314,7 @@ func (q *requests) answered(c session.Control) {
 	answer := []byte(c.Frame)
 	q.mu.Lock()
 	q.noteOwnerLocked(c.ClockMillis, c.Millis, c.Mask)
+	q.noteWait(c.WaitMillis)
 	r, isOwn, wasCut := q.findLocked(c.Number), c.Number >= q.first && c.Number <= q.last, c.Number <= q.lastCut
 	ended := result{end: consumer.Unanswered, isExcused: c.Bits&(session.AnswerDown|session.AnswerFinal) != 0, bus: q.bus}
 	if len(answer) > 0 {

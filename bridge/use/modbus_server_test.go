@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -90,9 +91,15 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 		w := &busWorld{World: bridgetest.NewWorld(t, publish.Config{AfterCrash: true, Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 		defer w.Close()
 		time.Sleep(time.Second)
-		u, _ := w.start(use.Options{})
-		for range 2 {
-			askTCP(u, request(3, 1))
+		u, record := w.start(use.Options{})
+		for _, frame := range [][]byte{request(3, 1), request(6, 1)} {
+			if note := consumer.NotesOf(record).Current(); note.Code != problem.NoteModbusWaits {
+				t.Errorf("the consumer's note during the wait: %+v", note)
+			}
+			asked := time.Now()
+			if got := <-askTCP(u, frame); !bytes.Equal(got, modbus.Exception(frame, modbus.PathUnavailable)) || time.Since(asked) > 0 {
+				t.Errorf("% x gets % x after %v, want exception 0A at once", frame, got, time.Since(asked))
+			}
 			time.Sleep(14 * time.Second)
 			if all := w.Publisher.Diagnose(); len(all) != 1 || all[0].Code != problem.NoteModbusWaits {
 				t.Errorf("during the wait: %+v", all)
@@ -101,6 +108,9 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		if all := w.Publisher.Diagnose(); len(all) != 0 {
 			t.Errorf("after the wait: %+v", all)
+		}
+		if note, found := consumer.NotesOf(record).Current(), record.Problem(); !note.IsZero() || !found.IsZero() {
+			t.Errorf("the consumer after the wait: %+v, %+v", note, found)
 		}
 	})
 }

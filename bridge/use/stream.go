@@ -198,6 +198,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.Report(incident.Lost(direction, 0, "it had no session for a time"))
 	}
 	u.requests.accepted(l, accept)
+	u.plain.updateNote()
 	u.notifyEvent(answered)
 	if !accept.Resumed {
 		u.observers.sessionBegins(missed)

@@ -140,6 +140,7 @@ type Use struct {
 
 	requests *requests // for a Modbus bus
 	program  *Program  // the application of Send
+	plain    plainModbus
 
 	closedLinks sync.WaitGroup // goroutines of closed links; joined by run
 	cancel      context.CancelCauseFunc
@@ -174,7 +175,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	settings, _ := line.Parse(o.Line) // zero if it is empty
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
 	u.requests = newRequests(o, func() bool { return u.View().Failure != nil })
-	u.program = u.newOwnProgram()
+	u.program, u.plain.use = u.newOwnProgram(), u
 	u.assist, u.power, u.locator = u.newAssist(), &zigbeePower{use: u}, locator{use: u}
 	if o.Gather > 0 {
 		u.gather = newGatherer(to, o.Gather)

@@ -141,6 +141,7 @@ const (
 	ModbusNotServed   Code = "modbus-not-served"
 	NoteModbusAsleep  Code = "note-modbus-asleep"
 	NoteModbusWaits   Code = "note-modbus-waits"
+	NoteModbusPlain   Code = "note-modbus-plain"
 
 	ClientNotAccepted Code = "client-not-accepted"
 	ClientTurnedAway  Code = "client-turned-away"

@@ -377,6 +377,9 @@ func describeEnd(r modbus.Result[*master]) string {
 	case modbus.Damaged:
 		return fmt.Sprintf("unit %d answers with a wrong CRC, or another master spoke at the same time", unit)
 	case modbus.Unsent:
+		if r.Wait > 0 {
+			return "rejected while responses to earlier requests may still arrive: " + modbus.DescribeRequest(r.Frame)
+		}
 		return "expired in the queue: " + modbus.DescribeRequest(r.Frame)
 	case modbus.Cancelled:
 		return "given up by its program: " + modbus.DescribeRequest(r.Frame)

@@ -49,7 +49,11 @@ func (m *master) accept(open session.Open, a *session.Accept) {
 	a.Raises = 0
 	if m.numbered.Store(open.Modbus); open.Modbus {
 		a.Modbus, a.ClockMillis = true, m.clock()
-		a.BusMillis, a.BusBits = describeBus(m.want().busConfig())
+		config := m.want().busConfig()
+		a.BusMillis, a.BusBits = describeBus(config)
+		if crashed := m.config.CrashedAt; config.Server && !crashed.IsZero() {
+			a.WaitMillis = uint64(max(config.LateLimit()-time.Since(crashed), 0).Milliseconds())
+		}
 	}
 }
 
@@ -173,6 +177,8 @@ func (m *master) answer(r modbus.Result[*master]) {
 		c := session.Control{Kind: session.KindAnswer, Number: r.Number, Frame: session.ModbusFrame(r.Answer), ClockMillis: m.clock()}
 		c.Millis, c.Mask = describeBus(m.bus.queue.Config)
 		switch {
+		case r.Wait > 0:
+			c.Bits, c.WaitMillis = session.AnswerUnsent|session.AnswerFinal, uint64(r.Wait.Milliseconds())
 		case r.Outcome == modbus.Cancelled:
 			c.Bits = session.AnswerCancelled
 		case r.Outcome == modbus.Unsent && time.Since(m.bus.began) < r.Until:

@@ -14,7 +14,7 @@ const (
 	Broadcast                // it was sent, and no unit answers it
 	TimedOut
 	Damaged   // bytes came, but with a wrong CRC; or another master spoke at the same time
-	Unsent    // it has expired, or the queue was full
+	Unsent    // it has expired, the queue was full, or it came during a server's wait
 	Cancelled // it was not sent, because its program has replaced it or has left
 )
 
@@ -25,6 +25,7 @@ type Result[C comparable] struct {
 	Answer  []byte        // if Answered
 	Took    time.Duration // since the request was written
 	IsDown  bool          // its unit is down
+	Wait    time.Duration // if it came during a server's wait: the rest of that; see Suspect
 }
 
 // UnitChange says that a unit that has answered before is down now, or that it answers again.
@@ -67,8 +68,12 @@ func (b *Bus[C]) wire() Wire {
 }
 
 // Add queues a request. If that replaces a waiting read, or repeats a waiting write to one unit, the
-// older request is cancelled.
+// older request is cancelled. During a server's wait, the request ends at once.
 func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
+	if left := b.serverWait(now); left > 0 {
+		b.finish(now, Result[C]{Request: r, Outcome: Unsent, Wait: left})
+		return
+	}
 	e := &entry[C]{Request: r, isRead: IsRead(r.Frame), queued: now}
 	b.schedule.unitOf(e).asked = now
 	if b.current != nil && (e.replaces(b.current) || b.asksAgain(e)) {
@@ -127,6 +132,15 @@ func (b *Bus[C]) drop(now time.Duration, outcome Outcome, is func(*entry[C]) boo
 // number of a new request.
 func (b *Bus[C]) Suspect(until time.Duration) { b.notBefore = until + b.Config.LateLimit() }
 
+// serverWait returns the rest of a server's wait after Suspect. Nothing is queued meanwhile: a write to a
+// server may stay in the queue for longer than its client waits, so each retry would be performed.
+func (b *Bus[C]) serverWait(now time.Duration) time.Duration {
+	if !b.Config.Server {
+		return 0
+	}
+	return max(b.notBefore-now, 0)
+}
+
 // Receive takes bytes from the port.
 func (b *Bus[C]) Receive(now time.Duration, p []byte) { b.wire().Receive(now, p) }
 
@@ -156,8 +170,8 @@ func (b *Bus[C]) SettledAt() time.Duration {
 
 // Faults returns what there was evidence for within the last minute, or a server's wait after Suspect.
 func (b *Bus[C]) Faults(now time.Duration) []Fault {
-	if b.Config.Server && now < b.notBefore {
-		return []Fault{{Kind: Waits, Left: b.notBefore - now}}
+	if left := b.serverWait(now); left > 0 {
+		return []Fault{{Kind: Waits, Left: left}}
 	}
 	return b.evidence.faults(now, &b.schedule.units)
 }

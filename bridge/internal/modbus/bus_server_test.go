@@ -249,9 +249,11 @@ func TestBusToAServer(t *testing.T) {
 			b.Suspect(0)
 			b.add("a", 1, one)
 			b.saysZero(10*ms, valueOf(1, 2))
-			b.saysZero(30*time.Second, valueOf(1, 1))
+			b.pass(30*time.Second - b.now)
+			b.add("a", 2, one)
+			b.saysZero(10*ms, valueOf(1, 1))
 			b.saysZero(510*ms, valueOf(1, 1))
-		}, events: "30s send a1, 30.51s send a1, 30.77s answered a1", answer: valueOf(1, 1)},
+		}, events: "0s unsent a1, 30s send a2, 30.51s send a2, 30.77s answered a2", answer: valueOf(1, 1)},
 	} {
 		b := newServerBus()
 		test.play(b)

@@ -125,6 +125,8 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 		unit, address := byte(1+random.IntN(len(pl.Units))*random.IntN(2)), byte(p.number*32+random.IntN(32))
 		request := readOf(unit, address, byte(1+random.IntN(4)/3*random.IntN(20)))
 		switch value := []byte{byte(p.number<<5 | n>>8), byte(n)}; { // each write is unique
+		case pl.Server != nil && pl.Server.Gapless:
+			request = readOf(1, address, 1)
 		case n == 0: // only a read shows the agent an echo
 			request = readOf(1, address, 1)
 		case p.Writes && random.IntN(10) == 0:

@@ -36,6 +36,9 @@ type quirks struct {
 	Moves    bool // it confirms writes with another address
 
 	Ignores     bool // some requests
+	IgnoresOne  bool // a single read, early on
+	DelaysOne   bool // the same, but its response comes after the timeout
+	DelaysAgain bool // one more response, at about the time at which the agent probes
 	Hiccups     bool // some answers take up to 25 s
 	Slows       bool // for a while, each answer takes a little longer than many programs wait
 	Drops       bool // the requests that come while it is at work; others queue them
@@ -48,6 +51,11 @@ type quirks struct {
 	ToNewest    bool // answers go to the newest connection
 	OtherClient bool // it passes on another client's answers
 	Neighbour   bool // before some answers comes one of another unit
+
+	// Gapless: one program polls reads of one size without a pause, so nothing ends a doubt by chance.
+	Gapless bool
+	// Crashes: the owner crashes, and all programs write and retry.
+	Crashes bool
 
 	// IsServed: without faults, a patient program gets each answer, and nothing is a problem.
 	IsServed bool
@@ -89,6 +97,11 @@ var servers = []quirks{
 	{Name: "tempts: closes before an answer", ClosesEarly: true},
 	{Name: "tempts: a neighbour", Neighbour: true, IsServed: true},
 	{Name: "tempts: constant number, a neighbour", Number: constant, Neighbour: true},
+
+	{Name: "owner crashes", Crashes: true},
+	{Name: "gapless: ignores one read", Gapless: true, IgnoresOne: true},
+	{Name: "gapless: one response behind", Gapless: true, Number: latest, DelaysOne: true, ToNewest: true},
+	{Name: "gapless: behind, and late again", Gapless: true, Number: latest, DelaysOne: true, DelaysAgain: true, ToNewest: true},
 }
 
 // newServerPlan returns a world whose device is a server with two units.
@@ -113,6 +126,17 @@ func newServerPlan(seed uint64, q quirks) *plan {
 	for n := 1 + r.IntN(4); n > 0 && !p.IsCalm; n-- {
 		p.Faults = append(p.Faults, oneOf(r, cut, silence, stall, ownerRestart, ownerCrash, consumerRestart))
 	}
+	if q.Gapless {
+		p.Programs = []habits{{Way: consumer.Numbered, Timeout: oneOf(r, time.Second, 3*time.Second, 15*time.Second), Pause: ms}}
+		p.Units[0].Think += 50 * ms // fewer requests keep the test quick
+		p.IsCalm, p.Faults = true, nil
+	}
+	if q.Crashes {
+		p.IsCalm, p.Faults = false, []string{ownerCrash}
+		for i := range p.Programs {
+			p.Programs[i].Writes, p.Programs[i].Repeats = true, true
+		}
+	}
 	return p
 }
 
@@ -123,6 +147,9 @@ type server struct {
 	newest          *serverConn
 	free            time.Time
 	latest, counter uint16
+	received        []try     // all requests, without answers
+	hasFailed       bool      // see IgnoresOne and DelaysOne
+	delayAt         time.Time // see DelaysAgain; zero: no delay is due
 }
 
 type serverConn struct {
@@ -180,6 +207,7 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	if s.latest, c.active = number, now; !modbus.IsRead(request) {
 		s.writes[string(request)] = append(s.writes[string(request)], now)
 	}
+	s.received = append(s.received, try{request: request, at: now})
 	address := s.plan.addressOf(request)
 	u := &s.units[address-1]
 	think := u.Think + s.upTo(u.Think/4)
@@ -188,6 +216,16 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	}
 	if age := now.Sub(s.began); s.Slows && age > 3*time.Second && age < stormEnd {
 		think = time.Second + s.upTo(100*ms)
+	}
+	if (s.IgnoresOne || s.DelaysOne) && !s.hasFailed && now.Sub(s.began) > 3*time.Second {
+		s.hasFailed, think = true, min(s.plan.Programs[0].Timeout, 10*time.Second)+200*ms
+		if s.IgnoresOne {
+			return
+		}
+		s.delayAt = now.Add(30*time.Second - u.Think)
+	}
+	if s.DelaysAgain && !s.delayAt.IsZero() && now.After(s.delayAt) {
+		s.delayAt, think = time.Time{}, 3*u.Think+s.upTo(2*time.Second)
 	}
 	if now.Before(s.free) {
 		if think += s.free.Sub(now); s.Drops || think > 28*time.Second { // the laws end at three timeouts

@@ -1,6 +1,7 @@
 package modbus_test
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -61,6 +62,8 @@ func (s *score) play(t *testing.T, pl *plan) {
 			w.checkWrites(t)
 			if pl.Server != nil {
 				w.checkServer(t)
+				w.checkWaits(t)
+				w.checkSingleReads(t)
 			} else {
 				w.checkService(t)
 			}
@@ -130,7 +133,7 @@ func (w *world) checkAnswers(t *testing.T) (all tally) {
 	return all
 }
 
-// checkWrites: a write happens once and in time, or not at all; and 0A says that it did not.
+// checkWrites: each attempt of a write is performed at most once and in time, and never if it got exception 0A.
 func (w *world) checkWrites(t *testing.T) {
 	limit := consumer.Patience + ms
 	if w.plan.Gateway {
@@ -200,6 +203,54 @@ func (w *world) checkServer(t *testing.T) {
 				t.Errorf("a server's answer is lost: %s%s", w.describe(p, try), w.wire.before(try.at.Add(time.Second)))
 				break
 			}
+		}
+	}
+}
+
+// checkWaits: a request that the owner receives during a server's wait is never sent. So each request at the
+// server needs an attempt from after the wait.
+func (w *world) checkWaits(t *testing.T) {
+	if len(w.waits) == 0 {
+		return
+	}
+	last := w.waits[len(w.waits)-1]
+	if last.to.Sub(w.wire.began) < stormEnd+10*time.Second { // a restart cut it short
+		return
+	}
+	for _, got := range w.server.received {
+		isCause := func(attempt try) bool { // an attempt takes a moment to reach the owner
+			return bytes.Equal(attempt.request, got.request) && period{last.to.Add(-ms), got.at.Add(1)}.contains(attempt.at)
+		}
+		hasCause := slices.ContainsFunc(w.programs, func(p *program) bool { return slices.ContainsFunc(p.tries, isCause) })
+		if got.at.After(last.from) && !hasCause {
+			t.Errorf("a request from the wait is sent: % x at %v", got.request, got.at.Sub(w.wire.began))
+			return
+		}
+	}
+}
+
+// checkSingleReads: after the faults have stopped, each read reaches the server once.
+func (w *world) checkSingleReads(t *testing.T) {
+	s := w.server
+	keepsLosing := s.Ignores || s.Hiccups || s.CutsByte || s.OtherClient
+	keepsClosing := s.ClosesAfter > 0 || s.ClosesIdle || s.ClosesEarly
+	keepsMisleading := s.Neighbour && s.Number == constant
+	recoversLate := s.Sleeps || s.Number == ownCounter
+	if keepsLosing || keepsClosing || keepsMisleading || recoversLate {
+		return
+	}
+	calm, unmatched := w.wire.began.Add(serverEnd-20*time.Second), map[string][]time.Time{}
+	for _, p := range w.programs { // each has addresses of its own
+		for _, attempt := range p.tries {
+			unmatched[string(attempt.request)] = append(unmatched[string(attempt.request)], attempt.at)
+		}
+	}
+	for _, got := range s.received {
+		if attempts := unmatched[string(got.request)]; len(attempts) > 0 && !attempts[0].After(got.at) {
+			unmatched[string(got.request)] = attempts[1:]
+		} else if got.at.After(calm) {
+			t.Errorf("reads are still sent twice: % x at %v%s", got.request, got.at.Sub(w.wire.began), w.wire.before(got.at))
+			return
 		}
 	}
 }

@@ -172,7 +172,12 @@ type world struct {
 	gateway  hold
 	ports    []*bridgetest.Port // all so far
 	far      net.Conn           // the gateway's end of its connection; guarded by World.Set
+	waits    []period           // in which a server gets no request
 }
+
+type period struct{ from, to time.Time }
+
+func (p period) contains(t time.Time) bool { return t.After(p.from) && t.Before(p.to) }
 
 func (w *world) config() publish.Config {
 	settings := line.Default()
@@ -326,6 +331,13 @@ func (w *world) restartOwner(crashes bool) {
 	w.RestartOwnerWith(func() publish.Config {
 		config := w.config()
 		config.AfterCrash = crashes || w.Publisher.LeavesAnswers()
+		now := time.Now()
+		if last := len(w.waits) - 1; last >= 0 && w.waits[last].contains(now) {
+			w.waits[last].to = now
+		}
+		if config.AfterCrash {
+			w.waits = append(w.waits, period{now, now.Add(30 * time.Second)})
+		}
 		return config
 	})
 	w.plugPort()

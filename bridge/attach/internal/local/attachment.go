@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -264,11 +265,11 @@ func (a *Attachment) Status() use.Status {
 	return s
 }
 
-// Problems gives problems the object "attachment WHERE". It leaves out zero values, and adds that of
-// its Modbus requests.
+// Problems gives problems the object "attachment WHERE". It leaves out zero values, and adds the problem
+// and the note of its Modbus requests.
 func (a *Attachment) Problems(found ...problem.Problem) (all []problem.Problem) {
 	device, _, _ := strings.Cut(a.Spec.Device, "@")
-	for _, p := range append(found, a.Modbus.Problem().HiddenBy(problem.OfDevice(device))) {
+	for _, p := range append(found, a.Modbus.Problem().HiddenBy(problem.OfDevice(device)), consumer.NotesOf(&a.Modbus).Current()) {
 		if !p.IsZero() {
 			p.Object = "attachment " + a.Where()
 			all = append(all, p)

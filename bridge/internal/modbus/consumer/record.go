@@ -30,6 +30,8 @@ type Counts struct{ Answered, Unanswered, Unsent, Cancelled, Late uint64 }
 // Record has the counts and the evidence of one attachment, over all its sessions. The zero value is
 // ready. It is safe for concurrent use.
 type Record struct {
+	notes Notes
+
 	mu     sync.Mutex
 	counts Counts
 

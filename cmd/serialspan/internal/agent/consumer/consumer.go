@@ -209,7 +209,7 @@ func (c *Consumer) AddIncident(ctx context.Context, i use.Incident) {
 func (c *Consumer) Problems() []problem.Problem {
 	return slices.Concat(
 		c.AttachmentSet.Problems(c.mesh.Self()),
-		c.Attacher.Diagnose(),
+		c.AttachmentSet.WithoutObsoleteNotes(c.Attacher.Diagnose(), c.Attacher.Statuses()),
 		c.assistProblems(),
 		c.Offers.Problems(),
 		c.Resolver.Problems(),

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -122,6 +123,19 @@ func (s *Set) modbusProblems() (all []problem.Problem) {
 		}
 	}
 	return all
+}
+
+// WithoutObsoleteNotes removes the recommendation of "protocol: modbus" for devices that have it by now. The
+// attachment itself learns that only when a program opens it again.
+func (s *Set) WithoutObsoleteNotes(all []problem.Problem, attached []use.Status) []problem.Problem {
+	return slices.DeleteFunc(all, func(p problem.Problem) bool {
+		at := slices.IndexFunc(attached, func(a use.Status) bool { return p.Object == "attachment "+a.Where })
+		if p.Code != problem.NoteModbusPlain || at < 0 {
+			return false
+		}
+		found, err := s.resolve(attached[at].Device)
+		return err == nil && slices.Contains(found.Device.Capabilities, session.CapabilityModbus)
+	})
 }
 
 // ModbusProblem returns "cause; what to do" if an option of the attachment has no effect on its device.

@@ -1,0 +1,61 @@
+package consumer
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// Notes are the status notes of one attachment, over all its sessions. The zero value is ready. It is safe
+// for concurrent use.
+type Notes struct {
+	mu        sync.Mutex
+	waitUntil time.Time
+	plain     PlainDevice
+}
+
+// PlainDevice is a device that receives Modbus RTU requests although its rule has no protocol.
+type PlainDevice struct {
+	Name, Host string
+	Line       line.Settings // in force during these requests; zero: not known
+}
+
+// NotesOf returns the notes of a record. It is not a method, because package use exports Record.
+func NotesOf(r *Record) *Notes { return &r.notes }
+
+// SetWait records for how much longer the owner rejects all requests; 0: it accepts them.
+func (n *Notes) SetWait(left time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.waitUntil = time.Now().Add(left)
+}
+
+// SetPlain recommends "protocol: modbus" for a device. The zero value withdraws the recommendation.
+func (n *Notes) SetPlain(d PlainDevice) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.plain = d
+}
+
+// Current returns the note that applies, without an object. It is zero if there is none.
+func (n *Notes) Current() problem.Problem {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if left := time.Until(n.waitUntil); left > 0 {
+		return problem.Newf(problem.NoteModbusWaits, "", "Modbus requests are rejected for another %v, because the server may still respond to requests from before the device was reopened", left.Truncate(time.Second)+time.Second)
+	}
+	d := n.plain
+	if d.Name == "" {
+		return problem.Problem{}
+	}
+	key, flag := `the bus's "line"`, "SETTINGS"
+	if !d.Line.IsZero() {
+		key, flag = fmt.Sprintf(`"line: %v"`, d.Line), d.Line.String()
+	}
+	return problem.Newf(problem.NoteModbusPlain, "", "its program sends Modbus RTU, and after a network outage it can mistake each response for that of its next request; "+
+		`on host %s, set "protocol: modbus" and %s in the device's rule, or run: serialspan publish %s --protocol modbus --line %s`, d.Host, key, naming.ShellWord(d.Name), flag)
+}

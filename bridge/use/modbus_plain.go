@@ -1,0 +1,57 @@
+package use
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+)
+
+const (
+	// plainWrites is how many writes identify a Modbus program.
+	plainWrites = 3
+	// safeStale is the shortest timeout of common Modbus programs. A max_stale below it drops a request
+	// before its program gives up.
+	safeStale = 500 * time.Millisecond
+)
+
+// plainModbus recognises a Modbus RTU program on a device without "protocol: modbus", so that status can
+// recommend the mode. It inspects only the first writes, and never changes the stream. It is safe for
+// concurrent use.
+type plainModbus struct {
+	use       *Use
+	inspected atomic.Int32 // writes
+	matched   atomic.Int32 // those of them that were requests
+}
+
+// inspect takes a write of the application.
+func (m *plainModbus) inspect(p []byte) {
+	if len(p) == 0 || m.inspected.Load() >= plainWrites || m.inspected.Add(1) > plainWrites {
+		return
+	}
+	for len(p) > 0 { // several writes can arrive together
+		size := modbus.BeginsWithRequest(p)
+		if size == 0 {
+			return
+		}
+		p = p[size:]
+	}
+	if m.matched.Add(1) == plainWrites {
+		m.updateNote()
+	}
+}
+
+// updateNote sets or withdraws the note. It is also called after each ACCEPT, which may follow the writes.
+func (m *plainModbus) updateNote() {
+	u := m.use
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	notes, dropsInTime := consumer.NotesOf(u.requests.record), u.staleLimit > 0 && u.staleLimit < safeStale
+	switch grant := u.requests.grant.Load(); {
+	case grant == granted, dropsInTime:
+		notes.SetPlain(consumer.PlainDevice{})
+	case grant == notGranted && m.matched.Load() == plainWrites:
+		notes.SetPlain(consumer.PlainDevice{Name: u.target.Device, Host: u.target.node(), Line: u.uart.Status().Line})
+	}
+}
