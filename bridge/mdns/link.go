@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,9 +37,12 @@ func (l link) has(address netip.Addr) bool {
 	return slices.ContainsFunc(l.prefixes, func(p netip.Prefix) bool { return p.Addr() == address })
 }
 
+// dockerBridge matches the bridge of a Docker network. Other bridges, such as OpenWrt's br-lan, are real LANs.
+var dockerBridge = regexp.MustCompile(`^br-[0-9a-f]{12}$`)
+
 // isLAN reports whether the link is neither a tunnel nor a network of containers or virtual machines.
 func (l link) isLAN() bool {
-	return !l.isTunnel && !slices.ContainsFunc([]string{"docker", "br-", "hassio", "podman", "cni", "virbr", "lxcbr", "lxdbr"},
+	return !l.isTunnel && !dockerBridge.MatchString(l.name) && !slices.ContainsFunc([]string{"docker", "hassio", "podman", "cni", "virbr", "lxcbr", "lxdbr"},
 		func(prefix string) bool { return strings.HasPrefix(l.name, prefix) })
 }
 

@@ -55,3 +55,10 @@ func TestKnownInstance(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenWrtBridgeIsLAN(t *testing.T) {
+	links := []link{linkAt(2, "br-3f9a0c17be42", "172.18.0.1/16"), linkAt(3, "br-lan", "192.168.1.1/24")}
+	if have := mainLink(links, "").name; have != "br-lan" {
+		t.Errorf("the main link is %s", have)
+	}
+}

@@ -3,6 +3,7 @@ package paths
 import (
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -179,13 +180,16 @@ func IsPublic(a netip.Addr) bool {
 // pairs of containers and virtual machines, pod networks, and the tunnels of other programs, such as
 // KubeSpan.
 var virtual = []string{
-	"docker", "br-", "veth", "cni", "flannel", "cali", "cilium", "lxc", "kube-", "kubespan", "siderolink",
+	"docker", "veth", "cni", "flannel", "cali", "cilium", "lxc", "kube-", "kubespan", "siderolink",
 	"virbr", "vnet", "lxdbr", "podman", "nerdctl", "weave", "tailscale", "wg", "tun", "tap", "zt", "dummy",
 }
 
+// dockerBridge matches the bridge of a Docker network. Other bridges, such as OpenWrt's br-lan, are real LANs.
+var dockerBridge = regexp.MustCompile(`^br-[0-9a-f]{12}$`)
+
 // IsVirtual reports whether the name of a network interface shows that no other host reaches us on it.
 func IsVirtual(name string) bool {
-	return slices.ContainsFunc(virtual, func(p string) bool { return strings.HasPrefix(name, p) })
+	return dockerBridge.MatchString(name) || slices.ContainsFunc(virtual, func(p string) bool { return strings.HasPrefix(name, p) })
 }
 
 // InterfaceAddresses returns the unicast addresses of the interfaces that are up. It
