@@ -64,8 +64,8 @@ type Removal struct {
 type Invitation struct {
 	// Code is the argument of "serialspan join" on the other machine. It works once.
 	Code string `json:"code"`
-	// Addresses of this node, IP:PORT, the best first. Code contains them too. Public: machines
-	// on other networks can reach one of them.
+	// Addresses of this node, IP:PORT, the best first. Code contains them too. Public: one of them
+	// is a public IPv4 address on an interface or in mesh.advertise, which other networks can reach.
 	Addresses []string `json:"addresses"`
 	Public    bool     `json:"public"`
 	Lifetime  Seconds  `json:"lifetime_s"`

@@ -37,8 +37,11 @@ func (a *app) inviteCommand() *cobra.Command {
 		} else {
 			fmt.Fprintf(&p.Out, "\n  serialspan join %s --via %s\n\n", naming.ShellWord(made.Code), naming.ShellWord(made.Via))
 		}
-		if !made.Public && made.Via == "" {
-			p.Say("This host has no public address, so the other one has to be in the same network. If it is elsewhere, run \"serialspan invite\" on a member with a public address.")
+		if !made.Public {
+			p.Say("This host knows no public IPv4 address of its own. If the other host is on a different network, add this host's cloud, port forward or VPN address:")
+			// The token is printed only once, because scripts search the output for it.
+			fmt.Fprint(&p.Out, "\n  serialspan join TOKEN --via HOST[:PORT]\n\n")
+			p.Say("Or run \"serialspan invite\" on a member with a public address.")
 		}
 		for _, note := range made.Notes {
 			p.Say("%s", note)

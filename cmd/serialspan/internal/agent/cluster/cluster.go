@@ -32,6 +32,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/kubespan"
@@ -150,6 +151,7 @@ func (c *Cluster) openMesh(options Config) (err error) {
 		Admins:      c.settings.Admins,
 		OnSecret:    c.SecretFile.Keep,
 		OnRemoved:   options.OnRemoved,
+		Resolve:     hostnet.Resolve,
 		LAN:         config.Mesh.LAN,
 		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
 		Metered:     config.Mesh.Metered,

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -25,12 +27,20 @@ func (c *Cluster) Invite() (client.Invitation, error) {
 	out := client.Invitation{Code: made.Text(), Via: c.webSocket.URL, Lifetime: client.Seconds(mesh.InvitationLifetime)}
 	for _, addr := range made.Addrs {
 		out.Addresses = append(out.Addresses, addr.String())
-		out.Public = out.Public || mesh.IsPublic(addr.Addr())
+		out.Public = out.Public || isOwnPublic(addr, c.settings.AtStart().Mesh.Advertise, hostnet.Addresses())
 	}
 	if c.settings.Current().Cluster.Admission == "allowlist" {
 		out.Notes = append(out.Notes, "this cluster has an allow list: add the id of the new host, which \"serialspan status -v\" shows there, to cluster.allow of the members")
 	}
 	return out, nil
+}
+
+// isOwnPublic reports whether an endpoint is a public IPv4 address that is advertised or on an interface.
+// An address that members have only observed may be a NAT mapping, which is closed to a new host.
+func isOwnPublic(endpoint netip.AddrPort, advertised []netip.AddrPort, own []netip.Prefix) bool {
+	ip := endpoint.Addr()
+	isOwn := slices.Contains(advertised, endpoint) || slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Addr() == ip })
+	return isOwn && ip.Is4() && mesh.IsPublic(ip)
 }
 
 // RotateSecret implements control.Cluster.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -36,10 +37,10 @@ func Init(ctx context.Context, config Config) error {
   configuration  %s
   secret         %s (%s)
 `, s.Name, naming.Printable(s.configFile()), naming.Printable(s.secretFile()), secret.Fingerprint())
-	if !hasPublicAddress(ownAddresses()) {
+	if !hasPublicAddress(hostnet.Addresses()) {
 		p := output.NewPage(s.Out)
 		fmt.Fprintln(&p.Out)
-		p.Say("This host has no public address, so only hosts in the same network can reach it. If all your hosts are in this network, that is fine. If not, run \"serialspan init\" on a host with a public address instead, such as a cloud server, and join from here. Or let your router forward UDP port %d to this host.", configs.DefaultPort)
+		p.Say("This host knows no public IPv4 address of its own, which is fine on one LAN. For hosts elsewhere, open UDP port %d in the cloud firewall, forward it on the router, or use a VPN. They then join with --via and that address.", configs.DefaultPort)
 		if err := p.Write(s.Out, s.Err); err != nil {
 			return err
 		}

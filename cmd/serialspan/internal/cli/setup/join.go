@@ -19,6 +19,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -38,7 +39,7 @@ const (
 type JoinConfig struct {
 	Config
 	SecretFrom string // file with the cluster secret; empty: the environment, or ask
-	Via        string // URL of the inviting member's WebSocket; empty: none
+	Via        string // HOST[:PORT] or WebSocket URL of the inviting member; empty: none
 	Leave      bool   // leave the present cluster without asking
 	Named      bool   // the user has chosen Name
 }
@@ -47,7 +48,8 @@ type JoinConfig struct {
 type joining struct {
 	*setup
 	secretFrom string // --secret-file
-	via        string // --via
+	viaURL     string // --via, if it is a URL
+	viaHost    string // --via as HOST:PORT, if it is not
 	leave      bool   // --leave
 	named      bool   // --name was given
 }
@@ -55,7 +57,7 @@ type joining struct {
 // Join adds this host to a cluster. to is an invitation token or the address of a member. If it is
 // empty, Join asks for a token.
 func Join(ctx context.Context, to string, config JoinConfig) error {
-	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, via: config.Via, leave: config.Leave, named: config.Named}
+	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, leave: config.Leave, named: config.Named}
 	if err := j.check("join"); err != nil {
 		return err
 	}
@@ -68,11 +70,11 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 			return wrongUsage("join: no invitation; run \"serialspan invite\" on a host of the cluster, and paste here what it prints")
 		}
 	}
-	if token, url, pasted := strings.Cut(to, " --via "); pasted { // the whole command, at the prompt
-		to, j.via = token, strings.Trim(url, " '\"")
+	if token, via, pasted := strings.Cut(to, " --via "); pasted { // the whole command, at the prompt
+		to, config.Via = token, strings.Trim(via, " '\"")
 	}
-	if _, err := configs.JoinAddress(j.via); j.via != "" && (err != nil || !mesh.IsURL(j.via)) {
-		return wrongUsage("join: --via needs a URL wss://HOST[:PORT]/PATH; copy the whole command that \"serialspan invite\" printed")
+	if err := j.setVia(config.Via); err != nil {
+		return err
 	}
 	secret, address, err := j.admission(ctx, to)
 	if err != nil {
@@ -95,6 +97,23 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	return j.run(ctx, othersSeen())
 }
 
+// setVia checks the value of --via.
+func (j *joining) setVia(via string) error {
+	if via == "" {
+		return nil
+	}
+	address, err := configs.JoinAddress(via)
+	switch {
+	case err != nil:
+		return wrongUsage("join: --via needs HOST[:PORT] or wss://HOST[:PORT]/PATH: %v", err)
+	case mesh.IsURL(address):
+		j.viaURL = address
+	default:
+		j.viaHost = address
+	}
+	return nil
+}
+
 // admission returns the cluster secret and the address of a member. The secret is zero if
 // this machine has it already and only gets another address.
 func (j *joining) admission(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
@@ -114,8 +133,8 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 	case errors.Is(err, identity.ErrLater): // check this last: a secret can contain "ssi2" by chance
 		return secret, "", wrongUsage("%v", err)
 	}
-	if j.via != "" {
-		return secret, "", wrongUsage("join: --via goes with an invitation; with the cluster secret, run \"serialspan join URL\"")
+	if j.viaURL != "" || j.viaHost != "" {
+		return secret, "", wrongUsage("join: --via goes with an invitation; with the cluster secret, run \"serialspan join HOST\" or \"serialspan join URL\"")
 	}
 	if strings.ContainsAny(to, " \t") {
 		return secret, "", wrongUsage("join %q: this is neither an invitation nor HOST[:PORT] of a host of the cluster", to)
@@ -124,8 +143,8 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 		return secret, "", wrongUsage("%v", err)
 	}
 	host, _, _ := mesh.SplitAddress(address)
-	if ip, err := netip.ParseAddr(host); err == nil {
-		j.sayElsewhere([]netip.Addr{ip})
+	if ip, err := netip.ParseAddr(host); err == nil && isElsewhere(ip, hostnet.Addresses()) {
+		j.Note("%s is in another private network. If this host can't reach it, use that host's cloud, port forward or VPN address", ip)
 	}
 	if _, err := os.Lstat(j.configFile()); err == nil && j.secretFrom == "" && os.Getenv(SecretVariable) == "" {
 		return secret, address, nil
@@ -152,6 +171,14 @@ func hasExtraLetter(text string) bool {
 // that comes back.
 func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity.Secret, string, error) {
 	fail := func(err error) (identity.Secret, string, error) { return identity.Secret{}, "", err }
+	if j.viaHost != "" {
+		// Without the token's addresses, a response proves that the address to be stored works.
+		addrs, err := resolve(ctx, j.viaHost)
+		if err != nil {
+			return fail(client.Errorf(client.Away, "check the name, or use an IP address; the invitation is still unused", "join: --via: %v", err))
+		}
+		i.Addrs = addrs
+	}
 	socket, err := mesh.ListenUDP(":0")
 	if err != nil {
 		return fail(err)
@@ -160,16 +187,6 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	secret, address, err := j.ask(ctx, socket, i)
-	if errors.Is(err, mesh.ErrNoAnswer) {
-		var addrs []netip.Addr
-		var names []string
-		for _, a := range i.Addrs {
-			addrs, names = append(addrs, a.Addr()), append(names, a.String())
-		}
-		j.sayElsewhere(addrs)
-		return fail(client.Errorf(client.Away, "", "join: no answer from %s. If the invitation is older than 15 minutes, or the agent there was restarted since, make a new one. Otherwise open that UDP port in the firewall there, or set mesh.websocket there if only HTTPS gets out of here",
-			strings.Join(names, " or ")))
-	}
 	if _, statErr := os.Lstat(j.configFile()); errors.Is(err, mesh.ErrInvitationUsed) && statErr == nil {
 		return fail(client.Errorf(client.Refused, "if it is the wrong cluster, make a new invitation",
 			"join: the invitation was used already, and this host is in a cluster: \"serialspan status\" shows it"))
@@ -180,37 +197,61 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 	return secret, address, nil
 }
 
-// ask shows the invitation by UDP, and with --via through a WebSocket too.
+// ask shows the invitation by UDP, and with --via URL through a WebSocket too.
 func (j *joining) ask(ctx context.Context, socket mesh.Socket, i identity.Invitation) (secret identity.Secret, address string, err error) {
-	if j.via == "" {
+	if j.viaURL == "" {
 		secret, from, err := mesh.AskSecret(ctx, socket, i, j.Name)
-		return secret, from.String(), err
+		if err != nil && !mesh.IsRefusal(err) {
+			err = j.unreachable(i.Addrs, err)
+		}
+		return secret, cmp.Or(j.viaHost, from.String()), err
 	}
-	secret, address, err = mesh.AskSecretVia(ctx, socket, i, j.via, j.Name)
+	secret, address, err = mesh.AskSecretVia(ctx, socket, i, j.viaURL, j.Name)
 	if err != nil && address == "" {
 		err = client.Errorf(client.Away, "", "join: %s", naming.Printable(err.Error()))
 	}
 	return secret, address, err
 }
 
-// sayElsewhere tells on which machine to begin the cluster, if all addresses are in another
-// private network.
-func (j *joining) sayElsewhere(addrs []netip.Addr) {
-	own := ownAddresses()
-	if len(addrs) == 0 || slices.ContainsFunc(addrs, func(a netip.Addr) bool { return !isElsewhere(a, own) }) {
-		return
+// resolve returns the endpoints of HOST:PORT.
+func resolve(ctx context.Context, address string) (all []netip.AddrPort, err error) {
+	host, port, err := mesh.SplitAddress(address)
+	if err != nil {
+		return nil, err
 	}
-	which := "a host with a public address, such as a cloud server"
-	if hasPublicAddress(own) {
-		which = "this host, which has a public address"
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	ips, err := hostnet.Resolve(ctx, host)
+	for _, ip := range ips {
+		all = append(all, netip.AddrPortFrom(ip.Unmap(), port))
 	}
-	j.Note("%s is in another private network. If this host can't reach that, begin the cluster on %s: run \"serialspan init\" there, and join from the others", addrs[0], which)
+	return all, err
+}
+
+// unreachable returns the error for an inviting host that did not respond at any of addrs.
+func (j *joining) unreachable(addrs []netip.AddrPort, cause error) error {
+	var names []string
+	for _, a := range addrs {
+		names = append(names, a.String())
+	}
+	tried := strings.Join(names, " or ")
+	if !errors.Is(cause, mesh.ErrNoAnswer) { // nothing could be sent
+		tried += fmt.Sprintf(" (%v)", cause)
+	}
+	via := "From a different network, use that host's cloud, port forward or VPN address: \"serialspan join TOKEN --via HOST[:PORT]\"."
+	if j.viaHost != "" {
+		via = "Check the address and any port forward; on the same LAN, omit --via."
+	}
+	return client.Errorf(client.Away, "", "join: no answer from %s. %s "+
+		"Open the UDP port in the firewall there, or set mesh.websocket there if only HTTPS gets through. "+
+		"If only this host is reachable, run init and invite here, and join there. "+
+		"A token expires after 15 minutes, or when its agent restarts", tried, via)
 }
 
 // isHere reports whether the agent of this machine listens on address.
 func (j *joining) isHere(ctx context.Context, address string) bool {
 	to, err := netip.ParseAddrPort(address)
-	if err != nil || !slices.ContainsFunc(ownAddresses(), func(own netip.Prefix) bool { return own.Addr() == to.Addr() }) {
+	if err != nil || !slices.ContainsFunc(hostnet.Addresses(), func(own netip.Prefix) bool { return own.Addr() == to.Addr() }) {
 		return false
 	}
 	agent := client.New(client.Config{Socket: configs.SocketIn(j.configFile())})
@@ -270,7 +311,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	var kept exchanged
 	if data, err := os.ReadFile(j.exchangedFile()); err == nil && json.Unmarshal(data, &kept) == nil && kept.Version == 1 && kept.Invitation == sum {
 		if secret, err := identity.ParseSecret(kept.Secret); err == nil {
-			return secret, kept.Address, nil
+			return secret, cmp.Or(j.viaHost, kept.Address), nil
 		}
 	}
 	// Make the file first: without the right to write here, join must not use up the invitation.

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -172,20 +171,6 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 		}
 	}
 	return p.Write(s.Out, io.Discard)
-}
-
-// ownAddresses returns the addresses of this machine, each with its network.
-func ownAddresses() (all []netip.Prefix) {
-	addresses, err := net.InterfaceAddrs()
-	if err != nil {
-		return nil
-	}
-	for _, address := range addresses {
-		if prefix, err := netip.ParsePrefix(address.String()); err == nil {
-			all = append(all, prefix)
-		}
-	}
-	return all
 }
 
 // hasPublicAddress reports whether machines in other networks can reach this one. IPv6
