@@ -47,11 +47,12 @@ const (
 	RemovalIgnored  Code = "removal-ignored"
 	RemovalListFull Code = "removal-list-full"
 
-	JoinNoAnswer  Code = "join-no-answer"
-	JoinFailed    Code = "join-failed"
-	JoinWebSocket Code = "join-websocket"
-	JoinNoLAN     Code = "join-no-lan"
-	NoteWebSocket Code = "note-websocket"
+	JoinNoAnswer    Code = "join-no-answer"
+	JoinFailed      Code = "join-failed"
+	JoinWebSocket   Code = "join-websocket"
+	JoinNoLAN       Code = "join-no-lan"
+	NoteWebSocket   Code = "note-websocket"
+	NoteJoinAddress Code = "note-join-address"
 
 	StateDamaged    Code = "state-damaged"
 	StateNotWritten Code = "state-not-written"

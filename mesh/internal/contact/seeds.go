@@ -54,6 +54,17 @@ func (c *Contact) Seeds() []SeedStatus {
 	return all
 }
 
+// SeedEndpoints returns the UDP addresses that a seed last resolved to.
+func (c *Contact) SeedEndpoints(address string) []netip.AddrPort {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := c.findSeed(address)
+	if i < 0 || websocket.IsURL(address) {
+		return nil
+	}
+	return slices.Clone(c.seeds[i].addrs)
+}
+
 // SetSeeds replaces the seeds. New ones are tried at once.
 func (c *Contact) SetSeeds(addresses []string) {
 	c.mu.Lock()

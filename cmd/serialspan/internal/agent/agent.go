@@ -146,7 +146,7 @@ func New(options Options) (agent *Agent, err error) {
 	a.events = events.Open(events.Config{
 		Dir: a.cluster.Store.Dir(), Self: a.cluster.Mesh.Self(), Name: options.Config.Node.Name, NameOf: a.cluster.NameOf, Clock: options.Clock, Logger: a.log,
 	})
-	a.monitor = reachability.New(a.settings, a.cluster)
+	a.monitor = reachability.New(a.settings, a.cluster, a.log)
 	a.owner = owner.Open(owner.Config{
 		Settings: a.settings, Cluster: a.cluster, Events: a.events, Ports: options.Ports, IsApp: options.IsApp, Clock: options.Clock, Logger: a.log,
 
@@ -317,6 +317,7 @@ func (a *Agent) followStart(ctx context.Context) {
 func (a *Agent) nodeRemoved(id identity.NodeID) {
 	a.owner.Publisher.EndPeer(id, session.CloseError{Code: session.CodeRemoved, Text: id.Short()})
 	a.cluster.Registry.Forget(id)
+	a.monitor.Seeds.Update() // while the mesh still knows the member's addresses
 	a.cluster.Changes.Notify()
 }
 
@@ -370,5 +371,5 @@ func (a *Agent) forgetOriginal() {
 
 // stateFiles returns all state files of the agent.
 func (a *Agent) stateFiles() []state.AnyFile {
-	return slices.Concat(a.cluster.Files(), a.owner.Files(), a.consumer.Files())
+	return slices.Concat(a.cluster.Files(), a.monitor.Files(), a.owner.Files(), a.consumer.Files())
 }

@@ -31,6 +31,7 @@
 //	            stand-in.json              an identity that stands in for a restored one
 //	            cluster.secret             a copy, if the secret's own file cannot be written
 //	events      events-v1                  events
+//	reachability join-addresses.json       the member at each address of cluster.join
 //	owner       names.json                 the names of this machine's own sticks
 //	            usb-buses.json             the bus number of each USB root hub
 //	            published.json             ports published and unpublished by command

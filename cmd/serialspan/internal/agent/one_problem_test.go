@@ -46,12 +46,15 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 			}
 		}
 
-		// After a restart the address has never answered.
+		// After a restart the member is still known.
 		w.desk.stop()
 		w.start(w.desk)
 		w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
 		time.Sleep(time.Minute)
-		onlyProblem(t, w.desk, problem.JoinNoAnswer, "another secret", "UDP", "a program of user 1000")
+		p = onlyProblem(t, w.desk, problem.NodeOffline, "host shed: offline", "a program of user 1000")
+		if strings.Contains(p.Summary+p.Next, "secret") {
+			t.Errorf("the secret is blamed for a known member: %+v", p)
+		}
 	})
 }
 

@@ -97,7 +97,7 @@ func (h *Checker) findProblems() []problem.Problem {
 	)
 	for i, p := range all {
 		if p.Code == problem.DeviceNotFound { // a node that is not in the cluster knows only its own devices
-			all[i] = p.HiddenBy(problem.Membership, reachability.Joining)
+			all[i] = p.HiddenBy(problem.Membership).HiddenBy(h.monitor.Unmet()...)
 		}
 	}
 	// The problem of a node comes before those that only show its effects, so that it hides them.

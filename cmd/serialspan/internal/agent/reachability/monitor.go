@@ -2,7 +2,7 @@
 //
 //	silence.go             members that do not answer now; silence_problems.go has their problems
 //	witness.go             asks other members whether they hear a silent one
-//	seeds.go               why a join fails
+//	seeds.go               why a join fails; seed_book.go knows the member at each join address
 //	narrow.go              paths that drop large datagrams
 //	outdated.go            members that are too old to share devices
 //	monitor.go             all of them together, and the other problems of members
@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -39,6 +41,7 @@ type Monitor struct {
 	Silence  *Silence
 	Narrow   *NarrowPaths
 	Outdated *OutdatedMembers
+	Seeds    *SeedBook
 
 	settings *settings.Settings
 	cluster  *cluster.Cluster
@@ -47,13 +50,17 @@ type Monitor struct {
 }
 
 // New returns a Monitor. At first it counts no member as silent.
-func New(s *settings.Settings, c *cluster.Cluster) *Monitor {
+func New(s *settings.Settings, c *cluster.Cluster, log *slog.Logger) *Monitor {
 	mon := &Monitor{settings: s, cluster: c, mesh: c.Mesh, checks: metered.Allowance{Burst: checkBurst, Every: checkEvery}}
 	mon.Silence = NewSilence(SilenceConfig{Mesh: c.Mesh, Devices: c.Registry.Devices, AskWitness: mon.askWitness, IsStarting: c.IsStarting})
 	mon.Narrow = NewNarrowPaths(NarrowConfig{Mesh: c.Mesh, ShortTimeout: AnswerTimeout, NameOf: c.NameOf, OnChange: c.Changes.Notify})
 	mon.Outdated = newOutdatedMembers(c)
+	mon.Seeds = openSeedBook(c.Mesh, c.Store.Dir(), log)
 	return mon
 }
+
+// Files returns the state files of this part.
+func (mon *Monitor) Files() []state.AnyFile { return []state.AnyFile{mon.Seeds.file} }
 
 // Run serves WitnessProtocol, measures suspect paths and asks members of other versions, until ctx is done.
 func (mon *Monitor) Run(ctx context.Context) error {
@@ -119,9 +126,27 @@ func (mon *Monitor) NetworkProblems(s mesh.Status) []problem.Problem {
 // contactProblems says why this node does not find other members.
 func (mon *Monitor) contactProblems(s mesh.Status) []problem.Problem {
 	peers := mon.cluster.Peers()
-	all := JoinProblems(mon.mesh.Joins(), mon.mesh.Members(), peers)
+	all := JoinProblems(mon.Seeds.Update(), mon.mesh.Members(), peers)
+	if mon.cluster.IsStarting() { // too early to call a member offline; see SilenceConfig.IsStarting
+		all = slices.DeleteFunc(all, func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
+	}
 	if s.BeaconErr != nil && len(peers) == 0 && len(mon.settings.Current().Cluster.Join) == 0 {
 		all = append(all, problem.Newf(problem.JoinNoLAN, "local network", "other hosts are not found on it: %v; write the address of one into cluster.join, or set mesh.lan to false", s.BeaconErr))
+	}
+	return all
+}
+
+// Unmet returns the subjects whose problems explain why this node knows no devices of others: Joining and,
+// while it is alone, the members that it has not heard since its start.
+func (mon *Monitor) Unmet() []problem.Subject {
+	all := []problem.Subject{Joining}
+	if len(mon.cluster.Peers()) > 0 {
+		return all
+	}
+	for _, m := range mon.mesh.Members() {
+		if !m.Self && m.Heard < 0 {
+			all = append(all, problem.OfNode(m.ID))
+		}
 	}
 	return all
 }

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -16,7 +17,8 @@ import (
 )
 
 const (
-	openUDP = "; check that the agent there runs, and that the firewalls on the way let UDP through"
+	openUDP    = "; check that the agent there runs, and that the firewalls on the way let UDP through"
+	orEditJoin = ", or correct cluster.join"
 	// noWebSocket follows openUDP.
 	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: if only HTTPS gets out, set mesh.websocket on a member and write its URL into cluster.join"
 )
@@ -26,54 +28,15 @@ const Joining problem.Subject = "joining"
 
 // JoinProblems returns the problems of join addresses and of WebSockets. alive are the other members
 // that are alive.
-func JoinProblems(joins []mesh.JoinStatus, members []mesh.Member, alive []identity.NodeID) (all []problem.Problem) {
-	// subject returns what is broken if an address of a member fails. id is zero if that is not known.
-	subject := func(id identity.NodeID, hasAnswered bool) problem.Subject {
-		switch {
-		case len(alive) == 0 && !hasAnswered:
-			return Joining
-		case !id.IsZero():
-			return problem.OfNode(id)
+func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) (all []problem.Problem) {
+	for _, s := range seeds {
+		if s.Err != nil && !slices.Contains(alive, s.Node) { // a seed whose member is alive is not tried again
+			all = append(all, seedProblems(s, seeds, members, alive)...)
 		}
-		return ""
-	}
-	for _, j := range joins {
-		if j.Err == nil || slices.Contains(alive, j.Node) { // a seed whose member is alive is not tried again
-			continue
-		}
-		id, text := memberAt(j, joins, members), naming.Printable(j.Err.Error())
-		_, isLookup := errors.AsType[*net.DNSError](j.Err)
-		p := problem.Parse(problem.JoinFailed, text).OrNext("check cluster.join, and run `serialspan status` on that host").About(subject(id, !j.Node.IsZero()))
-		switch isURL := mesh.IsURL(j.Address); {
-		case errors.Is(j.Err, mesh.ErrNoAnswer) && !j.Node.IsZero(): // so the secret is right, and nothing blocks the way
-			p = problem.New(problem.NodeOffline, "join address "+j.Address, "it does not answer any more; check that its host is on").About(p.Subject)
-		case isURL && slices.Contains(alive, id):
-			p.Code, p.Subject, p.Cause = problem.NoteWebSocket, "", p.Cause+", but UDP reaches that member"
-			if errors.Is(j.Err, mesh.ErrNoAnswer) {
-				continue // the WebSocket was not tried to its end
-			}
-		case isURL && !mesh.IsRefusal(j.Err):
-			p.Code = problem.JoinWebSocket
-		case errors.Is(j.Err, mesh.ErrNoAnswer) || errors.Is(j.Err, os.ErrPermission):
-			if text += openUDP; seemsBlocked(j.Address, joins, members, alive) {
-				text += noWebSocket
-			}
-			p = problem.Parse(problem.JoinNoAnswer, text).About(p.Subject)
-		case isLookup && j.Node.IsZero():
-			p.Subject = ""
-		}
-		if j.Node.IsZero() {
-			p.Affects = "join address " + j.Address
-			isHeard := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.ID == id && m.Heard >= 0 })
-			if !id.IsZero() && p.Code == problem.JoinNoAnswer && (isHeard || slices.Contains(alive, id)) {
-				p = besideMember(p, id)
-			}
-		}
-		all = append(all, p)
 	}
 	if !slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Code == problem.JoinNoAnswer }) {
-		if m, addr := blockedMember(joins, members, alive); addr.IsValid() {
-			all = append(all, problem.New(problem.JoinNoAnswer, "host "+m.Name, "no answer from "+addr.String()+openUDP+noWebSocket).About(subject(m.ID, false)))
+		if m, addr := blockedMember(seeds, members, alive); addr.IsValid() {
+			all = append(all, problem.New(problem.JoinNoAnswer, "host "+m.Name, "no answer from "+addr.String()+openUDP+noWebSocket).About(joinSubject(m.ID, false, alive)))
 		}
 	}
 	for _, m := range members {
@@ -82,7 +45,7 @@ func JoinProblems(joins []mesh.JoinStatus, members []mesh.Member, alive []identi
 			continue
 		}
 		if text := naming.Printable(m.WebSocketErr.Error()); !slices.Contains(problem.Texts(all), text) {
-			p := problem.Parse(problem.JoinWebSocket, text).About(subject(m.ID, m.Heard >= 0))
+			p := problem.Parse(problem.JoinWebSocket, text).About(joinSubject(m.ID, m.Heard >= 0, alive))
 			if m.Path != "" && m.Path != "websocket" {
 				p = besideMember(p, m.ID)
 			}
@@ -100,6 +63,88 @@ func JoinProblems(joins []mesh.JoinStatus, members []mesh.Member, alive []identi
 	return all
 }
 
+// joinSubject returns what is broken if an address of a member fails. id is zero if the member is unknown.
+func joinSubject(id identity.NodeID, hasAnswered bool, alive []identity.NodeID) problem.Subject {
+	switch {
+	case len(alive) == 0 && !hasAnswered:
+		return Joining
+	case !id.IsZero():
+		return problem.OfNode(id)
+	}
+	return ""
+}
+
+// seedProblems decides whether a failing seed is merely outdated, shows that a member is down, or is a fault.
+func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.NodeID) []problem.Problem {
+	object := "join address " + s.Address
+	outdated := func(code problem.Code, cause string) []problem.Problem {
+		return []problem.Problem{{Code: code, Object: object, Cause: cause, Next: "delete it from cluster.join, or replace it with a member's current address"}}
+	}
+	const removed = "it belonged to a member that was removed"
+	isOnline := len(alive) > 0
+	isUnreached := !mesh.IsURL(s.Address) && !mesh.IsRefusal(s.Err)
+	isDown := !slices.Contains(alive, s.Member) && slices.ContainsFunc(members, func(m mesh.Member) bool { return !m.Self && m.ID == s.Member })
+	switch {
+	case s.IsRemoved && isOnline:
+		return outdated(problem.NoteJoinAddress, removed)
+	case s.IsRemoved && s.isSilent():
+		return outdated(problem.JoinNoAnswer, removed)
+	case isUnreached && isDown:
+		// Silence.Problems reports the member itself when it sees this symptom.
+		offline := problem.New(problem.NodeOffline, object, "it does not answer; check that its host is on"+orEditJoin).About(problem.OfNode(s.Member))
+		if s.isSilent() {
+			return []problem.Problem{offline}
+		}
+		return append(seedFault(s, seeds, members, alive), offline)
+	case isUnreached && isOnline && s.IsLocal:
+		return outdated(problem.NoteJoinAddress, "it does not answer, but other members are online")
+	}
+	return seedFault(s, seeds, members, alive)
+}
+
+// isSilent reports whether the seed fails as it would if its host were off. Such a host does not answer
+// for its mDNS name either.
+func (s Seed) isSilent() bool {
+	host, _ := splitAddress(s.Address)
+	_, isLookup := errors.AsType[*net.DNSError](s.Err)
+	return errors.Is(s.Err, mesh.ErrNoAnswer) || isLookup && hostnet.IsMDNSName(host)
+}
+
+// seedFault returns the problem that a seed's error stands for, if any.
+func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.NodeID) []problem.Problem {
+	id, text := s.Member, naming.Printable(s.Err.Error())
+	_, isLookup := errors.AsType[*net.DNSError](s.Err)
+	p := problem.Parse(problem.JoinFailed, text).OrNext("check cluster.join, and run `serialspan status` on that host").About(joinSubject(id, !s.Node.IsZero(), alive))
+	switch isURL := mesh.IsURL(s.Address); {
+	case errors.Is(s.Err, mesh.ErrNoAnswer) && !s.Node.IsZero(): // so the secret is right, and nothing blocks the way
+		p = problem.New(problem.NodeOffline, "join address "+s.Address, "it does not answer any more; check that its host is on"+orEditJoin).About(p.Subject)
+	case isURL && slices.Contains(alive, id):
+		p.Code, p.Subject, p.Cause = problem.NoteWebSocket, "", p.Cause+", but UDP reaches that member"
+		if errors.Is(s.Err, mesh.ErrNoAnswer) {
+			return nil // the WebSocket was not tried to its end
+		}
+	case isURL && !mesh.IsRefusal(s.Err):
+		p.Code = problem.JoinWebSocket
+	case errors.Is(s.Err, mesh.ErrNoAnswer) || errors.Is(s.Err, os.ErrPermission):
+		text += openUDP + orEditJoin
+		isDistant := !s.IsLocal && slices.ContainsFunc(s.Addrs, func(at netip.AddrPort) bool { return isFar(at, members) })
+		if isDistant && seemsBlocked(seeds, members, alive) {
+			text += noWebSocket
+		}
+		p = problem.Parse(problem.JoinNoAnswer, text).About(p.Subject)
+	case isLookup && s.Node.IsZero():
+		p.Subject = ""
+	}
+	if s.Node.IsZero() {
+		p.Affects = "join address " + s.Address
+		isHeard := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.ID == id && m.Heard >= 0 })
+		if slices.Contains(alive, id) || isHeard && p.Code == problem.JoinNoAnswer {
+			p = besideMember(p, id)
+		}
+	}
+	return []problem.Problem{p}
+}
+
 // besideMember returns the problem of a way to a member that has answered on another way. It explains
 // neither that member's silence nor the faults of its devices, so it must not hide them.
 func besideMember(p problem.Problem, id identity.NodeID) problem.Problem {
@@ -107,13 +152,15 @@ func besideMember(p problem.Problem, id identity.NodeID) problem.Problem {
 }
 
 // memberAt returns the member to which a join address leads, zero if that is not known.
-func memberAt(j mesh.JoinStatus, joins []mesh.JoinStatus, members []mesh.Member) identity.NodeID {
+func memberAt(j Seed, joins []mesh.JoinStatus, members []mesh.Member) identity.NodeID {
 	if !j.Node.IsZero() {
 		return j.Node
 	}
 	host, port := splitAddress(j.Address)
 	for _, m := range members {
-		isAt := func(at netip.AddrPort) bool { return at.Addr().String() == host && (port == 0 || port == at.Port()) }
+		isAt := func(at netip.AddrPort) bool {
+			return slices.Contains(j.Addrs, at) || port == 0 && at.Addr().String() == host
+		}
 		if !m.Self && (m.WebSocket == j.Address || slices.ContainsFunc(m.Endpoints, isAt)) {
 			return m.ID
 		}
@@ -135,29 +182,27 @@ func splitAddress(address string) (host string, port uint16) {
 	return host, port
 }
 
-// seemsBlocked reports whether a silent address may be behind a firewall that blocks UDP, while no
-// WebSocket is known. It is not if UDP reaches a member that is as far away.
-func seemsBlocked(silent string, joins []mesh.JoinStatus, members []mesh.Member, alive []identity.NodeID) bool {
-	if slices.ContainsFunc(joins, func(j mesh.JoinStatus) bool { return mesh.IsURL(j.Address) }) {
+// seemsBlocked reports whether a firewall may block UDP to distant addresses, while no WebSocket is
+// known. It does not if UDP reaches a distant member.
+func seemsBlocked(seeds []Seed, members []mesh.Member, alive []identity.NodeID) bool {
+	if slices.ContainsFunc(seeds, func(s Seed) bool { return mesh.IsURL(s.Address) }) {
 		return false
 	}
-	addr, err := netip.ParseAddrPort(silent)
-	isNear := err == nil && !isFar(addr, members)
 	return !slices.ContainsFunc(members, func(m mesh.Member) bool {
 		at, _ := netip.ParseAddrPort(m.Endpoint)
-		return !m.Self && m.WebSocket != "" || slices.Contains(alive, m.ID) && (isNear || isFar(at, members))
+		return !m.Self && m.WebSocket != "" || slices.Contains(alive, m.ID) && isFar(at, members)
 	})
 }
 
 // blockedMember returns the first member that is far away and has never answered, and its address, if
 // UDP seems blocked. A node that knows its members from its state may have no join address to fail.
-func blockedMember(joins []mesh.JoinStatus, members []mesh.Member, alive []identity.NodeID) (mesh.Member, netip.AddrPort) {
+func blockedMember(seeds []Seed, members []mesh.Member, alive []identity.NodeID) (mesh.Member, netip.AddrPort) {
 	for _, m := range members {
 		for _, addr := range m.Unanswered {
 			if m.Verified || !isFar(addr, members) {
 				continue
 			}
-			if !seemsBlocked(addr.String(), joins, members, alive) {
+			if !seemsBlocked(seeds, members, alive) {
 				return mesh.Member{}, netip.AddrPort{} // the same holds for each far address
 			}
 			return m, addr

@@ -16,23 +16,29 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
+// silentSeed returns a join address that has not answered since the agent started.
+func silentSeed(address string, member identity.NodeID) reachability.Seed {
+	status := mesh.JoinStatus{Address: address, Err: fmt.Errorf("no answer: %w", mesh.ErrNoAnswer)}
+	return reachability.Seed{JoinStatus: status, Addrs: []netip.AddrPort{netip.MustParseAddrPort(address)}, Member: member}
+}
+
 func TestJoinProblems(t *testing.T) {
 	const blocked, url = "no member is known to offer a WebSocket", "wss://hub.example.net"
-	silent := mesh.JoinStatus{Address: "hub.example.net:51821", Err: fmt.Errorf("no answer: %w", mesh.ErrNoAnswer)}
+	silent := silentSeed("203.0.113.9:51821", identity.NodeID{})
 	refused := errors.New("WebSocket " + url + ": refused; check it")
 	other := identity.NodeID{1}
 	for name, c := range map[string]struct {
-		joins     []mesh.JoinStatus
+		joins     []reachability.Seed
 		member    mesh.Member
 		alive     bool
 		problems  int
 		isBlocked bool
 	}{
-		"alone":                  {joins: []mesh.JoinStatus{silent}, problems: 1, isBlocked: true},
-		"only a neighbour":       {joins: []mesh.JoinStatus{silent}, member: mesh.Member{Endpoint: "192.168.1.2:51821"}, alive: true, problems: 1, isBlocked: true},
-		"UDP gets out":           {joins: []mesh.JoinStatus{silent}, member: mesh.Member{Endpoint: "192.0.2.1:51821"}, alive: true, problems: 1},
-		"a member has a URL":     {joins: []mesh.JoinStatus{silent}, member: mesh.Member{WebSocket: url, WebSocketErr: refused}, problems: 2},
-		"a seed is that URL too": {joins: []mesh.JoinStatus{{Address: url, Err: refused}}, member: mesh.Member{WebSocket: url, WebSocketErr: refused}, problems: 1},
+		"alone":                  {joins: []reachability.Seed{silent}, problems: 1, isBlocked: true},
+		"only a neighbour":       {joins: []reachability.Seed{silent}, member: mesh.Member{Endpoint: "192.168.1.2:51821"}, alive: true, problems: 1, isBlocked: true},
+		"UDP gets out":           {joins: []reachability.Seed{silent}, member: mesh.Member{Endpoint: "192.0.2.1:51821"}, alive: true, problems: 1},
+		"a member has a URL":     {joins: []reachability.Seed{silent}, member: mesh.Member{WebSocket: url, WebSocketErr: refused}, problems: 2},
+		"a seed is that URL too": {joins: []reachability.Seed{{JoinStatus: mesh.JoinStatus{Address: url, Err: refused}, Member: other}}, member: mesh.Member{WebSocket: url, WebSocketErr: refused}, problems: 1},
 	} {
 		var alive []identity.NodeID
 		if c.member.ID = other; c.alive {
@@ -72,7 +78,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 		if (got != "") != c.isBlocked || c.isBlocked && !(strings.HasPrefix(got, "host hub: no answer from "+far) && strings.Contains(got, "UDP may be blocked")) {
 			t.Errorf("%s: %q", name, got)
 		}
-		seed := []mesh.JoinStatus{{Address: "hub.example.net", Err: mesh.ErrNoAnswer}}
+		seed := []reachability.Seed{silentSeed("203.0.113.9:51821", identity.NodeID{})}
 		if got := reachability.JoinProblems(seed, members, alive); len(got) != 1 {
 			t.Errorf("%s, with a silent join address: %q", name, got)
 		}
@@ -82,7 +88,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 // A member is reached through a relay, while another way to it fails. That explains nothing about it.
 func TestFailingWayHidesNothingOfAMemberThatAnswers(t *testing.T) {
 	at := netip.MustParseAddrPort("192.168.1.10:51821")
-	seed := []mesh.JoinStatus{{Address: at.String(), Err: fmt.Errorf("no answer: %w", mesh.ErrNoAnswer)}}
+	seed := []reachability.Seed{silentSeed(at.String(), garage)}
 	relayed := mesh.Member{ID: garage, Name: "garage", State: mesh.Alive, Path: "via cloud", Endpoints: []netip.AddrPort{at}}
 	noWebSocket, off := relayed, relayed
 	noWebSocket.WebSocketErr = errors.New("WebSocket wss://garage.example.net: refused; check it")
@@ -90,7 +96,7 @@ func TestFailingWayHidesNothingOfAMemberThatAnswers(t *testing.T) {
 	unplugged := problem.New(problem.DeviceUnplugged, "device lock", "unplugged; plug it in").HiddenBy(problem.OfNode(garage))
 	offline := problem.New(problem.NodeOffline, "host garage", "offline; switch it on").About(problem.OfNode(garage))
 	for name, c := range map[string]struct {
-		joins  []mesh.JoinStatus
+		joins  []reachability.Seed
 		member mesh.Member
 		fault  problem.Problem
 		want   []problem.Code
