@@ -22,7 +22,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestRecipes types each section of docs/recipes.md on two fresh hosts, compares the output with the
+// TestRecipes types each section of docs/recipes.md on fresh hosts, compares the output with the
 // page, and has programs use the result. docs/development/testing.md lists the stand-ins.
 func TestRecipes(t *testing.T) {
 	t.Parallel()
@@ -34,6 +34,7 @@ func TestRecipes(t *testing.T) {
 		"An inverter for evcc and Home Assistant": playInverter,
 		"Flashing an ESP32":                       playESP32,
 		"A console with last night's log":         playConsole,
+		"A cloud server":                          playCloud,
 	}
 	sections := recipeSections(t)
 	delete(sections, stoppedRecipe)

@@ -22,12 +22,21 @@ const (
 	Cone NAT = "masquerade"
 	// Symmetric takes another port for each destination: they cannot.
 	Symmetric NAT = "masquerade fully-random"
+	// OneToOne maps the host's address to a fixed outside address, as a cloud provider does.
+	// ForwardUDP opens a port in its firewall.
+	OneToOne NAT = "snat to $outside"
 )
 
 // AddSite adds a host behind a router of its own that translates addresses and
 // drops what nobody asked for. It drops in silence: an ICMP answer would confirm
 // the connection tracking entry and so spoil the next try from inside.
 func (n *Network) AddSite(tb testing.TB, name string, nat NAT) *Host {
+	tb.Helper()
+	return n.AddSiteAt(tb, name, nat, netip.AddrFrom4([4]byte{10, 92, byte(101 + n.sites), 2}))
+}
+
+// AddSiteAt is AddSite with the router's outside address. Each site needs its own /24.
+func (n *Network) AddSiteAt(tb testing.TB, name string, nat NAT, outside netip.Addr) *Host {
 	tb.Helper()
 	NeedTools(tb, "nft")
 	n.sites++
@@ -39,14 +48,14 @@ func (n *Network) AddSite(tb testing.TB, name string, nat NAT) *Host {
 	addNamespace(tb, h.namespace)
 	ip(tb, "netns", "exec", site, "sysctl", "-qw", "net.ipv4.ip_forward=1")
 
-	outside := fmt.Sprintf("10.92.%d", number)
-	h.Outside = netip.MustParseAddr(outside + ".2")
+	h.Outside = outside
+	gateway := netip.PrefixFrom(outside, 24).Masked().Addr().Next().String()
 	ip(tb, "-n", site, "link", "add", "wan", "type", "veth", "peer", "name", "to-"+name, "netns", n.router)
-	ip(tb, "-n", n.router, "address", "add", outside+".1/24", "dev", "to-"+name)
+	ip(tb, "-n", n.router, "address", "add", gateway+"/24", "dev", "to-"+name)
 	ip(tb, "-n", n.router, "link", "set", "to-"+name, "up")
-	ip(tb, "-n", site, "address", "add", outside+".2/24", "dev", "wan")
+	ip(tb, "-n", site, "address", "add", outside.String()+"/24", "dev", "wan")
 	ip(tb, "-n", site, "link", "set", "wan", "up")
-	ip(tb, "-n", site, "route", "add", "default", "via", outside+".1")
+	ip(tb, "-n", site, "route", "add", "default", "via", gateway)
 
 	inside := fmt.Sprintf("192.168.%d", number)
 	ip(tb, "-n", h.namespace, "link", "add", "eth0", "type", "veth", "peer", "name", "lan", "netns", site)
@@ -57,6 +66,7 @@ func (n *Network) AddSite(tb testing.TB, name string, nat NAT) *Host {
 	ip(tb, "-n", h.namespace, "route", "add", "default", "via", inside+".1")
 
 	nft(tb, site, `
+define outside = `+outside.String()+`
 table ip site {
 	chain out {
 		type nat hook postrouting priority srcnat
@@ -74,6 +84,16 @@ table ip site {
 `)
 	n.hosts[name] = h
 	return h
+}
+
+// ForwardUDP makes the router of a host that AddSite made forward an outside port to a port of the host.
+func (h *Host) ForwardUDP(tb testing.TB, outside, inside int) {
+	tb.Helper()
+	nft(tb, h.site, fmt.Sprintf(`
+add chain ip site forwards { type nat hook prerouting priority dstnat; }
+add rule ip site forwards iifname "wan" udp dport %d dnat to %s:%d
+insert rule ip site through ct status dnat accept
+`, outside, h.Addr, inside))
 }
 
 // ForgetUDP makes the router of a host that AddSite made forget a UDP flow after
