@@ -221,6 +221,9 @@ type Policy struct {
 	// "none". An empty list, AccessEmpty, allows nobody. The zero values allow all members.
 	DefaultAllow  []identity.NodeID
 	DefaultAccess Access
+
+	// RulesLost says that rules are missing by accident. A stored history is then kept even if no rule asks for it.
+	RulesLost bool
 }
 
 // Clone returns a copy that shares no slice or map with p.

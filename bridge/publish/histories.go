@@ -55,7 +55,7 @@ func (o *historyOwners) follow(wanted map[string]device.Want, v *inventory) {
 	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping: the names of sticks that have keep_history
 	for _, s := range v.sticks {
 		sticks[s.id] = s
-		if s.Name != "" && v.keepsHistory(s) {
+		if s.Name != "" && (v.keepsHistory(s) || v.policy.RulesLost) {
 			keeping[s.id] = s.Name
 		}
 	}

@@ -107,3 +107,24 @@ func TestStartWithEmptyConfiguration(t *testing.T) {
 		})
 	}
 }
+
+func TestLockedStartKeepsHistory(t *testing.T) {
+	const text = "devices: {rules: [{match: {vid: '0658'}, name: lock, allow: none, history: 64kB, keep_history: true}]}\n"
+	r := startWithZWave(t, text)
+	r.wantOpen("the stick is published", false)
+	r.stop()
+	const content = "stored bytes"
+	if err := os.WriteFile(r.expand("$DIR/var/history/lock.history"), []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var path string
+	for range 2 {
+		r.restartEmpty(true)
+		path = r.expand("$DIR/var/history/" + r.deviceNames()[0] + ".history") // it follows the stick to its default name
+		if have, err := os.ReadFile(path); string(have) != content {
+			t.Fatalf("the stored history is %q, %v", have, err)
+		}
+	}
+	r.write("{}\n")
+	wait.Until(t, "{} deletes the history", func() bool { _, err := os.Stat(path); return os.IsNotExist(err) })
+}

@@ -72,6 +72,7 @@ func (s *Settings) recordAccess(config configs.Config, policy profile.Policy) {
 // locked returns the policy with access for nobody. Any rules come from the environment or from flags.
 func locked(policy profile.Policy) profile.Policy {
 	policy = policy.Clone()
+	policy.RulesLost = true
 	policy.DefaultAllow, policy.DefaultAccess = nil, profile.AccessOnly
 	for i := range policy.Rules {
 		r := &policy.Rules[i]
