@@ -128,3 +128,19 @@ func TestLockedStartKeepsHistory(t *testing.T) {
 	r.write("{}\n")
 	wait.Until(t, "{} deletes the history", func() bool { _, err := os.Stat(path); return os.IsNotExist(err) })
 }
+
+// TestRestoredAllowlist checks that the devices stay locked while hosts outside the allowlist may still be members.
+func TestRestoredAllowlist(t *testing.T) {
+	text := "cluster: {admission: allowlist, allow: [" + identity.NodeID{9}.String() + "]}"
+	r := startWithZWave(t, text)
+	r.restartEmpty(true)
+	r.write(text)
+	wait.Until(t, "the file is read", r.showsProblem("cluster.admission"))
+	if r.problem("nobody may open", "restart the agent") == "" {
+		t.Fatal("status does not show the lock")
+	}
+	r.wantOpen("the lock stays", false)
+	r.stop()
+	r.start()
+	r.wantOpen("a restart ends the lock", true)
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // An empty configuration file is valid, and opens all devices to every member. But a file also becomes empty by
@@ -69,7 +70,17 @@ func (s *Settings) recordAccess(config configs.Config, policy profile.Policy) {
 	}
 }
 
-// locked returns the policy with access for nobody. Any rules come from the environment or from flags.
+// lockProblem says why the devices are locked, given the configuration in use.
+func lockProblem(config configs.Config) problem.Problem {
+	if config.IsFileEmpty() {
+		return problem.New(problem.ConfigEmpty, config.File,
+			"the file is empty, and the last valid one restricted access, so nobody may open this host's devices; "+nextEmpty)
+	}
+	return problem.New(problem.ConfigEmpty, config.File,
+		"hosts outside the allowlist could join while the file was empty, so nobody may open this host's devices; restart the agent")
+}
+
+// locked returns the policy with access for nobody.
 func locked(policy profile.Policy) profile.Policy {
 	policy = policy.Clone()
 	policy.RulesLost = true

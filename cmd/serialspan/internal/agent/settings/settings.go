@@ -104,8 +104,7 @@ func (s *Settings) Problems() []problem.Problem {
 	defer s.mu.Unlock()
 	all := fileNotes(s.config, s.policy.Profiles)
 	if s.isLocked {
-		all = append(all, problem.New(problem.ConfigEmpty, s.config.File,
-			"the file is empty, and the last valid one restricted access, so nobody may open this host's devices; "+nextEmpty))
+		all = append(all, lockProblem(s.config))
 	}
 	if s.wrong != nil {
 		for line := range strings.SplitSeq(s.wrong.Error(), "\n") {
@@ -172,9 +171,12 @@ func (s *Settings) Reload() {
 	}
 	wasLocked := s.isLocked
 	if !config.IsFileEmpty() {
-		s.isLocked = false
+		// Hosts that have joined without the allowlist stay members until a restart.
+		needsRestart := config.Cluster.Admission == "allowlist" && s.options.Start.Cluster.Admission != "allowlist"
+		s.isLocked = s.isLocked && needsRestart
 		s.recordAccess(config, policy)
-	} else if s.isLocked {
+	}
+	if s.isLocked {
 		policy = locked(policy)
 	}
 	wasWrong := s.wrong != nil
