@@ -3,7 +3,7 @@
 // # Records
 //
 // This node signs its own record, and spreads it when it has changed (own.go). The records of others
-// come by join handshakes, by gossip and from the last run (records.go). One that came by a handshake
+// come by join handshakes, by gossip (records.go) and from the last run (saved.go). One that came by a handshake
 // is verified: the member has shown that it holds the WireGuard key in it.
 //
 // # Two processes with one identity

@@ -16,6 +16,15 @@ const (
 	exchangeLast  = 4 * time.Second
 )
 
+// When a whole site starts, a host completes many handshakes at once. Exchanges therefore take
+// turns: the first few bring the whole member list, and the rest only have to compare secrets.
+const (
+	// exchangeTurns is how many exchanges have their turn at a time.
+	exchangeTurns = 2
+	// After longestTurn an exchange continues without its turn, so a silent member cannot block the others.
+	longestTurn = time.Second
+)
+
 // due is what exchangeLoop has to do. It is safe for concurrent use; the lock is a leaf.
 type due struct {
 	wake chan struct{}
@@ -54,42 +63,101 @@ func (m *Members) exchangeWith(id identity.NodeID) {
 }
 
 // exchangeLoop exchanges memberships with the members that were just reached, and spreads our record
-// when it has changed.
+// when it has changed. It runs at most one goroutine for each member, and joins them.
 func (m *Members) exchangeLoop(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
+	turns, ended := make(chan struct{}, exchangeTurns), make(chan *exchange)
+	active := make(map[identity.NodeID]*exchange)
+	start := func(e *exchange) {
+		active[e.peer] = e
+		running.Go(func() {
+			e.run(ctx)
+			select {
+			case ended <- e:
+			case <-ctx.Done():
+			}
+		})
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case e := <-ended:
+			delete(active, e.peer)
+			if len(e.again) > 0 {
+				start(e)
+			}
 		case <-m.due.wake:
 			ids, spread := m.due.take()
 			if spread {
 				m.cfg.Spread()
 			}
 			for _, id := range ids {
-				running.Go(func() { m.exchange(ctx, id) })
+				if e := active[id]; e != nil {
+					e.requestAgain()
+				} else {
+					start(&exchange{members: m, peer: id, turns: turns, again: make(chan struct{}, 1)})
+				}
 			}
 		}
 	}
 }
 
-func (m *Members) exchange(ctx context.Context, id identity.NodeID) {
-	for pause := exchangePause; ; pause *= 2 {
-		var together bool
-		m.do(func() { together = m.liveness[id].gossipAlive })
-		err := m.cfg.Exchange(ctx, id, together)
+// exchange is the exchange of memberships with one member, including its retries.
+type exchange struct {
+	members *Members
+	peer    identity.NodeID
+	turns   chan struct{} // a semaphore that all exchanges share
+	again   chan struct{} // has a value if a request has come since the latest attempt began
+}
+
+// requestAgain asks for an attempt that begins after this call, since the member may have restarted.
+func (e *exchange) requestAgain() {
+	select {
+	case e.again <- struct{}{}:
+	default:
+	}
+}
+
+// run makes attempts until one succeeds, the retries are used up, or ctx ends.
+func (e *exchange) run(ctx context.Context) {
+	for pause := exchangePause; ; {
+		err := e.attempt(ctx)
 		if err == nil {
 			return
 		}
-		m.log.Debug("membership exchange failed", "node", id.Short(), "err", err)
+		e.members.log.Debug("membership exchange failed", "node", e.peer.Short(), "err", err)
 		if pause > exchangeLast {
 			return
 		}
 		select {
 		case <-ctx.Done():
 			return
+		case <-e.again:
+			pause = exchangePause
 		case <-time.After(pause):
+			pause *= 2
 		}
 	}
+}
+
+// attempt waits for a turn, and then calls Config.Exchange.
+func (e *exchange) attempt(ctx context.Context) error {
+	select {
+	case e.turns <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	endTurn := sync.OnceFunc(func() { <-e.turns })
+	defer endTurn()
+	defer time.AfterFunc(longestTurn, endTurn).Stop()
+	select {
+	case <-e.again: // this attempt serves that request too
+	default:
+	}
+	m := e.members
+	var together bool
+	m.do(func() { together = m.liveness[e.peer].gossipAlive })
+	return m.cfg.Exchange(ctx, e.peer, together)
 }

@@ -33,6 +33,8 @@ type world struct {
 	roster  *roster.Roster
 	answers map[identity.NodeID]bool // the path to a member answers
 
+	exchange func(context.Context, identity.NodeID, bool) error // nil: only the first exchange fails
+
 	mu        sync.Mutex // guards what follows
 	epoch     uint64
 	keys      map[identity.WireGuardKey]identity.NodeID
@@ -40,6 +42,7 @@ type world struct {
 	spread    int               // records of this node
 	exchanged []identity.NodeID // memberships, with whom
 	outdated  int
+	writes    int
 }
 
 func newWorld(t *testing.T) *world {
@@ -62,6 +65,9 @@ func (w *world) Read(name string) ([]byte, error) {
 }
 
 func (w *world) Write(name, text string) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writes++
 	w.files[name] = text
 	return nil
 }
@@ -111,7 +117,10 @@ func (w *world) start() (m *members.Members, stop func()) {
 		Own:         roster.Record{Name: "self", WireGuard: identity.WireGuardKey{1}},
 		Admits:      func(identity.NodeID) bool { return true },
 		ForgetAfter: time.Hour, Logger: slog.New(slog.DiscardHandler),
-		Exchange: func(_ context.Context, id identity.NodeID, _ bool) error {
+		Exchange: func(ctx context.Context, id identity.NodeID, together bool) error {
+			if w.exchange != nil {
+				return w.exchange(ctx, id, together)
+			}
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.exchanged = append(w.exchanged, id)

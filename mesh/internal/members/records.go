@@ -1,9 +1,7 @@
 package members
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -186,46 +184,4 @@ func (m *Members) forgetGone() {
 			}
 		}
 	})
-}
-
-// File is the list of known members in the state directory.
-const File = "members"
-
-// Recall takes the members that were known at the last stop.
-func (m *Members) Recall() {
-	text, err := m.cfg.Store.Read(File)
-	var records []roster.Signed
-	if err == nil {
-		m.saved = string(text)
-		records, err = roster.Unmarshal(m.cfg.Cluster, text)
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.log.Warn("list of known members damaged", "err", err, "kept", len(records))
-	}
-	m.do(func() {
-		for _, r := range records {
-			m.merge(r, false)
-			m.cfg.Paths.Verify(r.ID()) // only verified members are saved
-		}
-	})
-}
-
-// save writes down the members that are verified, if they have changed: the disk may be an eMMC that
-// wears out.
-func (m *Members) save() {
-	verified := roster.New(m.cfg.Roster.Self())
-	for _, s := range m.cfg.Roster.All() {
-		if m.cfg.Paths.Status(s.ID()).Verified {
-			verified.Merge(s)
-		}
-	}
-	list := string(verified.Marshal())
-	if list == m.saved {
-		return
-	}
-	if err := m.cfg.Store.Write(File, list); err != nil {
-		m.log.Warn("list of known members not saved", "err", err)
-		return
-	}
-	m.saved = list
 }

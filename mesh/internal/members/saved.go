@@ -1,0 +1,86 @@
+package members
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/roster"
+)
+
+// File is the list of known members in the state directory.
+const File = "members"
+
+// Added and removed members are saved in batches, at least saveGap apart. A long list takes more to
+// write and changes more often, so its gap is saveGapPerMember for each member.
+const (
+	saveGap          = 3 * time.Second
+	saveGapPerMember = 50 * time.Millisecond
+)
+
+// savedList is the state of File. Only Recall uses it, and later the goroutine of maintain.
+type savedList struct {
+	text      string          // as last read or written; empty: unknown
+	records   []roster.Signed // as last read or passed to the store, by NodeID
+	changes   uint64          // Members.Changes at the last check
+	notBefore time.Duration   // the earliest time for the next check
+}
+
+// Recall takes the members that were known at the last stop.
+func (m *Members) Recall() {
+	text, err := m.cfg.Store.Read(File)
+	var records []roster.Signed
+	if err == nil {
+		records, err = roster.Unmarshal(m.cfg.Cluster, text)
+		m.saved.text, m.saved.records = string(text), records
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		m.log.Warn("list of known members damaged", "err", err, "kept", len(records))
+	}
+	m.do(func() {
+		for _, r := range records {
+			m.merge(r, false)
+			m.cfg.Paths.Verify(r.ID()) // only verified members are saved
+		}
+	})
+}
+
+// verified returns the records of the other members that are verified, by NodeID.
+func (m *Members) verified() []roster.Signed {
+	return slices.DeleteFunc(m.cfg.Roster.All(), func(s roster.Signed) bool { return !m.cfg.Paths.Status(s.ID()).Verified })
+}
+
+// saveIfSetChanged saves the list if a verified member was added or removed. A newer record of a saved
+// member waits for the periodic save.
+func (m *Members) saveIfSetChanged() {
+	changes := m.Changes()
+	if changes == m.saved.changes || m.now() < m.saved.notBefore {
+		return
+	}
+	records := m.verified()
+	m.saved.changes = changes
+	m.saved.notBefore = m.now() + max(saveGap, time.Duration(len(records))*saveGapPerMember)
+	if !slices.EqualFunc(records, m.saved.records, func(a, b roster.Signed) bool { return a.ID() == b.ID() }) {
+		m.save()
+	}
+}
+
+// save writes down the members that are verified, if they have changed: the disk may be an eMMC that
+// wears out.
+func (m *Members) save() {
+	m.saved.records = m.verified()
+	verified := roster.New(m.cfg.Roster.Self())
+	for _, s := range m.saved.records {
+		verified.Merge(s)
+	}
+	list := string(verified.Marshal())
+	if list == m.saved.text {
+		return
+	}
+	m.saved.text = list
+	if err := m.cfg.Store.Write(File, list); err != nil {
+		m.log.Warn("list of known members not saved", "err", err)
+		m.saved.text = "" // the store's own retries may or may not succeed
+	}
+}

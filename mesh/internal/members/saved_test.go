@@ -1,0 +1,50 @@
+package members_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/internal/members"
+	"github.com/serialspan/serialspan/mesh/roster"
+)
+
+// Changes to the set of verified members reach the disk within seconds, in batches. Nothing else does.
+func TestListIsSavedSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		m, stop := w.start()
+		defer stop()
+		want := func(after string, saved, maxWrites int) {
+			t.Helper()
+			time.Sleep(4 * time.Second)
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			records, err := roster.Unmarshal(w.cluster, []byte(w.files[members.File]))
+			if err != nil || len(records) != saved || w.writes > maxWrites {
+				t.Errorf("after %s: %d members in %d writes (%v), want %d in at most %d", after, len(records), w.writes, err, saved, maxWrites)
+			}
+			w.writes = 0
+		}
+		for i := range byte(20) {
+			peer := w.reached(1 + i)
+			w.Verify(peer.Record.ID())
+			m.TakeJoined(peer)
+			time.Sleep(150 * time.Millisecond)
+		}
+		want("20 joins", 20, 2)
+		m.Take(w.sign(30, 40, 1))
+		want("an unverified member", 20, 0)
+		m.Take(w.sign(1, 50, 2))
+		want("a newer record", 20, 0)
+		m.Forget(w.reached(2).Record.ID())
+		want("a removal", 19, 1)
+		time.Sleep(30 * time.Minute)
+		want("half an hour of idling", 19, 0)
+		stop()
+		m, stop = w.start()
+		defer stop()
+		m.Take(w.sign(1, 51, 3))
+		want("a restart", 19, 0)
+	})
+}
