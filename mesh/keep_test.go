@@ -87,7 +87,7 @@ func TestFirstStreamAfterACut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, desk, shed := connected(t, meshtest.Options{})
 		net.SetLink(desk, shed, meshtest.Link{Loss: 1})
-		time.Sleep(10 * time.Minute)
+		time.Sleep(12 * time.Minute) // past the pause for bad NAT entries
 		net.SetLink(desk, shed, distant)
 		if err := desk.Ping(t.Context(), shed.Self(), 1, 0, func(mesh.Pong) bool { return true }); err != nil {
 			t.Error(err)

@@ -187,9 +187,9 @@ func TestWebSocketThenDirect(t *testing.T) {
 		}
 		echo.Close()
 
-		time.Sleep(10 * time.Minute)
+		time.Sleep(12 * time.Minute) // past the pause for bad NAT entries
 		if dials, open := w.proxy.counts(); dials != 1 || open != 1 {
-			t.Errorf("after 10 idle minutes %d dials, %d connections; want the first one", dials, open)
+			t.Errorf("after 12 idle minutes %d dials, %d connections; want the first one", dials, open)
 		}
 		for _, n := range []*meshtest.Node{w.hub, stick} {
 			if m, _ := w.server.Member(n); !slices.Equal(m.Endpoints, []netip.AddrPort{n.Addr}) {

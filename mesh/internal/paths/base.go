@@ -15,6 +15,7 @@ type base struct {
 	log       *slog.Logger
 	start     time.Time
 	notes     notes
+	pauses    pauses
 	strangers atomic.Uint64 // datagrams of no known kind or member
 
 	mu sync.Mutex // guards what follows, and the state of Paths and of all its parts

@@ -19,6 +19,8 @@
 //	relay      WireGuard through a third member, which cannot read it (relays.go)
 //	websocket  WireGuard in a WebSocket (websocket.go); hubs.go says when
 //
+// A public address that stays silent gets nothing for a while, so that a bad NAT entry can expire (pauses.go).
+//
 // # What this node says of itself
 //
 // Its record says at which addresses it may be reached, and through which home relays
@@ -44,7 +46,7 @@
 // # Concurrency
 //
 // One lock, base.mu, guards all parts, because peering is one state machine and its effects must be
-// applied in order. "mu is held" in a comment means this lock. relay.mu, notes.mu and Quality.gaugesMu are leaves.
+// applied in order. "mu is held" in a comment means this lock. relay.mu, notes.mu, pauses.mu and Quality.gaugesMu are leaves.
 //
 // All exported methods are safe for concurrent use and may be called with a lock held: under base.mu
 // only those leaves and the locks of lower packages, such as roster, tunnel and websocket, are taken.

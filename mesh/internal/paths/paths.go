@@ -123,9 +123,11 @@ type Paths struct {
 	relays   *relays
 	sizes    *sizes
 
-	probes, joins chan *datagram
-	unused        sync.Pool     // of *datagram
-	dropped       atomic.Uint64 // datagrams that came faster than Run could look at them
+	// Replies have their own queue, so that a handshake in progress does not time out behind new ones.
+	probes, joins, joinReplies chan *datagram
+
+	unused  sync.Pool     // of *datagram
+	dropped atomic.Uint64 // datagrams that came faster than Run could look at them
 
 	// base.mu guards what follows.
 	waiting map[chan struct{}]struct{} // calls of Ask that wait for answers
@@ -135,13 +137,14 @@ type Paths struct {
 func New(cfg Config) *Paths {
 	b := &base{cfg: cfg, log: cfg.Logger, start: time.Now(), notes: newNotes()}
 	p := &Paths{
-		base:     b,
-		Self:     &Self{base: b},
-		KubeSpan: &HostKubeSpan{base: b},
-		probes:   make(chan *datagram, maxQueued),
-		joins:    make(chan *datagram, maxQueued),
-		unused:   sync.Pool{New: func() any { return new(datagram) }},
-		waiting:  make(map[chan struct{}]struct{}),
+		base:        b,
+		Self:        &Self{base: b},
+		KubeSpan:    &HostKubeSpan{base: b},
+		probes:      make(chan *datagram, maxQueued),
+		joins:       make(chan *datagram, maxQueued),
+		joinReplies: make(chan *datagram, maxQueued),
+		unused:      sync.Pool{New: func() any { return new(datagram) }},
+		waiting:     make(map[chan struct{}]struct{}),
 	}
 	p.core = &core{
 		base: b, kubeSpan: p.KubeSpan, private: cfg.Private,

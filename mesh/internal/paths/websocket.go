@@ -24,10 +24,11 @@ type WebSockets struct {
 // 22 of TLS, 32 of TCP, and an acknowledgement of 52.
 const tcpOverhead = 6 + 22 + 32 + 52
 
-// bothSocket sends through the UDP socket or a WebSocket, as the address says.
+// bothSocket sends through the UDP socket or a WebSocket, as the address says. It applies the pauses to UDP.
 type bothSocket struct {
 	Socket
 	links *websocket.Links
+	base  *base
 }
 
 // openWebSockets puts the WebSockets behind the socket of p.
@@ -53,7 +54,7 @@ func (p *Paths) openWebSockets() {
 			}
 		},
 	})
-	p.cfg.Socket = bothSocket{udp, p.Hubs.webSockets}
+	p.cfg.Socket = bothSocket{udp, p.Hubs.webSockets, p.base}
 }
 
 // streamMeter is a Socket that counts bytes.
@@ -65,13 +66,35 @@ func IsWebSocket(addr netip.AddrPort) bool { return peering.Route{Remote: addr}.
 // WriteTo implements Socket.
 func (s bothSocket) WriteTo(b []byte, to netip.AddrPort, local netip.Addr) error {
 	if !IsWebSocket(to) {
-		return s.Socket.WriteTo(b, to, local)
+		return s.writeUDP(b, to, local)
 	}
 	taken := s.links.Send(b, to)
 	if meter, ok := s.Socket.(streamMeter); ok && taken {
 		meter.CountStream(len(b)+tcpOverhead, 0)
 	}
 	return nil
+}
+
+// writeUDP sends a datagram, or drops it if its address is paused.
+func (s bothSocket) writeUDP(b []byte, to netip.AddrPort, local netip.Addr) error {
+	if !s.base.pauses.allow(s.base.now(), to) {
+		return nil
+	}
+	err := s.Socket.WriteTo(b, to, local)
+	if err != nil {
+		s.base.pauses.reset(to) // our own link is down, so we keep no NAT entry alive
+	}
+	return err
+}
+
+// ReadFrom implements Socket. Any datagram ends the pause of its source, because it has passed the
+// routers. A forged one can only prevent a pause.
+func (s bothSocket) ReadFrom(b []byte) (n int, from netip.AddrPort, local netip.Addr, link int, err error) {
+	n, from, local, link, err = s.Socket.ReadFrom(b)
+	if err == nil {
+		s.base.pauses.reset(from)
+	}
+	return n, from, local, link, err
 }
 
 // PathMTU implements mtuSocket.

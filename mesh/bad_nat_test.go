@@ -1,0 +1,38 @@
+package mesh_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// A router's bad entry swallows a flow until that has been idle for a minute. The site behind it
+// recovers by itself, and a working flow is never paused.
+func TestBadNATEntryExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newNetwork(t, lan)
+		o := meshtest.Options{Protocols: []string{"chat/1"}, PassThrough: true}
+		server := net.Start("server", o)
+		o.Join, o.NAT = []*meshtest.Node{server}, meshtest.NAT{Kind: meshtest.Cone}
+		shed := net.Start("shed", o)
+		time.Sleep(12 * time.Minute)
+		if idle := shed.Silence(server); idle >= time.Minute {
+			t.Fatalf("a working flow was idle for %v", idle)
+		}
+		net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{server})
+		took := until(t, 12*time.Minute, "the entry to expire", func() string {
+			if shed.Silence(server) < time.Minute {
+				return "retries keep it alive"
+			}
+			return ""
+		})
+		if took < 10*time.Minute {
+			t.Errorf("the retries paused after only %v", took)
+		}
+		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{server})
+		until(t, time.Minute, "one membership", func() string { return disagreement([]*meshtest.Node{shed, server}) })
+		say(t, server, shed)
+	})
+}
