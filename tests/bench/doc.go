@@ -5,9 +5,9 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Configuration, Import, Scale, Agent, Kubernetes, Micro, Profile
+//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Configuration, Import, Site, Scale, Agent, Kubernetes, Micro, Profile
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
-//	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Wire, Thin, Micro
+//	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Wire, Thin, Site, Micro
 //
 // # Chains
 //
@@ -77,6 +77,11 @@
 //
 // Import runs "import --write" on files of ser2net with up to 1,000 connections. It reads processor time
 // and peak RSS from the process's rusage.
+//
+// Site starts 10, 20 and 30 agents (MEMBERS) at once on one LAN with IPv4 and link-local IPv6: first without
+// state, then again after a clean stop. Each has one device, LAN discovery, and the first host as its join
+// address. Time, CPU time and sent Ethernet bytes count until every host lists all members as alive. The
+// measures that end in _later include the next 5 s.
 //
 // Scale is TestScale of cmd/serialspan/internal/agent/cluster/registrysync: whole meshes in virtual time. Above 100
 // members only the rows "pass-through" run, with mesh/internal/memwg in wireguard-go's place. Above
