@@ -37,6 +37,7 @@ var quickTests = []string{
 	"TestRunStandsInForItsProgram", "TestSameLink", "TestSameNameElsewhere", "TestSilenceIsCheap", "TestSmallMTU", "TestSpeed",
 	"TestStaleLinks", "TestStandby", "TestTalosFirewall", "TestUpdateUnderTraffic", "TestVersions", "TestWrongSecret", "TestZWave",
 	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZigbeeCost",
+	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote",
 }
 
 // quickRaced are the packages that run under the race detector for each change, with the packages below them.
