@@ -126,6 +126,12 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 			a.end(l, session.CloseError{Code: session.CodeKicked, Text: clip("taken by " + taker)})
 		}
 	}
+	isNewWriter := !open.ReadOnly && !open.Resume // a program that resumes has not reopened its port
+	if others, _ := split(a.leases.all()); isNewWriter && len(others) == 0 {
+		if err := a.portManager.reopenIfStalled(ctx); err != nil {
+			return nil, false, err
+		}
+	}
 	l, err := a.begin(open, peer)
 	return l, false, err
 }

@@ -201,7 +201,7 @@ func (d *Device) IsGateway() bool { return d.want().isGateway() }
 // Redial ends the connection to the gateway, if there is one, and waits for the next dial. Sessions
 // go on. The error is a *session.CloseError that says why there is no connection, or that of ctx.
 func (d *Device) Redial(ctx context.Context) error {
-	d.portManager.hangUp()
+	d.portManager.releaseFor(errRedial)
 	return d.AwaitDial(ctx)
 }
 
@@ -255,6 +255,9 @@ func (d *Device) signal(ctx context.Context, steps []profile.Step) error {
 	}
 	if ctx.Err() != nil {
 		return ctx.Err()
+	}
+	if d.signals.disturbs(steps) {
+		d.silence.noteReset()
 	}
 	return d.signals.run(ctx, steps, nil, missing)
 }

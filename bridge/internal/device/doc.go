@@ -38,6 +38,7 @@
 //
 // An open device is silent if it sends nothing for its rule's Expect, or does not answer although its
 // profile says that it always does. The device only counts bytes for that, and writes none.
+// A silent ttyUSB is reopened before its next writer begins, in case its driver has stopped reading.
 //
 // # Losses
 //

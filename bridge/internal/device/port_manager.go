@@ -206,7 +206,8 @@ func (m *portManager) takeOut(ctx context.Context, port slot.Port, why error) {
 	if isEnding {
 		m.endAll(closing(ctx)) // while the sessions still have the port
 	}
-	if uncertain := m.slot.Remove(); !isOrderly {
+	isDrained := errors.Is(why, errStalled)
+	if uncertain := m.slot.Remove(); !isOrderly && !isDrained {
 		m.tellWriters(uncertain)
 	}
 }
@@ -575,7 +576,11 @@ func (m *portManager) noteStall(lasted time.Duration, isReset bool) {
 // serve calls openAndServe. If the connection to a gateway is lost, serve redials, and gives up after redialGrace
 // without a connection. With Standby it does not redial: each dial needs an Order.
 func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool, err error) {
-	if wasOpen, err = m.openAndServe(ctx, hold); !wasOpen || !m.want().isGateway() {
+	wasOpen, err = m.openAndServe(ctx, hold)
+	for errors.Is(err, errStalled) && ctx.Err() == nil {
+		_, err = m.openAndServe(ctx, hold) // the device is away only if this fails
+	}
+	if !wasOpen || !m.want().isGateway() {
 		return wasOpen, err
 	}
 	defer func() { m.dialTimeout = 0 }()
@@ -594,12 +599,12 @@ func (m *portManager) serve(ctx context.Context, hold *time.Timer) (wasOpen bool
 	return true, err
 }
 
-// hangUp ends the connection to the gateway, if there is one.
-func (m *portManager) hangUp() {
+// releaseFor makes run close the port, if it is open. A later request waits for the next open.
+func (m *portManager) releaseFor(why error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.release != nil {
-		m.release(errRedial)
+		m.release(why)
 		m.release = nil
 	}
 }

@@ -208,6 +208,9 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 		if ctx.Err() != nil && !c.AtClose || w.isEarlyClose(c) {
 			return
 		}
+		if !c.AtOpen && !c.AtClose && w.signals.disturbs(steps) {
+			w.silence.noteReset()
+		}
 		err = w.signals.run(ctx, steps, &w.breaking, session.CodeGone)
 	}
 	if c.AtOpen || c.AtClose {

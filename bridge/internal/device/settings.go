@@ -83,6 +83,13 @@ func (s *settings) forgetSessions() {
 	s.override = s.personal
 }
 
+// forgetOutputs drops the DTR and RTS that sessions have set. The port is being reopened.
+func (s *settings) forgetOutputs() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.override.dtr, s.override.rts = s.personal.dtr, s.personal.rts
+}
+
 // prepareLine sets the line settings that a new session wants, or else those of the rule.
 func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 	rule := s.want().ruleLine()

@@ -97,7 +97,9 @@ func (g *signals) run(ctx context.Context, steps []profile.Step, inBreak *atomic
 		return ctx.Err()
 	}
 	defer func() { <-g.running }()
-	g.noteSteps(steps)
+	if g.disturbs(steps) {
+		g.silence.disturb()
+	}
 	open := g.slot.Current()
 	if open == nil {
 		g.settings.keepOutputs(steps, inBreak == nil)
@@ -184,15 +186,13 @@ func step(ctx context.Context, open slot.Port, to signaller, s profile.Step) err
 	}
 }
 
-// noteSteps calls disturb unless the steps leave all as it is. Many programs set DTR and RTS at each
+// disturbs reports whether the steps change anything. Many programs set DTR and RTS at each
 // open, and one that restarts all the time must not prevent the replug.
-func (g *signals) noteSteps(steps []profile.Step) {
+func (g *signals) disturbs(steps []profile.Step) bool {
 	now := g.settings.over(g.want().port())
-	if slices.ContainsFunc(steps, func(s profile.Step) bool {
+	return slices.ContainsFunc(steps, func(s profile.Step) bool {
 		return s.Baud != 0 || s.Break == line.DriveOn || changesOutputs(now, s)
-	}) {
-		g.silence.disturb()
-	}
+	})
 }
 
 // restore undoes what earlier sessions did to DTR and RTS. Both get the state that they

@@ -48,6 +48,8 @@ type silence struct {
 	writes     int       // since the last byte, up to unansweredWrites
 	written    time.Time // the last that counted
 	disturbed  time.Time // see bootloaderTime
+	reset      time.Time // see noteReset
+	hasWritten bool      // since the port was opened
 
 	why        string      // for people; empty: the device is not silent
 	replugged  []time.Time // the latest replugsPerHour, the oldest first
@@ -100,6 +102,7 @@ func (s *silence) portClosed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened, s.closed = time.Time{}, time.Now()
+	s.hasWritten = false
 	wake(s.changed)
 }
 
@@ -124,6 +127,7 @@ func (s *silence) delivered() {
 func (s *silence) noteWrite(p []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.hasWritten = true
 	if !s.answers || s.delivering || s.writes == unansweredWrites || s.writes > 0 && time.Since(s.written) < writeGap || onlyAcknowledges(p) {
 		return
 	}
@@ -147,12 +151,34 @@ func (s *silence) disturb() {
 	s.disturbed = time.Now()
 }
 
+// noteReset notes a deliberate reset, break or change of modem lines. Unlike disturb, it leaves out what any
+// restart of a program may do: set the baud rate, and move DTR and RTS by closing and opening the port.
+func (s *silence) noteReset() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reset = time.Now()
+}
+
+// suggestsStall reports whether the device should have sent something since the port was opened, and no
+// bootloader explains its silence. It does not wait for answerTimeout, because a program may restart sooner.
+func (s *silence) suggestsStall() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	mayBeInBootloader := !s.reset.IsZero() && time.Since(s.reset) < bootloaderTime
+	if s.opened.IsZero() || s.delivering || mayBeInBootloader {
+		return false
+	}
+	isUnanswered := s.answers && s.writes == unansweredWrites && s.hasWritten
+	isOverdue := s.expect > 0 && min(time.Since(s.heard), time.Since(s.opened)) >= s.expect
+	return isUnanswered || isOverdue
+}
+
 // noteReplug is Device.NoteReplug.
 func (s *silence) noteReplug() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.writes = 0; !s.replugging {
-		s.disturbed = time.Now()
+		s.disturbed, s.reset = time.Now(), time.Now()
 	}
 	wake(s.changed)
 }
