@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -242,4 +243,25 @@ func sessionOf(t *testing.T, c *client.Client, device string) client.Session {
 		t.Fatalf("sessions are %+v: %v", all, err)
 	}
 	return all[0]
+}
+
+// sendText writes text, or fails the test.
+func sendText(t *testing.T, to lab.End, text string) {
+	t.Helper()
+	_ = to.SetDeadline(time.Now().Add(wait.Limit))
+	if _, err := io.WriteString(to, text); err != nil {
+		t.Fatalf("write %q: %v", text, err)
+	}
+}
+
+// readThrough reads up to the end of text and no further. It returns all that it has read.
+func readThrough(t *testing.T, from lab.End, text string) (got string) {
+	t.Helper()
+	_ = from.SetDeadline(time.Now().Add(wait.Limit))
+	for next := make([]byte, 1); !strings.HasSuffix(got, text); got += string(next) {
+		if _, err := io.ReadFull(from, next); err != nil {
+			t.Fatalf("wait for %q after %q: %v", text, got, err)
+		}
+	}
+	return got
 }

@@ -84,6 +84,7 @@ type Device struct {
 	out     []request       // bulk writes that wait for room in heard
 	notify  []request       // interrupt reads that wait for a change of inputs
 	news    bool            // inputs changed and the host was not told
+	stalls  int             // bulk reads that are still to fail; see StallReads
 	ftdi    ftdi            // of an FT232B
 }
 
@@ -230,6 +231,15 @@ func (d *Device) SetModem(on line.ModemLines) {
 	if d.config.Kind == FT232B {
 		d.answerReads()
 	}
+}
+
+// StallReads fails the next two bulk reads with EPIPE, as a glitch on the bus does. Linux's usb-serial
+// drivers have only two, and do not resubmit them until the tty is reopened. The chip itself keeps working.
+func (d *Device) StallReads() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stalls = 2
+	d.answerReads()
 }
 
 // set takes over a state; mu is held.

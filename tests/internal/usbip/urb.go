@@ -156,6 +156,10 @@ func (d *Device) takeBack(h header) {
 }
 
 func (d *Device) answerReads() {
+	for ; d.stalls > 0 && len(d.in) > 0; d.stalls-- {
+		d.answer(d.in[0], stalled, nil, 0)
+		d.in = d.in[1:]
+	}
 	if d.config.Kind == FT232B {
 		d.answerPackets()
 		d.changed.Broadcast()

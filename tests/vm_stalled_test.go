@@ -1,0 +1,143 @@
+package tests
+
+import (
+	"errors"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/usbip"
+	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// TestStalledAdapter: after "urb stopped: -32", Linux reads nothing from a ttyUSB until it is reopened.
+// Restarting the program revives a Zigbee stick on a cable, and must do so through the agents, without a rule.
+// The test is not parallel, because the agent tells writes apart by the pauses between them.
+func TestStalledAdapter(t *testing.T) {
+	secret := lab.NewSecret(t)
+	consumer, join := startConsumer(t, secret)
+	v := vm.Start(t, vm.Config{
+		Name: "shed", Files: guestFiles(t, secret), Programs: []string{"socat"}, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
+	})
+	stick := usbip.New(usbip.Config{Kind: usbip.CP2102N, Manufacturer: "ITead", Product: "Sonoff Zigbee 3.0 USB Dongle Plus"})
+	v.PlugUSB(stick)
+	waitTTY(t, v, "ttyUSB0")
+
+	t.Run("cable", func(t *testing.T) {
+		stallAndRestart(t, stick, func() (lab.End, func()) { return openInGuest(t, v, "/dev/ttyUSB0") })
+		if !strings.Contains(v.Console(), "urb stopped: -32") {
+			t.Error("the kernel has not reported the stall")
+		}
+	})
+
+	const device = "shed-zigbee"
+	edge := startGuestAgent(t, v, "shed", lab.Settings{"cluster": join, "devices": lab.Settings{"publish": "known", "rules": []lab.Settings{
+		{"match": lab.Settings{"serial": "meter"}, "name": "meter", "close_unused": true},
+	}}})
+	waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable)
+	link := filepath.Join(consumer.Dir, device)
+	consumer.MustRun("attach", device, "--pty", link)
+	// With HUPCL, which node-serialport sets by default, each restart also moves DTR and RTS.
+	for _, flag := range []string{"-hupcl", "hupcl"} {
+		t.Run("PTY with "+flag, func(t *testing.T) {
+			stallAndRestart(t, stick, func() (lab.End, func()) {
+				app := lab.OpenTTY(t, link)
+				if out, err := exec.Command("stty", "-F", link, flag).CombinedOutput(); err != nil {
+					t.Fatalf("stty: %v: %s", err, out)
+				}
+				consumer.WaitAttachment(link, client.AttachmentConnected)
+				return app, func() {
+					_ = app.Close()
+					waitDeviceState(t, edge.Client, device, client.DeviceAvailable)
+				}
+			})
+		})
+	}
+	if opens := edge.opened(device); opens != 3 {
+		t.Errorf("the agent opened the port %d times, want once and once more for each stall", opens)
+	}
+	t.Run("close_unused", func(t *testing.T) { stallWithCloseUnused(t, v, consumer, edge) })
+	edge.stop(t)
+}
+
+// stallWithCloseUnused follows the manual's advice for a device that the agent does not reopen by itself.
+// The other advice, replug, cannot be tried here: a USB/IP device does not return after its port loses power.
+func stallWithCloseUnused(t *testing.T, v *vm.VM, consumer *lab.Agent, edge *guestAgent) {
+	const device = "meter"
+	adapter := usbip.New(usbip.Config{Kind: usbip.CP2102, Serial: device})
+	v.PlugUSB(adapter)
+	waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable)
+	link := filepath.Join(consumer.Dir, device)
+	consumer.MustRun("attach", device, "--pty", link)
+	stallAndRestart(t, adapter, func() (lab.End, func()) {
+		app := lab.OpenTTY(t, link)
+		consumer.WaitAttachment(link, client.AttachmentConnected)
+		return app, func() {
+			_ = app.Close()
+			wait.Until(t, "the agent to close the port", func() bool {
+				_, log := edge.Output()
+				return strings.Contains(log, "port closed, nobody uses it")
+			})
+		}
+	})
+}
+
+// stallAndRestart stalls the stick under a program, which gives up after three requests and is restarted.
+func stallAndRestart(t *testing.T, stick *usbip.Device, start func() (app lab.End, stop func())) {
+	request := func(app lab.End, response string) {
+		sendText(t, app, "request")
+		readThrough(t, stick, "request")
+		sendText(t, stick, response)
+	}
+	app, stop := start()
+	talk(t, app, stick, 0)
+	before := stick.State()
+	stick.StallReads()
+	for range 3 {
+		request(app, "unheard")
+		_ = app.SetDeadline(time.Now().Add(time.Second))
+		if n, err := app.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("read from the stalled stick: %d bytes, %v; want a timeout", n, err)
+		}
+	}
+	stop()
+
+	app, stop = start()
+	defer stop()
+	request(app, "revived")
+	readThrough(t, app, "revived") // the chip may still have the earlier responses
+	talk(t, app, stick, time.Second)
+	if after := stick.State(); after != before {
+		t.Errorf("the chip's settings are %+v, they were %+v", after, before)
+	}
+}
+
+// openInGuest opens a tty of the guest with socat, as a local program does.
+func openInGuest(t *testing.T, v *vm.VM, tty string) (app lab.End, stop func()) {
+	t.Helper()
+	const socket = "/run/cable.sock"
+	socat := v.Spawn("socat", "-d", "-d", tty+",raw,echo=0,b115200", "UNIX-LISTEN:"+socket)
+	wait.For(t, "socat to listen", func() error {
+		if _, log := socat.Output(); !strings.Contains(log, "listening on") {
+			return errors.New(log)
+		}
+		return nil
+	})
+	conn, err := net.Dial("unix", v.Forward(socket))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return conn, func() {
+		_ = conn.Close()
+		if _, err := socat.Wait(); err != nil {
+			t.Error(err)
+		}
+	}
+}
