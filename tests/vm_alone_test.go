@@ -49,7 +49,7 @@ func TestWhichPort(t *testing.T) {
 	maps.Copy(files, portTest(t))
 	c := &crowd{consumer: consumer, held: map[string]*heldPort{}, board: usbip.New(usbip.Config{Serial: "BOARD"})}
 	c.v = vm.Start(t, vm.Config{
-		Name: "bench", Files: files, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
+		Name: "bench", Files: files, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Udev: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "left", Port: "1"}, {ID: "right", Port: "2"}},
 	})
 	c.unplug = c.v.PlugUSB(c.board)

@@ -24,7 +24,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, Disk: vm.NewDisk(t),
+		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, Udev: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "a", Serial: "LAB-A1", Port: "1"}},
 	})
 	edge := startGuestAgent(t, v, "garage", lab.Settings{

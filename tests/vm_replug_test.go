@@ -20,7 +20,7 @@ func TestReplug(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, Disk: vm.NewDisk(t), Hub: true,
+		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, Udev: true, Disk: vm.NewDisk(t), Hub: true,
 		Sticks: []vm.Stick{{ID: "a", Serial: "LAB-A1", Port: "8.2"}, {ID: "b", Serial: "LAB-B1", Port: "1"}},
 	})
 	edge := startGuestAgent(t, v, "garage", lab.Settings{

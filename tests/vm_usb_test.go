@@ -37,7 +37,7 @@ func TestUSBSticks(t *testing.T) {
 	secret := lab.NewSecret(t)
 	consumer, join := startConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
+		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Udev: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "a", Serial: "LAB-A1", Port: "1"}, {ID: "b", Port: "2"}},
 	})
 	sticks := plugSticks(t, v)

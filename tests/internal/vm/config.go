@@ -39,6 +39,8 @@ type Config struct {
 	Hub bool
 	// USBIP makes VM.PlugUSB work.
 	USBIP bool
+	// Udev runs Debian's udev, which creates the links in /dev/serial. It cannot be combined with Usr.
+	Udev bool
 	// Disk is the image of a disk that NewDisk made, mounted at DiskDir. What
 	// the guest has not synced is lost when it is killed, as on a real one.
 	Disk string

@@ -14,7 +14,7 @@
 // put a machine in the place of a lab host.
 //
 // Kernel and modules are those of Debian's package linux-image-amd64,
-// downloaded once with apt-get into the user's cache folder.
+// downloaded once with apt-get into the user's cache folder. So is udev.
 //
 // Everything belongs to the testing.TB that it was made with and is gone when
 // that ends; if the test failed, the console is printed. A machine whose test

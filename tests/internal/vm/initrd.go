@@ -105,15 +105,22 @@ func (a *archive) addProgram(name string) {
 		return
 	}
 	a.addFile(path.Join("/bin", filepath.Base(name)), found)
-	out, err := exec.Command("ldd", found).Output()
-	if err != nil {
-		return // a static program
-	}
-	for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(out), -1) {
+	for _, library := range librariesOf(found) {
 		if resolved, err := filepath.EvalSymlinks(library); err == nil {
 			a.addFile(library, resolved)
 		}
 	}
+}
+
+// librariesOf returns the shared libraries that a program loads with these additions to its environment.
+func librariesOf(program string, env ...string) []string {
+	ldd := exec.Command("ldd", program)
+	ldd.Env = append(os.Environ(), env...)
+	out, err := ldd.Output()
+	if err != nil {
+		return nil // a static program
+	}
+	return regexp.MustCompile(`/\S+`).FindAllString(string(out), -1)
 }
 
 // writeInitrd writes what the guest boots with.

@@ -46,7 +46,7 @@ var openKernel = sync.OnceValues(func() (*kernel, error) {
 
 // makeKernel downloads and unpacks into dir.
 func makeKernel(dir string) error {
-	deb, err := download(dir)
+	deb, err := download(dir, newestKernel)
 	if err != nil {
 		return err
 	}
@@ -56,43 +56,17 @@ func makeKernel(dir string) error {
 	return os.Remove(deb)
 }
 
-// download gets the kernel's package into dir.
-func download(dir string) (deb string, err error) {
-	apt := func(program string, args ...string) ([]byte, error) {
-		cmd := exec.Command(program, args...)
-		cmd.Dir = dir
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			err = fmt.Errorf("%s: %w: %s", strings.Join(cmd.Args, " "), err, bytes.TrimSpace(out))
-		}
-		return out, err
-	}
-	get := func() error {
-		out, err := apt("apt-cache", "depends", "--important", kernelPackage)
-		if err != nil {
-			return err
-		}
-		name := regexp.MustCompile(`Depends: (linux-image-\S+)`).FindSubmatch(out)
-		if name == nil {
-			return fmt.Errorf("%s depends on no kernel", kernelPackage)
-		}
-		_, err = apt("apt-get", "download", "-q", string(name[1]))
-		return err
-	}
-	if err = get(); err != nil && os.Geteuid() == 0 {
-		// The lists of packages may be older than the package that they name.
-		if _, err = apt("apt-get", "update", "-qq"); err == nil {
-			err = get()
-		}
-	}
+// newestKernel returns the name of the package that kernelPackage depends on.
+func newestKernel() (string, error) {
+	out, err := runIn("", "apt-cache", "depends", "--important", kernelPackage)
 	if err != nil {
 		return "", err
 	}
-	found, err := filepath.Glob(filepath.Join(dir, "*.deb"))
-	if err != nil || len(found) != 1 {
-		return "", fmt.Errorf("apt-get download left %d packages: %w", len(found), err)
+	name := regexp.MustCompile(`Depends: (linux-image-\S+)`).FindSubmatch(out)
+	if name == nil {
+		return "", fmt.Errorf("%s depends on no kernel", kernelPackage)
 	}
-	return found[0], nil
+	return string(name[1]), nil
 }
 
 // unpack writes vmlinux and the modules worth the room to dir.

@@ -39,6 +39,7 @@ type VM struct {
 	qmp     *qmp
 	control *control
 	sticks  map[string]*stick
+	udev    *Process // nil without Config.Udev
 
 	joined sync.WaitGroup // control.run, forwarded connections
 	off    sync.Once
@@ -82,6 +83,9 @@ func Start(tb testing.TB, config Config) *VM {
 	if config.Memory == 0 {
 		config.Memory = 256
 	}
+	if config.Udev {
+		config.Files = withUdev(tb, config.Files)
+	}
 	began := time.Now()
 	v := &VM{tb: tb, config: config, sticks: map[string]*stick{}}
 	dir, err := os.MkdirTemp("", "sspvm") // short: sockets are in it
@@ -99,6 +103,9 @@ func Start(tb testing.TB, config Config) *VM {
 	if err := v.start(); err != nil {
 		v.Kill()
 		tb.Fatalf("start machine %s: %v\n%s%s", config.Name, err, v.Console(), v.stderr.Bytes())
+	}
+	if config.Udev {
+		v.startUdev()
 	}
 	tb.Logf("machine %s booted in %v", config.Name, time.Since(began).Round(10*time.Millisecond))
 	return v
