@@ -238,6 +238,9 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		return nil, failure // there may never have been a list
 	}
 	wanted, again := p.inventory.wanted(candidates)
+	if p.system != nil && hasLeftoverNode(p.inventory) {
+		again = sooner(again, pollBlind)
+	}
 	if p.nextName = (time.Time{}); again > 0 {
 		p.nextName = time.Now().Add(again)
 	}
@@ -278,7 +281,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	return waiting, failure
 }
 
-// nameDue returns when a stick that waits for its name gets one; zero: none waits.
+// nameDue returns when to check again on a stick that waits for its name, link or return; zero: none waits.
 func (p *Publisher) nameDue() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
