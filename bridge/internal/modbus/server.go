@@ -223,10 +223,10 @@ func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transa
 	if !isRight || !isPrompt || t.mayHideOthers || !t.metClose {
 		t.owedUntil = t.began + w.config.LateLimit()
 	}
-	if t.mayHideOthers || t.metClose {
-		return isRight
+	if !t.mayHideOthers && !t.metClose {
+		w.followLag(now, t, rivals[0], answer)
 	}
-	return w.followLag(now, t, rivals[0], answer, isRight)
+	return isRight
 }
 
 // usualTime returns the time within which a response to t counts as prompt.

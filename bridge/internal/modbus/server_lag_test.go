@@ -2,6 +2,7 @@ package modbus_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -70,7 +71,7 @@ func TestLagEnds(t *testing.T) {
 	const late = 10100 * ms
 	for name, test := range map[string]struct {
 		first, think, gap time.Duration
-		hiccup            time.Duration // of one response, at about the first probe
+		hiccup            time.Duration // of one response, at about the first pause
 		addresses, keeps  int
 	}{
 		"ignored":                      {first: modbus.Never, think: 50 * ms, addresses: 5},
@@ -81,20 +82,25 @@ func TestLagEnds(t *testing.T) {
 		"behind, long hiccup":          {first: late, think: 200 * ms, hiccup: 5 * time.Second, addresses: 5},
 		"behind, but seems fast":       {first: late, think: time.Second, gap: 950 * ms, addresses: 1},
 		"behind, and sends no surplus": {first: late, think: 200 * ms, addresses: 5, keeps: 1},
+		"no surplus, single read":      {first: late, think: 200 * ms, addresses: 1, keeps: 1},
 	} {
-		for _, values := range []string{"distinct", "equal", "changing"} {
-			if test.keeps > 0 && values != "distinct" { // nothing else gives such a gateway away
-				continue
-			}
+		for _, values := range []string{"distinct", "equal", "changing", "one changing", "flickering"} {
 			for hiccupAt := 39400 * ms; hiccupAt < 41*time.Second; hiccupAt += 200 * ms {
 				t.Run(fmt.Sprint(name, "/", values, "/", hiccupAt), func(t *testing.T) {
 					g, hiccup := &lagGateway{serverBus: newServerBus(), keeps: test.keeps}, test.hiccup
+					random := rand.New(rand.NewPCG(1, 1))
 					g.values = func(address byte) (high, low byte) {
 						switch values {
 						case "equal":
 							return 0, 0
 						case "changing":
 							return byte(g.requests), address
+						case "one changing":
+							if address == 1 {
+								return byte(g.requests), address
+							}
+						case "flickering":
+							return 0, byte(random.IntN(2))
 						}
 						return 0, address
 					}
@@ -109,14 +115,15 @@ func TestLagEnds(t *testing.T) {
 					}
 					g.meet(g.says)
 					g.add("b", 1, readOf(1, 1, 1))
-					g.poll(t, test.addresses, test.gap, 80*time.Second)
+					g.poll(t, test.addresses, test.gap, 75*time.Second+80*test.think) // time for 40 doubled reads
 					isSettled, before := g.SettledAt() <= g.now, g.requests
-					reads := g.poll(t, 5, 0, 90*time.Second)
-					if test.keeps == 0 && (!isSettled || g.requests-before != reads) {
+					reads := g.poll(t, 5, 0, g.now+5*time.Second)
+					showsPattern := test.addresses > 1 && (values == "distinct" || values == "one changing")
+					if showsPattern && test.keeps == 0 && (!isSettled || g.requests-before != reads) {
 						t.Errorf("%d reads are sent as %d; settled: %v", reads, g.requests-before, isSettled)
 					}
 				})
-				if test.hiccup == 0 {
+				if test.hiccup == 0 || values != "distinct" {
 					break
 				}
 			}
