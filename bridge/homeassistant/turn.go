@@ -190,7 +190,7 @@ func (t *turn) StatusChanged() {
 // begin starts a use, with the outputs that the client has set before.
 func (t *turn) begin(ctx context.Context, before uart.Status) *use.Use {
 	d := t.device
-	o := use.Options{Device: d.offer.Device, Kind: string(client.KindESPHome), OnEvent: t.noteEvent, Driven: before.Driven, On: before.On}
+	o := use.Options{Device: d.offer.Device, Kind: string(client.KindESPHome), OnEvent: t.noteEvent, Driven: before.Driven, On: before.On, Previous: t.use}
 	switch {
 	case !d.isZWave:
 		o.Line = t.line.String()
@@ -207,9 +207,6 @@ func (t *turn) begin(ctx context.Context, before uart.Status) *use.Use {
 		config = d.config.Observe(o.Device, config)
 	}
 	u := use.New(&config, d.log, t, d.right, o)
-	if t.use != nil {
-		u.Succeed(t.use)
-	}
 	if o.Assist == session.AssistZigbee && t.use != nil { // the client goes on with the frame numbers of the last use
 		u.Replace(session.ID{})
 	}

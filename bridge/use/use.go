@@ -118,6 +118,9 @@ type Options struct {
 	// Driven are outputs that the program has set in an earlier use, and On those of them that are on.
 	// They make no pulse when this use begins.
 	Driven, On line.ModemLines
+	// Previous is a use that has ended while the application stayed connected; it may be nil. A Zigbee stick may
+	// have lost power since, so this use can end with ErrStickRestarted when the stick returns.
+	Previous *Use
 }
 
 // Use is one application's use of a device; see the package comment. Two goroutines work for
@@ -171,12 +174,14 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		o.Line = ""
 	}
 	u := &Use{Options: o, config: config, log: log, to: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
+	u.Previous = nil // or a long outage would keep a chain of ended uses in memory
 	u.changed, u.reporter = sync.NewCond(&u.mu), newReporter(config, o)
 	settings, _ := line.Parse(o.Line) // zero if it is empty
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
 	u.requests = newRequests(o, func() bool { return u.View().Failure != nil })
 	u.program, u.plain.use = u.newOwnProgram(), u
 	u.assist, u.power, u.locator = u.newAssist(), &zigbeePower{use: u}, locator{use: u}
+	u.power.isSuccessor = o.Previous != nil && o.Previous.power.hadDevice()
 	if o.Gather > 0 {
 		u.gather = newGatherer(to, o.Gather)
 	}

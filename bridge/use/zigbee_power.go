@@ -33,12 +33,11 @@ type zigbeePower struct {
 	isSuccessor bool // the application had the device in an earlier use, and has had no session since
 }
 
-// Succeed marks u as the continuation of a use that has ended while its application stayed connected. Call it before
-// Start. A Zigbee stick may have lost power between the two, so u can end with ErrStickRestarted when the stick returns.
-func (u *Use) Succeed(ended *Use) {
-	ended.power.mu.Lock()
-	defer ended.power.mu.Unlock()
-	u.power.isSuccessor = ended.power.isSuccessor || ended.HadSession()
+// hadDevice reports whether the application has had a session, in this use or an earlier one.
+func (z *zigbeePower) hadDevice() bool {
+	z.mu.Lock()
+	defer z.mu.Unlock()
+	return z.isSuccessor || z.use.HadSession()
 }
 
 // found takes what the registry says about the device.
