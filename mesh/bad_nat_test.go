@@ -34,14 +34,7 @@ func TestBadNATEntryExpires(t *testing.T) {
 		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{server})
 		// The idle time includes the gap before the pause, so most of the pause may still be ahead.
 		const pause, longestRetryGap = 75 * time.Second, 37500 * time.Millisecond
-		idle := shed.Silence(server)
-		until(t, longestRetryGap+pause+longestRetryGap-idle, "the next retry", func() string {
-			if shed.Silence(server) >= idle {
-				return "the flow is still idle"
-			}
-			return ""
-		})
-		until(t, 5*time.Second, "one membership", func() string { return disagreement([]*meshtest.Node{shed, server}) })
+		until(t, pause+longestRetryGap, "one membership", func() string { return disagreement([]*meshtest.Node{shed, server}) })
 		say(t, server, shed)
 	})
 }
