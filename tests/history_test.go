@@ -69,6 +69,8 @@ func TestHistory(t *testing.T) {
 	quiet()
 	talking.Wait()
 	wait.For(t, "the history to go on after the cut", has(fmt.Sprintf(`line %d\n`, lines-1)))
+	// A session resumes without the registry, but a new one needs it. The cut may have interrupted its first sync.
+	c.consumer.WaitDevice("furnace")
 
 	for name, text := range map[string]string{"followed": follower.Output(), "asked for in the end": c.consumer.MustRun("history", "furnace")} {
 		var have strings.Builder
