@@ -54,6 +54,7 @@ func (c *Config) fill() {
 	c.Cluster.SecretFile = under(dir, c.Cluster.SecretFile)
 	c.Control.Socket = under(dir, c.Control.Socket)
 	c.HTTP.TokenFile = under(dir, c.HTTP.TokenFile)
+	c.HTTP.AdminTokenFile = under(dir, c.HTTP.AdminTokenFile)
 	c.Devices.ProfilesDir = under(dir, c.Devices.ProfilesDir)
 }
 

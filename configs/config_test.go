@@ -392,7 +392,7 @@ func TestEveryKeyByEnvironment(t *testing.T) {
 		"devices.rules": "[{match: {path: /a}}]", "devices.default_allow": "none", "attachments": "[{device: a, tcp: '127.0.0.1:1'}]",
 		"esphome.devices": "a", "esphome.listen": ":1", "esphome.key": "none", "esphome.assist": "zwave", "esphome.mdns": "false",
 		"control.socket": "/c", "control.link_dirs": "/l", "control.mode": "0600", "control.group": "dialout", "cluster.nodes": "{a: " + node + "}", "log.level": "warn", "log.format": "json",
-		"http.listen": "off", "http.token_file": "/t", "http.proxies": "192.0.2.1", "http.hosts": "a",
+		"http.listen": "off", "http.token_file": "/t", "http.admin_token_file": "/a", "http.proxies": "192.0.2.1", "http.hosts": "a",
 	}
 	var walk func(t *testing.T, v reflect.Type, prefix string)
 	walk = func(t *testing.T, v reflect.Type, prefix string) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net"
 	"net/netip"
+	"regexp"
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -26,6 +27,9 @@ func (c *Config) checkHTTP(p *places) {
 	if !h.IsOn() {
 		return
 	}
+	if h.AdminTokenFile != "" && h.AdminTokenFile == h.TokenFile {
+		p.report("http.admin_token_file", "this is the same file as http.token_file; use a separate file for the admin token")
+	}
 	host, _, err := net.SplitHostPort(h.Listen)
 	address, _ := netip.ParseAddr(host)
 	switch {
@@ -41,34 +45,64 @@ func (h HTTP) IsOn() bool { return h.Listen != "off" }
 
 // Token returns the token from TokenFile, "" if TokenFile is empty. It makes the file if it
 // doesn't exist.
-func (h HTTP) Token() (string, error) {
-	if h.TokenFile == "" {
-		return "", nil
-	}
-	token, err := h.readToken()
-	if errors.Is(err, fs.ErrNotExist) {
-		token = rand.Text()
-		err = identity.ReplaceFile(h.TokenFile, []byte(token+"\n")) // a full disk must not leave an empty file
-	}
-	return token, err
-}
+func (h HTTP) Token() (string, error) { return ensureToken(h.TokenFile, readToken) }
 
-// CheckToken returns the error of Token for a file that exists. It makes no file.
+// AdminToken is like Token for AdminTokenFile. The two tokens must differ.
+func (h HTTP) AdminToken() (string, error) { return ensureToken(h.AdminTokenFile, h.readAdminToken) }
+
+// CheckToken returns the errors of Token and AdminToken for files that exist. It creates no file.
 func (h HTTP) CheckToken() error {
-	if h.TokenFile == "" || !h.IsOn() {
+	if !h.IsOn() {
 		return nil
 	}
-	if _, err := h.readToken(); !errors.Is(err, fs.ErrNotExist) {
+	return errors.Join(checkToken(h.TokenFile, readToken), checkToken(h.AdminTokenFile, h.readAdminToken))
+}
+
+func ensureToken(path string, read func(path string) (string, error)) (string, error) {
+	if path == "" {
+		return "", nil
+	}
+	token, err := read(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		token = rand.Text()
+		err = identity.ReplaceFile(path, []byte(token+"\n")) // a full disk must not leave an empty file
+	}
+	if err != nil {
+		return "", err
+	}
+	return token, nil
+}
+
+func checkToken(path string, read func(path string) (string, error)) error {
+	if _, err := read(path); path != "" && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
 }
 
-func (h HTTP) readToken() (string, error) {
-	data, err := readBounded(h.TokenFile)
+func readToken(path string) (string, error) {
+	data, err := readBounded(path)
 	token := strings.TrimSpace(string(spelling.Text(data)))
 	if err == nil && len(token) < shortestToken {
-		err = fmt.Errorf("read token in %s: it has %d characters; write at least %d, or remove the file for a new one", h.TokenFile, len(token), shortestToken)
+		err = fmt.Errorf("read token in %s: it has %d characters; use at least %d, or delete the file to get a new token", path, len(token), shortestToken)
 	}
 	return token, err
+}
+
+// adminTokenForm matches the tokens that a browser can send in a header, and that fit into the
+// serial monitor's first message.
+var adminTokenForm = regexp.MustCompile(`^[ -~]{1,256}$`)
+
+func (h HTTP) readAdminToken(path string) (string, error) {
+	token, err := readToken(path)
+	if err != nil {
+		return "", err
+	}
+	if !adminTokenForm.MatchString(token) {
+		return "", fmt.Errorf("read token in %s: it must be one line of at most 256 ASCII characters; correct it, or delete the file to get a new token", path)
+	}
+	if other, _ := readToken(h.TokenFile); token == other {
+		return "", fmt.Errorf("read token in %s: it is the same as the token in http.token_file; use a different admin token", path)
+	}
+	return token, nil
 }

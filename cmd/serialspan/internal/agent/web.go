@@ -56,6 +56,12 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// A bad admin token only disables sign-in: a supervisor still needs /livez.
+	var signInProblem *problem.Problem
+	adminToken, err := config.HTTP.AdminToken()
+	if err != nil {
+		signInProblem = new(problem.New(problem.AgentHTTP, config.Place("http.admin_token_file"), "sign-in is disabled until you fix this and restart the agent: "+err.Error()))
+	}
 	var proxies []netip.Addr
 	for _, text := range config.HTTP.Proxies {
 		if proxy, err := netip.ParseAddr(text); err == nil { // the configuration was checked
@@ -68,8 +74,9 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	}
 	return web.Run(ctx, web.Config{
 		Agent: a, Listen: config.HTTP.Listen, Token: token, Proxies: proxies, Hosts: hosts, Logger: a.log,
+		AdminToken: adminToken, ControlSocket: config.Control.Socket,
 		OnListening: func(address net.Addr) {
-			a.webProblem.Store(nil)
+			a.webProblem.Store(signInProblem)
 			a.log.Info("page and metrics are served by HTTP", "address", address.String())
 		},
 	})

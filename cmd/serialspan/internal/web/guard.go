@@ -55,15 +55,15 @@ func (c *Config) refusal(r *http.Request) (status int, why string) {
 		return 0, ""
 	case c.Token == "":
 		return http.StatusForbidden, "only the proxies of http.proxies in serialspan.yaml may ask"
-	case c.isToken(password), c.isToken(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")):
+	case isSameToken(password, c.Token), isSameToken(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), c.Token):
 		return 0, ""
 	}
 	return http.StatusUnauthorized, "the password is the token in http.token_file of serialspan.yaml, with any user name"
 }
 
-// isToken compares in constant time, so that nobody can guess the token byte by byte.
-func (c *Config) isToken(text string) bool {
-	have, want := sha256.Sum256([]byte(text)), sha256.Sum256([]byte(c.Token))
+// isSameToken compares in constant time, so that nobody can guess the token byte by byte.
+func isSameToken(text, token string) bool {
+	have, want := sha256.Sum256([]byte(text)), sha256.Sum256([]byte(token))
 	return subtle.ConstantTimeCompare(have[:], want[:]) == 1
 }
 

@@ -34,8 +34,9 @@ const (
 // live has the data of all open pages. All pages share it. While no page is open, live does
 // nothing.
 type live struct {
-	agent  Agent
-	opened chan struct{} // capacity 1: a page was opened
+	agent     Agent
+	hasSignIn bool
+	opened    chan struct{} // capacity 1: a page was opened
 
 	mu      sync.Mutex
 	pages   int
@@ -125,7 +126,7 @@ func (l *live) look(ctx context.Context, devices []string, ask bool) {
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}
 	}
-	all["about"] = about{status.Node, status.ID, status.Version, status.Listen, status.Problems, status.Details(), status.Notes, status.Starting}
+	all["about"] = about{status.Node, status.ID, status.Version, status.Listen, status.Problems, status.Details(), status.Notes, status.Starting, l.hasSignIn}
 	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), events[max(0, len(events)-maxShown):]
 	all["attachments"] = attachments(l.agent.Attachments())
 	l.set(all)
@@ -181,6 +182,7 @@ type about struct {
 	Details  []client.Problem `json:"problem_details,omitempty"`
 	Notes    []client.Problem `json:"notes,omitempty"`
 	Starting bool             `json:"starting,omitempty"`
+	SignIn   bool             `json:"sign_in,omitempty"`
 }
 
 // attachment is what a page shows of an attachment of this node. It has no byte counts, which always change.

@@ -55,6 +55,9 @@ type Config struct {
 	// Token is the token that a request needs. Without one, listen on a loopback address only, or
 	// set Proxies.
 	Token string
+	// AdminToken unlocks repairs and the serial monitor, which call the control API at the path
+	// ControlSocket. If either is empty, the web UI is read-only.
+	AdminToken, ControlSocket string
 	// Proxies are addresses whose requests need no token. Default: none.
 	Proxies []netip.Addr
 	// Hosts are the names of this machine. IP addresses and localhost are always accepted.
@@ -81,9 +84,10 @@ func Run(ctx context.Context, config Config) error {
 	if err != nil {
 		return fmt.Errorf("serve HTTP: %w", err)
 	}
-	live := newLive(config.Agent)
+	live, admin := newLive(config.Agent), newAdmin(&config)
+	live.hasSignIn = admin.isOn()
 	server := &http.Server{
-		Handler:           config.guard(config.pages(live)),
+		Handler:           config.guard(config.pages(live, admin)),
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: answerTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: 16 << 10,
 		BaseContext:    func(net.Listener) context.Context { return ctx },
@@ -119,9 +123,12 @@ var page embed.FS
 
 // files are the files of the page, with their types. http.FileServerFS would look up the types on
 // the machine, where they may be missing.
-var files = map[string]string{"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml"}
+var files = map[string]string{
+	"admin.js":   "text/javascript",
+	"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml",
+}
 
-func (c *Config) pages(live *live) *http.ServeMux {
+func (c *Config) pages(live *live, admin *admin) *http.ServeMux {
 	mux := http.NewServeMux()
 	for name, kind := range files {
 		mux.HandleFunc("GET /"+strings.Replace(name, "index.html", "{$}", 1), func(w http.ResponseWriter, _ *http.Request) {
@@ -134,6 +141,7 @@ func (c *Config) pages(live *live) *http.ServeMux {
 			w.Write(text)
 		})
 	}
+	mux.HandleFunc("POST /admin/sign-in", admin.only(signIn))
 	mux.HandleFunc("GET /live", live.serve)
 	mux.HandleFunc("GET /metrics", metrics(c.Agent))
 	return mux

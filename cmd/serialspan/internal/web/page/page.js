@@ -4,10 +4,12 @@
 // attachments, reports, events, and device for the page of one device. Each replaces the part of that name.
 
 const main = document.getElementById('main');
+const monitorContainer = document.getElementById('monitor'); // belongs to the serial monitor; patch never sees it
 const parts = {}; // the last value of each part, and when it came
 let stream;       // of events; null while the page is hidden
 let broken = 0;   // since when there is no connection; 0: there is one
 let drawing = false;
+let isOutdated = false; // the agent was upgraded after this page was loaded
 
 // ---- Words
 
@@ -334,15 +336,16 @@ function row(device, own) {
 		own.map(p => h(p.isNote ? 'span.trouble.note' : 'span.trouble', null, h('b', null, p.isNote ? 'Note ' : 'Problem '), summaryAt(p, device)))));
 }
 
-function page(key) {
-	const device = value('devices').find(d => keyOf(d) === key), report = value('device') || {};
+// page returns the parts of a device's page above and below the serial monitor.
+function page(key, device) {
+	const report = value('device') || {};
 	const back = h('a.back', {href: '#'}, 'All devices');
-	if (!device) return h('div.page', null, back, h('h1', null, key.split('@')[0]), h('p', null, value('about').starting ? 'The agent has just started, and has not heard of this device yet.' : 'No host publishes this device any more.'));
+	if (!device) return [h('div.page', null, back, h('h1', null, key.split('@')[0]), h('p', null, value('about').starting ? 'The agent has just started, and has not heard of this device yet.' : 'No host publishes this device any more.'))];
 	document.title = `${device.name} – SerialSpan`;
 	const sessions = report.sessions || [], traffic = report.traffic, pace = paceOf(key), hardware = device.hardware || {};
 	const figure = (name, text, key) => h(key ? `div.${key}` : 'div', null, h('dt', null, name), h('dd', null, text));
 	const own = troubles().filter(p => p.devices.includes(device));
-	return h('div.page', null, back,
+	const above = h('div.page', null, back,
 		h('div.headline', null, h('h1', null, device.name), h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last' : 'plugged in'} at ${device.node}`)),
 		own.length > 0 && troubleList(own, device),
 		isKept(report) && h('p.soft', null, `To spare a metered line, the figures, sessions and events below are those of ${span(elapsed('device'))} ago. Reload the page for newer ones.`),
@@ -352,7 +355,8 @@ function page(key) {
 			figure('Bytes in total', size(traffic.bytes_from_device + traffic.bytes_to_device)),
 			figure('Lost', traffic.gaps ? loss(traffic) : 'nothing')),
 		report.hour && chart(report.hour, isKept(report)),
-		report.modbus && units(report.modbus),
+		report.modbus && units(report.modbus));
+	const below = h('div.page', null,
 		h('div.details', null,
 			h('section', null, h('h2', null, 'Port'), h('dl.facts', null,
 				fact('Stick', device.product), fact('Kind', kinds[device.kind] || device.kind), fact('Line', settings(device.line)),
@@ -361,6 +365,7 @@ function page(key) {
 				fact('Plugged in at', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`))),
 			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : h('p.soft', null, 'Nobody'), attached(device), access(device, report.access))),
 		story(report));
+	return [above, below];
 }
 
 // attached shows where programs of this machine open a device, or the command that attaches it.
@@ -421,14 +426,26 @@ const wanted = () => location.hash.slice(1);
 
 function draw() {
 	drawing = false;
+	reloadIfOutdated();
+	document.getElementById('account').textContent = adminToken ? 'Sign out' : 'Sign in';
 	const link = document.getElementById('link');
 	link.className = broken ? 'wrong' : '';
 	link.textContent = broken ? `No connection for ${span((performance.now() - broken) / 1000)}, trying again` : parts.about ? 'live' : 'connecting';
 	if (!parts.about || !parts.nodes || !parts.devices) return;
 	document.getElementById('seen').textContent = `seen from ${value('about').node}`;
-	const view = wanted() ? page(wanted()) : overview();
-	if (main.firstElementChild) patch(main.firstElementChild, view);
-	else main.append(view);
+	const device = value('devices').find(d => keyOf(d) === wanted()) || null;
+	const [above, below] = wanted() ? page(wanted(), device) : [overview()];
+	patch(document.getElementById('top'), h('div', {id: 'top'}, above));
+	patch(document.getElementById('bottom'), h('div', {id: 'bottom'}, below));
+	monitorContainer.hidden = !device;
+	window.serialMonitor?.show(device && monitorContainer, device, adminToken);
+}
+
+// reloadIfOutdated loads the page of an upgraded agent, unless that would discard the serial monitor's output.
+function reloadIfOutdated() {
+	if (!isOutdated || window.serialMonitor?.active()) return;
+	isOutdated = false;
+	location.reload();
 }
 
 function redraw() {
@@ -438,7 +455,7 @@ function redraw() {
 
 function take(name, text) {
 	const now = JSON.parse(text), before = value(name);
-	if (name === 'about' && before && before.version !== now.version) location.reload(); // the agent was updated
+	if (name === 'about' && before && before.version !== now.version) isOutdated = true;
 	parts[name] = {value: now, at: performance.now()};
 	if (name === 'device') notePace(wanted(), now.traffic);
 	if (name === 'reports') for (const [id, all] of Object.entries(now)) for (const r of all) notePace(`${r.device}@${id}`, r.traffic);
@@ -475,7 +492,10 @@ main.addEventListener('click', e => {
 	target?.focus({preventScroll: true});
 	target?.scrollIntoView();
 });
-addEventListener('keydown', e => { if (e.key === 'Escape' && wanted()) location.hash = ''; });
+addEventListener('keydown', e => {
+	if (monitorContainer.contains(e.target) || document.querySelector('dialog[open]')) return;
+	if (e.key === 'Escape' && wanted()) location.hash = '';
+});
 document.addEventListener('visibilitychange', connect);
 setInterval(redraw, 5000); // because of the times on the page
 connect();

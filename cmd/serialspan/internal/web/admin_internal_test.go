@@ -1,0 +1,33 @@
+package web
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestAdminAccepts: a wrong token costs a second, and never delays the right one.
+func TestAdminAccepts(t *testing.T) {
+	const token = "0123456789abcdef"
+	synctest.Test(t, func(t *testing.T) {
+		on := newAdmin(&Config{AdminToken: token, ControlSocket: "unused"})
+		for _, test := range []struct {
+			name  string
+			admin *admin
+			token string
+			want  bool
+			delay time.Duration
+		}{
+			{"empty", on, "", false, time.Second},
+			{"a prefix", on, token[:15], false, time.Second},
+			{"right", on, token, true, 0},
+			{"off", newAdmin(&Config{ControlSocket: "unused"}), "", false, 0},
+			{"no control socket", newAdmin(&Config{AdminToken: token}), token, false, 0},
+		} {
+			start := time.Now()
+			if have := test.admin.accepts(t.Context(), test.token); have != test.want || time.Since(start) != test.delay {
+				t.Errorf("%s: %v after %v", test.name, have, time.Since(start))
+			}
+		}
+	})
+}
