@@ -88,7 +88,7 @@ type soloAgent struct {
 	dir, config string
 	prefix      []string
 	cmd         *exec.Cmd
-	output      *lockedBuffer
+	output      *lab.Buffer
 	gone        chan struct{}
 	err         error // of the process; valid once gone is closed
 }
@@ -121,7 +121,7 @@ func newSolo(t *testing.T, prefix []string, more lab.Settings) *soloAgent {
 func (a *soloAgent) begin(t *testing.T) {
 	t.Helper()
 	all := append(append([]string{}, a.prefix...), lab.Program(t), "agent", "--config", a.config)
-	a.cmd, a.output, a.gone = exec.Command(all[0], all[1:]...), &lockedBuffer{}, make(chan struct{})
+	a.cmd, a.output, a.gone = exec.Command(all[0], all[1:]...), &lab.Buffer{}, make(chan struct{})
 	a.cmd.Stdout, a.cmd.Stderr = a.output, a.output
 	if err := a.cmd.Start(); err != nil {
 		t.Fatal(err)

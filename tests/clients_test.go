@@ -7,8 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -87,25 +85,4 @@ func installModules(ctx context.Context, folder, prepare, dir string) error {
 		return fmt.Errorf("prepare the packages of %s: %w\n%s", folder, err, out)
 	}
 	return nil
-}
-
-// lockedBuffer holds what a running process has written.
-type lockedBuffer struct {
-	mu   sync.Mutex
-	text []byte
-}
-
-// Write implements io.Writer.
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.text = append(b.text, p...)
-	return len(p), nil
-}
-
-// String returns what was written so far.
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return string(slices.Clone(b.text))
 }

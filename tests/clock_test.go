@@ -102,7 +102,7 @@ func (a *clockedAgent) ready(t *testing.T) {
 func (a *clockedAgent) start(t *testing.T, offset time.Duration) {
 	t.Helper()
 	cmd := exec.Command(lab.Program(t), "agent", "--config", a.config)
-	output := &lockedBuffer{}
+	output := &lab.Buffer{}
 	cmd.Stdout, cmd.Stderr = output, output
 	err := on(a.host, func() (err error) {
 		a.Process, err = clock.Start(cmd, offset)

@@ -92,7 +92,7 @@ func nobodysDir(t *testing.T, uid int) string {
 // with Ctrl-C.
 func TestDemo(t *testing.T) {
 	dir := t.TempDir()
-	output := &lockedBuffer{}
+	output := &lab.Buffer{}
 	cmd := exec.CommandContext(t.Context(), lab.Program(t), "demo")
 	cmd.Env = append(os.Environ(), "TMPDIR="+dir)
 	cmd.Stdout, cmd.Stderr = output, output

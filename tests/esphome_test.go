@@ -58,7 +58,7 @@ func TestESPHome(t *testing.T) {
 }
 
 // mdnsOutput is what mdns.cjs prints.
-type mdnsOutput struct{ lockedBuffer }
+type mdnsOutput struct{ lab.Buffer }
 
 // listenMDNS runs mdns.cjs on the host until the test ends.
 func listenMDNS(t *testing.T, host *lab.Host, modules string) *mdnsOutput {

@@ -75,3 +75,17 @@ func TestGoldenBytesAreChecked(t *testing.T) {
 		})
 	}
 }
+
+// TestArchMap: each package with a wire format is in the table of protocols
+// with its golden bytes.
+func TestArchMap(t *testing.T) {
+	text, err := os.ReadFile("../docs/development/protocols.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, g := range golden {
+		if file := g.pkg + "/testdata/" + g.file; !strings.Contains(string(text), "`"+file+"`") {
+			t.Errorf("docs/development/protocols.md does not name %s", file)
+		}
+	}
+}

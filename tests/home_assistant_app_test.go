@@ -40,21 +40,6 @@ func readApp(t *testing.T) (config appConfig) {
 	return config
 }
 
-// unknownKeys returns the keys in the items of an option that the schema of an item lacks.
-func unknownKeys(option, schema any) (unknown []string) {
-	known, _ := schema.(map[string]any)
-	items, _ := option.([]any)
-	for _, item := range items {
-		keys, _ := item.(map[string]any)
-		for key := range keys {
-			if known[key] == nil {
-				unknown = append(unknown, key)
-			}
-		}
-	}
-	return unknown
-}
-
 // TestArchAppSchema: the Supervisor drops each key that the app's schema lacks, and only logs that.
 // So the schema has every key of a rule and of an attachment, but for files, which no other app sees.
 func TestArchAppSchema(t *testing.T) {

@@ -441,7 +441,7 @@ func (w *kubeWorld) whoMay(t *testing.T) {
 // badName: the API server refuses a SerialDevice whose name no ResourceSlice can have.
 func (w *kubeWorld) badName(t *testing.T) {
 	for _, name := range []string{"garage.zwave", strings.Repeat("x", 64)} {
-		out, err := w.Kubectl("create", "--filename="+writeTemp(t, "{apiVersion: serialspan.io/v1alpha1, kind: SerialDevice, metadata: {name: "+name+"}}"))
+		out, err := w.Kubectl("create", "--filename="+lab.WriteTemp(t, "{apiVersion: serialspan.io/v1alpha1, kind: SerialDevice, metadata: {name: "+name+"}}"))
 		if err == nil || !strings.Contains(err.Error(), "write '-' for") {
 			t.Errorf("SerialDevice %s: %s, %v; want a refusal that says what to write", name, out, err)
 		}

@@ -84,7 +84,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 // follow returns a driver that runs in a pod.
 func (w *kubeWorld) follow(t *testing.T, pod string) *zwaveDriver {
 	t.Helper()
-	d := &zwaveDriver{output: &lockedBuffer{}, done: make(chan error, 1)}
+	d := &zwaveDriver{output: &lab.Buffer{}, done: make(chan error, 1)}
 	cmd := w.Command("logs", "--follow", pod)
 	cmd.Stdout, cmd.Stderr = d.output, d.output
 	if err := cmd.Start(); err != nil {

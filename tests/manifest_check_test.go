@@ -22,7 +22,7 @@ func TestChartConfigCheck(t *testing.T) {
 		`{devices: {default_allow: [wyse1]}}`: "devices.default_allow[0]",
 		`{devices: {profiles_dir: /var/lib/serialspan/own, rules: [{match: {vid: "0658", pid: "0200"}, name: "{{.Node}}-a", profile: own}]}}`: "",
 	} {
-		values := writeTemp(t, "{nodeSelector: {sticks: 'yes'}, imagePullSecrets: [{name: pull}], metrics: {secretName: token}, agent: {config: "+config+"}}")
+		values := lab.WriteTemp(t, "{nodeSelector: {sticks: 'yes'}, imagePullSecrets: [{name: pull}], metrics: {secretName: token}, agent: {config: "+config+"}}")
 		render := func(template string, first any) string {
 			text := chartObjects(t, chart, "--values="+values, "--show-only=templates/"+template)
 			if err := yaml.Unmarshal([]byte(text), first); err != nil {
@@ -55,7 +55,7 @@ func TestChartConfigCheck(t *testing.T) {
 		if want := configMap.Data["serialspan.yaml"]; text != want {
 			t.Errorf("the Job checks %q, but the agents get %q", text, want)
 		}
-		out, err := exec.Command(lab.Program(t), append(pod.Spec.Containers[0].Args, "--config="+writeTemp(t, text))...).CombinedOutput()
+		out, err := exec.Command(lab.Program(t), append(pod.Spec.Containers[0].Args, "--config="+lab.WriteTemp(t, text))...).CombinedOutput()
 		if (err != nil) != (wantError != "") || !strings.Contains(string(out), wantError) {
 			t.Errorf("%s: %v, %s; want the error %q", config, err, out, wantError)
 		}
@@ -81,7 +81,7 @@ func TestChartConfigCheckOmitted(t *testing.T) {
 		{config + "image: {tag: 2026.12.01}", warns},
 		{"agent: {config: {devices: {rules: [" + strings.Repeat("{match: {path: /"+strings.Repeat("a", 100)+"}},", 2500) + "]}}}", warns},
 	} {
-		specs := printedSpecs(t, []byte(chartObjects(t, chart, "--values="+writeTemp(t, test.values))))
+		specs := printedSpecs(t, []byte(chartObjects(t, chart, "--values="+lab.WriteTemp(t, test.values))))
 		hasJob, hasWarning := specs["Job/config-check"] != "", strings.Contains(specs["Notes/all"], "agent.config was not checked")
 		if hasJob != (test.want == checks) || hasWarning != (test.want == warns) {
 			t.Errorf("%.100q: Job %v, warning %v; want: %s", test.values, hasJob, hasWarning, test.want)

@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 )
 
 // gitOpsObject has the fields of Flux, Argo CD and External Secrets that have to agree with the chart.
@@ -45,11 +46,11 @@ func TestManifestOfGitOps(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "helm")
 	objects := map[string]gitOpsObject{}
-	for _, b := range manualBlocks(t, "yaml gitops") {
-		for document := range strings.SplitSeq(b.text, "\n---\n") {
+	for _, b := range manual.Blocks(t, "yaml gitops") {
+		for document := range strings.SplitSeq(b.Text, "\n---\n") {
 			var o gitOpsObject
 			if err := yaml.Unmarshal([]byte(document), &o); err != nil {
-				t.Fatalf("%s: %v", b.where, err)
+				t.Fatalf("%s: %v", b.Where, err)
 			}
 			objects[o.Kind] = o
 		}
@@ -74,13 +75,13 @@ func TestManifestOfGitOps(t *testing.T) {
 		}
 		values, err := yaml.Marshal(release.values)
 		if err == nil {
-			err = checkValues(t, manualBlock{text: string(values)})
+			err = manual.CheckValues(t, manual.Block{Text: string(values)})
 		}
 		if err != nil {
 			t.Fatalf("%s: %v", tool, err)
 		}
 		out, err := exec.Command("helm", "template", "serialspan", "../deploy/helm/serialspan", "--namespace="+release.namespace,
-			"--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1", "--values="+writeTemp(t, string(values))).CombinedOutput()
+			"--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1", "--values="+lab.WriteTemp(t, string(values))).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", tool, err, out)
 		}
@@ -131,7 +132,7 @@ func TestManifestNotesRecommendStandby(t *testing.T) {
 		withRules(`[{connect: "unix:/run/a"}, {connect: "tcp://127.0.0.1:23"}, {connect: "tcp://[::1]:23"}, {connect: "modbus://localhost"}]`): "",
 		withRules(gateway) + "nodeSelector: {kubernetes.io/hostname: wyse1}":                                                                   "",
 	} {
-		out, err := exec.Command("helm", "template", "serialspan", chart, "--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1", "--values="+writeTemp(t, values)).CombinedOutput()
+		out, err := exec.Command("helm", "template", "serialspan", chart, "--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1", "--values="+lab.WriteTemp(t, values)).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", values, err, out)
 		}

@@ -3,7 +3,6 @@ package tests
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"go/importer"
 	"go/token"
 	"go/types"
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/exp/apidiff"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -86,7 +86,7 @@ func TestArchPromisedSource(t *testing.T) {
 	if text, err := json.Marshal(client.Seconds(1500 * time.Millisecond)); err != nil || string(text) != "1.500" {
 		t.Errorf("1.5 s are %s in JSON (%v), want a number of seconds", text, err)
 	}
-	surface := newTree(lab.Root(t), house(t)).declared(t)
+	surface := newTree(lab.Root(t), gosource.Packages(t)).declared(t)
 	forReleases(t, "0.1.0", func(t *testing.T, release promisedRelease) {
 		for _, line := range missingFrom(surface, promised(t, release.version)) {
 			if !fromProgram.MatchString(line) {
@@ -103,7 +103,7 @@ var newPublicPackages = []string{}
 func TestArchPublicPackages(t *testing.T) {
 	t.Parallel()
 	list := promised(t, newestRelease().version)
-	for _, name := range newTree(lab.Root(t), house(t)).public() {
+	for _, name := range newTree(lab.Root(t), gosource.Packages(t)).public() {
 		if !slices.Contains(list, "package "+name) && !slices.Contains(newPublicPackages, name) {
 			t.Errorf("%s is a new public package: move it below an internal/ folder, or add it to newPublicPackages", name)
 		}
@@ -130,7 +130,7 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	agent, device := promiseAgent(t, lab.Program(t))
 	go io.Copy(device, device) // it ends with the test, which closes the device
 	run := func(tree string, steps ...string) string {
-		program := buildWith(t, tree, "cmd/before", "before-0.1.0/main.go")
+		program := lab.BuildWith(t, tree, "cmd/before", "before-0.1.0/main.go")
 		out, err := exec.Command(program, append([]string{agent.Socket()}, steps...)...).CombinedOutput()
 		if err != nil {
 			t.Fatalf("built in %s: %v\n%s", tree, err, out)
@@ -155,20 +155,6 @@ func promiseExport(t *testing.T, revision string) string {
 	return filepath.Dir(filepath.Dir(lab.ProgramOf(t, revision)))
 }
 
-// buildWith builds the package in a folder of a tree, with one more file from testdata/promise.
-// It returns the path of the program. The tree stays as it is.
-func buildWith(t *testing.T, tree, folder, file string) string {
-	t.Helper()
-	dir := t.TempDir()
-	program, overlay := filepath.Join(dir, "program"), filepath.Join(dir, "overlay.json")
-	replace := fmt.Sprintf(`{"Replace": {%q: %q}}`, filepath.Join(tree, folder, filepath.Base(file)), filepath.Join(lab.Root(t), "tests/testdata/promise", file))
-	if err := os.WriteFile(overlay, []byte(replace), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	goIn(t, tree, nil, "build", "-overlay", overlay, "-ldflags=-s -w", "-o", program, "./"+folder)
-	return program
-}
-
 // goIn runs go in a folder, and returns its output.
 func goIn(t *testing.T, dir string, env []string, args ...string) []byte {
 	t.Helper()
@@ -185,11 +171,11 @@ func goIn(t *testing.T, dir string, env []string, args ...string) []byte {
 // sourceTree is the source of one revision, with the types of its packages.
 type sourceTree struct {
 	dir      string
-	packages map[string]listed // by import path, with all that they import
+	packages map[string]gosource.Listed // by import path, with all that they import
 	importer types.Importer
 }
 
-func newTree(dir string, packages map[string]listed) *sourceTree {
+func newTree(dir string, packages map[string]gosource.Listed) *sourceTree {
 	exports := func(path string) (io.ReadCloser, error) { return os.Open(packages[path].Export) }
 	return &sourceTree{dir, packages, importer.ForCompiler(token.NewFileSet(), "gc", exports)}
 }
@@ -197,11 +183,11 @@ func newTree(dir string, packages map[string]listed) *sourceTree {
 func loadTree(t *testing.T, dir string) *sourceTree {
 	t.Helper()
 	names := strings.Fields(string(goIn(t, dir, nil, "list", "./...")))
-	names = slices.DeleteFunc(names, func(path string) bool { return below(module+"/tests", path) })
+	names = slices.DeleteFunc(names, func(path string) bool { return gosource.Below(gosource.Module+"/tests", path) })
 	out := goIn(t, dir, nil, append([]string{"list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module"}, names...)...)
-	packages := map[string]listed{}
+	packages := map[string]gosource.Listed{}
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
-		var p listed
+		var p gosource.Listed
 		if err := d.Decode(&p); err != nil {
 			t.Fatal(err)
 		}
@@ -215,8 +201,8 @@ func isInternal(path string) bool { return strings.Contains("/"+path+"/", "/inte
 // public returns the names of the packages that other modules can import, apart from those of tests.
 func (s *sourceTree) public() (names []string) {
 	for _, p := range s.packages {
-		if p.ours() && len(p.GoFiles) > 0 && !isInternal(p.name()) && !below("tests", p.name()) && p.name() != "cmd/serialspan" {
-			names = append(names, p.name())
+		if p.Ours() && len(p.GoFiles) > 0 && !isInternal(p.Name()) && !gosource.Below("tests", p.Name()) && p.Name() != "cmd/serialspan" {
+			names = append(names, p.Name())
 		}
 	}
 	slices.Sort(names)
@@ -226,10 +212,10 @@ func (s *sourceTree) public() (names []string) {
 // api returns what a package exports, nil if the tree has no such package.
 func (s *sourceTree) api(t *testing.T, name string) *types.Package {
 	t.Helper()
-	if _, ok := s.packages[module+"/"+name]; !ok {
+	if _, ok := s.packages[gosource.Module+"/"+name]; !ok {
 		return nil
 	}
-	p, err := s.importer.Import(module + "/" + name)
+	p, err := s.importer.Import(gosource.Module + "/" + name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -265,7 +251,7 @@ func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string
 	}
 	internal := map[string][]string{}
 	for named := range reached {
-		if name := strings.TrimPrefix(named.Pkg().Path(), module+"/"); isInternal(name) {
+		if name := strings.TrimPrefix(named.Pkg().Path(), gosource.Module+"/"); isInternal(name) {
 			internal[name] = append(internal[name], named.Name())
 		}
 	}
@@ -283,7 +269,7 @@ func reach(t types.Type, reached map[*types.TypeName]bool) {
 		for argument := range t.TypeArgs().Types() {
 			reach(argument, reached)
 		}
-		if name := t.Obj(); name.Pkg() != nil && below(module, name.Pkg().Path()) && !reached[name] {
+		if name := t.Obj(); name.Pkg() != nil && gosource.Below(gosource.Module, name.Pkg().Path()) && !reached[name] {
 			reached[name] = true
 			reach(t.Underlying(), reached)
 			for method := range t.Methods() {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"go/ast"
-	"go/constant"
 	"go/parser"
 	"go/token"
 	"go/types"
@@ -23,6 +22,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -47,7 +47,7 @@ var fromProgram = regexp.MustCompile(`^(metric |(command|flag) serialspan( |$))`
 // surface builds the program of the tree and returns all lines, sorted.
 func (s *sourceTree) surface(t *testing.T) []string {
 	t.Helper()
-	program := buildWith(t, s.dir, "cmd/serialspan", "commands/promise_commands.go")
+	program := lab.BuildWith(t, s.dir, "cmd/serialspan", "commands/promise_commands.go")
 	out, err := exec.Command(program, "promise-commands").Output()
 	if err != nil {
 		t.Fatalf("list the commands of %s: %v", s.dir, err)
@@ -140,16 +140,16 @@ func (s *sourceTree) declared(t *testing.T) (lines []string) {
 	}
 	return slices.Concat(lines,
 		fields("config ", "mapstructure", s.api(t, "configs").Scope().Lookup("Config").Type()),
-		fields("profile ", "yaml", s.typed(t, "configs/profiles").types.Scope().Lookup("file").Type()),
+		fields("profile ", "yaml", s.typed(t, "configs/profiles").Types.Scope().Lookup("file").Type()),
 		jsonOfCommands(s.typed(t, "cmd/serialspan")),
 		controlRoutes(s.typed(t, "cmd/serialspan/internal/control")),
 		s.kubeCommands(t), s.chartValues(t), s.objectFields(t))
 }
 
 // typed reads a package from its source.
-func (s *sourceTree) typed(t *testing.T, name string) *typed {
+func (s *sourceTree) typed(t *testing.T, name string) *gosource.Typed {
 	t.Helper()
-	l, sources := s.packages[module+"/"+name], map[string]string{}
+	l, sources := s.packages[gosource.Module+"/"+name], map[string]string{}
 	for _, file := range l.GoFiles {
 		text, err := os.ReadFile(filepath.Join(l.Dir, file))
 		if err != nil {
@@ -157,7 +157,7 @@ func (s *sourceTree) typed(t *testing.T, name string) *typed {
 		}
 		sources[file] = string(text)
 	}
-	p, err := typeCheck(l, sources, s.packages)
+	p, err := gosource.TypeCheck(l, sources, s.packages)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +170,7 @@ func (s *sourceTree) typed(t *testing.T, name string) *typed {
 func fields(path, tag string, t types.Type, outer ...*types.Struct) []string {
 	has := func(method string) bool { return types.NewMethodSet(types.NewPointer(t)).Lookup(nil, method) != nil }
 	switch {
-	case types.Unalias(t).String() == module+"/bridge/client.Seconds": // TestArchPromisedSource checks that
+	case types.Unalias(t).String() == gosource.Module+"/bridge/client.Seconds": // TestArchPromisedSource checks that
 		return []string{path + " number"}
 	case has("MarshalJSON") && !has("MarshalText"): // the Go type stands for its form
 		return []string{path + " " + types.TypeString(types.Unalias(t), (*types.Package).Name)}
@@ -230,20 +230,20 @@ func fields(path, tag string, t types.Type, outer ...*types.Struct) []string {
 }
 
 // follow visits the nodes of root, and those of each function of the package that they name.
-func (p *typed) follow(root ast.Node, visit func(ast.Node)) {
+func follow(p *gosource.Typed, root ast.Node, visit func(ast.Node)) {
 	functions := map[types.Object]*ast.FuncDecl{}
-	for _, file := range p.files {
+	for _, file := range p.Files {
 		for _, d := range file.Decls {
 			if d, ok := d.(*ast.FuncDecl); ok && commandIn(p, d) == "" {
-				functions[p.info.Defs[d.Name]] = d
+				functions[p.Info.Defs[d.Name]] = d
 			}
 		}
 	}
 	var inspect func(ast.Node) bool
 	inspect = func(n ast.Node) bool {
 		if name, ok := n.(*ast.Ident); ok {
-			if d := functions[p.info.Uses[name]]; d != nil {
-				delete(functions, p.info.Uses[name])
+			if d := functions[p.Info.Uses[name]]; d != nil {
+				delete(functions, p.Info.Uses[name])
 				ast.Inspect(d, inspect)
 			}
 		}
@@ -253,24 +253,8 @@ func (p *typed) follow(root ast.Node, visit func(ast.Node)) {
 	ast.Inspect(root, inspect)
 }
 
-// text returns the value of a string constant, "" for any other expression.
-func (p *typed) text(e ast.Expr) string {
-	if value := p.info.Types[e].Value; value != nil && value.Kind() == constant.String {
-		return constant.StringVal(value)
-	}
-	return ""
-}
-
-// callOf returns the name of the function that n calls and the arguments, "" if n is no call with any.
-func callOf(n ast.Node) (name string, args []ast.Expr) {
-	if call, ok := n.(*ast.CallExpr); ok && len(call.Args) > 0 {
-		return types.ExprString(call.Fun), call.Args
-	}
-	return "", nil
-}
-
 // commandIn returns the name of the command that a function makes, "" if it makes none.
-func commandIn(p *typed, d *ast.FuncDecl) (name string) {
+func commandIn(p *gosource.Typed, d *ast.FuncDecl) (name string) {
 	for n := range ast.Preorder(d) {
 		var key, value ast.Expr
 		switch n := n.(type) {
@@ -284,7 +268,7 @@ func commandIn(p *typed, d *ast.FuncDecl) (name string) {
 		}
 		for part := range ast.Preorder(value) {
 			if e, ok := part.(ast.Expr); ok && name == "" {
-				name, _, _ = strings.Cut(p.text(e), " ")
+				name, _, _ = strings.Cut(p.Text(e), " ")
 			}
 		}
 	}
@@ -292,8 +276,8 @@ func commandIn(p *typed, d *ast.FuncDecl) (name string) {
 }
 
 // jsonOfCommands returns the fields of the answers that each command encodes, or has a listing encode.
-func jsonOfCommands(p *typed) (lines []string) {
-	p.each(func(n ast.Node) bool {
+func jsonOfCommands(p *gosource.Typed) (lines []string) {
+	p.Each(func(n ast.Node) bool {
 		d, ok := n.(*ast.FuncDecl)
 		if !ok || commandIn(p, d) == "" {
 			return !ok
@@ -303,11 +287,11 @@ func jsonOfCommands(p *typed) (lines []string) {
 				lines = append(lines, fields("json "+commandIn(p, d)+" ", "json", t)...)
 			}
 		}
-		p.follow(d, func(n ast.Node) {
-			if name, args := callOf(n); strings.HasSuffix(name, ".printJSON") || strings.HasPrefix(name, "json.Marshal") {
-				add(p.info.TypeOf(args[0]))
+		follow(p, d, func(n ast.Node) {
+			if name, args := gosource.CallOf(n); strings.HasSuffix(name, ".printJSON") || strings.HasPrefix(name, "json.Marshal") {
+				add(p.Info.TypeOf(args[0]))
 			} else if index, ok := n.(*ast.IndexExpr); ok && types.ExprString(index.X) == "listing" {
-				add(p.info.TypeOf(index.Index))
+				add(p.Info.TypeOf(index.Index))
 			}
 		})
 		return false
@@ -316,20 +300,20 @@ func jsonOfCommands(p *typed) (lines []string) {
 }
 
 // controlRoutes returns the routes, with their parameters and the fields of their requests and answers.
-func controlRoutes(p *typed) (lines []string) {
+func controlRoutes(p *gosource.Typed) (lines []string) {
 	answer := func(route string, e ast.Expr) {
-		if t := p.info.TypeOf(e); strings.HasSuffix(t.String(), "Answer") {
+		if t := p.Info.TypeOf(e); strings.HasSuffix(t.String(), "Answer") {
 			lines = append(lines, fields("route "+route+" answer ", "json", t)...)
 		}
 	}
 	add := func(route string, handler ast.Node) {
 		lines = append(lines, "route "+route)
-		p.follow(handler, func(n ast.Node) {
-			switch name, args := callOf(n); {
+		follow(p, handler, func(n ast.Node) {
+			switch name, args := gosource.CallOf(n); {
 			case strings.HasSuffix(name, ".Query().Get"):
-				lines = append(lines, "route "+route+" ?"+p.text(args[0]))
+				lines = append(lines, "route "+route+" ?"+p.Text(args[0]))
 			case name == "read":
-				lines = append(lines, fields("route "+route+" request ", "json", p.info.TypeOf(args[1]))...)
+				lines = append(lines, fields("route "+route+" request ", "json", p.Info.TypeOf(args[1]))...)
 			case name == "answer":
 				answer(route, args[1])
 			case name == "json.MarshalIndent" && route == "/": // an error, which any route may answer
@@ -338,22 +322,22 @@ func controlRoutes(p *typed) (lines []string) {
 		})
 	}
 	var lists []ast.Expr // of the map that the present loop goes through
-	p.each(func(n ast.Node) bool {
+	p.Each(func(n ast.Node) bool {
 		if loop, ok := n.(*ast.RangeStmt); ok {
 			if table, ok := loop.X.(*ast.CompositeLit); ok {
 				lists = table.Elts
 			}
 		}
-		name, args := callOf(n)
+		name, args := gosource.CallOf(n)
 		if !strings.HasSuffix(name, ".HandleFunc") && !strings.HasSuffix(name, ".Handle") || len(args) != 2 {
 			return true
 		}
-		if route := p.text(args[0]); route != "" {
+		if route := p.Text(args[0]); route != "" {
 			add(route, args[1])
 		} else if sum, ok := args[0].(*ast.BinaryExpr); ok {
 			for _, list := range lists {
 				if pair, ok := list.(*ast.KeyValueExpr); ok {
-					route := p.text(sum.X) + p.text(pair.Key)
+					route := p.Text(sum.X) + p.Text(pair.Key)
 					add(route, args[1])
 					for n := range ast.Preorder(pair.Value) {
 						if result, ok := n.(*ast.ReturnStmt); ok && len(result.Results) == 1 {
@@ -388,7 +372,7 @@ func (s *sourceTree) kubeCommands(t *testing.T) (lines []string) {
 			}
 			lines = append(lines, "command serialspan-kube "+part)
 			for n := range ast.Preorder(clause) {
-				if name, args := callOf(n); strings.HasPrefix(name, "flags.") && strings.HasSuffix(name, "Var") {
+				if name, args := gosource.CallOf(n); strings.HasPrefix(name, "flags.") && strings.HasSuffix(name, "Var") {
 					kind := strings.ToLower(strings.TrimSuffix(strings.TrimPrefix(name, "flags."), "Var"))
 					lines = append(lines, fmt.Sprintf("flag serialspan-kube %s --%s %s", part, strings.Trim(types.ExprString(args[1]), `"`), kind))
 				}

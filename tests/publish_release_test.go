@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -65,7 +66,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	const rule = `name: "heating", profile: "none", line: 38400n81, protocol: modbus, busy: share, hold: 2m0s, history: 64kB, keep_history: true, expect: 1h0m0s}`
 	out := edge.MustRun("ports")
 	_, rules, _ := strings.Cut(out, "devices.rules:\n")
-	if err := loadConfig(t, "devices:\n  rules:\n"+rules); err != nil || !strings.Contains(rules, rule) {
+	if err := manual.LoadConfig(t, "devices:\n  rules:\n"+rules); err != nil || !strings.Contains(rules, rule) {
 		t.Errorf("%v; want valid rules, one with %s:\n%s", err, rule, out)
 	}
 	master := modbusMaster(t, edge, "heating", "modbus", 5020)

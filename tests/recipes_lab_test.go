@@ -17,14 +17,13 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-const recipesPage = "docs/recipes.md"
-
 // recipe is one section of docs/recipes.md or docs/repairs.md, which a test types on its hosts.
 type recipe struct {
-	manualPage
+	manual.Page
 	t       *testing.T
 	steps   []step // those not typed yet
 	network *lab.Network
@@ -35,20 +34,20 @@ type recipe struct {
 
 // newRecipe reads a section of docs/recipes.md.
 func newRecipe(t *testing.T, section string) *recipe {
-	return newSection(t, recipesPage, section, "shed", "server")
+	return newSection(t, manual.RecipesPage, section, "shed", "server")
 }
 
 // newSection reads a section of a page. The test fails unless it types all commands of the section.
 func newSection(t *testing.T, page, section string, hosts ...string) *recipe {
 	r := &recipe{
-		manualPage: parsePage(page, section), t: t, shells: map[string]func(string) *exec.Cmd{},
+		Page: manual.Parse(page, section), t: t, shells: map[string]func(string) *exec.Cmd{},
 		network: lab.NewNetwork(t, hosts...), secret: lab.NewSecret(t),
 	}
-	for _, b := range r.blocks {
-		for line := range strings.Lines(b.text) {
+	for _, b := range r.Blocks {
+		for line := range strings.Lines(b.Text) {
 			if m := readmePrompt.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
 				r.steps = append(r.steps, step{machine: m[1], command: m[2]})
-			} else if b.label == "console" {
+			} else if b.Label == "console" {
 				r.steps[len(r.steps)-1].output += line
 			}
 		}
@@ -110,20 +109,20 @@ func (r *recipe) await(word string) {
 // file returns the section's block with a label, and decodes its YAML into a value.
 func (r *recipe) file(label string, value any) string {
 	r.t.Helper()
-	i := slices.IndexFunc(r.blocks, func(b manualBlock) bool { return b.label == label })
+	i := slices.IndexFunc(r.Blocks, func(b manual.Block) bool { return b.Label == label })
 	if i < 0 {
 		r.t.Fatalf("the recipe has no block %q", label)
 	}
-	if err := yaml.Unmarshal([]byte(r.blocks[i].text), value); err != nil {
+	if err := yaml.Unmarshal([]byte(r.Blocks[i].Text), value); err != nil {
 		r.t.Fatal(err)
 	}
-	return r.blocks[i].text
+	return r.Blocks[i].Text
 }
 
 // quoted returns the groups of a pattern in the section's sentences and tables.
 func (r *recipe) quoted(pattern string) []string {
 	r.t.Helper()
-	m := regexp.MustCompile(pattern).FindStringSubmatch(r.prose)
+	m := regexp.MustCompile(pattern).FindStringSubmatch(r.Prose)
 	if m == nil {
 		r.t.Fatalf("the recipe has nothing like %q", pattern)
 	}
@@ -265,7 +264,7 @@ func (h *recipeHost) open(link string) *os.File {
 // text. Then it presses Ctrl-A Ctrl-X.
 func (r *recipe) console(answer string) {
 	r.t.Helper()
-	s, terminal, screen := r.next("console"), lab.NewTTY(r.t), &lockedBuffer{}
+	s, terminal, screen := r.next("console"), lab.NewTTY(r.t), &lab.Buffer{}
 	cmd, tty := r.shells[s.machine](s.command), lab.OpenTTY(r.t, terminal.Path)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, screen, screen
 	if err := cmd.Start(); err != nil {

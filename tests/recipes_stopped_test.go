@@ -60,7 +60,7 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	shed.Start()
 	shed.WaitControl()
 	awaitPrinted(t, "the crash", events, "crashed")
-	rows := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(r.prose, -1)
+	rows := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(r.Prose, -1)
 	if len(rows) == 0 {
 		t.Error("the recipe has no table of causes")
 	}

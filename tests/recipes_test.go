@@ -19,6 +19,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -68,7 +69,7 @@ func TestArchRecipesHold(t *testing.T) {
 const stoppedRecipe = "Finding out why it stopped"
 
 // recipeSections returns the sections of the page by their titles.
-func recipeSections(t *testing.T) map[string]string { return pageSections(t, recipesPage) }
+func recipeSections(t *testing.T) map[string]string { return pageSections(t, manual.RecipesPage) }
 
 // pageSections returns the sections of any page by their titles.
 func pageSections(t *testing.T, path string) map[string]string {

@@ -19,10 +19,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/wait"
 )
-
-const repairsPage = "docs/repairs.md"
 
 // TestRepairs types each section of docs/repairs.md on fresh hosts, and checks what the page promises.
 func TestRepairs(t *testing.T) {
@@ -38,7 +37,7 @@ func TestRepairs(t *testing.T) {
 		"Why a meter stopped an hour ago": playStoppedMeter,
 		"Taking a host out":               playTakeOut,
 	}
-	sections := pageSections(t, repairsPage)
+	sections := pageSections(t, manual.RepairsPage)
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
 		t.Fatalf("the page has the repairs %q, and the test plays %q", have, want)
 	}
@@ -55,7 +54,7 @@ type repair struct{ *recipe }
 
 // newRepair reads a section. The page shortens the output, so any text may stand around each of its lines.
 func newRepair(t *testing.T, section string) repair {
-	r := repair{newSection(t, repairsPage, section, "shed", "server", "garage", "guest")}
+	r := repair{newSection(t, manual.RepairsPage, section, "shed", "server", "garage", "guest")}
 	for i, s := range r.steps {
 		r.steps[i].output = "…" + strings.ReplaceAll(s.output, "\n", "…")
 	}
@@ -87,7 +86,7 @@ func (r repair) member(name string) *recipeHost {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.secret = writeTemp(r.t, string(secret))
+	r.secret = lab.WriteTemp(r.t, string(secret))
 	return r.newHost(name).start()
 }
 
@@ -247,12 +246,12 @@ func playGuest(t *testing.T, r repair) {
 	shed, server, meter := r.publishMeter()
 	console := shed.plugSerial("ttyUSB1", "B2C3D4E5")
 	ids := strings.NewReplacer("SHED-NODEID", runningID(t, shed.Client()).String(), "SERVER-NODEID", runningID(t, server.Client()).String())
-	shed.configure(ids.Replace(r.blocks[0].text))
+	shed.configure(ids.Replace(r.Blocks[0].Text))
 	shed.awaitOutput("default_allow", "ports")
 	guest := r.member("guest")
 	guest.wantRefused("meter")
 
-	withGuest := strings.ReplaceAll(ids.Replace(r.blocks[1].text), "GUEST-NODEID", runningID(t, guest.Client()).String())
+	withGuest := strings.ReplaceAll(ids.Replace(r.Blocks[1].Text), "GUEST-NODEID", runningID(t, guest.Client()).String())
 	shed.configure(withGuest)
 	guest.WaitDevice("switch")
 	r.run("attach")

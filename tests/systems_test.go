@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -72,17 +73,17 @@ func TestTypesOfOtherSystems(t *testing.T) {
 			checked := sourceImporter{fset: token.NewFileSet(), packages: map[string]*types.Package{"unsafe": types.Unsafe}}
 			for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
 				var p struct {
-					listed
+					gosource.Listed
 					ImportMap map[string]string
 				}
 				if err := d.Decode(&p); err != nil {
 					t.Fatal(err)
 				}
 				if checked.vendored = p.ImportMap; p.ImportPath != "unsafe" {
-					checked.check(t, p.listed, types.SizesFor("gc", arch))
+					checked.check(t, p.Listed, types.SizesFor("gc", arch))
 				}
 			}
-			if checked.packages[module+"/cmd/serialspan"] == nil {
+			if checked.packages[gosource.Module+"/cmd/serialspan"] == nil {
 				t.Error("the program was not checked")
 			}
 		})
@@ -104,7 +105,7 @@ func (s sourceImporter) Import(path string) (*types.Package, error) {
 }
 
 // check adds a package. Of the standard library it checks only the declarations.
-func (s sourceImporter) check(t *testing.T, p listed, sizes types.Sizes) {
+func (s sourceImporter) check(t *testing.T, p gosource.Listed, sizes types.Sizes) {
 	var files []*ast.File
 	for _, name := range p.GoFiles {
 		file, err := parser.ParseFile(s.fset, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)

@@ -20,6 +20,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/clock"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 )
 
 // talosService is the part of an extension's service that says how Talos runs it.
@@ -95,10 +96,10 @@ func manualEnvironment(t *testing.T, secretFile string, join string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := manualBlocks(t, "yaml talos")
-	block := blocks[slices.IndexFunc(blocks, func(b manualBlock) bool { return strings.Contains(b.text, "ExtensionServiceConfig") })]
+	blocks := manual.Blocks(t, "yaml talos")
+	block := blocks[slices.IndexFunc(blocks, func(b manual.Block) bool { return strings.Contains(b.Text, "ExtensionServiceConfig") })]
 	var config struct{ Environment []string }
-	text := strings.NewReplacer("CLUSTER-SECRET", strings.TrimSpace(string(secret)), "192.168.1.10", join, "serial: A1B2C3D4", "path: /dev/ttyS9").Replace(block.text)
+	text := strings.NewReplacer("CLUSTER-SECRET", strings.TrimSpace(string(secret)), "192.168.1.10", join, "serial: A1B2C3D4", "path: /dev/ttyS9").Replace(block.Text)
 	if err := yaml.Unmarshal([]byte(text), &config); err != nil {
 		t.Fatal(err)
 	}
@@ -117,20 +118,20 @@ func TestTalosValidators(t *testing.T) {
 		t.Errorf("the extension: %s, %v", out, err)
 	}
 	var installers []string // the versions that accept a patch with the installer's image
-	for _, b := range manualBlocks(t, "yaml talos") {
-		out, err := check("patch", writeTemp(t, b.text))
-		if strings.Contains(b.text, "talos-installer") {
+	for _, b := range manual.Blocks(t, "yaml talos") {
+		out, err := check("patch", lab.WriteTemp(t, b.Text))
+		if strings.Contains(b.Text, "talos-installer") {
 			installers = append(installers, strings.Fields(out)...)
 		}
-		if t.Logf("%s: %s", b.where, out); err != nil {
-			t.Errorf("%s: %v", b.where, err)
+		if t.Logf("%s: %s", b.Where, out); err != nil {
+			t.Errorf("%s: %v", b.Where, err)
 		}
 	}
 	if !slices.Contains(installers, "v1.13") || !slices.Contains(installers, "v1.14") {
 		t.Errorf("the manual names the installer for the configurations of %v, want v1.13 and v1.14", installers)
 	}
 	for _, wrong := range []string{"machine: {network: {kubespan: {on: true}}}", "{apiVersion: v1alpha1, kind: NetworkRuleConfig, name: web}"} {
-		if out, err := check("patch", writeTemp(t, wrong)); err == nil {
+		if out, err := check("patch", lab.WriteTemp(t, wrong)); err == nil {
 			t.Errorf("%s passes for %s", wrong, out)
 		}
 	}
@@ -148,11 +149,11 @@ type talosRule struct {
 // manualFirewall returns the documents of the manual's patches. Those that are no rule have no ports.
 func manualFirewall(t *testing.T) (rules []talosRule) {
 	t.Helper()
-	for _, b := range manualBlocks(t, "yaml talos") {
-		for document := range strings.SplitSeq(b.text, "---\n") {
+	for _, b := range manual.Blocks(t, "yaml talos") {
+		for document := range strings.SplitSeq(b.Text, "---\n") {
 			var rule talosRule
 			if err := yaml.Unmarshal([]byte(document), &rule); err != nil {
-				t.Fatalf("%s: %v", b.where, err)
+				t.Fatalf("%s: %v", b.Where, err)
 			}
 			rules = append(rules, rule)
 		}
@@ -227,7 +228,7 @@ func TestTalosExtension(t *testing.T) {
 	for i := range environment {
 		environment[i] = strings.Replace(environment[i], "/dev/ttyS9", stick.Path, 1)
 	}
-	log := &lockedBuffer{}
+	log := &lab.Buffer{}
 	service := &exec.Cmd{
 		Path: e.Container.Entrypoint, Args: append([]string{e.Container.Entrypoint}, e.Container.Args...), Dir: "/",
 		Env: append(e.Container.Environment, environment...), Stdout: log, Stderr: log,

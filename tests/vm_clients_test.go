@@ -269,7 +269,7 @@ func useTerminalPrograms(t *testing.T, consumer *lab.Agent, s clientStick, link 
 		defer cancel()
 		cmd := exec.CommandContext(ctx, "socat", "-t", "0.1", "-", "FILE:"+link+",rawer,b115200")
 		cmd.WaitDelay = time.Second
-		output := &lockedBuffer{}
+		output := &lab.Buffer{}
 		cmd.Stdout, cmd.Stderr = output, output
 		stdin, err := cmd.StdinPipe()
 		if err == nil {

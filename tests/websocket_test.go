@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -97,14 +98,6 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	driver.stop(t)
 }
 
-// checkNginx allows one block of nginx's configuration: that which startNginx runs.
-func checkNginx(t *testing.T, _ manualBlock) error {
-	if len(manualBlocks(t, "nginx")) > 1 {
-		return errors.New("startNginx runs only the first such block")
-	}
-	return nil
-}
-
 // startNginx runs nginx with the manual's configuration. Nobody has signed its certificate, which is
 // for no name and valid only today.
 func startNginx(t *testing.T, host *lab.Host) {
@@ -121,7 +114,7 @@ func startNginx(t *testing.T, host *lab.Host) {
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += kind + "_temp_path " + dir + ";\n"
 	}
-	config += strings.ReplaceAll(manualBlocks(t, "nginx")[0].text, "/etc/nginx", dir) + "}\n"
+	config += strings.ReplaceAll(manual.Blocks(t, "nginx")[0].Text, "/etc/nginx", dir) + "}\n"
 	for name, text := range map[string][]byte{
 		"nginx.conf": []byte(config),
 		"hub.crt":    pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),

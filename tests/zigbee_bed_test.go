@@ -142,7 +142,7 @@ func (b *zigbeeBed) plug(t *testing.T, way zigbeeWay) string {
 func (b *zigbeeBed) startHost(t *testing.T, ports []string) {
 	t.Helper()
 	cmd := node(t.Context(), b.network.Host("server"), zigbeeModules(t), "zigbee/host.cjs", ports...)
-	var stderr lockedBuffer
+	var stderr lab.Buffer
 	cmd.Stderr = &stderr
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()

@@ -170,7 +170,7 @@ const (
 // zwaveDriver is a running zwave_driver.cjs.
 type zwaveDriver struct {
 	patience time.Duration // after which it takes the stick for hung
-	output   *lockedBuffer
+	output   *lab.Buffer
 	stdin    io.WriteCloser
 	done     chan error
 	dir      string
@@ -180,7 +180,7 @@ type zwaveDriver struct {
 func startZWaveDriver(t *testing.T, host *lab.Host, modules, path string, writes int) *zwaveDriver {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	d := &zwaveDriver{output: &lockedBuffer{}, done: make(chan error, 1), dir: t.TempDir()}
+	d := &zwaveDriver{output: &lab.Buffer{}, done: make(chan error, 1), dir: t.TempDir()}
 	cmd := node(ctx, host, modules, "zwave_driver.cjs", path, d.dir, fmt.Sprint(writes))
 	var stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = d.output, &stderr

@@ -115,7 +115,7 @@ func driverLog(dir string) string {
 // zwaveStick is a running zwave_stick.cjs: a tty, and what it prints.
 type zwaveStick struct {
 	*lab.TTY
-	output *lockedBuffer
+	output *lab.Buffer
 }
 
 // startStick starts zwave_stick.cjs on the host, which listens on the port, and makes it a tty.
@@ -127,13 +127,13 @@ func startStick(t *testing.T, host *lab.Host, modules string, port int) *zwaveSt
 
 // runStick is startStick with another port for the stick. It returns what zwave_stick.cjs
 // prints.
-func runStick(t *testing.T, host *lab.Host, modules string, port int, to lab.End) *lockedBuffer {
+func runStick(t *testing.T, host *lab.Host, modules string, port int, to lab.End) *lab.Buffer {
 	t.Helper()
 	address := fmt.Sprint("127.0.0.1:", port)
 	cmd := node(t.Context(), host, modules, "zwave_stick.cjs", "127.0.0.1", fmt.Sprint(port))
 	cmd.Cancel = func() error { return cmd.Process.Signal(unix.SIGTERM) }
 	cmd.WaitDelay = 5 * time.Second
-	output := &lockedBuffer{}
+	output := &lab.Buffer{}
 	cmd.Stdout, cmd.Stderr = output, output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

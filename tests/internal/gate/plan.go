@@ -48,7 +48,7 @@ func newGate(ctx context.Context) (*gate, error) {
 	g := &gate{report: newReport(os.Stdout), env: []string{"RAPID_SEED=1", "RAPID_NOFAILFILE=true"}}
 	for name := range strings.FieldsSeq(string(out)) {
 		switch name = "." + strings.TrimPrefix(name, module); {
-		case name == "./tests":
+		case name == "./tests", name == "./tests/arch":
 		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/seeds", "./tests/wait", "./tests/internal/gate"}, name):
 			g.harness = append(g.harness, name)
 		default:
@@ -67,7 +67,7 @@ func newGate(ctx context.Context) (*gate, error) {
 func (g *gate) test(ctx context.Context) {
 	g.phase(ctx, phase{name: "make test"}, queue{jobs: []job{
 		goTest("unit tests", "", g.units, "-short"),
-		goTest("scripts, architecture, demo", "", []string{"./tests"}, "-short", "-count=1", "-run", plainTests),
+		goTest("scripts, architecture, demo", "", []string{"./tests", "./tests/arch"}, "-short", "-count=1", "-run", plainTests),
 	}})
 }
 

@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"io/fs"
@@ -19,7 +19,7 @@ func TestArchCitations(t *testing.T) {
 	t.Parallel()
 	texts := []string{"", ".go", ".md", ".yaml", ".txt", ".txtar", ".js", ".mjs", ".py"}
 	read := 0
-	err := filepath.WalkDir("..", func(path string, entry fs.DirEntry, err error) error {
+	err := filepath.WalkDir("../..", func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err

@@ -1,24 +1,26 @@
-package tests
+package arch
 
 import (
 	"os"
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/manual"
 )
 
 // TestArchManualMatchesHardware: people copy examples, and a rule with the number of a USB tty gets another
 // stick after a reboot.
 func TestArchManualMatchesHardware(t *testing.T) {
 	texts := map[string]string{}
-	for _, page := range manualPages(t) {
-		texts[page.path] = page.prose
-		for _, b := range page.blocks {
-			texts[b.where] = b.text
+	for _, page := range manual.Pages(t) {
+		texts[page.Path] = page.Prose
+		for _, b := range page.Blocks {
+			texts[b.Where] = b.Text
 		}
 	}
-	examples, _ := filepath.Glob("../configs/examples/*.yaml")
-	for _, file := range append(examples, "../configs/starter.go") {
+	examples, _ := filepath.Glob("../../configs/examples/*.yaml")
+	for _, file := range append(examples, "../../configs/starter.go") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

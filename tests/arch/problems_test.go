@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"go/ast"
@@ -9,21 +9,22 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
 // TestArchProblemCodes: each code has a known area, is in use, and has one row on the troubleshooting
 // page. That page has no other codes.
 func TestArchProblemCodes(t *testing.T) {
 	codes, used := map[string]string{}, map[string]bool{} // both by the name of the constant
-	for _, p := range house(t) {
-		if !p.ours() {
+	for _, p := range gosource.Packages(t) {
+		if !p.Ours() {
 			continue
 		}
 		eachFile(t, p, func(_ *token.FileSet, file *ast.File) {
 			ast.Inspect(file, func(n ast.Node) bool {
 				switch n := n.(type) {
 				case *ast.ValueSpec:
-					if kind, ok := n.Type.(*ast.Ident); ok && kind.Name == "Code" && p.name() == "mesh/problem" {
+					if kind, ok := n.Type.(*ast.Ident); ok && kind.Name == "Code" && p.Name() == "mesh/problem" {
 						codes[n.Names[0].Name] = strings.Trim(n.Values[0].(*ast.BasicLit).Value, `"`)
 					}
 				case *ast.SelectorExpr:
@@ -35,7 +36,7 @@ func TestArchProblemCodes(t *testing.T) {
 			})
 		})
 	}
-	page, err := os.ReadFile("../docs/troubleshooting.md")
+	page, err := os.ReadFile("../../docs/troubleshooting.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"go/ast"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
 // rawPrints are the files of the program that print texts as they are, and why they may.
@@ -39,7 +41,7 @@ func TestArchPrinted(t *testing.T) {
 // isForPeople reports whether a package prints for people: it is package output, or imports it.
 func isForPeople(p *typed) bool {
 	const output = "cmd/serialspan/internal/cli/output"
-	return p.name() == output || slices.Contains(p.Imports, module+"/"+output)
+	return p.Name() == output || slices.Contains(p.Imports, gosource.Module+"/"+output)
 }
 
 var (
@@ -51,7 +53,7 @@ var (
 // isTextFrom reports whether e may be any text: it is a string, bytes or an error, no constant, and
 // not the result of one of the functions.
 func (p *typed) isTextFrom(e ast.Expr, functions ...string) bool {
-	value := p.info.Types[e]
+	value := p.Info.Types[e]
 	if sum, ok := e.(*ast.BinaryExpr); ok && value.Value == nil {
 		return p.isTextFrom(sum.X, functions...) || p.isTextFrom(sum.Y, functions...)
 	}
@@ -63,7 +65,7 @@ func (p *typed) isTextFrom(e ast.Expr, functions ...string) bool {
 
 // eachVerb visits the verbs of a call with a format: the text before each, and its argument.
 func (p *typed) eachVerb(call *ast.CallExpr, visit func(before, verb string, argument ast.Expr)) (hasFormat bool) {
-	signature, ok := p.info.TypeOf(call.Fun).(*types.Signature)
+	signature, ok := p.Info.TypeOf(call.Fun).(*types.Signature)
 	if !ok || !signature.Variadic() || signature.Params().Len() < 2 || call.Ellipsis.IsValid() {
 		return false
 	}
@@ -71,7 +73,7 @@ func (p *typed) eachVerb(call *ast.CallExpr, visit func(before, verb string, arg
 	if signature.Params().At(at).Name() != "format" {
 		return false
 	}
-	format, rest := p.text(call.Args[at]), call.Args[at+1:]
+	format, rest := p.Text(call.Args[at]), call.Args[at+1:]
 	for _, span := range formatVerb.FindAllStringIndex(format, -1) {
 		verb := format[span[0]:span[1]]
 		if verb == "%%" || strings.Contains(verb, "[") {
@@ -92,16 +94,16 @@ func unquotedWords(p *typed) (found []finding) {
 			found = append(found, p.find(word, "word", "%s is a word of a command that people copy: write naming.ShellWord(%[1]s), with %%s", types.ExprString(word)))
 		}
 	}
-	p.each(func(n ast.Node) bool {
+	p.Each(func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.CallExpr:
 			p.eachVerb(n, func(before, _ string, argument ast.Expr) { check(before, argument) })
 		case *ast.BinaryExpr:
 			before := n.X
-			if sum, ok := before.(*ast.BinaryExpr); ok && p.text(sum) == "" {
+			if sum, ok := before.(*ast.BinaryExpr); ok && p.Text(sum) == "" {
 				before = sum.Y
 			}
-			check(p.text(before), n.Y)
+			check(p.Text(before), n.Y)
 		}
 		return true
 	})
@@ -115,8 +117,8 @@ func unescapedPrints(p *typed) (found []finding) {
 			found = append(found, p.find(e, "print", "%s is printed as it is: write naming.Printable(%[1]s), or use a method of output.Page", types.ExprString(e)))
 		}
 	}
-	p.each(func(n ast.Node) bool {
-		name, args := callOf(n)
+	p.Each(func(n ast.Node) bool {
+		name, args := gosource.CallOf(n)
 		if !strings.HasPrefix(name, "fmt.Fprint") || strings.HasPrefix(types.ExprString(args[0]), "output.Escaping(") {
 			return true
 		}

@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"fmt"
@@ -27,7 +27,7 @@ func forgotten(packages []*typed) []finding {
 		p.readFields(func(v *types.Var) { read[fieldKey(v)] = true })
 	}
 	for _, p := range packages {
-		p.each(func(n ast.Node) bool {
+		p.Each(func(n ast.Node) bool {
 			d, ok := n.(*ast.GenDecl)
 			if !ok || d.Tok != token.TYPE {
 				return true
@@ -42,10 +42,10 @@ func forgotten(packages []*typed) []finding {
 				for _, f := range s.Fields.List {
 					for _, name := range f.Names {
 						what := spec.Name.Name + "." + name.Name
-						if p.name() != "configs" && f.Doc == nil && f.Comment == nil && !strings.Contains(doc, name.Name) {
+						if p.Name() != "configs" && f.Doc == nil && f.Comment == nil && !strings.Contains(doc, name.Name) {
 							found = append(found, p.find(name, what, "%s has no comment: say its default and unit", what))
 						}
-						if v := p.info.Defs[name].(*types.Var); name.IsExported() && !read[fieldKey(v)] {
+						if v := p.Info.Defs[name].(*types.Var); name.IsExported() && !read[fieldKey(v)] {
 							found = append(found, p.find(name, what, "%s is read by nothing", what))
 						}
 					}
@@ -66,7 +66,7 @@ func fieldKey(v *types.Var) string {
 // readFields calls each with every field that is used other than to set it, and
 // not in a function withDefaults.
 func (p *typed) readFields(each func(*types.Var)) {
-	for _, f := range p.files {
+	for _, f := range p.Files {
 		for _, d := range f.Decls {
 			if d, ok := d.(*ast.FuncDecl); ok && slices.Contains([]string{"withDefaults", "setDefaults"}, d.Name.Name) {
 				continue
@@ -79,7 +79,7 @@ func (p *typed) readFields(each func(*types.Var)) {
 						set[ast.Unparen(l)] = true
 					}
 				case *ast.SelectorExpr:
-					if v, ok := p.info.Uses[n.Sel].(*types.Var); ok && v.IsField() && !set[n] {
+					if v, ok := p.Info.Uses[n.Sel].(*types.Var); ok && v.IsField() && !set[n] {
 						each(v)
 					}
 				}

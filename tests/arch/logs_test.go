@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"cmp"
@@ -105,7 +105,7 @@ var makesAttribute = []string{"Any", "Bool", "Duration", "Float64", "Group", "In
 // a key that is in no list or no constant, an event that begins like a sentence.
 func logAttributes(p *typed) (keys []string, found []finding) {
 	key := func(e ast.Expr) {
-		v := p.info.Types[e].Value
+		v := p.Info.Types[e].Value
 		if v == nil || v.Kind() != constant.String {
 			found = append(found, p.find(e, "key", "log key is no constant"))
 			return
@@ -123,7 +123,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 			}
 		}
 	}
-	p.each(func(n ast.Node) bool {
+	p.Each(func(n ast.Node) bool {
 		call, ok := n.(*ast.CallExpr)
 		if !ok {
 			return true
@@ -140,7 +140,7 @@ func logAttributes(p *typed) (keys []string, found []finding) {
 			return true
 		}
 		if first > 0 && name != "Group" {
-			v := p.info.Types[call.Args[first-1]].Value
+			v := p.Info.Types[call.Args[first-1]].Value
 			if v != nil && strings.IndexFunc(constant.StringVal(v), unicode.IsUpper) == 0 {
 				found = append(found, p.find(call, "event", "log event %s begins with a capital", v))
 			}
@@ -166,7 +166,7 @@ func (p *typed) slogCall(call *ast.CallExpr) (name string, ok bool) {
 	if !ok {
 		return "", false
 	}
-	f, ok := p.info.Uses[s.Sel].(*types.Func)
+	f, ok := p.Info.Uses[s.Sel].(*types.Func)
 	if !ok || f.Pkg() == nil || f.Pkg().Path() != "log/slog" {
 		return "", false
 	}
@@ -178,7 +178,7 @@ func (p *typed) slogCall(call *ast.CallExpr) (name string, ok bool) {
 
 // isA tells whether the expression has the named type.
 func (p *typed) isA(e ast.Expr, name string) bool {
-	t := p.info.TypeOf(e)
+	t := p.Info.TypeOf(e)
 	return t != nil && t.String() == name
 }
 
@@ -194,14 +194,14 @@ func (p *typed) attributeList(e ast.Expr) (elements []ast.Expr, ok bool) {
 			return slices.Concat(elements, e.Args[1:]), ok
 		}
 	case *ast.Ident:
-		variable := p.info.ObjectOf(e)
-		p.each(func(n ast.Node) bool {
+		variable := p.Info.ObjectOf(e)
+		p.Each(func(n ast.Node) bool {
 			assign, isAssign := n.(*ast.AssignStmt)
 			if !isAssign || len(assign.Lhs) != 1 || len(assign.Rhs) != 1 {
 				return true
 			}
 			to, isName := assign.Lhs[0].(*ast.Ident)
-			if !isName || p.info.ObjectOf(to) != variable {
+			if !isName || p.Info.ObjectOf(to) != variable {
 				return true
 			}
 			if literal, isLiteral := assign.Rhs[0].(*ast.CompositeLit); isLiteral {

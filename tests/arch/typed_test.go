@@ -1,32 +1,21 @@
-package tests
+package arch
 
 import (
 	"cmp"
 	"fmt"
 	"go/ast"
-	"go/importer"
-	"go/parser"
-	"go/token"
-	"go/types"
-	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// typed is a package of ours with the types of all that its files say, without
-// those of tests.
-type typed struct {
-	listed
-	types *types.Package
-	fset  *token.FileSet
-	files []*ast.File
-	info  *types.Info
-}
+// typed is a type-checked package, with the methods that the checks add.
+type typed struct{ *gosource.Typed }
 
 // finding is what a check has against a place.
 type finding struct {
@@ -49,27 +38,20 @@ func (f finding) String() string {
 
 // find notes something at a node.
 func (p *typed) find(at ast.Node, what, format string, args ...any) finding {
-	place := p.fset.Position(at.Pos())
-	return finding{p.name() + "/" + filepath.Base(place.Filename), place.Line, what, fmt.Sprintf(format, args...)}
-}
-
-// each visits all nodes of the package.
-func (p *typed) each(visit func(ast.Node) bool) {
-	for _, f := range p.files {
-		ast.Inspect(f, visit)
-	}
+	place := p.Fset.Position(at.Pos())
+	return finding{p.Name() + "/" + filepath.Base(place.Filename), place.Line, what, fmt.Sprintf(format, args...)}
 }
 
 // typedHouse is the house with types, by name, once. Our packages are read from
 // source; what they import comes from the build cache.
 var typedHouse = sync.OnceValues(func() ([]*typed, error) {
-	all, err := list()
+	all, err := gosource.List()
 	if err != nil {
 		return nil, err
 	}
 	var packages []*typed
 	for _, l := range all {
-		if !l.ours() || len(l.GoFiles) == 0 {
+		if !l.Ours() || len(l.GoFiles) == 0 {
 			continue
 		}
 		sources := map[string]string{}
@@ -80,37 +62,15 @@ var typedHouse = sync.OnceValues(func() ([]*typed, error) {
 			}
 			sources[name] = string(text)
 		}
-		p, err := typeCheck(l, sources, all)
+		p, err := gosource.TypeCheck(l, sources, all)
 		if err != nil {
 			return nil, err
 		}
-		packages = append(packages, p)
+		packages = append(packages, &typed{p})
 	}
-	slices.SortFunc(packages, func(a, b *typed) int { return cmp.Compare(a.name(), b.name()) })
+	slices.SortFunc(packages, func(a, b *typed) int { return cmp.Compare(a.Name(), b.Name()) })
 	return packages, nil
 })
-
-// typeCheck reads a package whose files are given by name.
-func typeCheck(l listed, sources map[string]string, all map[string]listed) (*typed, error) {
-	p := &typed{listed: l, fset: token.NewFileSet(), info: &types.Info{
-		Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{},
-		Selections: map[*ast.SelectorExpr]*types.Selection{},
-	}}
-	for _, name := range slices.Sorted(maps.Keys(sources)) {
-		f, err := parser.ParseFile(p.fset, filepath.Join(l.Dir, name), sources[name], parser.ParseComments)
-		if err != nil {
-			return nil, err
-		}
-		p.files = append(p.files, f)
-	}
-	exports := func(path string) (io.ReadCloser, error) { return os.Open(all[path].Export) }
-	config := types.Config{Importer: importer.ForCompiler(p.fset, "gc", exports)}
-	var err error
-	if p.types, err = config.Check(l.ImportPath, p.fset, p.files, p.info); err != nil {
-		return nil, fmt.Errorf("check types of %s: %w", l.name(), err)
-	}
-	return p, nil
-}
 
 // program returns our packages with types, without those of the tests.
 func program(t *testing.T) []*typed {
@@ -119,18 +79,18 @@ func program(t *testing.T) []*typed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return slices.DeleteFunc(slices.Clone(packages), func(p *typed) bool { return below("tests", p.name()) })
+	return slices.DeleteFunc(slices.Clone(packages), func(p *typed) bool { return gosource.Below("tests", p.Name()) })
 }
 
 // fixture is a package of one file, made for the test of a check.
 func fixture(t *testing.T, source string) *typed {
 	t.Helper()
-	l := listed{ImportPath: module + "/fixture", Module: &struct{ Path string }{module}}
-	p, err := typeCheck(l, map[string]string{"fixture.go": source}, house(t))
+	l := gosource.Listed{ImportPath: gosource.Module + "/fixture", Module: &struct{ Path string }{gosource.Module}}
+	p, err := gosource.TypeCheck(l, map[string]string{"fixture.go": source}, gosource.Packages(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return p
+	return &typed{p}
 }
 
 // exception lets a file do what a check is against, for a reason.

@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"go/ast"
@@ -16,14 +16,14 @@ import (
 )
 
 // warningsFile says of each logged warning and error whether status reports its condition.
-const warningsFile = "testdata/warnings.txt"
+const warningsFile = "../testdata/warnings.txt"
 
 // TestArchWarnings keeps warningsFile complete: a log line is no report, so whoever adds a warning
 // decides whether its condition lasts. It reads the source without types, to cover all modules.
 func TestArchWarnings(t *testing.T) {
 	logged := map[string]bool{}
 	for _, tree := range []string{"bridge", "cmd", "configs", "mesh", "registry"} {
-		err := filepath.WalkDir(filepath.Join("..", tree), func(path string, _ fs.DirEntry, err error) error {
+		err := filepath.WalkDir(filepath.Join("../..", tree), func(path string, _ fs.DirEntry, err error) error {
 			isTest := strings.HasSuffix(path, "_test.go") || strings.HasSuffix(filepath.Dir(path), "test")
 			if err != nil || !strings.HasSuffix(path, ".go") || isTest {
 				return err
@@ -33,7 +33,7 @@ func TestArchWarnings(t *testing.T) {
 				return err
 			}
 			for _, event := range warningsOf(file) {
-				logged[strings.TrimPrefix(filepath.Dir(path), "../")+": "+event] = true
+				logged[strings.TrimPrefix(filepath.Dir(path), "../../")+": "+event] = true
 			}
 			return nil
 		})
@@ -46,7 +46,7 @@ func TestArchWarnings(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, wrong := range compareWarnings(logged, string(text)) {
-		t.Errorf("tests/%s: %s", warningsFile, wrong)
+		t.Errorf("%s: %s", warningsFile, wrong)
 	}
 }
 

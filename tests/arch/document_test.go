@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"os"
@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
 // namedFile is a file or folder of the repository as a document names it.
@@ -19,11 +21,11 @@ func TestArchDocuments(t *testing.T) {
 		"README.md", "docs/design.md", "docs/go-packages.md", "docs/performance.md",
 		"docs/development/architecture.md", "docs/development/protocols.md", "docs/development/releasing.md",
 	} {
-		text, err := os.ReadFile(filepath.Join("..", document))
+		text, err := os.ReadFile(filepath.Join("../..", document))
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, name := range gone("..", string(text)) {
+		for _, name := range gone("../..", string(text)) {
 			t.Errorf("%s names %s, which is not there", document, name)
 		}
 	}
@@ -32,7 +34,7 @@ func TestArchDocuments(t *testing.T) {
 // gone returns the files that a text names and that are not below root.
 func gone(root, text string) (names []string) {
 	for _, m := range namedFile.FindAllStringSubmatch(text, -1) {
-		if below("bin", m[1]) || below("dist", m[1]) {
+		if gosource.Below("bin", m[1]) || gosource.Below("dist", m[1]) {
 			continue // made by make
 		}
 		if _, err := os.Stat(filepath.Join(root, m[1])); err != nil {
@@ -44,14 +46,14 @@ func gone(root, text string) (names []string) {
 
 // TestArchVersions: examples name the newest release.
 func TestArchVersions(t *testing.T) {
-	text, err := os.ReadFile("../CHANGELOG.md")
+	text, err := os.ReadFile("../../CHANGELOG.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	newest := regexp.MustCompile(`(?m)^## \[(\d\S*)\]`).FindStringSubmatch(string(text))[1]
 	named := regexp.MustCompile(`(?:serialspan/serialspan:|version[:=] ?")(\d[\w.]*)`)
 	for _, file := range []string{"../docs/containers.md", "container/compose.yaml", "kubernetes/serialspan.yaml", "home-assistant/serialspan/Dockerfile", "home-assistant/serialspan/config.yaml"} {
-		text, err := os.ReadFile(filepath.Join("..", "deploy", file))
+		text, err := os.ReadFile(filepath.Join("../..", "deploy", file))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,22 +69,8 @@ func TestArchVersions(t *testing.T) {
 	}
 }
 
-// TestArchMap: each package with a wire format is in the table of protocols
-// with its golden bytes.
-func TestArchMap(t *testing.T) {
-	text, err := os.ReadFile("../docs/development/protocols.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, g := range golden {
-		if file := g.pkg + "/testdata/" + g.file; !strings.Contains(string(text), "`"+file+"`") {
-			t.Errorf("docs/development/protocols.md does not name %s", file)
-		}
-	}
-}
-
 func TestArchDocumentsBite(t *testing.T) {
-	if got := gone("..", "`mesh/mesh.go`, `mesh/internal/join`, `mesh/nothing.go`, `garage-zwave`, `bin/serialspan` and `chat/1`"); len(got) != 2 || got[0] != "mesh/nothing.go" || got[1] != "chat/1" {
+	if got := gone("../..", "`mesh/mesh.go`, `mesh/internal/join`, `mesh/nothing.go`, `garage-zwave`, `bin/serialspan` and `chat/1`"); len(got) != 2 || got[0] != "mesh/nothing.go" || got[1] != "chat/1" {
 		t.Errorf("not there are %q", got)
 	}
 }
@@ -90,12 +78,12 @@ func TestArchDocumentsBite(t *testing.T) {
 // TestArchTopLevel: the repository's top level is fixed.
 func TestArchTopLevel(t *testing.T) {
 	fixed := strings.Fields("bridge cmd configs deploy docs mesh registry tests bin dist")
-	entries, err := os.ReadDir("..")
+	entries, err := os.ReadDir("../..")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, e := range entries {
-		if code, _ := filepath.Glob(filepath.Join("..", e.Name(), "*", "*.go")); len(code) > 0 && e.Name()[0] != '.' && !slices.Contains(fixed, e.Name()) {
+		if code, _ := filepath.Glob(filepath.Join("../..", e.Name(), "*", "*.go")); len(code) > 0 && e.Name()[0] != '.' && !slices.Contains(fixed, e.Name()) {
 			t.Errorf("%s is a new folder at the top; move its packages into one of %v", e.Name(), fixed)
 		}
 	}

@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"go/ast"
@@ -68,18 +68,18 @@ func leaks(p *typed, tests string) []finding {
 		return nil
 	}
 	var found []finding
-	p.each(func(n ast.Node) bool {
+	p.Each(func(n ast.Node) bool {
 		starts := false
 		switch n := n.(type) {
 		case *ast.GoStmt:
 			starts = true
 		case *ast.SelectorExpr:
-			f, ok := p.info.Uses[n.Sel].(*types.Func)
+			f, ok := p.Info.Uses[n.Sel].(*types.Func)
 			starts = ok && slices.Contains([]string{"(*sync.WaitGroup).Go", "(*golang.org/x/sync/errgroup.Group).Go", "time.AfterFunc", "context.AfterFunc"}, f.FullName())
 		}
 		if starts && found == nil {
 			f := p.find(n, "goleak", "the package starts goroutines; its tests have no TestMain with goleak.VerifyTestMain(m)")
-			f.text, f.file, f.line = f.String(), p.name(), 0
+			f.text, f.file, f.line = f.String(), p.Name(), 0
 			found = []finding{f}
 		}
 		return found == nil
@@ -112,18 +112,18 @@ func unfuzzedDecoder(p *typed, tests string) []finding {
 	note := func(n ast.Node, name string) {
 		if found == nil {
 			f := p.find(n, "fuzz", "%s: the package decodes and has no fuzz target", name)
-			f.text, f.file, f.line = f.String(), p.name(), 0
+			f.text, f.file, f.line = f.String(), p.Name(), 0
 			found = []finding{f}
 		}
 	}
-	p.each(func(n ast.Node) bool {
+	p.Each(func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.FuncDecl:
 			if decoderName.MatchString(n.Name.Name) && n.Name.Name != "UnmarshalText" && n.Name.Name != "UnmarshalJSON" {
 				note(n.Name, n.Name.Name)
 			}
 		case *ast.SelectorExpr:
-			if f, ok := p.info.Uses[n.Sel].(*types.Func); ok && decoderCall.MatchString(f.FullName()) {
+			if f, ok := p.Info.Uses[n.Sel].(*types.Func); ok && decoderCall.MatchString(f.FullName()) {
 				note(n, f.FullName())
 			}
 		}

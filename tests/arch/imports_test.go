@@ -1,24 +1,17 @@
-package tests
+package arch
 
 import (
-	"bytes"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"io"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
-)
 
-// module is the path that every import of our own begins with.
-const module = "github.com/serialspan/serialspan"
+	"github.com/serialspan/serialspan/tests/internal/gosource"
+)
 
 // floors are the packages from the ground up. A package imports packages of
 // lower floors only. What is not listed has no place in the house yet: put it
@@ -64,7 +57,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
 	{"cmd/serialspan"},
 	{"tests/internal/..."},
-	{"tests", "tests/bench"},
+	{"tests", "tests/arch", "tests/bench"},
 }
 
 // walls forbid what the floors would allow: a package below from may import
@@ -137,64 +130,6 @@ var impure = []string{"net", "os", "os/exec", "syscall", "log", "log/slog", "gol
 // ttyPackages are the only ones that make ioctls on terminals.
 var ttyPackages = []string{"bridge/internal/port", "bridge/internal/pty", "bridge/intercept/internal/ptyuart", "cmd/serialspan/internal/...", "tests/internal/..."}
 
-// listed is what `go list -json` says of a package.
-type listed struct {
-	ImportPath   string
-	Dir          string
-	Export       string // the file of its types
-	GoFiles      []string
-	TestGoFiles  []string
-	XTestGoFiles []string
-	Imports      []string
-	Standard     bool
-	Module       *struct{ Path string }
-}
-
-// name returns the path below the module, as in floors; "." for its root.
-func (p listed) name() string {
-	if p.ImportPath == module {
-		return "."
-	}
-	return strings.TrimPrefix(p.ImportPath, module+"/")
-}
-
-func (p listed) ours() bool { return p.Module != nil && p.Module.Path == module }
-
-// list asks go for the house, once. With PGO, go would list each dependency of cmd/serialspan a second time.
-var list = sync.OnceValues(func() (map[string]listed, error) {
-	cmd := exec.Command("go", "list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", "./...")
-	cmd.Dir = ".."
-	out, err := cmd.Output()
-	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
-			return nil, fmt.Errorf("go list: %w\n%s", err, exit.Stderr)
-		}
-		return nil, fmt.Errorf("go list: %w", err)
-	}
-	all := map[string]listed{}
-	for d := json.NewDecoder(bytes.NewReader(out)); ; {
-		var p listed
-		if err := d.Decode(&p); err == io.EOF {
-			return all, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("go list: %w", err)
-		}
-		all[p.ImportPath] = p
-	}
-})
-
-// house returns all packages that the program and its tests depend on, by
-// import path.
-func house(t *testing.T) map[string]listed {
-	t.Helper()
-	all, err := list()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return all
-}
-
 // covers reports whether pattern is name or ends in "/..." and is above it.
 func covers(pattern, name string) bool {
 	above, all := strings.CutSuffix(pattern, "...")
@@ -205,38 +140,35 @@ func anyCovers(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return p == "*" || covers(p, name) })
 }
 
-// below reports whether name is top or in a folder of it.
-func below(top, name string) bool { return name == top || strings.HasPrefix(name, top+"/") }
-
 func floorOf(name string) int {
 	return slices.IndexFunc(floors, func(f []string) bool { return anyCovers(f, name) })
 }
 
 func TestArchImports(t *testing.T) {
-	all := house(t)
+	all := gosource.Packages(t)
 	for _, p := range all {
-		if !p.ours() {
+		if !p.Ours() {
 			continue
 		}
-		floor := floorOf(p.name())
+		floor := floorOf(p.Name())
 		if floor < 0 {
-			t.Errorf("%s has no floor in arch_test.go", p.name())
+			t.Errorf("%s has no floor in tests/arch/imports_test.go", p.Name())
 			continue
 		}
 		for _, path := range p.Imports {
 			to, known := all[path]
 			switch {
 			case !known || to.Standard:
-			case to.ours():
-				if err := edge(p.name(), to.name(), floor); err != nil {
+			case to.Ours():
+				if err := edge(p.Name(), to.Name(), floor); err != nil {
 					t.Error(err)
 				}
 			default:
 				importers, known := libraries[to.Module.Path]
 				if !known {
-					t.Errorf("%s imports %s, which is in no list of arch_test.go: a library has one named importer", p.name(), path)
-				} else if !anyCovers(importers, p.name()) && !below("tests", p.name()) {
-					t.Errorf("%s imports %s, which only %s may", p.name(), path, strings.Join(importers, ", "))
+					t.Errorf("%s imports %s, which is in no list of tests/arch/imports_test.go: a library has one named importer", p.Name(), path)
+				} else if !anyCovers(importers, p.Name()) && !gosource.Below("tests", p.Name()) {
+					t.Errorf("%s imports %s, which only %s may", p.Name(), path, strings.Join(importers, ", "))
 				}
 			}
 		}
@@ -245,11 +177,11 @@ func TestArchImports(t *testing.T) {
 
 func edge(from, to string, floor int) error {
 	const labs = "tests/internal" // they may use each other
-	if floorOf(to) >= floor && !(below(labs, from) && below(labs, to)) {
+	if floorOf(to) >= floor && !(gosource.Below(labs, from) && gosource.Below(labs, to)) {
 		return fmt.Errorf("%s imports %s, which is not on a lower floor", from, to)
 	}
 	for _, w := range walls {
-		if below(w.from, from) && below(w.to, to) && !slices.Contains(w.except, to) {
+		if gosource.Below(w.from, from) && gosource.Below(w.to, to) && !slices.Contains(w.except, to) {
 			return fmt.Errorf("%s imports %s: %s knows nothing of %s", from, to, w.from, w.to)
 		}
 	}
@@ -257,13 +189,13 @@ func edge(from, to string, floor int) error {
 }
 
 func TestArchPure(t *testing.T) {
-	for _, p := range house(t) {
-		if !p.ours() || !slices.Contains(pure, p.name()) {
+	for _, p := range gosource.Packages(t) {
+		if !p.Ours() || !slices.Contains(pure, p.Name()) {
 			continue
 		}
 		for _, path := range p.Imports {
 			if slices.Contains(impure, path) {
-				t.Errorf("%s is pure and imports %s", p.name(), path)
+				t.Errorf("%s is pure and imports %s", p.Name(), path)
 			}
 		}
 		eachFile(t, p, func(fset *token.FileSet, file *ast.File) {
@@ -283,8 +215,8 @@ func TestArchPure(t *testing.T) {
 }
 
 func TestArchTTY(t *testing.T) {
-	for _, p := range house(t) {
-		if !p.ours() || anyCovers(ttyPackages, p.name()) {
+	for _, p := range gosource.Packages(t) {
+		if !p.Ours() || anyCovers(ttyPackages, p.Name()) {
 			continue
 		}
 		eachFile(t, p, func(fset *token.FileSet, file *ast.File) {
@@ -304,12 +236,12 @@ func TestArchTTY(t *testing.T) {
 }
 
 func TestArchDocumented(t *testing.T) {
-	for _, p := range house(t) {
-		if !p.ours() {
+	for _, p := range gosource.Packages(t) {
+		if !p.Ours() {
 			continue
 		}
 		if slices.Contains([]string{"util", "helpers", "common", "types", "misc"}, filepath.Base(p.ImportPath)) {
-			t.Errorf("%s: the name says nothing", p.name())
+			t.Errorf("%s: the name says nothing", p.Name())
 		}
 		var comments []string
 		eachFile(t, p, func(fset *token.FileSet, file *ast.File) {
@@ -328,7 +260,7 @@ func TestArchDocumented(t *testing.T) {
 			}
 		})
 		if len(p.GoFiles) > 0 && len(comments) != 1 {
-			t.Errorf("%s has %d package comments, want one: %v", p.name(), len(comments), comments)
+			t.Errorf("%s has %d package comments, want one: %v", p.Name(), len(comments), comments)
 		}
 	}
 }
@@ -384,7 +316,7 @@ func receiver(e ast.Expr) *ast.Ident {
 }
 
 // eachFile parses the files of a package that are no tests.
-func eachFile(t *testing.T, p listed, visit func(*token.FileSet, *ast.File)) {
+func eachFile(t *testing.T, p gosource.Listed, visit func(*token.FileSet, *ast.File)) {
 	t.Helper()
 	for _, name := range p.GoFiles {
 		fset := token.NewFileSet()

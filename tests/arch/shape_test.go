@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"cmp"
@@ -56,10 +56,10 @@ func TestArchMethods(t *testing.T) {
 // methodCounts returns how many methods each type of a package declares, by "package.Type".
 func methodCounts(p *typed) map[string]int {
 	counts := map[string]int{}
-	for _, f := range p.files {
+	for _, f := range p.Files {
 		for _, d := range f.Decls {
 			if d, ok := d.(*ast.FuncDecl); ok && d.Recv != nil {
-				counts[p.name()+"."+receiver(d.Recv.List[0].Type).Name]++
+				counts[p.Name()+"."+receiver(d.Recv.List[0].Type).Name]++
 			}
 		}
 	}
@@ -110,8 +110,8 @@ func c()         {}
 // function that is named run or Run.
 func shape(p *typed, file, function, runLoop int) []finding {
 	var found []finding
-	for _, f := range p.files {
-		if n := p.fset.Position(f.FileEnd).Line; n > file {
+	for _, f := range p.Files {
+		if n := p.Fset.Position(f.FileEnd).Line; n > file {
 			found = append(found, p.find(f, "file", "file has %d lines, the guide says %d", n, file))
 		}
 		for _, d := range f.Decls {
@@ -123,7 +123,7 @@ func shape(p *typed, file, function, runLoop int) []finding {
 			if slices.Contains([]string{"run", "Run"}, d.Name.Name) {
 				most = runLoop
 			}
-			if n := p.fset.Position(d.End()).Line - p.fset.Position(d.Pos()).Line + 1; n > most {
+			if n := p.Fset.Position(d.End()).Line - p.Fset.Position(d.Pos()).Line + 1; n > most {
 				found = append(found, p.find(d, d.Name.Name, "%s has %d lines, the guide says %d", d.Name.Name, n, most))
 			}
 		}

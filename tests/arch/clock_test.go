@@ -1,4 +1,4 @@
-package tests
+package arch
 
 import (
 	"go/ast"
@@ -7,6 +7,8 @@ import (
 	"go/types"
 	"slices"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
 // wallReads are the only places where a reading of the wall clock may come out
@@ -62,7 +64,7 @@ func wallClock(p *typed) []finding {
 		found = append(found, p.find(at, what, "%s: no decision reads the wall clock; if this one makes none, add it to wallReads", what))
 	}
 	called, past := map[ast.Expr]bool{}, map[ast.Expr]bool{}
-	p.each(func(n ast.Node) bool {
+	p.Each(func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.CallExpr:
 			fun := ast.Unparen(n.Fun)
@@ -81,18 +83,18 @@ func wallClock(p *typed) []finding {
 				note(n, what)
 			}
 		case *ast.BinaryExpr:
-			if (n.Op == token.EQL || n.Op == token.NEQ) && isTime(p.info.TypeOf(n.X)) {
+			if (n.Op == token.EQL || n.Op == token.NEQ) && isTime(p.Info.TypeOf(n.X)) {
 				note(n, "== of times")
 			}
 		case *ast.KeyValueExpr:
 			if key, ok := n.Key.(*ast.Ident); ok {
-				if v, ok := p.info.Uses[key].(*types.Var); ok && v.IsField() && isTime(v.Type()) && !p.isOurs(v) {
+				if v, ok := p.Info.Uses[key].(*types.Var); ok && v.IsField() && isTime(v.Type()) && !p.isOurs(v) {
 					note(n, "struct field "+v.Name())
 				}
 			}
 		case *ast.StructType:
 			for _, f := range n.Fields.List {
-				if f.Tag != nil && holdsTime(p.info.TypeOf(f.Type)) {
+				if f.Tag != nil && holdsTime(p.Info.TypeOf(f.Type)) {
 					note(f, "time in a message")
 				}
 			}
@@ -104,13 +106,13 @@ func wallClock(p *typed) []finding {
 
 // isOne tells whether the expression is the constant 1.
 func (p *typed) isOne(e ast.Expr) bool {
-	v := p.info.Types[e].Value
+	v := p.Info.Types[e].Value
 	return v != nil && constant.Compare(v, token.EQL, constant.MakeInt64(1))
 }
 
 // isOurs tells whether the object is declared in this module.
 func (p *typed) isOurs(o types.Object) bool {
-	return o.Pkg() != nil && below(module, o.Pkg().Path())
+	return o.Pkg() != nil && gosource.Below(gosource.Module, o.Pkg().Path())
 }
 
 // clockVariable tells whether a called expression is a variable of type
@@ -125,7 +127,7 @@ func (p *typed) clockVariable(fun ast.Expr) (name string, ok bool) {
 	default:
 		return "", false
 	}
-	v, ok := p.info.Uses[id].(*types.Var)
+	v, ok := p.Info.Uses[id].(*types.Var)
 	if !ok {
 		return "", false
 	}
@@ -135,7 +137,7 @@ func (p *typed) clockVariable(fun ast.Expr) (name string, ok bool) {
 
 // wallSelector names what a selector takes from a wall clock, "" for nothing.
 func (p *typed) wallSelector(s *ast.SelectorExpr, called bool) string {
-	switch o := p.info.Uses[s.Sel].(type) {
+	switch o := p.Info.Uses[s.Sel].(type) {
 	case *types.Func:
 		receiver := o.Signature().Recv()
 		switch path := o.Pkg(); {

@@ -1,0 +1,291 @@
+package arch
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"go/doc/comment"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/configs/profiles"
+	"github.com/serialspan/serialspan/tests/internal/manual"
+)
+
+// blockChecks has a check for each label of a code fence. A block with any other label fails. So do
+// indented blocks, which have no label.
+var blockChecks = map[string]func(t *testing.T, b manual.Block) error{
+	"sh":              checkShell, // and TestArchManualCommands, TestManualByTools
+	"console":         checkTranscript,
+	"text":            checkOutput,
+	"go":              checkGo,
+	"python":          checkScriptPage,
+	"nginx":           checkNginx, // and TestZWaveThroughHTTPS
+	"yaml config":     func(t *testing.T, b manual.Block) error { return manual.LoadConfig(t, b.Text) },
+	"yaml values":     manual.CheckValues, // and TestManualByTools
+	"yaml profiles":   checkProfiles,
+	"yaml app":        checkAppOptions,
+	"yaml compose":    manual.HasKeys("services"),
+	"yaml prometheus": manual.HasKeys("scrape_configs"),     // and TestManualByTools
+	"yaml kubernetes": manual.HasKeys("apiVersion", "kind"), // and TestManual of cmd/serialspan-kube
+	"yaml container":  manual.HasKeys("resources"),          // the same
+	"yaml gitops":     manual.HasKeys("apiVersion", "kind"), // and TestManifestOfGitOps
+	"yaml evcc":       manual.HasKeys("meters"),             // and TestRecipes
+	"yaml hass":       manual.HasKeys("modbus"),             // the same
+	"yaml talos":      manual.HasKeys("kind", "machine", "cluster"),
+}
+
+var (
+	inlineCode = regexp.MustCompile("`([^`]+)`")
+	linkTarget = regexp.MustCompile(`(?:\]\(|<img src=")([^)\s"]+)[^)>]*[)>]|(?m)^\[[^\]]+\]: +(\S+)`)
+)
+
+// TestArchManualBlocks: each code block of each page passes the check of its label.
+func TestArchManualBlocks(t *testing.T) {
+	for _, p := range manual.Pages(t) {
+		for _, err := range blockErrors(t, p) {
+			t.Error(err)
+		}
+	}
+}
+
+func blockErrors(t *testing.T, p manual.Page) (errs []error) {
+	for _, line := range p.Indented {
+		errs = append(errs, fmt.Errorf("%s:%d: a code block without a fence escapes the checks", p.Path, line))
+	}
+	for _, b := range p.Blocks {
+		if check, ok := blockChecks[b.Label]; !ok {
+			errs = append(errs, fmt.Errorf("%s: nothing checks a block %q; take a label of blockChecks, or add one", b.Where, b.Label))
+		} else if err := check(t, b); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", b.Where, err))
+		}
+	}
+	return errs
+}
+
+// checkTranscript: TestReadme types and compares the transcripts of one page. The README's is an excerpt of them.
+// TestRecipes and TestRepairs do so for their pages.
+func checkTranscript(t *testing.T, b manual.Block) error {
+	if b.Page == manual.RecipesPage || b.Page == manual.RepairsPage {
+		return nil
+	}
+	if b.Page != "docs/getting-started.md" && b.Page != "README.md" {
+		return errors.New("TestReadme runs only the transcripts of docs/getting-started.md")
+	}
+	text, err := os.ReadFile("../../docs/getting-started.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	rest := string(text)
+	for line := range strings.Lines(b.Text) { // the README has some of that page's lines, in their order
+		var found bool
+		if _, rest, found = strings.Cut(rest, line); !found {
+			return fmt.Errorf("docs/getting-started.md lacks the line %q at this place", line)
+		}
+	}
+	return nil
+}
+
+// checkScriptPage: TestManualByTools runs the script of one page.
+func checkScriptPage(_ *testing.T, b manual.Block) error {
+	if b.Page != "docs/reference/capture-format.md" {
+		return errors.New("TestManualByTools runs only the script of docs/reference/capture-format.md")
+	}
+	return nil
+}
+
+// checkOutput: a text block has neither commands nor configuration.
+func checkOutput(_ *testing.T, b manual.Block) error {
+	for line := range strings.Lines(b.Text) {
+		first, _, _ := strings.Cut(line, " ")
+		if slices.Contains(otherPrograms, first) || slices.Contains([]string{"$", "sudo", "serialspan", "make"}, first) {
+			return fmt.Errorf("%q is a command; label the block sh", line)
+		}
+	}
+	if documents, err := manual.YAMLDocuments(b.Text); err == nil && len(documents) > 0 {
+		return errors.New("the block is YAML; label it so")
+	}
+	return nil
+}
+
+// checkGo parses a file, or the statements of a function.
+func checkGo(_ *testing.T, b manual.Block) error {
+	source := b.Text
+	if !strings.HasPrefix(source, "package ") {
+		source = "package p\nfunc _() {\n" + source + "}"
+	}
+	_, err := parser.ParseFile(token.NewFileSet(), b.Page, source, 0)
+	return err
+}
+
+func checkProfiles(_ *testing.T, b manual.Block) error {
+	_, err := profiles.Parse(b.Where, []byte(b.Text))
+	return err
+}
+
+// checkAppOptions: the app of Home Assistant has each option, and the agent takes its value.
+func checkAppOptions(t *testing.T, b manual.Block) error {
+	var app struct{ Schema map[string]any }
+	var options map[string]any
+	text, err := os.ReadFile("../../deploy/home-assistant/serialspan/config.yaml")
+	if err := errors.Join(err, yaml.Unmarshal(text, &app), yaml.Unmarshal([]byte(b.Text), &options)); err != nil {
+		return err
+	}
+	for key, schema := range app.Schema { // a block with the secret is a whole file, which needs each option without "?"
+		if word, _ := schema.(string); options["secret"] != nil && options[key] == nil && !strings.HasSuffix(word, "?") {
+			return fmt.Errorf("the Supervisor misses the option %s", key)
+		}
+	}
+	var settings []configs.Setting
+	for key, value := range options {
+		text, err := json.Marshal(value)
+		if err != nil || app.Schema[key] == nil {
+			return errors.Join(err, fmt.Errorf("the app has no option %s", key))
+		}
+		if word, ok := value.(string); ok {
+			text = []byte(word)
+		}
+		if items, ok := app.Schema[key].([]any); ok {
+			if unknown := manual.UnknownKeys(value, items[0]); len(unknown) > 0 {
+				return fmt.Errorf("the Supervisor drops %v of %s", unknown, key)
+			}
+		}
+		if key != "secret" {
+			settings = append(settings, configs.Setting{Source: "option " + key, Key: strings.Replace(key, "_", ".", 1), Value: string(text)})
+		}
+	}
+	return manual.LoadConfig(t, "{}", settings...)
+}
+
+// TestArchManualLinks: each link into the repository leads to a file, and to a heading of it. The
+// index links each other page below docs.
+func TestArchManualLinks(t *testing.T) {
+	const indexPage = "docs/README.md"
+	pages := manual.Pages(t)
+	at := slices.IndexFunc(pages, func(p manual.Page) bool { return p.Path == indexPage })
+	if at < 0 {
+		t.Fatalf("%s is missing", indexPage)
+	}
+	index := pages[at]
+	for _, p := range pages {
+		for _, link := range brokenLinks(pages, p) {
+			t.Errorf("%s: the link to %s leads nowhere", p.Path, link)
+		}
+		name, isInDocs := strings.CutPrefix(p.Path, "docs/")
+		if isInDocs && p.Path != indexPage && !strings.Contains(index.Prose, "]("+name+")") {
+			t.Errorf("%s does not link %s", indexPage, p.Path)
+		}
+	}
+}
+
+func brokenLinks(pages []manual.Page, p manual.Page) (broken []string) {
+	for _, m := range linkTarget.FindAllStringSubmatch(inlineCode.ReplaceAllString(p.Prose, "code"), -1) {
+		link := m[1] + m[2]
+		inside, isOurs := strings.CutPrefix(link, "https://github.com/serialspan/serialspan/blob/main/")
+		file, anchor, _ := strings.Cut(inside, "#")
+		switch {
+		case isOurs:
+		case strings.Contains(link, ":"):
+			continue
+		case file == "":
+			file = p.Path
+		default:
+			file = path.Join(path.Dir(p.Path), file)
+		}
+		_, err := fs.Stat(os.DirFS("../.."), file)
+		hasAnchor := func(target manual.Page) bool { return target.Path == file && slices.Contains(anchors(target), anchor) }
+		if err != nil || anchor != "" && !slices.ContainsFunc(pages, hasAnchor) {
+			broken = append(broken, link)
+		}
+	}
+	return broken
+}
+
+// anchors returns those that GitHub makes of the headings.
+func anchors(p manual.Page) (anchors []string) {
+	punctuation := regexp.MustCompile(`[^\pL\pN _-]`)
+	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(p.Prose, -1) {
+		anchors = append(anchors, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+	}
+	return anchors
+}
+
+// TestArchManualControlAPI compares the page on the control API with the package comment and the
+// error codes of bridge/client.
+func TestArchManualControlAPI(t *testing.T) {
+	const page, command = "../../docs/reference/control-api.md", "go test ./tests/arch -run TestArchManualControlAPI -update"
+	source, err := parser.ParseFile(token.NewFileSet(), "../../bridge/client/doc.go", nil, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, api, ok := strings.Cut(source.Doc.Text(), "\n# ")
+	if !ok {
+		t.Fatal("the package comment of bridge/client has no heading")
+	}
+	printer := comment.Printer{HeadingLevel: 2, HeadingID: func(*comment.Heading) string { return "" }}
+	want := "# Control API\n\n<!-- Made from bridge/client by \"" + command + "\"; do not edit. -->\n\n" +
+		"The agent serves this API at `control.socket`, by default `/run/serialspan/agent.sock`. The capitalised names are types of\n" +
+		"[bridge/client](../../bridge/client); `go doc` shows their JSON keys.\n\n" +
+		string(printer.Markdown(new(comment.Parser).Parse("# "+api))) +
+		"\n## Error codes\n\n| code | HTTP status | exit code of a command |\n|---|---|---|\n"
+	// A number after the last code has the word of Failed.
+	for code := client.Failed; code == client.Failed || code.String() != client.Failed.String(); code++ {
+		want += fmt.Sprintf("| `%s` | %d | %d |\n", code.String(), code.HTTPStatus(), code.ExitCode())
+	}
+	if *update {
+		if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if have, err := os.ReadFile(page); err != nil || string(have) != want {
+		t.Errorf("%s is not current (%v); run: %s", page, err, command)
+	}
+}
+
+func TestArchManualBite(t *testing.T) {
+	for name, text := range map[string]string{
+		"indented":          "Type:\n\n    serialspan status\n",
+		"no label":          "```\nserialspan status\n```\n",
+		"plain yaml":        "~~~yaml\nlog: {level: info}\n~~~\n",
+		"in a list":         "1. Write:\n\n   ```yaml config\n   log: {level: loud}\n   ```\n",
+		"unknown key":       "```yaml config\nhttp: {port: 1}\n```\n",
+		"values":            "```yaml values\nagent: {config: {device: {}}}\n```\n",
+		"app":               "```yaml app\nlog_format: json\n```\n",
+		"another label":     "```yaml talos\nlog: {level: loud}\n```\n",
+		"command as text":   "```text\nserialspan status\n```\n",
+		"YAML as text":      "```text\nlog: {level: loud}\n```\n",
+		"transcript":        "```console\nshed$ serialspan status\n```\n",
+		"unknown program":   "```sh\nserialspam status\n```\n",
+		"after a pipe":      "```sh\nmake build | serialspam\n```\n",
+		"unknown target":    "```sh\nmake nothing\n```\n",
+		"missing file":      "```sh\nkubectl apply --filename deploy/nothing.yaml\n```\n",
+		"unbalanced quotes": "```sh\nkubectl patch -p '{\n```\n",
+	} {
+		if errs := blockErrors(t, manual.Parse("docs/new.md", text)); len(errs) != 1 {
+			t.Errorf("%s: errors %v, want one", name, errs)
+		}
+	}
+	p := manual.Parse("docs/pty.md", "# A `b`, c\n[1](#a-b-c) [2](#d) [3](../Makefile) [4](none.md) [5](https://example.net/none)\n")
+	if broken := brokenLinks([]manual.Page{p}, p); !slices.Equal(broken, []string{"#d", "none.md"}) {
+		t.Errorf("broken are %q", broken)
+	}
+}
+
+// checkNginx allows one block of nginx's configuration: the one that startNginx in package tests runs.
+func checkNginx(t *testing.T, _ manual.Block) error {
+	if len(manual.Blocks(t, "nginx")) > 1 {
+		return errors.New("startNginx runs only the first such block")
+	}
+	return nil
+}

@@ -1,0 +1,78 @@
+// Package gosource lists and type-checks Go packages, for tests that inspect the source.
+package gosource
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// Module is the path that every import of our own begins with.
+const Module = "github.com/serialspan/serialspan"
+
+// Listed is what `go list -json` says of a package.
+type Listed struct {
+	ImportPath   string
+	Dir          string
+	Export       string // the file of its types
+	GoFiles      []string
+	TestGoFiles  []string
+	XTestGoFiles []string
+	Imports      []string
+	Standard     bool
+	Module       *struct{ Path string }
+}
+
+// Name returns the path below the module, "." for its root.
+func (p Listed) Name() string {
+	if p.ImportPath == Module {
+		return "."
+	}
+	return strings.TrimPrefix(p.ImportPath, Module+"/")
+}
+
+// Ours reports whether the package belongs to this module.
+func (p Listed) Ours() bool { return p.Module != nil && p.Module.Path == Module }
+
+// List runs go list once. With PGO, go would list each dependency of cmd/serialspan a second time.
+var List = sync.OnceValues(func() (map[string]Listed, error) {
+	cmd := exec.Command("go", "list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", Module+"/...")
+	out, err := cmd.Output()
+	if err != nil {
+		var exit *exec.ExitError
+		if errors.As(err, &exit) {
+			return nil, fmt.Errorf("go list: %w\n%s", err, exit.Stderr)
+		}
+		return nil, fmt.Errorf("go list: %w", err)
+	}
+	all := map[string]Listed{}
+	for d := json.NewDecoder(bytes.NewReader(out)); ; {
+		var p Listed
+		if err := d.Decode(&p); err == io.EOF {
+			return all, nil
+		} else if err != nil {
+			return nil, fmt.Errorf("go list: %w", err)
+		}
+		all[p.ImportPath] = p
+	}
+})
+
+// Packages returns all packages that the program and its tests depend on, by
+// import path.
+func Packages(t *testing.T) map[string]Listed {
+	t.Helper()
+	all, err := List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// Below reports whether name is top or in a folder of it.
+func Below(top, name string) bool { return name == top || strings.HasPrefix(name, top+"/") }

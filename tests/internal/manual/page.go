@@ -1,0 +1,123 @@
+// Package manual reads the Markdown pages of the repository, for tests that check or run their examples.
+package manual
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// Pages whose transcripts a test types.
+const (
+	RecipesPage = "docs/recipes.md"
+	RepairsPage = "docs/repairs.md"
+)
+
+// GeneratedPages have tests of their own, which compare them with their source. Here only their
+// links are checked.
+var GeneratedPages = []string{"configs/REFERENCE.md", "configs/profiles/TABLE.md", "docs/reference/cli.md", "docs/reference/control-api.md"}
+
+// Page is a Markdown file of the repository.
+type Page struct {
+	Path     string // from the repository's root
+	Prose    string // without the fenced blocks
+	Blocks   []Block
+	Indented []int // lines of code blocks without a fence
+}
+
+// Block is a fenced code block. Where is "page:line".
+type Block struct{ Page, Where, Label, Text string }
+
+var fenceLine = regexp.MustCompile("^([ >]*)(```+|~~~+)(.*)$")
+
+// Parse splits a page into prose and code blocks.
+func Parse(name, text string) Page {
+	p, fence, indent, last := Page{Path: name}, "", "", ""
+	for i, line := range strings.Split(text, "\n") {
+		m := fenceLine.FindStringSubmatch(line)
+		switch {
+		case fence == "" && m != nil:
+			indent, fence = m[1], m[2]
+			p.Blocks = append(p.Blocks, Block{Page: name, Where: fmt.Sprintf("%s:%d", name, i+1), Label: strings.TrimSpace(m[3])})
+		case m != nil && m[2] == fence && m[3] == "":
+			fence = ""
+		case fence != "":
+			p.Blocks[len(p.Blocks)-1].Text += strings.TrimPrefix(line, indent) + "\n"
+		default:
+			isIndented := strings.HasPrefix(line, "    ") || strings.HasPrefix(line, "\t")
+			if isIndented && (last == "" || last[0] == '#') || strings.Contains(line, "<pre") {
+				p.Indented = append(p.Indented, i+1)
+			}
+			p.Prose += line + "\n"
+		}
+		last = strings.TrimSpace(line)
+	}
+	return p
+}
+
+// Pages returns every Markdown file of the repository.
+func Pages(t *testing.T) (pages []Page) {
+	t.Helper()
+	err := fs.WalkDir(os.DirFS(lab.Root(t)), ".", func(name string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case d.IsDir() && slices.Contains([]string{".git", "bin", "dist", "node_modules"}, d.Name()):
+			return fs.SkipDir
+		case path.Ext(name) != ".md":
+			return nil
+		}
+		text, err := os.ReadFile(filepath.Join(lab.Root(t), name))
+		p := Parse(name, string(text))
+		if slices.Contains(GeneratedPages, name) {
+			p.Blocks, p.Indented = nil, nil
+		}
+		pages = append(pages, p)
+		return err
+	})
+	if err != nil || len(pages) < 25 {
+		t.Fatalf("found %d pages: %v", len(pages), err)
+	}
+	return pages
+}
+
+// Blocks returns the blocks of all pages that have the label.
+func Blocks(t *testing.T, label string) (blocks []Block) {
+	t.Helper()
+	for _, p := range Pages(t) {
+		for _, b := range p.Blocks {
+			if b.Label == label {
+				blocks = append(blocks, b)
+			}
+		}
+	}
+	if len(blocks) == 0 {
+		t.Fatalf("no page has a block %q", label)
+	}
+	return blocks
+}
+
+var shellWord = regexp.MustCompile(`#.*|\n|&&|\|\|?|;|(?:'[^']*'|"[^"]*"|\$\([^)]*\)|[^\s'";|&])+`)
+
+// ShellCommands splits a script into commands and words, without comments, quotes, sudo and variables.
+func ShellCommands(script string) (commands [][]string) {
+	var words []string
+	for _, word := range shellWord.FindAllString(strings.ReplaceAll(script, "\\\n", " ")+"\n", -1) {
+		switch {
+		case word[0] == '#', words == nil && (word == "sudo" || strings.Contains(word, "=")):
+		case !slices.Contains([]string{"\n", "&&", "||", "|", ";"}, word):
+			words = append(words, regexp.MustCompile(`'([^']*)'|"([^"]*)"`).ReplaceAllString(word, "$1$2"))
+		case words != nil:
+			commands, words = append(commands, words), nil
+		}
+	}
+	return commands
+}
