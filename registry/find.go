@@ -138,7 +138,7 @@ func (r *Registry) openAgain(query string, fit []Status, opened Opened) ([]Statu
 	case len(there) == 1:
 		return nil, r.away(query, there[0])
 	}
-	return nil, &ChangedError{Query: query, Opened: opened, OpenedAt: nodeText(r.nodeName(opened.Owner), opened.Owner), Now: r.places(fit)}
+	return nil, &ChangedError{Query: query, Opened: opened, OpenedAt: nodeText(r.nodeName(opened.Owner), opened.Owner), Now: r.places(fit), Devices: fit[:min(len(fit), maxPlaces)]}
 }
 
 // knownDevice returns the device at the known node that the machine means: the stick that it

@@ -120,6 +120,7 @@ type ChangedError struct {
 	Opened   Opened
 	OpenedAt string   // the node, for people
 	Now      []string // queries that find exactly one of the devices that fit now, for up to 8 of them
+	Devices  []Status // up to 8 of the devices that fit now
 }
 
 func (e *ChangedError) Error() string {

@@ -280,6 +280,10 @@ type Problem struct {
 	Object string       `json:"object,omitempty"` // what has the fault, such as "device lock"
 	Cause  string       `json:"cause"`            //
 	Next   string       `json:"next,omitempty"`   // what a person should do
+	// Actions has the remedies in Next that Accept, AcceptBoard or RemoveNode carry out on this host.
+	Actions []problem.Action `json:"actions,omitempty"`
+	// Device is the name or query of the device concerned, if Object does not name exactly one.
+	Device string `json:"device,omitempty"`
 	// Summary is the object, the cause and what it affects, in one line.
 	Summary string  `json:"summary"`
 	Since   Seconds `json:"since_s"` // for how long it has lasted

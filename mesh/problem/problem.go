@@ -22,6 +22,10 @@ type Problem struct {
 	Object string
 	Cause  string
 	Next   string // what a person should do
+	// Actions has the remedies in Next that this host's control API can carry out.
+	Actions []Action
+	// Device is the name or query of the device concerned, if Object does not name exactly one.
+	Device string
 	// Since is when it began, with a monotonic reading. Zero: when the agent first saw it.
 	Since time.Time
 
@@ -34,6 +38,14 @@ type Problem struct {
 	Affects string
 	// Hides has the problems that this one explains. The agent fills it in.
 	Hides []Problem
+}
+
+// Action is a remedy as a call of the control API. A person must confirm it, since it may apply only
+// under a condition that Problem.Next states.
+type Action struct {
+	Kind string `json:"kind"`           // "accept", "accept-board" or "remove-node"; ignore unknown kinds
+	Name string `json:"name,omitempty"` // for "accept": NAME@NODEID or LABELS@NODEID
+	Node string `json:"node,omitempty"` // for "remove-node": the full NodeID
 }
 
 // Subject names a thing that can be broken. People never see it.

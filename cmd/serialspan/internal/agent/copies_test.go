@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -297,6 +298,7 @@ func TestReinstalledMachine(t *testing.T) {
 					}
 				}
 
+				wantActions(t, server, problem.Action{Kind: "accept", Name: "stick@" + again}, problem.Action{Kind: "remove-node", Node: old})
 				if _, err := server.Accept("stick@" + again); err != nil {
 					t.Fatal(err)
 				}

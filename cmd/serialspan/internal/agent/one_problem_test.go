@@ -28,6 +28,21 @@ func onlyProblem(t *testing.T, n *node, code problem.Code, words ...string) clie
 	return s.ProblemDetails[0]
 }
 
+// wantActions checks the distinct actions of a node's problems, including the hidden ones.
+func wantActions(t *testing.T, n *node, want ...problem.Action) {
+	t.Helper()
+	var got []problem.Action
+	for _, shown := range n.Status().ProblemDetails {
+		for _, p := range append(shown.Hides, shown) {
+			got = append(got, p.Actions...)
+		}
+	}
+	slices.SortFunc(got, func(a, b problem.Action) int { return strings.Compare(a.Kind+a.Name+a.Node, b.Kind+b.Name+b.Node) })
+	if got = slices.Compact(got); !slices.Equal(got, want) {
+		t.Errorf("%s offers %v, want %v", n.name, got, want)
+	}
+}
+
 func TestHostThatIsOffIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const oldSystem, newSystem = "old system", "new system"
@@ -94,9 +95,11 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 				standIn := h.start(restored).Status().ID
 				for range 2 {
 					time.Sleep(15 * time.Second)
-					if now := restored.Status(); now.ID == id || now.ID != standIn || !restored.reports("serialspan accept --board", "nodes remove "+standIn.Short())() {
+					if now := restored.Status(); now.ID == id || now.ID != standIn || !restored.reports("serialspan accept --board", "nodes remove "+standIn.String())() {
 						t.Fatalf("it is %v, and reports %q", now.ID, now.Problems)
 					}
+					wantActions(t, restored, problem.Action{Kind: "accept-board"})
+					wantActions(t, server, problem.Action{Kind: "accept", Name: "stick@" + standIn.String()}, problem.Action{Kind: "remove-node", Node: id.String()})
 					removal := "serialspan nodes remove " + id.String()
 					if all := fmt.Sprint(restored.Status().ProblemDetails); strings.Contains(all, removal) {
 						t.Errorf("it advises its own removal: %s", all)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // TestStandbyTakesOver: a program goes on within the promised time. The host that returns leaves the gateway alone.
@@ -147,6 +148,7 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 			if isWider {
 				h.wantConnections(1)
 				wantSays(t, b, "gateway-no-takeover", "serialspan nodes remove "+a.Status().ID.String())
+				wantActions(t, b, problem.Action{Kind: "remove-node", Node: a.Status().ID.String()})
 			} else {
 				h.poll(h.desk, "zwave")
 			}

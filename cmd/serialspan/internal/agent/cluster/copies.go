@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/roster"
@@ -33,7 +34,7 @@ func (c *Cluster) CopyProblems() (all []problem.Problem) {
 	if at, yielded := c.Mesh.YieldedTo(); yielded {
 		all = append(all, problem.Newf(problem.IdentityIsCopy, "identity "+c.Mesh.Self().Short(), "another host%s runs with it, so this one counts as the copy and stays out of the cluster until that one is gone; to make this one a member of its own: serialspan separate", atText(at)).About(problem.Membership))
 	} else if c.Board.IsOther() {
-		all = append(all, problem.New(problem.IdentityOtherBoard, "this host", withheld+"; "+choose))
+		all = append(all, problem.Problem{Code: problem.IdentityOtherBoard, Object: "this host", Cause: withheld, Next: choose, Actions: []problem.Action{control.AcceptBoardAction()}})
 	}
 	for _, clone := range c.Mesh.Copies() {
 		all = append(all, problem.Newf(problem.IdentityHasCopy, "host "+c.NameOf(clone.Of), "a copy%s runs with its identity %s, and stays out of the cluster while the original answers; switch the copy off, or make it a member of its own by running there: serialspan separate", atText(clone.Addresses), clone.Of.Short()))

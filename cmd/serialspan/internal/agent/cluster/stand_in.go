@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -83,7 +83,8 @@ func (c *Cluster) standInProblems() []problem.Problem {
 		p.Cause, p.Next = "this host has taken "+s.former.ID().Short()+" back", "restart the agent, and then: serialspan nodes remove "+self.String()
 	case s.isOpen(c.Mesh):
 		p.Next = fmt.Sprintf("to be the member %s again, as after a restore: serialspan accept --board, and then serialspan nodes remove %s, or to stay a member of its own: delete %s",
-			s.former.ID().Short(), self.Short(), s.path)
+			s.former.ID().Short(), self, s.path)
+		p.Actions = []problem.Action{control.AcceptBoardAction()} // no removal: a host cannot remove itself
 	case origin == identity.Replaced:
 		p.Next = "correct allow lists that name the old one"
 	default:
@@ -100,7 +101,8 @@ func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
 		return all
 	}
 	for i, p := range all {
-		if strings.Contains(p.Next, "nodes remove "+s.former.ID().String()) {
+		if slices.Contains(p.Actions, control.RemoveNodeAction(s.former.ID())) {
+			all[i].Actions = []problem.Action{control.AcceptBoardAction()}
 			all[i].Next = "to be the member " + s.former.ID().Short() + " again, as after a restore: serialspan accept --board"
 		}
 	}

@@ -235,7 +235,9 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 			continue
 		}
 		ignored = append(ignored, r.ID)
-		all = append(all, problem.Newf(problem.RemovalIgnored, "host "+c.NameOf(r.ID), "%s has removed it, but is not in cluster.admins here; to remove it here too: serialspan nodes remove %s", c.NameOf(r.By), r.ID))
+		p := problem.Newf(problem.RemovalIgnored, "host "+c.NameOf(r.ID), "%s has removed it, but is not in cluster.admins here; to remove it here too: serialspan nodes remove %s", c.NameOf(r.By), r.ID)
+		p.Actions = []problem.Action{control.RemoveNodeAction(r.ID)}
+		all = append(all, p)
 	}
 	return all
 }

@@ -46,7 +46,7 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 			p = h.explain(w)
 			p.Cause = fmt.Sprintf("%s has waited %v for %q: %s", who, w.For.Round(time.Second), w.Device, p.Cause)
 		}
-		p.Object, p.Affects, p.Since = object, affects, time.Now().Add(-w.For)
+		p.Object, p.Device, p.Affects, p.Since = object, w.Device, affects, time.Now().Add(-w.For)
 		all = append(all, p)
 	}
 	return all

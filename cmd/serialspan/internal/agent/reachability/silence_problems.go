@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -122,6 +123,7 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 	case namesake >= 0:
 		p.Next = fmt.Sprintf("another member with its name is online (%s); if you restored its backup, run there: serialspan accept --board, or else, "+
 			"only if you reinstalled it, forget the old member: serialspan nodes remove %s", members[namesake].ID.Short(), m.ID)
+		p.Actions = []problem.Action{control.RemoveNodeAction(m.ID)}
 		for _, name := range devices {
 			p = p.HiddenBy(problem.OfName(name))
 		}

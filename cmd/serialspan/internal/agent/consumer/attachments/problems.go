@@ -57,10 +57,10 @@ func (s *Set) missingProblems(self identity.NodeID) []problem.Problem {
 			continue
 		}
 		p := resolver.Problem(err, self)
-		p.Object, p.Since = "attachment "+w.Where, since[w.Device]
+		p.Object, p.Device, p.Since = "attachment "+w.Where, w.Device, since[w.Device]
 		p.Affects, p.Cause = p.Object, fmt.Sprintf("for %v, %s", time.Since(p.Since).Round(time.Second), p.Cause)
 		if renamed, ok := errors.AsType[*resolver.RenamedError](err); ok {
-			p.Next = s.renameStepAt(w, renamed.Now)
+			p.Next, p.Actions = s.renameStepAt(w, renamed.Now), nil
 		} else if errors.Is(err, registry.ErrNotFound) {
 			p.Next += ", or remove the attachment: serialspan detach " + naming.ShellWord(w.Where)
 		}

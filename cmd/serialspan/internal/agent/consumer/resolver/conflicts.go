@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -32,13 +33,14 @@ func (r *Resolver) Conflicts() (all []problem.Problem) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sticks)) {
-		all = append(all, problem.New(problem.DeviceNameTwice, fmt.Sprintf("device name %q", name), r.conflictText(name, sticks[name])).About(problem.OfName(name)))
+		all = append(all, r.conflict(name, sticks[name]))
 	}
 	return all
 }
 
-func (r *Resolver) conflictText(name string, sticks []registry.Status) string {
-	text := fmt.Sprintf("%d sticks have it, so hosts that open it for the first time are refused", len(sticks))
+func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Problem {
+	p := problem.Problem{Code: problem.DeviceNameTwice, Object: fmt.Sprintf("device name %q", name), Device: name, Subject: problem.OfName(name)}
+	p.Cause = fmt.Sprintf("%d sticks have it, so hosts that open it for the first time are refused", len(sticks))
 	var online, offline []registry.Status
 	nodes := map[string]int{} // by name
 	for _, s := range sticks {
@@ -60,10 +62,12 @@ func (r *Resolver) conflictText(name string, sticks []registry.Status) string {
 		switch known := r.known(name); {
 		case !r.isOnline(s):
 			remarks, removes = append(remarks, "offline"), append(removes, "serialspan nodes remove "+s.Owner.String())
+			p.Actions = append(p.Actions, control.RemoveNodeAction(s.Owner))
 		case len(offline) == 0:
 		case slices.ContainsFunc(offline, func(old registry.Status) bool { return old.OwnerName == s.OwnerName }):
 			if reinstalled = true; known == nil || known.Owner != s.Owner {
 				accepts = append(accepts, "serialspan accept "+naming.ShellWord(place))
+				p.Actions = append(p.Actions, control.AcceptAction(name, s.Owner))
 			}
 			fallthrough
 		default:
@@ -79,13 +83,14 @@ func (r *Resolver) conflictText(name string, sticks []registry.Status) string {
 	list, remove := strings.Join(places, ", "), strings.Join(removes, " and ")
 	switch {
 	case len(accepts) > 0:
-		return fmt.Sprintf("%s: %s; %s: %s, and then %s", text, list, ifReinstalled, strings.Join(accepts, " or "), remove)
+		p.Cause, p.Next = p.Cause+": "+list, fmt.Sprintf("%s: %s, and then %s", ifReinstalled, strings.Join(accepts, " or "), remove)
 	case reinstalled && remove != "":
-		return fmt.Sprintf("%s: %s; %s, forget the old member: %s", text, list, ifReinstalled, remove)
+		p.Cause, p.Next = p.Cause+": "+list, ifReinstalled+", forget the old member: "+remove
+	default:
+		p.Next = fmt.Sprintf("open one of %s, or give one another name on its host: serialspan publish NAME --name OTHER", list)
+		if remove != "" {
+			p.Next += "; if a host is gone for good, and you will not restore its backup: " + remove
+		}
 	}
-	text += fmt.Sprintf("; open one of %s, or give one another name on its host: serialspan publish NAME --name OTHER", list)
-	if remove != "" {
-		text += "; if a host is gone for good, and you will not restore its backup: " + remove
-	}
-	return text
+	return p
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -21,6 +22,11 @@ func Problem(err error, self identity.NodeID) problem.Problem {
 	}
 	if changed, ok := errors.AsType[*registry.ChangedError](err); ok {
 		p.Subject = problem.OfDevice(changed.Query)
+		if !strings.Contains(changed.Query, "=") {
+			p.Actions = acceptActions(changed.Devices)
+		} else if len(changed.Devices) == 1 { // labels that fit several sticks cannot be accepted
+			p.Actions = []problem.Action{control.AcceptAction(changed.Query, changed.Devices[0].Owner)}
+		}
 	}
 	switch away, isAway := errors.AsType[*registry.AwayError](err); {
 	case !isAway:
@@ -29,10 +35,20 @@ func Problem(err error, self identity.NodeID) problem.Problem {
 		p = p.HiddenBy(problem.OfNode(away.Device.Owner))
 	case len(away.Online) > 0:
 		p.Code, p.Subject = problem.NodeReplaced, problem.OfNode(away.Device.Owner)
+		if !registry.NamesNodeID(away.Query) {
+			p.Actions = acceptActions(away.Online)
+		}
 	default:
 		p.Code, p.Subject = problem.NodeOffline, problem.OfNode(away.Device.Owner)
 	}
 	return p
+}
+
+func acceptActions(sticks []registry.Status) (all []problem.Action) {
+	for _, s := range sticks {
+		all = append(all, control.AcceptAction(s.Device.Name, s.Owner))
+	}
+	return all
 }
 
 // Subject returns the subject of a device, as the node self names it.

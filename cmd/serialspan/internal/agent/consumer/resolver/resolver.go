@@ -175,8 +175,17 @@ func (r *Resolver) Resolve(query string) (registry.Status, error) {
 }
 
 // Accept makes a name mean the stick that has it now. NAME@NODE accepts the stick for NAME too.
-func (r *Resolver) Accept(name string) (registry.Status, error) {
+// LABELS@NODEID accepts it for LABELS, but only if it is on that node.
+func (r *Resolver) Accept(query string) (registry.Status, error) {
+	name, node, _ := strings.Cut(query, "@")
+	owner, err := identity.ParseNodeID(node)
+	if err != nil || !strings.Contains(name, "=") {
+		name = query
+	}
 	status, err := r.config.Registry.Resolve(r.withNodeID(name), nil)
+	if err == nil && name != query && status.Owner != owner {
+		err = &registry.NotFoundError{Query: query}
+	}
 	if err != nil {
 		return registry.Status{}, err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby/takeover"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -51,8 +52,7 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 			p.Cause = "this host does not take over, since standby on host " + node + " does not list it"
 			p.Next = fmt.Sprintf("add %s to that list, or remove the rule here", g.config.Self)
 		}
-		p.Next += orRemove(by)
-		return p
+		return orRemove(p, by)
 	case o.IsContested:
 		return problem.New(problem.GatewayUnsteady, "", "the gateway has closed the connection while another host does not answer, so that host may dial it too, and this one pauses; check the network between the hosts: serialspan nodes")
 	}
@@ -70,19 +70,20 @@ func allowProblem(o takeover.Orders) problem.Problem {
 	if other.Node.IsZero() || o.Own.Role == registry.RoleBarred {
 		return problem.Problem{}
 	}
-	return problem.Problem{
+	return orRemove(problem.Problem{
 		Code:  problem.GatewayAllow,
 		Cause: "the rule on host " + nameOf(other) + " has another allow or allow_read, and only the rule of the host that dials counts",
-		Next:  "write the same allow and allow_read on both" + orRemove(other),
-	}
+		Next:  "write the same allow and allow_read on both",
+	}, other)
 }
 
-// orRemove returns a further next step for a host that is not alive, and else "".
-func orRemove(h registry.StandbyHost) string {
-	if h.IsAlive {
-		return ""
+// orRemove adds the removal of h to the remedies of p, unless h is alive.
+func orRemove(p problem.Problem, h registry.StandbyHost) problem.Problem {
+	if !h.IsAlive {
+		p.Next += fmt.Sprintf(", or if %s is gone for good: serialspan nodes remove %s", nameOf(h), h.Node)
+		p.Actions = []problem.Action{control.RemoveNodeAction(h.Node)}
 	}
-	return fmt.Sprintf(", or if %s is gone for good: serialspan nodes remove %s", nameOf(h), h.Node)
+	return p
 }
 
 func nameOf(h registry.StandbyHost) string { return cmp.Or(h.NodeName, h.Node.Short()) }
