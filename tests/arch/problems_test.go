@@ -13,7 +13,7 @@ import (
 )
 
 // TestArchProblemCodes: each code has a known area, is in use, and has one row on the troubleshooting
-// page. That page has no other codes.
+// page, with a meaning and a next step. That page has no other codes.
 func TestArchProblemCodes(t *testing.T) {
 	codes, used := map[string]string{}, map[string]bool{} // both by the name of the constant
 	for _, p := range gosource.Packages(t) {
@@ -41,8 +41,12 @@ func TestArchProblemCodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows := map[string]int{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z0-9]+-[a-z0-9-]+)` \\|.+\\|.+\\|$").FindAllStringSubmatch(string(page), -1) {
-		rows[row[1]]++
+	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z0-9]+-[a-z0-9-]+)` \\|(.*)\\|(.*)\\|$").FindAllStringSubmatch(string(page), -1) {
+		code, meaning, next := row[1], strings.TrimSpace(row[2]), strings.TrimSpace(row[3])
+		rows[code]++
+		if meaning == "" || next == "" {
+			t.Errorf("docs/troubleshooting.md has an empty cell for %s; give its meaning and a next step", code)
+		}
 	}
 	if len(codes) == 0 {
 		t.Fatal("mesh/problem has no codes")
