@@ -122,7 +122,7 @@ func TestAwayNamesSubstitute(t *testing.T) {
 	deliver(t, publish(t, node(t, 0), registry.Device{Name: "zwave", State: registry.StateAway, Hardware: stick},
 		registry.Device{Name: "zwave-2", Hardware: fresh}, registry.Device{Name: "gps", Hardware: registry.Hardware{VID: "1546"}}), r)
 	_, err := r.Find("zwave", nil)
-	if err == nil || !strings.HasSuffix(err.Error(), `; if "zwave-2" there replaces it, say on that host: serialspan publish zwave-2 --name zwave`) {
+	if err == nil || !strings.HasSuffix(err.Error(), `, or if "zwave-2" there replaces it, run on that host: serialspan publish zwave-2 --name zwave`) {
 		t.Errorf("error %v", err)
 	}
 }

@@ -23,7 +23,7 @@ func TestAdviceForADeadOwner(t *testing.T) {
 		{"reinstalled", "garage", "lock", opened, registry.ErrAway, "is online, but may be another stick; only if you reinstalled it: " + accept, "switch"},
 		{"another node", "shed", "lock", opened, registry.ErrAway, "only if you reinstalled it, or moved the stick: " + accept, "is offline"},
 		{"named by NodeID", "garage", "lock@" + old.String(), nil, registry.ErrAway, "replace the old NodeID by " + other.String(), "accept"},
-		{"a first open", "garage", "lock", nil, registry.ErrAmbiguous, "; offline: lock@" + old.String(), "lock@garage"},
+		{"a first open", "garage", "lock", nil, registry.ErrAmbiguous, " (offline: lock@" + old.String() + ")", "lock@garage"},
 	} {
 		r := node(t, 5)
 		deliver(t, publish(t, node(t, 0), radio), r)

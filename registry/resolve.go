@@ -71,12 +71,12 @@ func (e *AwayError) Error() string {
 	if !e.Device.OwnerAlive {
 		return e.offlineText()
 	}
-	if why := e.Device.Device.Detail; why != "" && !strings.HasPrefix(why, "unplugged") {
+	if why := e.Device.Device.Detail; !IsUnplugged(why) {
 		return fmt.Sprintf("device %q is away: its host %s says: %s", e.Query, node, why)
 	}
 	text := fmt.Sprintf("device %q is away: it is unplugged from host %s; plug it in there, or into any other host", e.Query, node)
 	if e.Substitute != "" {
-		text += fmt.Sprintf("; if %q there replaces it, say on that host: serialspan publish %s --name %s", e.Substitute, naming.ShellWord(e.Substitute), naming.ShellWord(e.Device.Device.Name))
+		text += fmt.Sprintf(", or if %q there replaces it, run on that host: serialspan publish %s --name %s", e.Substitute, naming.ShellWord(e.Substitute), naming.ShellWord(e.Device.Device.Name))
 	}
 	return text
 }
@@ -104,7 +104,7 @@ func (e *AmbiguousError) Error() string {
 		text += ", or another of `serialspan devices`"
 	}
 	if len(e.Offline) > 0 {
-		text += "; offline: " + strings.Join(e.Offline, ", ")
+		text += " (offline: " + strings.Join(e.Offline, ", ") + ")"
 	}
 	return text
 }
@@ -291,9 +291,10 @@ func (s Status) byNodeID() string { return s.Device.Name + "@" + s.Owner.String(
 // offlineText is Error for a device whose owner is not alive.
 func (e *AwayError) offlineText() string {
 	node := nodeText(e.Device.OwnerName, e.Device.Owner)
-	text := fmt.Sprintf("device %q is away: its host %s cannot be reached; switch that host on, or look at its agent and network", e.Query, node)
+	const check = "switch that host on, or check its agent and network"
+	text := fmt.Sprintf("device %q is away: its host %s cannot be reached", e.Query, node)
 	if len(e.Online) == 0 {
-		return text
+		return text + "; " + check
 	}
 	var online, steps []string
 	for _, s := range e.Online {
@@ -304,7 +305,7 @@ func (e *AwayError) offlineText() string {
 		}
 		steps = append(steps, step)
 	}
-	condition := "only if you reinstalled it, or moved the stick"
+	condition := check + ", or, only if you reinstalled it, or moved the stick"
 	if e.Online[0].OwnerName == e.Device.OwnerName {
 		text, condition = fmt.Sprintf("device %q is away: its host %s is offline", e.Query, node), "only if you reinstalled it"
 	}

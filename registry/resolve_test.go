@@ -61,8 +61,8 @@ func TestResolve(t *testing.T) {
 		{"zwave@grage", -1, registry.ErrNotFound, "no host named \"grage\"; nearest: garage; see `serialspan nodes`"},
 		{"zwav@server", -1, registry.ErrNotFound, "no device named \"zwav@server\"; nearest: zwave@server; see `serialspan devices`"},
 		{"zwave@shed", -1, registry.ErrNotFound, "no device named \"zwave@shed\"; nearest: zwave; see `serialspan devices`"},
-		{"modem", -1, registry.ErrAway, "device \"modem\" is away: its host cloud (" + ident(2).ID().Short() + ") cannot be reached; switch that host on, or look at its agent and network"},
-		{"modem@cloud", -1, registry.ErrAway, "device \"modem@cloud\" is away: its host cloud (" + ident(2).ID().Short() + ") cannot be reached; switch that host on, or look at its agent and network"},
+		{"modem", -1, registry.ErrAway, "device \"modem\" is away: its host cloud (" + ident(2).ID().Short() + ") cannot be reached; switch that host on, or check its agent and network"},
+		{"modem@cloud", -1, registry.ErrAway, "device \"modem@cloud\" is away: its host cloud (" + ident(2).ID().Short() + ") cannot be reached; switch that host on, or check its agent and network"},
 		{"furnace", -1, registry.ErrAway, "device \"furnace\" is away: it is unplugged from host server (" + ident(1).ID().Short() + "); plug it in there, or into any other host"},
 		{"meter", -1, registry.ErrAway, "device \"meter\" is away: its host server (" + ident(1).ID().Short() + ") says: being opened"},
 	} {

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Code is the kind of an Error. In JSON it is a word. Numbers are append-only. A Code is an error
@@ -139,6 +140,10 @@ func AsError(err error) *Error {
 	if found, ok := errors.AsType[*Error](err); ok {
 		return found
 	}
+	device := "NAME"
+	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.Device != "" {
+		device = naming.ShellWord(closed.Device)
+	}
 	for _, row := range []struct {
 		is   error
 		code Code
@@ -148,7 +153,7 @@ func AsError(err error) *Error {
 		{use.ErrNoAnswer, Away, "\"serialspan nodes\" shows its state"},
 		{line.ErrNoSignals, Unsupported, ""},
 		{session.CodeNotFound, NotFound, ""},
-		{session.CodeBusy, Busy, "take it with --take, or read along with \"serialspan monitor\""},
+		{session.CodeBusy, Busy, "take it with --take, or watch its traffic: serialspan monitor " + device},
 		{session.CodeFull, Busy, "\"serialspan sessions\" at the device's host lists them"},
 		{session.CodeOccupied, Busy, "end that program, or let it use the device through an attachment"},
 		{session.CodeKicked, Kicked, "take it back with --take"},

@@ -100,7 +100,7 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 			continue
 		}
 		if s.isHere() {
-			return problem.Newf(problem.DeviceUnusable, "device "+name, "plugged in, but not usable for %v: %s; pull it out and plug it in again, and read the kernel's log", lasts, strings.TrimSuffix(detail, ", its session is held"))
+			return problem.Newf(problem.DeviceUnusable, "device "+name, "plugged in, but not usable for %v: %s; pull it out and plug it in again, and read the kernel's log", lasts, strings.TrimSuffix(detail, registry.DetailHeld))
 		}
 		c := s.Candidate
 		c.Path = s.RulePath

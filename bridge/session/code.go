@@ -61,6 +61,8 @@ type CloseError struct {
 	// KeepsPlace says, with CodeBusy, that the consumer's host keeps its place in the queue for PlaceKept
 	// without asking. It must ask within some seconds when the device becomes free.
 	KeepsPlace bool
+	// Device is the name by which the consumer asked, if the owner refused the OPEN. It is not on the wire.
+	Device string
 }
 
 // Error names the side that closed and why.

@@ -112,6 +112,12 @@ const (
 	CauseChanged Cause = 3
 )
 
+// Prefixes that released members parse. They and the text of CodeGone are wire format: never reword them.
+const (
+	SetBy   = "set by "   // of Control.Text with CauseChanged
+	TakenBy = "taken by " // of CloseError.Text with CodeKicked, if another consumer has taken the device
+)
+
 // Failure returns the cause of a KindFailed, and 0 for any other control. A cause of a newer version
 // counts as CauseRefused. For an owner that sends no cause, Failure reads the texts of the releases.
 func (c Control) Failure() Cause {
@@ -122,9 +128,9 @@ func (c Control) Failure() Cause {
 		return c.Cause
 	case c.Cause != 0:
 		return CauseRefused
-	case strings.HasPrefix(c.Text, "set by "):
+	case strings.HasPrefix(c.Text, SetBy):
 		return CauseChanged
-	case strings.Contains(c.Text, "device is gone"):
+	case strings.Contains(c.Text, CodeGone.Error()):
 		return CauseAway
 	}
 	return CauseRefused

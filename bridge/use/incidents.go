@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Incident is something that has happened to a program or a device. The agent makes an event of it.
@@ -202,7 +203,7 @@ func (r *reporter) flows(isSame bool) {
 	case !isSame:
 		text = "{program} had an outage of {time}, and went on with a new session: "
 	}
-	cause, _, _ = strings.Cut(cause, "; ") // no step is needed any more
+	cause = problem.New("", "", cause).Cause // no step is needed any more
 	r.add(Incident{Kind: incident.Outage, Text: text + cause, Lasted: lasted})
 }
 
@@ -279,7 +280,7 @@ func describe(err error, t Target) string {
 		return err.Error()
 	case closed.Code == session.CodeShuttingDown:
 		return "the agent on " + node + " was stopped"
-	case strings.HasPrefix(closed.Text, "taken by "), strings.HasPrefix(closed.Text, "held by "):
+	case strings.HasPrefix(closed.Text, session.TakenBy), closed.Code == session.CodeBusy && closed.Text != "":
 		return "the device was " + closed.Text
 	case closed.Text == "":
 		return closed.Code.Error()

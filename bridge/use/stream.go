@@ -112,6 +112,7 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target) 
 		if err != nil {
 			return nil, err
 		}
+		closed.Device = u.Device
 		return nil, closed
 	case session.TypeAccept:
 		accept, err := session.ParseAccept(f.Payload)

@@ -59,7 +59,7 @@ func (p *port) translate(h *host) error {
 const (
 	onlyBytes    = "has no equivalent; only the device's bytes go to clients"
 	onlyClients  = "has no equivalent; only the clients' bytes go to the device"
-	traceAdvice  = "has no equivalent; \"serialspan monitor --capture FILE\" records what passes"
+	traceAdvice  = "has no equivalent; \"serialspan monitor NAME --capture FILE\" records what passes"
 	noLogin      = "has no effect without certauth, in ser2net and here"
 	noEquivalent = "has no equivalent"
 )

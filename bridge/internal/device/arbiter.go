@@ -19,6 +19,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
+// heldBy begins the text of CodeBusy. Released consumers parse it: never reword it.
+const heldBy = "held by "
+
 // arbiter decides who gets the device, and serves the streams of those who do.
 type arbiter struct {
 	parts
@@ -116,14 +119,14 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		}
 	case len(writers) > 0 && !mayTake(open, writers[0], under.Busy):
 		writers[0].role.othersWait()
-		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: "held by " + name(writers[0].peer) + writers[0].usedBy()}
+		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: heldBy + name(writers[0].peer) + writers[0].usedBy()}
 	case len(writers) == 0 && first != nil && under.Busy == profile.BusyWait && open.Take != session.TakeForce:
 		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: "waited for by " + name(first.peer)}
 	default:
 		for _, l := range writers {
 			taker := a.programOf(peer, open)
 			l.report(incident.Incident{Kind: incident.Taken, Text: taker + " took the device from {program}"})
-			a.end(l, session.CloseError{Code: session.CodeKicked, Text: clip("taken by " + taker)})
+			a.end(l, session.CloseError{Code: session.CodeKicked, Text: clip(session.TakenBy + taker)})
 		}
 	}
 	isNewWriter := !open.ReadOnly && !open.Resume // a program that resumes has not reopened its port

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
@@ -429,7 +430,7 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	case modbus.Garbled:
 		return problem.Newf(problem.ModbusDamaged, unit, "its answers have been damaged for more than %v; check the line settings, the cable and its terminators, and that no other unit has its address", modbus.FailingLimit)
 	case modbus.Starved:
-		return problem.Newf(problem.ModbusUnsent, unit, "its requests have found the bus busy for more than %v; poll less, and look for noise or another master with: serialspan monitor", modbus.FailingLimit)
+		return problem.Newf(problem.ModbusUnsent, unit, "its requests have found the bus busy for more than %v; poll less, and look for noise or another master with: serialspan monitor %s", modbus.FailingLimit, naming.ShellWord(b.name))
 	case modbus.Asleep:
 		return problem.New(problem.NoteModbusAsleep, unit, "it has answered before and is silent now, so it is asked less often while others wait")
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // Pauses before a port is opened again; a change of the hardware ends one.
@@ -299,7 +300,7 @@ func (m *portManager) setFaultLocked(err error) (changed bool) {
 	switch {
 	case err == nil:
 	case !m.want().Present:
-		text = "unplugged"
+		text = registry.DetailUnplugged
 	case errors.Is(err, errUnwanted):
 		text = "being opened again"
 	default:
@@ -334,7 +335,7 @@ func (m *portManager) whyGoneLocked() string {
 	case m.want().Candidate.Skip != "":
 		return "left alone: " + m.want().Candidate.Skip
 	case !m.want().Present:
-		return "unplugged"
+		return registry.DetailUnplugged
 	case m.fault.text == "":
 		return "being opened"
 	}

@@ -215,7 +215,7 @@ func (m *portManager) endHandedOver() {
 // keptLocked returns the fault of a gateway that refuses this host, while the host that had it does not answer.
 // Otherwise it returns nil. mu is held.
 func (m *portManager) keptLocked() *gateway.AwayError {
-	if m.orders.Silent.IsZero() || m.dialError == nil || !m.dialError.IsRefusal() || !m.fault.away {
+	if m.orders.Silent.IsZero() || m.dialError == nil || !m.dialError.IsRefusal || !m.fault.away {
 		return nil
 	}
 	return &gateway.AwayError{

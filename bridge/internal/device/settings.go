@@ -175,7 +175,7 @@ func (s *settings) followRule(before line.Settings) {
 // changedBy returns the control that reports line settings which another has made. Consumers of 0.2.0
 // recognise it by the first words of its text.
 func changedBy(who string, now line.Settings) session.Control {
-	return session.Control{Kind: session.KindFailed, Cause: session.CauseChanged, Line: now.String(), Text: "set by " + who}
+	return session.Control{Kind: session.KindFailed, Cause: session.CauseChanged, Line: now.String(), Text: session.SetBy + who}
 }
 
 // keepOutputs keeps the last state of the outputs in steps for the next open of the port. What a person

@@ -34,13 +34,13 @@ func (d *Device) View() registry.Device {
 	held := ""
 	writers, readers := split(d.leases.all())
 	if len(writers) > 0 {
-		held = ", its session is held"
+		held = registry.DetailHeld
 	}
 	switch {
 	case w.Candidate.Skip != "":
 		v.State, v.Detail = registry.StateFault, "left alone: "+w.Candidate.Skip
 	case !w.Present:
-		v.State, v.Detail = registry.StateAway, "unplugged"+held
+		v.State, v.Detail = registry.StateAway, registry.DetailUnplugged+held
 	case port == nil && why.away:
 		v.State, v.Detail = registry.StateAway, why.text+held
 	case port == nil && why.busy: // User stays empty: it is a program of this machine
@@ -53,7 +53,7 @@ func (d *Device) View() registry.Device {
 	case len(writers) > 0:
 		v.State, v.User = registry.StateInUse, writers[0].peer
 		if len(writers) > 1 {
-			v.Detail = fmt.Sprintf("shared by %d", len(writers))
+			v.Detail = fmt.Sprint(registry.DetailShared, len(writers))
 		}
 	}
 	if isOpen := port != nil || w.isGateway() && !unused; isOpen && !isStalled(port) && (v.State == registry.StateAvailable || v.State == registry.StateInUse) {

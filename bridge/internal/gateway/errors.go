@@ -18,13 +18,15 @@ import (
 var ErrLoop = errors.New("this agent itself listens there, which would be a loop")
 
 // errReset ends a connection by Port.Reset.
-var errReset = &AwayError{"the gateway did not take a write in time", "check its power and the network"}
+var errReset = &AwayError{Cause: "the gateway did not take a write in time", Next: "check its power and the network"}
 
 // AwayError says why there is no connection to a gateway. It unwraps to port.ErrGone. Its texts
 // do not change between attempts that fail in the same way.
 type AwayError struct {
 	Cause string
 	Next  string // what a person can do
+	// IsRefusal: the gateway is there and turns the client away, as one does that has another client.
+	IsRefusal bool
 }
 
 // Error returns the cause.
@@ -32,17 +34,6 @@ func (e *AwayError) Error() string { return e.Cause }
 
 // Unwrap returns port.ErrGone.
 func (e *AwayError) Unwrap() error { return port.ErrGone }
-
-// How the causes begin for which IsRefusal is true.
-const (
-	causeRefused     = "the gateway refused the connection"
-	causeClosedEarly = "the gateway accepted, then closed the connection"
-)
-
-// IsRefusal reports whether the gateway is there and turns the client away, as one does that has another client.
-func (e *AwayError) IsRefusal() bool {
-	return e.Cause == causeRefused || strings.HasPrefix(e.Cause, causeClosedEarly)
-}
 
 // dialError explains a failed dial.
 func dialError(err error) error {
@@ -52,47 +43,47 @@ func dialError(err error) error {
 	}
 	if lookup, ok := errors.AsType[*net.DNSError](err); ok {
 		if lookup.IsNotFound {
-			return &AwayError{"the gateway's host name is not known", "check its power, and correct the name or write its IP address"}
+			return &AwayError{Cause: "the gateway's host name is not known", Next: "check its power, and correct the name or write its IP address"}
 		}
-		return &AwayError{"the gateway's host name cannot be looked up", "check this host's DNS server, or write the IP address"}
+		return &AwayError{Cause: "the gateway's host name cannot be looked up", Next: "check this host's DNS server, or write the IP address"}
 	}
 	switch {
 	case errors.Is(err, ErrLoop):
 		return fmt.Errorf("%w; write the gateway's own address", ErrLoop)
 	case errors.Is(err, system.ConnectionRefused):
-		return &AwayError{causeRefused, "check the port, that its serial server runs, and that no other client is connected"}
+		return &AwayError{IsRefusal: true, Cause: "the gateway refused the connection", Next: "check the port, that its serial server runs, and that no other client is connected"}
 	case errors.Is(err, system.HostUnreachable), errors.Is(err, system.NetworkUnreachable), errors.Is(err, system.HostDown):
-		return &AwayError{"no route to the gateway", checkNetwork}
+		return &AwayError{Cause: "no route to the gateway", Next: checkNetwork}
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, system.TimedOut):
-		return &AwayError{"no route to the gateway, or it does not answer", checkNetwork}
+		return &AwayError{Cause: "no route to the gateway, or it does not answer", Next: checkNetwork}
 	case errors.Is(err, system.ConnectionReset):
 		return closedEarly(nil)
 	case errors.Is(err, fs.ErrNotExist):
-		return &AwayError{"the socket is not there", "start the program that makes it, or correct the path"}
+		return &AwayError{Cause: "the socket is not there", Next: "start the program that makes it, or correct the path"}
 	case errors.Is(err, fs.ErrPermission):
-		return &AwayError{"the agent may not connect to the gateway", "check the permissions of the socket, or this host's firewall"}
+		return &AwayError{Cause: "the agent may not connect to the gateway", Next: "check the permissions of the socket, or this host's firewall"}
 	}
-	return &AwayError{"the gateway cannot be dialled: " + innermost(err), checkNetwork}
+	return &AwayError{Cause: "the gateway cannot be dialled: " + innermost(err), Next: checkNetwork}
 }
 
 // closedEarly is the error for a connection that ended right after its begin. said are the bytes
 // that came before: ser2net writes its reason there.
 func closedEarly(said []byte) error {
 	const longest = 80
-	cause := causeClosedEarly
+	cause := "the gateway accepted, then closed the connection"
 	text := strings.Join(strings.Fields(string(said)), " ")
 	if text != "" && len(text) <= longest && !strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) {
 		cause += fmt.Sprintf(" (it said %q)", text)
 	}
-	return &AwayError{cause, "end its other client, and check its limit of clients and its serial port"}
+	return &AwayError{IsRefusal: true, Cause: cause, Next: "end its other client, and check its limit of clients and its serial port"}
 }
 
 // endError explains the end of an established connection.
 func endError(err error) error {
 	if errors.Is(err, io.EOF) {
-		return &AwayError{"the gateway closed the connection", "check the gateway"}
+		return &AwayError{Cause: "the gateway closed the connection", Next: "check the gateway"}
 	}
-	return &AwayError{"the connection to the gateway broke: " + innermost(err), "check its power and the network"}
+	return &AwayError{Cause: "the connection to the gateway broke: " + innermost(err), Next: "check its power and the network"}
 }
 
 // innermost returns the text of the cause without the addresses around it, whose local port changes.

@@ -6,13 +6,16 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // Errors that a caller may test for.
 var (
 	// ErrGone: the device was unplugged, or the master of a PTY was closed. Close the
 	// port, and open it again when the device is back.
-	ErrGone = errors.New("the device is gone")
+	ErrGone = errors.New("the " + session.CodeGone.Error())
 	// ErrBusy: another program has the tty open. A *BusyError says which.
 	ErrBusy = errors.New("another program uses it")
 	// ErrNotTTY: the path is not a terminal device.
@@ -33,7 +36,7 @@ type BusyError struct {
 
 // Error names the port and the program.
 func (e *BusyError) Error() string {
-	return fmt.Sprintf("port %s is in use by %s", e.Path, cmp.Or(e.By, "another program"))
+	return "port " + e.Path + registry.DetailInUseBy + cmp.Or(e.By, "another program")
 }
 
 // Unwrap returns ErrBusy.

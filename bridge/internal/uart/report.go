@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // device is what the owner has reported.
@@ -51,7 +52,7 @@ func (s *State) Received(c session.Control, acked uint64) Event {
 		s.noteModem(line.ModemLines(c.Mask), line.ModemLines(c.Bits))
 		e.Kind = ModemReported
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
-		s.device.away = cmp.Or(c.Text, "unplugged")
+		s.device.away = cmp.Or(c.Text, registry.DetailUnplugged)
 		e.Kind = Away
 	case c.Kind == session.KindPort:
 		s.noteBack()

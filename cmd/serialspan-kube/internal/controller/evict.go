@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // unplugTime is how long a stick is unplugged before its pod ends. A stick that resets itself is gone
@@ -61,7 +62,7 @@ func (all evictions) note(d serialdevice.SerialDevice, named []client.Device) {
 // isUnplugged reports whether the last word of a device's host is that it is unplugged. The state is
 // "away" in all outages too. The hosts of all versions begin the detail with this word.
 func isUnplugged(d client.Device) bool {
-	return d.State == client.DeviceAway && strings.HasPrefix(d.Detail, "unplugged")
+	return d.State == client.DeviceAway && strings.HasPrefix(d.Detail, registry.DetailUnplugged) // an empty Detail is no proof
 }
 
 // keep forgets the absences of all other SerialDevices.

@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
@@ -17,6 +18,12 @@ import (
 
 // Store returns the open state directory.
 func (a *Agent) Store() *mesh.Store { return a.cluster.Store }
+
+// LookupProblem returns the problem of a query that does not resolve.
+func (a *Agent) LookupProblem(query string) problem.Problem {
+	_, err := a.consumer.Resolver.Resolve(query)
+	return resolver.Problem(err, a.cluster.Mesh.Self())
+}
 
 // RetryNow does what the agent does every ten seconds.
 func (a *Agent) RetryNow() { a.retry() }

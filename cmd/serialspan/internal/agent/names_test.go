@@ -15,7 +15,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // reader keeps the words that an application reads.
@@ -230,6 +232,48 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 		}
 		consumer.opens(t, "stick")
 	})
+}
+
+// The action for a changed stick ends the problem, and fits no stick on a different host.
+func TestAcceptActionNamesOneStick(t *testing.T) {
+	for query, name := range map[string]string{"stick": "stick", "stick@attic": "stick", "zone=roof": "zone=roof"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+			s := newStick()
+			s.usb.Serial, s.at = "", "attic"
+			consumer := h.start(&node{name: "consumer"})
+			install := func() *node {
+				n := s.node("attic", []string{consumer.addr.String()})
+				rules := n.change
+				n.change = func(c *configs.Config) {
+					rules(c)
+					c.Node.Labels = map[string]string{"zone": "roof"}
+				}
+				return h.start(n)
+			}
+			old := install()
+			h.net.WaitFor(5*time.Second, "the stick", consumer.resolves(query))
+			consumer.opens(t, query)
+			old.crash()
+			oldID, newID := old.Status().ID.String(), install().Status().ID.String()
+			if _, err := consumer.RemoveNode(t.Context(), oldID); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			p := consumer.LookupProblem(query)
+			actions := p.Actions
+			if len(actions) != 1 || actions[0] != (problem.Action{Kind: "accept", Name: name + "@" + newID}) {
+				t.Fatalf("%s: the actions for %q are %v", query, p, actions)
+			}
+			if _, err := consumer.Accept(name + "@" + oldID); !errors.Is(err, client.NotFound) || consumer.resolves(query)() {
+				t.Errorf("%s: accept on the wrong host: %v", query, err)
+			}
+			if _, err := consumer.Accept(actions[0].Name); err != nil {
+				t.Fatal(err)
+			}
+			consumer.opens(t, query)
+		})
+	}
 }
 
 // TestNameIsKept: a machine knows the stick after its own restart too, and the node

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -80,17 +81,17 @@ const network problem.Subject = "network"
 
 // noteRelays returns the relay through which each member was last reached, if it was one.
 func (s *Silence) noteRelays(members []mesh.Member) map[identity.NodeID]identity.NodeID {
-	byPath := map[string]identity.NodeID{}
+	byName := map[string]identity.NodeID{}
 	for _, m := range members {
-		if _, isTaken := byPath["via "+m.Name]; !isTaken || m.State == mesh.Alive {
-			byPath["via "+m.Name] = m.ID
+		if _, isTaken := byName[m.Name]; m.Name != "" && (!isTaken || m.State == mesh.Alive) {
+			byName[m.Name] = m.ID
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	relays := map[identity.NodeID]identity.NodeID{}
 	for _, m := range members {
-		relay, isRelayed := byPath[m.Path]
+		relay, isRelayed := byName[client.RelayOf(m.Path)]
 		if m.Path == "" {
 			relay, isRelayed = s.relays[m.ID]
 		}
@@ -121,7 +122,7 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 		p.Code = problem.PathMissing
 		p.Cause, p.Next = missingPath(m, slices.DeleteFunc(slices.Clone(members), func(o mesh.Member) bool { return !slices.Contains(heardBy, o.ID) }))
 	case namesake >= 0:
-		p.Next = fmt.Sprintf("another member with its name is online (%s); if you restored its backup, run there: serialspan accept --board, or else, "+
+		p.Next = fmt.Sprintf("another member with its name is online (%s): if you restored its backup, run there: serialspan accept --board, or else, "+
 			"only if you reinstalled it, forget the old member: serialspan nodes remove %s", members[namesake].ID.Short(), m.ID)
 		p.Actions = []problem.Action{control.RemoveNodeAction(m.ID)}
 		for _, name := range devices {

@@ -29,6 +29,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -121,7 +122,17 @@ func (rep *Reporter) Traffic() map[string]client.Traffic {
 }
 
 // Events implements control.Reporter.
-func (rep *Reporter) Events(after uint64) []client.Event { return rep.events.Events(after, time.Now()) }
+func (rep *Reporter) Events(after uint64) []client.Event {
+	return summarize(rep.events.Events(after, time.Now()))
+}
+
+// summarize fills in Summary, which is neither stored nor sent between members.
+func summarize(all []client.Event) []client.Event {
+	for i, e := range all {
+		all[i].Summary = problem.New("", "", e.Text).Cause
+	}
+	return all
+}
 
 const (
 	// eventGap is the least time between two looks for events.

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -121,8 +122,7 @@ func (d *device) condition() (reach, string) {
 		return now, "the agent of this host does not run"
 	}
 	if told := client.AsError(view.Reason(d.name, why)); told != nil && told.Code != client.Failed {
-		cause, _, _ := strings.Cut(told.Text, "; ") // without the next step
-		return now, cause
+		return now, problem.New("", "", told.Text).Cause
 	}
 	return now, unknownReason
 }

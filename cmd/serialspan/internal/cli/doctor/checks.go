@@ -103,7 +103,8 @@ func checkConfig(p facts) []Finding {
 			continue // the agent has read the same file
 		}
 		if errors.Is(p.configErr, configs.ErrNoConfig) {
-			f.Evidence, f.Do, _ = strings.Cut(f.Evidence, "; ")
+			split := problem.New("", "", f.Evidence)
+			f.Evidence, f.Do = split.Cause, split.Next
 		}
 		all = append(all, f)
 	}
@@ -196,7 +197,7 @@ func checkNodes(p facts) []Finding {
 				What: what, Evidence: "reached through a WebSocket, since UDP does not get through",
 				Do: "nothing; for less delay on a lossy line allow UDP between the two hosts", Hint: true,
 			})
-		case strings.HasPrefix(n.Path, "via "):
+		case client.RelayOf(n.Path) != "":
 			all = append(all, Finding{
 				What: what, Evidence: "reached " + n.Path + ": another host passes on the messages between the two, and cannot read them",
 				Do: "nothing; for a direct path allow UDP between the two hosts, or forward a port and name it in mesh.advertise", Hint: true,
@@ -204,7 +205,7 @@ func checkNodes(p facts) []Finding {
 		}
 		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= oddSkew {
 			all = append(all, Finding{
-				What: "clock of " + strings.TrimPrefix(what, "host "), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan works with wrong clocks, but TLS and logs of other programs need correct ones",
+				What: "clock of " + cmp.Or(n.Name, n.ID.Short()), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan works with wrong clocks, but TLS and logs of other programs need correct ones",
 				Do: "set the clock that is wrong", Hint: true,
 			})
 		}
@@ -220,7 +221,7 @@ func checkPort(p facts) []Finding {
 			continue
 		}
 		others++
-		if n.Path != "" && !strings.HasPrefix(n.Path, "via ") {
+		if n.Path != "" && client.RelayOf(n.Path) == "" {
 			straight++
 		}
 	}
@@ -359,12 +360,14 @@ func isReported(p facts, object string) bool {
 // checkLocalNetwork explains "no route to host" on a Mac. macOS 15 gives that error to a program that may not use
 // the local network (Apple's TN3179).
 func checkLocalNetwork(p facts) []Finding {
-	hasNoRoute := slices.ContainsFunc(p.status.Problems, func(text string) bool { return strings.Contains(text, "no route to") })
-	if !p.machine.isMac || !hasNoRoute && p.status.Counters["send_errors"] == 0 {
+	cannotConnect := slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool {
+		return one.Code == problem.GatewayAway || one.Code == problem.JoinWebSocket
+	})
+	if !p.machine.isMac || !cannotConnect && p.status.Counters["send_errors"] == 0 {
 		return nil
 	}
 	return []Finding{{
-		What: "local network", Evidence: "macOS has refused to send; it does that also if a program may not use the local network, as under a LaunchAgent",
+		What: "local network", Evidence: "the agent failed to send or connect; macOS may be blocking its access to the local network, as it does under a LaunchAgent",
 		Do: `run the agent by "sudo serialspan service install", or allow it in System Settings, Privacy & Security, Local Network`, Hint: true,
 	}}
 }

@@ -4,12 +4,13 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 func TestLocalNetworkOfAMac(t *testing.T) {
 	for name, status := range map[string]client.Status{
 		"datagrams": {Counters: map[string]uint64{"send_errors": 1}},
-		"gateway":   {Problems: []string{"device meter: no route to the gateway"}},
+		"gateway":   {ProblemDetails: []client.Problem{{Code: problem.GatewayAway}}},
 	} {
 		onMac, onLinux := checkLocalNetwork(facts{machine: machine{isMac: true}, status: status}), checkLocalNetwork(facts{status: status})
 		if len(onMac) != 1 || len(onLinux) != 0 {

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -44,7 +45,7 @@ func narrowNetwork(s client.PathSize, way string, most int, arrive string) Findi
 	}
 	f.Evidence = fmt.Sprintf("%s: datagrams of up to %d bytes %s, but not those of %d bytes, %s", wayOf(s), most, arrive, lost, whose)
 	if s.Headers == 0 {
-		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s: it shows on which side of the relay large packets get lost", strings.TrimPrefix(s.Path, "via "), s.Node)
+		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s: it shows on which side of the relay large packets get lost", cmp.Or(client.RelayOf(s.Path), s.Path), s.Node)
 		return f
 	}
 	packet := most + s.Headers

@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // Reason explains why a device cannot be used. err is an error of a client.Port or a client.Monitor,
@@ -28,7 +29,7 @@ func Reason(device string, err error) error {
 	switch {
 	case ok && closed.Code == session.CodeGone:
 		return awayError(device, closed.Text)
-	case ok && closed.Code == session.CodeKicked && strings.HasPrefix(closed.Text, "taken by "):
+	case ok && closed.Code == session.CodeKicked && strings.HasPrefix(closed.Text, session.TakenBy):
 		return client.Errorf(told.Code, told.Next, "device %q was %s", device, closed.Text)
 	case ok:
 		cause := strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": ")
@@ -62,7 +63,7 @@ func innermost(err error) (found *client.Error) {
 
 // awayError says that the owner has no port for a device. why is the owner's text.
 func awayError(device, why string) error {
-	if why == "" || strings.HasPrefix(why, "unplugged") || strings.HasSuffix(why, ": the device is gone") {
+	if registry.IsUnplugged(why) || strings.HasSuffix(why, ": the "+session.CodeGone.Error()) {
 		why = "it is unplugged"
 	}
 	return client.Errorf(client.Away, "", "device %q is away: %s", device, why)

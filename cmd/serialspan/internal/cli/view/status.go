@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // meetTime is how long a new agent may need to meet the other members.
@@ -110,8 +111,8 @@ func nodeText(n client.Node, up time.Duration) string {
 		return "online, but this host does not reach it"
 	case n.State == client.NodeAlive && n.Path == "":
 		return "not reached for " + output.Since(time.Duration(*n.Heard))
-	case n.State == client.NodeAlive && strings.HasPrefix(n.Path, "via "):
-		return "online, relayed by " + strings.TrimPrefix(n.Path, "via ")
+	case n.State == client.NodeAlive && client.RelayOf(n.Path) != "":
+		return "online, relayed by " + client.RelayOf(n.Path)
 	case n.State == client.NodeAlive && n.Path == "websocket":
 		return "online, reached through a WebSocket"
 	case n.State == client.NodeAlive && n.Path == "kubespan":
@@ -158,7 +159,7 @@ func deviceText(d client.Device, on client.Node, here string) string {
 	case d.State == client.DeviceInUse && d.User != "":
 		return "used by " + d.User + note
 	case d.State == client.DeviceInUse:
-		_, program, _ := strings.Cut(d.Detail, " is in use by ")
+		_, program, _ := strings.Cut(d.Detail, registry.DetailInUseBy)
 		return "used by " + cmp.Or(program, "another program") + " there"
 	case d.State == client.DeviceAway && on.HeardBy != "":
 		return "out of reach"

@@ -59,10 +59,9 @@ func Subject(owner identity.NodeID, name string, self identity.NodeID) problem.S
 	return problem.OfDevice(name)
 }
 
-// AwayCode returns the code for a device whose owner has no port for it. detail is registry.Device.Detail:
-// in each release an owner marks an unplugged stick by its first word.
+// AwayCode returns the code for a device whose owner has no port for it. detail is registry.Device.Detail.
 func AwayCode(detail string) problem.Code {
-	if detail == "" || strings.HasPrefix(detail, "unplugged") {
+	if registry.IsUnplugged(detail) {
 		return problem.DeviceUnplugged
 	}
 	return problem.DeviceUnusable

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
 )
 
 const (
@@ -283,7 +284,7 @@ func (s *stream) accept(a session.Accept) {
 func (s *stream) control(c session.Control) {
 	switch {
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
-		cause := &use.AwayError{Device: s.open.Device, Text: cmp.Or(c.Text, "unplugged")}
+		cause := &use.AwayError{Device: s.open.Device, Text: cmp.Or(c.Text, registry.DetailUnplugged)}
 		s.proven, s.record.away = false, awayState{s.open.ID, cause}
 		s.tracker.waitLocked(s.record, s.heard, cause)
 	case c.Kind == session.KindPort:

@@ -122,7 +122,7 @@ func change(before, now registry.Status) (kind client.EventKind, text string, wr
 	name, node, was, is := now.Device.Name, nodeOf(now), before.Device.State, now.Device.State
 	switch isGateway := profile.IsGateway(now.Device.Hardware.Path); {
 	case isGateway && is == registry.StateAway && was != registry.StateAway:
-		cause := strings.TrimSuffix(now.Device.Detail, ", its session is held")
+		cause := strings.TrimSuffix(now.Device.Detail, registry.DetailHeld)
 		return client.EventUnplugged, fmt.Sprintf("%s on %s has lost its gateway: %s; check the gateway's power and network", name, node, cause), true
 	case isGateway && was == registry.StateAway && is != registry.StateAway && is != registry.StateFault:
 		return client.EventBack, fmt.Sprintf("%s on %s has its gateway again", name, node), false
@@ -142,7 +142,7 @@ func change(before, now registry.Status) (kind client.EventKind, text string, wr
 		return client.EventBack, fmt.Sprintf("%s on %s can be used again", name, node), false
 	case now.Device.Silent == "" && before.Device.Silent != "":
 		return client.EventBack, fmt.Sprintf("%s on %s is not silent any more", name, node), false
-	case !now.Device.User.IsZero() && !before.Device.User.IsZero() && now.Device.User != before.Device.User && !strings.HasPrefix(before.Device.Detail, "shared"):
+	case !now.Device.User.IsZero() && !before.Device.User.IsZero() && now.Device.User != before.Device.User && !strings.HasPrefix(before.Device.Detail, registry.DetailShared):
 		return client.EventTaken, fmt.Sprintf("%s took %s from %s", cmp.Or(now.UserName, now.Device.User.Short()), name, cmp.Or(before.UserName, before.Device.User.Short())), false
 	}
 	return "", "", false

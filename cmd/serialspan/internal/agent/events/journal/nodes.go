@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -114,7 +115,7 @@ func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool
 	b.reported = b.path
 	way := map[string]string{"direct": "directly", "kubespan": "through KubeSpan", "websocket": "through a WebSocket"}[b.path]
 	if way == "" {
-		way = "through " + strings.TrimPrefix(b.path, "via ")
+		way = "through " + cmp.Or(client.RelayOf(b.path), b.path)
 	}
 	return client.Event{Kind: client.EventPath, Node: n.Name, Text: n.Name + " is now reached " + way}, !first
 }
@@ -134,11 +135,11 @@ func together(events []client.Event) []client.Event {
 			e.Node = ""
 			what := map[client.EventKind]string{
 				client.EventJoined: "are online", client.EventBack: "are online again", client.EventRemoved: "were removed from the cluster",
-				client.EventStopped: "were stopped", client.EventLost: "do not answer any more; check the network of this host", client.EventPath: "are now reached another way",
+				client.EventStopped: "were stopped", client.EventLost: "do not answer any more", client.EventPath: "are now reached another way",
 			}[e.Kind]
 			e.Text = fmt.Sprintf("%d hosts %s: %s", len(many), what, few(many))
-			if state, do, ok := strings.Cut(what, "; "); ok {
-				e.Text = fmt.Sprintf("%d hosts %s: %s; %s", len(many), state, few(many), do)
+			if e.Kind == client.EventLost {
+				e.Text += "; check the network of this host"
 			}
 			all = append(all, e)
 		}
