@@ -327,7 +327,7 @@ func TestCannotStart(t *testing.T) {
 		{"UDP port taken", lab.Settings{"mesh": lab.Settings{"listen": status.Listen}}, []string{status.Listen, "already in use", "mesh.listen"}},
 		{"state directory taken", lab.Settings{"node": lab.Settings{"name": "solo", "state_dir": filepath.Join(running.dir, "state")}},
 			[]string{filepath.Join(running.dir, "state"), "another agent", "node.state_dir"}},
-		{"socket taken", lab.Settings{"control": lab.Settings{"socket": filepath.Join(running.dir, "agent.sock")}}, []string{"runs on this host already", "with the name " + status.Node}},
+		{"socket taken", lab.Settings{"control": lab.Settings{"socket": filepath.Join(running.dir, "agent.sock")}}, []string{"is already running on this host", "named " + status.Node}},
 		{"state directory is a file", lab.Settings{"node": lab.Settings{"name": "solo", "state_dir": running.config}}, []string{"state directory", running.config, "not a directory"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

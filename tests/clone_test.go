@@ -51,7 +51,7 @@ func TestClonedDisk(t *testing.T) {
 	says(shed, "a copy at "+network.Host("copy").Addr.String())
 	says(laptop, "a copy at "+network.Host("copy").Addr.String())
 
-	if out := clone.MustRun("separate"); !strings.Contains(out, "a member of its own now: shed-2") {
+	if out := clone.MustRun("separate"); !strings.Contains(out, "now a separate member: shed-2") {
 		t.Errorf("separate says %q", out)
 	}
 	waitPath(t, clone, "shed", "direct")

@@ -87,7 +87,7 @@ func TestDoctorPacketSize(t *testing.T) {
 	wrong, _ := doctorOn(t, cloud, sizes)
 	t.Logf("after %v: %+v", time.Since(began).Round(time.Millisecond), wrong)
 	endpoint := edge.Host().Addr.String() + ":51821"
-	wantOne(t, "cloud", wrong, "path to edge", "direct "+endpoint, "up to 1252 bytes", "more than 1280 bytes get lost", "update SerialSpan on edge", "here set the MTU", "to 1280")
+	wantOne(t, "cloud", wrong, "path to edge", "direct "+endpoint, "up to 1252 bytes", "more than 1280 bytes are silently dropped", "update SerialSpan on edge", "here set the MTU", "to 1280")
 	wrong, _ = doctorOn(t, edge, sizes)
 	wantOne(t, "edge", wrong, "path from cloud", "up to 1252 bytes", "on cloud set the MTU", "to 1280")
 

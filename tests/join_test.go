@@ -120,7 +120,7 @@ func TestJoinThroughPortForward(t *testing.T) {
 	join := "serialspan join --name garage " + invitation.FindString(shed.output("serialspan invite"))
 	for flags, want := range map[string]string{ // none of these may use up the token
 		"":                      "TOKEN --via HOST[:PORT]",
-		"--via home.test":       "no answer from 192.0.2.10:51821. Check the address and any port forward",
+		"--via home.test":       "no response from 192.0.2.10:51821. Check the address and any port forward",
 		"--via hoem.test:40000": "check the name",
 		"--via home.test:70000": "--via needs HOST[:PORT]",
 	} {

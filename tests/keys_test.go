@@ -104,7 +104,7 @@ func TestRotateAndRemove(t *testing.T) {
 		default:
 		}
 	}
-	for _, line := range []string{"the members get key 2", "edge has it", "consumer has it", "shed does not have it: away", "key 2 is in use on 3 members"} {
+	for _, line := range []string{"distributing key 2 to the members", "edge has it", "consumer has it", "shed does not have it: away", "key 2 is in use on 3 members"} {
 		if !strings.Contains(out, line) {
 			t.Errorf("secret rotate does not say %q:\n%s", line, out)
 		}
@@ -157,7 +157,7 @@ func TestRotateAndRemove(t *testing.T) {
 	if out := shed.MustRun("nodes"); !strings.Contains(out, "removed") {
 		t.Errorf("nodes does not show the removed one:\n%s", out)
 	}
-	if out := third.MustRun("secret", "rotate", "--drop-old"); !strings.Contains(out, "key 3 is in use on 3 members; a member that was away can join with key 3 or") {
+	if out := third.MustRun("secret", "rotate", "--drop-old"); !strings.Contains(out, "key 3 is in use on 3 members; offline members can rejoin with key 3 or") {
 		t.Errorf("secret rotate --drop-old says:\n%s", out)
 	}
 	if out := third.MustRun("status", "--verbose"); !strings.Contains(out, "3 in use") {

@@ -135,7 +135,7 @@ func TestNATDirect(t *testing.T) {
 	t.Logf("direct through two NATs after %v with a session", took)
 	exchange(t, stream, time.Second, 0, nil)
 	_, hints := doctorOn(t, s.consumer, router)
-	wantOne(t, "consumer", hints, "router of this host", "to the same one for all", s.hosts["consumer"].Outside.String()+":51821")
+	wantOne(t, "consumer", hints, "router of this host", "the same mapping for all", s.hosts["consumer"].Outside.String()+":51821")
 }
 
 // Both routers take another port for each destination: a third member relays,
@@ -145,7 +145,7 @@ func TestNATRelay(t *testing.T) {
 	stream := s.open(t)
 	exchange(t, stream, time.Second, 0, nil)
 	_, hints := doctorOn(t, s.consumer, router)
-	wantOne(t, "consumer", hints, "router of this host", "to a different one for each member", "cloud sees it at "+s.hosts["consumer"].Outside.String())
+	wantOne(t, "consumer", hints, "router of this host", "a different mapping for each member", "cloud sees it at "+s.hosts["consumer"].Outside.String())
 	before := s.path(t)
 	relay := map[string]*lab.Agent{"via cloud": s.cloud, "via spare": s.spare}[before]
 	if relay == nil {

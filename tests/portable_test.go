@@ -90,7 +90,7 @@ func portableOwner(t *testing.T, program string) {
 		}
 		return err
 	})
-	wantRefusal(t, owner, "only a host with Linux can replug a stick; turn it off and on by hand", "replug", "meter")
+	wantRefusal(t, owner, "only a host with Linux can replug a stick; power-cycle it manually", "replug", "meter")
 }
 
 // portableConsumer finds its owner by multicast, serves pyserial, and is found by mDNS.
@@ -116,7 +116,7 @@ func portableConsumer(t *testing.T, program string) {
 	consumer.WaitControl()
 	consumer.WaitDevice("esp")
 	again, err := exec.Command(program, "--socket", consumer.Socket(), "attach", "esp").CombinedOutput()
-	if err != nil || !strings.HasPrefix(string(again), said) || !strings.Contains(string(again), "Every user of this host can reach it") {
+	if err != nil || !strings.HasPrefix(string(again), said) || !strings.Contains(string(again), "Any user on this host can connect to it") {
 		t.Errorf("after a restart attach says %q, %v; want %q and who can reach it", again, err, said)
 	}
 	if out, err := consumer.Host().Command(t.Context(), scenePython, "clients/pyserial.py", url[1]+"?timeout=30", "1000", "115200", "460800").CombinedOutput(); err != nil {
@@ -127,7 +127,7 @@ func portableConsumer(t *testing.T, program string) {
 	wantRefusal(t, consumer, "a PTY needs Linux; attach it by rfc2217", "attach", "esp", "--pty", path)
 	wantRefusal(t, consumer, "a virtual USB stick needs Linux; attach it by rfc2217", "attach", "esp", "--usb")
 	wantRefusal(t, consumer, "a UNIX socket needs Linux; attach it by tcp", "attach", "esp", "--unix", path)
-	wantRefusal(t, consumer, "a mode and a group need a PTY", "attach", "esp", "--mode", "0600")
+	wantRefusal(t, consumer, "mode and group apply only to a PTY", "attach", "esp", "--mode", "0600")
 	wantRefusal(t, consumer, `run "serialspan attach esp"`, "run", "esp", "--", "true")
 	wantRefusal(t, consumer, "use an adapter that switches by itself", "signal", "bus", "dtr=on")
 	wait.For(t, "the refused settings in status", func() error {

@@ -188,7 +188,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 	w.refuses(t, "publish COM6", "no such serial port")
 	w.says(t, "publish com5 --name meter", "COM5")
 	w.sees(t, "meter", client.DeviceAvailable)
-	w.says(t, "devices", "known only by the COM number, for lack of a unique serial number: meter")
+	w.says(t, "devices", "identified only by COM number (no unique serial number): meter")
 	w.linux.MustRun("attach", "meter", "--rfc2217", "127.0.0.1:7000")
 	program := lab.Run(t, w.network.Host("linux"), pythonWithSerial(t), "-c", pyserialSteps, "rfc2217://127.0.0.1:7000")
 	wait.For(t, "pyserial to finish", func() error {
@@ -291,7 +291,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 }
 
 func (w windowsLab) linuxStick(t *testing.T) {
-	url := regexp.MustCompile(`rfc2217://127\.0\.0\.1:\d+`).FindString(w.says(t, "attach esp", "rfc2217://127.0.0.1:", "Every user of this host can reach it"))
+	url := regexp.MustCompile(`rfc2217://127\.0\.0\.1:\d+`).FindString(w.says(t, "attach esp", "rfc2217://127.0.0.1:", "Any user on this host can connect to it"))
 	program := lab.Run(t, w.network.Host("desk"), pythonWithSerial(t), "-c", `import serial, sys
 s = serial.serial_for_url(sys.argv[1] + "?timeout=30", 921600, timeout=60)
 s.write(b"question")
@@ -401,7 +401,7 @@ func (w windowsLab) commands(t *testing.T) {
 	w.says(t, "attachments")
 	w.says(t, "sessions")
 	w.refuses(t, "agent --set control.mode=0666", "has no effect on Windows")
-	w.awaits(t, "agent", "runs on this host already") // it says so only if the first agent answers within 1 s
+	w.awaits(t, "agent", "is already running on this host") // it says so only if the first agent answers within 1 s
 	w.refuses(t, `agent --set devices.rules=[{"match":{"manufacturer":"acme"}}]`, "match.manufacturer: is never known on this system")
 	w.refuses(t, "agent --socket other --set mesh.listen=:0", "another agent is using it")
 	page := w.dial(t, "desk", "127.0.0.1:9646")
@@ -455,9 +455,9 @@ func (w windowsLab) service(t *testing.T) {
 		t.Fatal(err)
 	}
 	sc("start", client.DeviceAvailable)
-	w.says(t, "service install", "the service runs") // an update
+	w.says(t, "service install", "the service is running") // an update
 	w.sees(t, "meter", client.DeviceAvailable)
-	w.says(t, "separate --force --name study", "a member of its own now: study") // a restart within the process
+	w.says(t, "separate --force --name study", "now a separate member: study") // a restart within the process
 	w.awaits(t, "devices", `esp +linux .*available`)
 	w.says(t, "service uninstall", "removed the service")
 	w.refuses(t, "status", `start it with "serialspan agent"`)

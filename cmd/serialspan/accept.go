@@ -14,17 +14,15 @@ import (
 func (a *app) acceptCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "accept NAME[@NODE]",
-		Short: "Use another stick for a name that this host knows",
-		Long: "accept lets this host use another stick for a name.\n\n" +
-			"A host remembers which stick it opened by a name, and on which owner. If the owner gives the name to " +
-			"another stick, or the stick moves to another owner, the host uses the name as before. If both are new, " +
-			"it could be any device. Then the host waits until you run accept.\n\n" +
-			"With --board, accept says that this host's disk was moved into a replacement board. Until then, the " +
-			"host publishes only the sticks that it knows by a unique serial number. After you have restored a backup on " +
-			"another or an unknown board, the host has a new identity. Then accept --board takes that of the backup back, " +
-			"and restarts the agent.",
+		Short: "Accept a different stick under a known device name",
+		Long: "accept lets this host use a different stick under a name it already knows.\n\n" +
+			"For each name it opens, a host remembers the stick and the host that owns it. If only one of the two changes, the " +
+			"name keeps working. If both change, it could be an unrelated device, so the host waits until you run accept.\n\n" +
+			"Use --board to confirm that you moved this host's disk to replacement hardware. Until you do, the host publishes only " +
+			"the sticks it recognises by a unique serial number. Restoring a backup on different or unknown hardware gives the " +
+			"host a new identity. In that case, accept --board restores the identity from the backup and restarts the agent.",
 	}
-	board := c.Flags().Bool("board", false, "accept the board that this host runs on; without a NAME")
+	board := c.Flags().Bool("board", false, "accept the hardware this host is running on; takes no NAME")
 	c.Args = func(c *cobra.Command, args []string) error {
 		if *board {
 			return cobra.NoArgs(c, args)
@@ -63,11 +61,11 @@ func (a *app) acceptBoard(ctx context.Context, asJSON bool) error {
 		return a.printJSON(answer)
 	case !answer.StoodIn.IsZero():
 		fmt.Fprintf(a.out, "this host is the member %s (%s) again\n", naming.Printable(now.Node), now.ID)
-		a.note("remove the member that stood in for it: serialspan nodes remove %s", answer.StoodIn)
+		a.note("remove the temporary member: serialspan nodes remove %s", answer.StoodIn)
 	case answer.Changed:
 		fmt.Fprintln(a.out, "accepted this board; all devices are published again")
 	default:
-		fmt.Fprintln(a.out, "nothing to accept: no other board is recorded")
+		fmt.Fprintln(a.out, "nothing to accept: no hardware change was detected")
 	}
 	return nil
 }

@@ -32,10 +32,10 @@ import (
 func (a *app) agentCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "agent",
-		Short: "Run the agent of this host",
-		Long: "agent runs until it gets SIGINT or SIGTERM. It watches the configuration file, and applies new rules and " +
-			"attachments without a restart. If another change needs a restart, \"serialspan status\" says so. An agent " +
-			"that runs as a service also reads the file when it gets SIGHUP.",
+		Short: "Run the agent on this host",
+		Long: "agent runs until it receives SIGINT or SIGTERM. It watches the configuration file and applies new rules and " +
+			"attachments without a restart. \"serialspan status\" reports any change that needs a restart. When running as a " +
+			"service, the agent also reloads the file on SIGHUP.",
 		Args: cobra.NoArgs,
 	}
 	set := setFlag(c)
@@ -61,7 +61,7 @@ func (a *app) agentCommand() *cobra.Command {
 		}
 		manager, managerErr := servicemanager.FromEnvironment()
 		if managerErr != nil {
-			logger.Warn("service manager is not understood", "err", managerErr)
+			logger.Warn("cannot use the service manager", "err", managerErr)
 		}
 		if err := otherAgent(c.Context(), config.Control.Socket); err != nil {
 			return err
@@ -74,7 +74,7 @@ func (a *app) agentCommand() *cobra.Command {
 		})
 		if errors.Is(err, system.AddressInUse) {
 			if holder := doctor.PortHolder(config.Mesh.Listen); holder != "" {
-				err = fmt.Errorf("%w; now it is %s", err, holder)
+				err = fmt.Errorf("%w; it is currently %s", err, holder)
 			}
 		}
 		if err != nil {
@@ -107,8 +107,8 @@ func otherAgent(ctx context.Context, socket string) error {
 	if err != nil {
 		return nil
 	}
-	return client.Errorf(client.Exists, "\"serialspan status\" shows its state; it reads a changed configuration itself",
-		"start agent: an agent runs on this host already, with the name %s, since %s", other.Node, output.Since(time.Duration(other.Uptime)))
+	return client.Errorf(client.Exists, "check it with \"serialspan status\" (configuration changes are reloaded automatically)",
+		"start agent: an agent named %s is already running on this host (uptime %s)", other.Node, output.Since(time.Duration(other.Uptime)))
 }
 
 // govern runs the agent together with the governor, which limits its threads.
@@ -128,7 +128,7 @@ func (a *app) settings(set []string) ([]configs.Setting, error) {
 		key, value, ok := strings.Cut(text, "=")
 		if !ok {
 			shown, _ := configs.HideSecrets(text)
-			return nil, wrongUsage("set %q: write --set KEY=VALUE", shown)
+			return nil, wrongUsage("set %q: use --set KEY=VALUE", shown)
 		}
 		all = append(all, configs.Setting{Source: "flag --set", Key: key, Value: value})
 	}

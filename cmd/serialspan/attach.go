@@ -18,10 +18,10 @@ import (
 func (a *app) attachCommand() *cobra.Command {
 	var spec client.AttachmentSpec
 	c := &cobra.Command{
-		Short: "Give a device to applications on this host, as a PTY, USB tty, TCP port or UNIX socket",
+		Short: "Make a device available on this host as a PTY, USB tty, TCP port or UNIX socket",
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) == 2 && spec.USB.Link == client.UsualLink && strings.Contains(args[1], "/") {
-				return wrongUsage("attach %q: write the link of --usb with =, as in --usb=%s", args[0], naming.ShellWord(args[1]))
+				return wrongUsage("attach %q: --usb needs = before its path, as in --usb=%s", args[0], naming.ShellWord(args[1]))
 			}
 			return oneArg("NAME, NAME@NODE or LABEL=VALUE,...")(c, args)
 		},
@@ -38,23 +38,23 @@ func (a *app) attachCommand() *cobra.Command {
 		places = append(places, "--"+name+value)
 	}
 	c.Use = "attach NAME[@NODE] [" + strings.Join(places, " | ") + "]"
-	c.Long = "attach gives a device to the applications of this host, now and after each restart. Without --pty, --usb, --tcp, " +
-		"--rfc2217, --unix or --modbus it makes a PTY, and a link to it in the first folder of control.link_dirs. The group that " +
-		"may use the serial ports of this host, such as dialout, may use it too. On Windows and macOS it makes an RFC 2217 " +
-		"port on 127.0.0.1 instead, and prints its URL. Run attach again to change its options; a flag with an empty value, " +
-		"or --read-only=false, drops one, except --from and --mode. After a rename of the device, run attach with the new name and the old path or address."
+	c.Long = "attach makes a device available to applications on this host. The attachment persists across restarts.\n\n" +
+		"By default, it creates a PTY and a link to it in the first directory of control.link_dirs. Members of this host's serial port " +
+		"group, such as dialout, can use it. On Windows and macOS, it opens an RFC 2217 port on 127.0.0.1 instead and prints the URL.\n\n" +
+		"Run attach again to change options. To clear one (except --from and --mode), pass an empty value, or --read-only=false. If the " +
+		"device is renamed, run attach with the new name and the old path or address."
 	var file client.File
-	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the group of serial ports, such as dialout)")
-	flags.StringVar(&file.Group, "group", "", "group of PATH, `name` or number")
+	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the serial port group, such as dialout)")
+	flags.StringVar(&file.Group, "group", "", "group that owns PATH, by `name` or number")
 	optionFlags(c, &spec)
-	from := flags.StringSlice("from", nil, "only these IP `addresses` and prefixes may connect, such as 192.168.1.0/24,10.0.0.7 (default: all)")
-	take := flags.Bool("take", false, "take the device from whoever uses it now")
+	from := flags.StringSlice("from", nil, "accept clients only from these IP `addresses` and prefixes, such as 192.168.1.0/24,10.0.0.7 (default: all)")
+	take := flags.Bool("take", false, "take the device from its current user")
 	asJSON := jsonFlag(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		spec = spec.Canonical()
 		spec.Device, spec.Take = args[0], takeOf(*take)
 		if spec.From = client.Sources(strings.Join(*from, ",")); spec.From == "" && flags.Changed("from") {
-			return wrongUsage("attach %q: --from is empty; name the addresses that may connect, or leave it out; to allow all again, detach first", args[0])
+			return wrongUsage("attach %q: --from is empty; list the addresses that may connect, or omit the flag; to allow all addresses again, detach first", args[0])
 		}
 		usual := !spec.HasPlace() // then the agent chooses the place
 		if err := applyFileFlags(&spec, file); err != nil {
@@ -68,7 +68,7 @@ func (a *app) attachCommand() *cobra.Command {
 			return err
 		}
 		if spec.Ephemeral && (attachment.Origin == client.OriginCommand || attachment.Origin == client.OriginFile) {
-			defer a.note("--ephemeral has no effect, since this attachment exists already and is kept over restarts; to remove it: serialspan detach %s", naming.ShellWord(attachment.Where))
+			defer a.note("--ephemeral has no effect because this attachment already exists and is persistent; to remove it: serialspan detach %s", naming.ShellWord(attachment.Where))
 		}
 		found, missing := a.client().Resolve(c.Context(), args[0])
 		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); missing == nil && text != "" {
@@ -81,7 +81,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if attachment.Error != "" {
 			a.note("%s", attachment.Error)
 		} else if missing != nil {
-			a.note("%v; the attachment waits for it. To remove the attachment: serialspan detach %s", missing, naming.ShellWord(attachment.Where))
+			a.note("%v; the attachment will wait for it. To remove the attachment: serialspan detach %s", missing, naming.ShellWord(attachment.Where))
 		}
 		return nil
 	}
@@ -130,7 +130,7 @@ func attachAsSaid(c *cobra.Command, agent *client.Client, spec client.Attachment
 func (a *app) printAttached(at client.Attachment, usual bool, missing error) {
 	if usual && at.Kind == client.KindRFC2217 {
 		fmt.Fprintf(a.out, "attached %s at rfc2217://%s\n", naming.Printable(at.Device), naming.Printable(at.Where))
-		a.note("give that URL to your program as its serial port. Every user of this host can reach it")
+		a.note("use this URL as the serial port in your program. Any user on this host can connect to it")
 		return
 	}
 	fmt.Fprintf(a.out, "attached %s at %s\n", naming.Printable(at.Device), naming.Printable(at.Where))
@@ -142,14 +142,14 @@ func (a *app) printAttached(at client.Attachment, usual bool, missing error) {
 // optionFlags adds the flags that each set one field of spec.
 func optionFlags(c *cobra.Command, spec *client.AttachmentSpec) {
 	flags := c.Flags()
-	flags.BoolVar(&spec.Expose, "expose", false, "allow an address that other hosts can reach")
-	flags.TextVar(&spec.Line, "line", line.Settings{}, "line `settings` at the start, such as 9600e71; the data bits and parity of a PTY stay as set here")
-	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client; kick: it replaces the first client (default); refuse: it is disconnected; wait: it waits until the first one leaves; share: all clients use the device together")
-	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("with --busy share or --modbus: the greatest `number` of clients (default: %d)", client.DefaultMaxClients))
-	flags.BoolVar(&spec.ReadOnly, "read-only", false, "discard what applications write and set, and take the device from nobody")
-	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "hand a reply over in one piece, after this `time` of silence, such as 5ms")
-	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0), "for a Modbus bus: drop an answer after this `time`, a little below the program's timeout (default: 900ms for RTU without a PTY, else by the bus)")
-	flags.StringVar((*string)(&spec.Assist), "assist", "", "answer the program on this host, so that short outages do no harm; `protocol` is zwave or zigbee")
+	flags.BoolVar(&spec.Expose, "expose", false, "allow listening on an address that other hosts can reach")
+	flags.TextVar(&spec.Line, "line", line.Settings{}, "initial baud rate and line `settings`, such as 9600e71 (9600 baud, even parity, 7 data bits, 1 stop bit); a PTY keeps these data bits and parity")
+	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client: kick (replace the first; default), refuse (disconnect it), wait (until the first leaves) or share (serve all clients)")
+	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("maximum `number` of clients with --busy share or --modbus (default: %d)", client.DefaultMaxClients))
+	flags.BoolVar(&spec.ReadOnly, "read-only", false, "ignore writes and settings from applications, and never take the device from another user")
+	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "deliver each response in one piece once the device has been idle for this `time`, such as 5ms")
+	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0), "drop Modbus responses that take longer than this `time`; set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
+	flags.StringVar((*string)(&spec.Assist), "assist", "", "acknowledge the program's frames locally to ride out short outages; `protocol` is zwave or zigbee")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 }
 

@@ -11,7 +11,7 @@ import (
 
 func (a *app) attachmentsCommand() *cobra.Command {
 	return listing[client.AttachmentsAnswer]{
-		use: "attachments", short: "List the devices that are attached to this host", list: client.ListAttachments,
+		use: "attachments", short: "List the devices attached to this host", list: client.ListAttachments,
 		get: func(ctx context.Context, c *client.Client) (client.AttachmentsAnswer, error) {
 			attachments, err := c.Attachments(ctx)
 			return client.AttachmentsAnswer{API: client.Version, Attachments: attachments}, err

@@ -15,11 +15,10 @@ import (
 func (a *app) bugreportCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "bugreport [FILE]",
-		Short: "Write an archive for a bug report, without secrets",
-		Long: "bugreport writes a .tar.gz with the status of the agent, the findings of doctor, the configuration and " +
-			"the log of the service. It leaves out secrets, invitation tokens, passwords and public addresses, and never has " +
-			"bytes of devices. It does have the names of hosts and devices, and the serial numbers of sticks: look " +
-			"through it before you publish it.",
+		Short: "Create an archive for a bug report, with secrets removed",
+		Long: "bugreport creates a .tar.gz containing the agent's status, the output of doctor, the configuration and the service " +
+			"log. It omits secrets, invitation tokens, passwords, public addresses and all serial data. It does include host " +
+			"names, device names and serial numbers, so review it before sharing it.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			path := "serialspan-bugreport-" + time.Now().Format("20060102-150405") + ".tar.gz"
@@ -40,7 +39,7 @@ func (a *app) bugreportCommand() *cobra.Command {
 			}
 			p := output.NewPage(a.out)
 			p.Say("wrote %s", path)
-			p.Say("Secrets and public addresses are taken out. Names of hosts and devices stay, and serial numbers of sticks: look through it before you publish it.")
+			p.Say("Secrets and public addresses were removed. The archive includes host names, device names and serial numbers, so review it before sharing it.")
 			return p.Write(a.out, a.err)
 		},
 	}

@@ -30,14 +30,14 @@ func (a *app) configCommand() *cobra.Command {
 func (a *app) configCheckCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "check",
-		Short: "Check the configuration with its profiles and secret",
-		Long: "check reads the file, the environment, the profiles and the cluster secret as the agent does, and lists the mistakes, one in each line. " +
-			"It warns if the histories of the rules need more memory than the service has. " +
-			"It needs no agent, writes nothing, and exits with 0 or 1. It does not look for devices or free ports.",
+		Short: "Check the configuration, profiles and cluster secret",
+		Long: "check loads the configuration file, environment, profiles and cluster secret just as the agent does, and prints one error " +
+			"per line. It warns if the configured histories exceed the service's memory limit. It works without an agent, changes " +
+			"nothing, and exits with 0 if the configuration is valid or 1 if not. It does not check that devices exist or ports are free.",
 		Args: cobra.NoArgs,
 	}
 	load := a.configLoader(c)
-	skipFiles := c.Flags().Bool("skip-files", false, "do not read the cluster secret, token files or devices.profiles_dir, as when checking another host's configuration")
+	skipFiles := c.Flags().Bool("skip-files", false, "skip the cluster secret, token files and devices.profiles_dir; useful for checking another host's configuration")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		config, err := load()
 		if err == nil && *skipFiles {
@@ -84,14 +84,14 @@ func dropProfilesDir(devices *configs.Devices) {
 func (a *app) configShowCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "show",
-		Short: "Print the configuration with its defaults, without secrets",
-		Long: "show prints what the defaults, the file and the environment give together, in canonical form and in the shape of " +
-			"the file. It hides esphome.key. It needs no agent. \"serialspan status\" says if a running agent has not applied it yet, and " +
-			"\"serialspan ports\" and \"serialspan attachments\" list what was made by command.",
+		Short: "Print the effective configuration, without secrets",
+		Long: "show merges the defaults, configuration file and environment, and prints the result as a normalised configuration " +
+			"file with esphome.key hidden. It works without an agent. \"serialspan status\" reports changes that the running agent " +
+			"has not applied yet. \"serialspan ports\" and \"serialspan attachments\" list what was added from the command line.",
 		Args: cobra.NoArgs,
 	}
 	load := a.configLoader(c)
-	asJSON := c.Flags().Bool("json", false, "print JSON, in the shape of the file")
+	asJSON := c.Flags().Bool("json", false, "print JSON with the same structure as the file")
 	c.RunE = func(*cobra.Command, []string) error {
 		config, err := load()
 		if err != nil {
@@ -124,5 +124,5 @@ func (a *app) configLoader(c *cobra.Command) func() (configs.Config, error) {
 
 // setFlag adds --set.
 func setFlag(c *cobra.Command) *[]string {
-	return c.Flags().StringArray("set", nil, "set a key of the configuration, over the file and the environment: `KEY=VALUE`; may be repeated")
+	return c.Flags().StringArray("set", nil, "set a configuration key as `KEY=VALUE`, overriding the file and the environment; can be repeated")
 }

@@ -35,7 +35,7 @@ func TestConsoleWaitsAtItsStart(t *testing.T) {
 	d := sit(t, agent)
 	d.sees("*** device \"stick\" is away: it is unplugged from host garage; waiting for it, and discarding what you type\r\n")
 	d.types("reboot\r\x01\x1c")
-	d.sees("*** the device is away, so nothing was done")
+	d.sees("*** the device is unavailable, so nothing was done")
 	agent.Refuse(nil)
 	d.sees("*** connected to stick")
 	d.sees("115200n81; 7 B that you typed did not reach it\r\n")
@@ -147,7 +147,7 @@ func TestConsoleLog(t *testing.T) {
 	d = sit(t, agent, "--log", path, "--timestamps", "--take") // the owner may not have ended the last session yet
 	d.types("one\r\ntwo")
 	d.sees("two")
-	if !regexp.MustCompile(`helps\r\n\[\d\d:\d\d:\d\d\.\d{3}\] one\r\n\[[\d:.]+\] two$`).Match(d.all) {
+	if !regexp.MustCompile(`shows help\r\n\[\d\d:\d\d:\d\d\.\d{3}\] one\r\n\[[\d:.]+\] two$`).Match(d.all) {
 		t.Errorf("the screen has %q", d.all)
 	}
 	agent.Opened()[0].Lose()
@@ -172,7 +172,7 @@ func TestConsoleLogFails(t *testing.T) {
 		return host
 	}}
 	r := command(t, "", "console", "stick", "--log", t.TempDir(), "--socket", serve(t, agent))
-	if r.code != 1 || !strings.Contains(r.err, "is a directory; give --log a file") || len(agent.Opened()) > 0 {
+	if r.code != 1 || !strings.Contains(r.err, "is a directory; pass a writable file to --log") || len(agent.Opened()) > 0 {
 		t.Errorf("%+v, and %d opens", r, len(agent.Opened()))
 	}
 	d := sit(t, agent, "--log", "/dev/full")
@@ -297,7 +297,7 @@ func TestConsolePipeWithPauses(t *testing.T) {
 
 func TestConsoleEscape(t *testing.T) {
 	d := sit(t, &controltest.Agent{}, "--escape", "ctrl-t")
-	if !strings.Contains(string(d.all), "Ctrl-T Ctrl-X quits, Ctrl-T Ctrl-H helps") {
+	if !strings.Contains(string(d.all), "Ctrl-T Ctrl-X quits, Ctrl-T Ctrl-H shows help") {
 		t.Errorf("the screen has %q", d.all)
 	}
 	for _, step := range []struct{ keys, says string }{

@@ -52,7 +52,7 @@ func sit(t *testing.T, agent *controltest.Agent, args ...string) *desk {
 		d.ended <- a.run(ctx, append([]string{"console", "stick", "--socket", socket}, args...))
 		_ = d.person.SetReadDeadline(time.Now().Add(time.Second)) // for the last output
 	}()
-	d.sees("helps\r\n")
+	d.sees("shows help\r\n")
 	return d
 }
 

@@ -13,8 +13,8 @@ func (a *app) detachCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "detach PATH|ADDRESS|NAME|ID",
 		Short: "Remove an attachment by its link, address, device or ID",
-		Long: "detach removes an attachment. If \"serialspan attach\" made it, it is gone for good. If it is in the " +
-			"configuration file, it comes back when its entry there changes or the agent restarts.",
+		Long: "detach removes an attachment. Attachments created with \"serialspan attach\" are removed permanently. Those defined " +
+			"in the configuration file return when their entry changes or the agent restarts.",
 		Args: oneArg("the link, address, device or ID of an attachment"),
 	}
 	asJSON := jsonFlag(c)
@@ -28,7 +28,7 @@ func (a *app) detachCommand() *cobra.Command {
 		}
 		fmt.Fprintf(a.out, "detached %s from %s\n", naming.Printable(attachment.Device), naming.Printable(attachment.Where))
 		if attachment.Origin == client.OriginFile {
-			a.note("it is also in the configuration file: remove it there, or it comes back when the agent restarts")
+			a.note("it is also in the configuration file: remove it there, or it will return when the agent restarts")
 		}
 		return nil
 	}

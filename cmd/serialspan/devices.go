@@ -11,7 +11,7 @@ import (
 
 func (a *app) devicesCommand() *cobra.Command {
 	return listing[client.DevicesAnswer]{
-		use: "devices", short: "List the serial devices of the cluster", list: client.ListDevices, aliases: []string{"ls"},
+		use: "devices", short: "List the serial devices in the cluster", list: client.ListDevices, aliases: []string{"ls"},
 		get: func(ctx context.Context, c *client.Client) (client.DevicesAnswer, error) {
 			return c.DevicesAnswer(ctx)
 		},

@@ -18,7 +18,7 @@ func TestDevicesNotPublished(t *testing.T) {
 		{Candidate: profile.Candidate{Path: "/dev/ttyS1", Skip: "no hardware"}, Why: "there is no hardware behind it"},
 	}}
 	r := command(t, "", "devices", "--socket", serve(t, agent))
-	for _, want := range []string{"not published on this host: /dev/ttyUSB0; ", "published by command on this host: door; "} {
+	for _, want := range []string{"not published on this host: /dev/ttyUSB0; ", "published from the command line on this host: door; "} {
 		if r.code != 0 || !strings.Contains(r.err, want) {
 			t.Errorf("want %q in\n%s%s", want, r.out, r.err)
 		}

@@ -14,11 +14,11 @@ import (
 func (a *app) doctorCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Find out what is wrong on this host, and what to do",
-		Long: "doctor checks the configuration, this host, its agent and the paths to other members. For each finding " +
-			"it prints the evidence, and what to do. A finding marked as hint is good to know, but nothing is wrong. " +
-			"doctor sends each member some datagrams of full size. If these get lost, it takes some seconds.\n\n" +
-			"Exit codes: 0 nothing is wrong, 1 something is.",
+		Short: "Diagnose problems on this host and suggest fixes",
+		Long: "doctor checks the configuration, this host, its agent and the network paths to other members. It prints the evidence " +
+			"and a suggested fix for each finding. Findings marked \"hint\" are for information only. doctor sends a few full-size " +
+			"datagrams to each member, which takes several seconds if they are lost.\n\n" +
+			"Exit codes: 0 no problems, 1 problems found.",
 		Args: cobra.NoArgs,
 	}
 	asJSON := jsonFlag(c)
@@ -41,7 +41,7 @@ func (a *app) doctorCommand() *cobra.Command {
 		if wrong == 0 || err != nil {
 			return err
 		}
-		return fmt.Errorf("doctor: %d wrong", wrong)
+		return fmt.Errorf("doctor: problems found: %d", wrong)
 	}
 	return c
 }

@@ -14,13 +14,13 @@ import (
 func (a *app) esphomeCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "esphome",
-		Short: "Show what to enter in Home Assistant, Z-Wave JS and ZHA",
-		Long: "esphome lists the devices that this host offers to Home Assistant, with their addresses and the key. " +
-			"Home Assistant sees each of them as an ESPHome device. esphome.devices in the configuration says which " +
-			"devices these are. With --json it also prints the entities and announcements (mDNS) of each device.",
+		Short: "Show connection details for Home Assistant, Z-Wave JS and ZHA",
+		Long: "esphome lists the devices this host offers to Home Assistant, with their addresses and the encryption key. Each " +
+			"appears in Home Assistant as an ESPHome device. Choose the devices with esphome.devices in the configuration. With " +
+			"--json, the output also includes each device's entities and mDNS announcements.",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return wrongUsage("esphome takes no device; to offer %s, write it into the configuration: esphome: {devices: [%s]}", args[0], yamlWord(args[0]))
+				return wrongUsage("esphome takes no arguments; to offer %s, add it to the configuration: esphome: {devices: [%s]}", args[0], yamlWord(args[0]))
 			}
 			return nil
 		},

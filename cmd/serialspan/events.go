@@ -17,13 +17,13 @@ func (a *app) eventsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "events [NAME[@NODE]]",
 		Short: "Show what happened to programs, devices and hosts",
-		Long: "events shows what the agent of this host has seen, also before its last start: outages, hang-ups, takeovers, " +
-			"lost bytes, problems, and hosts and devices that came and went. With NAME it shows what this host and " +
-			"the device's host have seen of that device, in one list. All times are on the clock of this host.",
+		Long: "events shows this host's event log, which persists across restarts: outages, hang-ups, takeovers, data loss, " +
+			"problems, and hosts and devices appearing or disappearing. With NAME, it merges the events for that device from this " +
+			"host and the device's host. All times use this host's clock.",
 		Args: cobra.MaximumNArgs(1),
 	}
 	asJSON := jsonFlag(c)
-	follow := c.Flags().BoolP("follow", "f", false, "then show what this host sees from now on, until Ctrl-C; with --json one object per line")
+	follow := c.Flags().BoolP("follow", "f", false, "keep printing this host's new events until Ctrl-C; with --json, one object per line")
 	var ago view.SinceFlag
 	c.Flags().Var(&ago, "since", view.SinceUsage)
 	c.RunE = func(c *cobra.Command, args []string) error {
@@ -41,7 +41,7 @@ func (a *app) eventsCommand() *cobra.Command {
 				return a.printJSON(answer)
 			}
 			if len(answer.Events) == 0 && answer.Note == "" {
-				answer.Note = "no event is known of that time"
+				answer.Note = "no events in that period"
 			}
 			return a.printEvents(answer)
 		}
@@ -49,7 +49,7 @@ func (a *app) eventsCommand() *cobra.Command {
 			var answer client.EventsAnswer
 			err := json.Unmarshal(line, &answer)
 			if err != nil {
-				return fmt.Errorf("read answer of the agent: %w", err)
+				return fmt.Errorf("read agent response: %w", err)
 			}
 			if ago > 0 { // only the first answer has old events
 				answer.Events, ago = eventsSince(answer.Events, ago), 0

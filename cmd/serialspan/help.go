@@ -35,7 +35,7 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 		p.Entry(0, "", "", c.CommandPath()+" COMMAND")
 	}
 	if len(c.Aliases) > 0 {
-		p.Entry(0, "", "", "or shorter: "+strings.Join(c.Aliases, ", "))
+		p.Entry(0, "", "", "aliases: "+strings.Join(c.Aliases, ", "))
 	}
 	if c.HasExample() {
 		fmt.Fprintf(&p.Out, "\nExamples\n%s\n", c.Example)
@@ -49,10 +49,10 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 	addFlags(p, "Options", c.LocalFlags().FlagUsages())
 	if c.HasParent() {
 		fmt.Fprintln(&p.Out)
-		p.Say("--config and --socket choose the agent, as \"%s --help\" explains.", c.Root().Name())
+		p.Say("Use --config or --socket to select the agent; see \"%s --help\".", c.Root().Name())
 	} else {
 		fmt.Fprintln(&p.Out)
-		p.Say("\"%s COMMAND --help\" explains a command.", c.Name())
+		p.Say("Run \"%s COMMAND --help\" for more about a command.", c.Name())
 	}
 	_ = p.Write(a.out, a.err)
 }
@@ -115,8 +115,8 @@ func addFlags(p *output.Page, title, usages string) {
 // else those with similar names. It returns other errors as they are.
 func withMeantCommand(err error) error {
 	const (
-		events  = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" has the log of the service`
-		repairs = `the page "Repairs" of the manual says how to take a host out of its cluster, and how to remove SerialSpan`
+		events  = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" collects the service log`
+		repairs = `see "Repairs" in the manual for how to leave a cluster or uninstall SerialSpan`
 	)
 	steps := map[string]string{
 		"log": events, "logs": events, "leave": repairs, "uninstall": repairs,

@@ -35,3 +35,12 @@ func TestHelp(t *testing.T) {
 	}
 	check(root)
 }
+
+// People search the help for "baud", not for "line".
+func TestLineFlagMentionsBaud(t *testing.T) {
+	for _, c := range new(app).root().Commands() {
+		if f := c.Flags().Lookup("line"); f != nil && !strings.Contains(f.Usage, "baud") {
+			t.Errorf("%s --line: %s", c.Name(), f.Usage)
+		}
+	}
+}

@@ -15,21 +15,21 @@ func (a *app) historyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "history NAME[@NODE]",
 		Short: "Show what a device sent and received earlier",
-		Long: "history prints what a device sent (<) and received (>), with the times on the clock of this host, and " +
-			"marks where bytes are missing. The host of the device keeps this in memory after \"serialspan publish NAME --history 1MB\" " +
-			"there, or with \"history: 1MB\" in the device's rule. With --keep-history or \"keep_history: true\", what the device sent survives a restart.\n\n" +
-			"--text prints only what the device sent, as a console showed it: without control sequences, and without " +
-			"text that the device has overwritten. With --follow, a line appears when it ends.",
+		Long: "history prints what a device sent (<) and received (>), and marks any gaps. Times use this host's clock. To enable it, run " +
+			"\"serialspan publish NAME --history 1MB\" on the device's host, or add \"history: 1MB\" to the device's rule. The history " +
+			"is kept in memory on that host. With --keep-history or \"keep_history: true\", the device's output survives a restart.\n\n" +
+			"--text prints only the device's output as a terminal would show it, without control sequences or overwritten text. With " +
+			"--follow, each line appears once it is complete.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
 	var ago view.SinceFlag
 	c.Flags().Var(&ago, "since", view.SinceUsage)
-	follow := c.Flags().BoolP("follow", "f", false, "then show what happens from now on, until Ctrl-C")
+	follow := c.Flags().BoolP("follow", "f", false, "keep printing new data until Ctrl-C")
 	hex := c.Flags().Bool("hex", false, "print bytes in hexadecimal and as text")
-	text := c.Flags().Bool("text", false, "print the device's text as a console showed it, with a time on each line")
+	text := c.Flags().Bool("text", false, "print the device's output as plain text, with a timestamp on each line")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if *hex && *text {
-			return wrongUsage("history: --hex and --text are two ways to print it; give one of them")
+			return wrongUsage("history: --hex and --text cannot be used together; choose one")
 		}
 		history, err := a.client().OpenHistory(c.Context(), args[0], time.Duration(ago))
 		if err != nil {

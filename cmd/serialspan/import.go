@@ -26,22 +26,21 @@ var ser2netFiles = []string{"/etc/ser2net/ser2net.yaml", "/etc/ser2net.yaml", "/
 func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [FILE]",
-		Short: "Take over the configuration of ser2net on this host",
-		Long: "import translates a configuration of ser2net (default: " + ser2netFiles[1] + ") into rules and " +
-			"attachments of SerialSpan, and prints them. Clients connect to the same ports as before, and every " +
-			"host of the cluster can attach the devices by name. Comments name each difference of meaning.\n\n" +
-			"import leaves a connection out if it cannot carry out a line setting or an access rule. It then prints the " +
-			"reason, translates the others, and exits with 1.\n\n" +
-			"With --write, import adds the rules and attachments to the configuration of this host. A running agent " +
-			"applies them at once.",
+		Short: "Import this host's ser2net configuration",
+		Long: "import converts a ser2net configuration (default: " + ser2netFiles[1] + ") to SerialSpan rules and attachments, and prints them. Clients connect to the same ports as before, and any host in " +
+			"the cluster can attach the devices by name. Comments point out differences in behaviour.\n\n" +
+			"If a connection has an unsupported line setting or access rule, import skips it, prints the reason, converts the rest " +
+			"and exits with 1.\n\n" +
+			"With --write, import adds the rules and attachments to this host's configuration. A running agent applies them " +
+			"immediately.",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return wrongUsage("import: want one file, have %d", len(args))
+				return wrongUsage("import: expected one file, got %d", len(args))
 			}
 			return nil
 		},
 	}
-	write := c.Flags().Bool("write", false, "add it to the configuration of this host")
+	write := c.Flags().Bool("write", false, "add the result to this host's configuration")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		path, err := findSer2net(args)
 		if err != nil {
@@ -62,14 +61,14 @@ func (a *app) importCommand() *cobra.Command {
 		}
 		switch {
 		case !imported.HasAttachments():
-			a.note("the file has no connection that can be added")
+			a.note("the file has no connections that can be imported")
 		case *write:
 			ports, _ := localPorts(config) // after an error the list has the ports found before it
 			if err = checkOldRules(config, ports, &imported); err == nil {
 				err = a.writeImport(imported)
 			}
 		default:
-			fmt.Fprintf(a.err, "to add this to the configuration of this host: serialspan import --write %s\n", naming.ShellWord(path))
+			fmt.Fprintf(a.err, "to add this to the host's configuration: serialspan import --write %s\n", naming.ShellWord(path))
 		}
 		problems := []error{err}
 		for _, text := range imported.LeftOut {
@@ -117,7 +116,7 @@ func findSer2net(args []string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", client.Errorf(client.NotFound, "give the path of its configuration file", "import: ser2net has no configuration at %s", ser2netFiles[1])
+	return "", client.Errorf(client.NotFound, "specify the path to its configuration file", "import: no ser2net configuration found at %s", ser2netFiles[1])
 }
 
 // readSer2net returns when ctx ends, also while the file is a pipe or a terminal that blocks.
@@ -157,13 +156,13 @@ func checkOldRules(config configs.Config, ports []client.SerialPort, imported *s
 		_, err := os.Stat(m.Path)
 		isAbsent := err != nil && !profile.IsGateway(m.Path)
 		if i := slices.IndexFunc(rules, func(r configs.Rule) bool { return r.Match.Path == m.Path || !isAbsent && r.Match.Matches(c) }); i >= 0 {
-			return fmt.Errorf("import: devices.rules[%d] matches %q already, so nothing was changed; remove that rule, or merge the output of import by hand", i, m.Path)
+			return fmt.Errorf("import: devices.rules[%d] already matches %q, so nothing was changed; remove that rule, or merge the output of import by hand", i, m.Path)
 		}
 		if i, ok := names[m.Device]; ok {
-			return fmt.Errorf("import: devices.rules[%d] has the name %q already, so nothing was changed; rename that device or the connection", i, m.Device)
+			return fmt.Errorf("import: devices.rules[%d] already uses the name %q, so nothing was changed; rename that device or the connection", i, m.Device)
 		}
 		if isAbsent && hasLimit {
-			imported.Differences = append(imported.Differences, m.Device+": nothing is at "+m.Path+` now; if an older rule limits that device with "allow", copy the limit to the new rule`)
+			imported.Differences = append(imported.Differences, m.Device+": there is no device at "+m.Path+` now; if an existing rule restricts that device with "allow", copy the restriction to the new rule`)
 		}
 	}
 	return nil
@@ -194,9 +193,9 @@ func (a *app) writeImport(imported ser2net.Import) error {
 	}
 	fmt.Fprintf(&p.Out, "\nadded to %s\n", naming.Printable(file))
 	if len(imported.LeftOut) > 0 {
-		fmt.Fprintln(&p.Out, "ser2net still uses the devices and the ports; remove the imported connections from its file and restart it")
+		fmt.Fprintln(&p.Out, "ser2net is still using the devices and ports; remove the imported connections from its file and restart it")
 	} else {
-		fmt.Fprintln(&p.Out, "ser2net still uses the devices and the ports; stop it for good:\n  "+stop)
+		fmt.Fprintln(&p.Out, "ser2net is still using the devices and ports; stop and disable it:\n  "+stop)
 	}
 	return p.Write(a.out, a.err)
 }

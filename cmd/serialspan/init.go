@@ -10,10 +10,10 @@ import (
 func (a *app) initCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "init",
-		Short: "Make a new cluster, with this host as its first member",
-		Long: "init writes the configuration of this host, and the secret that all hosts of the cluster share. Run " +
-			"it on a host that all others can reach. If they are in different networks, that is one with a public " +
-			"address. After that, \"serialspan invite\" lets the other hosts in.",
+		Short: "Create a cluster with this host as its first member",
+		Long: "init creates this host's configuration and the secret shared by all hosts in the cluster. Run it on a host that all " +
+			"the others can reach. If they are on different networks, choose a host with a public address. Then add the other " +
+			"hosts with \"serialspan invite\".",
 		Args: cobra.NoArgs,
 	}
 	config := a.setupFlags(c)

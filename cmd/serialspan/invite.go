@@ -14,11 +14,10 @@ import (
 func (a *app) inviteCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "invite",
-		Short: "Print an invitation token that adds another host",
-		Long: "invite prints the command that adds another host to the cluster. Run that command on the other " +
-			"host. The invitation token in it works once, for 15 minutes, and only while this agent runs. It holds " +
-			"addresses of this host and a one-time key. In exchange for it, the other host gets the cluster " +
-			"secret.",
+		Short: "Create an invitation token for adding another host",
+		Long: "invite prints a command to run on the host you want to add to the cluster. The command includes an invitation token, " +
+			"which can be used once and expires after 15 minutes or when this agent stops. The token contains this host's " +
+			"addresses and a one-time key, which the new host exchanges for the cluster secret.",
 		Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	asJSON := jsonFlag(c)
@@ -31,14 +30,14 @@ func (a *app) inviteCommand() *cobra.Command {
 			return a.printJSON(client.InvitationAnswer{API: client.Version, Invitation: made})
 		}
 		p := output.NewPage(a.out)
-		p.Say("run this on the other host, as root and within %d minutes:", int(time.Duration(made.Lifetime).Minutes()))
+		p.Say("run this as root on the other host within %d minutes:", int(time.Duration(made.Lifetime).Minutes()))
 		if made.Via == "" {
 			fmt.Fprintf(&p.Out, "\n  serialspan join %s\n\n", naming.ShellWord(made.Code))
 		} else {
 			fmt.Fprintf(&p.Out, "\n  serialspan join %s --via %s\n\n", naming.ShellWord(made.Code), naming.ShellWord(made.Via))
 		}
 		if !made.Public {
-			p.Say("This host knows no public IPv4 address of its own. If the other host is on a different network, add this host's cloud, port forward or VPN address:")
+			p.Say("This host has no known public IPv4 address. If the other host is on a different network, add this host's cloud, port forward or VPN address:")
 			// The token is printed only once, because scripts search the output for it.
 			fmt.Fprint(&p.Out, "\n  serialspan join TOKEN --via HOST[:PORT]\n\n")
 			p.Say("Or run \"serialspan invite\" on a member with a public address.")

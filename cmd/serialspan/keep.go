@@ -17,9 +17,9 @@ func (a *app) keepCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keep",
 		Short: "Keep PTYs open while the agent's container is replaced",
-		Long: "keep runs in a container of its own, beside the agent's. Applications then keep their PTYs open while the " +
-			"agent's container is restarted or upgraded. Under OpenRC the service serialspan-keeper runs it. With systemd keep is not needed. " +
-			"Both containers need the socket whose path is in $" + servicemanager.KeeperVariable + ".",
+		Long: "keep runs in a separate container alongside the agent, so that applications' PTYs stay open while the agent's " +
+			"container is restarted or upgraded. On OpenRC, it runs as the serialspan-keeper service. It is not needed with " +
+			"systemd. Both containers need access to the socket specified by $" + servicemanager.KeeperVariable + ".",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			socket := os.Getenv(servicemanager.KeeperVariable)

@@ -25,7 +25,7 @@ type listing[A any] struct {
 func (l listing[A]) command(a *app) *cobra.Command {
 	c := &cobra.Command{Use: l.use, Aliases: l.aliases, Short: l.short, Args: cobra.NoArgs, ValidArgsFunction: cobra.NoFileCompletions}
 	asJSON := jsonFlag(c)
-	watch := c.Flags().Bool("watch", false, "show it again at every change, until Ctrl-C; with --json one object per line")
+	watch := c.Flags().Bool("watch", false, "refresh on every change until Ctrl-C; with --json, one object per line")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if *watch {
 			return l.watch(c.Context(), a, *asJSON)
@@ -55,7 +55,7 @@ func (l listing[A]) watch(ctx context.Context, a *app, asJSON bool) error {
 		}
 		var answer A
 		if err := json.Unmarshal(line, &answer); err != nil {
-			return fmt.Errorf("read answer of the agent: %w", err)
+			return fmt.Errorf("read agent response: %w", err)
 		}
 		out := output.NewPage(a.out)
 		l.print(out, answer)
@@ -77,7 +77,7 @@ func (l listing[A]) watch(ctx context.Context, a *app, asJSON bool) error {
 func (a *app) printJSON(value any) error {
 	data, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
-		return fmt.Errorf("encode answer: %w", err)
+		return fmt.Errorf("encode response: %w", err)
 	}
 	_, err = fmt.Fprintf(output.Escaping(a.out), "%s\n", data)
 	return err
@@ -85,5 +85,5 @@ func (a *app) printJSON(value any) error {
 
 // jsonFlag adds --json.
 func jsonFlag(c *cobra.Command) *bool {
-	return c.Flags().Bool("json", false, "print JSON ("+client.Version+") for programs")
+	return c.Flags().Bool("json", false, "print JSON ("+client.Version+") for scripts")
 }

@@ -171,7 +171,7 @@ func TestSettingsFlags(t *testing.T) {
 		code int
 		err  string
 	}{
-		{[]string{"--set", "node.name"}, 2, "write --set KEY=VALUE"},
+		{[]string{"--set", "node.name"}, 2, "use --set KEY=VALUE"},
 		{[]string{"--set", "node.nam=x"}, 1, `flag --set: node.nam: unknown key; did you mean "node.name"?`},
 	} {
 		t.Setenv("SERIALSPAN_CLUSTER_SECRET_FILE", "/nowhere")

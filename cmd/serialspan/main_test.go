@@ -96,7 +96,7 @@ func newAgentWithDevices() *controltest.Agent {
 
 func TestAttachWhatIsNotThere(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
-	if r := command(t, "", "attach", "garage-zwav", "--pty", "/run/serialspan/zwav", "--socket", socket); r.code != 0 || !strings.Contains(r.err, "; the attachment waits for it. To remove the attachment: serialspan detach /run/serialspan/zwav") {
+	if r := command(t, "", "attach", "garage-zwav", "--pty", "/run/serialspan/zwav", "--socket", socket); r.code != 0 || !strings.Contains(r.err, "; the attachment will wait for it. To remove the attachment: serialspan detach /run/serialspan/zwav") {
 		t.Errorf("attach what is not there: %+v", r)
 	}
 }
@@ -141,7 +141,7 @@ func TestTables(t *testing.T) {
 			"TIME  garage is online\n" +
 			"TIME  garage-zwave was unplugged from garage (2 times)\n"},
 		{[]string{"resolve", "garage-zwave"}, "" +
-			"device        garage-zwave\nhost          garage (s6ufnswi)\nkind          zwave\nstate         in-use by server\nline          115200n81\nhardware      0658:0200 1-1.2 (known by its port)\nprofile       zwave-500\n"},
+			"device        garage-zwave\nhost          garage (s6ufnswi)\nkind          zwave\nstate         in-use by server\nline          115200n81\nhardware      0658:0200 1-1.2 (identified by its port)\nprofile       zwave-500\n"},
 	} {
 		r := command(t, "", append(test.args, "--socket", socket)...)
 		r.out = regexp.MustCompile(`(?m)^[A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d `).ReplaceAllString(r.out, "TIME ")
@@ -207,8 +207,8 @@ func TestExitCodes(t *testing.T) {
 		{[]string{"statsu"}, 2, "did you mean status?"},
 		{[]string{"logs", "meter"}, 2, "serialspan events NAME"},
 		{[]string{"rename", "meter", "p1"}, 2, "serialspan publish NAME --name NEW"},
-		{[]string{"leave"}, 2, `the page "Repairs"`},
-		{[]string{"uninstall"}, 2, `the page "Repairs"`},
+		{[]string{"leave"}, 2, `see "Repairs"`},
+		{[]string{"uninstall"}, 2, `see "Repairs"`},
 		{[]string{"events", "--since", "1 hour ago", "--socket", none}, 5, "no agent at " + none},
 		{[]string{"status", "--frob"}, 2, "unknown flag: --frob"},
 		{[]string{"resolve"}, 2, "NAME, NAME@NODE or LABEL=VALUE"},
@@ -333,7 +333,7 @@ func TestJoinSecretSources(t *testing.T) {
 		t.Fatal(r)
 	}
 	os.Remove(filepath.Join(other, "serialspan.yaml"))
-	if r := command(t, secret.Text(), "join", "h", "--dir", other); r.code != 4 || !strings.Contains(r.err, "holds another secret") {
+	if r := command(t, secret.Text(), "join", "h", "--dir", other); r.code != 4 || !strings.Contains(r.err, "contains a different secret") {
 		t.Errorf("other secret: %+v", r)
 	}
 	if r := command(t, "", "init", "--dir", other); r.code != 4 {
@@ -367,11 +367,11 @@ func TestJoinAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("SERIALSPAN_SECRET", other.Text())
-	if r := command(t, "", "join", "shed.lan", "--dir", dir); r.code != 4 || !strings.Contains(r.err, "is in another cluster") || !strings.Contains(r.err, "give --leave") {
+	if r := command(t, "", "join", "shed.lan", "--dir", dir); r.code != 4 || !strings.Contains(r.err, "is in a different cluster") || !strings.Contains(r.err, "add --leave") {
 		t.Errorf("another cluster: %+v", r)
 	}
 	joins("cloud.lan:51821")
-	if r := command(t, "", "join", "shed.lan", "--dir", dir, "--leave"); r.code != 0 || !strings.Contains(r.out, "it has left its former cluster") || !strings.Contains(r.err, "former cluster there: cloud.lan:51821") {
+	if r := command(t, "", "join", "shed.lan", "--dir", dir, "--leave"); r.code != 0 || !strings.Contains(r.out, "has left its previous cluster") || !strings.Contains(r.err, "previous cluster's addresses: cloud.lan:51821") {
 		t.Errorf("leaving: %+v", r)
 	}
 	joins("shed.lan:51821", "cloud.lan:51821")
@@ -398,7 +398,7 @@ func TestJoinRefused(t *testing.T) {
 		{secret.Text()[:40] + "ssi2" + secret.Text()[44:], "this is the cluster secret, not an invitation"},
 		{"ssi2" + invitation.Text()[4:], "a later version"},
 		{invitation.Text()[:20], "a character is wrong or missing; copy the whole invitation again"},
-		{"two words", "neither an invitation nor HOST"},
+		{"two words", "neither an invitation nor a member"},
 		{"garage:51820", "KubeSpan"},
 	} {
 		if r := command(t, "", "join", test.to, "--dir", dir); r.code != 2 || !strings.Contains(r.err, test.err) || strings.Contains(r.err, secret.Text()[10:30]) {

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 )
 
-var errStartAgain = errors.New("the agent starts again")
+var errStartAgain = errors.New("the agent is restarting")
 
 // startAgain asks for a new agent in this process: Windows cannot replace the program of a process.
 func startAgain() error { return errStartAgain }

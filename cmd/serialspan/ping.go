@@ -23,14 +23,14 @@ const (
 func (a *app) pingCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ping NODE",
-		Short: "Measure the round trip to a member, and show its path and clock",
+		Short: "Show the round-trip time, path and clock offset to a member",
 		Args:  oneArg("the name, alias or NodeID of a member"),
 	}
-	asJSON := c.Flags().Bool("json", false, "print JSON ("+client.Version+") for programs, one object per line")
-	count := c.Flags().IntP("count", "c", 4, "how many times; 0: until Ctrl-C")
+	asJSON := c.Flags().Bool("json", false, "print JSON ("+client.Version+") for scripts, one object per line")
+	count := c.Flags().IntP("count", "c", 4, "number of pings; 0 runs until Ctrl-C")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *count < 0 {
-			return wrongUsage("ping %q: --count %d; write 0 or more", args[0], *count)
+			return wrongUsage("ping %q: --count %d is negative; use 0 or more", args[0], *count)
 		}
 		agent := a.client()
 		pause := time.NewTicker(pingPause)
@@ -89,7 +89,7 @@ func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) er
 		}
 	}
 	sleepUntil(limit)
-	return client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "ping %q: no answer in %v", node, limit)
+	return client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "ping %q: no response within %v", node, limit)
 }
 
 func (a *app) printPong(p client.Pong, asJSON bool) error {

@@ -24,7 +24,7 @@ import (
 
 func (a *app) portsCommand() *cobra.Command {
 	c := listing[client.PortsAnswer]{
-		use: "ports", short: "List the serial ports of this host, and why one is not published", list: client.ListPorts,
+		use: "ports", short: "List this host's serial ports and whether they are published", list: client.ListPorts,
 		get: func(ctx context.Context, c *client.Client) (client.PortsAnswer, error) {
 			ports, err := c.Ports(ctx)
 			answer := client.PortsAnswer{API: client.Version, Ports: ports}
@@ -41,12 +41,12 @@ func (a *app) portsCommand() *cobra.Command {
 		},
 		print: view.Ports,
 	}.command(a)
-	c.Long = "ports lists every serial port of this host: its name in the cluster, who has it open, and what it is. If a " +
-		"port is not published or cannot be used, it says why, and what to do. For a published port it shows whether each setting comes from " +
-		"a command, a rule, a profile or the default, and which keys limit who may open it. It opens no port. Without a running agent it " +
-		"only shows the ports and who has them open.\n\n" +
-		"It also lists the gateways that announce themselves by mDNS, unless mesh.lan is off or --watch is given. None of " +
-		"them is published until you publish it."
+	c.Long = "ports lists every serial port on this host, with its name in the cluster, its current user and its hardware. For an " +
+		"unpublished or unusable port, it explains why and what to do. For a published port, it shows where each setting comes " +
+		"from (a command, rule, profile or default) and which keys restrict access. It never opens a port. If the agent is not " +
+		"running, it shows only the ports and their users.\n\n" +
+		"It also lists gateways discovered through mDNS, unless mesh.lan is off or you use --watch. Gateways are never " +
+		"published automatically."
 	return c
 }
 
@@ -73,18 +73,18 @@ func (a *app) publishCommand() *cobra.Command {
 	var request client.PublishRequest
 	c := &cobra.Command{
 		Use:   "publish PORT|URL",
-		Short: "Publish a serial port of this host or a gateway, or change its settings",
-		Long: "publish gives a serial port of this host to the cluster, now and after each restart. PORT is a path, " +
-			"the name of a tty such as ttyUSB0, or the name of a device. The name belongs to the hardware: it stays " +
-			"the same at any USB port, and whatever number the tty has. Only a stick without a serial number is " +
-			"recognised by its USB port. Run publish again to add or change options. To drop one, unpublish the port first. " +
-			"The options override the same keys of the port's rule. Only the configuration says who may open the device.\n\n" +
-			"URL is the address of a device behind a gateway: tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, or " +
-			"unix:PATH. modbus://HOST:PORT is a Modbus TCP server, such as an inverter, which all programs then share. The agent stays connected to it. Only rfc2217:// takes --line, and tcp:// with --protocol modbus.\n\n" +
-			"To give the name of a broken stick to its replacement: publish PORT --name NAME. The options and the restrictions " +
-			"of the unplugged stick pass with the name.\n\n" +
-			"\"serialspan ports\" lists the ports. It also prints the rules with which the configuration publishes the " +
-			"same.",
+		Short: "Publish a local serial port or a gateway, or change its settings",
+		Long: "publish makes a local serial port available to the cluster, and keeps it published across restarts. PORT is a path, a " +
+			"tty name such as ttyUSB0, or a device name. The name follows the hardware, regardless of USB port or tty number. A " +
+			"stick without a serial number is identified by its USB port instead.\n\n" +
+			"Run publish again to add or change options. To clear an option, unpublish the port first. Options override the " +
+			"corresponding keys in the port's rule. Access restrictions can only be set in the configuration.\n\n" +
+			"URL is the address of a device behind a gateway: tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, or unix:PATH. " +
+			"Use modbus://HOST:PORT to share a Modbus TCP server, such as an inverter, between programs. The agent keeps the " +
+			"connection open. --line applies only to rfc2217://, and to tcp:// with --protocol modbus.\n\n" +
+			"To replace a broken stick, unplug it and run: publish PORT --name NAME. The new stick inherits its name, options and " +
+			"restrictions.\n\n" +
+			"\"serialspan ports\" lists the ports and prints the equivalent rules for the configuration file.",
 		Args: oneArg("a serial port"),
 	}
 	publishFlags(c, &request)
@@ -162,17 +162,17 @@ func (a *app) warnOfHistories(ctx context.Context) {
 // publishFlags adds the flags that each set one field of request.
 func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags := c.Flags()
-	flags.StringVar(&request.Name, "name", "", "`name` of the device (default: as the configuration says, else NODE-KIND)")
+	flags.StringVar(&request.Name, "name", "", "device `name` (default: from the configuration, otherwise NODE-KIND)")
 	flags.StringVar(&request.Kind, "kind", "", "`kind` of device: zwave, zigbee, thread, board, modem or serial")
-	flags.TextVar(&request.Line, "line", line.Settings{}, "line `settings`, such as 9600e71")
-	flags.StringVar(&request.Profile, "profile", "", "`name` of the profile that supplies the other settings, such as printer, or none (default: the device's)")
-	flags.StringVar((*string)(&request.Protocol), "protocol", "", "`modbus` makes the device a Modbus RTU bus, which all programs share")
-	flags.StringVar((*string)(&request.Busy), "busy", "", "`policy` for a second program; kick: it replaces the first one; refuse: it gets an error; wait: it waits for the first one; share: both use the device")
-	flags.TextVar(&request.Hold, "hold", client.Duration(0), "keep the device for a program whose connection broke, for this `time`, such as 2m")
-	flags.TextVar((*configs.Size)(&request.History), "history", configs.Size(0), "keep this `size` of the newest bytes for \"serialspan history\", such as 1MB")
-	flags.BoolVar(&request.KeepHistory, "keep-history", false, "store what the device sent, so that the history survives a restart")
+	flags.TextVar(&request.Line, "line", line.Settings{}, "baud rate and line `settings`, such as 9600e71 (9600 baud, even parity, 7 data bits, 1 stop bit)")
+	flags.StringVar(&request.Profile, "profile", "", "`name` of the profile that supplies the other settings, such as printer, or none (default: the device's own profile)")
+	flags.StringVar((*string)(&request.Protocol), "protocol", "", "set to `modbus` to share the device between programs as a Modbus RTU bus")
+	flags.StringVar((*string)(&request.Busy), "busy", "", "`policy` for a second program: kick (replace the first), refuse (return an error), wait (until the first leaves) or share (serve both)")
+	flags.TextVar(&request.Hold, "hold", client.Duration(0), "reserve the device for this `time` after a program loses its connection, such as 2m")
+	flags.TextVar((*configs.Size)(&request.History), "history", configs.Size(0), "buffer `size` for \"serialspan history\", such as 1MB")
+	flags.BoolVar(&request.KeepHistory, "keep-history", false, "save the device's output to disk so that the history survives a restart")
 	flags.TextVar(&request.Expect, "expect", client.Duration(0), "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s")
-	flags.BoolVar(&request.Standby, "standby", false, "for a gateway that several hosts publish with the same --name: one of them dials, and the others stand by to take over")
+	flags.BoolVar(&request.Standby, "standby", false, "enable failover for a gateway that several hosts publish with the same --name: one connects and the others stand by")
 	for name, words := range map[string][]cobra.Completion{
 		"kind": {"zwave", "zigbee", "thread", "board", "modem", "serial"}, "protocol": {"modbus"}, "busy": {"kick", "refuse", "wait", "share"},
 	} {
@@ -193,12 +193,12 @@ func refuseEmptyOptions(c *cobra.Command, port string) error {
 func (a *app) unpublishCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "unpublish NAME|PORT",
-		Short: "Stop publishing a serial port of this host",
-		Long: "unpublish keeps a serial port to this host, until you publish it again. It works for ports that " +
-			"\"serialspan publish\" published, and for sticks that SerialSpan publishes by itself. \"serialspan " +
-			"status\" then no longer mentions the port. If a rule of the configuration publishes the port, change the " +
-			"rule. An unplugged stick of a rule is only forgotten: the rule publishes it again if it comes back. " +
-			"The options of publish are dropped, and a history is deleted.",
+		Short: "Stop publishing a local serial port",
+		Long: "unpublish withdraws a serial port from the cluster until you publish it again. It clears the port's publish options, " +
+			"deletes its history and removes it from \"serialspan status\". It works for ports published with \"serialspan " +
+			"publish\" and for sticks published automatically.\n\n" +
+			"If a rule in the configuration publishes the port, edit the rule instead. If that rule's stick is unplugged, " +
+			"unpublish forgets the stick, but the rule publishes it again when it is plugged back in.",
 		Args: oneArg("a device of this host, or its port"),
 	}
 	asJSON := jsonFlag(c)

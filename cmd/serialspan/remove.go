@@ -20,16 +20,15 @@ import (
 func (a *app) nodesRemoveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a host from the cluster, for good",
-		Long: "remove takes a host out of the cluster at once: its sessions end, and it cannot join again. You cannot " +
-			"undo this. To come back, the host needs a new identity. Another member obeys if its own configuration " +
-			"lists this host in cluster.admins. Otherwise run the command there too. Unless you use admission: allowlist, " +
-			"rotate the secret afterwards.\n\n" +
-			"NODE is a name, an alias, or an ID as \"serialspan nodes\" shows it. If two members have the name, write the ID.",
+		Short: "Permanently remove a host from the cluster",
+		Long: "remove immediately removes a host from the cluster and ends its sessions. This cannot be undone: the host can only " +
+			"rejoin with a new identity. Other members apply the removal if they list this host in cluster.admins. Otherwise, run " +
+			"the command on them too. Rotate the secret afterwards, unless you use admission: allowlist.\n\n" +
+			"NODE is a name, alias or ID from \"serialspan nodes\". If two members have the same name, use the ID.",
 		Args: oneArg("the name, alias or NodeID of a host"),
 	}
 	asJSON := jsonFlag(c)
-	yes := c.Flags().Bool("yes", false, "do not ask; for scripts")
+	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if !*yes && !terminal.Is(a.in) {
 			return wrongUsage("remove %q: you cannot undo this; add --yes if you are sure", args[0])
@@ -53,7 +52,7 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		}
 		fmt.Fprintf(a.out, "removed %s (%s)\n", naming.Printable(cmp.Or(removal.Node, removal.ID.Short())), removal.ID)
 		if removal.Everywhere {
-			fmt.Fprintln(a.out, "all members that list this host in cluster.admins remove it too")
+			fmt.Fprintln(a.out, "all members that list this host in cluster.admins will remove it too")
 		}
 		for _, note := range removal.Notes {
 			a.note("%s", note)
@@ -102,7 +101,7 @@ func (a *app) confirmRemoval(ctx context.Context, agent *client.Client, word str
 	if len(devices) > 0 {
 		who += " with its " + output.Few(devices)
 	}
-	if sure, err := a.streams().Confirm(ctx, "remove "+who+" from the cluster, for good? [y/N] ", false); !sure || err != nil {
+	if sure, err := a.streams().Confirm(ctx, "remove "+who+" from the cluster permanently? [y/N] ", false); !sure || err != nil {
 		return "", err
 	}
 	return found.ID.String(), nil

@@ -11,10 +11,10 @@ import (
 func (a *app) replugCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "replug NAME[@NODE]",
-		Short: "Restart a USB stick, as if you pulled it out and plugged it in again",
-		Long: "replug restarts a stick that no longer answers. If the USB hub can switch the power of a single port, the " +
-			"stick is without power for two seconds. If not, the system of its host removes the stick and detects " +
-			"it again. A gateway is only dialled again. Applications keep the device open. Everybody who may open the device may replug it.",
+		Short: "Restart a USB stick as if you had unplugged and reconnected it",
+		Long: "replug restarts a stick that has stopped responding. If the USB hub supports per-port power switching, the stick is " +
+			"powered off for two seconds. Otherwise, the operating system removes the stick and detects it again. For a gateway, " +
+			"replug only reconnects. Applications keep the device open. Anyone allowed to open the device can replug it.",
 		Args: oneArg("NAME or NAME@NODE"),
 	}
 	c.RunE = func(c *cobra.Command, args []string) error {

@@ -10,7 +10,7 @@ import (
 func (a *app) resolveCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "resolve NAME[@NODE]",
-		Short: "Show which device a name means, and where it is",
+		Short: "Show which device a name refers to and where it is",
 		Args:  oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
 	asJSON := jsonFlag(c)

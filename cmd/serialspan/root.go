@@ -93,7 +93,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 		a.note("%s", plainPaths(strings.TrimSpace(line)))
 	}
 	if !a.ran {
-		fmt.Fprintf(a.err, "serialspan: %q shows how to use it\n", command.CommandPath()+" --help")
+		fmt.Fprintf(a.err, "serialspan: run %q for usage\n", command.CommandPath()+" --help")
 		return exitUsage
 	}
 	return exitCode(err)
@@ -117,9 +117,9 @@ func wrongUsage(format string, args ...any) error {
 func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "serialspan",
-		Short: "Serial devices by name, on every host of the cluster",
-		Long: "serialspan opens the serial devices of other hosts by name, and publishes those of this host.\n\n" +
-			"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found, 4 busy or refused, 5 no agent is running.",
+		Short: "Use serial devices by name from any host in the cluster",
+		Long: "serialspan shares serial devices between hosts. Publish a device on one host, then open it by name on any other.\n\n" +
+			"Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 busy or refused, 5 agent not running.",
 		Version:          versionText(),
 		SilenceErrors:    true,
 		SilenceUsage:     true,
@@ -129,7 +129,7 @@ func (a *app) root() *cobra.Command {
 	root.SetOut(a.out)
 	root.SetErr(a.err)
 	root.PersistentFlags().StringVar(&a.configPath, "config", "", "configuration `file` (default: $SERIALSPAN_CONFIG, ./serialspan.yaml, "+configs.DefaultDir()+"/serialspan.yaml)")
-	root.PersistentFlags().StringVar(&a.socket, "socket", "", "control `socket` of the agent (default: the configuration's)")
+	root.PersistentFlags().StringVar(&a.socket, "socket", "", "the agent's control `socket` (default: from the configuration)")
 	groups := []group{
 		{"Set up", []*cobra.Command{a.initCommand(), a.inviteCommand(), a.joinCommand(), a.importCommand(), a.demoCommand()}},
 		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
@@ -172,11 +172,11 @@ func oneArg(what string) cobra.PositionalArgs {
 	return func(c *cobra.Command, args []string) error {
 		switch len(args) {
 		case 0:
-			return wrongUsage("%s what? Write %s", c.Name(), what)
+			return wrongUsage("%s: missing argument; specify %s", c.Name(), what)
 		case 1:
 			return nil
 		}
-		return wrongUsage("%s: one at a time; write %s", c.Name(), what)
+		return wrongUsage("%s: too many arguments; specify only %s", c.Name(), what)
 	}
 }
 
@@ -222,7 +222,7 @@ func (s spelled) Set(text string) error {
 		text = strconv.FormatBool(on)
 	}
 	if s.Value.Set(text) != nil {
-		return errors.New("write true or false")
+		return errors.New("use true or false")
 	}
 	return nil
 }

@@ -17,18 +17,18 @@ const rotatePoll = 200 * time.Millisecond
 func (a *app) secretRotateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "rotate",
-		Short: "Replace the key of the cluster secret on all members",
-		Long: "rotate makes a new key for the cluster secret. The members hand it on to each other, and use it as soon " +
-			"as all have it that can be reached. Sessions continue. A member that was away gets the key when it is " +
-			"back, unless it missed more than two rotations. If you end this command or restart the agent, the " +
-			"rotation continues.\n\n" +
-			"Without cluster.admins, rotate refuses while a member has not removed a host that you have removed here.",
+		Short: "Rotate the cluster secret on all members",
+		Long: "rotate generates a new key for the cluster secret. Members pass it on to each other and switch to it once every " +
+			"reachable member has it. Sessions are not interrupted. An offline member receives the key when it returns, unless it " +
+			"has missed more than two rotations. The rotation continues even if you interrupt this command or restart the " +
+			"agent.\n\n" +
+			"Without cluster.admins, rotate refuses to start if a host you removed here has not been removed on the other members.",
 		Args: cobra.NoArgs,
 	}
 	asJSON := jsonFlag(c)
 	var request client.RotateRequest
-	c.Flags().BoolVar(&request.DropOld, "drop-old", false, "refuse older keys at once; then copy the new secret to members that are away now")
-	c.Flags().BoolVar(&request.Force, "force", false, "also if a member could give the new secret to a removed host")
+	c.Flags().BoolVar(&request.DropOld, "drop-old", false, "reject older keys immediately; you must then copy the new secret to members that are offline")
+	c.Flags().BoolVar(&request.Force, "force", false, "rotate even if a member could pass the new secret to a removed host")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		agent := a.client()
 		number, err := agent.RotateSecret(c.Context(), request)
@@ -36,12 +36,12 @@ func (a *app) secretRotateCommand() *cobra.Command {
 			return err
 		}
 		if !*asJSON {
-			fmt.Fprintf(a.out, "the members get key %d\n", number)
+			fmt.Fprintf(a.out, "distributing key %d to the members\n", number)
 		}
 		key, err := a.followRotation(c.Context(), agent, number, *asJSON)
 		switch {
 		case c.Context().Err() != nil:
-			a.note("the agent continues the rotation; \"serialspan status\" shows how far it is")
+			a.note("the rotation continues in the background; \"serialspan status\" shows its progress")
 			return nil
 		case err != nil:
 			return err
@@ -91,8 +91,8 @@ func (a *app) printRotated(key client.Key) {
 		fmt.Fprintf(a.out, "%s does not have it: %s\n", naming.Printable(m.Node), naming.Printable(m.Why))
 	}
 	if r.Phase == "overtaken" {
-		fmt.Fprintf(a.out, "another member rotated at the same time, and its key is valid: key %d is in use\n", key.Number)
+		fmt.Fprintf(a.out, "another member rotated at the same time and its key took precedence: key %d is in use\n", key.Number)
 		return
 	}
-	fmt.Fprintf(a.out, "key %d is in use on %d members; a member that was away can join with key %d or a newer one\n", key.Number, len(r.Has)+1, max(key.Oldest, 1)) // keys count from 1
+	fmt.Fprintf(a.out, "key %d is in use on %d members; offline members can rejoin with key %d or newer\n", key.Number, len(r.Has)+1, max(key.Oldest, 1)) // keys count from 1
 }

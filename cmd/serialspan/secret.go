@@ -19,10 +19,10 @@ import (
 func (a *app) secretCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "secret",
-		Short: "Make, print, identify or replace the cluster secret",
+		Short: "Generate, show, identify or rotate the cluster secret",
 		Args:  cobra.ArbitraryArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return wrongUsage("secret: write \"secret new\", \"secret show\", \"secret id\" or \"secret rotate\"")
+			return wrongUsage("secret: use \"secret new\", \"secret show\", \"secret id\" or \"secret rotate\"")
 		},
 	}
 	c.AddCommand(a.secretNewCommand(), a.secretShowCommand(), a.secretIDCommand(), a.secretRotateCommand())
@@ -32,7 +32,7 @@ func (a *app) secretCommand() *cobra.Command {
 func (a *app) secretNewCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "new [FILE]",
-		Short: "Make the secret of a new cluster and print it, or write it to a new file",
+		Short: "Generate a secret for a new cluster, and print it or write it to a new file",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			secret, err := identity.NewSecret()
@@ -51,9 +51,9 @@ func (a *app) secretNewCommand() *cobra.Command {
 func (a *app) secretShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show",
-		Short: "Print the secret of this host's cluster",
-		Long: "show prints the cluster secret, for a container, the Home Assistant app or Kubernetes, which cannot take an invitation " +
-			"token. Only root and the agent's user can read it. Whoever has the secret can join the cluster, so keep it like a password.",
+		Short: "Print the cluster secret",
+		Long: "show prints the cluster secret. Use it for containers, the Home Assistant app and Kubernetes, which cannot use an invitation " +
+			"token. Only root and the agent's user can read it. Anyone with the secret can join the cluster, so treat it like a password.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			config, err := setup.LoadAgentConfig(a.configPath, nil)
@@ -67,7 +67,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 			case errors.Is(err, fs.ErrPermission):
 				return client.Errorf(client.Refused, "run: sudo serialspan secret show", "%v", err)
 			case errors.Is(err, fs.ErrNotExist):
-				return client.Errorf(client.NotFound, "run it as "+system.Admin+" on a host of the cluster", "%v", err)
+				return client.Errorf(client.NotFound, "run it as "+system.Admin+" on a host in the cluster", "%v", err)
 			case err != nil:
 				return err
 			}
@@ -80,7 +80,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 func (a *app) secretIDCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "id [FILE]",
-		Short: "Print the fingerprint of the secret, which is equal on all hosts of a cluster",
+		Short: "Print the secret's fingerprint, which is the same on all hosts in a cluster",
 		Args:  cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			var file string

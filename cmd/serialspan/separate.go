@@ -16,16 +16,16 @@ import (
 func (a *app) separateCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "separate",
-		Short: "Make a host with a cloned disk a member of its own",
-		Long: "separate is for a host whose disk is a copy of another's, so that both have one identity. Run it on " +
-			"the copy. The copy gets a new identity and a new name, and stays in the cluster. It forgets the names of " +
-			"the original's sticks, and keeps its rules and attachments. Its agent restarts.",
+		Short: "Give a cloned host its own identity",
+		Long: "separate fixes two hosts that share an identity because one's disk was cloned from the other. Run it on the copy. The " +
+			"copy gets a new identity and name, and stays in the cluster. It forgets the names of the original's sticks, but keeps " +
+			"its rules and attachments. The agent is restarted.",
 		Args: cobra.NoArgs,
 	}
 	asJSON := jsonFlag(c)
 	var request client.SeparateRequest
-	c.Flags().StringVar(&request.Name, "name", "", "`name` of the new member (default: the old one with a number)")
-	c.Flags().BoolVar(&request.Force, "force", false, "also if nothing shows that this host is a copy")
+	c.Flags().StringVar(&request.Name, "name", "", "`name` of the new member (default: the old name plus a number)")
+	c.Flags().BoolVar(&request.Force, "force", false, "proceed even if this host does not appear to be a copy")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		agent := a.client()
 		before, err := agent.Status(c.Context())
@@ -43,7 +43,7 @@ func (a *app) separateCommand() *cobra.Command {
 		if done.Node = now.Node; *asJSON {
 			return a.printJSON(done)
 		}
-		fmt.Fprintf(a.out, "this host is a member of its own now: %s (%s)\n", naming.Printable(now.Node), now.ID)
+		fmt.Fprintf(a.out, "this host is now a separate member: %s (%s)\n", naming.Printable(now.Node), now.ID)
 		for _, note := range done.Notes {
 			a.note("%s", note)
 		}
@@ -59,11 +59,11 @@ func restartAsAnother(ctx context.Context, agent *client.Client, before identity
 	}
 	ctx, cancel := context.WithTimeout(ctx, setup.StartTimeout)
 	defer cancel()
-	if err := poll.Until(ctx, "the agent has started again", func() bool {
+	if err := poll.Until(ctx, "the agent has restarted", func() bool {
 		now, err = agent.Status(ctx)
 		return err == nil && now.ID != before
 	}); err != nil {
-		return now, fmt.Errorf("%w; start it, and it has its other identity", err)
+		return now, fmt.Errorf("%w; start it to complete the identity change", err)
 	}
 	return now, nil
 }

@@ -14,26 +14,26 @@ import (
 func (a *app) serviceCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "service",
-		Short: "Install or remove the agent as a service of the system",
+		Short: "Install or remove the agent as a system service",
 		Args:  cobra.ArbitraryArgs,
 
 		SuggestFor: []string{"install", "uninstall"},
 		RunE: func(*cobra.Command, []string) error {
-			return wrongUsage("service: write \"service install\" or \"service uninstall\"")
+			return wrongUsage("service: use \"service install\" or \"service uninstall\"")
 		},
 	}
 	c.AddCommand(&cobra.Command{
 		Use:   "install",
-		Short: "Start the agent now, and whenever this host starts",
-		Long: "install makes a service of systemd, of launchd on macOS, or of Windows. It needs root, or an administrator. The service " +
-			"runs a copy of this program that no other user can change. Run install again after an upgrade: it replaces the copy, and " +
-			"restarts the agent. The packages for Linux have a service already.",
+		Short: "Start the agent now and at every boot",
+		Long: "install sets up the agent as a systemd, launchd (macOS) or Windows service. It requires root or administrator rights. " +
+			"The service runs a copy of this program that other users cannot modify. After an upgrade, run install again to " +
+			"replace the copy and restart the agent. The Linux packages already include a service.",
 		Args: cobra.NoArgs,
 		RunE: a.withService(service.Install),
 	}, &cobra.Command{
 		Use:   "uninstall",
-		Short: "Stop the agent, and remove what install has made",
-		Long:  "uninstall stops the service, and removes it and its copy of the program. Configuration and state stay, with their secrets, and the host stays a member of its cluster.",
+		Short: "Stop the agent and remove the service",
+		Long:  "uninstall stops and removes the service, and deletes its copy of the program. The configuration and state, including secrets, are kept, and the host remains a member of its cluster.",
 		Args:  cobra.NoArgs,
 		RunE:  a.withService(service.Uninstall),
 	})

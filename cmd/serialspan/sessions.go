@@ -11,7 +11,7 @@ import (
 
 func (a *app) sessionsCommand() *cobra.Command {
 	return listing[client.SessionsAnswer]{
-		use: "sessions", short: "List who uses devices of this host, and which devices this host uses", list: client.ListSessions,
+		use: "sessions", short: "List who is using this host's devices, and which devices this host is using", list: client.ListSessions,
 		get: func(ctx context.Context, c *client.Client) (client.SessionsAnswer, error) {
 			sessions, err := c.Sessions(ctx)
 			return client.SessionsAnswer{API: client.Version, Sessions: sessions}, err

@@ -13,14 +13,14 @@ import (
 func (a *app) signalCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "signal NAME[@NODE] (dtr=on|off | rts=on|off | break=TIME)… | reset=RECIPE",
-		Short: "Set the modem lines of a device, send a break, or reset it",
-		Long: "signal sets DTR and RTS and sends breaks, in the order of the arguments. If dtr and rts stand side by side, " +
-			"they change at the same moment. reset=RECIPE runs a reset recipe of the device's profile; \"serialspan " +
-			"resolve NAME\" lists the recipes. All of it runs on the device's host, where the timing is exact. " +
-			"Applications keep the device open.",
+		Short: "Set a device's modem lines, send a break, or reset it",
+		Long: "signal sets DTR and RTS and sends breaks, in the order given. Adjacent dtr and rts arguments take effect " +
+			"simultaneously. reset=RECIPE runs a reset recipe from the device's profile; \"serialspan resolve NAME\" lists the " +
+			"recipes. The sequence runs on the device's host, so the network does not affect its timing. Applications keep the " +
+			"device open.",
 		Args: func(c *cobra.Command, args []string) error {
 			if len(args) < 2 {
-				return wrongUsage("signal: want a device and what to do with it, such as dtr=off or reset=RECIPE")
+				return wrongUsage("signal: expected a device and an action, such as dtr=off or reset=RECIPE")
 			}
 			return nil
 		},

@@ -15,7 +15,7 @@ import (
 func (a *app) statusCommand() *cobra.Command {
 	var verbose *bool
 	c := listing[client.StatusAnswer]{
-		use: "status", short: "Show hosts, their devices, who uses them, and what is wrong", list: client.ListStatus,
+		use: "status", short: "Show hosts, their devices, who is using them, and any problems", list: client.ListStatus,
 		get: func(ctx context.Context, c *client.Client) (client.StatusAnswer, error) { return c.StatusAnswer(ctx) },
 		print: func(p *output.Page, s client.StatusAnswer) {
 			if *verbose {
@@ -31,6 +31,6 @@ func (a *app) statusCommand() *cobra.Command {
 		}
 		return nil
 	}
-	verbose = c.Flags().BoolP("verbose", "v", false, "also show IDs, addresses, the state of the cluster secret and counters")
+	verbose = c.Flags().BoolP("verbose", "v", false, "also show IDs, addresses, counters and the state of the cluster secret")
 	return c
 }

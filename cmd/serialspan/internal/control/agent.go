@@ -147,10 +147,10 @@ func APIError(err error) error {
 		{registry.ErrChanged, client.Changed, ""},
 		{attach.ErrNoAttachment, client.NotFound, "see `serialspan attachments`"},
 		{attach.ErrPlaceTaken, client.Exists, "see `serialspan attachments`"},
-		{profile.ErrNoRecipe, client.NotFound, "\"serialspan resolve NAME\" lists those that it has"},
+		{profile.ErrNoRecipe, client.NotFound, "\"serialspan resolve NAME\" lists the available recipes"},
 		{profile.ErrProfile, client.Invalid, ""},
-		{publish.ErrNotUSB, client.Unsupported, "turn it off and on by hand"},
-		{publish.ErrStickInUse, client.Busy, "end that use first"},
+		{publish.ErrNotUSB, client.Unsupported, "power-cycle it manually"},
+		{publish.ErrStickInUse, client.Busy, "stop using it first"},
 	} {
 		if errors.Is(err, row.is) {
 			return client.Errorf(row.code, row.next, "%v", err)

@@ -56,14 +56,14 @@ func checkAttach(who Caller, spec client.AttachmentSpec) error {
 		return nil
 	}
 	if file.Owner != "" {
-		return client.Errorf(client.Refused, "remove the owner; then it is your own user", "attach %q for user %q: you are user %d", spec.Device, file.Owner, who.User)
+		return client.Errorf(client.Refused, "omit the owner to use your own user", "attach %q for user %q: you are user %d", spec.Device, file.Owner, who.User)
 	}
 	gid, err := groupID(file.Group)
 	if err != nil {
-		return client.Errorf(client.Invalid, "name a group that exists", "attach %q: group %q is not known", spec.Device, file.Group)
+		return client.Errorf(client.Invalid, "use an existing group", "attach %q: group %q does not exist", spec.Device, file.Group)
 	}
 	if gid >= 0 && !who.in(gid) {
-		return client.Errorf(client.Refused, "name a group of yours; id(1) lists them", "attach %q for group %q: user %d is not in it", spec.Device, file.Group, who.User)
+		return client.Errorf(client.Refused, "use one of your own groups; id(1) lists them", "attach %q for group %q: user %d is not in it", spec.Device, file.Group, who.User)
 	}
 	return nil
 }
@@ -93,10 +93,10 @@ func pick(all []client.Attachment, which string) (client.Attachment, error) {
 			for _, a := range found {
 				ids = append(ids, a.ID)
 			}
-			return client.Attachment{}, client.Errorf(client.Ambiguous, "detach one of the IDs "+strings.Join(ids, ", "), "detach %q: %d attachments fit", which, len(found))
+			return client.Attachment{}, client.Errorf(client.Ambiguous, "detach one of the IDs "+strings.Join(ids, ", "), "detach %q: %d attachments match", which, len(found))
 		}
 	}
-	return client.Attachment{}, client.Errorf(client.NotFound, "\"serialspan attachments\" lists what is there", "detach %q: no such attachment", which)
+	return client.Attachment{}, client.Errorf(client.NotFound, "list them with \"serialspan attachments\"", "detach %q: no such attachment", which)
 }
 
 // loopback is the host of the usual port, on a system without PTYs.
@@ -110,7 +110,7 @@ func (s *server) place(spec *client.AttachmentSpec) error {
 	case attach.HasPTYs:
 		spec.PTY.Link = s.config.LinkFor(spec.Device)
 	case spec.PTY != client.File{}:
-		return client.Errorf(client.Unsupported, "leave them out", "attach %q: a mode and a group need a PTY, which needs Linux", spec.Device)
+		return client.Errorf(client.Unsupported, "omit them", "attach %q: mode and group apply only to a PTY, which requires Linux", spec.Device)
 	default:
 		spec.RFC2217 = loopback + "0"
 		for _, a := range s.config.Agent.Attachments() {

@@ -49,7 +49,7 @@ func CallerOf(ctx context.Context) Caller {
 func onlyKnown(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if CallerOf(r.Context()).User == system.UnknownUser {
-			refuse(w, client.Errorf(client.Refused, "connect as a user of this host, not anonymously", "ask the agent: it cannot tell who you are"))
+			refuse(w, client.Errorf(client.Refused, "connect as a user of this host, not anonymously", "contact the agent: it cannot identify your user"))
 			return
 		}
 		next.ServeHTTP(w, r)

@@ -47,7 +47,7 @@ func (s *server) rotate(w http.ResponseWriter, r *http.Request) {
 func (s *server) remove(w http.ResponseWriter, r *http.Request) {
 	node := r.URL.Query().Get("node")
 	if node == "" {
-		refuse(w, client.Errorf(client.Invalid, "write ?node=NAME", "remove host: none given"))
+		refuse(w, client.Errorf(client.Invalid, "write ?node=NAME", "remove host: no host given"))
 		return
 	}
 	removal, err := s.config.Agent.RemoveNode(r.Context(), node)
@@ -60,7 +60,7 @@ func (s *server) remove(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *server) restart(w http.ResponseWriter, _ *http.Request) {
-	var err error = client.Errorf(client.Unsupported, "", "restart the agent: it cannot do that itself")
+	var err error = client.Errorf(client.Unsupported, "", "restart the agent: it cannot restart itself")
 	if agent, ok := s.config.Agent.(Restarter); ok {
 		err = agent.Restart()
 	}

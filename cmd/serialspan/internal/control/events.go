@@ -48,7 +48,7 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 			return now
 		})
 	default:
-		refuse(w, client.Errorf(client.Invalid, "write ?watch=1", "list events: watch is neither 0 nor 1"))
+		refuse(w, client.Errorf(client.Invalid, "write ?watch=1", "list events: watch must be 0 or 1"))
 	}
 }
 
@@ -61,7 +61,7 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if !i.Kind.IsKnown() || i.Device == "" || i.Text == "" {
-		refuse(w, client.Errorf(client.Invalid, ifOlder, "add incident: it needs a device, a text and a kind that this agent knows"))
+		refuse(w, client.Errorf(client.Invalid, ifOlder, "add incident: a device, a text and a known kind are required"))
 		return
 	}
 	if err := naming.Check(i.Device); err != nil { // it begins the event's text, before the name of the user

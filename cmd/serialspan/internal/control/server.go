@@ -153,7 +153,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 				}
 				s.watch(w, r, fresh)
 			default:
-				refuse(w, client.Errorf(client.Invalid, "write ?watch=1", "list %s: watch is neither 0 nor 1", list))
+				refuse(w, client.Errorf(client.Invalid, "write ?watch=1", "list %s: watch must be 0 or 1", list))
 			}
 		})
 	}
@@ -163,7 +163,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/events", s.addIncident)
 	mux.HandleFunc("GET /v1/resolve", s.byName("resolve", agent.Resolve))
 	mux.HandleFunc("POST /v1/connect", s.connect)
-	mux.HandleFunc("POST /v1/accept", governed("which devices names mean on this host", s.byName("accept", agent.Accept)))
+	mux.HandleFunc("POST /v1/accept", governed("which device a name refers to on this host", s.byName("accept", agent.Accept)))
 	mux.HandleFunc("POST /v1/board/accept", governed("what this host publishes", s.acceptBoard))
 	mux.HandleFunc("POST /v1/separate", governed("the identity of this host", s.separate))
 	mux.HandleFunc("POST /v1/ports", unlessOldPort(governed("what this host publishes", s.publish)))
@@ -180,7 +180,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/sessions", func(w http.ResponseWriter, r *http.Request) { s.session(ctx, w, r) })
 	refuseOldRoutes(mux)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		refuse(w, client.Errorf(client.Invalid, ifOlder, "handle %s %s: this agent has no such request", r.Method, r.URL.Path))
+		refuse(w, client.Errorf(client.Invalid, ifOlder, "handle %s %s: this agent does not support the request", r.Method, r.URL.Path))
 	})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		s.logger.Debug("control request", "request", r.Method+" "+r.URL.Path)
@@ -255,7 +255,7 @@ func (s *server) signal(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if request.Device == "" {
-		refuse(w, client.Errorf(client.Invalid, "write NAME or NAME@NODE", "signal: no device given"))
+		refuse(w, client.Errorf(client.Invalid, "use NAME or NAME@NODE", "signal: no device given"))
 		return
 	}
 	note, err := s.config.Agent.Signal(r.Context(), request.Device, request.Words)
@@ -284,7 +284,7 @@ func read(r *http.Request, out any) error {
 func answer(w http.ResponseWriter, value any) {
 	data, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
-		refuse(w, fmt.Errorf("encode answer: %w", err))
+		refuse(w, fmt.Errorf("encode response: %w", err))
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
@@ -310,7 +310,7 @@ func refuse(w http.ResponseWriter, err error) {
 const oldPortUpgrade = "serialspan-port"
 
 func tooOld() *client.Error {
-	return client.Errorf(client.Unsupported, "update it, or build it again with package client of SerialSpan 0.1.0 or later (docs/upgrading.md)",
+	return client.Errorf(client.Unsupported, "update it, or rebuild it with the client package from SerialSpan 0.1.0 or later (docs/upgrading.md)",
 		"use a device: this program is too old for the agent of this host")
 }
 

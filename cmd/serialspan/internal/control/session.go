@@ -87,11 +87,11 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 	p := programStream{server: s, uses: s.config.Agent.Uses(), query: r.URL.Query().Get("device"), caller: CallerOf(r.Context())}
 	p.keep = r.URL.Query().Get("keep") == "1"
 	if p.query == "" || !strings.EqualFold(r.Header.Get("Upgrade"), client.Upgrade) {
-		refuse(w, client.Errorf(client.Invalid, "", "open session: want ?device=NAME and the header Upgrade: %s", client.Upgrade))
+		refuse(w, client.Errorf(client.Invalid, "", "open session: expected ?device=NAME and the header Upgrade: %s", client.Upgrade))
 		return
 	}
 	if !s.streams.take(p.caller.User, maxStreams) {
-		refuse(w, client.Errorf(client.Busy, "close one of them", "open %q: user %d has %d session streams already", p.query, p.caller.User, maxStreams))
+		refuse(w, client.Errorf(client.Busy, "close one of them", "open %q: user %d already has %d session streams", p.query, p.caller.User, maxStreams))
 		return
 	}
 	defer s.streams.give(p.caller.User)
@@ -253,7 +253,7 @@ func (p *programStream) open(from *bufio.Reader) (session.Open, error) {
 	}
 	defer from.Discard(size)
 	if f.Type != session.TypeOpen {
-		return session.Open{}, fmt.Errorf("read OPEN: %w: %v came", session.ErrProtocol, f.Type)
+		return session.Open{}, fmt.Errorf("read OPEN: %w: got %v", session.ErrProtocol, f.Type)
 	}
 	open, err := session.ParseOpen(f.Payload)
 	open.User = fmt.Sprintf("user %d", p.caller.User)
@@ -264,7 +264,7 @@ func (p *programStream) open(from *bufio.Reader) (session.Open, error) {
 	case !p.resume:
 		open.Device = p.target.Device
 	case !open.Resume:
-		err = fmt.Errorf("read OPEN: %w: with the host of an earlier session only that session can be resumed", session.ErrProtocol)
+		err = fmt.Errorf("read OPEN: %w: a request that specifies the host must resume an existing session", session.ErrProtocol)
 	}
 	return open, err
 }
@@ -285,7 +285,7 @@ func (p *programStream) answer(from *bufio.Reader, id, programs session.ID, acce
 		return nil, err
 	}
 	if accept.ID != id {
-		return nil, fmt.Errorf("read ACCEPT: %w: it is for another session", session.ErrProtocol)
+		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
 	accepted.Store(true)
 	if !accept.Resumed && !p.resume {

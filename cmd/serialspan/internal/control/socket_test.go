@@ -48,7 +48,7 @@ func TestSocketModeAndGroup(t *testing.T) {
 		}
 	}
 	err = control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: filepath.Join(t.TempDir(), "s"), Group: "no-such-group"})
-	if err == nil || !strings.Contains(err.Error(), `group "no-such-group" is not known; create it, or set control.group to another`) {
+	if err == nil || !strings.Contains(err.Error(), `group "no-such-group" does not exist; create it, or set control.group to a different group`) {
 		t.Errorf("have %v", err)
 	}
 }
@@ -102,7 +102,7 @@ func TestLongSocketPath(t *testing.T) {
 		t.Error(err)
 	}
 	err := control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: socket})
-	if err == nil || !strings.Contains(err.Error(), "another agent answers there") {
+	if err == nil || !strings.Contains(err.Error(), "another agent is listening on it") {
 		t.Errorf("a second agent: %v", err)
 	}
 }
@@ -113,7 +113,7 @@ func TestSocketRefused(t *testing.T) {
 	if err := os.WriteFile(file, []byte("mine"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for socket, want := range map[string]string{live: "another agent answers there", file: "something else is there"} {
+	for socket, want := range map[string]string{live: "another agent is listening on it", file: "is not a socket"} {
 		err := control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: socket})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", socket, err, want)

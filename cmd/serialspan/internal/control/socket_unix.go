@@ -37,7 +37,7 @@ type socketListener struct {
 // agent answers there. It never replaces any other file.
 func listen(path string, mode fs.FileMode, group string) (*socketListener, error) {
 	fail := func(err error) (*socketListener, error) {
-		return nil, fmt.Errorf("make control socket %q: %w", path, err)
+		return nil, fmt.Errorf("create control socket %q: %w", path, err)
 	}
 	// Nobody may connect before the mode is set, so the socket gets its path after that.
 	temporary := fmt.Sprintf("%s.%d", path, os.Getpid())
@@ -70,7 +70,7 @@ func listen(path string, mode fs.FileMode, group string) (*socketListener, error
 	}
 	if err == nil && gid >= 0 {
 		if err = os.Chown(temporary, -1, gid); err != nil {
-			err = fmt.Errorf("%w; set control.group to a group of the agent's user", err)
+			err = fmt.Errorf("%w; set control.group to a group that the agent's user belongs to", err)
 		}
 	}
 	if err == nil {
@@ -120,7 +120,7 @@ func groupID(group string) (int, error) {
 	}
 	found, err := user.LookupGroup(group)
 	if err != nil {
-		return 0, fmt.Errorf("group %q is not known; create it, or set control.group to another", group)
+		return 0, fmt.Errorf("group %q does not exist; create it, or set control.group to a different group", group)
 	}
 	return strconv.Atoi(found.Gid)
 }
@@ -140,7 +140,7 @@ func makeSocketDir(dir string, gid int) error {
 	}
 	if made && mode == 0o700 && gid >= 0 {
 		if err := errors.Join(os.Chown(dir, -1, gid), os.Chmod(dir, 0o710)); err != nil {
-			return fmt.Errorf("%w; set control.group to a group of the agent's user", err)
+			return fmt.Errorf("%w; set control.group to a group that the agent's user belongs to", err)
 		}
 	}
 	info, err := os.Stat(dir)
@@ -148,7 +148,7 @@ func makeSocketDir(dir string, gid int) error {
 		return err
 	}
 	if owner := ownerOf(info); owner != 0 && owner != os.Geteuid() {
-		return fmt.Errorf("directory %s belongs to user %d; set control.socket to a path in a directory of yours", dir, owner)
+		return fmt.Errorf("directory %s belongs to user %d; set control.socket to a path in a directory you own", dir, owner)
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func clearStale(path string) error {
 		return err
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return errors.New("something else is there; remove it, or set control.socket to another path")
+		return errors.New("the path exists and is not a socket; remove it, or set control.socket to a different path")
 	}
 	short, done, err := client.ShortSocketPath(path)
 	if err != nil {
@@ -172,7 +172,7 @@ func clearStale(path string) error {
 	conn, err := net.DialTimeout("unix", short, dialTimeout)
 	if err == nil {
 		conn.Close()
-		return errors.New("another agent answers there; stop it, or set control.socket to another path")
+		return errors.New("another agent is listening on it; stop that agent, or set control.socket to a different path")
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -24,7 +24,7 @@ func listen(path string, _ fs.FileMode, group string) (*socketListener, error) {
 	}
 	listener, err := system.ListenPipe(path, accounts...)
 	if err != nil {
-		return nil, fmt.Errorf("make control socket %s: %w", path, err)
+		return nil, fmt.Errorf("create control socket %s: %w", path, err)
 	}
 	return &socketListener{listener}, nil
 }

@@ -43,7 +43,7 @@ func (b *backlog) add(p []byte) {
 	b.isFull = isFull
 	b.mu.Unlock()
 	if isFull && !wasFull {
-		b.tell(fmt.Sprintf("%s wait for their pauses; discarding what you type until they are sent, or until Ctrl-C", output.Size(maxBacklog)))
+		b.tell(fmt.Sprintf("%s still queued; discarding what you type until the queue is empty or you press Ctrl-C", output.Size(maxBacklog)))
 	}
 	select {
 	case b.added <- struct{}{}:

@@ -23,7 +23,7 @@ var mappings = []mapping{
 // Mappings says which names a CharMap has.
 const Mappings = `  crlf    CR becomes LF       lfcr    LF becomes CR
   crcrlf  CR becomes CR LF    lfcrlf  LF becomes CR LF
-  igncr   CR is left out      ignlf   LF is left out
+  igncr   CR is ignored       ignlf   LF is ignored
   bsdel   BS becomes DEL      delbs   DEL becomes BS
 `
 
@@ -38,10 +38,10 @@ func (m *CharMap) Set(text string) error {
 	for name := range strings.FieldsSeq(strings.ReplaceAll(text, ",", " ")) {
 		at := slices.IndexFunc(mappings, func(known mapping) bool { return known.name == name })
 		if at < 0 {
-			return fmt.Errorf("%q is no mapping; write one or more of %s", name, CharMap{mappings})
+			return fmt.Errorf("%q is not a valid mapping; use one or more of %s", name, CharMap{mappings})
 		}
 		if other, ok := next.of(mappings[at].from); ok && other.name != name {
-			return fmt.Errorf("%s and %s map the same character; leave one out", other.name, name)
+			return fmt.Errorf("%s and %s map the same character; use only one", other.name, name)
 		}
 		next.chosen = append(next.chosen, mappings[at])
 	}

@@ -105,7 +105,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		if port, _ := c.device.current(); port != nil {
 			fmt.Fprint(c.say, c.say.lines("", connectedText(port)))
 		}
-		fmt.Fprint(c.say, config.Escape.rename("Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H helps\r\n"))
+		fmt.Fprint(c.say, config.Escape.rename("Ctrl-A Ctrl-X quits, Ctrl-A Ctrl-H shows help\r\n"))
 		defer fmt.Fprint(c.say, "\r\n")
 	}
 	return view.Reason(name, c.run(ctx))

@@ -25,7 +25,7 @@ const (
 )
 
 // errAway is the result of a write or a command while the device is away.
-var errAway = errors.New("the device is away, so nothing was done")
+var errAway = errors.New("the device is unavailable, so nothing was done")
 
 // device is the device of a console. If it waits, it outlives its ports: read opens the next one when
 // the device is back. Only one goroutine may call read; the other methods are safe for concurrent use.

@@ -140,7 +140,7 @@ func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, tot
 		case errors.Is(err, io.EOF):
 			return fmt.Sprintf("\r\n*** sent %s: %s in %s\r\n", naming.Printable(name), output.Size(done), took.Round(100*time.Millisecond))
 		case errors.Is(err, errAborted):
-			return fmt.Sprintf("\r\n*** stopped: the device has %s of %s\r\n", output.Size(done), output.Size(uint64(total)))
+			return fmt.Sprintf("\r\n*** stopped: the device received %s of %s\r\n", output.Size(done), output.Size(uint64(total)))
 		case err != nil:
 			return fmt.Sprintf("\r\n*** send file %s: %s after %s\r\n", naming.Printable(name), naming.Printable(err.Error()), output.Size(done))
 		}

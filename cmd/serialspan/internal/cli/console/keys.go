@@ -20,11 +20,11 @@ const Keys = `  Ctrl-A Ctrl-X   quit
   Ctrl-A Ctrl-D   next lower baud rate
   Ctrl-A Ctrl-Y   next parity: none, odd, even, mark, space
   Ctrl-A Ctrl-I   next number of data bits: 8, 7, 6, 5
-  Ctrl-A Ctrl-J   the other number of stop bits
+  Ctrl-A Ctrl-J   toggle between 1 and 2 stop bits
   Ctrl-A Ctrl-F   next flow control: none, rtscts, xonxoff
   Ctrl-A Ctrl-T   toggle DTR
   Ctrl-A Ctrl-G   toggle RTS
-  Ctrl-A Ctrl-\   send a break of 250 ms
+  Ctrl-A Ctrl-\   send a 250 ms break
   Ctrl-A Ctrl-S   send a file, byte for byte; Ctrl-C stops it
   Ctrl-A Ctrl-A   send Ctrl-A
   Ctrl-A Ctrl-H   show these keys; also Ctrl-A ?
@@ -276,7 +276,7 @@ func (e *Escape) Set(text string) error {
 		}
 	}
 	if len(name) != 1 || !strings.Contains(escapeKeys, name) {
-		return errors.New("write a control key such as ctrl-t or ctrl-], but not Ctrl with C, H, I, J, M or [")
+		return errors.New("use a control key such as ctrl-t or ctrl-], but not Ctrl with C, H, I, J, M or [")
 	}
 	e.key = name[0] &^ controlBit
 	return nil

@@ -59,7 +59,7 @@ func openLog(path string, stamps stamper) (*logFile, error) {
 	// O_NONBLOCK: the open of a named pipe without a reader would block.
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND|syscall.O_NONBLOCK, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("open log %q: %w; give --log a file that you may write", path, withoutPath(err))
+		return nil, fmt.Errorf("open log %q: %w; pass a writable file to --log", path, withoutPath(err))
 	}
 	return &logFile{file: file, stamper: stamps}, nil
 }
@@ -86,7 +86,7 @@ func (l *logFile) writeLocked(p []byte) error {
 		return nil
 	}
 	if _, err := l.file.Write(l.stamper.stamp(p)); err != nil {
-		l.err = fmt.Errorf("write log %q: %w, so it ends early; free the disk, or name another file", l.file.Name(), withoutPath(err))
+		l.err = fmt.Errorf("write log %q: %w, so the log is incomplete; free up disk space, or use a different file", l.file.Name(), withoutPath(err))
 	}
 	return l.err
 }

@@ -49,7 +49,7 @@ func Examine(ctx context.Context, c Config) Answer {
 func awaitStart(ctx context.Context, agent *client.Client) {
 	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	_ = poll.Until(ctx, "the agent has heard its members", func() bool { // examine reports an agent that fails
+	_ = poll.Until(ctx, "the agent has heard from the other members", func() bool { // examine reports an agent that fails
 		status, err := agent.StatusAnswer(ctx)
 		return err != nil || !status.Starting
 	})

@@ -98,7 +98,7 @@ func TestDiagnose(t *testing.T) {
 		{"dropped fragments, which the agent has found too", func(p *facts) {
 			p.status.Problems = []string{"path to shed: large datagrams to host shed get lost; allow IP fragments"}
 			p.paths = []client.PathSize{{Node: "shed", Path: "direct", Data: 1296, Full: 1296, There: 1252, Headers: 28, MTU: 1280}}
-		}, []string{"path to shed | up to 1252 bytes | allow IP fragments in the firewalls on the way, or use a link with an MTU of at least 1324"}},
+		}, []string{"path to shed | up to 1252 bytes | allow IP fragments in the firewalls along the path, or use a link with an MTU of at least 1324"}},
 		{"a dead member that the agent has found, and a note", func(p *facts) {
 			p.nodes[0].State, p.nodes[0].Path, p.devices[0].State = client.NodeDead, "", client.DeviceAway
 			p.status.ProblemDetails = []client.Problem{{Code: problem.NodeOffline, Object: "host garage", Summary: "host garage: offline (also affects attachment /a)", Next: "switch it on"}}
@@ -156,7 +156,7 @@ func TestDiagnose(t *testing.T) {
 				s.Node = name
 				p.paths = append(p.paths, s)
 			}
-		}, []string{"?packet size | packets of up to 1436 bytes to garage, b, c, d, e and 1 more are sent in two fragments, since the MTU on the way is 1420 | nothing"}},
+		}, []string{"?packet size | packets of up to 1436 bytes to garage, b, c, d, e and 1 more are sent in two fragments because the path MTU is 1420 | nothing"}},
 		{"drops", func(p *facts) {
 			p.machine.sockets[0].drops = 12
 			p.status.Counters = map[string]uint64{"datagrams_dropped": 1, "control_dropped": 2, "send_errors": 3}
@@ -167,7 +167,7 @@ func TestDiagnose(t *testing.T) {
 		{"gaps", func(p *facts) {
 			p.sessions = []client.Session{{Device: "garage-zwave", Peer: "garage", Gaps: 2, Lost: 1500}}
 		}, []string{"?session of garage-zwave | 2 gaps, at most 1.5 kB lost, with garage | log"}},
-		{"KubeSpan", func(p *facts) { p.machine.kubeSpan = true }, []string{"?KubeSpan | agent does not use | 51821"}},
+		{"KubeSpan", func(p *facts) { p.machine.kubeSpan = true }, []string{"?KubeSpan | agent is not using | 51821"}},
 		{"its port", func(p *facts) { p.machine.sockets = append(p.machine.sockets, udpSocket{port: 51820}) }, []string{"?UDP port 51820 | WireGuard | never uses"}},
 		{"its port, by whom", func(p *facts) {
 			p.machine.sockets = append(p.machine.sockets, udpSocket{port: 51820, holder: "taken by process 7, wg"})
@@ -176,12 +176,12 @@ func TestDiagnose(t *testing.T) {
 			p.status.KubeSpan = &client.KubeSpan{Present: true, Rights: "NET_ADMIN", Bypass: "mark", Rule: true, Forced: true}
 			p.nodes[0].Path = ""
 		}, []string{"host garage | not reachable from here | mesh.advertise", "UDP port 51821 | none of 1 other | NetworkRuleConfig"}},
-		{"one router", func(p *facts) { p.paths = seenAt("a", "198.51.100.7:4711") }, []string{"?router of this host | a sees it at 198.51.100.7:4711; a second member | nothing"}},
+		{"one router", func(p *facts) { p.paths = seenAt("a", "198.51.100.7:4711") }, []string{"?router of this host | a sees it at 198.51.100.7:4711; detecting the NAT type | nothing"}},
 		{"a cone", func(p *facts) { p.paths = seenAt("a", "198.51.100.7:4711", "b", "198.51.100.7:4711") }, []string{
-			"?router of this host | same one for all members (endpoint-independent): a sees it at 198.51.100.7:4711, b sees | nothing",
+			"?router of this host | same mapping for all members (endpoint-independent): a sees it at 198.51.100.7:4711, b sees | nothing",
 		}},
 		{"a symmetric one", func(p *facts) { p.paths = seenAt("a", "198.51.100.7:4711", "b", "198.51.100.7:4712") }, []string{
-			"?router of this host | different one for each member (symmetric): a sees it at 198.51.100.7:4711, b sees it at 198.51.100.7:4712 | UDP port 51821",
+			"?router of this host | different mapping for each member (symmetric): a sees it at 198.51.100.7:4711, b sees it at 198.51.100.7:4712 | UDP port 51821",
 		}},
 		{"no hardware clock", func(p *facts) { p.machine.clock = hardwareClock{known: true} }, []string{"?hardware clock | has none | DHCP option 42"}},
 		{"none in a virtual machine", func(p *facts) { p.machine.clock = hardwareClock{known: true, virtual: true} }, nil},

@@ -46,7 +46,7 @@ func lookAtHardwareClock(sys, proc, built string) (c hardwareClock) {
 }
 
 func checkHardwareClock(p facts) []Finding {
-	const after = "after a power failure the clock is wrong until NTP answers; SerialSpan works anyway, but TLS in other programs fails"
+	const after = "after a power failure, the clock is wrong until NTP sets it; SerialSpan still works, but TLS fails in other programs"
 	c := p.machine.clock
 	f := Finding{What: "hardware clock", Hint: true}
 	switch {
@@ -57,9 +57,9 @@ func checkHardwareClock(p facts) []Finding {
 	case !c.present:
 		f.Evidence, f.Do = "this host has none: "+after, "use an NTP server that needs neither TLS nor DNS, such as one from DHCP option 42; or add a clock module"
 	case c.shows.IsZero():
-		f.Evidence, f.Do = "it cannot be read: "+after, "set it (hwclock --systohc); replace its battery if that does not last"
+		f.Evidence, f.Do = "it cannot be read: "+after, "set it (hwclock --systohc); replace its battery if it loses the time again"
 	case c.early > 0:
-		f.Evidence, f.Do = fmt.Sprintf("it shows %s: %s", c.shows.Format(time.DateOnly), after), "set it (hwclock --systohc); replace its battery if that does not last"
+		f.Evidence, f.Do = fmt.Sprintf("it shows %s: %s", c.shows.Format(time.DateOnly), after), "set it (hwclock --systohc); replace its battery if it loses the time again"
 	default:
 		return nil
 	}
@@ -71,8 +71,8 @@ func checkContainer(p facts) []Finding {
 	var all []Finding
 	if p.machine.userNamespace {
 		all = append(all, Finding{
-			What: "user namespace", Evidence: "root in this container is another user outside it: the kernel's hot-plug events do not arrive, and NET_ADMIN has no effect on the host's network",
-			Do: "run the agent without a user namespace (in Kubernetes hostUsers: true); until then it finds new sticks a little later, by a regular scan", Hint: true,
+			What: "user namespace", Evidence: "root in this container is not root on the host: kernel hot-plug events are not delivered, and NET_ADMIN has no effect on the host's network",
+			Do: "run the agent without a user namespace (hostUsers: true in Kubernetes); until then, it finds new sticks by polling, which is slightly slower", Hint: true,
 		})
 	}
 	return all
@@ -117,7 +117,7 @@ func holderOf(proc, sys string, inode uint64) string {
 		for _, d := range descriptors {
 			if link, err := os.Readlink(filepath.Join(process, "fd", d.Name())); err == nil && link == target {
 				name, _ := os.ReadFile(filepath.Join(process, "comm"))
-				return fmt.Sprintf("taken by process %s, %s", filepath.Base(process), cmp.Or(strings.TrimSpace(string(name)), "without a name"))
+				return fmt.Sprintf("taken by process %s, %s", filepath.Base(process), cmp.Or(strings.TrimSpace(string(name)), "name unknown"))
 			}
 		}
 	}
@@ -125,9 +125,9 @@ func holderOf(proc, sys string, inode uint64) string {
 		return ""
 	}
 	if links := wireGuardLinks(sys); len(links) > 0 {
-		return "taken by no process that this one can see: by a WireGuard interface, " + strings.Join(links, " or ")
+		return "not held by any visible process: probably by the WireGuard interface " + strings.Join(links, " or ")
 	}
-	return "taken by no process that this one can see: by the kernel or in another container"
+	return "not held by any visible process: probably by the kernel or another container"
 }
 
 // wireGuardLinks returns the names of the WireGuard interfaces.

@@ -82,7 +82,7 @@ func TestHolderOf(t *testing.T) {
 	proc := tree(t, map[string]string{"7/fd/0": "", "7/comm": "x\n"})
 	wireguard := tree(t, map[string]string{"class/net/wg0/uevent": "DEVTYPE=wireguard\nINTERFACE=wg0\n", "class/net/eth0/uevent": "INTERFACE=eth0\n"})
 	for _, test := range []struct{ sys, want string }{
-		{wireguard, "taken by no process that this one can see: by a WireGuard interface, wg0"}, {t.TempDir(), "taken by no process that this one can see: by the kernel or in another container"},
+		{wireguard, "not held by any visible process: probably by the WireGuard interface wg0"}, {t.TempDir(), "not held by any visible process: probably by the kernel or another container"},
 	} {
 		if have := holderOf(proc, test.sys, 12); have != test.want {
 			t.Errorf("have %q, want %q", have, test.want)

@@ -29,9 +29,9 @@ func TestDiagnoseKubeSpan(t *testing.T) {
 			"KubeSpan | link kubespan is hardware; members are reached without KubeSpan | talosctl get kubespanpeerstatuses"}},
 		"no rights": {func(_ *facts, k *client.KubeSpan) {
 			k.Rights, k.Bypass, k.Peers, k.Detail = "address only", "relay", nil, "peers of kubespan not read"
-		}, []string{"?rights for KubeSpan | peers of kubespan not read | NET_ADMIN", "?rights past KubeSpan | may not mark | relay"}},
+		}, []string{"?KubeSpan permissions | peers of kubespan not read | NET_ADMIN", "?KubeSpan bypass | not permitted to mark | relay"}},
 		"no rule":  {func(_ *facts, k *client.KubeSpan) { k.Rule, k.Forced = false, false }, []string{`?KubeSpan routing | no rule | "talosctl get routingrules"`}},
-		"no route": {func(_ *facts, k *client.KubeSpan) { k.Forced = false }, []string{`?KubeSpan routing | table 180 lacks | "talosctl get routes"`}},
+		"no route": {func(_ *facts, k *client.KubeSpan) { k.Forced = false }, []string{`?KubeSpan routing | missing from table 180 | "talosctl get routes"`}},
 		"silent peers": {func(_ *facts, k *client.KubeSpan) {
 			k.Peers[0].State, k.Peers[1].State, k.Peers[1].Endpoint = "silent", "silent", ""
 		}, []string{

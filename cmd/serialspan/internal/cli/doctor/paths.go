@@ -45,18 +45,18 @@ func narrowNetwork(s client.PathSize, way string, most int, arrive string) Findi
 	}
 	f.Evidence = fmt.Sprintf("%s: datagrams of up to %d bytes %s, but not those of %d bytes, %s", wayOf(s), most, arrive, lost, whose)
 	if s.Headers == 0 {
-		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s: it shows on which side of the relay large packets get lost", cmp.Or(client.RelayOf(s.Path), s.Path), s.Node)
+		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s to see which side of the relay drops large packets", cmp.Or(client.RelayOf(s.Path), s.Path), s.Node)
 		return f
 	}
 	packet := most + s.Headers
-	f.Evidence += fmt.Sprintf("; IP packets of more than %d bytes get lost on the way without an error", packet)
+	f.Evidence += fmt.Sprintf("; IP packets of more than %d bytes are silently dropped along the path", packet)
 	sender := "here"
 	if way == "from" {
 		sender = "on " + s.Node
 	}
-	f.Do = fmt.Sprintf("allow ICMP in the firewalls on the way (\"fragmentation needed\", \"packet too big\"), or make packets smaller: %s set the MTU of the interface or route to the other host to %d", sender, packet)
+	f.Do = fmt.Sprintf("allow ICMP in the firewalls along the path (\"fragmentation needed\", \"packet too big\"), or make packets smaller: %s set the MTU of the interface or route to the other host to %d", sender, packet)
 	if way == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel sends fragments already
-		f.Do = fmt.Sprintf("allow IP fragments in the firewalls on the way, or use a link with an MTU of at least %d", lost+s.Headers)
+		f.Do = fmt.Sprintf("allow IP fragments in the firewalls along the path, or use a link with an MTU of at least %d", lost+s.Headers)
 	}
 	if s.Path == "kubespan" {
 		f.Do = fmt.Sprintf("set kubespan mtu in Talos on both nodes to the MTU of the uplink minus 80, at most %d", packet)
@@ -86,7 +86,7 @@ func checkFragments(p facts) []Finding {
 	var all []Finding
 	for l, to := range nodes {
 		all = append(all, Finding{
-			What: "packet size", Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments, since the MTU on the way is %[3]d; they arrive", output.Few(to), l.packet, l.mtu),
+			What: "packet size", Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments because the path MTU is %[3]d; they arrive intact", output.Few(to), l.packet, l.mtu),
 			Do: "nothing, as long as they arrive; a firewall that drops fragments would lose large datagrams", Hint: true,
 		})
 	}
@@ -113,12 +113,12 @@ func checkNAT(p facts) []Finding {
 	case len(addrs) == 0:
 		return nil
 	case len(addrs) == 1:
-		return []Finding{{What: "router of this host", Evidence: "it translates addresses: " + evidence + "; a second member behind another router would show of which kind it is", Do: "nothing", Hint: true}}
+		return []Finding{{What: "router of this host", Evidence: "it uses NAT: " + evidence + "; detecting the NAT type requires a second member behind a different router", Do: "nothing", Hint: true}}
 	case len(kinds) == 1:
-		return []Finding{{What: "router of this host", Evidence: "it translates addresses, to the same one for all members (endpoint-independent): " + evidence, Do: "nothing; members find each other through such routers", Hint: true}}
+		return []Finding{{What: "router of this host", Evidence: "it uses NAT, with the same mapping for all members (endpoint-independent): " + evidence, Do: "nothing; members can connect through this type of NAT", Hint: true}}
 	}
 	return []Finding{{
-		What: "router of this host", Evidence: "it translates addresses, to a different one for each member (symmetric): " + evidence,
-		Do: fmt.Sprintf("nothing, if all paths are direct. Members behind such a router themselves are only reached through a relay; for direct paths forward UDP port %s in the router and name it in mesh.advertise", portOf(p.status.Listen)), Hint: true,
+		What: "router of this host", Evidence: "it uses NAT, with a different mapping for each member (symmetric): " + evidence,
+		Do: fmt.Sprintf("nothing, if all paths are direct. Members that are also behind symmetric NAT need a relay; for direct paths, forward UDP port %s on the router and add it to mesh.advertise", portOf(p.status.Listen)), Hint: true,
 	}}
 }

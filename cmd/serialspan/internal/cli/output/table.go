@@ -45,7 +45,7 @@ func (t *Table) Write(p *Page) {
 		}
 	}
 	if len(hidden) > 0 {
-		p.Note("a wider terminal or a pipe also shows %s", strings.Join(hidden, ", "))
+		p.Note("widen the terminal or pipe the output to see %s", strings.Join(hidden, ", "))
 	}
 	if p.Columns > 0 {
 		shrink(widths, p.Columns)

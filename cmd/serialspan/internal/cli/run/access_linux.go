@@ -23,7 +23,7 @@ func (c *Command) SetAccess(mode client.FileMode, group string) error {
 			return client.Errorf(client.Invalid, `"getent group" lists them`, "run: this host has no group %q", group)
 		}
 		if !mayGiveTo(gid) {
-			return client.Errorf(client.Invalid, "choose one of your own groups, or start it as root", "run: this user may not give the port to group %q", group)
+			return client.Errorf(client.Invalid, "choose one of your own groups, or run it as root", "run: you are not allowed to assign the port to group %q", group)
 		}
 	} else if name, id := publish.SerialGroup(); os.Geteuid() == 0 && name != "" && mayGiveTo(id) {
 		gid, hasGID = id, true

@@ -23,10 +23,10 @@ func TestCommand(t *testing.T) {
 		{"a b", "", "p {{}} -I={{}} {b}", "p {} -I={} /1"},
 		{"", "", "p", "is missing"},
 		{"a", "", "", "is missing"},
-		{"a a", "", "p", "named twice"},
+		{"a a", "", "p", "listed twice"},
 		{"a b", "", "p --port={}", "write {a} or {b}"},
-		{"a b", "/l", "p", "write --link NAME=PATH"},
-		{"a", "a=", "p", "has no path"},
+		{"a b", "/l", "p", "use --link NAME=PATH"},
+		{"a", "a=", "p", "has no valid path"},
 		{"a", "/l /m", "p", "has two links"},
 		{"a b", "a=/l b=/./l", "p", "two devices have the link"},
 	} {

@@ -78,7 +78,7 @@ func find(name string) (string, error) {
 		return "", startError(name, e.Err)
 	}
 	if its, ours := abiOf(path), abiOf("/proc/self/exe"); its != "" && ours != "" && its != ours {
-		return "", startError(name, errors.New("it is built for another architecture; use serialspan for that one, or \"serialspan attach\""))
+		return "", startError(name, errors.New("it is built for a different architecture; use a matching serialspan build, or \"serialspan attach\""))
 	}
 	return path, nil
 }

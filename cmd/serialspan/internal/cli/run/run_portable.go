@@ -16,5 +16,5 @@ func (c *Command) SetAccess(client.FileMode, string) error { return nil }
 // Run fails, and says what to do instead.
 func Run(_ context.Context, _ *client.Client, c Command, _ func(error)) error {
 	next := fmt.Sprintf("run \"serialspan attach %s\", and give the program the rfc2217:// URL that it prints", naming.ShellWord(c.Devices[0].Name))
-	return client.Errorf(client.Unsupported, next, "run: only Linux can answer a program's calls on a serial port")
+	return client.Errorf(client.Unsupported, next, "run: intercepting a program's serial port calls requires Linux")
 }

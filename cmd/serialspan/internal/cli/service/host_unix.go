@@ -24,8 +24,8 @@ import (
 const configFile = "/etc/serialspan/serialspan.yaml"
 
 // removed is the report of Uninstall. Its argument is the state directory.
-const removed = `the service is removed; configuration and state stay, with their secrets
-If this host leaves for good, run "serialspan nodes remove" for it on the other members, and here:
+const removed = `removed the service; the configuration and state, including secrets, were kept
+To retire this host, run "serialspan nodes remove" for it on the other members, then run here:
 
   sudo rm -r /etc/serialspan %s
 `
@@ -61,10 +61,10 @@ func Uninstall(ctx context.Context, o Options) error {
 
 func do(ctx context.Context, verb string, o Options, work func(host, context.Context, Options) error) error {
 	if o.Config != "" && o.Config != configFile {
-		return client.Errorf(client.Invalid, "leave --config out, and put the configuration there", "%s service: it reads only %s", verb, configFile)
+		return client.Errorf(client.Invalid, "move the configuration there and omit --config", "%s service: it reads only %s", verb, configFile)
 	}
 	if os.Geteuid() != 0 {
-		return client.Errorf(client.Refused, "run it with sudo", "%s service: only root may", verb)
+		return client.Errorf(client.Refused, "run it with sudo", "%s service: root is required", verb)
 	}
 	if err := work(host{run: runProgram}, ctx, o); err != nil {
 		return fmt.Errorf("%s service: %w", verb, err)
@@ -133,7 +133,7 @@ func (h host) checkFolders(dir string) error {
 				return &fs.PathError{Op: "stat", Path: at, Err: err}
 			}
 			if int(info.Uid) != h.admin || info.Mode&0o022 != 0 {
-				return fmt.Errorf("other users than root may change the folder %s; run: chown root %[2]s && chmod go-w %[2]s", at, naming.ShellWord(at))
+				return fmt.Errorf("the directory %s is writable by users other than root; run: chown root %[2]s && chmod go-w %[2]s", at, naming.ShellWord(at))
 			}
 			if at == "/" {
 				break

@@ -71,7 +71,7 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 	if err := h.run(ctx, launchctl, "bootstrap", "system", daemonFile); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(o.Out, "the agent starts now, and whenever this host starts\nprogram: %s\nlog:     %s\nAdministrators can use its devices without sudo.\n", daemonProgram, daemonLog)
+	_, err := fmt.Fprintf(o.Out, "the agent is starting, and will start at every boot\nprogram: %s\nlog:     %s\nAdministrators can use its devices without sudo.\n", daemonProgram, daemonLog)
 	return err
 }
 
@@ -101,7 +101,7 @@ func (h host) unload(ctx context.Context) error {
 		select {
 		case <-time.After(stopPoll):
 		case <-timeout:
-			return errors.Join(fmt.Errorf("the agent has not stopped within %v; see %s", stopTimeout, daemonLog), failed)
+			return errors.Join(fmt.Errorf("the agent did not stop within %v; see %s", stopTimeout, daemonLog), failed)
 		}
 	}
 	return ctx.Err()

@@ -49,7 +49,7 @@ func copyProgram(original string) error {
 		return err
 	}
 	if err := system.Rename(target, target+oldSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w; end all commands of serialspan, and try again", err)
+		return fmt.Errorf("%w; stop all running serialspan commands and try again", err)
 	}
 	return system.Rename(to.Name(), target)
 }

@@ -40,7 +40,7 @@ func Run(ctx context.Context, run func(context.Context) error) error {
 	select {
 	case <-h.started:
 	case err := <-dispatched:
-		return fmt.Errorf("run as a service: %w; only Windows gives --%s", err, Flag)
+		return fmt.Errorf("run as a service: %w; --%s is only for the Windows service manager", err, Flag)
 	}
 	if err := run(ctx); err != nil && ctx.Err() == nil {
 		return err

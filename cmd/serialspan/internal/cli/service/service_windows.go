@@ -33,7 +33,7 @@ func Install(ctx context.Context, o Options) error {
 	defer manager.Disconnect()
 	config := configs.OrYML(filepath.Join(system.ConfigDir(), configs.FileName))
 	if o.Config != "" && !strings.EqualFold(o.Config, config) {
-		return client.Errorf(client.Invalid, "move the files there, and leave --config out", "install service: it reads only %s, where no other user can change it", config)
+		return client.Errorf(client.Invalid, "move the files there and omit --config", "install service: it reads only %s, where no other user can change it", config)
 	}
 	if err := install(ctx, manager, o, config); err != nil {
 		return fmt.Errorf("install service: %w", err)
@@ -55,9 +55,9 @@ func install(ctx context.Context, manager *mgr.Mgr, o Options, config string) er
 	}
 	fmt.Fprintf(o.Out, "copied the program to %s\n", programPath())
 	if err := allowInFirewall(ctx); err != nil { // another maker's firewall may be in its place
-		fmt.Fprintf(o.Out, "the firewall's rules are missing: %v; let other hosts reach that program by UDP\n", err)
+		fmt.Fprintf(o.Out, "could not add firewall rules: %v; allow incoming UDP for the program\n", err)
 	} else {
-		fmt.Fprintln(o.Out, "the firewall lets other hosts reach it: by UDP in all networks, by TCP in private and domain networks")
+		fmt.Fprintln(o.Out, "added firewall rules: UDP on all networks, TCP on private and domain networks")
 	}
 	s, err := register(manager, config)
 	if err != nil {
@@ -75,7 +75,7 @@ func install(ctx context.Context, manager *mgr.Mgr, o Options, config string) er
 	if err := start(ctx, s); err != nil {
 		return err
 	}
-	fmt.Fprintf(o.Out, "the service runs, and starts with Windows; its log is %s\n", system.LogFile())
+	fmt.Fprintf(o.Out, "the service is running and will start with Windows; its log is %s\n", system.LogFile())
 	return nil
 }
 
@@ -100,9 +100,9 @@ func Uninstall(ctx context.Context, o Options) error {
 	if err != nil {
 		return fmt.Errorf("uninstall service: %w", err)
 	}
-	fmt.Fprintf(o.Out, "removed the service; its configuration, secret and state stay in %s\n", system.ConfigDir())
+	fmt.Fprintf(o.Out, "removed the service; its configuration, secret and state remain in %s\n", system.ConfigDir())
 	if err := removeFromFirewall(ctx); err != nil {
-		fmt.Fprintf(o.Out, "the firewall's rules %q may be left: %v\n", ruleName, err)
+		fmt.Fprintf(o.Out, "could not remove the firewall rules %q: %v\n", ruleName, err)
 	}
 	_ = os.Remove(programPath() + oldSuffix) // there may be none
 	if err := os.Remove(programPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -114,7 +114,7 @@ func Uninstall(ctx context.Context, o Options) error {
 
 func connect(verb string) (*mgr.Mgr, error) {
 	if !system.IsAdmin() {
-		return nil, client.Errorf(client.Refused, `run it in a terminal that you open with "Run as administrator"`, "%s service: only %s may", verb, system.Admin)
+		return nil, client.Errorf(client.Refused, `run it in a terminal opened with "Run as administrator"`, "%s service: must be run as %s", verb, system.Admin)
 	}
 	manager, err := mgr.Connect()
 	if err != nil {
@@ -173,13 +173,13 @@ func start(ctx context.Context, s *mgr.Service) error {
 	if err == nil {
 		err = await(ctx, s, func(state svc.State) (bool, error) {
 			if state == svc.Stopped {
-				return false, errors.New("it has ended")
+				return false, errors.New("it exited")
 			}
 			return system.PipeExists(listensAt()), nil
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("start it: %w; %s says why, unless a user without elevation owns or can change its folder", err, system.LogFile())
+		return fmt.Errorf("start it: %w; see %s for the cause, and check that no unelevated user owns or can modify its folder", err, system.LogFile())
 	}
 	return nil
 }
@@ -218,7 +218,7 @@ func stop(ctx context.Context, s *mgr.Service) error {
 
 // await asks isDone about the state of the service, for changeTime at most.
 func await(ctx context.Context, s *mgr.Service, isDone func(svc.State) (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, changeTime, fmt.Errorf("not done after %v", changeTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, changeTime, fmt.Errorf("timed out after %v", changeTime))
 	defer cancel()
 	for {
 		status, err := s.Query()

@@ -27,14 +27,14 @@ const (
 )
 
 func (h host) installUnit(ctx context.Context, o Options) error {
-	const enable = "start that with: systemctl enable --now serialspan"
+	const enable = "start it with: systemctl enable --now serialspan"
 	switch {
 	case !h.has("/run/systemd/system"): // sd_booted(3)
 		return client.Errorf(client.Unsupported, `have its init system run "serialspan agent"`, "this host does not run systemd")
 	case h.has(packageUnitFile):
-		return client.Errorf(client.Exists, enable, "the package serialspan has a service already")
+		return client.Errorf(client.Exists, enable, "the serialspan package already provides a service")
 	case h.has(unitFile) && !h.hasOurUnit():
-		return client.Errorf(client.Exists, "remove it, or "+enable, "%s is there already", unitFile)
+		return client.Errorf(client.Exists, "remove it, or "+enable, "%s already exists", unitFile)
 	}
 	if err := h.copyProgram(o.Program, unitProgram); err != nil {
 		return err
@@ -52,9 +52,9 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 			return err
 		}
 	}
-	state := "the agent runs now, and whenever this host starts"
+	state := "the agent is running, and will start at every boot"
 	if !h.isConfigured() {
-		state = `the service is installed; "sudo serialspan init" or "sudo serialspan join" offers to start it`
+		state = `the service is installed; "sudo serialspan init" or "sudo serialspan join" will offer to start it`
 	}
 	_, err := fmt.Fprintf(o.Out, "%s\nprogram: %s\nlog:     journalctl -u serialspan\nMembers of the group serialspan can use its devices without sudo.\n", state, unitProgram)
 	return err
@@ -70,7 +70,7 @@ func (h host) removeUnit(ctx context.Context, o Options) error {
 	case h.has(unitFile):
 		return notInstalled(`run "systemctl disable --now serialspan", and delete ` + unitFile)
 	default:
-		return notInstalled("if you have started an agent yourself, end it")
+		return notInstalled("if you started an agent manually, stop it")
 	}
 	if err := h.run(ctx, "systemctl", "disable", "--now", "serialspan"); err != nil {
 		return err

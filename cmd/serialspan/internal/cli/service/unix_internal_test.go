@@ -130,7 +130,7 @@ func TestOtherUnitsStay(t *testing.T) {
 		want  client.Code
 		next  string // after uninstall
 	}{
-		"no systemd":          {nil, client.Unsupported, "end it"},
+		"no systemd":          {nil, client.Unsupported, "stop it"},
 		"OpenRC":              {[]string{"/etc/init.d/serialspan"}, client.Unsupported, "apk del"},
 		"the package":         {[]string{booted, "/usr/lib/systemd/system/serialspan.service"}, client.Exists, "apt purge"},
 		"a unit of one's own": {[]string{booted, unitFile}, client.Exists, "systemctl disable"},

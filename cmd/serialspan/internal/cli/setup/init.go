@@ -22,8 +22,8 @@ func Init(ctx context.Context, config Config) error {
 	}
 	for _, path := range []string{s.configFile(), s.secretFile()} {
 		if _, err := os.Lstat(path); err == nil {
-			return client.Errorf(client.Exists, "\"serialspan invite\" lets another host in, \"serialspan join\" takes this one into another cluster",
-				"init: this host is in a cluster already: %s exists", path)
+			return client.Errorf(client.Exists, "use \"serialspan invite\" to add another host, or \"serialspan join\" to move this host to a different cluster",
+				"init: this host is already in a cluster: %s exists", path)
 		}
 	}
 	secret, err := identity.NewSecret()
@@ -33,14 +33,14 @@ func Init(ctx context.Context, config Config) error {
 	if err := s.write(secret, nil); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.Out, `made a cluster; this host is its first member, %q
+	fmt.Fprintf(s.Out, `created a cluster; this host is its first member, %q
   configuration  %s
   secret         %s (%s)
 `, s.Name, naming.Printable(s.configFile()), naming.Printable(s.secretFile()), secret.Fingerprint())
 	if !hasPublicAddress(hostnet.Addresses()) {
 		p := output.NewPage(s.Out)
 		fmt.Fprintln(&p.Out)
-		p.Say("This host knows no public IPv4 address of its own, which is fine on one LAN. For hosts elsewhere, open UDP port %d in the cloud firewall, forward it on the router, or use a VPN. They then join with --via and that address.", configs.DefaultPort)
+		p.Say("This host has no known public IPv4 address, which is fine on a single LAN. For hosts elsewhere, open UDP port %d in the cloud firewall, forward it on the router, or use a VPN. They can then join with --via and that address.", configs.DefaultPort)
 		if err := p.Write(s.Out, s.Err); err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func Init(ctx context.Context, config Config) error {
 	if err := s.run(ctx, sticksFound); err != nil {
 		return err
 	}
-	fmt.Fprintf(s.Out, "\nlet another host in:\n\n  serialspan invite%s\n", s.flags())
+	fmt.Fprintf(s.Out, "\nto add another host:\n\n  serialspan invite%s\n", s.flags())
 	return nil
 }
 

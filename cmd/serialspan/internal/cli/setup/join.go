@@ -63,11 +63,11 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	}
 	if to == "" {
 		var err error
-		if to, err = terminal.Ask(ctx, j.In, j.Err, "paste the invitation that \"serialspan invite\" printed on a host of the cluster: "); err != nil {
+		if to, err = terminal.Ask(ctx, j.In, j.Err, "paste the invitation that \"serialspan invite\" printed on a host in the cluster: "); err != nil {
 			return fmt.Errorf("read invitation: %w", err)
 		}
 		if to == "" {
-			return wrongUsage("join: no invitation; run \"serialspan invite\" on a host of the cluster, and paste here what it prints")
+			return wrongUsage("join: no invitation; run \"serialspan invite\" on a host in the cluster, and paste its output here")
 		}
 	}
 	if token, via, pasted := strings.Cut(to, " --via "); pasted { // the whole command, at the prompt
@@ -90,7 +90,7 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 		return err
 	}
 	j.dropExchanged()
-	fmt.Fprintf(j.Out, `this host is a member of the cluster now, as %q
+	fmt.Fprintf(j.Out, `this host joined the cluster as %q
   configuration  %s
   secret         %s (%s)
 `, j.Name, naming.Printable(j.configFile()), naming.Printable(j.secretFile()), secret.Fingerprint())
@@ -123,34 +123,34 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 	}
 	switch {
 	case err == nil && hasExtraLetter(to):
-		return secret, "", wrongUsage("read invitation: %v: it has a character too many; copy the whole invitation again", identity.ErrInvitation)
+		return secret, "", wrongUsage("read invitation: %v: it has an extra character; copy the whole invitation again", identity.ErrInvitation)
 	case err == nil:
 		return j.exchangeOnce(ctx, i)
 	case strings.Contains(strings.ToLower(to), "ssi1"):
 		return secret, "", wrongUsage("%v; copy the whole invitation again", err)
 	case strings.Contains(strings.ToLower(to), "ssp1"):
-		return secret, "", wrongUsage("join: this is the cluster secret, not an invitation. Run \"serialspan join HOST\" and paste the secret when asked: other users can read a command line")
+		return secret, "", wrongUsage("join: this is the cluster secret, not an invitation. Run \"serialspan join HOST\" and paste the secret when prompted, because other users can see the command line")
 	case errors.Is(err, identity.ErrLater): // check this last: a secret can contain "ssi2" by chance
 		return secret, "", wrongUsage("%v", err)
 	}
 	if j.viaURL != "" || j.viaHost != "" {
-		return secret, "", wrongUsage("join: --via goes with an invitation; with the cluster secret, run \"serialspan join HOST\" or \"serialspan join URL\"")
+		return secret, "", wrongUsage("join: --via requires an invitation; with the cluster secret, run \"serialspan join HOST\" or \"serialspan join URL\"")
 	}
 	if strings.ContainsAny(to, " \t") {
-		return secret, "", wrongUsage("join %q: this is neither an invitation nor HOST[:PORT] of a host of the cluster", to)
+		return secret, "", wrongUsage("join %q: this is neither an invitation nor a member's HOST[:PORT]", to)
 	}
 	if address, err = configs.JoinAddress(to); err != nil {
 		return secret, "", wrongUsage("%v", err)
 	}
 	host, _, _ := mesh.SplitAddress(address)
 	if ip, err := netip.ParseAddr(host); err == nil && isElsewhere(ip, hostnet.Addresses()) {
-		j.Note("%s is in another private network. If this host can't reach it, use that host's cloud, port forward or VPN address", ip)
+		j.Note("%s is on a different private network. If this host can't reach it, use that host's cloud, port forward or VPN address", ip)
 	}
 	if _, err := os.Lstat(j.configFile()); err == nil && j.secretFrom == "" && os.Getenv(SecretVariable) == "" {
 		return secret, address, nil
 	}
 	if j.secretFrom == "" && terminal.Is(j.In) {
-		j.Note("%q is the address of a host, not an invitation. To join through it, paste the secret of its cluster, which \"sudo serialspan secret show\" prints there. It is simpler to run \"serialspan invite\" there, and here the command that it prints", to)
+		j.Note("%q is a host address, not an invitation. To join through it, run \"sudo serialspan secret show\" on that host and paste the secret here. Or, more simply, run \"serialspan invite\" there and follow its instructions", to)
 	}
 	secret, err = j.readSecret(ctx)
 	return secret, address, err
@@ -188,8 +188,8 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 	defer cancel()
 	secret, address, err := j.ask(ctx, socket, i)
 	if _, statErr := os.Lstat(j.configFile()); errors.Is(err, mesh.ErrInvitationUsed) && statErr == nil {
-		return fail(client.Errorf(client.Refused, "if it is the wrong cluster, make a new invitation",
-			"join: the invitation was used already, and this host is in a cluster: \"serialspan status\" shows it"))
+		return fail(client.Errorf(client.Refused, "if it is the wrong cluster, create a new invitation",
+			"join: the invitation has already been used, and this host is in a cluster: see \"serialspan status\""))
 	}
 	if err != nil {
 		return fail(err)
@@ -242,7 +242,7 @@ func (j *joining) unreachable(addrs []netip.AddrPort, cause error) error {
 	if j.viaHost != "" {
 		via = "Check the address and any port forward; on the same LAN, omit --via."
 	}
-	return client.Errorf(client.Away, "", "join: no answer from %s. %s "+
+	return client.Errorf(client.Away, "", "join: no response from %s. %s "+
 		"Open the UDP port in the firewall there, or set mesh.websocket there if only HTTPS gets through. "+
 		"If only this host is reachable, run init and invite here, and join there. "+
 		"A token expires after 15 minutes, or when its agent restarts", tried, via)
@@ -321,7 +321,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 		file, err = system.CreatePrivateIn(j.Dir, ".invitation-")
 	}
 	if err != nil {
-		return secret, "", fmt.Errorf("join: %w; run it as the owner of that folder, the invitation is still unused", err)
+		return secret, "", fmt.Errorf("join: %w; run it as the owner of that directory (the invitation is still unused)", err)
 	}
 	if secret, address, err = j.exchange(ctx, i); err != nil {
 		file.Close()
@@ -337,7 +337,7 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 	}
 	if err != nil {
 		os.Remove(file.Name())
-		j.Note("keep the answer to the invitation: %v; if join fails now, make a new invitation", err)
+		j.Note("save the invitation response: %v; if join fails, create a new invitation", err)
 	}
 	return secret, address, nil
 }
@@ -377,15 +377,15 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 	}
 	if !moves && j.isHere(ctx, address) {
 		j.dropExchanged()
-		return client.Errorf(client.Refused, "run \"serialspan invite\" again, and then on the other host the command that it prints",
-			"join: %s is this host itself, which is in the cluster already", address)
+		return client.Errorf(client.Refused, "run \"serialspan invite\" again, then run the printed command on the other host",
+			"join: %s is this host itself, which is already in the cluster", address)
 	}
 	if !slices.Contains(config.Cluster.Join, address) {
 		if err := configs.Insert(j.configFile(), configs.Items{Key: "cluster.join", Text: "- " + strconv.Quote(address)}); err != nil {
 			if !moves {
 				return err
 			}
-			return fmt.Errorf("%w; when cluster.join has %q, run the same command again", err, address)
+			return fmt.Errorf("%w; add %q to cluster.join, then run the same command again", err, address)
 		}
 	}
 	if moves {
@@ -399,12 +399,12 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 		j.Note("this host keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
 	}
 	if !moves && !behind {
-		fmt.Fprintf(j.Out, "this host now joins through %s too; a running agent tries it at once\n", naming.Printable(address))
+		fmt.Fprintf(j.Out, "this host now joins through %s too; a running agent will try it immediately\n", naming.Printable(address))
 		return nil
 	}
-	fmt.Fprintf(j.Out, "this host is a member of the cluster now, as %q; it has left its former cluster\n", config.Node.Name)
+	fmt.Fprintf(j.Out, "this host has left its previous cluster and joined the new cluster as %q\n", config.Node.Name)
 	if old := slices.DeleteFunc(config.Cluster.Join, func(a string) bool { return a == address }); len(old) > 0 {
-		j.Note("%s: delete the addresses of the former cluster there: %s", config.Place("cluster.join"), strings.Join(old, ", "))
+		j.Note("%s: remove the previous cluster's addresses: %s", config.Place("cluster.join"), strings.Join(old, ", "))
 	}
 	if !runs {
 		return j.run(ctx, othersSeen())
@@ -419,9 +419,9 @@ func (j *joining) change(ctx context.Context, secret identity.Secret, address st
 // askToLeave returns nil if the user wants this host to leave its cluster.
 func (j *joining) askToLeave(ctx context.Context, have identity.Secret) error {
 	if !terminal.Is(j.In) {
-		return client.Errorf(client.Exists, "give --leave to leave that one; the same invitation or secret still works here", "join: this host is in another cluster, %s", have.Fingerprint())
+		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here", "join: this host is in a different cluster, %s", have.Fingerprint())
 	}
-	if yes, err := j.Confirm(ctx, "this host is in another cluster, "+have.Fingerprint()+". Leave that one? [y/N] ", false); err != nil || !yes {
+	if yes, err := j.Confirm(ctx, "this host is in a different cluster, "+have.Fingerprint()+". Leave it? [y/N] ", false); err != nil || !yes {
 		return cmp.Or(err, error(client.Errorf(client.Exists, "the same invitation or secret still works here", "join: nothing was changed")))
 	}
 	return nil

@@ -24,7 +24,7 @@ func TestKeepSecret(t *testing.T) {
 		"other, to leave":     {stored: other, leave: "true", want: given},
 		"damaged":             {stored: other[:20], want: other[:20], refusal: "SERIALSPAN_LEAVE=true"},
 		"damaged, to leave":   {stored: other[:20], leave: "true", want: given},
-		"unknown word":        {stored: other, leave: "maybe", want: other, refusal: "neither true nor false"},
+		"unknown word":        {stored: other, leave: "maybe", want: other, refusal: "use true or false"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "cluster.secret")

@@ -25,13 +25,13 @@ func RestartAgent(ctx context.Context, agent *client.Client) error {
 	if service, ok := client.FindService(agent.Socket()); ok {
 		return startService(ctx, service, service.Restart)
 	}
-	return client.Errorf(client.Unsupported, "stop it and start it again", "restart the agent: it cannot do that itself")
+	return client.Errorf(client.Unsupported, "stop it and start it again", "restart the agent: it cannot restart itself")
 }
 
 // startService runs one of the service's commands that start it.
 func startService(ctx context.Context, service client.Service, command string) error {
 	if out, err := exec.CommandContext(ctx, "sh", "-c", command).CombinedOutput(); err != nil {
-		return fmt.Errorf("start service: %w: %s; %q says more", err, strings.TrimSpace(string(out)), service.Log)
+		return fmt.Errorf("start service: %w: %s; see %q for details", err, strings.TrimSpace(string(out)), service.Log)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (s *setup) enable(ctx context.Context, service client.Service) error {
 // asAdmin says how to run a command with all rights.
 func asAdmin(command string) string {
 	if runtime.GOOS == "windows" {
-		return fmt.Sprintf("run %q in a terminal that you open with \"Run as administrator\"", command)
+		return fmt.Sprintf("run %q in a terminal opened with \"Run as administrator\"", command)
 	}
 	return fmt.Sprintf("run %q", "sudo "+command)
 }

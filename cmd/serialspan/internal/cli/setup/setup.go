@@ -54,13 +54,13 @@ func (s *setup) secretFile() string { return filepath.Join(s.Dir, configs.Secret
 // agent.
 func (s *setup) check(command string) (err error) {
 	if !naming.Valid(s.Name) {
-		return wrongUsage("name %q: write 1 to 63 letters, digits, '.', '_' or '-'", s.Name)
+		return wrongUsage("name %q: use 1 to 63 letters, digits, '.', '_' or '-'", s.Name)
 	}
 	if s.Dir, err = filepath.Abs(s.Dir); err != nil {
-		return fmt.Errorf("make configuration: %w", err)
+		return fmt.Errorf("create configuration: %w", err)
 	}
 	if _, installed := client.FindService(client.FindSocket()); installed && !system.IsAdmin() && s.Dir == configs.DefaultDir() {
-		return client.Errorf(client.Refused, asAdmin("serialspan "+command), "%s: the agent of this host is a service of %s's", command, system.Admin)
+		return client.Errorf(client.Refused, asAdmin("serialspan "+command), "%s: the agent on this host is a service managed by %s", command, system.Admin)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func (s *setup) check(command string) (err error) {
 // the same secret.
 func (s *setup) write(secret identity.Secret, join []string) error {
 	if err := system.MakeSharedDir(s.Dir); err != nil {
-		return fmt.Errorf("make configuration: %w", err)
+		return fmt.Errorf("create configuration: %w", err)
 	}
 	err := identity.WriteSecretFile(s.secretFile(), secret)
 	made := err == nil
@@ -79,7 +79,7 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 		case readErr != nil:
 			return readErr
 		case kept != secret:
-			return client.Errorf(client.Exists, "remove that file if this host is to change its cluster", "make configuration: %s holds another secret, %s", s.secretFile(), kept.Fingerprint())
+			return client.Errorf(client.Exists, "to move this host to a different cluster, remove that file", "create configuration: %s contains a different secret, %s", s.secretFile(), kept.Fingerprint())
 		}
 		err = nil
 	}
@@ -94,7 +94,7 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 		if made {
 			os.Remove(s.secretFile())
 		}
-		return fmt.Errorf("make configuration: %w", err)
+		return fmt.Errorf("create configuration: %w", err)
 	}
 	return nil
 }
@@ -120,13 +120,13 @@ const StartTimeout = 10 * time.Second
 func (s *setup) run(ctx context.Context, seen func(client.StatusAnswer) bool) (err error) {
 	service, installed := serviceToOffer()
 	if s.Dir != configs.DefaultDir() || !installed {
-		fmt.Fprintf(s.Out, "\nstart the agent, and let it run in this terminal; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
+		fmt.Fprintf(s.Out, "\nstart the agent and leave it running; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
 		if runtime.GOOS == "windows" && s.Dir == configs.DefaultDir() {
-			s.Note("this agent is yours alone; for one that starts with Windows, remove %s and %s", s.Dir, asAdmin("serialspan init")+", or join there")
+			s.Note("this agent runs only for your account; to start it with Windows instead, remove %s and %s", s.Dir, asAdmin("serialspan init")+", or join there")
 		}
 		return nil
 	}
-	const what = "start the agent now, and whenever this host starts"
+	const what = "start the agent now and at every boot"
 	if !s.Start && terminal.Is(s.In) {
 		fmt.Fprintln(s.Err)
 		if s.Start, err = s.Confirm(ctx, what+"? [Y/n] ", true); err != nil {
@@ -148,7 +148,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
 	var status client.StatusAnswer
-	err := poll.Until(ctx, "the agent answers", func() (enough bool) {
+	err := poll.Until(ctx, "the agent responds", func() (enough bool) {
 		now, err := agent.StatusAnswer(ctx)
 		if err == nil {
 			status = now
@@ -157,16 +157,16 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 	})
 	if err != nil && status.API == "" {
 		if service, ok := client.FindService(agent.Socket()); ok {
-			return fmt.Errorf("%w; %q says why", err, service.Log)
+			return fmt.Errorf("%w; see %q for the cause", err, service.Log)
 		}
-		return fmt.Errorf("%w; its log says why", err)
+		return fmt.Errorf("%w; see its log for the cause", err)
 	}
 	p := output.NewPage(s.Out)
 	fmt.Fprintln(&p.Out)
 	view.Status(p, status)
 	for _, d := range status.Devices {
 		if d.NodeID != status.ID && d.State == client.DeviceAvailable && !d.Conflict {
-			fmt.Fprintf(&p.Out, "\nopen a device here:\n\n  serialspan attach %s\n", naming.ShellWord(d.Name))
+			fmt.Fprintf(&p.Out, "\nto use a device on this host:\n\n  serialspan attach %s\n", naming.ShellWord(d.Name))
 			break
 		}
 	}

@@ -59,7 +59,7 @@ func ReadAppOptions() error {
 // variablesOfOptions returns the environment variables for the text of an options file.
 func variablesOfOptions(text []byte) (map[string]string, error) {
 	if len(text) > maxOptions {
-		return nil, fmt.Errorf("longer than %d bytes; make it shorter", maxOptions)
+		return nil, fmt.Errorf("longer than %d bytes; shorten it", maxOptions)
 	}
 	var options map[string]json.RawMessage
 	if err := json.Unmarshal(spelling.Text(text), &options); err != nil {
@@ -93,7 +93,7 @@ func KeepEnvironmentSecret(notes io.Writer) error {
 		if err := identity.ReplaceSecretFile(file, secret); err != nil {
 			return err
 		}
-		fmt.Fprintf(notes, "this host is in the cluster %s now, as $%s allows; its former secret is in %s\n", secret.Fingerprint(), leaveVariable, naming.Printable(file+identity.PreviousSuffix))
+		fmt.Fprintf(notes, "this host moved to cluster %s, as allowed by $%s; its previous secret is in %s\n", secret.Fingerprint(), leaveVariable, naming.Printable(file+identity.PreviousSuffix))
 		return nil
 	}
 	return identity.WriteSecretFile(file, secret)
@@ -111,18 +111,18 @@ func environmentSecret() (secret identity.Secret, file string, err error) {
 	}
 	mayLeave, ok := spelling.Bool(cmp.Or(strings.TrimSpace(os.Getenv(leaveVariable)), "false"))
 	if !ok {
-		return secret, "", fmt.Errorf("read $%s: it is neither true nor false; write one of them", leaveVariable)
+		return secret, "", fmt.Errorf("read $%s: invalid value; use true or false", leaveVariable)
 	}
-	const next = "to take that secret, set " + leaveVariable + "=true or remove the file; with the Helm chart, name the Secret in agent.secretName"
+	const next = "to use that secret, set " + leaveVariable + "=true or remove the file; with the Helm chart, name the Secret in agent.secretName"
 	kept, err := identity.ReadSecretFile(file)
 	isDamaged, isOther := errors.Is(err, identity.ErrSecret), err == nil && kept.Cluster != secret.Cluster
 	switch {
 	case errors.Is(err, fs.ErrNotExist), mayLeave && (isDamaged || isOther):
 		return secret, file, nil
 	case isDamaged:
-		err = fmt.Errorf("%w; $%s is sound: %s", err, SecretVariable, next)
+		err = fmt.Errorf("%w; $%s is valid: %s", err, SecretVariable, next)
 	case isOther:
-		err = client.Errorf(client.Exists, next, "%s is of another cluster than $%s", file, SecretVariable)
+		err = client.Errorf(client.Exists, next, "%s belongs to a different cluster than $%s", file, SecretVariable)
 	}
 	return secret, "", err
 }

@@ -13,7 +13,7 @@ import (
 // Attachments adds the table of the attachments, and a note for each error.
 func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 	if len(answer.Attachments) == 0 {
-		p.Note("nothing is attached here; \"serialspan attach NAME\" opens a device")
+		p.Note("nothing is attached here; attach a device with \"serialspan attach NAME\"")
 	}
 	t := output.Table{Header: []string{"DEVICE", "WHERE", output.StateColumn, "SINCE", "SENT", "RECEIVED"}}
 	t.Optional = []string{"SINCE", "SENT", "RECEIVED", "ASSIST"}
@@ -51,13 +51,13 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 				unlessZero("unanswered", m.Unanswered)+unlessZero("not sent", m.Unsent)+unlessZero("cancelled", m.Cancelled)+unlessZero("answered too late", m.Late))
 		}
 		if x.Refusals > 0 {
-			p.Note("%s: commands that the assist refused, since the stick did not answer in time: %d", x.Where, x.Refusals)
+			p.Note("%s: commands refused by the assist because the stick did not respond in time: %d", x.Where, x.Refusals)
 		}
 		switch {
 		case x.AssistReason != "":
 			p.Note("%s: assist is %s: %s", x.Where, x.Assist, x.AssistReason)
 		case x.Assist == use.AssistOff.String():
-			p.Note("%s: assist is off until the application opens the device again: it sent or got bytes that are no Z-Wave frame, such as a firmware update, or the agent was killed", x.Where)
+			p.Note("%s: assist is off until the application reopens the device: it sent or received data other than Z-Wave frames, such as a firmware update, or the agent was killed", x.Where)
 		case x.Assist == use.AssistRefused.String():
 			p.Note("%s: the device's host refuses assist: update SerialSpan there, or remove \"busy: share\" from the device's rule", x.Where)
 		}

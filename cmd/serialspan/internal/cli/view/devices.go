@@ -18,7 +18,7 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	if answer.Starting {
 		p.Note(startingNote)
 	} else if len(answer.Devices) == 0 {
-		p.Note("no devices are published; \"serialspan nodes\" shows whether the other hosts are there")
+		p.Note("no devices are published; \"serialspan nodes\" shows whether the other hosts are online")
 	}
 	t := output.Table{Header: []string{"NAME", "HOST", "KIND", "PROFILE", output.StateColumn, "USER", "PRODUCT"}}
 	t.Optional = []string{"PROFILE", "PRODUCT", "KIND"}
@@ -52,13 +52,13 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 		}
 	}
 	if len(left) > 0 {
-		p.Note("not published on this host: %s; \"serialspan ports\" says why, and what to do", output.Few(left))
+		p.Note("not published on this host: %s; see \"serialspan ports\" for details", output.Few(left))
 	}
 	if len(chosen) > 0 {
-		p.Note("published by command on this host: %s; \"serialspan ports\" shows their rules", output.Few(chosen))
+		p.Note("published from the command line on this host: %s; \"serialspan ports\" shows their rules", output.Few(chosen))
 	}
 	if conflict {
-		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or give it another name on its host: serialspan publish NAME --name OTHER")
+		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or rename it on its host: serialspan publish NAME --name OTHER")
 	}
 	var byNumber []string
 	for _, d := range answer.Devices {
@@ -67,7 +67,7 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 		}
 	}
 	if len(byNumber) > 0 {
-		p.Note("known only by the COM number, for lack of a unique serial number: %s; Windows may give that number to another stick in the same USB port", output.Few(byNumber))
+		p.Note("identified only by COM number (no unique serial number): %s; Windows may assign that number to a different stick in the same USB port", output.Few(byNumber))
 	}
 	for _, names := range twins(answer.Devices) {
 		p.Note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))
@@ -111,9 +111,9 @@ func Device(w io.Writer, d client.Device) {
 	p := output.NewPage(w)
 	hardware := hardwareText(d.Hardware)
 	if isKnownByCOMNumber(d) {
-		hardware += " (known by its COM number)"
+		hardware += " (identified by COM number)"
 	} else if isKnownByPort(d) {
-		hardware += " (known by its port)"
+		hardware += " (identified by its port)"
 	}
 	state := d.State.String()
 	if d.User != "" {

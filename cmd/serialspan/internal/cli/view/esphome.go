@@ -12,7 +12,7 @@ import (
 // ESPHome adds the table of the offered devices, and what to enter in Home Assistant.
 func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 	if len(answer.Devices) == 0 {
-		p.Note("no device is offered to Home Assistant; list some in the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists them")
+		p.Note("no devices are offered to Home Assistant; add them to the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists the names")
 		return
 	}
 	t := output.Table{Header: []string{"DEVICE", "KIND", output.StateColumn, "HOST", "PORT", "CLIENTS"}}
@@ -33,9 +33,9 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 		case d.Why != "":
 			p.Note("%s: %s", d.Device, d.Why)
 		case d.Hidden && d.Network == "":
-			p.Note("%s: Home Assistant does not see this Z-Wave stick before its network ID is known; the agent asks the stick every 30 s while no program uses it", d.Device)
+			p.Note("%s: Home Assistant cannot see this Z-Wave stick until its network ID is known; the agent queries the stick every 30 s while it is not in use", d.Device)
 		case d.Hidden:
-			p.Note("%s: another program uses it, so it is not announced to Home Assistant", d.Device)
+			p.Note("%s: another program is using it, so it is not announced to Home Assistant", d.Device)
 		}
 	}
 	t.Write(p)
@@ -43,14 +43,14 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 		return
 	}
 	fmt.Fprintln(&p.Out)
-	p.Say("In Home Assistant, open Settings, Devices & services. If a device is listed there as found, click Add.")
-	p.Say("If it is not, click Add integration, choose ESPHome, and type HOST and PORT from above.")
+	p.Say("In Home Assistant, open Settings, Devices & services. If the device is listed under Discovered, click Add.")
+	p.Say("Otherwise, click Add integration, choose ESPHome, and enter the HOST and PORT shown above.")
 	if answer.Key != "" {
 		fmt.Fprintf(&p.Out, "When it asks for the encryption key, paste:\n\n    %s\n", naming.Printable(answer.Key))
 	}
 	for _, kind := range [][2]string{
-		{"zwave", "Z-Wave JS UI takes this as its serial port:"},
-		{"zigbee", "ZHA in Home Assistant lists the port by itself. Elsewhere it takes this as its serial port:"},
+		{"zwave", "In Z-Wave JS UI, use this as the serial port:"},
+		{"zigbee", "ZHA in Home Assistant lists the port automatically. Elsewhere, use this as the serial port:"},
 	} {
 		first := true
 		for _, d := range offered {

@@ -33,7 +33,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 	portSettings(p, answer.Ports)
 	if len(rules) > 0 {
 		fmt.Fprintln(&p.Out)
-		p.Say("published by command; to write this into the configuration instead, add below devices.rules:")
+		p.Say("published from the command line; to use the configuration file instead, add this under devices.rules:")
 		for _, rule := range rules {
 			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(rule))
 		}
@@ -54,7 +54,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 		p.Note("%s: no hardware is connected to them", output.Few(empty))
 	}
 	if answer.Unasked != "" {
-		p.Note("whether they are published is not known: %s", answer.Unasked)
+		p.Note("cannot tell whether they are published: %s", answer.Unasked)
 	}
 }
 

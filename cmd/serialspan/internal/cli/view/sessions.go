@@ -11,7 +11,7 @@ import (
 // Sessions adds the table of the sessions.
 func Sessions(p *output.Page, answer client.SessionsAnswer) {
 	if len(answer.Sessions) == 0 {
-		p.Note("nobody uses a device of this host, and this host uses none")
+		p.Note("no sessions on this host")
 	}
 	t := output.Table{Header: []string{"ID", "DEVICE", "ROLE", "PEER", output.StateColumn, "SINCE", "SENT", "RECEIVED", "RTT", "RESUMED", "GAPS"}}
 	t.Optional = []string{"ID", "RESUMED", "RTT", "SENT", "RECEIVED", "SINCE"}

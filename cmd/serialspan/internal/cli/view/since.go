@@ -9,12 +9,12 @@ import (
 )
 
 // SinceUsage is the help text of the flag --since.
-const SinceUsage = "begin at `WHEN`: a duration such as 10m or 2d, or a time such as 03:00, yesterday or \"2026-01-31 03:00\" (default: show everything)"
+const SinceUsage = "start at `WHEN`: a duration such as 10m or 2d, or a time such as 03:00, yesterday or \"2026-01-31 03:00\" (default: show everything)"
 
 // maxSinceDays keeps a number of days within the range of time.Duration.
 const maxSinceDays = 36500
 
-var errSinceForm = errors.New(`write a duration such as 10m or 2d, or a time such as 03:00, yesterday or "2026-01-31 03:00"`)
+var errSinceForm = errors.New(`use a duration such as 10m or 2d, or a time such as 03:00, yesterday or "2026-01-31 03:00"`)
 
 // SinceFlag is the value of the flag --since: how long ago the output begins. 0 shows everything.
 // The user gives a duration, or a time on this host's clock. The value is always a duration, so no other
@@ -52,7 +52,7 @@ func ParseSince(text string, now time.Time) (time.Duration, error) {
 	case !ok:
 		return 0, errSinceForm
 	case at.After(now):
-		return 0, fmt.Errorf("that is %v in the future; check the clock of this host", at.Sub(now).Round(time.Second))
+		return 0, fmt.Errorf("that is %v in the future; check this host's clock", at.Sub(now).Round(time.Second))
 	}
 	return max(now.Sub(at), time.Nanosecond), nil // 0 would mean everything
 }

@@ -24,8 +24,8 @@ func TestParse(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"": "write a duration", "3": "write a duration", "25:00": "write a duration", "soon": "write a duration", "2d-1h": "write a duration",
-		"yesterday noon": "write a duration", "99999d": "write a duration", "today 09:00": "30m0s in the future", "2027-01-01": "in the future",
+		"": "use a duration", "3": "use a duration", "25:00": "use a duration", "soon": "use a duration", "2d-1h": "use a duration",
+		"yesterday noon": "use a duration", "99999d": "use a duration", "today 09:00": "30m0s in the future", "2027-01-01": "in the future",
 	} {
 		if _, err := view.ParseSince(text, now); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v; want %q", text, err, want)

@@ -42,16 +42,16 @@ type kept struct {
 // them, so that applications don't wait forever.
 func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Logger) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("make keeper's socket: %w", err)
+		return fmt.Errorf("create keeper socket: %w", err)
 	}
 	listener, err := net.ListenUnix("unixpacket", &net.UnixAddr{Name: path, Net: "unixpacket"})
 	if err != nil {
-		return fmt.Errorf("make keeper's socket: %w", err)
+		return fmt.Errorf("create keeper socket: %w", err)
 	}
 	defer listener.Close()
 	_ = os.Remove(path + readySuffix) // of a keeper that was killed
 	if err := os.Chmod(path, 0o600); err != nil {
-		return fmt.Errorf("make keeper's socket: %w", err)
+		return fmt.Errorf("create keeper socket: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
 	var files []kept
@@ -62,7 +62,7 @@ func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Lo
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
-			log.Warn("no new agent came, so the terminals are closed")
+			log.Warn("no new agent connected, closing the PTYs")
 			closeAll(files)
 			files = nil
 			_ = listener.SetDeadline(time.Time{})
@@ -72,7 +72,7 @@ func Keep(ctx context.Context, path string, patience time.Duration, log *slog.Lo
 		}
 		files, err = serve(ctx, conn, files, path+readySuffix)
 		if err != nil {
-			log.Warn("agent is not understood", "err", err)
+			log.Warn("invalid message from agent", "err", err)
 		}
 		_ = listener.SetDeadline(time.Now().Add(patience))
 	}
@@ -158,7 +158,7 @@ func (m *Manager) askKeeper(path string) error {
 		name, files, err := receive(conn)
 		if err != nil {
 			_ = conn.Close()
-			return fmt.Errorf("take files from keeper: %w", err)
+			return fmt.Errorf("receive files from keeper: %w", err)
 		}
 		if name == endOfFiles {
 			m.keeper = conn
@@ -172,7 +172,7 @@ func (m *Manager) askKeeper(path string) error {
 func (m *Manager) tellKeeper(text string, rights []byte) error {
 	_ = m.keeper.SetWriteDeadline(time.Now().Add(sendTimeout))
 	if _, _, err := m.keeper.WriteMsgUnix([]byte(text), rights, nil); err != nil {
-		return fmt.Errorf("tell keeper: %w", err)
+		return fmt.Errorf("notify keeper: %w", err)
 	}
 	return nil
 }

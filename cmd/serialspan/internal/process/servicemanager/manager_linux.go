@@ -29,7 +29,7 @@ const (
 )
 
 // ErrName is wrapped by errors about an invalid name for kept files.
-var ErrName = errors.New("want 1 to 255 printable ASCII characters and no colon")
+var ErrName = errors.New("expected 1 to 255 printable ASCII characters and no colon")
 
 // Manager is the service manager. It is safe for concurrent use.
 type Manager struct {
@@ -55,7 +55,7 @@ func FromEnvironment() (*Manager, error) {
 	}
 	var err error
 	if m.socket != "" && m.socket[0] != '/' && m.socket[0] != '@' {
-		err = fmt.Errorf("find service manager: NOTIFY_SOCKET=%q is no path and no abstract name", m.socket)
+		err = fmt.Errorf("find service manager: NOTIFY_SOCKET=%q is neither a path nor an abstract socket name", m.socket)
 		m.socket = ""
 	}
 	if pid != strconv.Itoa(os.Getpid()) {
@@ -63,7 +63,7 @@ func FromEnvironment() (*Manager, error) {
 	}
 	n, bad := strconv.Atoi(count)
 	if bad != nil || n < 0 || n > maxFDs {
-		return m, errors.Join(err, fmt.Errorf("take over files: LISTEN_FDS=%q is no count", count))
+		return m, errors.Join(err, fmt.Errorf("take over files: LISTEN_FDS=%q is not a valid count", count))
 	}
 	labels := strings.Split(names, ":")
 	for i := range n {
@@ -185,12 +185,12 @@ func (m *Manager) send(text string, rights []byte) error {
 	}
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("tell service manager: %w", err)
+		return fmt.Errorf("notify service manager: %w", err)
 	}
 	defer func() { _ = unix.Close(fd) }()
 	patience := unix.NsecToTimeval(sendTimeout.Nanoseconds())
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &patience); err != nil {
-		return fmt.Errorf("tell service manager: %w", err)
+		return fmt.Errorf("notify service manager: %w", err)
 	}
 	to := &unix.SockaddrUnix{Name: m.socket} // "@" first: abstract
 	for {
@@ -199,7 +199,7 @@ func (m *Manager) send(text string, rights []byte) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("tell service manager: send to %q: %w", m.socket, err)
+			return fmt.Errorf("notify service manager: send to %q: %w", m.socket, err)
 		}
 		return nil
 	}

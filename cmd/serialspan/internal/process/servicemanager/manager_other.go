@@ -43,5 +43,5 @@ func (*Manager) Drop(string) error { return nil }
 
 // Keep fails, since there are no PTYs to keep.
 func Keep(context.Context, string, time.Duration, *slog.Logger) error {
-	return errors.New("keep: only Linux has PTYs to keep; this system needs only \"serialspan agent\"")
+	return errors.New("keep: only supported on Linux; on this system, just run \"serialspan agent\"")
 }

@@ -102,11 +102,11 @@ func TestHandedOn(t *testing.T) {
 		{"for another process", []string{"one"}, []string{"LISTEN_PID=1", "LISTEN_FDS=1", "LISTEN_FDNAMES=a"}, []string{"listens false", "err <nil>"}},
 		{
 			"no count", nil, []string{"LISTEN_PID=$$", "LISTEN_FDS=many"},
-			[]string{"listens false", `err take over files: LISTEN_FDS="many" is no count`},
+			[]string{"listens false", `err take over files: LISTEN_FDS="many" is not a valid count`},
 		},
 		{
 			"a socket of a virtual machine", nil, []string{"NOTIFY_SOCKET=vsock:2:1234"},
-			[]string{"listens false", `err find service manager: NOTIFY_SOCKET="vsock:2:1234" is no path and no abstract name`},
+			[]string{"listens false", `err find service manager: NOTIFY_SOCKET="vsock:2:1234" is neither a path nor an abstract socket name`},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
