@@ -84,7 +84,10 @@ func (rep *Reporter) Sessions() []client.Session {
 	for _, m := range rep.mesh.Members() {
 		paths[m.ID] = m.Path
 	}
-	var all []client.Session
+	all := rep.consumer.Waits.ProgramSessions(rep.mesh.Self())
+	for i, s := range all {
+		all[i].Peer, all[i].Path = rep.cluster.NameOf(s.PeerID), paths[s.PeerID]
+	}
 	for _, s := range rep.owner.Publisher.Sessions() {
 		all = append(all, client.Session{
 			ID: s.ID.String(), Device: s.Device, Role: "owner", Peer: rep.cluster.NameOf(s.Peer), PeerID: s.Peer,

@@ -16,7 +16,11 @@ func Sessions(p *output.Page, answer client.SessionsAnswer) {
 	t := output.Table{Header: []string{"ID", "DEVICE", "ROLE", "PEER", output.StateColumn, "SINCE", "SENT", "RECEIVED", "RTT", "RESUMED", "GAPS"}}
 	t.Optional = []string{"ID", "RESUMED", "RTT", "SENT", "RECEIVED", "SINCE"}
 	for _, s := range answer.Sessions {
-		t.Add(output.Cut(s.ID, 8), s.Device, s.Role, s.Peer, s.State, output.Since(time.Duration(s.Since)), output.Size(s.Sent), output.Size(s.Received), rtt(s.RTT), fmt.Sprint(s.Resumed), gaps(s.Gaps, s.Lost))
+		resumed, lost := fmt.Sprint(s.Resumed), gaps(s.Gaps, s.Lost)
+		if s.Role == "consumer" && s.User != "" { // only the program and the owner count these
+			resumed, lost = "-", "-"
+		}
+		t.Add(output.Cut(s.ID, 8), s.Device, s.Role, s.Peer, s.State, output.Since(time.Duration(s.Since)), output.Size(s.Sent), output.Size(s.Received), rtt(s.RTT), resumed, lost)
 	}
 	t.Write(p)
 }

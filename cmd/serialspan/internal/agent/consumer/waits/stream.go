@@ -47,6 +47,7 @@ type stream struct {
 	firstData uint64 // offset after the first byte of DATA; 0: none yet
 
 	sent, acked uint64    // offsets after the last DATA, and of the last ACK
+	received    uint64    // offset after the owner's last DATA
 	unacked     time.Time // since when acked stands still behind sent
 	baud        int
 	wanted      string    // line settings that the consumer set last
@@ -218,6 +219,8 @@ func (s *stream) fromOwner(f session.Frame) {
 		if accept, err := session.ParseAccept(f.Payload); err == nil {
 			s.accept(accept)
 		}
+	case session.TypeData:
+		s.received = binary.BigEndian.Uint64(f.Payload) + uint64(len(f.Payload)-offsetSize)
 	case session.TypePong:
 		s.ponged = s.heard
 	case session.TypeAck:
@@ -267,6 +270,9 @@ func (s *stream) flows() bool {
 
 func (s *stream) accept(a session.Accept) {
 	s.accepted, s.sent, s.acked, s.baud = s.heard, a.Next, a.Next, baudOf(a.Line)
+	if a.Resumed {
+		s.received = s.open.Next
+	}
 	s.slack = max(0, session.AgreedPing(a.PingMillis, session.MeteredPing)-session.PingAfter)
 	if r := s.record; r.isOwed && !r.dismissed {
 		s.owedSince = r.since

@@ -2,8 +2,10 @@ package waits
 
 import (
 	"maps"
+	"strings"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -47,6 +49,26 @@ func (t *Tracker) HasSession(query string) bool {
 		}
 	}
 	return false
+}
+
+// ProgramSessions returns the accepted streams of all consumers except attachments. It omits devices
+// of self, whose sessions the publisher lists. Since is the age of the stream, not of the session.
+func (t *Tracker) ProgramSessions(self identity.NodeID) (all []client.Session) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	state := map[bool]string{true: "open", false: "holding"}
+	for key, r := range t.records {
+		for s := range r.streams {
+			if !s.accepted.IsZero() && s.owner != self && !strings.HasPrefix(key.Consumer, AttachmentConsumer) {
+				all = append(all, client.Session{
+					ID: s.open.ID.String(), Device: s.open.Device, Role: "consumer", PeerID: s.owner, State: state[s.isServed(time.Now())],
+					Kind: client.Kind(s.open.Kind), User: key.Consumer, ReadOnly: s.open.ReadOnly, Sent: s.sent, Received: s.received,
+					Since: client.Seconds(time.Since(s.accepted)), RTT: s.RoundTrip().Seconds() * 1000,
+				})
+			}
+		}
+	}
+	return all
 }
 
 // Holder returns a consumer of this node that writes to a device now, other than the one that asks.
