@@ -157,7 +157,7 @@ func AsError(err error) *Error {
 		{session.CodeFull, Busy, "\"serialspan sessions\" at the device's host lists them"},
 		{session.CodeOccupied, Busy, "end that program, or let it use the device through an attachment"},
 		{session.CodeKicked, Kicked, "take it back with --take"},
-		{session.CodeRefused, Refused, "its host decides that: allow and allow_read of the device's rule, or else devices.default_allow"},
+		{session.CodeRefused, Refused, ""}, // the owner's text has the next step
 		{session.CodeGone, Away, ""},
 		{session.CodeRemoved, Refused, ""},
 		{session.CodeWithdrawn, NotFound, "its host decides that: publish and the rules in its configuration"},

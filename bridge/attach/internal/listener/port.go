@@ -21,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/accept"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/system"
 )
 
 // Why a client is refused.
@@ -83,6 +84,9 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 	a := p.attachment
 	a.Repeat(ctx, func(ctx context.Context) error {
 		from, err := p.open(ctx)
+		if errors.Is(err, system.AddressInUse) {
+			return fmt.Errorf("%w; stop the program that is using this address, or choose a different one", err)
+		}
 		if err != nil {
 			return fmt.Errorf("listen: %w", err)
 		}

@@ -201,7 +201,7 @@ func (p *Plugin) serve(ctx context.Context) error {
 	p.Log.Info("plugin is registered with the kubelet")
 	ready, err := net.Listen("tcp", p.Ready)
 	if err != nil {
-		return err
+		return fmt.Errorf("serve readiness probe: %w; set --ready to a free port", err)
 	}
 	defer ready.Close()
 	<-ctx.Done()

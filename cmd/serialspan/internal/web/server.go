@@ -82,7 +82,7 @@ func Run(ctx context.Context, config Config) error {
 	}
 	listener, err := net.Listen("tcp", config.Listen)
 	if err != nil {
-		return fmt.Errorf("serve HTTP: %w", err)
+		return fmt.Errorf("serve HTTP: %w; set http.listen to a free port on one of this host's addresses", err)
 	}
 	live, admin := newLive(config.Agent), newAdmin(&config)
 	live.hasSignIn = admin.isOn()
