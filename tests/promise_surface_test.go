@@ -88,6 +88,18 @@ func promiseAgent(t *testing.T, program string, more ...lab.Settings) (*lab.Agen
 func servedMetrics(t *testing.T, program string, declared []string) (lines []string) {
 	t.Helper()
 	hasModbus, hasCodes := slices.Contains(declared, "config .devices.rules[].protocol = modbus"), slices.Contains(declared, "package mesh/problem")
+	for _, m := range regexp.MustCompile(`(?m)^# TYPE (serialspan_\w+ \w+)\n(.*)`).FindAllStringSubmatch(scrapeMetrics(t, program, hasModbus, hasCodes), -1) {
+		lines = append(lines, "metric "+m[1])
+		for _, label := range regexp.MustCompile(`[{,](\w+)="`).FindAllStringSubmatch(m[2], -1) {
+			lines = append(lines, "metric "+m[1]+" {"+label[1]+"}")
+		}
+	}
+	return lines
+}
+
+// scrapeMetrics returns the metrics page of such an agent.
+func scrapeMetrics(t *testing.T, program string, hasModbus, hasCodes bool) string {
+	t.Helper()
 	var rules []lab.Settings
 	if hasCodes {
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": filepath.Join(t.TempDir(), "missing")}, "name": "missing"})
@@ -123,13 +135,7 @@ func servedMetrics(t *testing.T, program string, declared []string) (lines []str
 	if err != nil || response.StatusCode != http.StatusOK {
 		t.Fatalf("get the metrics: %s, %v", response.Status, err)
 	}
-	for _, m := range regexp.MustCompile(`(?m)^# TYPE (serialspan_\w+ \w+)\n(.*)`).FindAllStringSubmatch(string(text), -1) {
-		lines = append(lines, "metric "+m[1])
-		for _, label := range regexp.MustCompile(`[{,](\w+)="`).FindAllStringSubmatch(m[2], -1) {
-			lines = append(lines, "metric "+m[1]+" {"+label[1]+"}")
-		}
-	}
-	return lines
+	return string(text)
 }
 
 // declared returns the lines that come from the source.
