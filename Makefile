@@ -2,6 +2,7 @@
 SHELL   := /bin/sh
 GO      ?= go
 PROGRAM := bin/serialspan
+DEMO     = bin/serialspan-demo$(shell $(GO) env GOEXE)
 VERSION := $(shell git describe --tags --always --dirty --abbrev=7 2>/dev/null | sed 's,^v,,')
 BUILT   := $(shell git log -1 --format=%cI 2>/dev/null)
 FUZZ    ?= 30s
@@ -15,7 +16,7 @@ export GOFLAGS     += -trimpath -buildvcs=false
 # A Go before 1.21 cannot fetch a newer one, and says nothing that helps.
 OLD := $(shell $(GO) version 2>/dev/null | grep -oE 'go1\.(1?[0-9]|20)(\.[0-9]+)? ')
 ifneq ($(OLD),)
-$(error $(OLD)is too old, SerialSpan wants 1.26; install it from https://go.dev/doc/install or Debian's backports)
+$(error $(OLD)is too old, SerialSpan needs 1.26; install it from https://go.dev/doc/install or Debian's backports)
 endif
 
 .PHONY: help build demo release push publish gate test test-change test-all stress soak lint fuzz cover bench bench-compare clean
@@ -23,13 +24,16 @@ endif
 help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
-build: ## make bin/serialspan: static, stripped, the same bytes for the same commit
+build: ## build bin/serialspan: static, stripped, the same bytes for the same commit
 	@$(GO) build -ldflags '-s -w -buildid= -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 
-demo: build ## three agents with a simulated stick on this host, until Ctrl-C
-	@$(PROGRAM) demo
+# Without PGO the build is quicker, and make test can reuse the compiled packages.
+demo: ## run three agents and a simulated stick on this host, until Ctrl-C
+	@echo 'Building the demo. The first build takes about two minutes.'
+	@$(GO) build -pgo=off -ldflags '-s -w -X main.release=$(VERSION)' -o $(DEMO) ./cmd/serialspan
+	@$(DEMO) demo
 
-release: ## make packages, images and archives of CHANGELOG.md's newest release in dist/
+release: ## build packages, images and archives of CHANGELOG.md's newest release in dist/
 	@rm -rf dist
 	@$(RELEASE)
 
@@ -43,7 +47,7 @@ publish: push ## push, and make the GitHub release TAG=v1.2.3 of dist/
 gate: ## what CI runs: lint, test and test-change; no test may skip
 	@./.ci/run
 
-test: ## the tests that need Go alone
+test: ## the tests that need only Go
 	@$(GO) run ./tests/internal/gate test
 
 test-change: ## the part of test-all that CI runs for each change, as root on Debian; or one LANE=NAME

@@ -21,6 +21,9 @@ import (
 // demoTime bounds `serialspan demo --once`.
 const demoTime = 10 * time.Second
 
+// demoByTCP is what `serialspan demo --once` prints on every system.
+const demoByTCP = "round trip through the TCP port: PING answered 50 times"
+
 // TestDemoOnce runs the demo as a user who may do nothing special, if the test
 // is root.
 func TestDemoOnce(t *testing.T) { demoOnce(t) }

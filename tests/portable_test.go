@@ -31,6 +31,13 @@ func TestPortable(t *testing.T) {
 	})
 	t.Run("owner", func(t *testing.T) { t.Parallel(); portableOwner(t, program) })
 	t.Run("consumer", func(t *testing.T) { t.Parallel(); portableConsumer(t, program) })
+	t.Run("demo", func(t *testing.T) {
+		t.Parallel()
+		out, err := exec.CommandContext(t.Context(), program, "demo", "--once").CombinedOutput()
+		if err != nil || !strings.Contains(string(out), demoByTCP) || strings.Contains(string(out), "PTY") {
+			t.Errorf("want a round trip by TCP and no PTY: %v\n%s", err, out)
+		}
+	})
 	t.Run("two agents", func(t *testing.T) { // as the workflow runs them on a Mac
 		t.Parallel()
 		host := lab.NewNetwork(t, "mac").Host("mac")

@@ -52,6 +52,7 @@ func TestWindows(t *testing.T) {
 	}{
 		{"join", w.join}, {"pyserial on a COM port", w.pyserialOnCOM}, {"outage and replug", w.outageAndReplug}, {"Linux stick", w.linuxStick},
 		{"console", w.console}, {"gateway", w.gateway}, {"Modbus", w.modbus}, {"commands", w.commands}, {"LAN", w.lan}, {"service", w.service},
+		{"demo", func(t *testing.T) { w.says(t, "demo --once", demoByTCP) }},
 	} {
 		if !t.Run(scene.name, scene.play) && scene.name == "join" {
 			return

@@ -16,13 +16,13 @@ func (a *app) demoCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "Try it without hardware: three agents and a simulated stick",
-		Long: "demo runs three agents in this process: edge has a simulated stick, consumer opens it as a PTY and a TCP " +
-			"port, and cloud lets the two find each other. It prints the address of the web UI. It needs no root, no " +
-			"hardware and no network. Ctrl-C ends it, and removes everything.",
+		Long: "demo runs three agents in one process. \"edge\" has a simulated stick, \"consumer\" attaches it as a TCP port and, " +
+			"on Linux, as a PTY, and \"cloud\" lets the two find each other. It prints the address of the web UI and a token to " +
+			"sign in with. It needs no root, hardware or network. Press Ctrl-C to stop it and remove its files.",
 		Args: cobra.NoArgs,
 	}
-	once := c.Flags().Bool("once", false, "prove a round trip through the PTY and the TCP port, and exit")
-	verbose := c.Flags().Bool("verbose", false, "show what the agents log")
+	once := c.Flags().Bool("once", false, "test a round trip through each attachment, then exit")
+	verbose := c.Flags().Bool("verbose", false, "show the agents' logs")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		level := "error"
 		if *verbose {

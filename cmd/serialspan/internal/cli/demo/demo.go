@@ -10,14 +10,14 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"runtime"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
@@ -43,6 +43,7 @@ type Config struct {
 	// NewAgent makes an agent, and does not start it.
 	NewAgent func(configs.Config, *slog.Logger) (Agent, error)
 	// OpenStick makes the PTY of the simulated stick. slave is the path that an agent opens.
+	// It is not called on systems without PTYs.
 	OpenStick func() (master io.ReadWriteCloser, slave string, err error)
 }
 
@@ -110,19 +111,15 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err := identity.WriteSecretFile(filepath.Join(d.dir, configs.SecretFileName), secret); err != nil {
 		return err
 	}
-	master, slave, err := d.OpenStick()
+	rule, err := d.plug(plugged)
 	if err != nil {
-		return fmt.Errorf("make simulated stick: %w", err)
+		return fmt.Errorf("create simulated stick: %w", err)
 	}
-	d.stick.Go(func() error {
-		defer master.Close()
-		return ServeStick(plugged, master)
-	})
 	cloud := d.config("cloud", "")
 	if d.cloud, err = d.run(ctx, cloud); err != nil {
 		return err
 	}
-	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errors.New("it takes too long; \"serialspan demo --verbose\" shows why"))
+	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errors.New("timed out; run \"serialspan demo --verbose\" to see why"))
 	defer cancel()
 	var through string
 	err = poll.Until(wait, "the cloud host listens", func() bool {
@@ -133,17 +130,15 @@ func (d *demo) start(ctx, plugged context.Context) error {
 		return err
 	}
 	edge := d.config("edge", through)
-	edge.Devices.Rules = []configs.Rule{{
-		Match: profile.Match{Path: slave}, Name: demoDevice, Line: "115200n81", Busy: "kick", Hold: configs.DefaultHold,
-	}}
+	edge.Devices.Rules = []configs.Rule{rule}
 	if d.edge, err = d.run(ctx, edge); err != nil {
 		return err
 	}
 	consumer := d.config("consumer", through)
-	consumer.Attachments = []client.AttachmentSpec{
-		{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}},
-		{Device: demoDevice, TCP: "127.0.0.1:0"},
+	if attach.HasPTYs {
+		consumer.Attachments = []client.AttachmentSpec{{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}}}
 	}
+	consumer.Attachments = append(consumer.Attachments, client.AttachmentSpec{Device: demoDevice, TCP: "127.0.0.1:0"})
 	if d.consumer, err = d.run(ctx, consumer); err != nil {
 		return err
 	}
@@ -163,9 +158,9 @@ func (d *demo) settle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return poll.Until(ctx, "the consumer has the PTY and the TCP port", func() bool {
+	return poll.Until(ctx, "the consumer has attached the device", func() bool {
 		_, err := os.Stat(d.where(client.KindPTY))
-		return err == nil && d.where(client.KindTCP) != ""
+		return (err == nil || !attach.HasPTYs) && d.where(client.KindTCP) != ""
 	})
 }
 
@@ -232,8 +227,8 @@ func (d *demo) where(kind client.Kind) string {
 
 func (d *demo) print(took time.Duration) {
 	w := d.Out
-	fmt.Fprintf(w, "Three agents in this process, joined over UDP on 127.0.0.1 in %d ms:\n\n", took.Milliseconds())
-	nodes := output.Table{Header: []string{"  HOST", "ID", output.StateColumn, "LISTENS AT"}}
+	fmt.Fprintf(w, "Started three agents on 127.0.0.1. They formed a cluster in %d ms:\n\n", took.Milliseconds())
+	nodes := output.Table{Header: []string{"  HOST", "ID", output.StateColumn, "ADDRESS"}}
 	for _, agent := range []Agent{d.edge, d.cloud, d.consumer} {
 		status := agent.Status()
 		nodes.Add("  "+status.Node, status.ID.Short(), string(client.NodeAlive), status.Listen)
@@ -241,14 +236,21 @@ func (d *demo) print(took time.Duration) {
 	list := output.NewPage(w)
 	nodes.Write(list)
 	list.Write(w, d.Err)
-	pty, tcp := d.where(client.KindPTY), d.where(client.KindTCP)
-	fmt.Fprintf(w, "\nThe host \"edge\" has a simulated stick, %s. On the host \"consumer\" it is\n\n  PTY  %s\n  TCP  %s\n\n", demoDevice, naming.Printable(pty), naming.Printable(tcp))
-	program := "serialspan"
-	if _, err := exec.LookPath(program); err != nil { // built here, not installed
-		if own, err := os.Executable(); err == nil {
-			program = own
-		}
+	fmt.Fprintf(w, "\nThe host \"edge\" has a simulated stick, %s. On the host \"consumer\" it is available at:\n\n", demoDevice)
+	if attach.HasPTYs {
+		fmt.Fprintf(w, "  PTY  %s\n", naming.Printable(d.where(client.KindPTY)))
 	}
-	fmt.Fprintf(w, "Open it in another terminal, type HELP and Enter:\n\n  picocom -c %s\n  %s console --echo --socket %s %s\n\n",
-		naming.ShellWord(pty), naming.ShellWord(program), naming.ShellWord(filepath.Join(d.dir, "consumer", "agent.sock")), demoDevice)
+	fmt.Fprintf(w, "  TCP  %s\n\n", naming.Printable(d.where(client.KindTCP)))
+	program, err := os.Executable() // an installed serialspan may be a different version
+	if err != nil {
+		program = "serialspan"
+	}
+	socket := filepath.Join(d.dir, "consumer", "agent.sock")
+	fmt.Fprint(w, "Open it in a second terminal, then type HELP and press Enter:\n\n")
+	if runtime.GOOS == "windows" { // PowerShell runs a quoted path only after "&"
+		fmt.Fprint(w, "  &")
+	} else if attach.HasPTYs {
+		fmt.Fprintf(w, "  picocom -c %s\n  # or:\n", naming.ShellWord(d.where(client.KindPTY)))
+	}
+	fmt.Fprintf(w, "  %s console --echo --socket %s %s\n\n", naming.ShellWord(program), naming.ShellWord(socket), demoDevice)
 }

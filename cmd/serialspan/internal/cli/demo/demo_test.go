@@ -38,7 +38,7 @@ func TestDemoTellsFailure(t *testing.T) {
 		agent func(configs.Config, *slog.Logger) (Agent, error)
 		want  string
 	}{
-		{"no PTY", func() (io.ReadWriteCloser, string, error) { return nil, "", broken }, nil, "make simulated stick: broken"},
+		{"no PTY", func() (io.ReadWriteCloser, string, error) { return nil, "", broken }, nil, "create simulated stick: broken"},
 		{"no agent", memoryStick, func(configs.Config, *slog.Logger) (Agent, error) { return nil, broken }, "broken"},
 		{"agent ends", memoryStick, func(c configs.Config, _ *slog.Logger) (Agent, error) {
 			if c.Node.Name == "edge" {

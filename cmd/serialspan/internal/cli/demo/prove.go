@@ -25,27 +25,30 @@ const (
 func (d *demo) prove(ctx context.Context) error {
 	pty, tcp := d.where(client.KindPTY), d.where(client.KindTCP)
 	for _, way := range []struct {
-		name string
-		open func() (lineConn, error)
+		name, where string
+		open        func() (lineConn, error)
 	}{
-		{"PTY", func() (lineConn, error) { return os.OpenFile(pty, os.O_RDWR|syscall.O_NOCTTY|syscall.O_NONBLOCK, 0) }},
-		{"TCP", func() (lineConn, error) { return new(net.Dialer).DialContext(ctx, "tcp", tcp) }},
+		{"PTY", pty, func() (lineConn, error) { return os.OpenFile(pty, os.O_RDWR|syscall.O_NOCTTY|syscall.O_NONBLOCK, 0) }},
+		{"TCP port", tcp, func() (lineConn, error) { return new(net.Dialer).DialContext(ctx, "tcp", tcp) }},
 	} {
+		if way.where == "" {
+			continue // this system has no PTYs
+		}
 		start := time.Now()
 		conn, err := way.open()
 		if err != nil {
-			return fmt.Errorf("prove round trip: open %s: %w", way.name, err)
+			return fmt.Errorf("test round trip: open %s: %w", way.name, err)
 		}
 		stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
 		times, err := roundTrips(conn, start)
 		stop()
 		conn.Close()
 		if err != nil {
-			return fmt.Errorf("prove round trip: %s: %w", way.name, err)
+			return fmt.Errorf("test round trip: %s: %w", way.name, err)
 		}
 		first := times[0]
 		slices.Sort(times)
-		fmt.Fprintf(d.Out, "round trip through the %s: PING answered %d times; first, with opening, %s; median %s\n",
+		fmt.Fprintf(d.Out, "round trip through the %s: PING answered %d times; first %s (including the open); median %s\n",
 			way.name, len(times), milliseconds(first), milliseconds(times[len(times)/2]))
 	}
 	return nil
@@ -74,7 +77,7 @@ func roundTrips(conn lineConn, start time.Time) ([]time.Duration, error) {
 			return nil, fmt.Errorf("wait for %q: the stream ended", want)
 		}
 		if lines.Text() != want {
-			return nil, fmt.Errorf("sent PING %d, want %q, have %q", i, want, lines.Text())
+			return nil, fmt.Errorf("sent PING %d, expected %q, got %q", i, want, lines.Text())
 		}
 		times = append(times, time.Since(start))
 	}

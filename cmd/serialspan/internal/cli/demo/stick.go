@@ -12,7 +12,7 @@ import (
 const maxStickCommand = 1024
 
 // ServeStick runs a simulated serial stick. It answers simple text commands, which people can
-// type and programs can use in tests. The demo connects it to a PTY.
+// type and programs can use in tests. The demo connects it to a PTY or a TCP port.
 //
 // A command is a line that ends in LF, CR or CR LF. Its first word is case-insensitive.
 // The stick answers each command with one line that ends in CR LF. It doesn't echo, and sends
