@@ -38,7 +38,7 @@ func TestDemoOnce(t *testing.T) {
 	}
 }
 
-// TestDemoNamesItsWebUI: the printed address has the web UI of the demo's consumer.
+// TestDemoNamesItsWebUI: the printed address has the web UI of the demo's consumer, and the token works.
 func TestDemoNamesItsWebUI(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -50,8 +50,20 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 		defer out.Close()
 		ended <- (&app{in: strings.NewReader(""), out: out, err: &errOut, newAgent: newAgent, openStick: openStick}).run(ctx, []string{"demo"})
 	}()
-	address := regexp.MustCompile(`http://\S+`).FindString(expect(t, shown, "Ctrl-C ends the demo, and removes its files.\n"))
-	answer, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Get(address + "/live")
+	printed := expect(t, shown, "Press Ctrl-C to stop the demo and remove its files.\n")
+	address := regexp.MustCompile(`http://\S+`).FindString(printed)
+	browser := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	signIn, err := http.NewRequest(http.MethodPost, address+"/admin/sign-in", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	signIn.Header.Set("Serialspan-Admin-Token", regexp.MustCompile(`admin token +(\S+)`).FindStringSubmatch(printed)[1])
+	answer, err := browser.Do(signIn)
+	if err != nil || answer.StatusCode != http.StatusNoContent {
+		t.Fatalf("sign in with the printed token: %v, %v", answer, err)
+	}
+	answer.Body.Close()
+	answer, err = browser.Get(address + "/live")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ package demo
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -167,13 +168,18 @@ func (d *demo) settle(ctx context.Context) error {
 // serveWeb serves the consumer's web UI until ctx is done. It takes a free port, since the usual one
 // may belong to a real agent of this host.
 func (d *demo) serveWeb(ctx context.Context) error {
+	token := rand.Text()
 	return web.Run(ctx, web.Config{
-		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger,
+		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, ControlSocket: d.socket("consumer"),
 		OnListening: func(address net.Addr) {
-			fmt.Fprintf(d.Out, "The web UI of \"consumer\" is at http://%v\n\nCtrl-C ends the demo, and removes its files.\n", address)
+			fmt.Fprintf(d.Out, "Or use the serial monitor in your browser. Sign in, then click %s:\n\n", demoDevice)
+			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\nPress Ctrl-C to stop the demo and remove its files.\n", address, token)
 		},
 	})
 }
+
+// socket returns the path of a node's control socket.
+func (d *demo) socket(name string) string { return filepath.Join(d.dir, name, "agent.sock") }
 
 // config returns the configuration of a node.
 func (d *demo) config(name, through string) configs.Config {
@@ -186,7 +192,7 @@ func (d *demo) config(name, through string) configs.Config {
 	config.Mesh.LAN, config.Mesh.KubeSpan = false, "off"
 	config.HTTP.Listen = "off" // see serveWeb
 	config.Devices.Publish = "listed"
-	config.Control.Socket = filepath.Join(dir, "agent.sock")
+	config.Control.Socket = d.socket(name)
 	config.Control.LinkDirs = nil
 	if through != "" {
 		config.Cluster.Join = []string{through}
@@ -245,12 +251,11 @@ func (d *demo) print(took time.Duration) {
 	if err != nil {
 		program = "serialspan"
 	}
-	socket := filepath.Join(d.dir, "consumer", "agent.sock")
 	fmt.Fprint(w, "Open it in a second terminal, then type HELP and press Enter:\n\n")
 	if runtime.GOOS == "windows" { // PowerShell runs a quoted path only after "&"
 		fmt.Fprint(w, "  &")
 	} else if attach.HasPTYs {
 		fmt.Fprintf(w, "  picocom -c %s\n  # or:\n", naming.ShellWord(d.where(client.KindPTY)))
 	}
-	fmt.Fprintf(w, "  %s console --echo --socket %s %s\n\n", naming.ShellWord(program), naming.ShellWord(socket), demoDevice)
+	fmt.Fprintf(w, "  %s console --echo --socket %s %s\n\n", naming.ShellWord(program), naming.ShellWord(d.socket("consumer")), demoDevice)
 }

@@ -136,7 +136,7 @@ func TestRoundTrips(t *testing.T) {
 		io.WriteString(other, "PONG 7\n")
 		other.Close()
 	}()
-	if _, err := roundTrips(host, time.Now()); err == nil || !strings.Contains(err.Error(), `want "PONG 0", have "PONG 7"`) {
+	if _, err := roundTrips(host, time.Now()); err == nil || !strings.Contains(err.Error(), `expected "PONG 0", got "PONG 7"`) {
 		t.Errorf("a wrong answer: %v", err)
 	}
 }
