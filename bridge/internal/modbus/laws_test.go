@@ -23,7 +23,7 @@ type score struct {
 }
 
 // TestLaws plays seeded worlds through an owner and its consumers, with default settings, and holds each
-// against the four laws of docs/modbus.md. A world with one program also runs without the agents.
+// against the four guarantees of docs/modbus.md. A world with one program also runs without the agents.
 func TestLaws(t *testing.T) {
 	scores, worlds := map[string]*score{}, 0
 	for seed := range seeds.Few(t, 48) {
