@@ -50,7 +50,7 @@ func TestChartReusedValues(t *testing.T) {
 		}
 		for _, set := range []string{
 			"failover.after=", "agent.config.log.level=debug", "agent.enabled=false", "websocket.node=cloud,websocket.host=hub.example.net",
-			"service.enabled=true,failover.after=2m,agent.secretName=mesh,metrics.secretName=token,metrics.podMonitor=true",
+			"service.enabled=true,failover.after=2m,agent.secretName=mesh,metrics.secretName=token,metrics.podMonitor=true,webAdmin.secretName=admin",
 		} {
 			have, want := strings.Split(chartObjects(t, reused, "--set", set), "\n"), strings.Split(chartObjects(t, today, "--set", set), "\n")
 			for i := range min(len(have), len(want)) {
@@ -96,7 +96,7 @@ func TestChartCapabilities(t *testing.T) {
 		if is := map[string]bool{
 			complete: err == nil && plugin && policy && !says,
 			partial:  err == nil && !plugin && !policy && says,
-			refused:  err != nil && has("give your cluster's version by --kube-version"),
+			refused:  err != nil && has("pass your cluster's version with --kube-version"),
 		}; !is[test.want] {
 			t.Errorf("%+v: plugin %v, policy %v, says that they are absent %v; %v: %.300s", test, plugin, policy, says, err, out)
 		}
@@ -201,5 +201,20 @@ func TestChartLeave(t *testing.T) {
 		if have := strings.Contains(manifest, `{name: SERIALSPAN_LEAVE, value: "true"}`); have != want {
 			t.Errorf("with agent.secretName %q the agents may leave: %v, want %v", name, have, want)
 		}
+	}
+}
+
+// TestChartAdminToken: the agents get the admin token only on request, and it does not expose their HTTP port.
+func TestChartAdminToken(t *testing.T) {
+	t.Parallel()
+	chart := chartCopy(t)
+	off, on := chartObjects(t, chart), chartObjects(t, chart, "--set=webAdmin.secretName=sign-in")
+	for _, text := range []string{"admin_token_file: /etc/serialspan-admin/token", "{name: admin, mountPath: /etc/serialspan-admin,", `{name: admin, secret: {secretName: "sign-in"`} {
+		if strings.Contains(off, text) || !strings.Contains(on, text) {
+			t.Errorf("want %q with webAdmin.secretName, and only then", text)
+		}
+	}
+	if strings.Contains(on, "9646") {
+		t.Error("webAdmin.secretName exposes the HTTP port")
 	}
 }

@@ -137,7 +137,7 @@ func TestManifestNotesRecommendStandby(t *testing.T) {
 			t.Fatalf("%s: %v\n%s", values, err, out)
 		}
 		notes := printedSpecs(t, out)["Notes/all"]
-		_, warning, _ := strings.Cut(notes, "every node dials ")
+		_, warning, _ := strings.Cut(notes, "every node's agent connects to ")
 		dialled, advice, _ := strings.Cut(warning, ".\n")
 		if dialled != want || strings.Contains(advice, "standby: true") != (want != "") || !strings.Contains(notes, "kubectl get serialdevices") {
 			t.Errorf("%s: want a warning of %q:\n%s", values, want, notes)

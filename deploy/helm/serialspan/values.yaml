@@ -74,3 +74,9 @@ metrics:
   secretName: ""
   # Makes a PodMonitor, for clusters with the Prometheus operator.
   podMonitor: false
+
+# Enables sign-in to each agent's web UI, for the repair buttons and the serial monitor.
+webAdmin:
+  # Name of a Secret in this namespace, with the admin token in the key "token". The token needs at least 16 characters,
+  # and must differ from the metrics token. Restart the agents after changing it. Empty: the web UI is read-only.
+  secretName: ""

@@ -42,6 +42,9 @@ of the terms, so each term gets the condition.
 {{- with .Values.metrics.secretName }}
 {{- $_ := set $config "http" (merge (dict "listen" ":9646" "token_file" "/etc/serialspan-metrics/token") ($config.http | default dict)) }}
 {{- end }}
+{{- if (.Values.webAdmin).secretName }}
+{{- $_ := set $config "http" (merge (dict "admin_token_file" "/etc/serialspan-admin/token") ($config.http | default dict)) }}
+{{- end }}
 {{- toYaml $config }}
 {{- end }}
 
@@ -89,7 +92,7 @@ no kinds, and lists the APIs of the Kubernetes that it was built with. It also a
 {{- else if not $hasCluster }}
 {{- $helm := semver .Capabilities.HelmVersion.Version }}
 {{- if and (eq $helm.Major 3) (eq $version (printf "v1.%d.0" (add $helm.Minor 15))) }}
-{{- fail (printf "without a cluster this Helm assumes Kubernetes %s, where pods cannot claim devices; give your cluster's version by --kube-version, or by kubeVersion in kustomize's helmCharts; if it is %s, write %s1" $version $version (trimSuffix "0" $version)) }}
+{{- fail (printf "without a cluster this Helm assumes Kubernetes %s, where pods cannot claim devices; pass your cluster's version with --kube-version, or with kubeVersion in kustomize's helmCharts; if it really is %s, use %s1" $version $version (trimSuffix "0" $version)) }}
 {{- end }}
 {{- end }}
 {{- end }}

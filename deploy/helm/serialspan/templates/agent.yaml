@@ -82,6 +82,9 @@ spec:
         {{- if .Values.metrics.secretName }}
         - {name: metrics, mountPath: /etc/serialspan-metrics, readOnly: true}
         {{- end }}
+        {{- if (.Values.webAdmin).secretName }}
+        - {name: admin, mountPath: /etc/serialspan-admin, readOnly: true}
+        {{- end }}
       volumes:
       - {name: config, configMap: {name: serialspan}}
       - {name: state, hostPath: {path: /var/lib/serialspan, type: DirectoryOrCreate}}
@@ -91,6 +94,9 @@ spec:
       - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}} # to notice a state folder of another host
       {{- with .Values.metrics.secretName }}
       - {name: metrics, secret: {secretName: {{ . }}}}
+      {{- end }}
+      {{- with (.Values.webAdmin).secretName }}
+      - {name: admin, secret: {secretName: {{ quote . }}, defaultMode: 256, items: [{key: token, path: token}]}} # mode 0400
       {{- end }}
 ---
 {{- end }}

@@ -12,7 +12,7 @@
 {{- $_ := required "websocket.node needs websocket.host too" .host }}
 {{- $url := include "serialspan.url" $ }}
 {{- if gt (len $url) 56 }}
-{{- fail (printf "websocket: the URL %s has %d bytes, and at most 56 fit; take a shorter host or path" $url (len $url)) }}
+{{- fail (printf "websocket: the URL %s has %d bytes, and at most 56 fit; use a shorter host or path" $url (len $url)) }}
 {{- end }}
 apiVersion: v1
 kind: Service
