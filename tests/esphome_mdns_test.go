@@ -25,7 +25,7 @@ func TestMDNSPortTaken(t *testing.T) {
 	})
 	wait.For(t, "the problem", func() error {
 		status, err := agent.Client().Status(t.Context())
-		if all := strings.Join(status.Problems, "\n"); !strings.Contains(all, "esphome.mdns: Home Assistant cannot find the devices by itself") || !strings.Contains(all, "; free UDP port 5353") {
+		if all := strings.Join(status.Problems, "\n"); !strings.Contains(all, "esphome.mdns: Home Assistant cannot discover the devices") || !strings.Contains(all, "; free UDP port 5353") {
 			return fmt.Errorf("status has %q, %v", all, err)
 		}
 		return nil

@@ -94,14 +94,14 @@ func (c *Client) next() (m message, ok bool, err error) {
 		switch first := c.in[0]; {
 		case first == 0 && key != nil: // an encrypted frame is how clients notice that they need a key
 			c.out = appendFrame(c.out, append([]byte{1}, wrongMode...))
-			return m, false, errors.New("it does not encrypt, but the device has a key")
+			return m, false, errors.New("the client is not using encryption, but the device requires a key")
 		case first == 1 && key == nil:
 			c.out = append(append(c.out, 0), wrongMode...)
-			return m, false, errors.New("it encrypts, but the device has no key")
+			return m, false, errors.New("the client is using encryption, but the device has no key")
 		case first == 1:
 			c.seal = &seal{}
 		case first != 0:
-			return m, false, errors.New("it speaks another protocol")
+			return m, false, errors.New("the client is using a different protocol")
 		}
 		c.begun = true
 	}

@@ -66,7 +66,7 @@ func (s *seal) open(body []byte) (message, error) {
 		return message{}, errors.New("message cannot be decrypted")
 	}
 	if len(plain) < 4 || len(plain)-4 < int(binary.BigEndian.Uint16(plain[2:])) {
-		return message{}, errors.New("message is cut short")
+		return message{}, errors.New("message is truncated")
 	}
 	return message{binary.BigEndian.Uint16(plain), plain[4 : 4+int(binary.BigEndian.Uint16(plain[2:]))]}, nil
 }

@@ -70,7 +70,7 @@ func (c *Client) handleSerial(m message) {
 		set, ok := settings(m.body)
 		switch {
 		case !ok:
-			refuse(StatusInvalid, "a port cannot have such settings")
+			refuse(StatusInvalid, "invalid serial settings")
 		case s.owner == nil:
 			s.line.value = set
 			refuse(StatusDone, "")

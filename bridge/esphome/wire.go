@@ -14,7 +14,7 @@ import (
 const maxMessage = 65535
 
 // errTooLong ends the connection of a client with a longer message. No known client sends one.
-var errTooLong = fmt.Errorf("message of more than %d bytes", maxMessage)
+var errTooLong = fmt.Errorf("message exceeds %d bytes", maxMessage)
 
 // message is a message of the API, in either direction.
 type message struct {
@@ -39,7 +39,7 @@ func cutClear(buf []byte) (m message, rest []byte, ok bool, err error) {
 	}
 	number, k := binary.Uvarint(buf[1+n:])
 	if k < 0 || k > 3 || number > 1<<16-1 {
-		return m, nil, false, errors.New("message number of more than 16 bits")
+		return m, nil, false, errors.New("message number exceeds 16 bits")
 	}
 	if head := 1 + n + k; k > 0 && len(buf)-head >= int(length) {
 		return message{uint16(number), buf[head : head+int(length)]}, buf[head+int(length):], true, nil

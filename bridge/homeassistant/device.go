@@ -313,7 +313,7 @@ const (
 	pauseMore  = time.Second // for each further try
 )
 
-var errSilent = errors.New("the stick does not answer")
+var errSilent = errors.New("the stick is not responding")
 
 // askHomeID asks an unused Z-Wave stick for the ID of its network: Home Assistant needs it before any
 // program has used the stick.

@@ -154,7 +154,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.mu.Lock()
 	if s.start != nil {
 		s.mu.Unlock()
-		return errors.New("run server for Home Assistant: it is running")
+		return errors.New("run server for Home Assistant: already running")
 	}
 	s.start = func(d *running) {
 		ctx, cancel := context.WithCancel(ctx)

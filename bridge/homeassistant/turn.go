@@ -27,8 +27,8 @@ const (
 )
 
 var (
-	errLate     = errors.New("the device did not answer in time")
-	errTurnOver = errors.New("the turn is over")
+	errLate     = errors.New("the device did not respond in time")
+	errTurnOver = errors.New("the client no longer holds the device")
 )
 
 // turn is the time in which one client has the device. It is also the Sink of its sessions. A turn
@@ -107,15 +107,15 @@ func (t *turn) run(ctx context.Context) {
 			u.Finish(finishTime, nil)
 			return
 		case errors.Is(err, session.CodeRefused), errors.Is(err, session.CodeRemoved):
-			d.log.Warn("client is disconnected: this host may not use the device any more", "address", t.client.RemoteAddr().String(), "err", err)
+			d.log.Warn("client disconnected: this host is no longer allowed to use the device", "address", t.client.RemoteAddr().String(), "err", err)
 			t.disconnect()
 			return
 		case errors.Is(err, use.ErrStickRestarted):
-			d.log.Info("client is disconnected, so that it sets up its Zigbee stick again", "address", t.client.RemoteAddr().String())
+			d.log.Info("client disconnected to make it reinitialise its Zigbee stick", "address", t.client.RemoteAddr().String())
 			t.disconnect()
 			return
 		case err != nil:
-			d.log.Info("device is still out of reach; its client stays connected; trying again", "err", err)
+			d.log.Info("device is still unreachable; its client stays connected; retrying", "err", err)
 			u = t.begin(ctx, u.UART()) // the client has noticed nothing
 		default:
 			t.do(ctx, u, r)
@@ -304,7 +304,7 @@ func (d *device) refuse(t *turn, why error) {
 	} else if errors.Is(why, errLate) {
 		status = esphome.StatusTimeout
 	}
-	d.log.Info("client does not get the device", "client", t.client.client.Name(), "address", t.client.RemoteAddr().String(), "err", text)
+	d.log.Info("client could not open the device", "client", t.client.client.Name(), "address", t.client.RemoteAddr().String(), "err", text)
 	d.api.Answer(esphome.KindOpen, status, text)
 	d.flushLocked()
 	if d.isZWave {

@@ -158,6 +158,7 @@ const (
 	AgentStrangeJoins   Code = "agent-strange-joins"
 
 	NoteStickUnasked    Code = "note-stick-unasked"
+	NoteESPHomePort     Code = "note-esphome-port"
 	NoteEmptyAllow      Code = "note-empty-allow"
 	NoteKindModbus      Code = "note-kind-modbus"
 	NoteKindSpelling    Code = "note-kind-spelling"

@@ -25,7 +25,7 @@ func TestSilentZWaveStickIsAProblem(t *testing.T) {
 		n.change = func(c *configs.Config) { offer(c); c.Devices.Rules[0].Kind = "zwave" }
 		newHouse(t, lawLink).start(n)
 		time.Sleep(lawLimit)
-		if all := problems(n); !hasProblem(all, `^device at-1-1: it does not answer as a Z-Wave stick.*; .*: serialspan replug at-1-1$`) {
+		if all := problems(n); !hasProblem(all, `^device at-1-1: it is not responding to Z-Wave requests.*; .*: serialspan replug at-1-1$`) {
 			t.Errorf("problems %q", all)
 		}
 	})

@@ -176,7 +176,7 @@ func (o *Set) answerOffers(conn net.Conn) error {
 		return err
 	}
 	if err := json.NewEncoder(conn).Encode(answer); err != nil {
-		return fmt.Errorf("write what is offered: %w", err)
+		return fmt.Errorf("send the list of offers: %w", err)
 	}
 	return nil
 }

@@ -50,6 +50,12 @@ type offeredStick struct {
 	Stick registry.Device `json:"stick"`
 }
 
+// activeStick is a device as the running agent offers it.
+type activeStick struct {
+	offeredStick
+	first uint16 // the port of esphome.listen when the offer got its own port
+}
+
 // Mesh is what a Set needs of mesh.Mesh.
 type Mesh interface {
 	Self() identity.NodeID
@@ -98,7 +104,7 @@ type Set struct {
 	others map[[6]byte]otherOffer  // their devices, by MAC
 	since  map[[6]byte]time.Time   // this agent's devices, by MAC, and since when it offers them
 	why    map[string]offerProblem // entries that are not offered
-	known  map[string]offeredStick // unchanged since the start, since clients read it only once
+	known  map[string]activeStick  // a change disconnects the clients, which read it only once
 }
 
 // offerProblem is why an entry is not offered.
@@ -154,7 +160,7 @@ func (o *Set) Update() {
 		return // the configuration was checked
 	}
 	var all []homeassistant.Offer
-	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]offeredStick{}
+	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]activeStick{}
 	o.keepOldIdentities(config.Devices)
 	var found []string
 	for _, entry := range config.Devices {
@@ -174,7 +180,7 @@ func (o *Set) Update() {
 	_, isCopy := o.config.Mesh.YieldedTo()
 	for _, entry := range found {
 		if isCopy { // it has the original's MACs and key, so Home Assistant would switch to its sticks
-			why[entry] = offerProblem{silent: true, text: "this host counts as a copy of the one that offers it; to make it a member of its own: serialspan separate"}
+			why[entry] = offerProblem{silent: true, text: "this host is treated as a copy of the host that offers it; to make it a separate member: serialspan separate"}
 			continue
 		}
 		stick, id := known[entry], identities[entry]
@@ -184,7 +190,7 @@ func (o *Set) Update() {
 		}
 		stick.Stick.USB = id.USB
 		if other, is := o.others[id.MAC]; is && yields(age(o.since[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
-			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent takes over if that one stops", o.config.Members.NameOf(other.node))}
+			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent will take over if that host stops", o.config.Members.NameOf(other.node))}
 			continue
 		}
 		if since[id.MAC] = o.since[id.MAC]; since[id.MAC].IsZero() {
@@ -226,12 +232,13 @@ func (o *Set) offerKey(config configs.ESPHome) string {
 
 // stickOf returns the kept stick and port of an entry. When the device is seen for the first
 // time, stickOf keeps it. The port then follows from the entry's place in the list; if that
-// port is taken, the next free one is used.
-func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick, error) {
+// port is taken, the next free one is used. A running offer changes only if its kind does, or
+// if it cannot listen and esphome.listen has a new port.
+func (o *Set) stickOf(entry string, first uint16, listed []string) (activeStick, error) {
 	stick, ok := o.state.Get().Devices[entry]
 	status, err := o.deviceOf(entry)
 	if err != nil && !ok {
-		return stick, fmt.Errorf("it waits for the device: %w", err)
+		return activeStick{}, fmt.Errorf("waiting for the device: %w", err)
 	}
 	now, isOffered := o.known[entry]
 	fresh, d := stick, status.Device
@@ -242,12 +249,23 @@ func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick
 	case err != nil:
 	case d.IsSameStick(before), d.Hardware == before.Hardware && d.Name == before.Name:
 		fresh.Stick = storedOf(d)
-		if isOffered && d.RuleLine == "" {
+		if isOffered && d.RuleLine == "" && d.Kind == before.Kind {
 			fresh.Stick.Line = before.Line // each session may change d.Line
 		}
 		if slices.Contains(before.Capabilities, session.CapabilityModem) && !slices.Contains(d.Capabilities, session.CapabilityModem) {
 			fresh.Stick.Capabilities = before.Capabilities // its owner may learn them only at the next open
 		}
+	case d.Kind == kindZWave, d.Kind == "zigbee": // a replacement stick; an unrecognised one inherits the kind
+		fresh.Stick.Kind = d.Kind
+	}
+	if !isOffered || now.Stick.Kind != fresh.Stick.Kind {
+		now.Stick = fresh.Stick
+	}
+	cannotListen := func(s homeassistant.Status) bool { return s.Offer.Device == entry && s.Err != nil }
+	if !isOffered {
+		now.first = first
+	} else if now.first != first && slices.ContainsFunc(o.Statuses(), cannotListen) {
+		now.first, fresh.Port = first, 0
 	}
 	o.state.Set(func(s offeredState) (offeredState, bool) {
 		before := s.Devices[entry]
@@ -255,17 +273,15 @@ func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick
 		if s.Devices == nil {
 			s.Devices = map[string]offeredStick{}
 		}
-		place := first + uint16(slices.Index(listed, entry)) // does not depend on which device is seen first
-		for port := place; fresh.Port < first || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
+		place := now.first + uint16(slices.Index(listed, entry)) // does not depend on which device is seen first
+		for port := place; fresh.Port < now.first || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
 			fresh.Port = port
 		}
 		s.Devices[entry] = fresh
 		return s, !reflect.DeepEqual(before, fresh)
 	})
-	if isOffered {
-		return now, nil
-	}
-	return fresh, nil
+	now.Port = fresh.Port
+	return now, nil
 }
 
 // storedOf returns the part of a device that offeredFile has.
@@ -339,7 +355,7 @@ func (o *Set) lookForHome(entry string) homeassistant.DeviceState {
 		if d.State == registry.StateInUse {
 			seen.User, seen.IsHere = cmp.Or(status.UserName, d.User.Short()), d.User == o.config.Mesh.Self()
 			if d.User == (identity.NodeID{}) {
-				seen.User = "a program of " + o.config.Members.NameOf(status.Owner)
+				seen.User = "a program on " + o.config.Members.NameOf(status.Owner)
 			}
 		}
 	}

@@ -66,7 +66,7 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 	if s.Err != nil {
 		d.State, d.Why = client.ESPHomeFailed, s.Err.Error()+"; set esphome.listen to an address of this host and a port that the agent may use"
 		if errors.Is(s.Err, system.AddressInUse) {
-			d.Why = fmt.Sprintf("another program uses TCP port %d; stop it, or set esphome.listen to another port", o.Port)
+			d.Why = fmt.Sprintf("another program is using TCP port %d; stop it, or set esphome.listen to a port above %[1]d", o.Port)
 		}
 	}
 	for _, ip := range reachable(o.Listen) {
@@ -145,8 +145,9 @@ func outgoing() netip.Addr {
 func (o *Set) Problems() []problem.Problem {
 	var all []problem.Problem
 	config := o.config.Settings()
+	_, first, _ := config.ESPHome.Port() // the configuration was checked
 	o.mu.Lock()
-	why := o.why
+	why, known := o.why, o.known
 	o.mu.Unlock()
 	for i, d := range o.Answer().Devices {
 		if d.State != client.ESPHomeOffered && d.Why != "" {
@@ -158,12 +159,19 @@ func (o *Set) Problems() []problem.Problem {
 		}
 	}
 	for _, s := range o.Statuses() {
+		if stick, ok := known[s.Offer.Device]; ok && stick.first != first {
+			next := "keep using that port"
+			if stick.Port < first {
+				next = "it will move when the agent restarts, so update its clients then"
+			}
+			all = append(all, problem.Newf(problem.NoteESPHomePort, config.Place("esphome.listen"), "%q stays on port %d, which still works; %s", s.Offer.Device, stick.Port, next))
+		}
 		if s.Silent {
-			all = append(all, problem.Newf(problem.ESPHomeNoZWave, "device "+s.Offer.Device, "it does not answer as a Z-Wave stick, so Home Assistant does not see it; check its kind and line settings, or try: serialspan replug %s", naming.ShellWord(s.Offer.Device)))
+			all = append(all, problem.Newf(problem.ESPHomeNoZWave, "device "+s.Offer.Device, "it is not responding to Z-Wave requests, so Home Assistant cannot see it; check its kind and line settings, or try: serialspan replug %s", naming.ShellWord(s.Offer.Device)))
 		}
 	}
 	if err := o.mdns.Err(); err != nil {
-		all = append(all, problem.Newf(problem.ESPHomeNoMDNS, config.Place("esphome.mdns"), "Home Assistant cannot find the devices by itself: %v; free UDP port 5353, or add them by address and set esphome.mdns to false", err))
+		all = append(all, problem.Newf(problem.ESPHomeNoMDNS, config.Place("esphome.mdns"), "Home Assistant cannot discover the devices: %v; free UDP port 5353, or add them by address and set esphome.mdns to false", err))
 	}
 	return all
 }
