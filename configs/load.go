@@ -2,6 +2,7 @@ package configs
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -195,7 +196,8 @@ func merge(data []byte, file string, settings []Setting) (_ Config, err error) {
 	}
 	for _, l := range leaves(Config{}) {
 		if text := variableText(l); text != "" {
-			if value := fromText(where, l, "environment "+l.variable(), text); value != nil {
+			source := cmp.Or(os.Getenv(l.variable()+"_SOURCE"), "environment "+l.variable()) // the Home Assistant app names its option
+			if value := fromText(where, l, source, text); value != nil {
 				v.Set(viperKey(l.key), value)
 			}
 		}

@@ -1,16 +1,23 @@
 package tests
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"maps"
 	"net"
+	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +25,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -145,5 +153,172 @@ func useApp(t *testing.T, host *lab.Host, m *debian.Machine, stick *lab.TTY) {
 			out, _ := m.Run("docker", "logs", "app")
 			t.Fatalf("the other side heard %q, %v\n%s", heard, err, out)
 		}
+	}
+}
+
+// optionsOf040 is an options file as saved with release 0.4.0, without the secret.
+const optionsOf040 = `{"cluster_join": [], "node_name": "ha", "devices_publish": "listed", "esphome_devices": [], "log_level": "info",
+	"devices_rules": [{"match": "{serial: A1B2C3D4}", "name": "meter", "line": "9600e71"}], "attachments": []}`
+
+// labApp runs the program with the app's environment, on a host that has the addresses of the Supervisor's network.
+type labApp struct {
+	t            *testing.T
+	host         *lab.Host
+	data, secret string
+}
+
+func newLabApp(t *testing.T) labApp {
+	a := labApp{t: t, host: lab.NewNetwork(t, "ha").Host("ha"), data: t.TempDir(), secret: newSecretText(t)}
+	for _, address := range []string{"172.30.32.1", "172.30.32.2", "172.30.33.3"} {
+		if out, err := a.host.Command(t.Context(), "ip", "address", "add", address, "dev", "lo").CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	return a
+}
+
+func newSecretText(t *testing.T) string {
+	text, err := os.ReadFile(lab.NewSecret(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.TrimSpace(string(text))
+}
+
+// command merges the app's defaults, optionsOf040 and changes, as the Supervisor does.
+func (a labApp) command(changes lab.Settings, args ...string) *exec.Cmd {
+	app := readApp(a.t)
+	savedErr := json.Unmarshal([]byte(optionsOf040), &app.Options)
+	app.Options["secret"] = a.secret
+	maps.Copy(app.Options, changes)
+	maps.DeleteFunc(app.Options, func(name string, _ any) bool { return app.Schema[name] == nil })
+	text, err := json.Marshal(app.Options)
+	if err := errors.Join(savedErr, err, os.WriteFile(filepath.Join(a.data, "options.json"), text, 0o600)); err != nil {
+		a.t.Fatal(err)
+	}
+	cmd := a.host.Command(a.t.Context(), lab.Program(a.t), args...)
+	cmd.Env = append(os.Environ(), "SERIALSPAN_CONFIG=", "SERIALSPAN_CONTROL_SOCKET="+filepath.Join(a.data, "s"))
+	for name, value := range app.Environment {
+		cmd.Env = append(cmd.Env, name+"="+strings.Replace(value, "/data", a.data, 1))
+	}
+	return cmd
+}
+
+// start runs the agent until it serves HTTP. token is the admin token in its log, if there is one.
+func (a labApp) start(changes lab.Settings) (token string, stop func()) {
+	cmd := a.command(changes, "agent")
+	log, err := os.Create(filepath.Join(a.data, "log"))
+	cmd.Stderr = log
+	if err := errors.Join(err, cmd.Start(), log.Close()); err != nil {
+		a.t.Fatal(err)
+	}
+	stop = sync.OnceFunc(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	a.t.Cleanup(stop)
+	wait.For(a.t, "the app's web UI", func() error {
+		text, _ := os.ReadFile(log.Name())
+		if !strings.Contains(string(text), "served by HTTP") || a.status("127.0.0.1", "GET http://127.0.0.1:9646/metrics", "") != http.StatusOK {
+			return fmt.Errorf("log: %s", text)
+		}
+		if found := regexp.MustCompile(`admin token.*: (\w+)\n`).FindSubmatch(text); found != nil {
+			token = string(found[1])
+		}
+		return nil
+	})
+	return token, stop
+}
+
+// status sends "METHOD URL" from an address of the host. It returns 0 if there is no response.
+func (a labApp) status(from, request, token string) int {
+	transport := http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, to string) (conn net.Conn, err error) {
+		err = a.host.Do(func() error {
+			conn, err = (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).DialContext(ctx, "tcp4", to)
+			return err
+		})
+		return conn, err
+	}}
+	method, url, _ := strings.Cut(request, " ")
+	r, err := http.NewRequestWithContext(a.t.Context(), method, url, nil)
+	if err != nil {
+		a.t.Fatal(err)
+	}
+	r.Header.Set("Serialspan-Admin-Token", token)
+	response, err := transport.RoundTrip(r)
+	if err != nil {
+		return 0
+	}
+	defer response.Body.Close()
+	return response.StatusCode
+}
+
+// TestAppWebUI: only ingress reaches the web UI, and the option web_admin issues and revokes the admin token.
+func TestAppWebUI(t *testing.T) {
+	t.Parallel()
+	const supervisor, otherApp = "172.30.32.2", "172.30.33.3"
+	const page, signIn = "GET http://172.30.32.1:9646/", "POST http://172.30.32.1:9646/admin/sign-in"
+	a, on := newLabApp(t), lab.Settings{"web_admin": true}
+	want := func(status int, from, request, token string) {
+		t.Helper()
+		if have := a.status(from, request, token); have != status {
+			t.Errorf("%s from %s: status %d, want %d", request, from, have, status)
+		}
+	}
+	first, stop := a.start(on)
+	want(http.StatusOK, supervisor, page, "")
+	want(http.StatusForbidden, otherApp, page, "")
+	want(0, otherApp, "GET http://"+a.host.Addr.String()+":9646/", "")
+	want(http.StatusNoContent, supervisor, signIn, first)
+	want(http.StatusForbidden, otherApp, signIn, first)
+	stop()
+	kept, stop := a.start(on)
+	stop()
+	none, stop := a.start(nil)
+	want(http.StatusForbidden, supervisor, signIn, first)
+	stop()
+	second, _ := a.start(on)
+	want(http.StatusNoContent, supervisor, signIn, second)
+	if kept != first || none != "" || second == first {
+		t.Errorf("with web_admin on, on, off and on, the tokens are %q", []string{first, kept, none, second})
+	}
+}
+
+// TestAppOptions: options saved with 0.4.0 keep their meaning, the optional ones take effect, and advice names them.
+func TestAppOptions(t *testing.T) {
+	t.Parallel()
+	a := newLabApp(t)
+	load := func(changes lab.Settings) configs.Config {
+		t.Helper()
+		file := filepath.Join(t.TempDir(), configs.FileName)
+		text, err := a.command(changes, "config", "show").Output()
+		err = errors.Join(err, os.WriteFile(file, text, 0o600))
+		config, loadErr := configs.Load(file)
+		if err := errors.Join(err, loadErr); err != nil {
+			t.Fatal(err)
+		}
+		return config
+	}
+	old := load(nil)
+	if old.Devices.DefaultAllow != nil || len(old.Cluster.Admins) > 0 || old.HTTP.AdminTokenFile != "" {
+		t.Errorf("the options of 0.4.0 restrict devices or grant rights: %+v", old)
+	}
+	if rules := old.Devices.Rules; len(rules) != 1 || rules[0].Match.Serial != "A1B2C3D4" || rules[0].Line != "9600e71" {
+		t.Errorf("the rules of 0.4.0 became %+v", rules)
+	}
+	nodes, both := fmt.Sprintf("shed=%s, nas=%s", identity.NodeID{1}, identity.NodeID{2}), []string{"shed", "nas"}
+	set := load(lab.Settings{"cluster_nodes": nodes, "cluster_admins": "shed, nas", "devices_default_allow": "shed,nas"})
+	if len(set.Cluster.Nodes) != 2 || !slices.Equal(set.Cluster.Admins, both) || !slices.Equal(set.Devices.DefaultAllow, both) {
+		t.Errorf("the lists became %+v", set)
+	}
+
+	_, stop := a.start(nil)
+	stop()
+	other := newSecretText(t)
+	for want, changes := range map[string]lab.Settings{"option leave": {"secret": other}, "option cluster_admins": {"cluster_admins": "stranger"}} {
+		if out, err := a.command(changes, "config", "check").CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
+			t.Errorf("want an error that names the %s, have %v: %s", want, err, out)
+		}
+	}
+	a.start(lab.Settings{"secret": other, "leave": true})
+	if stored, err := os.ReadFile(filepath.Join(a.data, "cluster.secret")); !strings.Contains(string(stored), other) {
+		t.Errorf("the option leave did not replace the secret: %v", err)
 	}
 }

@@ -66,6 +66,7 @@ func (a *app) agentCommand() *cobra.Command {
 		if err := otherAgent(c.Context(), config.Control.Socket); err != nil {
 			return err
 		}
+		setup.AnnounceAdminToken(config.HTTP, a.err)
 		file := config.File
 		made, err := a.newAgent(agentOptions{
 			Config: config, Logger: logger, Level: level, Version: version(), Manager: manager, ManagerErr: managerErr,

@@ -17,7 +17,6 @@ var unleaked = []exception{
 	{"mesh/meshtest", []string{"goleak"}, "the tests of mesh are its tests"},
 	{"bridge/internal/bridgetest", []string{"goleak"}, "the tests of the bridge's packages are its tests"},
 	{"cmd/serialspan/internal/agent/consumer", []string{"goleak"}, "the tests of the agent are its tests"},
-	{"cmd/serialspan/internal/agent/health", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/reports", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/owner/standby", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"tests/internal/vm/guest", []string{"goleak"}, "process 1 of a virtual machine, which never ends"},

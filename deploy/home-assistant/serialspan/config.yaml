@@ -1,13 +1,16 @@
 name: SerialSpan
 version: "0.4.0"
 slug: serialspan
-description: Zigbee, Z-Wave and other serial sticks that are plugged into another host, or offered to others from here
+description: Use Zigbee, Z-Wave and other serial devices that are plugged into other hosts, or share this host's devices
 url: https://github.com/serialspan/serialspan
 arch: [aarch64, amd64]
 startup: services
 init: false
 host_network: true
 uart: true
+ingress: true
+ingress_port: 9646
+panel_icon: mdi:serial-port
 environment:
   SERIALSPAN_OPTIONS: /data/options.json
   SERIALSPAN_NODE_STATE_DIR: /data
@@ -15,6 +18,9 @@ environment:
   # Only Home Assistant and the apps of this host reach this address, so there is no key.
   SERIALSPAN_ESPHOME_LISTEN: "172.30.32.1:6060"
   SERIALSPAN_ESPHOME_KEY: none
+  # Only the Supervisor's ingress proxy is served at this address. The app also listens on 127.0.0.1:9646.
+  SERIALSPAN_HTTP_LISTEN: "172.30.32.1:9646"
+  SERIALSPAN_HTTP_PROXIES: "172.30.32.2"
 options:
   secret: null
   cluster_join: []
@@ -25,14 +31,20 @@ options:
   attachments: []
   log_level: info
 # The Supervisor drops a key that is not listed here, and has no optional mapping. So match, rs485
-# and modbus of a rule are strings that hold a mapping.
+# and modbus of a rule are strings that hold a mapping. A list option needs a default, and an empty
+# devices_default_allow would lock every device, so the optional lists are comma-separated strings.
 schema:
   secret: password
+  leave: bool?
+  web_admin: bool?
   cluster_join: [str]
+  cluster_admins: str?
+  cluster_nodes: str?
   node_name: str
   mesh_metered: bool?
   mesh_metered_budget: str?
   devices_publish: list(known|all|listed)
+  devices_default_allow: str?
   devices_rules:
     - match: str?
       connect: str?

@@ -19,7 +19,7 @@ var quickTests = []string{
 	"TestDemoOnceInTime", "TestNarrowLinksInTime", "TestNATForgetsInTime",
 	// The lane hosts.
 	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableRowsAreMet", "TestCannotStart",
-	"TestChartConfigCheck", "TestChartConfigCheckOmitted", "TestChartNotesByVersion",
+	"TestAppWebUI", "TestAppOptions", "TestChartAdminToken", "TestChartConfigCheck", "TestChartConfigCheckOmitted", "TestChartNotesByVersion",
 	"TestChartCapabilities", "TestChartLeave", "TestChartOwnTaints", "TestChartReusedValues", "TestChartSlips",
 	"TestChartTolerations", "TestClientLost", "TestClocks", "TestClonedDisk", "TestConsoleOutlivesItsAgent", "TestConsoleSocket",
 	"TestDamagedIdentityOnFullDisk", "TestDeviceIsPlainFile", "TestESPHome", "TestESPHomeMesh",

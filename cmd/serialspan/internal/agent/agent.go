@@ -159,7 +159,7 @@ func New(options Options) (agent *Agent, err error) {
 	a.health = health.New(health.Config{
 		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Consumer: a.consumer,
 
-		AgentProblems: a.problems,
+		AgentProblems: a.problems, IsApp: options.IsApp,
 	})
 	a.reporter = reports.New(reports.Config{
 		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Consumer: a.consumer, Logger: a.log,
@@ -206,6 +206,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	users.Go(func() error { return a.reporter.Run(usersCtx) })
 	users.Go(func() error { a.followStart(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
+	users.Go(func() error { a.serveAppLoopback(usersCtx); return nil })
 	users.Go(func() error { a.tellManager(ctx, usersCtx); return nil })
 	users.Go(func() error { a.maintain(usersCtx); return nil })
 	if path := a.options.Config.Control.Socket; path != "" {

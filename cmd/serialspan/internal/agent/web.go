@@ -81,3 +81,12 @@ func (a *Agent) runWeb(ctx context.Context) error {
 		},
 	})
 }
+
+// serveAppLoopback keeps the default address, read-only, while the Home Assistant app uses http.listen for ingress.
+func (a *Agent) serveAppLoopback(ctx context.Context) {
+	if a.options.IsApp && a.options.Config.HTTP.Listen == "172.30.32.1:9646" {
+		if err := web.Run(ctx, web.Config{Agent: a, Listen: "127.0.0.1:9646", Logger: a.log}); err != nil {
+			a.log.Info("metrics are not available on loopback", "err", err)
+		}
+	}
+}

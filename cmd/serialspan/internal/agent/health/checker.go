@@ -38,6 +38,7 @@ type Config struct {
 	Monitor  *reachability.Monitor // knows which members answer
 	Owner    *owner.Owner          // has this host's devices
 	Consumer *consumer.Consumer    // has this host's use of devices
+	IsApp    bool                  // this is the Home Assistant app
 	// AgentProblems returns the problems of the state files, the web UI and the service manager.
 	AgentProblems func() []problem.Problem
 }
@@ -55,13 +56,14 @@ type Checker struct {
 	owner         *owner.Owner
 	consumer      *consumer.Consumer
 	agentProblems func() []problem.Problem
+	isApp         bool
 }
 
 // New returns a Checker for the parts of an agent.
 func New(c Config) *Checker {
 	h := &Checker{
 		settings: c.Settings, cluster: c.Cluster, mesh: c.Cluster.Mesh, registry: c.Cluster.Registry, events: c.Events,
-		monitor: c.Monitor, owner: c.Owner, consumer: c.Consumer, agentProblems: c.AgentProblems,
+		monitor: c.Monitor, owner: c.Owner, consumer: c.Consumer, agentProblems: c.AgentProblems, isApp: c.IsApp,
 	}
 	h.List = problems.New(problems.Config{Find: h.findProblems, Confirm: h.monitor.Silence.Confirm, OnBegin: h.events.ProblemBegan, OnEnd: h.events.ProblemEnded})
 	return h
@@ -103,7 +105,13 @@ func (h *Checker) findProblems() []problem.Problem {
 	// The problem of a node comes before those that only show its effects, so that it hides them.
 	effects := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code != problem.NodeOffline })
 	causes := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
-	return h.cluster.SpareFormer(slices.Concat(causes, h.monitor.Silence.Problems(all), effects))
+	all = h.cluster.SpareFormer(slices.Concat(causes, h.monitor.Silence.Problems(all), effects))
+	if h.isApp {
+		for i, p := range all {
+			all[i] = withAppAdvice(p)
+		}
+	}
+	return all
 }
 
 // deviceProblems returns the devices that are silent or in fault, and the names that several devices have.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -72,8 +73,31 @@ func variablesOfOptions(text []byte) (map[string]string, error) {
 			text = word
 		}
 		variables["SERIALSPAN_"+strings.ToUpper(name)] = text
+		variables["SERIALSPAN_"+strings.ToUpper(name)+"_SOURCE"] = "option " + name // for the messages of configs.Load
+	}
+	if string(options["web_admin"]) == "true" {
+		variables["SERIALSPAN_HTTP_ADMIN_TOKEN_FILE"] = appTokenFile()
 	}
 	return variables, nil
+}
+
+func appTokenFile() string {
+	return filepath.Join(filepath.Dir(os.Getenv(optionsVariable)), "web-admin.token")
+}
+
+// AnnounceAdminToken prints the app's admin token to its log, which only Home Assistant's administrators
+// can read. If web_admin is off it deletes the token, since the user has no other way to revoke it.
+func AnnounceAdminToken(config configs.HTTP, log io.Writer) {
+	if !IsHomeAssistantApp() {
+		return
+	}
+	if config.AdminTokenFile == "" {
+		if err := os.Remove(appTokenFile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			fmt.Fprintf(log, "the old admin token was not revoked: %s\n", naming.Printable(err.Error()))
+		}
+	} else if token, err := config.AdminToken(); err == nil { // the agent reports an error in its status
+		fmt.Fprintf(log, "admin token for the web UI (remove this line before sharing the log): %s\n", naming.Printable(token))
+	}
 }
 
 // leaveVariable allows the environment's secret to replace a secret file that is damaged or belongs to
@@ -119,6 +143,9 @@ func environmentSecret() (secret identity.Secret, file string, err error) {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), mayLeave && (isDamaged || isOther):
 		return secret, file, nil
+	case IsHomeAssistantApp() && (isDamaged || isOther):
+		err = client.Errorf(client.Exists, "to replace the stored secret, turn on the option leave and start the app again",
+			"the app's stored secret is damaged, or belongs to a different cluster than the option secret")
 	case isDamaged:
 		err = fmt.Errorf("%w; $%s is valid: %s", err, SecretVariable, next)
 	case isOther:

@@ -48,12 +48,7 @@ type offeredState struct {
 type offeredStick struct {
 	Port  uint16          `json:"port"`
 	Stick registry.Device `json:"stick"`
-}
-
-// activeStick is a device as the running agent offers it.
-type activeStick struct {
-	offeredStick
-	first uint16 // the port of esphome.listen when the offer got its own port
+	first uint16          // only in Set.known: the port of esphome.listen when the offer got Port
 }
 
 // Mesh is what a Set needs of mesh.Mesh.
@@ -104,7 +99,7 @@ type Set struct {
 	others map[[6]byte]otherOffer  // their devices, by MAC
 	since  map[[6]byte]time.Time   // this agent's devices, by MAC, and since when it offers them
 	why    map[string]offerProblem // entries that are not offered
-	known  map[string]activeStick  // a change disconnects the clients, which read it only once
+	known  map[string]offeredStick // a change disconnects the clients, which read it only once
 }
 
 // offerProblem is why an entry is not offered.
@@ -160,7 +155,7 @@ func (o *Set) Update() {
 		return // the configuration was checked
 	}
 	var all []homeassistant.Offer
-	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]activeStick{}
+	why, since, known := map[string]offerProblem{}, map[[6]byte]time.Time{}, map[string]offeredStick{}
 	o.keepOldIdentities(config.Devices)
 	var found []string
 	for _, entry := range config.Devices {
@@ -234,11 +229,11 @@ func (o *Set) offerKey(config configs.ESPHome) string {
 // time, stickOf keeps it. The port then follows from the entry's place in the list; if that
 // port is taken, the next free one is used. A running offer changes only if its kind does, or
 // if it cannot listen and esphome.listen has a new port.
-func (o *Set) stickOf(entry string, first uint16, listed []string) (activeStick, error) {
+func (o *Set) stickOf(entry string, first uint16, listed []string) (offeredStick, error) {
 	stick, ok := o.state.Get().Devices[entry]
 	status, err := o.deviceOf(entry)
 	if err != nil && !ok {
-		return activeStick{}, fmt.Errorf("waiting for the device: %w", err)
+		return stick, fmt.Errorf("waiting for the device: %w", err)
 	}
 	now, isOffered := o.known[entry]
 	fresh, d := stick, status.Device

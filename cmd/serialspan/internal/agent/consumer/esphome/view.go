@@ -160,11 +160,7 @@ func (o *Set) Problems() []problem.Problem {
 	}
 	for _, s := range o.Statuses() {
 		if stick, ok := known[s.Offer.Device]; ok && stick.first != first {
-			next := "keep using that port"
-			if stick.Port < first {
-				next = "it will move when the agent restarts, so update its clients then"
-			}
-			all = append(all, problem.Newf(problem.NoteESPHomePort, config.Place("esphome.listen"), "%q stays on port %d, which still works; %s", s.Offer.Device, stick.Port, next))
+			all = append(all, problem.Newf(problem.NoteESPHomePort, config.Place("esphome.listen"), "%q stays on port %d, which still works; if that is below the new port, it will move when the agent restarts, so update its clients then", s.Offer.Device, stick.Port))
 		}
 		if s.Silent {
 			all = append(all, problem.Newf(problem.ESPHomeNoZWave, "device "+s.Offer.Device, "it is not responding to Z-Wave requests, so Home Assistant cannot see it; check its kind and line settings, or try: serialspan replug %s", naming.ShellWord(s.Offer.Device)))

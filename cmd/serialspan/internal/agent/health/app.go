@@ -1,0 +1,32 @@
+package health
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// appButtons has the web UI's button for each kind of problem.Action. Removal is permanent, so it is last.
+var appButtons = []struct{ kind, label string }{{"accept-board", "Accept this board"}, {"accept", "Use this stick"}, {"remove-node", "Remove host"}}
+
+// withAppAdvice adds options and buttons to a problem's advice, because the Home Assistant app has no shell.
+func withAppAdvice(p problem.Problem) problem.Problem {
+	for _, key := range []string{"cluster.join", "cluster.admins", "cluster.nodes", "node.name", "devices.default_allow", "esphome.devices"} {
+		option := strings.NewReplacer(key, key+" (app option "+strings.Replace(key, ".", "_", 1)+")")
+		p.Cause, p.Next = option.Replace(p.Cause), option.Replace(p.Next)
+	}
+	var buttons []string
+	for _, button := range appButtons {
+		if slices.ContainsFunc(p.Actions, func(a problem.Action) bool { return a.Kind == button.kind }) {
+			buttons = append(buttons, `"`+button.label+`"`)
+		}
+	}
+	if p.Code == problem.DeviceSilent || p.Code == problem.DeviceStuck || p.Code == problem.ESPHomeNoZWave {
+		buttons = append(buttons, `"Replug", unless the stick is plugged into this host`)
+	}
+	if len(buttons) > 0 {
+		p.Next += " (in this app, turn on the option web_admin and sign in to the web UI for " + strings.Join(buttons, " and ") + ")"
+	}
+	return p
+}
