@@ -25,8 +25,8 @@ func withAppAdvice(p problem.Problem) problem.Problem {
 	if p.Code == problem.DeviceSilent || p.Code == problem.DeviceStuck || p.Code == problem.ESPHomeNoZWave {
 		buttons = append(buttons, `"Replug", unless the stick is plugged into this host`)
 	}
-	if len(buttons) > 0 {
-		p.Next += " (in this app, turn on the option web_admin and sign in to the web UI for " + strings.Join(buttons, " and ") + ")"
+	if len(buttons) > 0 { // first, because the log truncates long advice
+		p.Next = "(with the app option web_admin, the web UI offers " + strings.Join(buttons, " and ") + ") " + p.Next
 	}
 	return p
 }

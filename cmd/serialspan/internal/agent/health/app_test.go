@@ -16,13 +16,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestAppAdvice(t *testing.T) {
 	remove := control.RemoveNodeAction(identity.NodeID{1})
 	for want, p := range map[string]problem.Problem{
-		`for "Use this stick" and "Remove host")`: {Actions: []problem.Action{remove, control.AcceptAction("lock", identity.NodeID{2}), remove}},
-		`for "Accept this board")`:                {Actions: []problem.Action{control.AcceptBoardAction()}},
-		`"Replug"`:                                {Code: problem.DeviceSilent},
-		"(app option cluster_admins)":             {},
+		`offers "Use this stick" and "Remove host")`: {Actions: []problem.Action{remove, control.AcceptAction("lock", identity.NodeID{2}), remove}},
+		`offers "Accept this board")`:                {Actions: []problem.Action{control.AcceptBoardAction()}},
+		`"Replug"`:                                   {Code: problem.DeviceSilent},
+		"(app option cluster_admins)":                {},
 	} {
 		p.Next = "check cluster.admins"
-		if have := withAppAdvice(p).Next; !strings.HasPrefix(have, p.Next) || !strings.Contains(have, want) {
+		if have := withAppAdvice(p).Next; !strings.Contains(have, p.Next) || !strings.Contains(have, want) {
 			t.Errorf("the advice is %q, want the original and %s", have, want)
 		}
 	}
