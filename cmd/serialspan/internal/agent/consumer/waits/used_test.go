@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/waits"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -26,4 +27,21 @@ func TestUseOutlastsTheStreamByAMinute(t *testing.T) {
 		after(time.Minute, true)
 		after(time.Second, false)
 	})
+}
+
+// A resumed stream continues the session's byte counts, and a local device's session is left to the publisher.
+func TestProgramSessionsAfterResume(t *testing.T) {
+	tracker := waits.New()
+	begin(t, tracker, "", "")
+	o, id := dial(tracker), session.ID{1}
+	open, _ := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "lock", ID: id, Window: 1024, Resume: true, Next: 7})
+	accept, _ := session.AppendAccept(nil, session.Accept{Protocol: session.Protocol, ID: id, Window: 1024, Resumed: true, Next: 3})
+	o.Write(open)
+	o.fromOwner(accept)
+	if all := tracker.ProgramSessions(identity.NodeID{2}); len(all) != 1 || all[0].Sent != 3 || all[0].Received != 7 {
+		t.Errorf("got %+v, want one session with 3 bytes sent and 7 received", all)
+	}
+	if all := tracker.ProgramSessions(identity.NodeID{1}); len(all) != 0 {
+		t.Errorf("on the owner: got %+v, want none", all)
+	}
 }
