@@ -95,7 +95,7 @@ func TestModbusPrograms(t *testing.T) {
 
 	says("consumer asks unit 1: read holding registers, 1 at 42")
 	says(": values 43")
-	const counts = "node unit 1: requests 2, timeouts 0, CRC errors 0, expired 0, answers in "
+	const counts = "node unit 1: requests 2, timeouts 0, CRC errors 0, expired 0, responds in "
 	if out := edge.MustRun("status", "-v"); !strings.Contains(out, counts) {
 		t.Errorf("status -v lacks %q:\n%s", counts, out)
 	}

@@ -137,15 +137,15 @@ func TestConsoleNotes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.sees("*** used by others too: server\r\n")
+	d.sees("*** also in use by: server\r\n")
 	if err := other.SetMode(&serial.Mode{BaudRate: 300}); err != nil {
 		t.Fatal(err)
 	}
 	d.sees("*** line settings changed from 115200n81 to 300n81\r\n")
 	other.Close()
-	d.sees("*** the warning from before no longer applies\r\n")
+	d.sees("*** the previous warning no longer applies\r\n")
 	d.agent.Opened()[0].Lose()
-	d.sees("\r\n*** gap: an unknown number of bytes from the device were lost, after byte 4 that it sent\r\n")
+	d.sees("\r\n*** gap: an unknown number of bytes from the device were lost, after byte 4 of its output\r\n")
 	d.types("\x01\x16")
 	d.sees("1 gaps, 0 B lost or more")
 	d.types("\x01\x15\x01?")

@@ -85,7 +85,7 @@ func (c *console) change(seen *consoleSeen) string {
 	case was == interrupted:
 		return strings.TrimSuffix("the connection is back; "+note, "; ")
 	case was == connected && note == "":
-		return "the warning from before no longer applies"
+		return "the previous warning no longer applies"
 	case was == connected:
 		return note
 	}
@@ -114,12 +114,12 @@ func (d *device) condition() (reach, string) {
 		return now, "the connection to the device is broken; trying again"
 	case connected:
 		if users := port.Status().Users; users != "" {
-			return now, "used by others too: " + users
+			return now, "also in use by: " + users
 		}
 		return now, ""
 	}
 	if errors.Is(why, client.ErrNoAgent) {
-		return now, "the agent of this host does not run"
+		return now, "the agent is not running on this host"
 	}
 	if told := client.AsError(view.Reason(d.name, why)); told != nil && told.Code != client.Failed {
 		return now, problem.New("", "", told.Text).Cause
@@ -169,5 +169,5 @@ func gapText(e client.PortEvent) string {
 	case e.Unknown:
 		count = fmt.Sprintf("%d bytes or more", e.Lost)
 	}
-	return fmt.Sprintf("gap: %s %s the device were lost, after byte %d that it sent", count, what, e.Offset)
+	return fmt.Sprintf("gap: %s %s the device were lost, after byte %d of its output", count, what, e.Offset)
 }

@@ -114,7 +114,7 @@ func checkConfig(p facts) []Finding {
 func checkAgent(p facts) []Finding {
 	var all []Finding
 	if p.agentErr != nil {
-		f := Finding{What: "agent", Evidence: p.agentErr.Error(), Do: "look at its log"}
+		f := Finding{What: "agent", Evidence: p.agentErr.Error(), Do: "check its log"}
 		if errors.Is(p.agentErr, client.ErrNoAgent) {
 			f.Evidence, f.Do, _ = strings.Cut(p.agentErr.Error(), ": ")
 		} else if known := client.AsError(p.agentErr); known.Next != "" {
@@ -125,15 +125,15 @@ func checkAgent(p facts) []Finding {
 	if p.listenErr != nil {
 		evidence := p.listenErr.Error()
 		if p.listenHolder != "" {
-			evidence += "; now it is " + p.listenHolder
+			evidence += "; it is currently " + p.listenHolder
 		}
-		all = append(all, Finding{What: "UDP port", Evidence: evidence, Do: "stop the program that uses it (\"" + listUDP() + "\" shows which), or set mesh.listen to a free port"})
+		all = append(all, Finding{What: "UDP port", Evidence: evidence, Do: "stop the program that is using it (\"" + listUDP() + "\" shows which), or set mesh.listen to a free port"})
 	}
 	if p.secretErr != nil {
-		all = append(all, Finding{What: "cluster secret", Evidence: p.secretErr.Error(), Do: "make a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file"})
+		all = append(all, Finding{What: "cluster secret", Evidence: p.secretErr.Error(), Do: "create a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file"})
 	}
 	if p.stateErr != nil {
-		all = append(all, Finding{What: "state directory", Evidence: p.stateErr.Error(), Do: "make it writable for the agent's user, free the disk, or set node.state_dir"})
+		all = append(all, Finding{What: "state directory", Evidence: p.stateErr.Error(), Do: "make it writable by the agent's user, free up disk space, or set node.state_dir"})
 	}
 	return all
 }
@@ -146,13 +146,13 @@ func checkKey(p facts) []Finding {
 	}
 	var all []Finding
 	for _, node := range key.Behind {
-		all = append(all, Finding{What: "cluster secret of " + node, Evidence: fmt.Sprintf("it uses an older key than %d, which is in use here", key.Number), Do: "nothing now: it gets the newer key by itself. If this doesn't change, run \"serialspan status\" there", Hint: true})
+		all = append(all, Finding{What: "cluster secret of " + node, Evidence: fmt.Sprintf("its key is older than key %d, which this host uses", key.Number), Do: "nothing yet: it will receive the new key automatically. If it does not, run \"serialspan status\" there", Hint: true})
 	}
 	if key.Rotation == nil {
 		return all
 	}
 	for _, m := range key.Rotation.Missing {
-		all = append(all, Finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("key %d was not given to it: %s", key.Rotation.Number, m.Why), Do: "bring it back before you rotate the secret two more times; if it comes later, copy the secret file to it", Hint: true})
+		all = append(all, Finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("it has not received key %d: %s", key.Rotation.Number, m.Why), Do: "bring it back before you rotate the secret two more times; otherwise, copy the secret file to it", Hint: true})
 	}
 	return all
 }
@@ -164,15 +164,15 @@ func namesakeAdvice(p facts, old client.Node) string {
 	if old.Name == p.status.Node && slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return one.Code == problem.IdentityReplaced }) {
 		return restore
 	}
-	return restore + ", or else, only if you reinstalled it, forget the old member: serialspan nodes remove " + old.ID.String()
+	return restore + ", or, only if you reinstalled it, remove the old member: serialspan nodes remove " + old.ID.String()
 }
 
 func checkNodes(p facts) []Finding {
 	var all []Finding
 	for _, n := range p.nodes {
-		heard := "never heard"
+		heard := "never seen"
 		if n.Heard != nil {
-			heard = "last heard " + output.Since(time.Duration(*n.Heard)) + " ago"
+			heard = "last seen " + output.Since(time.Duration(*n.Heard)) + " ago"
 		}
 		what := "host " + cmp.Or(n.Name, n.ID.Short())
 		isUnused := !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.NodeID == n.ID })
@@ -182,31 +182,31 @@ func checkNodes(p facts) []Finding {
 		case n.Path == "" && isReported(p, what), n.State == client.NodeSilent && isReported(p, what):
 		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
 			all = append(all, Finding{
-				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another member with its name is online", n.State, heard),
+				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another member with the same name is online", n.State, heard),
 				Do: namesakeAdvice(p, n),
 			})
 		case n.State == client.NodeDead || n.State == client.NodeSilent:
-			all = append(all, Finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the host is on, that its agent runs, and that its network works", Hint: isUnused})
+			all = append(all, Finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the host is on, its agent is running and its network is up", Hint: isUnused})
 		case n.State == client.NodeAlive && n.Path == "":
 			all = append(all, Finding{
 				What: what, Evidence: "online, but not reachable from here, " + heard,
-				Do: "allow UDP between the two hosts, or forward a port in a router and name it in mesh.advertise, or run an agent that both can reach and that relays (mesh.relay)", Hint: isUnused,
+				Do: "allow UDP between the two hosts, forward a port on a router and add it to mesh.advertise, or run a relay that both can reach (mesh.relay)", Hint: isUnused,
 			})
 		case n.Path == "websocket":
 			all = append(all, Finding{
-				What: what, Evidence: "reached through a WebSocket, since UDP does not get through",
-				Do: "nothing; for less delay on a lossy line allow UDP between the two hosts", Hint: true,
+				What: what, Evidence: "reached through a WebSocket because UDP is blocked",
+				Do: "nothing; for lower latency on a lossy link, allow UDP between the two hosts", Hint: true,
 			})
 		case client.RelayOf(n.Path) != "":
 			all = append(all, Finding{
-				What: what, Evidence: "reached " + n.Path + ": another host passes on the messages between the two, and cannot read them",
-				Do: "nothing; for a direct path allow UDP between the two hosts, or forward a port and name it in mesh.advertise", Hint: true,
+				What: what, Evidence: "reached " + n.Path + ": another host relays the traffic, but cannot read it",
+				Do: "nothing; for a direct path, allow UDP between the two hosts, or forward a port and add it to mesh.advertise", Hint: true,
 			})
 		}
 		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= oddSkew {
 			all = append(all, Finding{
-				What: "clock of " + cmp.Or(n.Name, n.ID.Short()), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan works with wrong clocks, but TLS and logs of other programs need correct ones",
-				Do: "set the clock that is wrong", Hint: true,
+				What: "clock of " + cmp.Or(n.Name, n.ID.Short()), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan is unaffected, but other programs need the correct time for TLS and logs",
+				Do: "correct whichever clock is wrong", Hint: true,
 			})
 		}
 	}
@@ -229,8 +229,8 @@ func checkPort(p facts) []Finding {
 		return nil
 	}
 	return []Finding{{
-		What: "UDP port " + portOf(p.status.Listen), Evidence: fmt.Sprintf("none of %d other members reaches this host directly", others),
-		Do: "open this UDP port in the firewall here" + talosFirewall(p) + ", or forward one in the router and name it in mesh.advertise",
+		What: "UDP port " + portOf(p.status.Listen), Evidence: fmt.Sprintf("0 of %d other members can reach this host directly", others),
+		Do: "open this UDP port in this host's firewall" + talosFirewall(p) + ", or forward one on the router and add it to mesh.advertise",
 	}}
 }
 
@@ -256,7 +256,7 @@ func checkDevices(p facts) []Finding {
 		switch {
 		case isReported(p, "device "+d.Name):
 		case d.State == client.DeviceFault:
-			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "in fault") + ", on " + d.Node, Do: "check the cable, the permissions of the tty, and which other program has it open, on " + d.Node})
+			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "faulty") + ", on " + d.Node, Do: "check the cable, the tty's permissions, and whether another program has it open, on " + d.Node})
 		case d.State == client.DeviceAway && d.NodeID == p.status.ID:
 			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "away"), Do: "plug it in, or remove its rule", Hint: true})
 		}
@@ -275,18 +275,18 @@ func checkDrops(p facts) []Finding {
 	var all []Finding
 	for _, s := range p.machine.sockets {
 		if s.drops > 0 && fmt.Sprint(s.port) == portOf(p.status.Listen) {
-			all = append(all, Finding{What: fmt.Sprintf("UDP port %d", s.port), Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops), Do: "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the processor is always busy, reduce its load"})
+			all = append(all, Finding{What: fmt.Sprintf("UDP port %d", s.port), Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops), Do: "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the CPU is always busy, reduce its load"})
 		}
 	}
 	for _, counter := range []struct{ name, what string }{
-		{"datagrams_dropped", "streams were read too slowly"}, {"control_dropped", "probes and join messages came too fast"},
+		{"datagrams_dropped", "streams were read too slowly"}, {"control_dropped", "probes and join messages arrived too fast"},
 	} {
 		if n := p.status.Counters[counter.name]; n > 0 {
-			all = append(all, Finding{What: "counter " + counter.name, Evidence: fmt.Sprintf("%d datagrams dropped by the agent: %s", n, counter.what), Do: "nothing: sessions send lost datagrams again. If the number grows, check the load of this host", Hint: true})
+			all = append(all, Finding{What: "counter " + counter.name, Evidence: fmt.Sprintf("%d datagrams dropped by the agent: %s", n, counter.what), Do: "nothing: sessions retransmit lost data. If the number grows, check this host's load", Hint: true})
 		}
 	}
 	if n := p.status.Counters["send_errors"]; n > 0 {
-		all = append(all, Finding{What: "counter send_errors", Evidence: fmt.Sprintf("the kernel refused %d datagrams", n), Do: "if the number grows, check the routes and the output rules of the firewall", Hint: true})
+		all = append(all, Finding{What: "counter send_errors", Evidence: fmt.Sprintf("the kernel refused %d datagrams", n), Do: "if the number grows, check the routes and the firewall's outbound rules", Hint: true})
 	}
 	return all
 }
@@ -295,7 +295,7 @@ func checkSessions(p facts) []Finding {
 	var all []Finding
 	for _, s := range p.sessions {
 		if s.Gaps > 0 {
-			all = append(all, Finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer), Do: "the logs of both hosts say why", Hint: true})
+			all = append(all, Finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer), Do: "check the logs on both hosts", Hint: true})
 		}
 	}
 	return all
@@ -306,7 +306,7 @@ func checkClock(p facts) []Finding {
 		return nil
 	}
 	return []Finding{{
-		What: "clock of this host", Evidence: "it is " + output.Since(p.machine.early) + " before the date of this program, so it is wrong; SerialSpan works anyway, but TLS in other programs fails",
+		What: "clock of this host", Evidence: "it is " + output.Since(p.machine.early) + " before this program's build date, so it is wrong; SerialSpan still works, but TLS fails in other programs",
 		Do: "set it, or use NTP; if it is wrong again after a restart, replace the clock's battery",
 	}}
 }
@@ -368,6 +368,6 @@ func checkLocalNetwork(p facts) []Finding {
 	}
 	return []Finding{{
 		What: "local network", Evidence: "the agent failed to send or connect; macOS may be blocking its access to the local network, as it does under a LaunchAgent",
-		Do: `run the agent by "sudo serialspan service install", or allow it in System Settings, Privacy & Security, Local Network`, Hint: true,
+		Do: `run the agent with "sudo serialspan service install", or allow it in System Settings, Privacy & Security, Local Network`, Hint: true,
 	}}
 }

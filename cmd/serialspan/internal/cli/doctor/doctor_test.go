@@ -59,7 +59,7 @@ func TestDiagnose(t *testing.T) {
 		{"a reinstalled host", func(p *facts) {
 			p.nodes = append(p.nodes, client.Node{Name: "garage", ID: controltest.ID(4), State: client.NodeDead})
 		}, []string{
-			"host garage (" + controltest.ID(4).Short() + ") | another member with its name is online | serialspan accept --board, or else, only if you reinstalled it, forget the old member: serialspan nodes remove " + controltest.ID(4).String(),
+			"host garage (" + controltest.ID(4).Short() + ") | another member with the same name is online | serialspan accept --board, or, only if you reinstalled it, remove the old member: serialspan nodes remove " + controltest.ID(4).String(),
 		}},
 		{"no configuration", func(p *facts) {
 			p.configErr = fmt.Errorf("%w at s.yaml; make one with \"serialspan init\"", configs.ErrNoConfig)
@@ -109,23 +109,23 @@ func TestDiagnose(t *testing.T) {
 		}, []string{"?host garage | dead | host is on"}},
 		{"a dead member", func(p *facts) {
 			p.nodes[0].State, p.nodes[0].Path, p.nodes[0].Heard = client.NodeDead, "", new(client.Seconds(5*time.Minute))
-		}, []string{"host garage | dead, last heard 5m ago | host is on"}},
+		}, []string{"host garage | dead, last seen 5m ago | host is on"}},
 		{"a member that left", func(p *facts) { p.nodes[0].State, p.nodes[0].Path = client.NodeLeft, "" }, nil},
 		{"one that left before this agent started", func(p *facts) { p.nodes[0].State, p.nodes[0].Path = client.NodeKnown, "" }, nil},
 		{"no path", func(p *facts) { p.nodes[0].Path, p.nodes[0].Heard = "", nil }, []string{
-			"host garage | not reachable from here, never heard | mesh.advertise", "UDP port 51821 | none of 1 other members | firewall",
+			"host garage | not reachable from here, never seen | mesh.advertise", "UDP port 51821 | 0 of 1 other members | firewall",
 		}},
 		{"relayed", func(p *facts) { p.nodes[0].Path = "via cloud" }, []string{
-			"UDP port 51821 | none of 1 other members | mesh.advertise", "?host garage | reached via cloud | mesh.advertise",
+			"UDP port 51821 | 0 of 1 other members | mesh.advertise", "?host garage | reached via cloud | mesh.advertise",
 		}},
 		{"one relayed, one straight", func(p *facts) {
 			p.nodes = append(p.nodes, client.Node{Name: "shed", State: client.NodeAlive, Path: "via garage"})
 		}, []string{"?host shed | reached via garage | direct path"}},
-		{"another clock", func(p *facts) { p.nodes[0].Skew = new(client.Seconds(-10 * 365 * 24 * time.Hour)) }, []string{"?clock of garage | off by -10y | set the clock"}},
+		{"another clock", func(p *facts) { p.nodes[0].Skew = new(client.Seconds(-10 * 365 * 24 * time.Hour)) }, []string{"?clock of garage | off by -10y | correct whichever clock"}},
 		{"own clock", func(p *facts) { p.machine.early = 30 * time.Hour }, []string{"clock of this host | 1d06h before | battery"}},
 		{"a device in fault", func(p *facts) {
 			p.devices[0].State, p.devices[0].Detail = client.DeviceFault, "open /dev/ttyUSB0: permission denied"
-		}, []string{"device garage-zwave | permission denied, on garage | which other program"}},
+		}, []string{"device garage-zwave | permission denied, on garage | whether another program"}},
 		{"an own device away", func(p *facts) { p.devices[0].State, p.devices[0].NodeID = client.DeviceAway, p.status.ID }, []string{"?device garage-zwave | away | plug it in"}},
 		{"a black hole", func(p *facts) { p.paths[0].There, p.paths[0].Back = 1252, 0 }, []string{
 			"path to garage | direct 203.0.113.5:51821: datagrams of up to 1252 bytes get there, but not those of 1296 bytes, the largest that SerialSpan sends; IP packets of more than 1280 bytes | here set the MTU of the interface or route to the other host to 1280",
@@ -175,7 +175,7 @@ func TestDiagnose(t *testing.T) {
 		{"a firewall of Talos", func(p *facts) {
 			p.status.KubeSpan = &client.KubeSpan{Present: true, Rights: "NET_ADMIN", Bypass: "mark", Rule: true, Forced: true}
 			p.nodes[0].Path = ""
-		}, []string{"host garage | not reachable from here | mesh.advertise", "UDP port 51821 | none of 1 other | NetworkRuleConfig"}},
+		}, []string{"host garage | not reachable from here | mesh.advertise", "UDP port 51821 | 0 of 1 other | NetworkRuleConfig"}},
 		{"one router", func(p *facts) { p.paths = seenAt("a", "198.51.100.7:4711") }, []string{"?router of this host | a sees it at 198.51.100.7:4711; detecting the NAT type | nothing"}},
 		{"a cone", func(p *facts) { p.paths = seenAt("a", "198.51.100.7:4711", "b", "198.51.100.7:4711") }, []string{
 			"?router of this host | same mapping for all members (endpoint-independent): a sees it at 198.51.100.7:4711, b sees | nothing",
@@ -260,7 +260,7 @@ func TestTooEarly(t *testing.T) {
 
 func TestCheckKey(t *testing.T) {
 	p := facts{status: client.Status{Key: &client.Key{Number: 5, Behind: []string{"garage"}, Rotation: &client.Rotation{Number: 5, Missing: []client.Missing{{Node: "shed", Why: "away"}}}}}}
-	if all := checkKey(p); len(all) != 2 || !all[0].Hint || !strings.Contains(all[1].Evidence, "key 5 was not given to it: away") {
+	if all := checkKey(p); len(all) != 2 || !all[0].Hint || !strings.Contains(all[1].Evidence, "it has not received key 5: away") {
 		t.Errorf("doctor: %+v", all)
 	}
 }

@@ -38,7 +38,7 @@ func Reason(device string, err error) error {
 		}
 		return client.Errorf(told.Code, told.Next, "device %q: %s", device, cause)
 	case errors.Is(err, use.ErrNoAnswer):
-		return client.Errorf(told.Code, told.Next, "device %q is away: its host does not answer", device)
+		return client.Errorf(told.Code, told.Next, "device %q is away: its host is not responding", device)
 	}
 	if cause := innermost(err); cause != nil && cause != told {
 		return client.Errorf(told.Code, told.Next, "device %q: %s", device, cause.Text)

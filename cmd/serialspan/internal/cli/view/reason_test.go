@@ -16,13 +16,13 @@ func TestReason(t *testing.T) {
 		return &session.CloseError{Code: code, Text: text, Remote: true}
 	}
 	for want, cause := range map[string]error{
-		`device "a" is away: it is unplugged`:                                              &use.AwayError{Device: "a", Text: `read port "/dev/ttyUSB0": the device is gone`},
-		`device "a" is away: permission denied`:                                            closed(session.CodeGone, "permission denied"),
-		`device "a" was taken by attic; take it back with --take`:                          closed(session.CodeKicked, "taken by attic"),
-		`device "a" is plugged into another host: now at shed`:                             closed(session.CodeMoved, "now at shed"),
-		`device "a": agent is shutting down`:                                               closed(session.CodeShuttingDown, ""),
-		`device "a" is away: its host does not answer; "serialspan nodes" shows its state`: fmt.Errorf("host shed %w: context deadline exceeded", use.ErrNoAnswer),
-		`no device is named "a"; see the list`:                                             &use.TargetError{Err: client.Errorf(client.NotFound, "see the list", `no device is named "a"`)},
+		`device "a" is away: it is unplugged`:                                                &use.AwayError{Device: "a", Text: `read port "/dev/ttyUSB0": the device is gone`},
+		`device "a" is away: permission denied`:                                              closed(session.CodeGone, "permission denied"),
+		`device "a" was taken by attic; take it back with --take`:                            closed(session.CodeKicked, "taken by attic"),
+		`device "a" is plugged into another host: now at shed`:                               closed(session.CodeMoved, "now at shed"),
+		`device "a": agent is shutting down`:                                                 closed(session.CodeShuttingDown, ""),
+		`device "a" is away: its host is not responding; "serialspan nodes" shows its state`: fmt.Errorf("host shed %w: context deadline exceeded", use.ErrNoAnswer),
+		`no device is named "a"; see the list`:                                               &use.TargetError{Err: client.Errorf(client.NotFound, "see the list", `no device is named "a"`)},
 	} {
 		err := fmt.Errorf("read from device: device was out of reach for the hold time: %w", cause)
 		if have := Reason("a", err); have.Error() != want || !errors.Is(have, client.AsError(err).Code) {

@@ -22,7 +22,7 @@ import (
 const meetTime = 10 * time.Second
 
 // startingNote is for a list from an agent that has not heard its members yet.
-const startingNote = "the agent has just started and has not heard all members yet, so this may be incomplete; look again in a few seconds"
+const startingNote = "the agent has just started and has not heard from all members yet, so this may be incomplete; try again in a few seconds"
 
 // Status shows each machine with its devices, this one first, and the problems.
 func Status(p *output.Page, s client.StatusAnswer) {
@@ -51,7 +51,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	})
 	for _, n := range nodes {
 		if s.Starting && !n.Self && n.Heard == nil && (n.State == client.NodeKnown || n.State == client.NodeAlive && n.Path == "") {
-			p.Entry(width, n.Name, string(n.State), "not heard yet")
+			p.Entry(width, n.Name, string(n.State), "not seen yet")
 			continue
 		}
 		p.Entry(width, n.Name, string(n.State), nodeText(n, time.Duration(s.Uptime))+meteredText(n))
@@ -63,7 +63,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 		}
 		for _, one := range missed {
 			if n.Self {
-				p.Entry(width, "  "+one.ShortPath(), "", "not published; \"serialspan ports\" says why, and what to do")
+				p.Entry(width, "  "+one.ShortPath(), "", "not published; see \"serialspan ports\" for details")
 			}
 		}
 	}
@@ -79,13 +79,13 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	if s.Starting {
 		p.Note(startingNote)
 	} else if len(s.Devices) == 0 {
-		p.Note("no serial device is published; run \"serialspan ports\" on the host that has one")
+		p.Note("no serial devices are published; run \"serialspan ports\" on a host that has one")
 	}
 	isCopy := slices.ContainsFunc(s.ProblemDetails, func(f client.Problem) bool {
 		return f.Code == problem.IdentityIsCopy || f.Code == problem.IdentityRemoved
 	})
 	if len(nodes) == 1 && !isCopy && time.Duration(s.Uptime) > meetTime {
-		p.Note("there is no other host yet; \"serialspan invite\" adds one")
+		p.Note("no other hosts yet; add one with \"serialspan invite\"")
 	}
 }
 
@@ -97,7 +97,7 @@ func printNoProblem(p *output.Page, devices []client.Device) {
 		fmt.Fprintln(&p.Out, "nothing is wrong")
 		return
 	}
-	p.Say("this host has no problem, but %s is silent; run \"serialspan status\" on %s", devices[i].Name, devices[i].Node)
+	p.Say("this host has no problems, but %s is silent; run \"serialspan status\" on %s", devices[i].Name, devices[i].Node)
 }
 
 // nodeText says whether a machine is online, and if not, for how long.
@@ -108,9 +108,9 @@ func nodeText(n client.Node, up time.Duration) string {
 	case n.HeardBy != "":
 		return "online, but this host has no path to it"
 	case n.State == client.NodeAlive && n.Path == "" && n.Heard == nil:
-		return "online, but this host does not reach it"
+		return "online, but this host cannot reach it"
 	case n.State == client.NodeAlive && n.Path == "":
-		return "not reached for " + output.Since(time.Duration(*n.Heard))
+		return "unreachable for " + output.Since(time.Duration(*n.Heard))
 	case n.State == client.NodeAlive && client.RelayOf(n.Path) != "":
 		return "online, relayed by " + client.RelayOf(n.Path)
 	case n.State == client.NodeAlive && n.Path == "websocket":
@@ -124,7 +124,7 @@ func nodeText(n client.Node, up time.Duration) string {
 	case n.Heard == nil:
 		return "offline for more than " + output.Since(up)
 	case n.State == client.NodeSilent:
-		return "has not answered for " + output.Since(time.Duration(*n.Heard))
+		return "has not responded for " + output.Since(time.Duration(*n.Heard))
 	}
 	return "offline for " + output.Since(time.Duration(*n.Heard))
 }
@@ -135,12 +135,12 @@ func meteredText(n client.Node) string {
 		return ""
 	}
 	if n.Heard == nil {
-		return "; metered, not heard lately"
+		return "; metered, not seen recently"
 	}
 	if time.Duration(*n.Heard) < time.Minute {
-		return "; metered, heard in the last minute"
+		return "; metered, seen in the last minute"
 	}
-	return "; metered, heard " + output.Since(time.Duration(*n.Heard).Truncate(time.Minute)) + " ago"
+	return "; metered, seen " + output.Since(time.Duration(*n.Heard).Truncate(time.Minute)) + " ago"
 }
 
 // deviceText says who uses a device, or why nobody can use it.
@@ -162,7 +162,7 @@ func deviceText(d client.Device, on client.Node, here string) string {
 		_, program, _ := strings.Cut(d.Detail, registry.DetailInUseBy)
 		return "used by " + cmp.Or(program, "another program") + " there"
 	case d.State == client.DeviceAway && on.HeardBy != "":
-		return "out of reach"
+		return "unreachable"
 	case d.State == client.DeviceAway && on.State != client.NodeAlive:
 		return "its host is offline"
 	}
@@ -189,7 +189,7 @@ func Agent(p *output.Page, s client.Status) {
 		if t.Metered {
 			metered = ", metered"
 		}
-		p.Line("traffic", "%s a day%s; %s sent and %s received since the start", output.Size(t.PerDay), metered, output.Size(t.Sent), output.Size(t.Received))
+		p.Line("traffic", "%s a day%s; %s sent and %s received since startup", output.Size(t.PerDay), metered, output.Size(t.Sent), output.Size(t.Received))
 	}
 	p.Line("version", "%s", s.Version)
 	printModbus(p, s.Modbus)
@@ -204,10 +204,10 @@ func Agent(p *output.Page, s client.Status) {
 func keyText(k client.Key) string {
 	text := fmt.Sprintf("%d in use", k.Number)
 	if k.Oldest < k.Number && k.Oldest > 0 {
-		text += fmt.Sprintf(", accepted from %d on", k.Oldest)
+		text += fmt.Sprintf(", %d or newer accepted", k.Oldest)
 	}
 	if k.Next > 0 {
-		text += fmt.Sprintf(", %d is handed out", k.Next)
+		text += fmt.Sprintf(", distributing %d", k.Next)
 	}
 	if len(k.Behind) > 0 {
 		text += ", behind: " + strings.Join(k.Behind, ", ")
@@ -217,7 +217,7 @@ func keyText(k client.Key) string {
 		for _, m := range r.Missing {
 			names = append(names, m.Node)
 		}
-		text += ", not yet given to: " + strings.Join(names, ", ")
+		text += ", not yet received by: " + strings.Join(names, ", ")
 	}
 	return text
 }
@@ -236,13 +236,13 @@ func printKubeSpan(p *output.Page, k *client.KubeSpan) {
 				alive++
 			}
 		}
-		p.Line("span rights", "%s: %d of %d peers are heard", k.Rights, alive, len(k.Peers))
+		p.Line("span rights", "%s: %d of %d peers are up", k.Rights, alive, len(k.Peers))
 	} else {
 		p.Line("span rights", "%s: %s", k.Rights, cmp.Or(k.Detail, "its peers are not known"))
 	}
 	p.Line("span bypass", "%s", map[string]string{
 		"mark":  "mark 0x20: if KubeSpan fails, the tunnel goes around it",
-		"relay": "no right to set marks: if KubeSpan fails, a relay outside of it is used",
+		"relay": "no permission to mark packets: if KubeSpan fails, a relay outside it is used",
 	}[k.Bypass])
 }
 
@@ -273,9 +273,9 @@ func printProblems(p *output.Page, s client.Status) {
 func printModbus(p *output.Page, units []client.ModbusUnit) {
 	for _, u := range units {
 		text := fmt.Sprintf("%s unit %d: requests %d, timeouts %d, CRC errors %d, expired %d", u.Device, u.Unit, u.Requests, u.Timeouts, u.CRCErrors, u.Expired)
-		text += unlessZero("cancelled", u.Cancelled) + unlessZero("refused", u.Refused) + unlessZero("late answers", u.Late)
+		text += unlessZero("cancelled", u.Cancelled) + unlessZero("refused", u.Refused) + unlessZero("late responses", u.Late)
 		if u.Answers > 0 {
-			text += fmt.Sprintf(", answers in %.1f ms", 1000*time.Duration(u.AnswerTime).Seconds()/float64(u.Answers))
+			text += fmt.Sprintf(", responds in %.1f ms", 1000*time.Duration(u.AnswerTime).Seconds()/float64(u.Answers))
 		}
 		p.Line("modbus", "%s", text)
 	}

@@ -57,7 +57,7 @@ garage            online, relayed by cloud
   garage-zwave    used by this host
   garage-lock     available
 old-pi            offline for more than 1h00m
-shed              has not answered for 3s
+shed              has not responded for 3s
   shed-generator  its host is offline
 
 problem  attachment /run/serialspan/zwave: for 12s, no device named
@@ -93,7 +93,7 @@ func TestPrintKubeSpan(t *testing.T) {
 		edit func(*client.KubeSpan)
 		want []string
 	}{
-		"well":        {func(*client.KubeSpan) {}, []string{"fd7f:175a:b97c:5602::1, link 7, MTU 1420", "NET_ADMIN: 2 of 2 peers are heard", "mark 0x20"}},
+		"well":        {func(*client.KubeSpan) {}, []string{"fd7f:175a:b97c:5602::1, link 7, MTU 1420", "NET_ADMIN: 2 of 2 peers are up", "mark 0x20"}},
 		"no rights":   {func(k *client.KubeSpan) { k.Rights, k.Bypass, k.Detail = "address only", "relay", "not read" }, []string{"address only: not read", "a relay outside"}},
 		"not present": {func(k *client.KubeSpan) { k.Present, k.Detail = false, "link kubespan is not up" }, []string{"not used: link kubespan is not up"}},
 	} {
@@ -116,9 +116,9 @@ func TestPrintKubeSpan(t *testing.T) {
 
 func TestKeyText(t *testing.T) {
 	for want, key := range map[string]client.Key{
-		"1 in use":                     {Number: 1},
-		"5 in use, accepted from 3 on": {Number: 5, Oldest: 3},
-		"5 in use, 6 is handed out, behind: garage, not yet given to: shed": {
+		"1 in use":                      {Number: 1},
+		"5 in use, 3 or newer accepted": {Number: 5, Oldest: 3},
+		"5 in use, distributing 6, behind: garage, not yet received by: shed": {
 			Number: 5, Oldest: 5, Next: 6, Behind: []string{"garage"},
 			Rotation: &client.Rotation{Missing: []client.Missing{{Node: "shed"}}},
 		},
@@ -140,7 +140,7 @@ func TestListsOfAnAgentThatStarts(t *testing.T) {
 	if err := p.Write(&out, &out); err != nil {
 		t.Fatal(err)
 	}
-	if text := out.String(); strings.Count(text, "not heard yet") != 2 || strings.Count(text, "has just started") != 2 || strings.Contains(text, "published") {
+	if text := out.String(); strings.Count(text, "not seen yet") != 2 || strings.Count(text, "has just started") != 2 || strings.Contains(text, "published") {
 		t.Errorf("it says:\n%s", text)
 	}
 }
