@@ -83,7 +83,7 @@ func TestKeptHistory(t *testing.T) {
 	}
 	edge.Start()
 	edge.WaitControl()
-	wantHistory(desk, `\d `+said+`\n.* \*\*\* gap from the device.*\n.* \*\*\* the agent has restarted, or has published the device anew\n`)
+	wantHistory(desk, `\d `+said+`\n.* \*\*\* gap in data from the device.*\n.* \*\*\* the agent has restarted, or has published the device anew\n`)
 	if info, err := os.Stat(path); err != nil || info.Mode() != 0o600 {
 		t.Errorf("the file is %v, %v", info, err)
 	}

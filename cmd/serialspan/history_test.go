@@ -59,8 +59,8 @@ func TestHistoryText(t *testing.T) {
 	d.leaves(0)
 	r := command(t, "", "history", "stick", "--text", "--socket", d.socket)
 	const at = `[A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d\.\d{3} `
-	want := "^" + at + `\[OK\] 99%\n` + at + `half a li\n` + at + `\*\*\* device away.*\n` + at + `\*\*\* gap from the device of unknown size\n` +
-		at + `\*\*\* device there\n` + at + "login:\n$"
+	want := "^" + at + `\[OK\] 99%\n` + at + `half a li\n` + at + `\*\*\* device unavailable.*\n` + at + `\*\*\* gap in data from the device: size unknown\n` +
+		at + `\*\*\* device available\n` + at + "login:\n$"
 	if r.code != 0 || !regexp.MustCompile(want).MatchString(r.out) {
 		t.Errorf("%+v", r)
 	}

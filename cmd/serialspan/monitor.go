@@ -16,22 +16,22 @@ import (
 func (a *app) monitorCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "monitor NAME[@NODE]",
-		Short: "Show the bytes of a device while others use it",
-		Long: "monitor prints what a device sends (<) and receives (>), and between that changes of line settings and " +
-			"modem lines, gaps, and who uses the device. Each line begins with the seconds since monitor started, on " +
-			"the clock of the device's host. monitor neither changes nor delays anything: if it is too slow to read " +
-			"some bytes, they become a gap. On a Modbus bus (protocol: modbus), a line after each frame decodes it. " +
-			"Ctrl-C ends it.",
+		Short: "Watch a device's traffic while it is in use",
+		Long: "monitor prints the data that a device sends (<) and receives (>), along with gaps and changes to its line " +
+			"settings, modem lines and users. Each line starts with the seconds since monitor started, as measured by " +
+			"the device's host. monitor never alters or delays the traffic: if it cannot keep up, it skips data and " +
+			"reports a gap. On a Modbus bus (protocol: modbus), each frame is followed by its decoded form. " +
+			"Press Ctrl-C to stop.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
-	hex := c.Flags().Bool("hex", false, "print bytes in hexadecimal and as text")
-	file := c.Flags().String("capture", "", "also write a new pcap `file`, for Wireshark")
+	hex := c.Flags().Bool("hex", false, "print the data as a hex dump")
+	file := c.Flags().String("capture", "", "also save the traffic to a new pcap `file` for Wireshark")
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		show := view.Records(a.out, *hex, view.SinceBegin)
 		if *file != "" {
 			f, err := system.CreatePrivate(*file)
 			if errors.Is(err, os.ErrExist) {
-				return client.Errorf(client.Exists, "name another file, or remove it", "write capture: %s exists", *file)
+				return client.Errorf(client.Exists, "choose a different name, or remove the file", "write capture: %s already exists", *file)
 			}
 			if err != nil {
 				return fmt.Errorf("write capture: %w", err)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"strconv"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/client"
@@ -93,24 +92,18 @@ func eventText(e capture.Event) string {
 		from := map[capture.Kind]string{capture.FromDevice: "from the device", capture.ToDevice: "to the device"}[e.Direction]
 		switch {
 		case e.Unknown && e.Lost == 0:
-			return "gap " + from + " of unknown size"
+			return "gap in data " + from + ": size unknown"
 		case e.Unknown:
-			return fmt.Sprintf("gap %s of %s or more", from, output.Size(e.Lost))
+			return fmt.Sprintf("gap in data %s: at least %s", from, output.Size(e.Lost))
 		}
-		return fmt.Sprintf("gap %s of %s", from, output.Size(e.Lost))
+		return fmt.Sprintf("gap in data %s: %s", from, output.Size(e.Lost))
 	case capture.Purge:
-		var what []string
-		if e.Bits&1 != 0 {
-			what = append(what, "bytes from the device")
-		}
-		if e.Bits&2 != 0 {
-			what = append(what, "bytes to the device")
-		}
-		return "purged " + strings.Join(what, " and ")
+		purged := [...]string{"nothing", "data from the device", "data to the device", "data in both directions"}
+		return "purged " + purged[e.Bits&3]
 	case capture.Port:
-		state := "device away"
+		state := "device unavailable"
 		if e.Open {
-			state = "device there"
+			state = "device available"
 		}
 		if e.Text != "" {
 			state += ": " + e.Text

@@ -28,12 +28,12 @@ func TestMonitor(t *testing.T) {
 	}
 	const rest = "" +
 		"    2.000000 - modem on: rts; off: dtr\n" +
-		"    3.000000 - gap from the device of 1.5 kB\n" +
-		"    3.000000 - gap to the device of unknown size\n" +
-		"    3.000000 - gap to the device of 7 B or more\n" +
-		"    4.000000 - purged bytes from the device and bytes to the device\n" +
-		"    5.000000 - device away: unplugged\n" +
-		"    6.000000 - device there\n" +
+		"    3.000000 - gap in data from the device: 1.5 kB\n" +
+		"    3.000000 - gap in data to the device: size unknown\n" +
+		"    3.000000 - gap in data to the device: at least 7 B\n" +
+		"    4.000000 - purged data in both directions\n" +
+		"    5.000000 - device unavailable: unplugged\n" +
+		"    6.000000 - device available\n" +
 		"123456.000000 - in use by: \\x1b[31mserver\n"
 	for _, test := range []struct {
 		hex  bool
