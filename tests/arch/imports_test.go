@@ -37,7 +37,10 @@ var floors = [][]string{
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // assemblies
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest"},
-	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/web", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
+	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
+	{"cmd/serialspan/internal/cli/output"},
+	{"cmd/serialspan/internal/cli/view"}, // formatting, shared by the commands and the web UI
+	{"cmd/serialspan/internal/web"},
 	{"cmd/serialspan/internal/agent/state"},
 	{"cmd/serialspan/internal/agent/metered", "cmd/serialspan/internal/agent/settings", "cmd/serialspan/internal/agent/cluster/registrysync", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover", "cmd/serialspan/internal/agent/health/problems"},
 	{"cmd/serialspan/internal/agent/owner/standby"},
@@ -52,8 +55,8 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/agent/health"},
 	{"cmd/serialspan/internal/agent/reports"},
 	{"cmd/serialspan/internal/agent", "cmd/serialspan/internal/control/..."},
-	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/cli/poll"},
-	{"cmd/serialspan/internal/process/logging", "cmd/serialspan/internal/cli/service", "cmd/serialspan/internal/cli/view"},
+	{"cmd/serialspan/internal/cli/poll"},
+	{"cmd/serialspan/internal/process/logging", "cmd/serialspan/internal/cli/service"},
 	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
 	{"cmd/serialspan"},
 	{"tests/internal/..."},
@@ -89,6 +92,7 @@ var walls = []struct {
 	{from: "configs", to: "registry", except: []string{"registry/naming"}},
 	{from: "cmd", to: "mesh/meshtest"},
 	{from: "cmd", to: "tests"},
+	{from: "cmd/serialspan/internal/agent", to: "cmd/serialspan/internal/cli"},
 }
 
 // libraries are the outside modules and who may import them. One importer, so
@@ -98,7 +102,7 @@ var libraries = map[string][]string{
 	"golang.zx2c4.com/wireguard/wgctrl": {"mesh/kubespan"},
 	"github.com/mdlayher/netlink":       {"mesh/kubespan"}, // wgctrl stands on it
 	"github.com/quic-go/quic-go":        {"mesh/internal/quicnet"},
-	"github.com/coder/websocket":        {"mesh/internal/websocket"},
+	"github.com/coder/websocket":        {"mesh/internal/websocket", "cmd/serialspan/internal/web"},
 	"github.com/hashicorp/memberlist":   {"mesh/internal/gossip"},
 	// Home Assistant's clients prescribe another pattern of the same protocol.
 	"github.com/flynn/noise":              {"mesh/internal/join", "bridge/esphome"},

@@ -23,7 +23,11 @@ type Agent interface {
 	Devices() []client.Device
 	Attachments() []client.Attachment
 	Ports() []client.SerialPort
+	ESPHome() client.ESPHomeAnswer
+	Resolve(name string) (client.Resolution, error)
 	DeviceReports
+	// Timeline is Report with all events. It always asks the owner, even a metered one.
+	Timeline(ctx context.Context, device string) (client.DeviceReport, error)
 	// FollowNodes pings the other nodes, for less than two seconds. It sends nothing over a metered line.
 	FollowNodes(ctx context.Context)
 	// Events returns the events after the one with this number; 0: all.
@@ -86,8 +90,10 @@ func Run(ctx context.Context, config Config) error {
 	}
 	live, admin := newLive(config.Agent), newAdmin(&config)
 	live.hasSignIn = admin.isOn()
+	monitors := &monitors{admin: admin, agent: config.Agent, slots: make(chan struct{}, maxMonitors)}
+	defer monitors.wait()
 	server := &http.Server{
-		Handler:           config.guard(config.pages(live, admin)),
+		Handler:           config.guard(config.pages(live, admin, monitors)),
 		ReadHeaderTimeout: headerTimeout, ReadTimeout: headerTimeout, WriteTimeout: answerTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: 16 << 10,
 		BaseContext:    func(net.Listener) context.Context { return ctx },
@@ -126,9 +132,10 @@ var page embed.FS
 var files = map[string]string{
 	"admin.js":   "text/javascript",
 	"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml",
+	"monitor.js": "text/javascript", "monitor.css": "text/css",
 }
 
-func (c *Config) pages(live *live, admin *admin) *http.ServeMux {
+func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.ServeMux {
 	mux := http.NewServeMux()
 	for name, kind := range files {
 		mux.HandleFunc("GET /"+strings.Replace(name, "index.html", "{$}", 1), func(w http.ResponseWriter, _ *http.Request) {
@@ -143,6 +150,7 @@ func (c *Config) pages(live *live, admin *admin) *http.ServeMux {
 	}
 	mux.HandleFunc("POST /admin/sign-in", admin.only(signIn))
 	mux.HandleFunc("GET /live", live.serve)
+	mux.HandleFunc("GET /monitor", monitors.serve)
 	mux.HandleFunc("GET /metrics", metrics(c.Agent))
 	return mux
 }

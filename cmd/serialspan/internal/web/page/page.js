@@ -412,7 +412,7 @@ function modem(on) {
 }
 
 function session(s) {
-	const by = {pty: 'by a PTY', usb: 'by a USB tty', run: 'by serialspan run', tcp: 'by TCP', rfc2217: 'by RFC 2217', unix: 'by a socket', modbus: 'by Modbus TCP', console: 'by serialspan console', port: 'by a program', monitor: 'reads along', esphome: 'for Home Assistant'}[s.kind] || s.kind;
+	const by = {pty: 'by a PTY', usb: 'by a USB tty', run: 'by serialspan run', tcp: 'by TCP', rfc2217: 'by RFC 2217', unix: 'by a socket', modbus: 'by Modbus TCP', console: 'by serialspan console', port: 'by a program', monitor: 'reads along', browser: 'from the serial monitor', esphome: 'for Home Assistant'}[s.kind] || s.kind;
 	const broke = [s.resumed && `continued after ${plural(s.resumed, 'broken connection')}`, s.gaps && `lost: ${loss(s)}`].filter(Boolean);
 	return h('li', null,
 		h('strong', null, s.peer), ` ${by}`, s.user && ` (${s.user})`,

@@ -1,0 +1,210 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+)
+
+const (
+	maxMonitors  = 16      // signed-in streams
+	maxUnacked   = 256_000 // bytes of a stream that the tab has not acknowledged
+	maxChunk     = 4096    // bytes from or to the device in one message
+	maxSignIn    = 1000    // bytes in a tab's first message
+	tokenTimeout = 10 * time.Second
+	// Heartbeats are ordinary messages, because Home Assistant's Supervisor drops the payload of pings.
+	heartbeatInterval, heartbeatTimeout = 5 * time.Second, 20 * time.Second
+	// statusForbidden is HTTP's 403 in the range for applications (RFC 6455, section 7.4.2).
+	statusForbidden websocket.StatusCode = 4403
+)
+
+// tabRequest is a JSON message from a browser tab.
+type tabRequest struct {
+	Op      string `json:"op"`      // after the first message: "ack", "open", "write", "break", "baud" or "release"
+	Token   string `json:"token"`   // first message
+	Device  string `json:"device"`  // first message: NAME@NODEID
+	History bool   `json:"history"` // first message: start with the device's history
+	Bytes   uint32 `json:"bytes"`   // ack: size of the events received since the previous ack
+	Shared  bool   `json:"shared"`  // open: the user has agreed to send alongside other programs
+	Data    []byte `json:"data"`    // write
+	Baud    uint32 `json:"baud"`    // baud
+}
+
+// tabMessage is a JSON message to a browser tab. It travels in a binary frame, whose size the tab can read.
+type tabMessage struct {
+	// Type is "watching", "event", "heartbeat" or "ended" for the stream, and "opened" or "released" for the
+	// port. Each open, write, break and baud also gets one response: "done", "failed" or "confirm".
+	Type string `json:"type"`
+	Text string `json:"text,omitempty"` // a reason, or an event as "serialspan monitor --hex" prints it
+	Kind string `json:"kind,omitempty"` // of an event
+	Data []byte `json:"data,omitempty"` // of an event
+}
+
+// monitors serves the serial monitor: one WebSocket for each tab and device.
+type monitors struct {
+	*admin
+	agent Agent
+	slots chan struct{} // capacity maxMonitors; holds one element for each signed-in stream
+}
+
+// wait blocks until all streams have ended, and admits no more. http.Server does not track WebSockets.
+func (m *monitors) wait() {
+	for range maxMonitors {
+		m.slots <- struct{}{}
+	}
+}
+
+func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
+	if !m.isOn() {
+		http.Error(w, "the serial monitor is disabled on this host; set http.admin_token_file to enable it", http.StatusForbidden)
+		return
+	}
+	// An Origin check breaks behind proxies, and adds nothing: browsers never send the token by themselves.
+	conn, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
+	if err != nil {
+		return // Accept has responded
+	}
+	defer conn.CloseNow()
+	ctx, t := r.Context(), &tab{conn: conn, acked: make(chan struct{}, 1)}
+	conn.SetReadLimit(maxSignIn)
+	first, err := t.read(ctx, tokenTimeout)
+	if err != nil || !m.accepts(ctx, first.Token) {
+		conn.Close(statusForbidden, "the admin token was not accepted; sign in again")
+		return
+	}
+	select {
+	case m.slots <- struct{}{}:
+		defer func() { <-m.slots }()
+	default:
+		conn.Close(websocket.StatusTryAgainLater, "too many serial monitors are open on this host; stop one of them")
+		return
+	}
+	conn.SetReadLimit(2 * maxChunk) // allows for base64
+	t.run(ctx, &sender{monitors: m, tab: t, device: first.Device}, first.History)
+}
+
+// tab is the stream to one browser tab. run joins all of its workers.
+type tab struct {
+	conn    *websocket.Conn
+	workers sync.WaitGroup
+	unacked atomic.Int64  // bytes of events
+	acked   chan struct{} // capacity 1: unacked has dropped
+}
+
+// run serves a signed-in tab until it disconnects, stops responding or violates the protocol.
+func (t *tab) run(ctx context.Context, s *sender, history bool) {
+	defer t.workers.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	t.workers.Go(func() { t.sendHeartbeats(ctx) })
+	t.workers.Go(func() {
+		t.send(ctx, "ended", s.explain(t.watch(ctx, s, history)))
+		t.conn.Close(websocket.StatusNormalClosure, "")
+	})
+	for {
+		request, err := t.read(ctx, heartbeatTimeout)
+		if err != nil {
+			return
+		}
+		switch request.Op {
+		case "ack":
+			t.unacked.Add(-int64(request.Bytes)) // a tab that overstates this is still limited by TCP
+			select {
+			case t.acked <- struct{}{}:
+			default:
+			}
+		case "open", "write", "break", "baud":
+			s.start(ctx, request)
+		case "release":
+			s.release(errReleased)
+		default:
+			return
+		}
+	}
+}
+
+func (t *tab) read(ctx context.Context, timeout time.Duration) (request tabRequest, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_, text, err := t.conn.Read(ctx)
+	if err == nil {
+		err = json.Unmarshal(text, &request)
+	}
+	return request, err
+}
+
+// send sends a message other than an event. A failed write closes the connection, which ends run.
+func (t *tab) send(ctx context.Context, messageType, text string) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	message, _ := json.Marshal(tabMessage{Type: messageType, Text: strings.Map(shown, text)}) // cannot fail
+	_ = t.conn.Write(ctx, websocket.MessageBinary, message)
+}
+
+func (t *tab) sendHeartbeats(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(heartbeatInterval):
+			t.send(ctx, "heartbeat", "")
+		}
+	}
+}
+
+// watch forwards the device's events. If the tab falls behind, the device's host drops events and reports a gap.
+func (t *tab) watch(ctx context.Context, s *sender, history bool) (err error) {
+	var monitor *client.Monitor
+	var start time.Duration // subtracted from all times, so that those of the history are negative
+	if history {
+		start = session.MaxSince
+		monitor, err = s.control.OpenHistory(ctx, s.device, start)
+	} else {
+		monitor, err = s.control.OpenMonitor(ctx, s.device)
+	}
+	if err != nil {
+		return err
+	}
+	t.send(ctx, "watching", s.explain(s.checkDevice()))
+	var text strings.Builder
+	format := view.Records(&text, true, view.SinceBegin)
+	return view.ReadAlong(ctx, monitor, func(e capture.Event) error {
+		e.At -= start
+		for rest := e.Data; ; {
+			n := min(len(rest), maxChunk)
+			e.Data, rest = rest[:n], rest[n:]
+			e.Text = e.Text[:min(len(e.Text), maxChunk)]
+			text.Reset()
+			_ = format(e) // a Builder cannot fail
+			err := t.sendEvent(ctx, tabMessage{Type: "event", Kind: e.Kind.String(), Text: text.String(), Data: e.Data})
+			if err != nil || len(rest) == 0 {
+				return err
+			}
+		}
+	})
+}
+
+// sendEvent waits until the event fits within maxUnacked. TCP is no limit, since browsers and proxies buffer.
+func (t *tab) sendEvent(ctx context.Context, event tabMessage) error {
+	message, _ := json.Marshal(event) // cannot fail
+	for t.unacked.Load()+int64(len(message)) > maxUnacked {
+		select {
+		case <-t.acked:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	t.unacked.Add(int64(len(message)))
+	return t.conn.Write(ctx, websocket.MessageBinary, message)
+}

@@ -1,0 +1,209 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+const (
+	inputTimeout  = 5 * time.Minute       // an idle tab releases the device
+	stateInterval = 50 * time.Millisecond // between checks that an open port is still connected
+	breakLength   = 250 * time.Millisecond
+)
+
+var (
+	errReleased     = errors.New("the device was released")
+	errIdle         = errors.New("the device was released after 5 minutes without input")
+	errDisconnected = errors.New("the connection to the device was interrupted")
+	errTaken        = errors.New("another program has taken the device")
+	errShared       = errors.New("another program is using this device, and your input may disrupt it")
+)
+
+// sender writes a tab's input to its device. It runs one request at a time, so input never waits in a queue.
+type sender struct {
+	*monitors
+	tab    *tab
+	device string // NAME@NODEID
+
+	busy atomic.Bool              // a request is running
+	port atomic.Pointer[heldPort] // nil: the tab only watches
+}
+
+// heldPort is a port that is open for sending. It never reconnects.
+type heldPort struct {
+	*client.Port
+	release  context.CancelCauseFunc
+	idle     *time.Timer
+	mayShare bool    // the user has agreed to send alongside other programs
+	checked  *string // the other users when checkAlone last passed; nil: it has not run
+}
+
+// start runs a request in the background, and sends its response.
+func (s *sender) start(ctx context.Context, request tabRequest) {
+	if s.busy.Swap(true) {
+		s.tab.send(ctx, "failed", "nothing was sent, because the previous input is still in flight")
+		return
+	}
+	s.tab.workers.Go(func() {
+		err, response := s.do(ctx, request), "done"
+		if errors.Is(err, errShared) {
+			response = "confirm"
+		} else if err != nil {
+			response = "failed"
+		}
+		s.busy.Store(false)
+		s.tab.send(ctx, response, s.explain(err))
+	})
+}
+
+func (s *sender) do(ctx context.Context, request tabRequest) error {
+	if err := s.checkDevice(); err != nil { // every time, since a reload can change the result
+		s.release(err)
+		return err
+	}
+	if request.Op == "open" && s.port.Load() == nil {
+		if err := s.open(ctx, request.Shared); err != nil {
+			return err
+		}
+	}
+	port := s.port.Load()
+	if port == nil || port.Status().State != use.Connected {
+		return errors.New("nothing was sent, because sending is not enabled")
+	}
+	if err := s.checkAlone(ctx, port); err != nil {
+		s.release(err)
+		return err
+	}
+	port.idle.Reset(inputTimeout)
+	switch request.Op {
+	case "write":
+		lost := port.Losses().ToDevice
+		if _, err := port.Write(request.Data); err != nil || port.Drain() != nil || port.Losses().ToDevice > lost {
+			return errors.New("the last input may not have reached the device, and will not be sent again")
+		}
+	case "break":
+		return port.Break(breakLength)
+	case "baud":
+		settings := port.Line()
+		settings.Baud = request.Baud
+		return port.SetLine(settings)
+	}
+	return nil
+}
+
+// checkDevice returns why no tab may send to the device, or nil.
+func (s *sender) checkDevice() error {
+	isOurs := func(d client.Device) bool { return d.Name+"@"+d.NodeID.String() == s.device }
+	devices := s.agent.Devices()
+	i := slices.IndexFunc(devices, isOurs)
+	switch {
+	case i < 0:
+		return errors.New("this device is no longer published")
+	case slices.Contains([]string{"zwave", "zigbee", "thread"}, devices[i].Kind):
+		return errors.New("the serial monitor cannot send to Z-Wave, Zigbee or Thread sticks")
+	case slices.Contains(devices[i].Capabilities, session.CapabilityModbus):
+		return errors.New("the serial monitor cannot send to a Modbus bus")
+	}
+	for _, offer := range s.agent.ESPHome().Devices {
+		found, _ := s.agent.Resolve(offer.Device) // fails for an ambiguous name, so compare that too
+		if isOurs(found.Device) || offer.Device == devices[i].Name {
+			return errors.New("the serial monitor cannot send to a device that is offered to Home Assistant")
+		}
+	}
+	return nil
+}
+
+// checkAlone returns errShared if the user must confirm first. It asks the device's host, since the registry can lag.
+func (s *sender) checkAlone(ctx context.Context, port *heldPort) error {
+	users := port.Status().Users
+	if port.mayShare || port.checked != nil && *port.checked == users {
+		return nil
+	}
+	report, err := s.agent.Timeline(ctx, s.device)
+	writers := slices.DeleteFunc(report.Sessions, func(o client.Session) bool { return o.ReadOnly })
+	if len(writers) > 1 {
+		return errShared
+	}
+	if err != nil || len(writers) == 0 || port.Status().State != use.Connected {
+		return errDisconnected
+	}
+	port.checked = &users
+	return nil
+}
+
+// open opens the port, unless that would take the device from a program.
+func (s *sender) open(ctx context.Context, mayShare bool) error {
+	config, leave := s.control.UseConfig(s.device)
+	dial, wasOpen := config.Dial, false // only the session's goroutine uses wasOpen
+	config.Opened = func(string, use.Target) { wasOpen = true }
+	config.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+		if wasOpen { // a resumed session would deliver old input, and a new one could lock a program out
+			return nil, errDisconnected
+		}
+		return dial(ctx, owner)
+	}
+	control := client.New(client.Config{Socket: s.control.Socket(), Sessions: &config})
+	opened, err := control.OpenPort(ctx, s.device, client.PortOptions{Take: client.TakePolite, Kind: "browser"})
+	if err != nil {
+		leave()
+		return err
+	}
+	held, release := context.WithCancelCause(ctx)
+	port := &heldPort{Port: opened, release: release, mayShare: mayShare}
+	port.idle = time.AfterFunc(inputTimeout, func() { release(errIdle) })
+	s.port.Store(port)
+	s.tab.send(ctx, "opened", "")
+	s.tab.workers.Go(func() {
+		port.hold(held)
+		leave()
+		s.port.Store(nil)
+		s.tab.send(ctx, "released", s.explain(context.Cause(held)))
+	})
+	return nil
+}
+
+// hold closes the port once it is released or disconnected. Until then it discards the device's bytes, since
+// an unread port would stall the device.
+func (p *heldPort) hold(held context.Context) {
+	defer p.Close()
+	defer p.idle.Stop()
+	_ = p.SetReadTimeout(stateInterval) // fails only for a negative time
+	for discarded := make([]byte, maxChunk); held.Err() == nil; {
+		_, err := p.Read(discarded)
+		if state := p.Status().State; state == use.Kicked {
+			p.release(errTaken)
+		} else if err != nil || state != use.Connected {
+			p.release(errDisconnected)
+		}
+	}
+}
+
+func (s *sender) release(reason error) {
+	if port := s.port.Load(); port != nil {
+		port.release(reason)
+	}
+}
+
+// explain words an error for the page, without advice that needs a shell. It returns "" for nil.
+func (s *sender) explain(err error) string {
+	if err == nil {
+		return ""
+	}
+	reason := *client.AsError(view.Reason(s.device, err))
+	if errors.Is(err, session.CodeBusy) {
+		reason.Next = "stop that program if you want to send from here"
+	}
+	name, _, _ := strings.Cut(s.device, "@")
+	return strings.ReplaceAll(reason.Error(), s.device, name)
+}

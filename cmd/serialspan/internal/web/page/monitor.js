@@ -1,0 +1,396 @@
+'use strict';
+
+// The serial monitor on a device's page. page.js calls show after each render; monitor.go defines the messages.
+// Everything that comes from a device is drawn as text nodes.
+window.serialMonitor = (() => {
+	const maxLines = 5000, maxCharacters = 500000; // in each view
+	const maxLineLength = 1000;
+	const maxInput = 4096;          // bytes
+	const ackAfter = 32000;         // bytes of events
+	const heartbeatTimeout = 20000; // ms
+
+	// ---- Views
+
+	// Lines holds the most recent lines of a view.
+	class Lines {
+		lines = [];
+		characters = 0;
+
+		push(text, style) {
+			this.lines.push({text, style});
+			this.characters += text.length;
+		}
+
+		trim() {
+			let n = 0;
+			while (this.lines.length - n > maxLines || this.characters > maxCharacters) this.characters -= this.lines[n++].text.length;
+			this.lines.splice(0, n);
+		}
+
+		visible() { return this.lines; }
+	}
+
+	const styleOf = event => ({'from device': 'received', 'to device': 'sent', gap: 'gap'})[event.kind] || 'remark';
+
+	// HexView shows events as the agent has formatted them.
+	class HexView extends Lines {
+		add(event) {
+			for (const row of event.text.split('\n')) if (row) this.push(row, styleOf(event));
+		}
+	}
+
+	// Colour codes, and the sequences that shells print around each prompt. Other sequences are shown as text.
+	const hiddenSequence = /\x1b\[(?:[\d;:]{0,64}[mKn]|\?[\d;]{1,64}[hl])/g;
+	const partialSequence = /\x1b(?:\[\??[\d;:]{0,64})?$/;
+
+	// Decoder turns the bytes of one direction into text. Characters and sequences may span chunks.
+	class Decoder {
+		utf8 = new TextDecoder();
+		partial = '';
+
+		decode(base64) {
+			const binary = atob(base64), bytes = new Uint8Array(binary.length);
+			for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i);
+			const text = this.partial + this.utf8.decode(bytes, {stream: true});
+			this.partial = partialSequence.exec(text)?.[0] || '';
+			return text.slice(0, text.length - this.partial.length).replace(hiddenSequence, '')
+				.replaceAll('\x1b', '^[').replace(/[^\P{C}\x08\t\n\r]|[\u2028\u2029\ufffd]/gu, '·');
+		}
+	}
+
+	// TextView joins chunks into lines, and leaves out the events of the given kinds.
+	class TextView extends Lines {
+		open = {text: '', style: 'received'}; // the line that has not ended yet
+		afterReturn = false;
+
+		constructor(...omitted) {
+			super();
+			this.omitted = omitted;
+		}
+
+		add(event) {
+			if (this.omitted.includes(event.kind)) return;
+			if (event.data) return this.write(event.decoded, styleOf(event));
+			// Only a gap splits a line. Other remarks go above it, so that a prompt stays at the bottom.
+			if (event.kind === 'gap' && this.open.text) this.endLine();
+			if (event.text) this.push(event.text.trim().replace(/^\S+ - /, '- '), styleOf(event));
+		}
+
+		write(text, style) {
+			if (style !== this.open.style && this.open.text) this.endLine();
+			this.open.style = style;
+			for (const part of text.split(/([\x08\n\r])/)) {
+				if (part === '\n') this.endLine();
+				else if (part === '\r') this.afterReturn = true;
+				else if (part === '\b') this.open.text = this.open.text.replace(/.$/u, '');
+				else if (part) this.append(part);
+			}
+		}
+
+		append(text) {
+			if (this.afterReturn && this.open.text) this.endLine(); // some devices end lines with CR alone
+			this.afterReturn = false;
+			for (text = this.open.text + text; text.length > maxLineLength; text = text.slice(maxLineLength)) {
+				this.push(text.slice(0, maxLineLength), this.open.style);
+			}
+			this.open.text = text;
+		}
+
+		endLine() {
+			this.push(this.open.text, this.open.style);
+			this.open.text = '';
+		}
+
+		push(text, style) { super.push(style === 'sent' ? `> ${text}` : text, style); }
+
+		visible() {
+			const {text, style} = this.open;
+			return text ? [...this.lines, {text: style === 'sent' ? `> ${text}` : text, style}] : this.lines;
+		}
+	}
+
+	// ---- Controls
+
+	function element(tag, properties, ...children) {
+		const node = Object.assign(document.createElement(tag), properties);
+		node.append(...children);
+		return node;
+	}
+	const button = (text, onclick) => element('button', {type: 'button', onclick}, text);
+	const row = (...children) => element('div', {className: 'monitor-row'}, ...children);
+	const menu = (ariaLabel, options) => element('select', {ariaLabel}, ...options.map(([value, text]) => element('option', {value}, text)));
+	const form = (submit, ...children) => element('form', {className: 'monitor-row', onsubmit: e => { e.preventDefault(); submit(); }}, ...children);
+	const asSentence = text => text ? `${text[0].toUpperCase()}${text.slice(1)}.` : '';
+
+	// Screen draws the selected view.
+	class Screen {
+		output = element('div', {className: 'monitor-output', role: 'log', ariaLabel: 'Serial traffic', ariaLive: 'off', tabIndex: 0});
+		view = menu('View', [['text', 'Text'], ['both', 'Text, both directions'], ['hex', 'Hex']]);
+		pause = button('Pause', () => this.setPaused(!this.frozen));
+		frozen = null; // while paused: the lines of each view
+		timer = 0;
+		nextDraw = 0;
+
+		constructor(name) {
+			this.view.onchange = () => {
+				this.output.replaceChildren();
+				this.draw();
+			};
+			this.tools = row(this.view, this.pause, button('Clear', () => this.clear()), button('Save', () => this.save(name)));
+			this.clear();
+		}
+
+		clear() {
+			this.views = {text: new TextView('to device', 'modem', 'purge'), both: new TextView(), hex: new HexView()};
+			this.decoders = {};
+			this.setPaused(false);
+		}
+
+		setPaused(paused) {
+			this.frozen = paused ? Object.fromEntries(Object.entries(this.views).map(([name, view]) => [name, [...view.visible()]])) : null;
+			this.pause.textContent = paused ? 'Resume' : 'Pause';
+			this.draw();
+		}
+
+		add(event) {
+			if (event.kind === 'gap') this.decoders = {};
+			if (event.data) event.decoded = (this.decoders[event.kind] ||= new Decoder()).decode(event.data);
+			event.text ||= event.kind === 'live' ? '- end of history' : '';
+			for (const view of Object.values(this.views)) {
+				view.add(event);
+				view.trim();
+			}
+			if (!this.frozen) this.timer ||= setTimeout(() => this.draw(), this.nextDraw - performance.now());
+		}
+
+		lines() { return this.frozen?.[this.view.value] || this.views[this.view.value].visible(); }
+
+		// draw keeps the elements of unchanged lines, which preserves the selection and the scroll position.
+		draw() {
+			clearTimeout(this.timer);
+			this.timer = 0;
+			const began = performance.now(), {output} = this;
+			const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 8;
+			const nodes = new Set(this.lines().map(line => line.node ||= element('div', {className: line.style, textContent: line.text})));
+			for (const node of [...output.children]) if (!nodes.has(node)) node.remove();
+			output.append(...[...nodes].filter(node => !node.parentNode));
+			output.dataset.view = this.view.value;
+			const height = output.scrollHeight; // forces the layout, so that its time counts below
+			if (isAtEnd) output.scrollTop = height;
+			// In a flood, drawing gets at most a fifth of the time.
+			this.nextDraw = performance.now() + Math.max(30, 4 * (performance.now() - began));
+		}
+
+		save(name) {
+			const href = URL.createObjectURL(new Blob(this.lines().map(line => `${line.text}\n`), {type: 'text/plain'}));
+			element('a', {href, download: `${name}.txt`}).click();
+			setTimeout(() => URL.revokeObjectURL(href), 60000);
+		}
+	}
+
+	// parseHex returns the bytes of "01 a0ff" or "0x01, 0xA0", or null.
+	function parseHex(text) {
+		const words = text.split(/[\s,:]+/).filter(Boolean).map(word => word.replace(/^0x/i, ''));
+		if (!words.length || !words.every(word => /^([\da-f]{2})+$/i.test(word))) return null;
+		return words.join('').match(/../g).map(pair => parseInt(pair, 16));
+	}
+
+	// SendBox has the controls for sending. It allows one request at a time, and never stores one for later.
+	class SendBox {
+		toggle = button('', () => this.isOpen ? this.post({op: 'release'}) : this.request({op: 'open'}));
+		confirm = button('Enable anyway', () => this.request({op: 'open', shared: true}));
+		hint = element('small', {className: 'soft'});
+		input = element('input', {ariaLabel: 'Input', placeholder: 'Type a line and press Enter', autocomplete: 'off', autocapitalize: 'off', spellcheck: false});
+		format = menu('Input format', [['text', 'Text'], ['hex', 'Hex bytes']]);
+		ending = menu('Line ending', [['\r', 'CR'], ['\n', 'LF'], ['\r\n', 'CR LF'], ['', 'No line ending']]);
+		baud = element('input', {ariaLabel: 'Baud rate', type: 'number', min: 1, max: 2 ** 32 - 1, required: true});
+		controls = element('div', {className: 'monitor-send'},
+			form(() => this.sendLine(), this.input, this.format, this.ending, element('button', {}, 'Send')),
+			row(button('Ctrl-C', () => this.write([3])), button('Break', () => this.request({op: 'break'})),
+				form(() => this.request({op: 'baud', baud: this.baud.valueAsNumber}), this.baud, element('button', {}, 'Set baud rate'))));
+		root = element('div', {className: 'monitor-sender'}, this.controls, row(this.toggle, this.confirm, this.hint));
+
+		// post sends a message to the agent, and say shows one to the user.
+		constructor(post, say) {
+			Object.assign(this, {post, say});
+			this.input.setAttribute('autocorrect', 'off');
+			this.format.onchange = () => {
+				this.ending.disabled = this.format.value === 'hex';
+				this.input.placeholder = this.ending.disabled ? '01 a0 ff' : 'Type a line and press Enter';
+			};
+			// A text field would silently join the lines into one command.
+			this.input.onpaste = e => {
+				if (this.format.value === 'hex' || !/[\r\n]/.test(e.clipboardData.getData('text').trim())) return;
+				e.preventDefault();
+				say('Paste one line at a time.');
+			};
+			this.reset();
+		}
+
+		reset() {
+			this.root.hidden = true;
+			Object.assign(this, {isOpen: false, pending: null, mustConfirm: false, refusal: '', reasons: new Set()});
+			this.update();
+		}
+
+		update() {
+			const canType = this.isOpen && this.pending?.op !== 'open' && !this.mustConfirm;
+			// Not the toggle: the Enter that ends a half-typed line must not reopen the port.
+			if (!canType && this.controls.contains(document.activeElement)) this.root.previousElementSibling.focus();
+			this.controls.hidden = !canType;
+			this.root.ariaBusy = Boolean(this.pending);
+			this.toggle.hidden = Boolean(this.refusal);
+			this.toggle.textContent = this.isOpen ? 'Release' : 'Enable sending';
+			this.confirm.hidden = !this.mustConfirm || this.isOpen;
+			this.hint.textContent = this.refusal || (this.isOpen ?
+				'This tab holds the device, which can keep programs out. It is released after 5 minutes without input.' :
+				'Sending holds the device, which can keep programs out.');
+		}
+
+		// request reports whether it has sent the message.
+		request(message) {
+			if (this.pending) {
+				this.say('Nothing was sent, because the previous request is still in flight.');
+				return false;
+			}
+			Object.assign(this, {pending: message, mustConfirm: false, reasons: new Set()});
+			this.say(message.op === 'open' ? 'Opening the device…' : '');
+			this.post(message);
+			this.update();
+			return true;
+		}
+
+		write(bytes) { return this.request({op: 'write', data: btoa(String.fromCharCode(...bytes))}); }
+
+		sendLine() {
+			const bytes = this.format.value === 'hex' ? parseHex(this.input.value) : new TextEncoder().encode(this.input.value + this.ending.value);
+			if (!bytes) this.say('Enter two hex digits for each byte, such as 01 a0 ff.');
+			else if (bytes.length > maxInput) this.say(`The input is too long. Send at most ${maxInput} bytes at a time.`);
+			else if (this.write(bytes)) this.input.value = '';
+		}
+
+		receive({type, text}) {
+			const op = this.pending?.op;
+			if (type === 'watching') {
+				this.root.hidden = false;
+				this.refusal = asSentence(text);
+			} else if (type === 'opened' || type === 'released') {
+				this.isOpen = type === 'opened';
+			} else {
+				this.pending = null;
+				this.mustConfirm = type === 'confirm';
+			}
+			if (text && type !== 'watching') this.reasons.add(asSentence(text));
+			if (type === 'confirm' && op !== 'open') this.reasons.add('Nothing was sent.');
+			if (type !== 'done' || op === 'open') this.say([...this.reasons].join(' '));
+			this.update();
+			if (type === 'done' && op === 'open') this.input.focus();
+		}
+	}
+
+	// Monitor is the monitor of one device. It connects only when the user clicks Start.
+	class Monitor {
+		socket = null;
+		toggle = button('Start', () => this.socket ? this.stop('Stopped.') : this.start());
+		history = element('input', {type: 'checkbox', checked: true});
+		historyLabel = element('label', {}, this.history, ' Include history');
+		status = element('p', {className: 'monitor-status', role: 'status'});
+		sender = new SendBox(message => this.post(message), text => this.say(text));
+
+		constructor(key, device, token) {
+			Object.assign(this, {key, token, screen: new Screen(device.name)});
+			const {view, tools, output} = this.screen;
+			if (['zwave', 'zigbee', 'thread'].includes(device.kind) || device.capabilities?.includes('modbus')) view.value = 'hex';
+			tools.hidden = output.hidden = true;
+			this.root = element('section', {className: 'monitor', ariaLabel: 'Serial monitor'}, element('h2', {}, 'Serial monitor'),
+				...token ? [row(this.toggle, this.historyLabel, tools), output, this.sender.root] : [], this.status);
+			this.say(token ? 'Starting opens the port if it is closed, which resets some boards.' : 'Sign in with the admin token to watch this device or send to it.');
+		}
+
+		update(device) {
+			this.historyLabel.hidden = !device.capabilities?.includes('history');
+			if (device.line !== this.line) this.sender.baud.value = parseInt(device.line) || '';
+			this.line = device.line;
+		}
+
+		say(text) { this.status.textContent = text; }
+
+		post(message) { this.socket.send(JSON.stringify(message)); }
+
+		start() {
+			const url = new URL('monitor', location.href), history = this.history.checked && !this.historyLabel.hidden;
+			const socket = this.socket = new WebSocket(url.href.replace(/^http/, 'ws'));
+			socket.binaryType = 'arraybuffer';
+			this.failure = 'Cannot connect to the agent. If you use a proxy, it must pass WebSockets.';
+			socket.onopen = () => {
+				this.failure = 'The connection to the agent was lost. Press Start to reconnect.';
+				this.post({token: this.token, device: this.key, history});
+			};
+			socket.onmessage = ({data}) => this.receive(JSON.parse(new TextDecoder().decode(data)), data.byteLength);
+			socket.onclose = ({reason}) => this.stop(asSentence(reason) || this.failure);
+			if (history) this.screen.clear(); // it would appear twice
+			this.unacked = 0;
+			this.toggle.textContent = 'Stop';
+			this.history.disabled = true;
+			this.say('Connecting…');
+			this.expectHeartbeat();
+		}
+
+		stop(reason) {
+			if (!this.socket) return;
+			this.socket.onopen = this.socket.onmessage = this.socket.onclose = null;
+			this.socket.close();
+			this.socket = null;
+			clearTimeout(this.watchdog);
+			if (!this.sender.root.hidden) this.screen.add({kind: 'gap', text: '- monitor stopped'});
+			this.say(this.sender.pending?.op === 'write' ? `${reason} The last input may not have reached the device.` : reason);
+			this.sender.reset();
+			this.toggle.textContent = 'Start';
+			this.history.disabled = false;
+		}
+
+		expectHeartbeat() {
+			clearTimeout(this.watchdog);
+			this.watchdog = setTimeout(() => this.stop(this.failure), heartbeatTimeout);
+		}
+
+		receive(message, size) {
+			if (message.type === 'ended') return this.stop(asSentence(message.text) || this.failure);
+			if (message.type === 'watching') this.screen.tools.hidden = this.screen.output.hidden = false;
+			if (message.type === 'event') {
+				this.screen.add(message);
+				this.unacked += size;
+			} else if (message.type !== 'heartbeat') {
+				this.sender.receive(message);
+			}
+			// No timer sends this, because browsers throttle timers in background tabs.
+			if (message.type === 'heartbeat' || this.unacked >= ackAfter) {
+				this.post({op: 'ack', bytes: this.unacked});
+				this.unacked = 0;
+				this.expectHeartbeat();
+			}
+		}
+	}
+
+	let current = null;
+	addEventListener('pagehide', () => current?.stop('Stopped.'));
+	return {
+		// show puts the monitor of a device into container. Leaving its page or signing out stops it.
+		show(container, device, token) {
+			const key = container && device && `${device.name}@${device.node_id}`;
+			// A restarted agent lists the device again in a moment, so keep the output.
+			if (!key && current?.key === location.hash.slice(1)) return current.stop('The device was unavailable. Press Start to reconnect.');
+			if (current && (current.key !== key || current.token !== token)) {
+				current.stop('');
+				current.root.remove();
+				current = null;
+			}
+			if (!key) return;
+			current ||= new Monitor(key, device, token);
+			current.update(device);
+			if (current.root.parentNode !== container) container.replaceChildren(current.root);
+		},
+		// active reports whether a reload would lose a stream or its output. An upgrade always ends the stream.
+		active: () => Boolean(current && (current.socket || !current.screen.output.hidden)),
+	};
+})();
