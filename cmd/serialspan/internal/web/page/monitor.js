@@ -197,7 +197,7 @@ window.serialMonitor = (() => {
 
 	// SendBox has the controls for sending. It allows one request at a time, and never stores one for later.
 	class SendBox {
-		toggle = button('', () => this.isOpen ? this.post({op: 'release'}) : this.request({op: 'open'}));
+		toggle = button('', () => this.isOpen ? this.release() : this.request({op: 'open'}));
 		confirm = button('Enable anyway', () => this.request({op: 'open', shared: true}));
 		hint = element('small', {className: 'soft'});
 		input = element('input', {ariaLabel: 'Input', placeholder: 'Type a line and press Enter', autocomplete: 'off', autocapitalize: 'off', spellcheck: false});
@@ -258,6 +258,11 @@ window.serialMonitor = (() => {
 			this.post(message);
 			this.update();
 			return true;
+		}
+
+		release() {
+			this.reasons.clear();
+			this.post({op: 'release'});
 		}
 
 		write(bytes) { return this.request({op: 'write', data: btoa(String.fromCharCode(...bytes))}); }
