@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// This file has the names for programs that were written before 0.1.0. docs/upgrading-f90d25b.md lists what
+// This file has the names for programs that were written before 0.1.0. docs/upgrading-older.md lists what
 // such programs must change all the same.
 
 // DeviceState is the state of a device. It is a number: String returns its text.
