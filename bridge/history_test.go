@@ -839,7 +839,7 @@ func (h *history) pauseAgent(d time.Duration) {
 	p := a.port
 	a.mu.Unlock()
 	if p != nil && d > standstill.Least && a.wanted && p.Status().State == use.Holding {
-		h.wantsTold = append(h.wantsTold, "app 0: the host of {program} stood still")
+		h.wantsTold = append(h.wantsTold, "app 0: the host of {program} was suspended")
 	}
 	a.agent.open()
 	synctest.Wait()

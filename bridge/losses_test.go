@@ -132,8 +132,8 @@ func TestWayToGatewayIsCut(t *testing.T) {
 	}{
 		"commands":                  {limit, 10 * time.Second, "open", "", "so the connection was reset"},
 		"commands in a short cut":   {limit, time.Second, "open", "open", ""},
-		"a radio's acknowledgement": {limit, 3 * time.Second, "\x06", "\x06", "outage: the way to the gateway had an outage"},
-		"no limit":                  {0, 14 * time.Second, "open", "openopenopen", "outage: the way to the gateway had an outage"},
+		"a radio's acknowledgement": {limit, 3 * time.Second, "\x06", "\x06", "outage: the connection to the gateway had an outage"},
+		"no limit":                  {0, 14 * time.Second, "open", "openopenopen", "outage: the connection to the gateway had an outage"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			rule := profile.Rule{Match: profile.Match{Path: gatewayPath}, MaxStale: c.limit, Expect: 8 * time.Second}
@@ -242,7 +242,7 @@ func TestCountOfReplacedSession(t *testing.T) {
 		_, _ = s.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10))
 		time.Sleep(5 * time.Second)
 		again := s.DialOwner(session.Open{Device: "stick", ID: session.ID{2}, Replaces: []session.ID{{1}}})
-		wantTold(t, s, "the session ended before they were confirmed", "unknown")
+		wantTold(t, s, "the session ended before they were acknowledged", "unknown")
 		again.Close()
 	})
 }
@@ -256,7 +256,7 @@ func TestReplugOfZigbeeStickIsNotBridged(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.Plug(bridgetest.Zwave)
 		u.Wait()
-		wantTold(t, s, "was unplugged", "bridged")
+		wantTold(t, s, "was unplugged", "its session resumed")
 	})
 }
 
@@ -276,8 +276,8 @@ func TestConsumerStandsStill(t *testing.T) {
 		if status := u.Status(); status.State != use.Connected || status.Lost != 4 || status.Sent != 0 {
 			t.Errorf("status %+v", status)
 		}
-		wantTold(t, s, "the host of {program} stood still", "hung up")
-		wantTold(t, s, "went on with a new session: its own host stood still", "garage")
+		wantTold(t, s, "the host of {program} was suspended", "hung up")
+		wantTold(t, s, "continued with a new session: its own host was paused", "garage")
 	})
 }
 
@@ -300,7 +300,7 @@ func TestOwnerStandsStill(t *testing.T) {
 		time.Sleep(historyHold - time.Second)
 		before := len(h.publisher.Sessions())
 		time.Sleep(2 * time.Second)
-		if after := len(h.publisher.Sessions()); before != 1 || after != 0 || !strings.Contains(h.story(), "the device's host stood still") {
+		if after := len(h.publisher.Sessions()); before != 1 || after != 0 || !strings.Contains(h.story(), "the device's host was suspended") {
 			t.Errorf("%d sessions before the end of the hold time, and %d after it:\n%s", before, after, h.story())
 		}
 		h.stop()

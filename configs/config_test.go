@@ -199,7 +199,7 @@ func TestRefused(t *testing.T) {
 			`2: cluster.allow[0]: "nobody" is neither a NodeID nor a name of cluster.nodes; "serialspan nodes --json" shows NodeIDs`,
 			`2: cluster.allow: has no effect without admission: allowlist; add that, or remove the list`,
 		}},
-		{"max_stale", "devices: {rules: [{match: {vid: '0001'}, max_stale: never}]}", []string{`1: devices.rules[0].max_stale: "never" is neither off nor a duration between 0 and 24h; write for example 1500ms`}},
+		{"max_stale", "devices: {rules: [{match: {vid: '0001'}, max_stale: never}]}", []string{`1: devices.rules[0].max_stale: "never" is neither off nor a duration between 0 and 24h; use a value such as 1500ms`}},
 		{"words of rules", "devices:\n  rules:\n    - match: {vid: '0001'}\n      kind: a b\n      profile: a/b\n      allow_read: [x]\n      rs485: {before_send: 1500us, after_send: 1s}", []string{
 			`4: devices.rules[0].kind: "a b" is no name; write 1 to 63 letters, digits, '.', '_' or '-'`,
 			`5: devices.rules[0].profile: "a/b" is no name; write 1 to 63 letters, digits, '.', '_' or '-'`,
@@ -233,7 +233,7 @@ func TestRefused(t *testing.T) {
 			"1: mesh.advertise[1]: 192.0.2.1:0 cannot be reached; write the IP:PORT that others send to",
 		}},
 		{"advertise text", "mesh: {advertise: [garage.lan, '192.0.2.1:0']}", []string{`1: mesh.advertise[0]: "garage.lan" is no IP:PORT; write for example 203.0.113.7:51821`}},
-		{"hold", "devices: {rules: [{match: {path: /dev/a}, hold: 15}]}", []string{`1: devices.rules[0].hold: "15" is no duration between 0 and 24h; it has no unit, so write 15s or 15ms`}},
+		{"hold", "devices: {rules: [{match: {path: /dev/a}, hold: 15}]}", []string{`1: devices.rules[0].hold: "15" is no duration between 0 and 24h; it has no unit, so use 15s or 15ms`}},
 		{"match", "devices:\n  rules:\n    - name: a\n    - match: {vid: 12345, pid: xyz0, interface: 100, port: a, path: b}\n", []string{
 			"3: devices.rules[0].match: matches nothing; write at least one of vid, pid, product, manufacturer, interface, driver, serial, port, path",
 			`4: devices.rules[1].match.vid: "12345": write 4 hexadecimal digits such as "0658"`,

@@ -124,8 +124,8 @@ func TestFormsInEnvironment(t *testing.T) {
 // TestAdvice: an ambiguous form and a mistake in the YAML get their line, their cause and a right example.
 func TestAdvice(t *testing.T) {
 	for _, test := range []struct{ around, text, line, want string }{
-		{inRule, "hold: 15", "4", "no unit, so write 15s"},
-		{inRule, "hold: 1,500 ms", "4", "write 1500ms or 1.500ms"},
+		{inRule, "hold: 15", "4", "no unit, so use 15s"},
+		{inRule, "hold: 1,500 ms", "4", "use 1500ms or 1.500ms"},
 		{inRule, "max_stale: 0", "4", "neither off nor"},
 		{inRule, "history: 64", "4", "for example 1MB"},
 		{inRule, "line: 96008N1", "4", `"9600 8N1"`},

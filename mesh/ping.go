@@ -75,7 +75,7 @@ func (m *Mesh) ping(conn net.Conn, token uint64) (Pong, error) {
 	}
 	p := Pong{RoundTrip: time.Since(start)}
 	if binary.BigEndian.Uint64(in[:8]) != token {
-		return Pong{}, fmt.Errorf("read answer: it is to another question")
+		return Pong{}, fmt.Errorf("read response: it does not match the request")
 	}
 	there := int64(binary.BigEndian.Uint64(in[8:]))
 	p.Skew = time.Duration(there-m.cfg.Wall().UnixNano()) + p.RoundTrip/2

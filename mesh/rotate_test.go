@@ -111,7 +111,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 					if after.Joins.Answered != before.Joins.Answered || after.Joins.Junk == before.Joins.Junk {
 						t.Errorf("a stranger was answered %d times, %d messages did not open", after.Joins.Answered-before.Joins.Answered, after.Joins.Junk-before.Joins.Junk)
 					}
-					if !strings.Contains(problems(away), "no answer") {
+					if !strings.Contains(problems(away), "no response") {
 						t.Errorf("it says %q", problems(away))
 					}
 				}
@@ -134,7 +134,7 @@ func TestOldSecretMakesNoNewMembers(t *testing.T) {
 		rotate(t, net, nodes[0], mesh.RotateOptions{})
 		thief := net.Start("thief", meshtest.Options{Join: nodes[:1]})
 		net.WaitFor(5*time.Second, "the newcomer to be told", func() bool {
-			return strings.Contains(problems(thief), "this member's secret is 1 rotation old") && strings.Contains(problems(thief), "former members only")
+			return strings.Contains(problems(thief), "this member's secret is 1 rotation old") && strings.Contains(problems(thief), "only admits existing members")
 		})
 		if thief.Secret().KeyNumber != 1 || nodes[0].State(thief) == mesh.Alive {
 			t.Error("a newcomer with an old secret was let in")
@@ -230,7 +230,7 @@ func TestRotateByAdminsOnly(t *testing.T) {
 			t.Errorf("rotation by another: %v", err)
 		}
 		rotate(t, net, open, mesh.RotateOptions{}) // its own configuration has no administrators
-		if onKey(2, nodes...)() || !strings.Contains(problems(nodes[1]), "not in cluster.admins here") {
+		if onKey(2, nodes...)() || !strings.Contains(problems(nodes[1]), "not in cluster.admins on this host") {
 			t.Errorf("a secret of a node that is no administrator was taken, or not spoken of: %q", problems(nodes[1]))
 		}
 		if text := open.Keys().Rotation.Missing[nodes[1].Self()]; !strings.Contains(text, "refused") {

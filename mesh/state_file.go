@@ -202,14 +202,14 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 	}
 	switch {
 	case f.fileErr != nil && !f.ownerReports:
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "after a restart %s: %v; free or repair the disk", f.loss, f.fileErr))
+		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "after a restart %s: %v; free up space or repair the disk", f.loss, f.fileErr))
 	case f.fileErr == nil && f.copyErr != nil:
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "%s has no second copy: %v; free or repair the disk", f.name, f.copyErr))
+		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "%s has no second copy: %v; free up space or repair the disk", f.name, f.copyErr))
 	}
 	return all
 }
 
-const healedCause = "it was damaged and is restored from its second copy, so nothing is lost"
+const healedCause = "it was damaged and has been restored from its second copy, so nothing was lost"
 
 func encodeCopy(content []byte) []byte {
 	return append(fmt.Appendf(nil, copyHeader, sha256.Sum256(content)), content...)
@@ -240,7 +240,7 @@ func readRegular(path string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case !info.Mode().IsRegular():
-		return nil, errors.New("it is no regular file")
+		return nil, errors.New("it is not a regular file")
 	case info.Size() > maxStateFile:
 		return nil, fmt.Errorf("it has %d bytes, want at most %d", info.Size(), maxStateFile)
 	}

@@ -81,7 +81,7 @@ func TestDamagedIdentity(t *testing.T) {
 				if id != before {
 					t.Errorf("node is %s, was %s", id, before)
 				}
-				wantOne(t, problems, "nothing is lost", path+healedSuffix)
+				wantOne(t, problems, "nothing was lost", path+healedSuffix)
 			}
 			if id, origin, err := identity.Load(dir, "this machine"); err != nil || origin != identity.Kept || id.ID() != before {
 				t.Errorf("the file itself is not restored: %v, %v", origin, err)
@@ -100,7 +100,7 @@ func TestDamagedIdentity(t *testing.T) {
 					t.Fatalf("both copies are damaged: %v", err)
 				}
 			}
-			wantOne(t, CheckStateDir(dir, identity.ClusterID{}), path, "the agent does not start", newIdentity)
+			wantOne(t, CheckStateDir(dir, identity.ClusterID{}), path, "the agent cannot start", newIdentity)
 		})
 	}
 }

@@ -35,10 +35,10 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 		return m.dialSelf(ctx, protocol)
 	}
 	if m.trust.IsRemoved(id) {
-		return nil, fmt.Errorf("dial host %s: %w", id, ErrRemoved)
+		return nil, fmt.Errorf("connect to host %s: %w", id, ErrRemoved)
 	}
 	if _, known := m.roster.Get(id); !known {
-		return nil, fmt.Errorf("dial host %s: not a known member", id)
+		return nil, fmt.Errorf("connect to host %s: not a known member", id)
 	}
 	done := m.paths.InUse(id)
 	if m.paths.Status(id).Route.IsZero() {
@@ -106,7 +106,7 @@ func (m *Mesh) acceptLoop(ctx context.Context, protocol string, to chan<- accept
 func (m *Mesh) dialSelf(ctx context.Context, protocol string) (net.Conn, error) {
 	queue, ok := m.accepts[protocol]
 	if !ok {
-		return nil, fmt.Errorf("dial this host: %w %q", ErrUnknownProtocol, protocol)
+		return nil, fmt.Errorf("connect to this host: %w %q", ErrUnknownProtocol, protocol)
 	}
 	near, far := net.Pipe()
 	select {

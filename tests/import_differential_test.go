@@ -84,7 +84,7 @@ func compareWithSer2net(t *testing.T, host *lab.Host, secret string, seed uint64
 		}
 		s := startPortServer(t, host, dir, lab.Program(t), "--config", config, "agent")
 		wait.For(t, "all attachments to listen", func() error {
-			if have, want := strings.Count(s.process.Output(), "attachment listens"), bytes.Count(written, []byte("- {device: ")); have != want {
+			if have, want := strings.Count(s.process.Output(), "attachment is listening"), bytes.Count(written, []byte("- {device: ")); have != want {
 				return fmt.Errorf("%d of %d do", have, want)
 			}
 			return nil

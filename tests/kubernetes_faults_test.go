@@ -68,7 +68,7 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 	var command string
 	wait.Within(t, "the command that accepts the stick", kube.Limit, wait.Every(kube.Interval, func() error {
 		message, err := w.Kubectl("get", "serialdevice", "barn-pump", `--output=jsonpath={.status.conditions[?(@.type=="Ready")].message}`)
-		_, command, _ = strings.Cut(message, "Only if you reinstalled it, take the first: kubectl ")
+		_, command, _ = strings.Cut(message, "Only if you reinstalled it, accept the first: kubectl ")
 		if err == nil && command == "" {
 			err = fmt.Errorf("it says %q", message)
 		}
@@ -101,7 +101,7 @@ func (w *kubeWorld) older(t *testing.T) {
 	w.StopAPI()
 	w.StartAPI("--emulated-version=1.35")
 	w.MustKubectl("delete", "deviceclasses", "--all") // in those that are there the API server leaves what it does not know
-	says("Kubernetes before 1.36 has no limits for devices")
+	says("Kubernetes before 1.36 does not support resource limits for devices")
 	w.StopAPI()
 	w.StartAPI()
 	says("")

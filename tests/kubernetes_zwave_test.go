@@ -75,7 +75,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 		t.Errorf("the driver's pod was restarted: %s", restarts)
 	}
 	t.Log(w.MustKubectl("get", "serialdevices", "house-zwave", "--output=wide"))
-	if out := w.MustKubectl("describe", "serialdevice", "house-zwave"); !strings.Contains(out, "plugged in at attic now, before at shed") {
+	if out := w.MustKubectl("describe", "serialdevice", "house-zwave"); !strings.Contains(out, "now plugged in at attic, previously at shed") {
 		t.Errorf("kubectl describe does not say that the stick has moved:\n%s", out)
 	}
 	w.MustKubectl("delete", "deployment", "driver", "--wait", "--cascade=foreground")

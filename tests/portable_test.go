@@ -131,12 +131,12 @@ func portableConsumer(t *testing.T, program string) {
 	}
 
 	path := filepath.Join(consumer.Dir, "esp")
-	wantRefusal(t, consumer, "a PTY needs Linux; attach it by rfc2217", "attach", "esp", "--pty", path)
-	wantRefusal(t, consumer, "a virtual USB stick needs Linux; attach it by rfc2217", "attach", "esp", "--usb")
-	wantRefusal(t, consumer, "a UNIX socket needs Linux; attach it by tcp", "attach", "esp", "--unix", path)
+	wantRefusal(t, consumer, "a PTY needs Linux; attach it with rfc2217", "attach", "esp", "--pty", path)
+	wantRefusal(t, consumer, "a virtual USB stick needs Linux; attach it with rfc2217", "attach", "esp", "--usb")
+	wantRefusal(t, consumer, "a UNIX socket needs Linux; attach it with tcp", "attach", "esp", "--unix", path)
 	wantRefusal(t, consumer, "mode and group apply only to a PTY", "attach", "esp", "--mode", "0600")
 	wantRefusal(t, consumer, `run "serialspan attach esp"`, "run", "esp", "--", "true")
-	wantRefusal(t, consumer, "use an adapter that switches by itself", "signal", "bus", "dtr=on")
+	wantRefusal(t, consumer, "use an adapter that switches direction automatically", "signal", "bus", "dtr=on")
 	wait.For(t, "the refused settings in status", func() error {
 		status, err := consumer.Client().Status(t.Context())
 		if all := strings.Join(status.Problems, "\n"); !strings.Contains(all, "a PTY needs Linux") || !strings.Contains(all, "RS-485") {

@@ -184,7 +184,7 @@ os.execv(sys.argv[2], sys.argv[2:])`, strconv.Itoa(int(call))}
 		{nil, []string{"a", "--", "no-such-program"}, 127, "not found"},
 		{nil, []string{"a", "--", "./serialspan.yaml"}, 126, "permission denied"},
 		{nil, []string{"a", "--", foreign}, 126, "different architecture"},
-		{nil, append([]string{"a", "--", r.Program, "run", "b"}, never...), 1, `name all devices in one "serialspan run"`},
+		{nil, append([]string{"a", "--", r.Program, "run", "b"}, never...), 1, `list all devices in one "serialspan run"`},
 		{nil, append([]string{"a", "--link", "tty", "--", r.Program, "run", "b", "--link", "tty"}, never...), 1, "a terminal that is in use"},
 		{forbid(unix.SYS_SECCOMP), append([]string{"a"}, never...), 1, "a policy forbids seccomp filters"},
 		{forbid(unix.SYS_PROCESS_VM_WRITEV), append([]string{"a"}, never...), 1, "access to the program's memory"},

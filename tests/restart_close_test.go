@@ -149,7 +149,7 @@ func TestManyPTYs(t *testing.T) {
 	}
 	s.passes(last)
 	status, err := consumer.StatusAnswer(t.Context())
-	if err != nil || len(status.Problems) != 1 || !strings.Contains(status.Problems[0], last.Name()+": bytes may have left at a wrong speed") {
+	if err != nil || len(status.Problems) != 1 || !strings.Contains(status.Problems[0], last.Name()+": bytes may have been sent at the wrong baud rate") {
 		t.Errorf("the problems are %q, %v, want one about the speed of %s", status.Problems, err, last.Name())
 	}
 

@@ -93,7 +93,7 @@ func (s standbyScene) play(t *testing.T) {
 	began := time.Now()
 	if s.isCut && !s.kicks {
 		wait.For(t, "status to name the old connection", func() error {
-			if out, _ := c.Run("status"); !strings.Contains(strings.Join(strings.Fields(out), " "), "keeps the connection of host a") {
+			if out, _ := c.Run("status"); !strings.Contains(strings.Join(strings.Fields(out), " "), "still holding the connection from host a") {
 				return errors.New(out)
 			}
 			return nil
@@ -124,7 +124,7 @@ func (s standbyScene) play(t *testing.T) {
 		}
 		return nil
 	})
-	if strings.Contains(out, "hung up") || strings.Contains(out, "session: "+second+" did not answer") {
+	if strings.Contains(out, "hung up") || strings.Contains(out, "session: "+second+" did not respond") {
 		t.Errorf("the events are:\n%s", out)
 	}
 	driver.stop(t)

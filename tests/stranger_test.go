@@ -58,7 +58,7 @@ func TestWrongSecret(t *testing.T) {
 	if len(first) != joinFirstLen {
 		t.Errorf("first join message has %d bytes, want %d", len(first), joinFirstLen)
 	}
-	told := fmt.Sprintf("no answer from %s: unreachable, or another secret (compare `serialspan secret id`)", netip.AddrPortFrom(edgeHost.Addr, meshPort))
+	told := fmt.Sprintf("no response from %s: unreachable, or it has a different secret (compare `serialspan secret id`)", netip.AddrPortFrom(edgeHost.Addr, meshPort))
 	wait.For(t, "the stranger to say so", func() error {
 		out, err := stranger.Run("status")
 		if err == nil && !strings.Contains(out, told) {

@@ -203,7 +203,7 @@ func TestLaterVersions(t *testing.T) {
 	lab.StartAgentBy(t, later, network.Host("later"), "later", secret, nil)
 	today := lab.StartAgent(t, network.Host("today"), "today", secret, join("later"))
 	lab.StartAgentBy(t, tomorrow, network.Host("tomorrow"), "tomorrow", secret, join("today"))
-	waitProblem(t, today, "it runs a later SerialSpan, with which this version cannot speak; update this host")
+	waitProblem(t, today, "it runs a newer, incompatible version of SerialSpan; update this host")
 	waitProblem(t, today, "host tomorrow: its SerialSpan 9.0.0 cannot speak with this host's")
 }
 

@@ -92,7 +92,7 @@ func (c *crowd) hold(t *testing.T, how, tty string) *heldPort {
 
 // leftAlone: the reason is shown on every node.
 func (c *crowd) leftAlone(t *testing.T) {
-	for name, why := range map[string]string{"console": "left alone: console", "phantom": "left alone: no hardware"} {
+	for name, why := range map[string]string{"console": "skipped: console", "phantom": "skipped: no hardware"} {
 		waitDeviceState(t, c.consumer.Client(), name, client.DeviceFault)
 		if d, err := deviceOf(t, c.consumer.Client(), name); err != nil || d.Detail != why {
 			t.Errorf("%s is %+v, %v; want %q", name, d, err, why)

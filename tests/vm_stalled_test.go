@@ -83,7 +83,7 @@ func stallWithCloseUnused(t *testing.T, v *vm.VM, consumer *lab.Agent, edge *gue
 			_ = app.Close()
 			wait.Until(t, "the agent to close the port", func() bool {
 				_, log := edge.Output()
-				return strings.Contains(log, "port closed, nobody uses it")
+				return strings.Contains(log, "port closed, no longer in use")
 			})
 		}
 	})

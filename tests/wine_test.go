@@ -451,7 +451,7 @@ func (w windowsLab) service(t *testing.T) {
 	if err := os.Chmod(secret, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	w.refuses(t, "agent", `"C:\ProgramData\SerialSpan\cluster.secret": its access list has Everyone, so others can read it`)
+	w.refuses(t, "agent", `"C:\ProgramData\SerialSpan\cluster.secret": its access list includes Everyone, so others can read it`)
 	if err := os.Chmod(secret, 0o600); err != nil {
 		t.Fatal(err)
 	}

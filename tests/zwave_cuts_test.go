@@ -93,7 +93,7 @@ func TestZWaveCuts(t *testing.T) {
 		})
 	}
 	wantLink(t, link, pts)
-	if log := c.consumer.Log(); strings.Contains(log, "application is hung up") {
+	if log := c.consumer.Log(); strings.Contains(log, "application was hung up") {
 		t.Error("the agent has hung the driver up")
 	}
 	c.consumer.WaitAttachment(link, client.AttachmentConnected)

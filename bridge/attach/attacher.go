@@ -31,7 +31,7 @@ type Requester struct {
 }
 
 // ErrPlaceTaken is wrapped when two attachments have the same path or address.
-var ErrPlaceTaken = errors.New("another attachment is already there")
+var ErrPlaceTaken = errors.New("another attachment already exists there")
 
 // ErrNoAttachment is wrapped by Detach if there is no attachment with that ID.
 var ErrNoAttachment = errors.New("no such attachment")
@@ -77,7 +77,7 @@ func (a *Attacher) Run(ctx context.Context) error {
 	a.mu.Lock()
 	if a.newContext != nil {
 		a.mu.Unlock()
-		return errors.New("run attacher: it is running")
+		return errors.New("run attacher: already running")
 	}
 	ctx, end := shutdownContext(ctx)
 	defer end()

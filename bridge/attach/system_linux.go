@@ -106,7 +106,7 @@ func (s *system) cleanUp(all map[string]*attachment) {
 // removeLink removes a link that a killed process has left.
 func (s *system) removeLink(path string, made MadeLink) {
 	if err := (pty.Link{Path: path, User: made.User, Groups: made.Groups}).RemoveStale(made.Node); err != nil {
-		s.config.Logger.Warn("could not remove the link of an earlier process; remove it, since it may lead to another program's terminal", "path", path, "err", err)
+		s.config.Logger.Warn("could not remove the link left by an earlier process; remove it, since it may point to another program's terminal", "path", path, "err", err)
 		s.staleLinks = append(s.staleLinks, staleLink{path, made.Node, err})
 	}
 	s.memory.forgetLink(path)
@@ -125,14 +125,14 @@ func (s *system) release(name string) {
 		s.config.Logger.Warn("could not clean up the terminal of a removed attachment", "path", path, "err", err)
 		return
 	}
-	s.config.Logger.Info("terminal of a removed attachment is closed", "path", path)
+	s.config.Logger.Info("closed the terminal of a removed attachment", "path", path)
 }
 
 // problems returns the stale links that are still there.
 func (s *system) problems(attachments map[string]*attachment) (all []problem.Problem) {
 	for _, l := range s.staleLinks {
 		if node, _ := os.Readlink(l.path); node == l.node && attachments[l.path] == nil {
-			all = append(all, problem.Newf(problem.AttachmentStaleLink, "link "+l.path, "a killed agent has left it, and it may lead to another program's terminal: %v; remove it: rm %s", l.err, naming.ShellWord(l.path)))
+			all = append(all, problem.Newf(problem.AttachmentStaleLink, "link "+l.path, "it was left behind by a killed agent, and it may point to another program's terminal: %v; remove it: rm %s", l.err, naming.ShellWord(l.path)))
 		}
 	}
 	return all

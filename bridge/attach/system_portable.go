@@ -19,14 +19,14 @@ func newSystem(*Config, *remembered) system { return system{} }
 
 // check returns an error for a kind that needs Linux, with the kind to take instead.
 func (system) check(s client.AttachmentSpec) error {
-	const rfc2217 = "attach it by rfc2217 at an address such as 127.0.0.1:2217, and give the program the URL rfc2217://127.0.0.1:2217"
+	const rfc2217 = "attach it with rfc2217 at an address such as 127.0.0.1:2217, and give the program the URL rfc2217://127.0.0.1:2217"
 	switch s.Kind() {
 	case client.KindPTY:
 		return client.Errorf(client.Unsupported, rfc2217, "attach %q: a PTY needs Linux", s.Device)
 	case client.KindUSB:
 		return client.Errorf(client.Unsupported, rfc2217, "attach %q: a virtual USB stick needs Linux", s.Device)
 	case client.KindUnix:
-		return client.Errorf(client.Unsupported, "attach it by tcp at an address such as 127.0.0.1:7000", "attach %q: a UNIX socket needs Linux", s.Device)
+		return client.Errorf(client.Unsupported, "attach it with tcp at an address such as 127.0.0.1:7000", "attach %q: a UNIX socket needs Linux", s.Device)
 	}
 	return nil
 }

@@ -238,7 +238,7 @@ func TestUSBCloseIsNoProblem(t *testing.T) {
 		synctest.Wait()
 		w.Set(func() { w.Down = false })
 		<-time.After(5 * time.Second)
-		if all := w.attacher.Problems(); len(all) != 0 || !strings.Contains(w.Logs(), "session begins") {
+		if all := w.attacher.Problems(); len(all) != 0 || !strings.Contains(w.Logs(), "session started") {
 			t.Errorf("no session, or the problems %q", all)
 		}
 	})

@@ -85,7 +85,7 @@ func (s *Store) confirm(from *net.UnixConn, fds []int) error {
 	}
 	socket, ok := l.(*net.UnixListener)
 	if !ok {
-		err = fmt.Errorf("it listens at %v", l.Addr())
+		err = fmt.Errorf("it is listening on %v", l.Addr())
 	} else if _, err = from.Write([]byte("taken")); err == nil {
 		err = expect(from, "yours")
 	}

@@ -47,12 +47,12 @@ func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
 		case errors.Is(err, syscall.ECONNREFUSED), errors.Is(err, fs.ErrNotExist):
 			if err = s.listen(path); err != nil {
 				s.close()
-				return nil, fmt.Errorf("open store of terminals: %w", err)
+				return nil, fmt.Errorf("open terminal store: %w", err)
 			}
 			return s, nil
 		case err != nil:
 			s.close()
-			return nil, fmt.Errorf("open store of terminals: %w", err)
+			return nil, fmt.Errorf("open terminal store: %w", err)
 		}
 		s.close() // files of a failed attempt: the predecessor uses them again
 		err = s.receive(ctx, conn.(*net.UnixConn))
@@ -60,7 +60,7 @@ func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
 			log.Info("terminals taken over from the previous program", "path", path)
 			return s, nil
 		}
-		log.Warn("the previous program has not handed over its terminals; asking again", "path", path, "err", err)
+		log.Warn("the previous program has not handed over its terminals; retrying", "path", path, "err", err)
 		select {
 		case <-time.After(retryPause):
 		case <-ctx.Done():
@@ -107,7 +107,7 @@ func (s *Store) Run(ctx context.Context, run func(context.Context) error) error 
 			s.log.Info("terminals handed over to the next program")
 			return nil
 		}
-		s.log.Warn("the next program has not taken the terminals; this one continues", "err", err)
+		s.log.Warn("the next program did not take over the terminals; continuing to serve them", "err", err)
 		_ = s.socket.SetDeadline(time.Time{})
 	}
 }
@@ -127,7 +127,7 @@ func (s *Store) await() *net.UnixConn {
 		if err = checkPeer(conn); err == nil {
 			return conn
 		}
-		s.log.Warn("a program of another user asked for the terminals; refused", "err", err)
+		s.log.Warn("a program run by a different user requested the terminals; refused", "err", err)
 		_ = conn.Close()
 	}
 }
@@ -141,7 +141,7 @@ func checkPeer(conn *net.UnixConn) error {
 	var peer *unix.Ucred
 	closed := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
 	if err = errors.Join(closed, err); err == nil && peer.Uid != 0 && int(peer.Uid) != os.Geteuid() {
-		err = fmt.Errorf("process %d is of user %d: %w", peer.Pid, peer.Uid, fs.ErrPermission)
+		err = fmt.Errorf("process %d belongs to user %d: %w", peer.Pid, peer.Uid, fs.ErrPermission)
 	}
 	return err
 }

@@ -36,8 +36,8 @@ type Ports struct {
 func Open(ctx context.Context, agent *client.Client, devices []Device, note func(error)) (*Ports, error) {
 	for _, d := range devices {
 		if d.AnswerWithin < 0 || d.AnswerWithin > session.MaxAnswerWithin {
-			next := fmt.Sprintf("give at most %v, a little less than the program's timeout", session.MaxAnswerWithin)
-			return nil, client.Errorf(client.Invalid, next, "open %q: an answer within %v is not supported", d.Name, d.AnswerWithin)
+			next := fmt.Sprintf("use at most %v, a little less than the program's timeout", session.MaxAnswerWithin)
+			return nil, client.Errorf(client.Invalid, next, "open %q: a response deadline of %v is not supported", d.Name, d.AnswerWithin)
 		}
 		if err := pty.CheckLink(pty.Link{Path: d.Link}); err != nil {
 			return nil, err
@@ -47,9 +47,9 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 	if err != nil {
 		next := "use \"serialspan attach\" instead"
 		if errors.Is(err, seccomp.ErrNested) {
-			next = "name all devices in one \"serialspan run\", or " + next
+			next = "list all devices in one \"serialspan run\", or " + next
 		}
-		return nil, client.Errorf(client.Failed, next, "answer the program's ioctls: %v", err)
+		return nil, client.Errorf(client.Failed, next, "intercept the program's ioctls: %v", err)
 	}
 	p := &Ports{note: note, listener: listener}
 	for _, d := range devices {
@@ -80,7 +80,7 @@ func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) error 
 		return fmt.Errorf("open %q: %w", d.Name, client.AsError(err))
 	}
 	if d.AnswerWithin != 0 && !port.IsModbus() {
-		p.note(fmt.Errorf("%s: --answer-within has no effect, since the device is no Modbus bus; write protocol: modbus in its rule", d.Name))
+		p.note(fmt.Errorf("%s: --answer-within has no effect, since the device is not a Modbus bus; set protocol: modbus in its rule", d.Name))
 	}
 	p.ports, p.Paths = append(p.ports, port), append(p.Paths, port.Path())
 	return nil
@@ -121,7 +121,7 @@ func (p *Ports) serve() {
 		case err != nil:
 		case call.IsForeign:
 			if slices.ContainsFunc(p.ports, func(port *ptyuart.Port) bool { return port.IsTarget(call, file) }) {
-				foreign.Do(func() { p.noteUnserved(call, "it is built for another architecture than serialspan") })
+				foreign.Do(func() { p.noteUnserved(call, "it is built for a different architecture than serialspan") })
 			}
 		case slices.ContainsFunc(p.ports, func(port *ptyuart.Port) bool { return port.Serve(call, file) }):
 			continue
@@ -131,5 +131,5 @@ func (p *Ports) serve() {
 }
 
 func (p *Ports) noteUnserved(call *seccomp.Call, why string) {
-	p.note(fmt.Errorf("settings of process %d do not reach the device: %s; \"serialspan attach\" works with any program", call.Thread, why))
+	p.note(fmt.Errorf("settings made by process %d do not reach the device: %s; \"serialspan attach\" works with any program", call.Thread, why))
 }

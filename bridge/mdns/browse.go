@@ -50,7 +50,7 @@ func Lookup(ctx context.Context, host string) (ip netip.Addr, ok bool) {
 func collect(ctx context.Context, h *heard, missing func() []question) error {
 	interfaces, err := net.Interfaces()
 	if err != nil {
-		return fmt.Errorf("look for links: %w", err)
+		return fmt.Errorf("list network interfaces: %w", err)
 	}
 	var links []link
 	for _, i := range interfaces {

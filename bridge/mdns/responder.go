@@ -88,7 +88,7 @@ func (r *Responder) Run(ctx context.Context) {
 		r.err = err
 		r.mu.Unlock()
 		if err != nil && err.Error() != told {
-			r.log.Warn("nothing is announced by mDNS, retrying", "err", err)
+			r.log.Warn("mDNS announcements failed, retrying", "err", err)
 		}
 		if told = ""; err != nil {
 			told = err.Error()
@@ -138,7 +138,7 @@ func (r *Responder) open(ctx context.Context, reading *sync.WaitGroup) error {
 	}
 	interfaces, err := net.Interfaces()
 	if err != nil {
-		return fmt.Errorf("look for links: %w", err)
+		return fmt.Errorf("list network interfaces: %w", err)
 	}
 	var links []link
 	for _, i := range interfaces {

@@ -143,7 +143,7 @@ func TestGatewayAway(t *testing.T) {
 	for cause, answer := range map[string]func(context.Context, net.Conn) error{
 		"the gateway refused the connection": func(context.Context, net.Conn) error { return syscall.ECONNREFUSED },
 		"no route to the gateway":            func(context.Context, net.Conn) error { return syscall.EHOSTUNREACH },
-		"no route to the gateway, or it does not answer": func(ctx context.Context, _ net.Conn) error {
+		"no route to the gateway, or it is not responding": func(ctx context.Context, _ net.Conn) error {
 			<-ctx.Done()
 			return ctx.Err()
 		},
@@ -202,7 +202,7 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 		if err := app.SetLine(slow); err != nil {
 			t.Errorf("a program's line settings: %v", err)
 		}
-		if d := g.Device("radio"); d.Line != "" || !strings.Contains(d.Detail, "is not told 9600n81") {
+		if d := g.Device("radio"); d.Line != "" || !strings.Contains(d.Detail, "9600n81 is not applied") {
 			t.Errorf("device %+v", d)
 		}
 		for _, err := range []error{app.SetDTR(false), g.Publisher.Signal(g.Ctx, "radio", []profile.Step{{Break: line.DriveOn}, {Break: line.DriveOff}})} {
@@ -334,7 +334,7 @@ func TestOutputsSetDuringAnOpen(t *testing.T) {
 
 func TestRFC2217GatewayWithoutAnswers(t *testing.T) {
 	for says, want := range map[string]string{
-		"":             "does not answer RFC 2217",
+		"":             "is not responding to RFC 2217",
 		"\xff\xfe\x2c": "refuses RFC 2217",
 		"\xff\xfd\x2c": "", // esp-link agrees, and confirms no setting
 	} {
@@ -347,7 +347,7 @@ func TestRFC2217GatewayWithoutAnswers(t *testing.T) {
 			if got := g.problems(); !strings.Contains(got, want) || (got == "") != (want == "") || dials != 1 {
 				t.Errorf("%q: problems %q after %d dials, want %q", says, got, dials, want)
 			}
-			if d := g.Device("radio"); want == "" && !strings.Contains(d.Detail, "does not confirm") {
+			if d := g.Device("radio"); want == "" && !strings.Contains(d.Detail, "has not confirmed") {
 				t.Errorf("device %+v", d)
 			}
 		})

@@ -66,7 +66,7 @@ func TestHUPCLOfOldConsumer(t *testing.T) {
 		defer w.Close()
 		w.DialOwner(session.Open{Device: "lab", Kind: "pty"}).Close()
 		synctest.Wait()
-		if have := w.Publisher.Problems(); len(have) != 1 || !strings.Contains(have[0], "does not know hupcl; update it") {
+		if have := w.Publisher.Problems(); len(have) != 1 || !strings.Contains(have[0], "does not support hupcl; update it") {
 			t.Errorf("problems: %q", have)
 		}
 		openPTY(w)

@@ -89,7 +89,7 @@ func TestLeftAlone(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll, Rules: rules}}, console, empty)
 		defer w.Close()
 		d := w.Device("con")
-		if d.State != registry.StateFault || d.Detail != "left alone: console" {
+		if d.State != registry.StateFault || d.Detail != "skipped: console" {
 			t.Errorf("%v, %q", d.State, d.Detail)
 		}
 		time.Sleep(time.Minute)
@@ -97,7 +97,7 @@ func TestLeftAlone(t *testing.T) {
 			t.Errorf("published %q, %d opens", have, w.Opens)
 		}
 		want := []client.SerialPort{
-			{Candidate: console, Device: "con", By: "devices.rules[0]", Why: "left alone: console", Settings: client.PortSettings{
+			{Candidate: console, Device: "con", By: "devices.rules[0]", Why: "skipped: console", Settings: client.PortSettings{
 				Name: client.PortSetting{Value: "con", By: "devices.rules[0]"}, Kind: client.PortSetting{Value: "serial", By: client.ByDefault},
 				Line: client.PortSetting{Value: "115200n81", By: client.ByDefault}, Busy: client.PortSetting{Value: "kick", By: client.ByDefault},
 				Hold: client.PortSetting{Value: "15s", By: client.ByDefault},

@@ -156,7 +156,7 @@ func TestModbusServerAnswersLate(t *testing.T) {
 		if got, u := g.ask(first, nil, 0), g.Publisher.ModbusUnits()[0]; len(got) > 0 || u.Timeouts != 1 || u.Late != 1 {
 			t.Errorf("the first program got % x; counts %+v", got, u)
 		}
-		if !strings.Contains(g.problems(), "it has answered after 10.3s, and the timeout is 10s") {
+		if !strings.Contains(g.problems(), "it responded after 10.3s, but the timeout is 10s") {
 			t.Errorf("problems %q", g.problems())
 		}
 	})
@@ -286,7 +286,7 @@ func TestModbusServerAnswerThatDoesNotCount(t *testing.T) {
 				t.Fatalf("the program got % x", got)
 			}
 		}
-		if got := g.problems(); !strings.Contains(got, `"00 00 00 00 00 05 07 03 02 00 2a"`) || !strings.Contains(got, "names unit 7") || strings.Contains(got, "\n") {
+		if got := g.problems(); !strings.Contains(got, `"00 00 00 00 00 05 07 03 02 00 2a"`) || !strings.Contains(got, "has the address of unit 7") || strings.Contains(got, "\n") {
 			t.Errorf("problems %q", got)
 		}
 	})
@@ -322,21 +322,21 @@ func TestGatewayInTheWrongModbusMode(t *testing.T) {
 		return func(conn net.Conn, _ time.Duration, _ []byte) { _, _ = conn.Write(answer) }
 	}
 	closes := func(conn net.Conn, _ time.Duration, _ []byte) { _ = conn.Close() }
-	const toTCP, toRTU = `write connect: "modbus://gw:`, `write connect: "tcp://gw:4196" and protocol: modbus`
+	const toTCP, toRTU = `set connect: "modbus://gw:`, `set connect: "tcp://gw:4196" and protocol: modbus`
 	for _, test := range []struct {
 		address     string
 		react       func(net.Conn, time.Duration, []byte)
 		requests    int
 		cause, next string
 	}{
-		{"tcp://gw:4196", says([]byte{1, 3, 0, 0, 0, 3, 0xc4, 0x8b, 1}), 1, "answers in Modbus TCP", toTCP},
-		{"tcp://gw:4196", closes, 3, "closes the connection at each Modbus RTU request", toTCP},
-		{"tcp://gw:4196", closes, 12, "closes the connection at each Modbus RTU request", toTCP},
-		{"tcp://gw:502", says(nil), 3, "port 502 is that of Modbus TCP", toTCP},
-		{"tcp://gw:4196", says(nil), 10, "no unit has answered", "write modbus://"},
+		{"tcp://gw:4196", says([]byte{1, 3, 0, 0, 0, 3, 0xc4, 0x8b, 1}), 1, "responds with Modbus TCP", toTCP},
+		{"tcp://gw:4196", closes, 3, "closes the connection on every Modbus RTU request", toTCP},
+		{"tcp://gw:4196", closes, 12, "closes the connection on every Modbus RTU request", toTCP},
+		{"tcp://gw:502", says(nil), 3, "502 is the Modbus TCP port", toTCP},
+		{"tcp://gw:4196", says(nil), 10, "no unit has responded to", "use modbus://"},
 		{"tcp://gw:502", says(registerValue(1, 0)), 12, "", ""},
 		{"modbus://gw:4196", says(registerValue(1, 0)), 1, "sends Modbus RTU", toRTU},
-		{"modbus://gw:4196", says(nil), 2, "answered none of 2 Modbus TCP requests", toRTU},
+		{"modbus://gw:4196", says(nil), 2, "not responded to any of 2 Modbus TCP requests", toRTU},
 		{"modbus://gw:4196", answersAtOnce, 12, "", ""},
 	} {
 		server := &modbusServer{react: test.react}

@@ -58,7 +58,7 @@ func (t *Take) UnmarshalText(text []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("parse take %q: write normal, polite or force", text)
+	return fmt.Errorf("parse take %q: use normal, polite or force", text)
 }
 
 // Open is the body of OPEN, the consumer's first frame on a stream: it asks for a device.
@@ -319,7 +319,7 @@ func appendBody(dst []byte, t Type, body any) ([]byte, error) {
 		return dst, fmt.Errorf("encode %v: %w", t, err)
 	}
 	if len(raw) > maxBody {
-		return dst, fmt.Errorf("encode %v: %d bytes, at most %d fit", t, len(raw), maxBody)
+		return dst, fmt.Errorf("encode %v: %d bytes, the limit is %d", t, len(raw), maxBody)
 	}
 	return append(appendHeader(dst, t, len(raw)), raw...), nil
 }

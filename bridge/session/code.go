@@ -37,9 +37,9 @@ var codeTexts = map[Code]string{
 	CodeCannotResume: "session cannot be resumed",
 	CodeMoved:        "device is plugged into another host",
 	CodeRemoved:      "host was removed from the cluster",
-	CodeWithdrawn:    "device is not published any more",
+	CodeWithdrawn:    "device is no longer published",
 	CodeFull:         "too many sessions",
-	CodeOccupied:     "device is used by another program of its host",
+	CodeOccupied:     "device is being used by another program on its host",
 }
 
 // Error returns what the code means.

@@ -61,7 +61,7 @@ func (t Type) String() string {
 
 // ErrProtocol is wrapped by every error that is the peer's fault: it sent bytes that no
 // correct peer sends. The session cannot go on; tell the peer by CodeProtocol.
-var ErrProtocol = errors.New("the peer violates the protocol")
+var ErrProtocol = errors.New("the peer violated the protocol")
 
 // Frame is one decoded frame. Payload aliases the decoded buffer.
 type Frame struct {

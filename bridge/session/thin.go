@@ -49,8 +49,8 @@ func DescribeThin(node string, device, program Shortfall) string {
 		return ""
 	}
 	kbit := func(bytes uint32) float64 { return float64(bytes) * 8 / 1000 }
-	return fmt.Sprintf("the line to host %s is too thin: %s %.1f kbit/s, and the line carries %.1f kbit/s of that, so bytes arrive later and later; "+
-		"send less, or use a faster line (a mobile plan may be past its data cap)", node, who, kbit(short.Written), kbit(short.Carried))
+	return fmt.Sprintf("the link to host %s is too slow: %s %.1f kbit/s, but the link carries only %.1f kbit/s, so the delay keeps growing; "+
+		"send less, or use a faster link (a mobile plan may be past its data cap)", node, who, kbit(short.Written), kbit(short.Carried))
 }
 
 // finding is a Shortfall with its time.

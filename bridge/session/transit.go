@@ -18,7 +18,7 @@ const (
 
 // ErrLate is returned by Input for bytes that the network has held up for too long. Another stream can
 // resume the session, and their sender then drops them if they are stale.
-var ErrLate = errors.New("the network has held up bytes for too long")
+var ErrLate = errors.New("the network delayed data for too long")
 
 // transit finds bytes that were held up on their way; see the package comment.
 type transit struct {

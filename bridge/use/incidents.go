@@ -169,7 +169,7 @@ const recoveryTime = 10 * time.Second
 func (r *reporter) describeLocked() string {
 	pause := r.pauses.Last()
 	if !isFromOwner(r.cause) && pause.Began.Sub(r.since) < standstill.Least && time.Since(pause.Ended) < recoveryTime {
-		return "its own host stood still"
+		return "its own host was paused"
 	}
 	return describe(r.cause, r.causedAt)
 }
@@ -192,7 +192,7 @@ func (r *reporter) flows(isSame bool) {
 	mayHaveStarted := r.target.isZigbeeStick() && (!isSame || errors.Is(r.cause, session.CodeGone))
 	r.mu.Unlock()
 	lasted, cause, hadBegun := r.end()
-	text := "{program} had an outage of {time}, which was bridged: "
+	text := "{program} had an outage of {time}, and its session resumed: "
 	switch {
 	case lasted < minOutage:
 		return
@@ -201,7 +201,7 @@ func (r *reporter) flows(isSame bool) {
 	case mayHaveStarted: // a hang-up or a reset of the stick may follow
 		text = "{program} had an outage of {time}: "
 	case !isSame:
-		text = "{program} had an outage of {time}, and went on with a new session: "
+		text = "{program} had an outage of {time}, and continued with a new session: "
 	}
 	cause = problem.New("", "", cause).Cause // no step is needed any more
 	r.add(Incident{Kind: incident.Outage, Text: text + cause, Lasted: lasted})
@@ -228,7 +228,7 @@ func (r *reporter) ended(err error, isHungUp bool) {
 	case isHungUp && hadBegun:
 		i.Text = "{program} " + what + ": " + cause
 	case isHungUp && lasted >= minOutage && !hasClosed && i.Kind == incident.Hangup:
-		i.Text = "{program} was hung up after it had waited {time} for the device: " + cause
+		i.Text = "{program} was hung up after waiting {time} for the device: " + cause
 	case isHungUp:
 		i.Text = "{program} did not get the device: " + cause
 	case errors.Is(err, ErrShutdown) && !hasClosed:
@@ -273,9 +273,9 @@ func describe(err error, t Target) string {
 	case errors.Is(err, session.CodeGone) && profile.IsGateway(t.Stick.Path):
 		return node + " had no connection to the gateway"
 	case errors.Is(err, session.CodeGone): // the owner's own event says which; its first guess is often a failed read
-		return "the device at " + node + " was unplugged or had failed"
+		return "the device on " + node + " was unplugged or had failed"
 	case !ok && isSilence(err):
-		return node + " did not answer"
+		return node + " did not respond"
 	case !ok:
 		return err.Error()
 	case closed.Code == session.CodeShuttingDown:

@@ -248,7 +248,7 @@ func (u *Use) noteControl(c session.Control) {
 	case c.Kind == session.KindGap:
 		u.ledger.count(c.Lost)
 		u.Report(incident.Lost(directionOf(c.Unknown && c.Bits&session.GapBothWays != 0), knownLoss(c), ""))
-		u.log.Warn("bytes of the device were lost", "lost", c.Lost, "unknown", c.Unknown)
+		u.log.Warn("bytes from the device were lost", "lost", c.Lost, "unknown", c.Unknown)
 	case c.Kind == session.KindLoss:
 		u.ledger.count(c.Lost)
 		u.Report(incident.Lost(incident.ToDevice, knownLoss(c), ""))
@@ -260,7 +260,7 @@ func (u *Use) noteControl(c session.Control) {
 	case c.Kind == session.KindUsers:
 		u.users = c.Text
 		if c.Text != "" {
-			u.log.Info("others use the device too", "users", c.Text)
+			u.log.Info("other programs are also using the device", "users", c.Text)
 		}
 	case event.Kind == uart.Refused:
 		u.log.Warn("device did not carry out a request", "line", c.Line, "err", c.Text)

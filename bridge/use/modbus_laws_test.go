@@ -165,7 +165,7 @@ func TestModbusMonitorDecodesASecondMaster(t *testing.T) {
 		w.says(request(3, 12))
 		w.says(value(12))
 		got := monitor.Got()
-		for _, want := range []string{"another master asks unit 1: read holding registers, 1 at 12", "unit 1 answers the other master after 5ms: values 12"} {
+		for _, want := range []string{"another master asks unit 1: read holding registers, 1 at 12", "unit 1 responded to the other master after 5ms: values 12"} {
 			if !strings.Contains(got, want) {
 				t.Errorf("the monitor lacks %q: %q", want, got)
 			}
@@ -238,7 +238,7 @@ func TestModbusUnitThatSleeps(t *testing.T) {
 		for range 40 {
 			<-askTCP(u, request(3, 1))
 		}
-		if all := w.Publisher.Diagnose(); len(all) != 1 || !all[0].Code.IsNote() || !record.Problem().IsZero() || len(events) != 1 || <-events != "unit 1 has stopped answering" {
+		if all := w.Publisher.Diagnose(); len(all) != 1 || !all[0].Code.IsNote() || !record.Problem().IsZero() || len(events) != 1 || <-events != "unit 1 stopped responding" {
 			t.Errorf("%+v, %v, %d more events", all, record.Problem(), len(events))
 		}
 	})

@@ -250,7 +250,7 @@ func (u *Use) noteNoRequest(n uint64) {
 	u.ledger.count(n)
 	u.mu.Unlock()
 	u.observers.bytesLost(n)
-	u.log.Warn("bytes that are no Modbus RTU request were dropped", "lost", n)
+	u.log.Warn("dropped bytes that are not a Modbus RTU request", "lost", n)
 }
 
 // PurgeAsked implements link.PurgeObserver.

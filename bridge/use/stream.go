@@ -27,7 +27,7 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 	ctx, cancel = context.WithDeadline(ctx, deadline.Add(dialRoundTrips*u.roundTrip))
 	defer cancel()
 	if moved {
-		u.log.Info("device has another owner now", "node", target.Owner)
+		u.log.Info("device has moved to a different host", "node", target.Owner)
 		noteUnsettled(u)
 		u.endSession(session.CloseError{Code: session.CodeNormal})
 	}
@@ -36,7 +36,7 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 		if ctx.Err() != nil {
 			return nil, nil, nil, fmt.Errorf("host %s %w", target.node(), ErrNoAnswer)
 		}
-		return nil, nil, nil, fmt.Errorf("dial host %s: %w", target.node(), err)
+		return nil, nil, nil, fmt.Errorf("connect to host %s: %w", target.node(), err)
 	}
 	roundTrip := max(link.RoundTripOf(conn), u.roundTrip) // a stream may not have measured a queue yet
 	if u.HasSession() {
@@ -121,7 +121,7 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target) 
 		}
 		return u.accepted(conn, open, accept, target)
 	}
-	return nil, fmt.Errorf("read ACCEPT: %w: %v came", session.ErrProtocol, f.Type)
+	return nil, fmt.Errorf("read ACCEPT: %w: received %v", session.ErrProtocol, f.Type)
 }
 
 // request returns the OPEN to send on conn.
@@ -153,7 +153,7 @@ func (u *Use) request(conn net.Conn, device string) session.Open {
 // accepted continues the old session or begins a new one, as ACCEPT says.
 func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, target Target) (*link.Link, error) {
 	if accept.ID != open.ID || accept.Resumed && !open.Resume || !accept.Resumed && accept.Next != 0 {
-		return nil, fmt.Errorf("read ACCEPT: %w: it is for another session", session.ErrProtocol)
+		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
 	u.right.markGranted()
 	if open.Resume && !accept.Resumed {
@@ -172,11 +172,11 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.log.Info("session resumed", "session", open.ID, "node", target.Owner, "offset", accept.Next, "resumed", l.Resumes())
 	} else {
 		u.open, u.accepting, u.hadSession, u.target = true, true, true, target
-		u.log.Info("session begins", "session", open.ID, "node", target.Owner)
+		u.log.Info("session started", "session", open.ID, "node", target.Owner)
 	}
 	if missed {
 		u.ledger.count(0)
-		u.log.Warn("a new session begins; bytes that the device sent since the last session are lost", "unknown", true)
+		u.log.Warn("new session started; bytes that the device sent since the last session were lost", "unknown", true)
 	}
 	_, acked := l.Offsets()
 	u.uart.Accepted(accept, acked)
@@ -196,7 +196,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.reporter.flows(accept.Resumed)
 	}
 	if missed {
-		u.Report(incident.Lost(direction, 0, "it had no session for a time"))
+		u.Report(incident.Lost(direction, 0, "it was temporarily without a session"))
 	}
 	u.requests.accepted(l, accept)
 	u.plain.updateNote()

@@ -17,7 +17,7 @@ import (
 
 // ErrShutdown is the cause of the end of a use's context when this process ends. A use that
 // can go on in the next process is then suspended, not closed.
-var ErrShutdown = fmt.Errorf("this process ends: %w", context.Canceled)
+var ErrShutdown = fmt.Errorf("this process is exiting: %w", context.Canceled)
 
 // unknownPause stands for the time in which no process has read the application. No request outlives it.
 const unknownPause = session.MaxAnswerWithin
@@ -152,7 +152,7 @@ func (u *Use) Replace(id session.ID) {
 		u.right.addSession(id) // goes into Open.Replaces
 	}
 	u.ledger.gap = session.Control{Kind: session.KindGap, Unknown: true}
-	u.Report(incident.Lost(incident.Both, 0, "its session did not survive the end of the agent"))
+	u.Report(incident.Lost(incident.Both, 0, "its session did not survive the agent's exit"))
 	if u.assist != nil {
 		u.assist.doubt()
 	}

@@ -106,7 +106,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 			return events
 		}
 		want := play("")
-		if isHungUp := strings.Contains(strings.Join(want, "\n"), "without power"); isHungUp != c.isHungUp {
+		if isHungUp := strings.Contains(strings.Join(want, "\n"), "lost power"); isHungUp != c.isHungUp {
 			t.Errorf("%s: events without a restart: %q", name, want)
 		}
 		for _, record := range []string{"this version", "0.3.0"} {

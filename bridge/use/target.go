@@ -29,7 +29,7 @@ type Target struct {
 }
 
 // ErrNoAnswer is wrapped by the error of an attempt that the owner did not answer.
-var ErrNoAnswer = errors.New("does not answer")
+var ErrNoAnswer = errors.New("is not responding")
 
 // node names the owner for people.
 func (t Target) node() string { return cmp.Or(t.Node, t.Owner.Short()) }

@@ -35,10 +35,10 @@ const (
 )
 
 var (
-	errHoldOver = errors.New("device was out of reach for the hold time")
+	errHoldOver = errors.New("device was out of reach for longer than the hold time")
 	// errBroke is wrapped by the error of an attempt whose stream broke before the owner
 	// answered.
-	errBroke = errors.New("stream broke before the owner answered")
+	errBroke = errors.New("stream broke before the owner responded")
 	// ErrLocalClosed ends a use: its application closed.
 	ErrLocalClosed = errors.New("application closed")
 )
@@ -237,7 +237,7 @@ func (u *Use) run(ctx context.Context) error {
 		hold := u.HoldTime()
 		left := max(hold-time.Since(since), u.reporter.pauses.Left(hold)) // no attempt runs while this host stands still
 		if left <= 0 {
-			u.endSession(session.CloseError{Code: session.CodeNormal, Text: "hold is over"})
+			u.endSession(session.CloseError{Code: session.CodeNormal, Text: "hold time expired"})
 			return u.withFailure(errHoldOver)
 		}
 		holdCtx, cancel := context.WithTimeout(ctx, left)
@@ -428,7 +428,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	}
 	if lost > 0 {
 		u.observers.bytesLost(uint64(lost))
-		u.Report(incident.Lost(incident.ToDevice, uint64(lost), "the session ended before they were confirmed"))
+		u.Report(incident.Lost(incident.ToDevice, uint64(lost), "the session ended before they were acknowledged"))
 		u.log.Warn("session lost; bytes for the device may be lost with it", "session", l.ID, "lost", lost, "reason", why.Code.Error())
 	}
 }

@@ -136,7 +136,7 @@ type AwayError struct{ Device, Text string }
 
 // Error names the device and the owner's reason.
 func (e *AwayError) Error() string {
-	return fmt.Sprintf("device %q is away, its session is kept: %s", e.Device, e.Text)
+	return fmt.Sprintf("device %q is unavailable, its session is kept: %s", e.Device, e.Text)
 }
 
 // Unwrap returns session.CodeGone.

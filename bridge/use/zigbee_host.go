@@ -105,7 +105,7 @@ func (h *zigbeeHost) settleGap(now time.Duration) {
 		u.mu.Lock()
 		u.ledger.count(0)
 		u.mu.Unlock()
-		u.Report(incident.Lost(incident.FromDevice, 0, "it had no session for a time"))
+		u.Report(incident.Lost(incident.FromDevice, 0, "it was temporarily without a session"))
 	case h.gapUntil == ash.Never && !h.near.IsAdopting():
 		h.gapUntil = now + failsWithin
 	}
@@ -117,11 +117,11 @@ func (h *zigbeeHost) count(refusals int, reset bool) {
 		u.mu.Lock()
 		u.ledger.totals.Refusals += refusals
 		u.mu.Unlock()
-		u.Report(incident.Incident{Kind: incident.Assist, Wrong: true, Text: "the assist refused a command of {program}, since the stick did not answer in time"})
+		u.Report(incident.Incident{Kind: incident.Assist, Wrong: true, Text: "the assist refused a command from {program}, since the stick did not respond in time"})
 	}
 	if reset {
-		u.log.Info("assist has lost step with the stick; the program is made to reset it")
-		u.Report(incident.Incident{Kind: incident.Reset, Text: "the assist lost step with the stick, as after a replug or a crash of an agent, so {program} has to reset it"})
+		u.log.Info("assist lost sync with the stick; forcing the program to reset it")
+		u.Report(incident.Incident{Kind: incident.Reset, Text: "the assist lost sync with the stick, for example after a replug or an agent crash, so {program} has to reset it"})
 	}
 }
 
@@ -175,7 +175,7 @@ func (h *zigbeeHost) accepted(a session.Accept, from Target) {
 		case a.Zigbee:
 			h.refused = ""
 		case !a.Resumed:
-			h.refused = cmp.Or(a.NoZigbee, "the device's host has an older version; update "+from.node())
+			h.refused = cmp.Or(a.NoZigbee, "the device's host runs an older version; update "+from.node())
 			h.use.log.Warn("no Zigbee assist", "node", from.Owner, "reason", h.refused)
 		case h.refused == "":
 			h.refused = "the session began before assist was set; restart the program"
@@ -196,7 +196,7 @@ func (h *zigbeeHost) status() (AssistState, string) {
 	case h.near.IsOn():
 		return AssistOn, ""
 	}
-	return AssistOff, "it begins when the program resets a stick of Silicon Labs; until then all bytes pass unchanged"
+	return AssistOff, "it starts when the program resets a Silicon Labs stick; until then all bytes pass unchanged"
 }
 
 // reportsLostStick reports whether the assist makes the program reset a stick that has lost its power.
@@ -231,7 +231,7 @@ func (h *zigbeeHost) save(to *Saved) {
 func (h *zigbeeHost) restore(from *SavedZigbee) {
 	near, now, err := ash.RestoreNear(from.Near, max(h.use.link.Age()-from.Age, 0))
 	if err != nil {
-		h.use.log.Info("assist of the previous process cannot go on", "err", err)
+		h.use.log.Info("cannot resume the previous process's assist", "err", err)
 		h.use.Link().OfferControl(session.Control{Kind: session.KindZigbeeOff})
 		h.doubt()
 		return

@@ -277,7 +277,7 @@ func TestZigbeeAssistOutlasts(t *testing.T) {
 					t.Fatalf("%s: %d gaps are reported: %q", e.name, n, z.events)
 				}
 			}
-			if n := z.eventsWith("the assist lost step"); n != 2 {
+			if n := z.eventsWith("the assist lost sync"); n != 2 {
 				t.Errorf("%d events for 2 crashes", n)
 			}
 		})

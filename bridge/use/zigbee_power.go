@@ -13,7 +13,7 @@ const shortestReboot = 10 * time.Second
 
 // ErrStickRestarted ends a use whose Zigbee stick has returned and may have lost power. The caller must
 // disconnect the application.
-var ErrStickRestarted = errors.New("the Zigbee stick may have been without power, so its program must set it up again")
+var ErrStickRestarted = errors.New("the Zigbee stick may have lost power, so its program must set it up again")
 
 // zigbeePower hangs up the program of a Zigbee stick that may have lost its power, as a cable does. Such a
 // stick has left its network and reports nothing, and a program whose port stays open never learns of that.

@@ -69,7 +69,7 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 				c.happen(z)
 				time.Sleep(10 * time.Second)
 				synctest.Wait()
-				if got := z.eventsWith("was hung up"); got != c.hangUps || z.eventsWith("without power") != c.hangUps {
+				if got := z.eventsWith("was hung up"); got != c.hangUps || z.eventsWith("lost power") != c.hangUps {
 					t.Errorf("%d hang-ups, want %d for the stick's power; events: %q", got, c.hangUps, z.events)
 				}
 				z.stop(use.ErrLocalClosed)

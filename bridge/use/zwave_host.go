@@ -147,7 +147,7 @@ func (h *zwaveHost) accepted(a session.Accept, from Target) {
 	if a.Assist != session.AssistBoth && !h.host.IsOff() {
 		h.host.SwitchOff()
 		h.refused = true
-		h.use.log.Warn("no Z-Wave assist: the device is shared (busy: share), or its host has an older version; update that host", "node", from.Owner)
+		h.use.log.Warn("no Z-Wave assist: the device is shared (busy: share), or its host runs an older version; update that host", "node", from.Owner)
 	}
 }
 
@@ -197,6 +197,6 @@ func (h *zwaveHost) send(p []byte) error {
 // noteOff logs if the assist was switched off. before is its previous state.
 func (h *zwaveHost) noteOff(before AssistState) {
 	if before == AssistOn && h.state() == AssistOff {
-		h.use.log.Info("assist is off until the next open", "reason", "bytes that are no Z-Wave frame")
+		h.use.log.Info("assist is off until the next open", "reason", "bytes that are not a Z-Wave frame")
 	}
 }

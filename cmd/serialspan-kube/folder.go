@@ -8,7 +8,7 @@ import (
 )
 
 // errReplaced is why this program ends. Kubernetes then starts it again.
-var errReplaced = errors.New("the folder of the agent's socket was removed and made again, and only a new container can see the new one")
+var errReplaced = errors.New("the directory of the agent's socket was recreated, and only a new container can see the new one")
 
 // untilReplaced returns a context that ends with errReplaced when the folder is removed. systemd
 // removes it when somebody stops the agent of a Debian package.

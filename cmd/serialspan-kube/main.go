@@ -33,12 +33,12 @@ import (
 const usage = `usage: serialspan-kube PART [flags]
 
 plugin      runs on each node, and gives its pods the devices that they claim
-service     runs on each node, and serves devices to its pods by TCP, if their
+service     runs on each node, and serves devices to its pods over TCP if their
             SerialDevice has service: true
-controller  runs once, and tells Kubernetes which devices there are
-unused      fails while pods have devices; run it before you remove SerialSpan
+controller  runs once per cluster, and tells Kubernetes which devices exist
+unused      fails if pods are using devices; run it before you remove SerialSpan
 
-All run in a pod. They reach the agent of their node by its control socket,
+Each part runs in a pod, and reaches its node's agent through the control socket,
 $SERIALSPAN_CONTROL_SOCKET.
 `
 
@@ -67,26 +67,26 @@ func run(ctx context.Context, log *slog.Logger, args []string) error {
 	}
 	switch part {
 	case "plugin":
-		flags.StringVar(&p.Kubelet, "kubelet", "/var/lib/kubelet", "the kubelet's `folder`, with the same path inside and outside of the container")
-		flags.StringVar(&p.CDI, "cdi", "/run/cdi", "the `folder` in which the container runtime looks for devices")
-		flags.StringVar(&p.Ready, "ready", ":9647", "`address` that accepts connections while this program serves the kubelet")
+		flags.StringVar(&p.Kubelet, "kubelet", "/var/lib/kubelet", "the kubelet's `directory`, which must have the same path inside and outside the container")
+		flags.StringVar(&p.CDI, "cdi", "/run/cdi", "the `directory` in which the container runtime looks for devices")
+		flags.StringVar(&p.Ready, "ready", ":9647", "`address` that accepts connections while this program is serving the kubelet")
 	case "controller":
 		// These two are not flags, since an older image.tag would refuse them.
 		c.LacksPlugin = os.Getenv("SERIALSPAN_KUBE_PLUGIN") == "absent"
 		c.Secret.IsExternal = os.Getenv("SERIALSPAN_KUBE_SECRET") == "external"
-		flags.StringVar(&c.Role, "owner", "serialspan", "`name` of the ClusterRole that owns all objects of this program; Kubernetes removes them with it")
-		flags.StringVar(&c.Nodes, "nodes", "", "`selector` of the nodes that have a plugin, KEY=VALUE,...; default: all have one")
-		flags.BoolVar(&c.Services, "services", false, "the pods of the plugin also serve devices by TCP")
-		flags.DurationVar(&c.Failover, "failover", 0, "how `long` a node may be silent before its pods with a device are deleted; default: for ever")
-		flags.StringVar(&c.Secret.Name, "secret", "", "`name` of the Secret with the cluster secret for the agents; it is made if there is none")
-		flags.StringVar(&c.Secret.File, "secret-file", "", "`file` in which the agent of this node keeps the cluster secret; after a rotation it is copied to --secret")
+		flags.StringVar(&c.Role, "owner", "serialspan", "`name` of the ClusterRole that owns all objects created by this program; Kubernetes removes them with it")
+		flags.StringVar(&c.Nodes, "nodes", "", "`selector` for the nodes that run the plugin, KEY=VALUE,...; default: all nodes")
+		flags.BoolVar(&c.Services, "services", false, "the plugin's pods also serve devices over TCP")
+		flags.DurationVar(&c.Failover, "failover", 0, "how `long` a node may be unresponsive before its pods with devices are deleted; default: forever")
+		flags.StringVar(&c.Secret.Name, "secret", "", "`name` of the Secret that holds the agents' cluster secret; created if it does not exist")
+		flags.StringVar(&c.Secret.File, "secret-file", "", "`file` in which this node's agent stores the cluster secret; after a rotation it is copied to --secret")
 	case "service", "unused":
 	case "-h", "--help", "help":
 		flags.Usage()
 		return flag.ErrHelp
 	default:
 		flags.Usage()
-		return fmt.Errorf("%q is no part; write plugin, service, controller or unused", part)
+		return fmt.Errorf("unknown part %q; use plugin, service, controller or unused", part)
 	}
 	if err := flags.Parse(args); err != nil {
 		return err

@@ -396,7 +396,7 @@ func TestJoinRefused(t *testing.T) {
 	}{
 		{secret.Text(), "this is the cluster secret, not an invitation"},
 		{secret.Text()[:40] + "ssi2" + secret.Text()[44:], "this is the cluster secret, not an invitation"},
-		{"ssi2" + invitation.Text()[4:], "a later version"},
+		{"ssi2" + invitation.Text()[4:], "a newer version"},
 		{invitation.Text()[:20], "a character is wrong or missing; copy the whole invitation again"},
 		{"two words", "neither an invitation nor a member"},
 		{"garage:51820", "KubeSpan"},

@@ -52,7 +52,7 @@ func (p *port) readAccepter(h *host) error {
 	for _, l := range layers[:len(layers)-1] {
 		switch {
 		case l.kind == "ssl", l.kind == "certauth":
-			return fmt.Errorf("%s: a port has no encryption or login here; publish the device, and attach it on the application's host", l.kind)
+			return fmt.Errorf("%s: SerialSpan's ports have no encryption or login; publish the device, and attach it on the application's host", l.kind)
 		case l.kind != "telnet" || end.kind != "tcp" || p.kind != "tcp":
 			return fmt.Errorf("%s over %s has no equivalent", l.kind, end.kind)
 		}
@@ -79,7 +79,7 @@ func (p *port) readAccepter(h *host) error {
 		}
 		for _, l := range p.listeners {
 			if limit := cmp.Or(h.wrappers[l.address.Port()], h.wrappers[0]); limit != "" {
-				return fmt.Errorf("%s who reaches ser2net; write those clients in remaddr, and tcp(tcpd=off) in the accepter", limit)
+				return fmt.Errorf("%s who can reach ser2net; list those clients in remaddr, and use tcp(tcpd=off) in the accepter", limit)
 			}
 		}
 		return nil
@@ -95,7 +95,7 @@ func (p *port) readAddresses(text, family string) error {
 	for _, e := range all {
 		number, err := strconv.ParseUint(e.port, 10, 16)
 		if err != nil || number == 0 {
-			return fmt.Errorf("%.40q is no port number; write [HOST,]PORT", e.port)
+			return fmt.Errorf("%.40q is not a valid port number; use [HOST,]PORT", e.port)
 		}
 		e.family = cmp.Or(e.family, family)
 		ips, err := p.addresses(e)
@@ -145,15 +145,15 @@ func (p *port) addresses(e endpoint) ([]netip.Addr, error) {
 	case e.host == "localhost" && p.localhost6:
 		return []netip.Addr{loopback4, netip.IPv6Loopback()}, nil
 	case e.host == "localhost":
-		p.note("localhost: it is 127.0.0.1 here, and not ::1")
+		p.note("localhost: imported as 127.0.0.1, not ::1")
 		return []netip.Addr{loopback4}, nil
 	}
 	ip, err := netip.ParseAddr(e.host)
 	switch {
 	case err != nil || ip.Zone() != "":
-		return nil, fmt.Errorf("%.80q is no plain IP address; write the address instead", e.host)
+		return nil, fmt.Errorf("%.80q is not a plain IP address; use the address instead", e.host)
 	case e.family == "ipv4" && !ip.Is4(), e.family == "ipv6" && ip.Is4():
-		return nil, fmt.Errorf("%v is no address of %s", ip, e.family)
+		return nil, fmt.Errorf("%v is not an %s address", ip, e.family)
 	}
 	return []netip.Addr{ip.Unmap()}, nil
 }
@@ -169,20 +169,20 @@ func (p *port) readSocket(l layer, name string) error {
 	}
 	spec := client.AttachmentSpec{Device: "any"}
 	if spec.Unix.Link = name; !isPlainPath(name) || len(spec.Check()) > 0 {
-		return fmt.Errorf("%.120q is no path for a socket; write a short absolute path", name)
+		return fmt.Errorf("%.120q is not a valid socket path; use a short absolute path", name)
 	}
 	mode, rights := "600", ""
 	if s, found := l.arg("perm"); !found {
 		p.note("unix: only the socket's owner can connect; \"mode\" changes that")
 	} else if mode = s.value; !permissions.MatchString(mode) {
-		return fmt.Errorf("perm is %.40q; write three octal digits", mode)
+		return fmt.Errorf("perm is %.40q; use three octal digits", mode)
 	} else if strings.Trim(mode, "0") == "" {
-		return errors.New("perm=000 has no equivalent; write one such as 600")
+		return errors.New("perm=000 has no equivalent; use a mode such as 600")
 	}
 	for _, key := range []string{"owner", "group"} {
 		if s, found := l.arg(key); found {
 			if !accountName.MatchString(s.value) {
-				return fmt.Errorf("%s is %.40q; write a name", key, s.value)
+				return fmt.Errorf("%s is %.40q; use a name", key, s.value)
 			}
 			rights += fmt.Sprintf(", %s: %q", key, s.value)
 		}
@@ -211,12 +211,12 @@ func (p *port) addSources(text string) error {
 				return fmt.Errorf("remaddr: %w", err)
 			}
 			if p.sources = append(p.sources, prefixes...); len(p.sources) > maxSources {
-				return fmt.Errorf("remaddr has more than %d addresses; write prefixes", maxSources)
+				return fmt.Errorf("remaddr has more than %d addresses; use prefixes", maxSources)
 			}
 		}
 	}
 	if text != "" && len(p.sources) == before {
-		return fmt.Errorf("remaddr: %.80q has no address; write ADDRESS,0", text)
+		return fmt.Errorf("remaddr: %.80q has no address; use ADDRESS,0", text)
 	}
 	return nil
 }
@@ -228,7 +228,7 @@ func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
 	case e.host == "":
 		return nil, fmt.Errorf("%.80q is not ADDRESS,0", e.port)
 	case !isNumber(e.port) || strings.Trim(e.port, "0") != "":
-		return nil, fmt.Errorf("a client's port (%.40s) cannot be checked here; write 0 for any port", e.port)
+		return nil, fmt.Errorf("a client's port (%.40s) cannot be checked by SerialSpan; use 0 for any port", e.port)
 	}
 	whole := e.host
 	host, length, hasLength := strings.Cut(whole, "/")
@@ -241,7 +241,7 @@ func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
 		prefix := netip.PrefixFrom(ip, ip.BitLen())
 		if hasLength { // for gensio, /0 is the one address
 			if prefix, err = netip.ParsePrefix(host + "/" + length); err != nil || prefix.Bits() == 0 || prefix.Addr() != ip {
-				return nil, fmt.Errorf("%.80q is no prefix such as 192.168.1.0/24", whole)
+				return nil, fmt.Errorf("%.80q is not a valid prefix, such as 192.168.1.0/24", whole)
 			}
 		}
 		prefixes = append(prefixes, prefix.Masked())
@@ -261,7 +261,7 @@ func (p *port) limitListeners() error {
 			l.from = []netip.Prefix{netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
 		case l.only6:
 			if l.from = slices.DeleteFunc(slices.Clone(p.sources), func(s netip.Prefix) bool { return s.Addr().Is4() }); len(l.from) == 0 {
-				return errors.New("it listens on IPv6 only, and remaddr has only IPv4 addresses")
+				return errors.New("it listens on IPv6 only, but remaddr has only IPv4 addresses")
 			}
 		}
 	}

@@ -37,7 +37,7 @@ func (r *reader) readConf(text string) error {
 			continue
 		}
 		if whole := strings.TrimSpace(joined.String()); whole != "" && !c.readLine(whole) {
-			r.leftOut = append(r.leftOut, fmt.Sprintf("line %d: it is neither PORT:STATE:TIMEOUT:DEVICE:OPTIONS nor another statement of ser2net", number))
+			r.leftOut = append(r.leftOut, fmt.Sprintf("line %d: expected PORT:STATE:TIMEOUT:DEVICE:OPTIONS or another ser2net statement", number))
 		}
 		joined.Reset()
 		if err := r.checkLimits(); err != nil {
@@ -95,7 +95,7 @@ func (c conf) setDefault(name, text string) {
 		value, class = text, ""
 	}
 	if isCarriedOut(name) && !className.MatchString(class) {
-		c.defaults.refuse(fmt.Errorf("the default %s is %.80q, and %.40q is no class; write DEFAULT:%[1]s:VALUE without a further colon", name, text, class))
+		c.defaults.refuse(fmt.Errorf("the default %s is %.80q, and %.40q is not a class; use DEFAULT:%[1]s:VALUE without an extra colon", name, text, class))
 	}
 	switch name {
 	case "databits":
@@ -110,7 +110,7 @@ func (c conf) setDefault(name, text string) {
 		c.defaults.set(class, cmp.Or(renamed[name], name), value)
 		return
 	}
-	c.notes = append(c.notes, fmt.Sprintf("DEFAULT:%s: it counts as in ser2net 3; ser2net 4 ignores it", name))
+	c.notes = append(c.notes, fmt.Sprintf("DEFAULT:%s: applied as in ser2net 3; ser2net 4 ignores it", name))
 }
 
 // deviceWords are the options of a line that belong to the connector. A word that begins with a digit does too.
@@ -126,7 +126,7 @@ func (c conf) readPort(port, state, timeout, device, options string) {
 		device = n.text
 	}
 	if state == "rawlp" {
-		conn.refuse(errors.New("rawlp has no equivalent: a printer port is no serial device"))
+		conn.refuse(errors.New("rawlp has no equivalent: a printer port is not a serial device"))
 	}
 	words, err := fields(options, "")
 	conn.refuse(err)

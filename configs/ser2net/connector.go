@@ -40,7 +40,7 @@ func (p *port) readConnector() error {
 		case l.kind == "telnet" && end.kind == "tcp" && scheme == "tcp://":
 			var has bool
 			if has, err = l.hasRFC2217(p.defaults); err == nil && !has {
-				err = errors.New("a connector with telnet needs rfc2217 here")
+				err = errors.New("a telnet connector can only be imported with rfc2217")
 			}
 			scheme = "rfc2217://"
 		default:
@@ -58,17 +58,17 @@ func (p *port) readConnector() error {
 	case "tcp":
 		all := endpoints(rest)
 		if len(all) != 1 || !isNumber(all[0].port) {
-			return errors.New("the connector is neither the path of a tty nor one HOST,PORT")
+			return errors.New("the connector is neither a tty path nor a single HOST,PORT")
 		}
 		if all[0].family != "" || p.defaults["laddr"] != "" {
 			p.note("the agent chooses the address family and the local address for the gateway itself")
 		}
 		if scheme == "rfc2217://" {
-			p.note("the agent sets the gateway's line to %v; write \"line\" in the rule if the device needs another", line.Default())
+			p.note("the agent sets the gateway's line to %v; set \"line\" in the rule if the device needs different settings", line.Default())
 		}
 		return cmp.Or(end.check("nodelay readbuf reuseaddr"), p.setGateway(scheme+net.JoinHostPort(cmp.Or(all[0].host, "localhost"), all[0].port)))
 	}
-	return fmt.Errorf("%s is no serial port", end.kind)
+	return fmt.Errorf("%s is not a serial port", end.kind)
 }
 
 func isNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
@@ -96,7 +96,7 @@ type tty struct {
 func (p *port) readTTY(text string) error {
 	path, rest, _ := strings.Cut(text, ",")
 	if !isPlainPath(path) {
-		return fmt.Errorf("%.80q is no path of a tty; write an absolute path, and a comma after it", path)
+		return fmt.Errorf("%.80q is not a tty path; use an absolute path followed by a comma", path)
 	}
 	words, err := fields(rest, ",")
 	if err != nil {
@@ -109,7 +109,7 @@ func (p *port) readTTY(text string) error {
 		}
 	}
 	if m := speedWord.FindStringSubmatch(p.defaults["speed"]); m != nil && m[4] == "" {
-		p.note("the default speed %.40s: what it and the connector leave out is as in n81; ser2net 4.3 cannot open such a tty", m[0])
+		p.note("the default speed %.40s: settings that it and the connector omit are taken from n81; ser2net 4.3 cannot open such a tty", m[0])
 	}
 	t := tty{Settings: line.Settings{Baud: 9600, DataBits: 8}, flags: map[string]bool{}}
 	for _, word := range append(preset, words...) {
@@ -123,19 +123,19 @@ func (p *port) readTTY(text string) error {
 	switch {
 	case t.flags["rtscts"]:
 		if t.Flow = line.FlowRTSCTS; t.flags["xonxoff"] {
-			p.note("xonxoff: a line has one flow control here, and it is rtscts")
+			p.note("xonxoff: only one kind of flow control is supported at a time, so rtscts is used")
 		}
 	case t.flags["xonxoff"]:
 		t.Flow = line.FlowXONXOFF
 	}
 	if !t.flags["local"] {
-		p.note("without \"local\" ser2net watched the carrier (DCD); here a port ignores it")
+		p.note("without \"local\" ser2net watched the carrier (DCD); SerialSpan ignores it")
 	}
 	if t.flags["hangup-when-done"] {
-		p.note("hangup-when-done: DTR and RTS stay on when the last client leaves")
+		p.note("hangup-when-done: DTR and RTS stay on when the last client disconnects")
 	}
 	if t.rs485Off {
-		p.note("rs485=off: the driver keeps the RS-485 mode that it has")
+		p.note("rs485=off: the driver keeps its current RS-485 mode")
 	}
 	p.device = device{path: path, settings: t.Settings, wiring: t.wiring}
 	return nil
@@ -203,7 +203,7 @@ func (t *tty) setSpeed(word string) error {
 	}
 	baud, err := strconv.ParseUint(m[1], 10, 31)
 	if err != nil || baud < minBaud {
-		return fmt.Errorf("%.40q is no line setting of ser2net; write one such as 9600n81, rtscts or local", word)
+		return fmt.Errorf("%.40q is not a ser2net line setting; use a setting such as 9600n81, rtscts or local", word)
 	}
 	t.Baud = uint32(baud)
 	for name, parity := range parityWords {
@@ -238,7 +238,7 @@ func rs485Text(value string) (string, error) {
 	if strings.EqualFold(value, "off") {
 		return "", nil
 	}
-	wrong := fmt.Errorf("rs485=%.80s is not understood; write two delays up to %d ms and words, such as rs485=0:0:rts_on_send", value, maxRS485Delay)
+	wrong := fmt.Errorf("rs485=%.80s is not valid; use two delays of up to %d ms followed by flags, such as rs485=0:0:rts_on_send", value, maxRS485Delay)
 	words := strings.FieldsFunc(value, func(c rune) bool { return c == ':' })
 	if len(words) < 2 {
 		return "", wrong

@@ -62,7 +62,7 @@ func (d *defaults) set(class, name, value string) {
 		case slices.Contains([]string{"true", "TRUE", "false", "FALSE"}, value):
 			value = strings.ToLower(value)
 		default:
-			d.refuse(fmt.Errorf("the default %s is %.40q; write true or false", name, value))
+			d.refuse(fmt.Errorf("the default %s is %.40q; use true or false", name, value))
 		}
 	}
 	switch {

@@ -90,7 +90,7 @@ func (r *reader) include(patterns string) error {
 	isLate := r.isAfterInclude
 	words, err := fields(patterns, "")
 	if err != nil || strings.ContainsAny(patterns, "$~`") {
-		return fmt.Errorf("include %.200q: it depends on ser2net's environment; write plain absolute paths", patterns)
+		return fmt.Errorf("include %.200q: it depends on ser2net's environment; use plain absolute paths", patterns)
 	}
 	for _, pattern := range words {
 		paths, err := glob(pattern)
@@ -115,14 +115,14 @@ func (r *reader) include(patterns string) error {
 	return nil
 }
 
-var errCircle = fmt.Errorf("includes are nested more than %d deep; remove the include by which a file reads itself", maxDepth)
+var errCircle = fmt.Errorf("includes are nested more than %d deep; remove the include that makes a file include itself", maxDepth)
 
 func (r *reader) includeFile(path string) error {
 	if err := r.host.cancelled(); err != nil {
 		return err
 	}
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return errors.New("it is no regular file")
+		return errors.New("it is not a regular file")
 	}
 	data, err := readLimited(path)
 	if err != nil {
@@ -140,7 +140,7 @@ func (r *reader) includeFile(path string) error {
 func glob(pattern string) ([]string, error) {
 	wild := slices.DeleteFunc(strings.Split(pattern, "/"), func(name string) bool { return !strings.ContainsAny(name, "*?[") })
 	if len(wild) > maxWildcards {
-		return nil, fmt.Errorf("more than %d of its names have wildcards; write the folders", maxWildcards)
+		return nil, fmt.Errorf("more than %d of its path components have wildcards; spell out the directories", maxWildcards)
 	}
 	paths, err := filepath.Glob(strings.ReplaceAll(pattern, "[!", "[^"))
 	if err != nil {
@@ -153,7 +153,7 @@ func glob(pattern string) ([]string, error) {
 		return paths, nil
 	}
 	if !filepath.IsAbs(pattern) {
-		return nil, errors.New("no file matches; run import in ser2net's working directory, or write an absolute path")
+		return nil, errors.New("no file matches; run import in ser2net's working directory, or use an absolute path")
 	}
 	if _, err := os.ReadDir(filepath.Dir(pattern)); errors.Is(err, os.ErrPermission) { // Glob hides it
 		return nil, err

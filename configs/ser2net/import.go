@@ -58,7 +58,7 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 		ports[i].connection = c
 		rules[i], ports[i].err = w.admit(&ports[i], r.host)
 		if w.attachments > maxAttachments || w.sources > maxNodes {
-			return Import{}, fmt.Errorf("it has more than %d addresses to listen on, or %d of clients; import it in parts", maxAttachments, maxNodes)
+			return Import{}, fmt.Errorf("it has more than %d listen addresses or %d client addresses; import it in parts", maxAttachments, maxNodes)
 		}
 	}
 	var ruleItems, attachmentItems strings.Builder
@@ -70,7 +70,7 @@ func (r *reader) translate(data []byte, node string, match func(path string) str
 	}
 	w.out.Rules, w.out.Attachments = ruleItems.String(), attachmentItems.String()
 	if len(w.order) > maxPublished {
-		r.notes = append(r.notes, fmt.Sprintf("there are %d devices, and a host publishes at most %d at a time", len(w.order), maxPublished))
+		r.notes = append(r.notes, fmt.Sprintf("there are %d devices, but a host can publish at most %d at a time", len(w.order), maxPublished))
 	}
 	for _, text := range r.leftOut {
 		w.out.LeftOut = append(w.out.LeftOut, oneLine(text))
@@ -88,8 +88,8 @@ const maxPublished = 256
 func commonNotes(ports []port) (notes []string) {
 	if slices.ContainsFunc(ports, func(p port) bool { return p.err == nil }) {
 		notes = append(notes, `all devices: every member of the cluster can attach them by name; "allow" in a rule limits that`,
-			"all devices: DTR and RTS stay on when the last client leaves",
-			"all ports: a refused client gets no message, and bytes pass at once unless chardelay is named")
+			"all devices: DTR and RTS stay on when the last client disconnects",
+			"all ports: a refused client gets no message, and bytes are forwarded immediately unless chardelay is set")
 	}
 	if slices.ContainsFunc(ports, func(p port) bool { return p.err == nil && p.kick && p.maxClients == 1 }) {
 		notes = append(notes, "kickolduser: a new client replaces the old one when it sends, or after 2 s")

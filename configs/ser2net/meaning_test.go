@@ -31,7 +31,7 @@ func TestMeaning(t *testing.T) {
 		{ttyWith("\n    38400n81\n    xonxoff local"), "line: 38400n81/xonxoff\n"},
 		{ttyWith("EVEN,7DATABITS,115200"), "line: 115200e71\n"},
 		{ttyWith("speed=300O,2stopbits,5DATABITS"), "line: 300o51.5\n"},
-		{ttyWith("rtscts,xonxoff"), "xonxoff: a line has one flow control"},
+		{ttyWith("rtscts,xonxoff"), "xonxoff: only one kind of flow control"},
 		{ttyWith("dtr,rts=0"), "dtr: \"on\"\n      rts: \"off\""},
 		{ttyWith("rs485=0:2:rts_after_send:rx_during_tx:terminate_bus"), `{on: true, after_send: 2ms, rts_on_send: "off", rts_after_send: "on", receive_during_send: true, terminate: true}`},
 		{ttyWith("local"), "busy: refuse\n      close_unused: true"},
@@ -79,35 +79,35 @@ func TestMeaning(t *testing.T) {
 
 func TestLeftOut(t *testing.T) {
 	for _, row := range []struct{ file, reason string }{
-		{ttyWith("9600 8N1"), `"8N1" is no line setting`},
-		{ttyWith("rtscts=False"), "write true or false"},
-		{ttyWith("rs485=1:0:1:0"), "rs485=1:0:1:0 is not understood"},
+		{ttyWith("9600 8N1"), `"8N1" is not a ser2net line setting`},
+		{ttyWith("rtscts=False"), "use true or false"},
+		{ttyWith("rs485=1:0:1:0"), "rs485=1:0:1:0 is not valid"},
 		{ttyWith("*(rate)"), `"rate" is not defined`},
 		{ttyWith("*{/etc/rate}"), "another file"},
 		{ttyWith("wronly"), "wronly"},
-		{one("tcp,1", "serialdev,/dev/x 9600"), "a comma after it"},
-		{one("tcp,1", "telnet,tcp,h,23"), "needs rfc2217"},
-		{one("tcp,1", "ipmisol,lan -P hush host"), "ipmisol is no serial port"},
+		{one("tcp,1", "serialdev,/dev/x 9600"), "followed by a comma"},
+		{one("tcp,1", "telnet,tcp,h,23"), "only be imported with rfc2217"},
+		{one("tcp,1", "ipmisol,lan -P hush host"), "ipmisol is not a serial port"},
 		{"connection: &c\n  accepter: certauth(password=hush),ssl,tcp,1\n  connector: /dev/x", "no encryption or login"},
 		{one("udp,1", "/dev/x"), "udp has no equivalent"},
-		{one("tcp,gateway.lan,1", "/dev/x"), "no plain IP address"},
+		{one("tcp,gateway.lan,1", "/dev/x"), "not a plain IP address"},
 		{one("unix(permusers=a),/run/x", "/dev/x"), "permusers"},
 		{portWith(`remaddr: "10.0.0.7,5000"`), "a client's port"},
-		{portWith(`remaddr: "laptop,0"`), "no plain IP address"},
-		{portWith(`remaddr: "0.0.0.0/0,0"`), "no prefix"},
+		{portWith(`remaddr: "laptop,0"`), "not a plain IP address"},
+		{portWith(`remaddr: "0.0.0.0/0,0"`), "not a valid prefix"},
 		{portWith(`remaddr: "!10.0.0.7,5000"`), "connecting back"},
-		{portWith(`remadr: "10.0.0.7,0"`), `"remadr" is no option`},
+		{portWith(`remadr: "10.0.0.7,0"`), `"remadr" is not a ser2net option`},
 		{portWith("no-con-to-acc: true"), "no-con-to-acc"},
 		{one("tcp,ipv6,1", "/dev/x", `remaddr: "10.0.0.7,0"`), "IPv6 only"},
 		{"default: {name: remadr, value: x}\n" + portWith(), `"remadr" is unknown`},
 		{portWith(`remaddr: " "`), "has no address"},
 		{portWith(`remaddr: ","`), "has no address"},
 		{"default: {name: remaddr, value: '10.0.0.7,0'}\ndefault: {name: remaddr}\n" + portWith(), "has no value"},
-		{"DEFAULT:remaddr:10.0.0.7:0\n1:raw:0:/dev/x", `"0" is no class`},
-		{"DEFAULT:speed::115200\n1:raw:0:/dev/x", "is no class"},
+		{"DEFAULT:remaddr:10.0.0.7:0\n1:raw:0:/dev/x", `"0" is not a class`},
+		{"DEFAULT:speed::115200\n1:raw:0:/dev/x", "is not a class"},
 		{one("unix(perm=000),/run/x", "/dev/x"), "perm=000"},
 		{"1:rawlp:0:/dev/lp0", "rawlp"},
-		{"1:raw:0:/dev/x:9600 # the boiler", `"#" is no option`},
+		{"1:raw:0:/dev/x:9600 # the boiler", `"#" is not a ser2net option`},
 	} {
 		imported, err := Read([]byte(row.file), "n", matchPath)
 		if err != nil || imported.HasAttachments() || imported.Rules != "" || len(imported.LeftOut) != 1 || !strings.Contains(imported.LeftOut[0], row.reason) {
@@ -161,7 +161,7 @@ func TestInclude(t *testing.T) {
 		t.Errorf("one connection follows the include: %q", late)
 	}
 	for name, want := range map[string]string{
-		"circle": "nested more than", "missing": "does not exist", "device": "no regular file", "home": "environment", "broken": `tab": line 4: `, "wide": "more than 5000 includes",
+		"circle": "nested more than", "missing": "does not exist", "device": "not a regular file", "home": "environment", "broken": `tab": line 4: `, "wide": "more than 5000 includes",
 	} {
 		if _, err := read(t.Context(), name); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: want %q, have %v", name, want, err)

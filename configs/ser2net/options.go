@@ -59,8 +59,8 @@ func (p *port) translate(h *host) error {
 const (
 	onlyBytes    = "has no equivalent; only the device's bytes go to clients"
 	onlyClients  = "has no equivalent; only the clients' bytes go to the device"
-	traceAdvice  = "has no equivalent; \"serialspan monitor NAME --capture FILE\" records what passes"
-	noLogin      = "has no effect without certauth, in ser2net and here"
+	traceAdvice  = "has no equivalent; \"serialspan monitor NAME --capture FILE\" records the traffic"
+	noLogin      = "has no effect without certauth, in either ser2net or SerialSpan"
 	noEquivalent = "has no equivalent"
 )
 
@@ -113,7 +113,7 @@ func (p *port) readOptions() error {
 	}
 	seconds, err := setting{name: "timeout", value: p.timeout}.number()
 	if seconds > 0 {
-		p.note("timeout: a silent client stays connected; a client that is gone is closed within 30 s")
+		p.note("timeout: an idle client stays connected; a dead client is disconnected within 30 s")
 	}
 	return err
 }
@@ -135,7 +135,7 @@ func (p *port) setOption(o options, s setting) (err error) {
 		if unsupported[s.name] != "" {
 			o.texts[s.name] = s.value
 		} else if !idleOption.MatchString(s.name) {
-			return fmt.Errorf("%.40q is no option of ser2net; correct or remove it", s.word[:min(len(s.name), len(s.word))])
+			return fmt.Errorf("%.40q is not a ser2net option; correct or remove it", s.word[:min(len(s.name), len(s.word))])
 		}
 	}
 	return err
@@ -154,7 +154,7 @@ func (p *port) noteOptions(o options) {
 		p.note("mdns: the port is not announced; members know the device by its name")
 	}
 	if o.flags["telnet-brk-on-sync"] && p.kind == "rfc2217" {
-		p.note("telnet-brk-on-sync: a Telnet Synch sends no break")
+		p.note("telnet-brk-on-sync: a Telnet Synch does not send a break")
 	}
 	if p.readOnly && p.kind == "rfc2217" {
 		p.note("no-acc-to-con: clients cannot change line settings either")
@@ -164,7 +164,7 @@ func (p *port) noteOptions(o options) {
 		p.note("max-connections: at most %d clients", greatestMaxClients)
 	}
 	if p.maxClients > 1 && p.kick {
-		p.note("kickolduser: when %d clients are connected, a new one is closed and replaces none", p.maxClients)
+		p.note("kickolduser: when %d clients are connected, a new one is refused instead of replacing one of them", p.maxClients)
 	}
 }
 

@@ -20,7 +20,7 @@ const (
 )
 
 // errNone means that there is nothing to import.
-var errNone = errors.New("it has no connection of ser2net")
+var errNone = errors.New("it contains no ser2net connections")
 
 // connection is a connection of ser2net, with its texts as the file has them.
 type connection struct {
@@ -125,7 +125,7 @@ func tooMuch(limit int, unit string) error {
 }
 
 func (r *reader) addRotator(name string) {
-	r.leftOut = append(r.leftOut, fmt.Sprintf("rotator %.60s: a port serves one device here; let clients use the ports of its connections", name))
+	r.leftOut = append(r.leftOut, fmt.Sprintf("rotator %.60s: a SerialSpan port serves only one device; point clients at the ports of its connections", name))
 }
 
 func (r *reader) addAdmin() {

@@ -41,7 +41,7 @@ func split(text string) (layers []layer, rest string, err error) {
 		if text = text[n:]; strings.HasPrefix(text, "(") {
 			args, after, closed := strings.Cut(text[1:], ")")
 			if l.args, err = fields(args, ","); err != nil || !closed || after != "" && after[0] != ',' {
-				return nil, "", fmt.Errorf("the parentheses of %s are not understood; write %[1]s(OPTION,OPTION) and a comma", l.kind)
+				return nil, "", fmt.Errorf("cannot parse the parentheses after %s; use %[1]s(OPTION,OPTION) followed by a comma", l.kind)
 			}
 			text = after
 		}
@@ -106,14 +106,14 @@ func (s setting) bool() (bool, error) {
 	case slices.Contains([]string{"false", "0", "no", "off"}, s.value):
 		return false, nil
 	}
-	return false, fmt.Errorf("%s is %.40q; write true or false", s.name, s.value)
+	return false, fmt.Errorf("%s is %.40q; use true or false", s.name, s.value)
 }
 
 // number reads a number as C does: 0x10 and 020 are 16.
 func (s setting) number() (int, error) {
 	n, err := strconv.ParseUint(s.value, 0, 31)
 	if err != nil || strings.ContainsAny(s.value, "_oO") {
-		return 0, fmt.Errorf("%s is %.40q; write a number", s.name, s.value)
+		return 0, fmt.Errorf("%s is %.40q; use a number", s.name, s.value)
 	}
 	return int(n), nil
 }

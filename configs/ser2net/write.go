@@ -77,18 +77,18 @@ func (w *writer) admit(p *port, h *host) (*rule, error) {
 	case p.disabled:
 		return nil, errDisabled
 	case isTwice:
-		return nil, errors.New("an earlier connection has the same name or port, and ser2net takes only that")
+		return nil, errors.New("an earlier connection has the same name or port, and ser2net uses only that one")
 	}
 	if err := p.translate(h); err != nil {
 		return nil, err
 	}
 	for _, l := range p.listeners {
 		if len(w.places[l.key()]) >= maxPlaces {
-			return nil, fmt.Errorf("more than %d addresses have the port %s", maxPlaces, l.key())
+			return nil, fmt.Errorf("more than %d addresses use port %s", maxPlaces, l.key())
 		}
 		for _, other := range w.places[l.key()] {
 			if l.overlaps(other.listener) {
-				return nil, fmt.Errorf("%v overlaps with %v of %s; give it another port", l, other.listener, other.owner)
+				return nil, fmt.Errorf("%v overlaps with %v of %s; give it a different port", l, other.listener, other.owner)
 			}
 		}
 	}
@@ -116,16 +116,16 @@ func (w *writer) join(p *port) (*rule, error) {
 		r = &rule{target: target, name: w.newName(p), settings: d.settings}
 		w.rules[target], w.order = r, append(w.order, r)
 	case d.wiring != r.ports[0].device.wiring:
-		return nil, fmt.Errorf("dtr, rts or rs485 differ from those of %s, and a device has them once; make them equal", r.ports[0].label())
+		return nil, fmt.Errorf("dtr, rts or rs485 differ from those of %s, but they apply to the whole device; use the same values", r.ports[0].label())
 	case p.readOnly && r.hasReader && d.settings != r.settings:
-		return nil, fmt.Errorf("another read-only port of the device has the line %v, and such ports share one; make them equal", r.settings)
+		return nil, fmt.Errorf("another read-only port of the device uses %v, and read-only ports share their line settings; use the same settings", r.settings)
 	}
 	r.isMixed = r.isMixed || d.settings != r.settings
 	if p.readOnly { // a read-only attachment cannot set the line
 		r.settings, r.hasReader = d.settings, true
 	}
 	if !d.isGateway && !strings.Contains(target, "path: "+strconv.Quote(d.path)) {
-		p.note("the rule names the hardware that is at %s now, not that path", d.path)
+		p.note("the rule matches the hardware currently at %s, not the path itself", d.path)
 	}
 	r.ports = append(r.ports, p)
 	return r, nil
@@ -196,13 +196,13 @@ func (w *writer) writePort(b *strings.Builder, p *port, r *rule) {
 		return
 	}
 	if len(r.ports) > 1 && p.readOnly {
-		p.note("no-acc-to-con: this port also reads while another port has the device, and keeps no other port out")
+		p.note("no-acc-to-con: this port also reads while another port has the device, and does not block other ports")
 	}
 	if !p.readOnly && (len(r.ports) > 1 || len(p.listeners) > 1 && p.busy() == "refuse") {
-		p.note("a client waits while another port or address has the device, and its bytes follow then; ser2net closed it")
+		p.note("a client waits while another port or address has the device, and its bytes are sent afterwards; ser2net disconnected it")
 	}
 	if len(p.listeners) > 1 && (p.maxClients > 1 || p.readOnly || p.kick && len(r.ports) > 1) {
-		p.note("max-connections and kickolduser count for each of its addresses alone")
+		p.note("max-connections and kickolduser apply to each of its addresses separately")
 	}
 	for _, note := range p.notes {
 		b.WriteString("#   " + note + "\n")
@@ -223,7 +223,7 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 	} else if !l.address.Addr().IsLoopback() {
 		keys += ", expose: true"
 		if len(p.sources) == 0 {
-			b.WriteString("#   everybody who reaches this port can use the device, as before. Safer, on the application's host:\n")
+			b.WriteString("#   anyone who can reach this port can use the device, as before. Safer, on the application's host:\n")
 			fmt.Fprintf(b, "#   serialspan attach %s --%s %s\n", naming.ShellWord(r.name), p.kind, netip.AddrPortFrom(loopback4, l.address.Port()))
 		}
 	}

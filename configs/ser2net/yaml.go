@@ -20,7 +20,7 @@ type define struct {
 
 // errExternal is the error of a text that ser2net takes from another file. Such files hold passwords,
 // and the translation is printed.
-var errExternal = errors.New("a value comes from another file, which import does not read; write it in the configuration")
+var errExternal = errors.New("a value comes from another file, which import does not read; put the value directly in the configuration")
 
 // documentNodes is what a document counts towards maxNodes, for the parser that it needs.
 const documentNodes = 10
@@ -126,7 +126,7 @@ func (r *reader) readStatement(key string, value *yaml.Node) error {
 		return r.include(pattern)
 	case "define", "default", "delete_default", "connection", "rotator", "admin", "led":
 	default:
-		return fmt.Errorf("%.40q is no key of ser2net; check its spelling and its indentation", key)
+		return fmt.Errorf("%.40q is not a ser2net key; check its spelling and indentation", key)
 	}
 	if !isPlural {
 		if kind == "connection" && value.Kind != yaml.MappingNode {
@@ -138,7 +138,7 @@ func (r *reader) readStatement(key string, value *yaml.Node) error {
 	}
 	r.marker = '='
 	if value.Kind != yaml.MappingNode && !yamlfile.IsNull(value) {
-		return fmt.Errorf("%s is no mapping; write NAME: before each item", key)
+		return fmt.Errorf("%s is not a mapping; add NAME: before each item", key)
 	}
 	for name, item := range pairs(value) {
 		r.readItem(kind, name.Value, item)
@@ -186,9 +186,9 @@ func (r *reader) readDefault(kind, name string, n *yaml.Node) {
 	case problem != nil:
 		r.defaults.refuse(fmt.Errorf("the default %.40q: %w", name, problem))
 	case kind == "default" && n.Kind != yaml.MappingNode:
-		r.defaults.refuse(fmt.Errorf("the default %.40q has no key \"value\"", name))
+		r.defaults.refuse(fmt.Errorf("the default %.40q has no \"value\" key", name))
 	case kind == "default" && fields["value"] == "" && isCarriedOut(name):
-		r.defaults.refuse(fmt.Errorf("the default %s has no value; write one, or remove the default", name))
+		r.defaults.refuse(fmt.Errorf("the default %s has no value; add a value, or remove the default", name))
 	case kind == "default":
 		r.defaults.set(fields["class"], name, fields["value"])
 	case n.Kind == yaml.SequenceNode:
@@ -221,10 +221,10 @@ func (r *reader) readConnection(name string, n *yaml.Node) {
 			c.timeout = text
 		case "enable":
 			if c.disabled = strings.EqualFold(text, "off"); !c.disabled && !strings.EqualFold(text, "on") {
-				c.refuse(fmt.Errorf("enable is %.40q; write on or off", text))
+				c.refuse(fmt.Errorf("enable is %.40q; use on or off", text))
 			}
 		default:
-			c.refuse(fmt.Errorf("%.40q is no key of a connection; check its spelling and its indentation", key.Value))
+			c.refuse(fmt.Errorf("%.40q is not a connection key; check its spelling and indentation", key.Value))
 		}
 		if seen[field] && (field == "accepter" || field == "connector") {
 			c.refuse(fmt.Errorf("it has %s twice; remove one", field))
@@ -258,7 +258,7 @@ func (r *reader) scalar(n *yaml.Node) (string, error) {
 	case yaml.ScalarNode:
 		return r.fill(n.Value)
 	}
-	return "", errors.New("it is a list or a mapping; write one value")
+	return "", errors.New("it is a list or a mapping; use a single value")
 }
 
 func (r *reader) lookUp(name string) (string, error) {

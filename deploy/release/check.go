@@ -32,7 +32,7 @@ func check(o options) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	fmt.Println("once more, to compare:")
+	fmt.Println("building again to compare:")
 	o.out = filepath.Join(dir, "dist")
 	if err := run(o, (*release).make); err != nil {
 		return err
@@ -42,8 +42,8 @@ func check(o options) error {
 		return err
 	}
 	if string(again) != string(sums) {
-		return fmt.Errorf("check %s: the same source made\n%s\nand then\n%s\ndon't publish this release", out, sums, again)
+		return fmt.Errorf("check %s: the same source produced\n%s\nand then\n%s\ndon't publish this release", out, sums, again)
 	}
-	fmt.Println("the release is complete, and both runs made the same bytes")
+	fmt.Println("the release is complete, and both runs produced identical files")
 	return nil
 }

@@ -36,7 +36,7 @@ func (r *release) licenses() error {
 		parts = append(parts, strings.Join(names, "\n")+"\n\n"+text)
 	}
 	slices.Sort(parts)
-	const head = "SerialSpan is made with these modules. Go's standard library has the license of golang.org/x/sys.\n"
+	const head = "SerialSpan is built with these modules. Go's standard library has the license of golang.org/x/sys.\n"
 	rule := "\n" + strings.Repeat("-", 80) + "\n\n"
 	return os.WriteFile(r.licensesFile(), []byte(head+rule+strings.Join(parts, rule)), 0o644)
 }

@@ -54,13 +54,13 @@ type release struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.root, "root", "../..", "`folder` of the repository")
-	flag.StringVar(&o.out, "out", "../../dist", "`folder` for the files; it must not exist yet")
+	flag.StringVar(&o.root, "root", "../..", "repository `directory`")
+	flag.StringVar(&o.out, "out", "../../dist", "output `directory`; it must not exist yet")
 	flag.StringVar(&o.version, "version", "", "`version` of the release (default: the newest in CHANGELOG.md)")
-	flag.StringVar(&o.only, "only", "", "build only for this `architecture`, with Debian's name; or for another system, such as windows_amd64")
+	flag.StringVar(&o.only, "only", "", "build only for this `architecture`, as named by Debian; or for another system, such as windows_amd64")
 	flag.StringVar(&o.repository, "repository", "", "`OWNER/NAME` on GitHub (default: serialspan/serialspan)")
 	flag.StringVar(&o.registry, "registry", "", "`HOST[:PORT][/OWNER]` for images and chart (default: ghcr.io and the repository's owner)")
-	flag.StringVar(&o.tag, "tag", "", "fail unless this git `tag` names the version")
+	flag.StringVar(&o.tag, "tag", "", "fail unless this git `tag` matches the version")
 	push := flag.Bool("push", false, "upload the images and the chart of the release in -out")
 	flag.Parse()
 	var err error
@@ -137,22 +137,22 @@ func (r *release) make() error {
 		}
 		programs = append(programs, p)
 		if err := r.packages(p); err != nil {
-			return fmt.Errorf("make packages for %s: %w", t.debian, err)
+			return fmt.Errorf("build packages for %s: %w", t.debian, err)
 		}
 		if err := r.tarball(p); err != nil {
-			return fmt.Errorf("make tarball for %s: %w", t.debian, err)
+			return fmt.Errorf("build tarball for %s: %w", t.debian, err)
 		}
 	}
 	if err := r.image(r.imageName(), "image.tar", programs, r.imageFor); err != nil {
-		return fmt.Errorf("make image: %w", err)
+		return fmt.Errorf("build image: %w", err)
 	}
 	// Talos and Home Assistant have no 32-bit ARM.
 	if wide := slices.DeleteFunc(slices.Clone(programs), func(p program) bool { return p.arm != "" }); len(wide) > 0 {
 		if err := r.image(r.imageName()+"-talos", "talos.tar", wide, r.extensionFor); err != nil {
-			return fmt.Errorf("make extension of Talos: %w", err)
+			return fmt.Errorf("build Talos extension: %w", err)
 		}
 		if err := r.app(wide); err != nil {
-			return fmt.Errorf("make app of Home Assistant: %w", err)
+			return fmt.Errorf("build Home Assistant app: %w", err)
 		}
 	}
 	if err := r.chart(); err != nil {

@@ -30,7 +30,7 @@ func (r *release) readNotes() error {
 func newest(changelog, homepage string) (version string, date time.Time, notes string, err error) {
 	at := heading.FindStringSubmatchIndex(changelog)
 	if at == nil {
-		return "", date, "", errors.New(`CHANGELOG.md has no release: write a heading such as "## [1.2.3] - 2026-12-17"`)
+		return "", date, "", errors.New(`CHANGELOG.md has no release: add a heading such as "## [1.2.3] - 2026-12-17"`)
 	}
 	version = changelog[at[2]:at[3]]
 	if date, err = time.Parse(time.DateOnly, changelog[at[4]:at[5]]); err != nil {

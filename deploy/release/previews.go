@@ -41,7 +41,7 @@ func (r *release) previews() (programs []program, err error) {
 			err = r.packPreview(p)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("make %s: %w", t.archive(), err)
+			return nil, fmt.Errorf("build %s: %w", t.archive(), err)
 		}
 		programs = append(programs, p)
 	}

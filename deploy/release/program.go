@@ -57,7 +57,7 @@ func (r *release) texts() error {
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		text, err := exec.Command(here, "completion", shell).Output()
 		if err != nil {
-			return fmt.Errorf("make completion for %s: %w", shell, err)
+			return fmt.Errorf("generate completion for %s: %w", shell, err)
 		}
 		if err := os.WriteFile(filepath.Join(r.work, "completion."+shell), text, 0o644); err != nil {
 			return err

@@ -71,7 +71,7 @@ func (r *release) imageTag(repository string) (name.Tag, error) {
 	}
 	tag, err := name.NewTag(r.registry+"/"+repository+":"+r.version, options...)
 	if err != nil {
-		return tag, fmt.Errorf("REGISTRY %q: %w; write HOST[:PORT][/OWNER] in lower case, such as 192.168.1.10:5000", r.registry, err)
+		return tag, fmt.Errorf("REGISTRY %q: %w; use HOST[:PORT][/OWNER] in lower case, such as 192.168.1.10:5000", r.registry, err)
 	}
 	return tag, nil
 }
@@ -95,7 +95,7 @@ func (p *pushing) put(tag name.Tag, manifest remote.Taggable) error {
 }
 
 func refused(err error) error {
-	return fmt.Errorf("%w; for plain HTTP write REGISTRY=http://HOST, for a login set REGISTRY_USER and REGISTRY_PASSWORD", err)
+	return fmt.Errorf("%w; for plain HTTP use REGISTRY=http://HOST, for a login set REGISTRY_USER and REGISTRY_PASSWORD", err)
 }
 
 // image pushes an archive with an OCI layout. The image keeps the last part of its name.

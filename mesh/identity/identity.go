@@ -171,11 +171,11 @@ func parseIdentityFile(text string) (id *Identity, machine string, err error) {
 			machine = value
 		default:
 			// The error must not quote the line: it may be the seed.
-			return nil, "", errors.New("a line in it is neither \"seed\" nor \"machine\"")
+			return nil, "", errors.New("it has a line that is neither \"seed\" nor \"machine\"")
 		}
 	}
 	if id == nil {
-		return nil, "", errors.New("it has no line \"seed\"")
+		return nil, "", errors.New("it has no \"seed\" line")
 	}
 	return id, machine, nil
 }

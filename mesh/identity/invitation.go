@@ -50,7 +50,7 @@ type Invitation struct {
 func NewInvitation(addrs []netip.AddrPort) (Invitation, error) {
 	var key [invitationKeyLen]byte
 	if _, err := rand.Read(key[:]); err != nil {
-		return Invitation{}, fmt.Errorf("make invitation: %w", err)
+		return Invitation{}, fmt.Errorf("create invitation: %w", err)
 	}
 	return Invitation{Key: oneTimeKey(key), Addrs: addrs[:min(len(addrs), MaxInvitationAddrs)]}, nil
 }

@@ -89,7 +89,7 @@ func ParseNodeID(s string) (NodeID, error) {
 	}
 	raw, err := lowerBase32.DecodeString(strings.ToLower(s))
 	if err != nil || lowerBase32.EncodeToString(raw) != strings.ToLower(s) {
-		return NodeID{}, fmt.Errorf("parse NodeID %q: %w: only the letters a-z and digits 2-7 occur", s, ErrNodeID)
+		return NodeID{}, fmt.Errorf("parse NodeID %q: %w: only the letters a-z and digits 2-7 are allowed", s, ErrNodeID)
 	}
 	return NodeID(raw), nil
 }

@@ -77,10 +77,10 @@ func NewSecret() (Secret, error) {
 		key     [32]byte
 	)
 	if _, err := rand.Read(cluster[:]); err != nil {
-		return Secret{}, fmt.Errorf("make cluster secret: %w", err)
+		return Secret{}, fmt.Errorf("generate cluster secret: %w", err)
 	}
 	if _, err := rand.Read(key[:]); err != nil {
-		return Secret{}, fmt.Errorf("make cluster secret: %w", err)
+		return Secret{}, fmt.Errorf("generate cluster secret: %w", err)
 	}
 	return SecretOf(cluster, 1, key), nil
 }
@@ -117,8 +117,8 @@ func ParseSecret(text string) (Secret, error) {
 	text = strings.ToLower(strings.Join(strings.Fields(spelling.Unquote(string(spelling.Text([]byte(text))))), ""))
 	encoded, ok := strings.CutPrefix(text, secretPrefix)
 	if !ok && strings.Contains(text, invitationPrefix) {
-		return Secret{}, fmt.Errorf("parse cluster secret: %w: this is an invitation token, which only \"serialspan join TOKEN\" takes; "+
-			"for the secret, run on a host of the cluster: sudo serialspan secret show", ErrSecret)
+		return Secret{}, fmt.Errorf("parse cluster secret: %w: this is an invitation token, which only \"serialspan join TOKEN\" accepts; "+
+			"to get the secret, run this on a cluster member: sudo serialspan secret show", ErrSecret)
 	}
 	if !ok {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: %w", ErrSecret, wrongPrefix(text, secretPrefix))
@@ -128,12 +128,12 @@ func ParseSecret(text string) (Secret, error) {
 	}
 	raw, err := lowerBase32.DecodeString(encoded)
 	if err != nil || len(raw) != secretBodyLen+secretCheckLen {
-		return Secret{}, fmt.Errorf("parse cluster secret: %w: only the letters a-z and digits 2-7 occur", ErrSecret)
+		return Secret{}, fmt.Errorf("parse cluster secret: %w: only the letters a-z and digits 2-7 are allowed", ErrSecret)
 	}
 	body := raw[:secretBodyLen]
 	sum := labelled("serialspan secret checksum v1", body)
 	if subtle.ConstantTimeCompare(sum[:secretCheckLen], raw[secretBodyLen:]) != 1 || lowerBase32.EncodeToString(raw) != encoded {
-		return Secret{}, fmt.Errorf("parse cluster secret: %w: the checksum does not fit; a character is wrong or missing", ErrSecret)
+		return Secret{}, fmt.Errorf("parse cluster secret: %w: the checksum does not match; a character is wrong or missing", ErrSecret)
 	}
 	return SecretOf(ClusterID(body[:16]), binary.BigEndian.Uint32(body[16:20]), [32]byte(body[20:52])), nil
 }
@@ -230,7 +230,7 @@ func ReplaceSecretFile(path string, s Secret) error {
 }
 
 // ErrLater is wrapped by the error for a secret or an invitation whose format belongs to a later version.
-var ErrLater = errors.New("a later version of SerialSpan made it; update this host")
+var ErrLater = errors.New("it was created by a newer version of SerialSpan; update this host")
 
 // wrongPrefix returns the error for a text that lacks its prefix. A prefix is three letters and the number
 // of the format, such as "ssp1".

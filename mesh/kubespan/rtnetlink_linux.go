@@ -158,7 +158,7 @@ func (n *rtnetlink) tunnel(to netip.Addr) (string, error) {
 	return l.name, nil
 }
 
-var errChanging = errors.New("table changes too fast")
+var errChanging = errors.New("table is changing too fast")
 
 // dump reads a whole table.
 func (n *rtnetlink) dump(kind netlink.HeaderType, header []byte) ([]netlink.Message, error) {
@@ -190,7 +190,7 @@ func (n *rtnetlink) ask(kind netlink.HeaderType, flags netlink.HeaderFlags, head
 	if err != nil && !(errors.As(err, &failed) && failed.Sequence != 0) {
 		// The kernel did not refuse: what it may still answer belongs to no later request.
 		n.close()
-		return nil, fmt.Errorf("ask rtnetlink: %w", err)
+		return nil, fmt.Errorf("query rtnetlink: %w", err)
 	}
 	return answer, err
 }

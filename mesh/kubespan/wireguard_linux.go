@@ -16,7 +16,7 @@ import (
 
 // errAnswer replaces the errors of the library that read the peers: their texts may quote
 // the answer, which holds keys.
-var errAnswer = errors.New("the answer makes no sense")
+var errAnswer = errors.New("malformed response")
 
 // wireGuard reads peers. It opens its socket at the first use.
 type wireGuard struct {

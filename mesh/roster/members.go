@@ -53,7 +53,7 @@ func Unmarshal(cluster identity.ClusterID, data []byte) ([]Signed, error) {
 	)
 	for rest := data[len(membersHeader):]; len(rest) > 0; {
 		if len(rest) < 2 || len(rest)-2 < int(binary.BigEndian.Uint16(rest)) {
-			return records, fmt.Errorf("read members: %w: cut short after %d records", ErrMembers, len(records)+bad)
+			return records, fmt.Errorf("read members: %w: truncated after %d records", ErrMembers, len(records)+bad)
 		}
 		if len(records)+bad == MaxRecords {
 			return records, fmt.Errorf("read members: %w: more than %d records", ErrMembers, MaxRecords)
@@ -71,7 +71,7 @@ func Unmarshal(cluster identity.ClusterID, data []byte) ([]Signed, error) {
 		records = append(records, s)
 	}
 	if bad > 0 {
-		return records, fmt.Errorf("read members: %w: %d of %d records left out, the first because: %v", ErrMembers, bad, bad+len(records), first)
+		return records, fmt.Errorf("read members: %w: %d of %d records skipped, the first because: %v", ErrMembers, bad, bad+len(records), first)
 	}
 	return records, nil
 }

@@ -94,7 +94,7 @@ func ValidName(name string) bool {
 func (r *Record) check() error {
 	switch {
 	case !ValidName(r.Name):
-		return fmt.Errorf("%w: %q cannot be a host's name (1 to %d bytes, no space, '@' or '/')", ErrRecord, r.Name, MaxName)
+		return fmt.Errorf("%w: %q is not a valid host name (1 to %d bytes, no space, '@' or '/')", ErrRecord, r.Name, MaxName)
 	case len(r.Key) != ed25519.PublicKeySize:
 		return fmt.Errorf("%w: identity key of %d bytes", ErrRecord, len(r.Key))
 	case r.WireGuard.IsZero():
@@ -108,10 +108,10 @@ func (r *Record) check() error {
 	case len(r.Endpoints) > MaxEndpoints:
 		return fmt.Errorf("%w: %d endpoints, want at most %d", ErrRecord, len(r.Endpoints), MaxEndpoints)
 	case len(r.Version) > MaxVersion || !printable(r.Version):
-		return fmt.Errorf("%w: %q cannot be a software version (at most %d printable ASCII bytes)", ErrRecord, r.Version, MaxVersion)
+		return fmt.Errorf("%w: %q is not a valid software version (at most %d printable ASCII bytes)", ErrRecord, r.Version, MaxVersion)
 	}
 	if len(r.WebSocket) > MaxURL || !printable(r.WebSocket) {
-		return fmt.Errorf("%w: %q cannot be the URL of a WebSocket (at most %d printable ASCII bytes)", ErrRecord, r.WebSocket, MaxURL)
+		return fmt.Errorf("%w: %q is not a valid WebSocket URL (at most %d printable ASCII bytes)", ErrRecord, r.WebSocket, MaxURL)
 	}
 	if len(r.HomeRelays) > MaxHomeRelays {
 		return fmt.Errorf("%w: %d relays, want at most %d", ErrRecord, len(r.HomeRelays), MaxHomeRelays)

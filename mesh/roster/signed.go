@@ -46,7 +46,7 @@ func Sign(id *identity.Identity, cluster identity.ClusterID, r Record) (Signed, 
 		return Signed{}, fmt.Errorf("sign node record: %w", err)
 	}
 	if !r.Key.Equal(id.Public()) {
-		return Signed{}, fmt.Errorf("sign node record: %w: the identity key is that of another host", ErrRecord)
+		return Signed{}, fmt.Errorf("sign node record: %w: the identity key belongs to another host", ErrRecord)
 	}
 	body, err := encodeBody(&r)
 	for err == nil && len(body)+ed25519.SignatureSize > MaxWire {

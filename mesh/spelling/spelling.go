@@ -143,11 +143,11 @@ func DurationAdvice(text, examples string) string {
 	number, unit, rest, ok := cutQuantity(Word(text))
 	switch {
 	case number != "" && !ok:
-		return "the comma has two meanings, so write " + strings.Replace(number, ".", "", 1) + unit + " or " + number + unit
+		return "the comma is ambiguous, so use " + strings.Replace(number, ".", "", 1) + unit + " or " + number + unit
 	case ok && unit == "" && rest == "" && strings.Trim(number, "0.") != "":
-		return fmt.Sprintf("it has no unit, so write %[1]ss or %[1]sms", number)
+		return fmt.Sprintf("it has no unit, so use %[1]ss or %[1]sms", number)
 	}
-	return "write for example " + examples
+	return "use a value such as " + examples
 }
 
 // Size reads a number of bytes: "4096", "64k", "64 kB", "1.5MB", "1MiB". It rounds to whole

@@ -15,7 +15,7 @@ import (
 func attributes(sddl string) (*windows.SecurityAttributes, error) {
 	descriptor, err := windows.SecurityDescriptorFromString(sddl)
 	if err != nil {
-		return nil, fmt.Errorf("make access list %s: %w", sddl, err)
+		return nil, fmt.Errorf("create access list %s: %w", sddl, err)
 	}
 	return &windows.SecurityAttributes{Length: uint32(unsafe.Sizeof(windows.SecurityAttributes{})), SecurityDescriptor: descriptor}, nil
 }
@@ -104,7 +104,7 @@ func judge(path string, access winrights.Access, rights uint32) error {
 	case isOwner:
 		return fmt.Errorf(`it belongs to %s, so %w; remove it, or if you trust its content, run as an elevated administrator: icacls "%s" /setowner *%s`, accountName(other), fault, path, winrights.Administrators)
 	}
-	return fmt.Errorf(`its access list has %s, so %w; remove that entry in the file's properties, under Security`, accountName(other), fault)
+	return fmt.Errorf(`its access list includes %s, so %w; remove that entry in the file's properties, under Security`, accountName(other), fault)
 }
 
 // accountName returns the name for a SID, or else the SID.

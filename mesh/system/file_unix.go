@@ -38,7 +38,7 @@ func CheckPrivate(f *os.File) error {
 	case err != nil || info.Mode().Perm()&0o077 == 0:
 		return err
 	case strings.Trim(f.Name(), plainInShell) != "": // the caller's error has the path, quoted
-		return fmt.Errorf("mode %#o: %w; give it the mode 600 with chmod", info.Mode().Perm(), ErrExposed)
+		return fmt.Errorf("mode %#o: %w; set its mode to 600 with chmod", info.Mode().Perm(), ErrExposed)
 	}
 	return fmt.Errorf("mode %#o: %w; run: chmod 600 %s", info.Mode().Perm(), ErrExposed, f.Name())
 }

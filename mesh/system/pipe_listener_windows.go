@@ -43,7 +43,7 @@ func ListenPipe(path string, accounts ...string) (net.Listener, error) {
 			sid, _, _, err = windows.LookupSID("", account)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("user or group %q is not known; create it, or set control.group to another", account)
+			return nil, fmt.Errorf("user or group %q does not exist; create it, or set control.group to a different group", account)
 		}
 		sids[i] = sid.String()
 	}
@@ -59,7 +59,7 @@ func ListenPipe(path string, accounts ...string) (net.Listener, error) {
 		l.next, err = l.instance(windows.FILE_FLAG_FIRST_PIPE_INSTANCE)
 	}
 	if isTaken(err) {
-		return nil, errors.New("another agent or program has that pipe, or only administrators may make it; stop that program, or set control.socket to another path")
+		return nil, errors.New("another agent or program is using that pipe, or only administrators may create it; stop that program, or set control.socket to a different path")
 	}
 	if err != nil {
 		return nil, err

@@ -20,7 +20,7 @@ import (
 const HostPipe = `\\.\pipe\ProtectedPrefix\Administrators\serialspan`
 
 // ErrForeignPipe is wrapped by DialPipe's error if another user has made the pipe.
-var ErrForeignPipe = errors.New("it may not be the agent's")
+var ErrForeignPipe = errors.New("it might not be the agent's")
 
 var (
 	impersonateNamedPipeClient = windows.NewLazySystemDLL("advapi32.dll").NewProc("ImpersonateNamedPipeClient")
@@ -98,7 +98,7 @@ func clientToken(pipe uintptr) winrights.Token {
 	var token windows.Token
 	err := windows.OpenThreadToken(windows.CurrentThread(), windows.TOKEN_QUERY, true, &token)
 	if err := windows.RevertToSelf(); err != nil {
-		panic(fmt.Sprintf("a thread keeps the rights of a pipe's client: %v", err))
+		panic(fmt.Sprintf("a thread is still impersonating a pipe client: %v", err))
 	}
 	if err != nil {
 		return winrights.Token{}

@@ -66,5 +66,5 @@ func (l *Loop) Problem() string {
 	if l.failed == nil || time.Since(l.failedAt) > 2*maxPause {
 		return ""
 	}
-	return fmt.Sprintf("new clients have to wait: %v; check the agent's limit of open files, and the host's memory", l.failed)
+	return fmt.Sprintf("new clients have to wait: %v; check the agent's open file limit and the host's memory", l.failed)
 }

@@ -97,7 +97,7 @@ func (c *core) tellWriters(n uint64) {
 	}
 	if len(writers) == 0 {
 		c.leases.countEndedGap(n)
-		c.report(incident.Lost(incident.ToDevice, n, "the port was closed or lost before it had sent them"))
+		c.report(incident.Lost(incident.ToDevice, n, "the port was closed or lost before they were sent"))
 	}
 }
 

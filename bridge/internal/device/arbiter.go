@@ -91,11 +91,11 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		return nil, false, why
 	}
 	if open.Kind == session.ModbusKind && under.Protocol != profile.ProtocolModbus {
-		return nil, false, &session.CloseError{Code: session.CodeRefused, Text: fmt.Sprintf("%q is no Modbus bus; write protocol: modbus in the device's rule", a.name)}
+		return nil, false, &session.CloseError{Code: session.CodeRefused, Text: fmt.Sprintf("%q is not a Modbus bus; set protocol: modbus in the device's rule", a.name)}
 	}
 	leases = a.endReplaced(leases, slices.Concat(open.Replaces, orphansOf(leases, open, peer)), peer)
 	if l := leaseOf(leases, open.ID, peer); l != nil && open.Attempt != 0 && open.Attempt <= l.attempt {
-		return nil, false, &session.CloseError{Code: session.CodeKicked, Text: "the same program has opened it again since"}
+		return nil, false, &session.CloseError{Code: session.CodeKicked, Text: "the same program has since reopened it"}
 	} else if l != nil && open.Resume && !l.mayBeUnknownTo(open) {
 		return a.resume(l, open)
 	} else if l != nil {
@@ -121,7 +121,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		writers[0].role.othersWait()
 		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: heldBy + name(writers[0].peer) + writers[0].usedBy()}
 	case len(writers) == 0 && first != nil && under.Busy == profile.BusyWait && open.Take != session.TakeForce:
-		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: "waited for by " + name(first.peer)}
+		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: "reserved for a waiting program on " + name(first.peer)}
 	default:
 		for _, l := range writers {
 			taker := a.programOf(peer, open)
@@ -148,7 +148,7 @@ func (a *arbiter) refusal(under profile.Rule, peer identity.NodeID, readOnly boo
 	if readOnly {
 		verb, key = "read", "allow_read"
 	}
-	text := fmt.Sprintf("%q may not be %s by host %s; add it to %s of the device's rule", a.name, verb, peer, key)
+	text := fmt.Sprintf("%q may not be %s by host %s; add it to %s in the device's rule", a.name, verb, peer, key)
 	return &session.CloseError{Code: session.CodeRefused, Text: text}
 }
 
@@ -197,7 +197,7 @@ func (a *arbiter) endReplaced(leases []*lease, ids []session.ID, peer identity.N
 			leases = a.dismiss(leases, l)
 		}
 		a.queue.leave(id)
-		a.config.EndedSessions.add(peer, id, endedSession{why: session.CloseError{Code: session.CodeKicked, Text: "the same program has opened it again since"}})
+		a.config.EndedSessions.add(peer, id, endedSession{why: session.CloseError{Code: session.CodeKicked, Text: "the same program has since reopened it"}})
 	}
 	return leases
 }
@@ -282,7 +282,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	if !l.readOnly {
 		a.history.add(capture.Event{Kind: capture.Note, Text: a.config.NameOf(peer) + l.usedBy() + " begins"})
 	}
-	log.Info("session begins", "session", open.ID, "kind", open.Kind, "user", l.user)
+	log.Info("session started", "session", open.ID, "kind", open.Kind, "user", l.user)
 	return l, nil
 }
 
@@ -316,7 +316,7 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 			return err
 		}
 		if why.Code == session.CodeRefused && a.isFirstRefusal(peer) {
-			a.log.Warn("open refused, it is not allowed", "node", peer, "err", err)
+			a.log.Warn("open refused, access is not allowed", "node", peer, "err", err)
 		} else {
 			a.log.Debug("open refused", "node", peer, "err", err)
 		}
@@ -352,9 +352,9 @@ func (a *arbiter) holdFor(l *lease, limit time.Duration) {
 			return
 		}
 		a.leases.spawn(func() { // not after the device has ended: Run ends all sessions
-			a.log.Info("hold is over, device released", "session", l.link.ID, "node", l.peer)
-			l.report(incident.Incident{Kind: incident.Hangup, Text: "{program} did not answer for {time}, so its session was ended", Lasted: a.holdTime(l)})
-			a.end(l, session.CloseError{Code: session.CodeCannotResume, Text: "hold is over"})
+			a.log.Info("hold time expired, device released", "session", l.link.ID, "node", l.peer)
+			l.report(incident.Incident{Kind: incident.Hangup, Text: "{program} did not respond for {time}, so its session was ended", Lasted: a.holdTime(l)})
+			a.end(l, session.CloseError{Code: session.CodeCannotResume, Text: "hold time expired"})
 		})
 	})
 }
@@ -425,7 +425,7 @@ func (a *arbiter) accept(l *lease, conn net.Conn, open session.Open, resumed boo
 	}
 	l.role.accept(open, &accept)
 	if open.Zigbee && !accept.Zigbee && !resumed {
-		accept.NoZigbee = cmp.Or(whyNoZigbeeAssist(a.want()), "the program only reads along; remove assist")
+		accept.NoZigbee = cmp.Or(whyNoZigbeeAssist(a.want()), "the program is read-only; remove assist")
 	}
 	return accept
 }

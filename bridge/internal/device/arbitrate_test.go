@@ -77,7 +77,7 @@ func TestClaim(t *testing.T) {
 			t.Fatalf("a claim has not got the device: %v, %q has it", err, user())
 		}
 		for _, take := range []session.Take{session.TakeNormal, session.TakeForce} {
-			if err := open(1, "", take); !errors.Is(err, session.CodeBusy) || !strings.Contains(err.Error(), "(claim home/first, which has to end first)") {
+			if err := open(1, "", take); !errors.Is(err, session.CodeBusy) || !strings.Contains(err.Error(), "(claim home/first, which must end first)") {
 				t.Errorf("take %v: %v", take, err)
 			}
 		}
@@ -115,11 +115,11 @@ func TestRefusals(t *testing.T) {
 		}
 		_ = w.OpenRaw(allowed, "garage-zwave", session.TakeNormal).Close()
 		said := func() int {
-			return strings.Count(w.Logs(), `msg="open refused, it is not allowed" node=owner device=garage-zwave node=`+stranger.ID.String())
+			return strings.Count(w.Logs(), `msg="open refused, access is not allowed" node=owner device=garage-zwave node=`+stranger.ID.String())
 		}
 		for _, read := range []bool{false, true} {
 			_, err := w.TryOwner(stranger.ID, session.Open{Device: "garage-zwave", ReadOnly: read})
-			key := map[bool]string{false: "add it to allow of", true: "add it to allow_read of"}[read]
+			key := map[bool]string{false: "add it to allow in", true: "add it to allow_read in"}[read]
 			if !errors.Is(err, session.CodeRefused) || !strings.Contains(err.Error(), stranger.ID.String()) || !strings.Contains(err.Error(), key) {
 				t.Errorf("the stranger was told: %v", err)
 			}

@@ -99,7 +99,7 @@ func (c *core) end(l *lease, why session.CloseError) {
 	attributes := []any{"session", l.link.ID, "node", l.peer, "reason", why.Code.Error(), "sent", stats.Sent, "received", stats.Received}
 	if lost > 0 && (why.Code != session.CodeNormal || l.isAbandoned.Load()) {
 		c.leases.countEndedGap(lost)
-		l.report(incident.Lost(incident.FromDevice, lost, "the session ended before they were confirmed"))
+		l.report(incident.Lost(incident.FromDevice, lost, "the session ended before they were acknowledged"))
 		c.log.Warn("session ended with a gap", append(attributes, "lost", lost)...)
 	} else {
 		c.log.Info("session ended", attributes...)

@@ -56,7 +56,7 @@ type Config struct {
 }
 
 // errWithdrawn ends a device that the policy no longer publishes.
-var errWithdrawn = errors.New("it is not published any more")
+var errWithdrawn = errors.New("it is no longer published")
 
 // Device is a published device: its port, and the leases of its users. The port is
 // opened at its first use, and again whenever it was lost. The package comment lists
@@ -158,7 +158,7 @@ func closing(ctx context.Context) session.CloseError {
 }
 
 func (d *Device) replugSilent() error {
-	d.log.Info("device is silent, and its rule says to replug it")
+	d.log.Info("device is silent, replugging it as its rule specifies")
 	return d.config.Replug(d.name)
 }
 
@@ -229,7 +229,7 @@ func (d *Device) Signal(ctx context.Context, steps []profile.Step) error {
 	if err := d.signal(ctx, steps); err != nil {
 		return err
 	}
-	d.log.Info("signal given", "steps", len(steps))
+	d.log.Info("signal sent", "steps", len(steps))
 	return nil
 }
 

@@ -76,7 +76,7 @@ func place(past []pastRun, wallBegin int64, shift time.Duration) []placedRun {
 func restartEvents(before, after placedRun) []capture.Event {
 	text := capture.RestartNote
 	if before.isGuessed {
-		text += "; its clock was set, so the bytes above may be older than shown"
+		text += "; its clock was changed, so the bytes above may be older than shown"
 	}
 	return []capture.Event{
 		{Kind: capture.Gap, At: after.shift, Direction: capture.FromDevice, Unknown: true},

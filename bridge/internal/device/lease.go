@@ -72,7 +72,7 @@ func (l *lease) leastHold() time.Duration {
 func (l *lease) usedBy() string {
 	switch {
 	case l.claimed:
-		return " (" + l.user + ", which has to end first)"
+		return " (" + l.user + ", which must end first)"
 	case l.kind == "" && l.user == "":
 		return ""
 	case l.user == "":

@@ -77,7 +77,7 @@ func (b *bus) configure(w *Want) {
 		if at := b.config.CrashedAt; !at.IsZero() {
 			b.queue.Suspect(at.Sub(b.began))
 			if left := b.queue.SettledAt() - time.Since(b.began); left > 0 && w.isModbusServer() {
-				b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf("no request is sent for %v, since answers to earlier ones may still come", left.Round(time.Second))})
+				b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf("no request is sent for %v, since responses to earlier requests may still arrive", left.Round(time.Second))})
 			}
 		}
 	}
@@ -318,9 +318,9 @@ func (b *bus) totals() (all []UnitTotals) {
 // the history.
 func (b *bus) tell(report modbus.Report[*master]) {
 	for _, change := range report.Changes {
-		text := "unit %d answers again"
+		text := "unit %d is responding again"
 		if change.IsAsleep {
-			text = "unit %d has stopped answering"
+			text = "unit %d stopped responding"
 		}
 		b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf(text, change.Unit)})
 	}
@@ -353,17 +353,17 @@ func rounded(d time.Duration) time.Duration { return d.Round(100 * time.Microsec
 func describeHeard(h modbus.Heard) string {
 	switch h.Kind {
 	case modbus.HeardLate:
-		return fmt.Sprintf("unit %d answers too late, after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
+		return fmt.Sprintf("unit %d responded too late, after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
 	case modbus.HeardOtherRequest:
 		return "another master asks " + modbus.DescribeRequest(h.Frame)
 	case modbus.HeardOtherAnswer:
-		return fmt.Sprintf("unit %d answers the other master after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
+		return fmt.Sprintf("unit %d responded to the other master after %v: %s", h.Frame[0], rounded(h.Took), modbus.DescribeAnswer(h.Frame))
 	case modbus.HeardStray:
-		return fmt.Sprintf("unit %d answers no known request: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
+		return fmt.Sprintf("unit %d sent an unsolicited response: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
 	case modbus.HeardMisfit, modbus.HeardUnsure:
-		return "the answer does not count: it " + h.Why
+		return "response discarded: it " + h.Why
 	case modbus.HeardAtZero:
-		return fmt.Sprintf("unit %d answers a broadcast: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
+		return fmt.Sprintf("unit %d responded to a broadcast: %s", h.Frame[0], modbus.DescribeAnswer(h.Frame))
 	}
 	return ""
 }
@@ -372,18 +372,18 @@ func describeHeard(h modbus.Heard) string {
 func describeEnd(r modbus.Result[*master]) string {
 	switch unit := r.Frame[0]; r.Outcome {
 	case modbus.Answered:
-		return fmt.Sprintf("unit %d answers after %v: %s", unit, rounded(r.Took), modbus.DescribeAnswer(r.Answer))
+		return fmt.Sprintf("unit %d responded after %v: %s", unit, rounded(r.Took), modbus.DescribeAnswer(r.Answer))
 	case modbus.TimedOut:
-		return fmt.Sprintf("unit %d has not answered for %v", unit, rounded(r.Took))
+		return fmt.Sprintf("unit %d did not respond within %v", unit, rounded(r.Took))
 	case modbus.Damaged:
-		return fmt.Sprintf("unit %d answers with a wrong CRC, or another master spoke at the same time", unit)
+		return fmt.Sprintf("unit %d responded with a bad CRC, or another master transmitted at the same time", unit)
 	case modbus.Unsent:
 		if r.Wait > 0 {
 			return "rejected while responses to earlier requests may still arrive: " + modbus.DescribeRequest(r.Frame)
 		}
 		return "expired in the queue: " + modbus.DescribeRequest(r.Frame)
 	case modbus.Cancelled:
-		return "given up by its program: " + modbus.DescribeRequest(r.Frame)
+		return "cancelled by its program: " + modbus.DescribeRequest(r.Frame)
 	}
 	return ""
 }
@@ -417,41 +417,41 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	case modbus.NeverAnswered:
 		return problem.New(problem.ModbusNoAnswers, device, b.whyNoAnswers(f))
 	case modbus.Echoes:
-		return problem.New(problem.ModbusEcho, device, `its adapter receives each request that it sends, and that echo can pass for the answer to a write; write "modbus: {echo: true}" in the device's rule`)
+		return problem.New(problem.ModbusEcho, device, `its adapter echoes every request, and the echo can be mistaken for the response to a write; set "modbus: {echo: true}" in the device's rule`)
 	case modbus.Waits:
-		return problem.Newf(problem.NoteModbusWaits, device, "its server gets no request for another %v, since answers to requests from before the device was opened may still come", f.Left.Truncate(time.Second)+time.Second)
+		return problem.Newf(problem.NoteModbusWaits, device, "requests to its server are paused for another %v, because responses to requests from before the device was opened may still arrive", f.Left.Truncate(time.Second)+time.Second)
 	case modbus.AnswersLate:
-		return problem.Newf(problem.ModbusUnitLate, unit, `it has answered after %v, and the timeout is %v; write "modbus: {timeout: %v}" in the device's rule`,
+		return problem.Newf(problem.ModbusUnitLate, unit, `it responded after %v, but the timeout is %v; set "modbus: {timeout: %v}" in the device's rule`,
 			f.Took.Round(10*time.Millisecond), b.queue.Config.AnswerTimeout(), (f.Took+f.Took/4).Truncate(time.Second)+time.Second)
 	case modbus.AnswersAtZero:
-		return problem.New(problem.ModbusUnitZero, unit, `it answers requests to unit 0, and no program gets these answers; ask it by its own address, or write "modbus: {unit_zero: answers}" in the device's rule`)
+		return problem.New(problem.ModbusUnitZero, unit, `it responds to requests for unit 0, and those responses are discarded; use its own address, or set "modbus: {unit_zero: answers}" in the device's rule`)
 	case modbus.Misfit:
-		return problem.Newf(problem.ModbusMisfit, unit, `a request (%s) got the answer "% .20x", which no program gets: it %s`, modbus.DescribeRequest(f.Request), f.Answer.Frame, f.Answer.Why)
+		return problem.Newf(problem.ModbusMisfit, unit, `a request (%s) got the response "% .20x", which was discarded: it %s`, modbus.DescribeRequest(f.Request), f.Answer.Frame, f.Answer.Why)
 	case modbus.Garbled:
-		return problem.Newf(problem.ModbusDamaged, unit, "its answers have been damaged for more than %v; check the line settings, the cable and its terminators, and that no other unit has its address", modbus.FailingLimit)
+		return problem.Newf(problem.ModbusDamaged, unit, "its responses have been corrupted for more than %v; check the line settings, the cable and its terminators, and that no other unit has the same address", modbus.FailingLimit)
 	case modbus.Starved:
-		return problem.Newf(problem.ModbusUnsent, unit, "its requests have found the bus busy for more than %v; poll less, and look for noise or another master with: serialspan monitor %s", modbus.FailingLimit, naming.ShellWord(b.name))
+		return problem.Newf(problem.ModbusUnsent, unit, "the bus has been too busy for its requests for more than %v; poll less often, and look for noise or another master with: serialspan monitor %s", modbus.FailingLimit, naming.ShellWord(b.name))
 	case modbus.Asleep:
-		return problem.New(problem.NoteModbusAsleep, unit, "it has answered before and is silent now, so it is asked less often while others wait")
+		return problem.New(problem.NoteModbusAsleep, unit, "it has stopped responding, so it is polled less often while other requests are waiting")
 	}
-	return problem.Newf(problem.ModbusUnitSilent, unit, "it has been asked for more than %v and has never answered; check its address, power and line settings", modbus.FailingLimit)
+	return problem.Newf(problem.ModbusUnitSilent, unit, "it has been polled for more than %v and has never responded; check its address, power and line settings", modbus.FailingLimit)
 }
 
 // whyNoAnswers returns "cause; next step" for a bus that has never answered.
 func (b *bus) whyNoAnswers(f modbus.Fault) string {
-	w, cause := b.want(), fmt.Sprintf("no unit has answered any of %d Modbus requests", f.Count)
+	w, cause := b.want(), fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count)
 	if f.Noise {
-		cause += ", and only damaged bytes came"
+		cause += ", and only corrupted data was received"
 	}
 	switch baud := b.otherBaud.Load(); {
 	case w.isModbusServer():
-		return cause + "; check the units' addresses, and the gateway's line settings and wires"
+		return cause + "; check the units' addresses, and the gateway's line settings and wiring"
 	case w.isRawGateway():
-		return cause + "; check the units' addresses, and the gateway's line settings and wires, or write modbus:// if it speaks Modbus TCP"
+		return cause + "; check the units' addresses, and the gateway's line settings and wiring, or use modbus:// if it speaks Modbus TCP"
 	case baud != 0 && baud != uint32(w.ruleLine().Baud):
 		wanted := w.ruleLine()
 		wanted.Baud = baud
-		return fmt.Sprintf(`%s: a program has set %d baud, but the bus keeps the rule's %v; write the units' settings in the device's rule, such as "line: %v"`, cause, baud, w.ruleLine(), wanted)
+		return fmt.Sprintf(`%s: a program has set %d baud, but the bus keeps the rule's %v; put the units' settings in the device's rule, such as "line: %v"`, cause, baud, w.ruleLine(), wanted)
 	}
-	return fmt.Sprintf("%s; check that the units use %v, their addresses, and the wires A and B", cause, w.ruleLine())
+	return fmt.Sprintf("%s; check that the units use %v, their addresses, and the A and B wires", cause, w.ruleLine())
 }

@@ -76,20 +76,20 @@ func (m *gatewayMode) problem(now time.Duration) string {
 	if err != nil || g.Network != "tcp" || g.RFC2217 || m.isRight || now >= m.seenUntil {
 		return ""
 	}
-	asRTU := fmt.Sprintf(`write connect: "tcp://%s" and protocol: modbus in a rule`, g.Address)
-	asTCP := fmt.Sprintf(`write connect: "modbus://%s" in its rule, without line`, g.Address)
+	asRTU := fmt.Sprintf(`set connect: "tcp://%s" and protocol: modbus in a rule`, g.Address)
+	asTCP := fmt.Sprintf(`set connect: "modbus://%s" in its rule, without line`, g.Address)
 	switch {
 	case g.Modbus && m.isOther:
 		return "the gateway sends Modbus RTU, not Modbus TCP; " + asRTU + ", or switch the gateway to Modbus TCP"
 	case g.Modbus && m.misses >= modeMisses-1:
-		return fmt.Sprintf("it has answered none of %d Modbus TCP requests; if it is a gateway that passes RTU unchanged, %s, else check the unit's address, end the server's other clients, and try connect_pause", m.misses, asRTU)
+		return fmt.Sprintf("it has not responded to any of %d Modbus TCP requests; if it is a gateway that passes RTU unchanged, %s, otherwise check the unit's address, disconnect the server's other clients, and try connect_pause", m.misses, asRTU)
 	case g.Modbus:
 	case m.isOther:
-		return "the gateway answers in Modbus TCP, not RTU; " + asTCP + ", or switch the gateway to its transparent mode"
+		return "the gateway responds with Modbus TCP, not RTU; " + asTCP + ", or switch the gateway to transparent mode"
 	case m.closes >= modeMisses:
-		return "the gateway closes the connection at each Modbus RTU request, as a Modbus TCP server does; " + asTCP + ", or switch the gateway to its transparent mode"
+		return "the gateway closes the connection on every Modbus RTU request, as a Modbus TCP server does; " + asTCP + ", or switch the gateway to transparent mode"
 	case m.misses >= modeMisses && strings.HasSuffix(g.Address, ":502"):
-		return fmt.Sprintf("it has answered none of %d Modbus RTU requests, and port 502 is that of Modbus TCP; %s, or if the gateway is transparent, check the units' addresses, its line settings and wires", m.misses, asTCP)
+		return fmt.Sprintf("it has not responded to any of %d Modbus RTU requests, and 502 is the Modbus TCP port; %s, or if the gateway is transparent, check the units' addresses, its line settings and wiring", m.misses, asTCP)
 	}
 	return ""
 }

@@ -29,11 +29,11 @@ const (
 
 var (
 	// errUnwanted closes a port because the device shall have another port, or none.
-	errUnwanted = errors.New("it is not wanted any more")
+	errUnwanted = errors.New("it is no longer needed")
 	// errWritesFail closes a port whose writes fail.
-	errWritesFail = errors.New("it takes no bytes any more")
+	errWritesFail = errors.New("it no longer accepts data")
 	// errDisplaced says why a path is not opened.
-	errDisplaced = fmt.Errorf("another stick has its path: %w", port.ErrGone)
+	errDisplaced = fmt.Errorf("a different stick is now at its path: %w", port.ErrGone)
 )
 
 // portManager opens the port when it is wanted, and reopens it after it was lost. While the port is not open, it
@@ -271,7 +271,7 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 	}
 	m.mu.Unlock()
 	if wasOpen && len(users) > 0 {
-		m.log.Warn("device is away, its sessions are held", "hold", m.portHoldTime(), "err", text)
+		m.log.Warn("device is unavailable, its sessions are held", "hold", m.portHoldTime(), "err", text)
 	} else if wasOpen || openable && isNew {
 		m.log.Warn("port is not open", "err", text)
 	}
@@ -302,7 +302,7 @@ func (m *portManager) setFaultLocked(err error) (changed bool) {
 	case !m.want().Present:
 		text = registry.DetailUnplugged
 	case errors.Is(err, errUnwanted):
-		text = "being opened again"
+		text = "being reopened"
 	default:
 		text = err.Error()
 	}
@@ -333,7 +333,7 @@ func (m *portManager) whyGone() string {
 func (m *portManager) whyGoneLocked() string {
 	switch {
 	case m.want().Candidate.Skip != "":
-		return "left alone: " + m.want().Candidate.Skip
+		return "skipped: " + m.want().Candidate.Skip
 	case !m.want().Present:
 		return registry.DetailUnplugged
 	case m.fault.text == "":
@@ -358,7 +358,7 @@ const inspectAgain = 10 * time.Second
 const unseenUserTime = 30 * time.Second
 
 // errUnused closes a port that nobody uses, as its rule says.
-var errUnused = errors.New("nobody uses it")
+var errUnused = errors.New("not in use")
 
 // request makes run open the port, unless it is open, and waits for the result. If there
 // is no port, the error is a *session.CloseError that says why.
@@ -492,7 +492,7 @@ func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
 		m.release(errUnused)
 		m.release, m.isRequested = nil, false
 		m.settings.forgetSessions()
-		m.log.Info("port closed, nobody uses it")
+		m.log.Info("port closed, no longer in use")
 	}
 }
 
@@ -523,7 +523,7 @@ const (
 )
 
 // errRedial ends a connection to a gateway on request.
-var errRedial = &gateway.AwayError{Cause: "being dialled again", Next: "wait"}
+var errRedial = &gateway.AwayError{Cause: "reconnecting", Next: "wait"}
 
 // open opens the tty, or dials the gateway.
 func (m *portManager) open(ctx context.Context, spec PortSpec) (slot.Port, error) {
@@ -565,7 +565,7 @@ func (m *portManager) limitOf(write []byte) time.Duration {
 
 // noteStall is gateway.Spec.OnStall.
 func (m *portManager) noteStall(lasted time.Duration, isReset bool) {
-	text := "the way to the gateway had an outage of {time}"
+	text := "the connection to the gateway had an outage of {time}"
 	if isReset {
 		text = "the gateway did not acknowledge a command for {time}, so the connection was reset"
 	}
@@ -650,10 +650,10 @@ func (m *portManager) gatewayProblem() (problem.Code, string) {
 		return problem.GatewayAway, away.Cause + "; " + away.Next
 	}
 	if isStalled(port) {
-		return problem.GatewayAway, "the gateway does not acknowledge the bytes for it; check its power and the network"
+		return problem.GatewayAway, "the gateway is not acknowledging data; check its power and the network"
 	}
 	if at := m.unsteady; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
-		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; end its other client, and check its log"
+		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; disconnect its other client, and check its log"
 	}
 	if c, ok := port.(*gateway.ComPort); ok {
 		if writers, _ := split(m.leases.all()); len(writers) > 0 {

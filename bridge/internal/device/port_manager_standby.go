@@ -38,7 +38,7 @@ type Standby struct {
 }
 
 // errStandsBy is why a device has no port while it has no Order to dial.
-var errStandsBy = &gateway.AwayError{Cause: "this host stands by, and dials the gateway only in its turn", Next: "see `serialspan status`"}
+var errStandsBy = &gateway.AwayError{Cause: "this host is on standby, and only connects to the gateway when it takes over", Next: "see `serialspan status`"}
 
 // orders is the state of the Orders for a gateway with standby. portManager.mu guards it.
 type orders struct {
@@ -204,7 +204,7 @@ func (m *portManager) endHandedOver() {
 	if !isHandedOver {
 		return
 	}
-	why := session.CloseError{Code: session.CodeMoved, Text: "another host dials the gateway"}
+	why := session.CloseError{Code: session.CodeMoved, Text: "another host is connecting to the gateway"}
 	if !to.IsZero() {
 		why.Text = "now at " + m.config.NameOf(to)
 	}
@@ -219,7 +219,7 @@ func (m *portManager) keptLocked() *gateway.AwayError {
 		return nil
 	}
 	return &gateway.AwayError{
-		Cause: fmt.Sprintf("the gateway refuses this host, and probably keeps the connection of host %s, which does not answer", m.config.NameOf(m.orders.Silent)),
+		Cause: fmt.Sprintf("the gateway is refusing this host, and is probably still holding the connection from host %s, which is not responding", m.config.NameOf(m.orders.Silent)),
 		Next:  "restart the gateway, and set it to replace an old client (ser2net: kickolduser) or to close an idle one",
 	}
 }

@@ -89,7 +89,7 @@ func (m *pump) tellReopened() {
 		if isGap {
 			l.report(incident.Lost(incident.FromDevice, 0, ""))
 			l.tell(session.Control{Kind: session.KindGap, Unknown: true})
-			m.log.Warn("device is back, its session goes on", "session", l.link.ID, "node", l.peer, "unknown", true)
+			m.log.Warn("device is back, its session continues", "session", l.link.ID, "node", l.peer, "unknown", true)
 		}
 		l.opens.Store(opens)
 		if back := (session.Control{Kind: session.KindPort, Bits: session.PortOpen}); waits {

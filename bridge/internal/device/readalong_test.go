@@ -44,7 +44,7 @@ func TestReadAlong(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "read along by 1" {
+		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "monitored by 1" {
 			t.Errorf("%v, %q", d.State, d.Detail)
 		}
 		writer := w.As(1)
@@ -59,7 +59,7 @@ func TestReadAlong(t *testing.T) {
 		if have := port.Line().String(); have != "115200n81" {
 			t.Errorf("the line is %v", have)
 		}
-		if have := last(writer.Told(session.KindUsers)); !strings.HasSuffix(have, "(reads along)") {
+		if have := last(writer.Told(session.KindUsers)); !strings.HasSuffix(have, "(read-only)") {
 			t.Errorf("the writer was told of %q", have)
 		}
 		reader.Deafen()

@@ -32,8 +32,8 @@ func TestRevoke(t *testing.T) {
 			state       registry.State
 			detail      string
 		}{
-			{"both stay allowed", []identity.NodeID{{1}}, []identity.NodeID{{2}}, registry.StateInUse, "read along by 1"},
-			{"the writer may only read", []identity.NodeID{{3}}, []identity.NodeID{{1}, {2}}, registry.StateAvailable, "read along by 1"},
+			{"both stay allowed", []identity.NodeID{{1}}, []identity.NodeID{{2}}, registry.StateInUse, "monitored by 1"},
+			{"the writer may only read", []identity.NodeID{{3}}, []identity.NodeID{{1}, {2}}, registry.StateAvailable, "monitored by 1"},
 			{"the reader is taken out", []identity.NodeID{{3}}, nil, registry.StateAvailable, ""},
 		} {
 			rules := slices.Clone(config.Policy.Rules)

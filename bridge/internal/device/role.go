@@ -65,7 +65,7 @@ func isMonitor(open session.Open) bool { return open.ReadOnly && open.Kind == ca
 func isReplay(open session.Open) bool { return isMonitor(open) && open.SinceMillis > 0 }
 
 // otherProtocol ends the sessions that began before the rule made the device a Modbus bus, or the reverse.
-const otherProtocol = "the device's rule has another protocol now"
+const otherProtocol = "the protocol in the device's rule has changed"
 
 // reader is the role of a consumer that reads along. It slows nobody down, and nothing from it
 // reaches the port. The other roles embed it, and replace what they do otherwise.
@@ -129,7 +129,7 @@ func (r *reader) fromDevice(p []byte) {
 		}
 		l.tell(session.Control{Kind: session.KindGap, Lost: missed})
 		l.countLost(incident.FromDevice, missed)
-		r.log.Warn("consumer does not read, bytes of the device were dropped for it", "session", l.link.ID, "node", l.peer, "lost", missed)
+		r.log.Warn("consumer is not reading, bytes from the device were dropped", "session", l.link.ID, "node", l.peer, "lost", missed)
 		l.missed.Store(0)
 	}
 	l.missed.Add(uint64(len(p) - l.link.Offer(p)))

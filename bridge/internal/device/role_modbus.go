@@ -201,7 +201,7 @@ func (m *master) answer(r modbus.Result[*master]) {
 
 // Apply refuses the controls that would change the port for all consumers.
 func (m *master) Apply(ctx context.Context, c session.Control) {
-	refused := session.Control{Kind: session.KindFailed, Cause: session.CauseRefused, Text: "the device is a Modbus bus, and only its rule sets the port"}
+	refused := session.Control{Kind: session.KindFailed, Cause: session.CauseRefused, Text: "the device is a Modbus bus, and only its rule can configure the port"}
 	on, known := m.modem.state()
 	on &= line.ModemOutputs
 	switch c.Kind {

@@ -122,7 +122,7 @@ func (w *writer) drop(n int) {
 			_ = port.PurgeOutput() // a port that fails is taken out
 		}
 	}
-	w.log.Warn("device takes no bytes, the rest of what a closed application wrote is dropped", "session", l.link.ID, "node", l.peer, "lost", n)
+	w.log.Warn("device is not accepting data, dropping the remaining output of a closed application", "session", l.link.ID, "node", l.peer, "lost", n)
 	l.tellLost(uint64(n))
 }
 

@@ -23,13 +23,13 @@ func whyNoZigbeeAssist(w *Want) string {
 	case w.isModbus():
 		return "the device is a Modbus bus; remove assist"
 	case w.Kind == "zwave":
-		return "the device is a Z-Wave stick; write assist: zwave"
+		return "the device is a Z-Wave stick; use assist: zwave"
 	case radio == "znp":
-		return "the stick has a chip of Texas Instruments, which needs none; remove assist"
+		return "the stick has a Texas Instruments chip, which needs no assist; remove assist"
 	case radio != "" && radio != "ezsp":
-		return "the stick speaks " + radio + ", and the assist is for sticks of Silicon Labs; remove assist"
+		return "the stick speaks " + radio + ", but the assist is for Silicon Labs sticks; remove assist"
 	case w.isShared():
-		return "the device is shared; remove assist, or busy: share from the device's rule"
+		return "the device is shared; remove assist, or remove busy: share from the device's rule"
 	}
 	return ""
 }
@@ -67,7 +67,7 @@ func (a *zigbeeAssistant) leastHold() time.Duration { return session.AssistHold 
 
 func (a *zigbeeAssistant) whyUnfit(w *Want) string {
 	if !w.isModbus() && w.isShared() {
-		return "the device's rule shares it now"
+		return "the device's rule now shares it"
 	}
 	return a.writer.whyUnfit(w)
 }
@@ -233,7 +233,7 @@ func (w *zigbeeWriter) fromDevice(p []byte) {
 	if w.failures.Find(p) {
 		_, isConnected := w.lease.link.View()
 		if !isConnected || time.Since(w.lease.began) < time.Duration(w.blameUntil.Load()) {
-			w.lease.report(incident.Incident{Kind: incident.Reset, Text: "the stick failed in an outage, so {program} has to reset it; assist: zigbee on the attachment prevents that"})
+			w.lease.report(incident.Incident{Kind: incident.Reset, Text: "the stick failed during an outage, so {program} has to reset it; set assist: zigbee on the attachment to prevent this"})
 		}
 	}
 	w.writer.fromDevice(p)

@@ -53,7 +53,7 @@ func (a *assistant) leastHold() time.Duration { return session.AssistHold }
 // whyUnfit: beside other writers it could not tell whose frame the stick answers.
 func (a *assistant) whyUnfit(w *Want) string {
 	if !w.isModbus() && w.isShared() {
-		return "the device's rule shares it now"
+		return "the device's rule now shares it"
 	}
 	return a.writer.whyUnfit(w)
 }
@@ -173,7 +173,7 @@ func (a *assistant) setTimerLocked() {
 // tellLost tells the consumer of bytes that did not reach the stick.
 func (a *assistant) tellLost(n int) {
 	if n > 0 {
-		a.log.Warn("stick did not take a frame", "session", a.lease.link.ID, "node", a.lease.peer, "lost", n)
+		a.log.Warn("stick did not accept a frame", "session", a.lease.link.ID, "node", a.lease.peer, "lost", n)
 		a.lease.tellLost(uint64(n))
 	}
 }

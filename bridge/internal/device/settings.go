@@ -149,7 +149,7 @@ func (s *settings) keepLine(to line.Settings) {
 	s.override.line = to
 	if !to.IsZero() && !s.rawLogged && s.want().isRawGateway() {
 		s.rawLogged = true
-		s.log.Info("line settings do not reach a raw gateway, it keeps its own", "line", to)
+		s.log.Info("line settings are not sent to a raw gateway, which keeps its own", "line", to)
 	}
 }
 
@@ -356,7 +356,7 @@ func (s *settings) clearXOFF(log *slog.Logger) {
 		return
 	}
 	if s.isStuck(port) {
-		log.Warn("device takes no bytes, those of earlier sessions are dropped", "lost", queued(port))
+		log.Warn("device is not accepting data, dropping the output of earlier sessions", "lost", queued(port))
 		_ = port.PurgeOutput() // a port that fails is taken out
 	}
 	off := port.Line()

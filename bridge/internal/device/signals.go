@@ -237,7 +237,7 @@ func setOutputs(open slot.Port, s profile.Step, log *slog.Logger) {
 	mask, on := outputs(s)
 	if to, ok := open.(signaller); ok && mask != 0 {
 		if err := to.SetModem(mask, on); err != nil {
-			log.Warn("modem lines not set as at an open", "err", err)
+			log.Warn("could not reset the modem lines to their initial state", "err", err)
 		}
 	}
 }

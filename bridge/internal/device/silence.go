@@ -76,14 +76,14 @@ func (s *silence) follow(w Want) {
 func (w Want) WhyNoReplug() string {
 	for _, kind := range []string{w.Kind, w.Profile.Kind} {
 		if !profile.MayReplugUnasked(kind) {
-			return "the agent never replugs a " + kind + " by itself"
+			return "the agent never replugs a " + kind + " automatically"
 		}
 	}
 	if runtime.GOOS != "linux" && w.Present && !profile.IsGateway(w.Candidate.Path) {
-		return "only a host with Linux can replug a stick"
+		return "only a Linux host can replug a stick"
 	}
 	if c := w.Candidate; w.Present && (c.Hardware.VID == "" || c.Hardware.Port == "") && !profile.IsGateway(c.Path) {
-		return "the device is neither on USB nor a gateway"
+		return "the device is neither a USB device nor a gateway"
 	}
 	return ""
 }
@@ -204,7 +204,7 @@ func (s *silence) judge() (changed, replug bool, again time.Time) {
 	case s.expect > 0 && hasCome(s.heard.Add(s.expect)):
 		why = fmt.Sprintf("it has sent nothing for more than %v", s.expect)
 	case s.writes == unansweredWrites && s.answers && hasCome(s.written.Add(answerTimeout)):
-		why = "it has not answered several writes"
+		why = "it has not responded to several writes"
 	}
 	changed, s.why = why != s.why, why
 	if why != "" && s.replugs && s.expect > 0 && hasCome(s.nextReplugLocked()) {
@@ -274,9 +274,9 @@ func (s *silence) notes(w *Want) (never, meanwhile string) {
 	case s.replugErr != nil:
 		meanwhile = fmt.Sprintf("when_silent failed: %v", s.replugErr)
 	case !s.disturbed.IsZero() && time.Since(s.disturbed) < bootloaderTime:
-		meanwhile = "when_silent waits, since a bootloader may be at work for 10 minutes after a reset or a change of baud rate or modem lines"
+		meanwhile = "when_silent is waiting, because a bootloader may be active for 10 minutes after a reset or a change of baud rate or modem lines"
 	case len(s.replugged) == replugsPerHour && time.Since(s.replugged[0]) < time.Hour:
-		meanwhile = "when_silent has replugged it three times within an hour, and waits"
+		meanwhile = "when_silent has replugged it three times within an hour, and is paused"
 	}
 	return never, meanwhile
 }

@@ -72,7 +72,7 @@ func (m *meter) wasReplugged(want ...string) {
 
 const (
 	sentNothing = "it has sent nothing for more than 30s"
-	noAnswer    = "it has not answered several writes"
+	noAnswer    = "it has not responded to several writes"
 )
 
 var replugRule = profile.Rule{Expect: 30 * time.Second, WhenSilent: profile.Replug}

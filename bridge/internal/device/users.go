@@ -40,7 +40,7 @@ func tellOthers(leases []*lease, nameOf func(identity.NodeID) string) (told bool
 	for i, l := range leases {
 		names[i] = nameOf(l.peer)
 		if l.readOnly {
-			names[i] += " (reads along)"
+			names[i] += " (read-only)"
 		}
 	}
 	for i, l := range leases {

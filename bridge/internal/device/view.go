@@ -38,7 +38,7 @@ func (d *Device) View() registry.Device {
 	}
 	switch {
 	case w.Candidate.Skip != "":
-		v.State, v.Detail = registry.StateFault, "left alone: "+w.Candidate.Skip
+		v.State, v.Detail = registry.StateFault, "skipped: "+w.Candidate.Skip
 	case !w.Present:
 		v.State, v.Detail = registry.StateAway, registry.DetailUnplugged+held
 	case port == nil && why.away:
@@ -46,7 +46,7 @@ func (d *Device) View() registry.Device {
 	case port == nil && why.busy: // User stays empty: it is a program of this machine
 		v.State, v.Detail = registry.StateInUse, why.text
 		if w.Rule.IsRestricted() { // all members get the Detail; a listed one learns the name when it opens
-			v.Detail = "in use by another program of its host"
+			v.Detail = "in use by another program on its host"
 		}
 	case port == nil && why.text != "":
 		v.State, v.Detail = registry.StateFault, why.text
@@ -60,15 +60,15 @@ func (d *Device) View() registry.Device {
 		v.Silent = d.silence.whySilent()
 	}
 	if len(readers) > 0 && v.Detail == "" {
-		v.Detail = fmt.Sprintf("read along by %d", len(readers))
+		v.Detail = fmt.Sprintf("monitored by %d", len(readers))
 	}
 	note := "" // on line settings that may not be in force
 	if c, ok := port.(*gateway.ComPort); ok && c.IsUnconfirmed() {
-		note = "the gateway does not confirm its line settings"
+		note = "the gateway has not confirmed its line settings"
 	} else if w.isRawGateway() {
 		v.Line = ""
 		if set := d.settings.kept().line; len(writers)+len(readers) > 0 && !set.IsZero() {
-			note = fmt.Sprintf("the gateway keeps its own line settings, and is not told %v", set)
+			note = fmt.Sprintf("the gateway keeps its own line settings, so %v is not applied", set)
 		}
 	}
 	v.Detail = cmp.Or(v.Detail, note)
@@ -188,7 +188,7 @@ func (d *Device) HUPCLProblem() string {
 	if !d.modem.hasHUPCL() || peer == (identity.NodeID{}) {
 		return ""
 	}
-	return fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not know hupcl; update it there, or set hupcl: off in the device's rule", d.config.NameOf(peer))
+	return fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not support hupcl; update it there, or set hupcl: off in the device's rule", d.config.NameOf(peer))
 }
 
 // SilenceNotes returns what people should know of the rule's WhenSilent. never says why it has no

@@ -17,7 +17,7 @@ const answerWait = 500 * time.Millisecond
 
 var (
 	errNoComPort = fmt.Errorf("the gateway refuses RFC 2217: %w", port.ErrNoModemLines)
-	errNotRead   = errors.New("the gateway does not read its connection")
+	errNotRead   = errors.New("the gateway is not reading from its connection")
 )
 
 // ComPort is a Port that speaks RFC 2217, so it has line settings, modem lines and break.
@@ -119,13 +119,13 @@ func (c *ComPort) Problem(wanted line.Settings) string {
 	_, refused := c.telnet.Modem()
 	switch {
 	case !answered:
-		return "the gateway does not answer RFC 2217, so bytes 0xFF may be damaged; switch it to RFC 2217, or use tcp:// if it passes raw bytes"
+		return "the gateway is not responding to RFC 2217, so 0xFF bytes may be corrupted; switch it to RFC 2217, or use tcp:// if it passes raw bytes"
 	case !agreed:
-		return "the gateway speaks Telnet but refuses RFC 2217, so line settings and modem lines do not reach it; turn RFC 2217 on there"
+		return "the gateway speaks Telnet but refuses RFC 2217, so line settings and modem lines do not reach it; enable RFC 2217 on the gateway"
 	case !now.Near(c.line) && c.line == wanted:
 		return fmt.Sprintf("the gateway has set %v instead of %v; use line settings that it supports", now, c.line)
 	case refused != 0:
-		return fmt.Sprintf("the gateway does not set %v as asked; check whether its port has modem lines", refused)
+		return fmt.Sprintf("the gateway did not set %v as requested; check whether its port has modem lines", refused)
 	}
 	return ""
 }

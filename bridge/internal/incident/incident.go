@@ -66,10 +66,10 @@ const (
 const TooOld = "they were too old after an outage"
 
 // TooOldBehindLine is the cause of a gap by max_stale on a full line.
-const TooOldBehindLine = "they were too old after waiting for a full line"
+const TooOldBehindLine = "they were too old after waiting on a congested link"
 
 // StoodStill follows the name of a host on which SerialSpan has not run for a time.
-const StoodStill = " stood still for {time}, or SerialSpan was paused there"
+const StoodStill = " was suspended for {time}, or SerialSpan was paused there"
 
 // Lost returns the incident for a gap of up to n bytes; 0: the number is not known. why may be empty.
 func Lost(d Direction, n uint64, why string) Incident {

@@ -73,7 +73,7 @@ func TestControlFlood(t *testing.T) {
 		if err := <-ended; !errors.Is(err, session.ErrProtocol) || sent > session.MaxControls+1 {
 			t.Errorf("ended by %v after %d controls, at most %d may wait", err, sent, session.MaxControls)
 		}
-		if err := <-told; !errors.Is(err, session.CodeProtocol) || !strings.Contains(err.Error(), "more than 256 controls") {
+		if err := <-told; !errors.Is(err, session.CodeProtocol) || !strings.Contains(err.Error(), "more than 256 unacknowledged controls") {
 			t.Errorf("the peer was told %v", err)
 		}
 		l.Close(session.CloseError{})

@@ -91,7 +91,7 @@ type queuedControl struct {
 const maxQueued = 16 * session.MaxControls
 
 // errFlood ends a session whose peer sends more controls than the protocol allows.
-var errFlood = fmt.Errorf("%w: more than %d controls that were not confirmed", session.ErrProtocol, session.MaxControls)
+var errFlood = fmt.Errorf("%w: more than %d unacknowledged controls", session.ErrProtocol, session.MaxControls)
 
 // deliver delivers p, the data of one frame, or queues a copy. It never blocks. The peer had
 // acknowledged everything before offset acknowledged when it sent p.

@@ -72,13 +72,13 @@ func DescribeAnswer(frame []byte) string {
 func whyUnfit(request, answer []byte) string {
 	switch {
 	case !hasFunctionOf(request, answer):
-		return "has another function; end the other masters or clients"
+		return "has a different function code; disconnect the other masters or clients"
 	case answer[0] != request[0]:
-		return fmt.Sprintf("names unit %d, and may be that unit's; ask for that unit, and end the other masters or clients", answer[0])
+		return fmt.Sprintf("has the address of unit %d, and may have come from that unit; poll that unit instead, and disconnect the other masters or clients", answer[0])
 	case hasOtherAddress(request, answer):
-		return "confirms another address, and may belong to another write; read the register to check it, and end the other masters or clients"
+		return "confirms a different address, and may belong to another write; read the register to check it, and disconnect the other masters or clients"
 	}
-	return "has another size or value, and may belong to another request; ask for the size that it has"
+	return "has an unexpected size or value, and may belong to another request; request the size that the unit returns"
 }
 
 func registers(p []byte) string {

@@ -312,7 +312,7 @@ func ParseTCP(p []byte) (transaction uint16, request []byte, size int, err error
 	}
 	length := word(p, 4)
 	if word(p, 2) != 0 || length+crcSize < minFrame || length+crcSize > maxFrame {
-		return 0, nil, 0, fmt.Errorf("% x is no header of Modbus TCP", p[:tcpHeader])
+		return 0, nil, 0, fmt.Errorf("% x is not a Modbus TCP header", p[:tcpHeader])
 	}
 	if size = tcpHeader + length; len(p) < size {
 		return 0, nil, 0, nil

@@ -140,7 +140,7 @@ func (w *ServerWire) take(now time.Duration, frame []byte) {
 			w.connection.noteAnswer(now)
 		}
 	case t == nil && w.open != nil && w.open.isAnsweredBy(answer):
-		why = fmt.Sprintf("has not the request's transaction number %04x, although the server repeats numbers; end the server's other clients, or restart the agent if the server was replaced", w.number)
+		why = fmt.Sprintf("does not have the request's transaction ID %04x, although the server normally echoes IDs; disconnect the server's other clients, or restart the agent if the server was replaced", w.number)
 	case t == nil, t.isAnswered:
 		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: frame})
 	case !t.isAnsweredBy(answer) || w.confirmsAnother(now, t, answer):
@@ -189,7 +189,7 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 	case t != w.open:
 		rivals[0].owedUntil = 0
 	case !w.resolve(now, t, rivals, answer):
-		h.Kind, h.Why = HeardUnsure, "may be the late one to an earlier read; check why the server leaves requests unanswered"
+		h.Kind, h.Why = HeardUnsure, "may be a late response to an earlier read; check why the server leaves requests unanswered"
 	case !isException(answer):
 		t.size = len(answer)
 	}

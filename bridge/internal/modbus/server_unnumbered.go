@@ -97,7 +97,7 @@ func (u *unnumbered) take(r received) (why string) {
 	switch {
 	case now < u.othersUntil:
 		u.held = nil
-		return "has no transaction number of ours, and the server also sends answers that nobody here has asked for; end the server's other clients"
+		return "has an unknown transaction ID, and the server also sends unsolicited responses; disconnect the server's other clients"
 	case fits:
 		u.hold(r, isCopy)
 	case late >= 0:
@@ -158,7 +158,7 @@ func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duratio
 	heard, wake = u.bus.Listen(now)
 	for i := range heard {
 		if h := &heard[i]; h.Kind == HeardAnswer && !u.trusts(now) {
-			h.Kind, h.Why = HeardUnsure, fmt.Sprintf("has the foreign transaction number %04x, and may be another client's; go on polling, until the agent has seen that the server repeats no number", u.number)
+			h.Kind, h.Why = HeardUnsure, fmt.Sprintf("has the unknown transaction ID %04x, and may be meant for another client; keep polling until the agent detects that the server does not echo IDs", u.number)
 		}
 	}
 	if u.held != nil {

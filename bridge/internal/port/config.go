@@ -35,7 +35,7 @@ type RS485 struct {
 // complete returns c with its defaults. It fails for settings that this system can't carry out.
 func (c Config) complete() (Config, error) {
 	if c.RS485.On && !hasRS485 {
-		return c, fmt.Errorf("%w on this system; leave rs485 out, and use an adapter that switches by itself", ErrNoRS485)
+		return c, fmt.Errorf("%w on this system; remove rs485, and use an adapter that switches direction automatically", ErrNoRS485)
 	}
 	if c.Line.IsZero() {
 		c.Line = line.Default()

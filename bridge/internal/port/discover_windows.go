@@ -180,4 +180,4 @@ func Look(path string) error {
 }
 
 // WhyUsersUnseen returns why Look misses a program that has a port open.
-func WhyUsersUnseen() string { return "Windows tells that only to a program that opens the port" }
+func WhyUsersUnseen() string { return "Windows only reports that to a program that opens the port" }

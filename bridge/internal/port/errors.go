@@ -17,7 +17,7 @@ var (
 	// port, and open it again when the device is back.
 	ErrGone = errors.New("the " + session.CodeGone.Error())
 	// ErrBusy: another program has the tty open. A *BusyError says which.
-	ErrBusy = errors.New("another program uses it")
+	ErrBusy = errors.New("another program is using it")
 	// ErrNotTTY: the path is not a terminal device.
 	ErrNotTTY = errors.New("not a serial port")
 	// ErrClosed: Close was called. It unwraps to net.ErrClosed.

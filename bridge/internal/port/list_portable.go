@@ -45,7 +45,7 @@ func Look(path string) error { return openError(path, unix.Access(path, unix.R_O
 
 // WhyUsersUnseen returns why Look can miss a program that has a port open.
 func WhyUsersUnseen() string {
-	return "on this system SerialSpan notices only programs that lock their port"
+	return "on this system SerialSpan can only detect programs that lock their port"
 }
 
 // usedByOther and lockedByOther find nothing: only an open shows whether another program has the tty.

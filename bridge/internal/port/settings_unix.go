@@ -17,7 +17,7 @@ import (
 // settings: Line returns those in force.
 func (p *Port) SetLine(s line.Settings) error {
 	if err := s.Check(); err != nil {
-		return fmt.Errorf("set port %q: %w", p.path, err)
+		return fmt.Errorf("configure port %q: %w", p.path, err)
 	}
 	p.setMu.Lock()
 	defer p.setMu.Unlock()

@@ -38,9 +38,9 @@ func permissionHint(path string) string {
 	case unix.Stat(path, &info) != nil:
 		return ""
 	case info.Mode&0o060 != 0o060 || info.Gid == 0:
-		return "; only root may, unless a rule of udev gives it to a group"
+		return "; only root has access, unless a udev rule assigns it to a group"
 	case info.Gid == nobodyGroup:
-		return "; its group does not exist in this container: set one where the container is configured, on Proxmox by gid="
+		return "; its group does not exist in this container: set one in the container's configuration, on Proxmox with gid="
 	}
 	group, me := strconv.Itoa(int(info.Gid)), strconv.Itoa(os.Geteuid())
 	if found, err := user.LookupGroupId(group); err == nil {
@@ -49,7 +49,7 @@ func permissionHint(path string) string {
 	if found, err := user.LookupId(me); err == nil {
 		me = found.Username
 	}
-	return fmt.Sprintf("; the group %s may: run \"usermod -aG %s %s\" as root, log in again and restart the agent", group, naming.ShellWord(group), naming.ShellWord(me))
+	return fmt.Sprintf("; the group %s has access: run \"usermod -aG %s %s\" as root, log in again and restart the agent", group, naming.ShellWord(group), naming.ShellWord(me))
 }
 
 // usedByOther returns a *BusyError with the program's name if another process has locked the

@@ -16,11 +16,11 @@ func WhyUsersUnseen() string {
 	var namespace unix.Stat_t
 	switch {
 	case unix.Stat("/proc/self/ns/pid", &namespace) == nil && namespace.Ino != hostPIDNamespace:
-		return "SerialSpan runs in a container, and cannot see the programs of the host"
+		return "SerialSpan is running in a container and cannot see the host's programs"
 	case os.Geteuid() != 0:
-		return "SerialSpan does not run as root, and sees only programs that lock their port"
+		return "SerialSpan is not running as root, so it can only detect programs that lock their port"
 	case !mayTrace():
-		return "SerialSpan lacks the capability SYS_PTRACE, and sees only programs that lock their port"
+		return "SerialSpan lacks the SYS_PTRACE capability, so it can only detect programs that lock their port"
 	}
 	return ""
 }

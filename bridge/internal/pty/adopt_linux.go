@@ -188,7 +188,7 @@ func checkPair(master, peer int, path string) error {
 		}
 		seen, err := unix.IoctlGetWinsize(peer, unix.TIOCGWINSZ)
 		if err == nil && *seen != marked {
-			err = errors.New("it belongs to another devpts than the master does")
+			err = errors.New("it belongs to a different devpts than the master")
 		}
 		if err != nil {
 			return errors.Join(fmt.Errorf("compare %q: %w", path, err), unix.IoctlSetWinsize(master, unix.TIOCSWINSZ, size))

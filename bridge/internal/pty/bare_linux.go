@@ -27,7 +27,7 @@ func CheckLink(l Link) error {
 		return err
 	}
 	if l.Path != "" && unix.Access(l.Path, unix.F_OK) == nil {
-		return l.wrap("make", fmt.Errorf("%w by a link to a terminal that is in use; choose another path", ErrLinkTaken))
+		return l.wrap("create", fmt.Errorf("%w by a link to a terminal that is in use; choose a different path", ErrLinkTaken))
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func OpenBare(c BareConfig) (*Bare, error) {
 		}
 		if err == nil && c.HasGID {
 			if err = unix.Fchown(peer, -1, c.GID); err != nil {
-				return fmt.Errorf("give it to group %d: %w", c.GID, err)
+				return fmt.Errorf("change its group to %d: %w", c.GID, err)
 			}
 		}
 		return errors.Join(err, setNode(p.path, Config{Mode: c.Mode}), setBare(fd, c.Line))

@@ -83,7 +83,7 @@ func (p *instancePool) take() (fd int, err error) {
 		return -1, errNoRecorder
 	default:
 		if fd, err = unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK); err != nil {
-			return -1, fmt.Errorf("make an inotify instance: %w; raise sysctl fs.inotify.max_user_instances", err)
+			return -1, fmt.Errorf("create an inotify instance: %w; raise sysctl fs.inotify.max_user_instances", err)
 		}
 	}
 	p.inUse++
@@ -122,7 +122,7 @@ func newRecorder(master int, path string) (*recorder, error) {
 	}
 	if err != nil {
 		r.close()
-		return nil, fmt.Errorf("watch %s: %w; raise the agent's limit of open files, or sysctl fs.inotify.max_user_watches", path, err)
+		return nil, fmt.Errorf("watch %s: %w; raise the agent's open file limit, or sysctl fs.inotify.max_user_watches", path, err)
 	}
 	return r, nil
 }

@@ -83,7 +83,7 @@ func (l Link) In(work func(dir int, name string) error) error {
 		})
 	}
 	if who.user != 0 && errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("user %d may not do that: %w; choose a directory where that user may write", who.user, err)
+		return fmt.Errorf("user %d does not have permission: %w; choose a directory that the user can write to", who.user, err)
 	}
 	return err
 }
@@ -97,7 +97,7 @@ func (l Link) check() error {
 		_, err := l.existing(dir, name)
 		return err
 	})
-	return l.wrap("make", err)
+	return l.wrap("create", err)
 }
 
 func (l Link) wrap(verb string, err error) error {
@@ -115,7 +115,7 @@ func (l Link) existing(dir int, name string) (target string, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return "", nil
 	case errors.Is(err, unix.EINVAL):
-		return "", fmt.Errorf("%w by something that is not a symbolic link; move it away or choose another path", ErrLinkTaken)
+		return "", fmt.Errorf("%w by something that is not a symbolic link; move it or choose a different path", ErrLinkTaken)
 	case err != nil:
 		return "", err
 	case strings.HasPrefix(target, stickEntries):
@@ -123,7 +123,7 @@ func (l Link) existing(dir int, name string) (target string, err error) {
 	}
 	number, ok := strings.CutPrefix(target, filepath.Dir(l.target(l.node(0)))+"/")
 	if !ok || number == "" || strings.Trim(number, "0123456789") != "" {
-		return "", fmt.Errorf("%w by a link to %q; remove it or choose another path", ErrLinkTaken, target)
+		return "", fmt.Errorf("%w by a link to %q; remove it or choose a different path", ErrLinkTaken, target)
 	}
 	return target, nil
 }
@@ -161,7 +161,7 @@ func (l Link) make(node string) error {
 		}
 		return nil
 	})
-	return l.wrap("make", err)
+	return l.wrap("create", err)
 }
 
 // RemoveStale removes a link that an ended process has left, if it still leads to node. An empty

@@ -150,7 +150,7 @@ func (o *order) cameFirst(master int) (first call, doubt error) {
 		return callSet, nil
 	}
 	if o.refused != nil {
-		doubt = fmt.Errorf("%w, as when a program sets TIOCEXCL; turn that off in the program, or use --usb or serialspan run", o.refused)
+		doubt = fmt.Errorf("%w, for example because a program sets TIOCEXCL; turn that off in the program, or use --usb or serialspan run", o.refused)
 	}
 	return callNone, doubt
 }

@@ -152,7 +152,7 @@ func (p *PTY) prepare(c Config) error {
 			return err
 		}
 		if err := setInitial(fd, c.Line); err != nil {
-			return fmt.Errorf("set terminal: %w", err)
+			return fmt.Errorf("configure terminal: %w", err)
 		}
 		return unix.IoctlSetPointerInt(fd, unix.TIOCPKT, 1)
 	})
@@ -217,7 +217,7 @@ func checkNode(peer int, path string) error {
 		return fmt.Errorf("stat %q: %w", path, err)
 	}
 	if ours.Dev != found.Dev || ours.Ino != found.Ino {
-		return fmt.Errorf("stat %q: it belongs to another devpts than /dev/ptmx does", path)
+		return fmt.Errorf("stat %q: it belongs to a different devpts than /dev/ptmx", path)
 	}
 	return nil
 }
@@ -240,7 +240,7 @@ func setNode(path string, c Config) error {
 			gid = c.GID
 		}
 		if err := os.Chown(path, uid, gid); err != nil {
-			return fmt.Errorf("give terminal to user %d, group %d: %w", uid, gid, err)
+			return fmt.Errorf("change terminal owner to user %d, group %d: %w", uid, gid, err)
 		}
 	}
 	if err := os.Chmod(path, mode); err != nil {

@@ -418,7 +418,7 @@ func (r *reader) refresh(s line.Settings) (event Event, err error) {
 			return err
 		}
 		if err := unix.IoctlSetTermios(fd, unix.TCSETS2, &modes); err != nil {
-			return fmt.Errorf("set terminal: %w", err)
+			return fmt.Errorf("configure terminal: %w", err)
 		}
 		takeReport(fd)
 		r.framing = s

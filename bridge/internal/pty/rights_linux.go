@@ -68,7 +68,7 @@ func (r rights) apply() error {
 		err = unix.EPERM
 	}
 	if err != nil {
-		return fmt.Errorf("take the rights of user %d: %v; the agent needs the capabilities CAP_SETUID and CAP_SETGID for it", r.user, err)
+		return fmt.Errorf("switch to user %d: %v; the agent needs the CAP_SETUID and CAP_SETGID capabilities", r.user, err)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, who rights, e
 			}
 		}
 		if err != nil {
-			return at, "", rights{}, fmt.Errorf("open directory %q on the way: %w", name, err)
+			return at, "", rights{}, fmt.Errorf("open directory %q along the path: %w", name, err)
 		}
 		dir = strings.TrimLeft(after, "/")
 		if info.Mode&unix.S_IFMT != unix.S_IFLNK {
@@ -116,7 +116,7 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, who rights, e
 			err = unix.ELOOP
 		}
 		if err != nil {
-			return at, "", rights{}, fmt.Errorf("follow link %q on the way: %w", name, err)
+			return at, "", rights{}, fmt.Errorf("follow link %q along the path: %w", name, err)
 		}
 		dir = target + "/" + dir
 		if isForeign(info.Uid) {

@@ -105,6 +105,6 @@ func install(requests []uint32, mayKillable bool) (fd int, killable bool, err er
 }
 
 // ErrNested says that this process has a filter with a listener already. Linux allows only one.
-var ErrNested = errors.New("another program already answers system calls of this one, and Linux allows only one")
+var ErrNested = errors.New("another program is already intercepting this program's system calls, and Linux allows only one")
 
-var errOldKernel = errors.New("this kernel lacks seccomp user notification as of Linux 5.5")
+var errOldKernel = errors.New("this kernel lacks seccomp user notification (Linux 5.5 or later)")

@@ -52,7 +52,7 @@ type Listener struct {
 // says what the kernel or a policy does not allow. The caller must Close the Listener.
 func Listen(c Config) (*Listener, error) {
 	if ownArch() == 0 {
-		return nil, fmt.Errorf("it is not made for %s", runtime.GOARCH)
+		return nil, fmt.Errorf("it is not supported on %s", runtime.GOARCH)
 	}
 	l := &Listener{work: make(chan func())}
 	l.thread.Go(func() {

@@ -42,14 +42,14 @@ func (l *Listener) probe(request uint32) error {
 	defer func() { _ = l.file.SetReadDeadline(time.Time{}) }()
 	call, err := l.Receive()
 	if err != nil {
-		return fmt.Errorf("a policy keeps system calls from arriving: %w", err)
+		return fmt.Errorf("a policy prevents intercepting system calls: %w", err)
 	}
 	want, _ := FileAt("/")
 	switch file, err := call.File(); {
 	case errors.Is(err, unix.ENOENT), err == nil && file != want:
 		return errors.New("/proc does not show the processes of this PID namespace")
 	case err != nil:
-		return fmt.Errorf("a policy forbids a look at the program's open files: %w", err)
+		return fmt.Errorf("a policy forbids access to the program's open files: %w", err)
 	}
 	var word [len(probeWord)]byte
 	if err = call.Read(word[:]); err == nil {

@@ -53,7 +53,7 @@ type Writer struct {
 }
 
 // ErrStuck ends a write when the port takes no bytes for too long; see SetPatience.
-var ErrStuck = errors.New("the device takes no bytes")
+var ErrStuck = errors.New("the device is not accepting data")
 
 // ErrStale ends a write whose bytes have become too old without a port; see WriteWithin.
 var ErrStale = errors.New("the bytes are too old")

@@ -189,9 +189,9 @@ func (e *Refusal) Error() string {
 	case e.Control.Kind != session.KindLine:
 		return fmt.Sprintf("%v a modem line or a break: %s", ErrRefused, e.Text)
 	case e.IsBus:
-		return fmt.Sprintf("the program has set %s, but the Modbus bus keeps %v, as its rule says", e.Control.Line, e.InForce)
+		return fmt.Sprintf("the program has set %s, but the Modbus bus keeps %v, as set in its rule", e.Control.Line, e.InForce)
 	}
-	return fmt.Sprintf("%v the line settings %s and has %v", ErrRefused, e.Control.Line, e.InForce)
+	return fmt.Sprintf("%v the line settings %s and is using %v", ErrRefused, e.Control.Line, e.InForce)
 }
 
 // Is reports whether target is one of the sentinels.

@@ -223,7 +223,7 @@ func (b *Beacon) poll(deliver func(received)) {
 // fail notes why there are no beacons, and logs each reason once.
 func (b *Beacon) fail(err error) {
 	if err != nil && fmt.Sprint(err) != fmt.Sprint(b.failure) {
-		b.cfg.Logger.Warn("members on this link may not be found: no beacons", "err", err)
+		b.cfg.Logger.Warn("beacons are unavailable, members on this link may not be discovered", "err", err)
 	}
 	if b.failure = err; b.cfg.OnFailure != nil {
 		b.cfg.OnFailure(err)

@@ -24,9 +24,9 @@ var (
 	ErrMalformed = errors.New("malformed beacon")
 	// ErrForeign: it does not open with the key. It is of another cluster, or of an
 	// older or newer secret.
-	ErrForeign = errors.New("beacon of another secret")
+	ErrForeign = errors.New("beacon uses a different secret")
 	// ErrVersion: it opens, but is of a version that this one does not know.
-	ErrVersion = errors.New("beacon of another version")
+	ErrVersion = errors.New("beacon uses a different version")
 )
 
 // Start is another for each run of each agent.

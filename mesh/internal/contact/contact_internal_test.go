@@ -63,7 +63,7 @@ func TestSeeds(t *testing.T) {
 		c.logFailures()
 		c.noAnswer([]netip.AddrPort{netip.MustParseAddrPort(cloud)})
 	}
-	if n := strings.Count(log.String(), "no answer from cloud"); n != 1 {
+	if n := strings.Count(log.String(), "no response from cloud"); n != 1 {
 		t.Errorf("one failure is logged %d times", n)
 	}
 

@@ -37,7 +37,7 @@ func (c *Contact) olderKey(to netip.AddrPort) int {
 func (c *Contact) tryWith(to netip.AddrPort, local netip.Addr, key int) {
 	first, err := c.join.BeginWith(c.now(), to, key)
 	if err != nil {
-		c.log.Warn("join handshake not begun", "endpoint", to, "err", err)
+		c.log.Warn("could not start join handshake", "endpoint", to, "err", err)
 		return
 	}
 	if first == nil {
@@ -77,7 +77,7 @@ func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) 
 		_ = c.cfg.Socket.WriteTo(r.Reply, from, local) // else it is lost, as any datagram may be
 	}
 	if r.Guest != "" {
-		c.log.Info("invitation used, the cluster secret was given", "node", r.Guest, "endpoint", c.cfg.Paths.Hubs.Describe(from))
+		c.log.Info("invitation used, the cluster secret was sent", "node", r.Guest, "endpoint", c.cfg.Paths.Hubs.Describe(from))
 	}
 	var refused *join.RefusedError
 	if errors.As(r.Refused, &refused) {
@@ -109,7 +109,7 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 		c.editSeeds(tried, func(s *seed) { s.notBefore, s.Err = c.now()+selfPause, nil })
 		return
 	case errors.Is(refused, join.ErrUsed):
-		c.log.Warn("invitation shown again, after somebody has used it", "endpoint", refused.Where)
+		c.log.Warn("invitation presented again after it was used", "endpoint", refused.Where)
 		return
 	case errors.Is(refused, join.ErrDuplicateIdentity):
 		c.cfg.OnDuplicate(refused.DuplicateRecord)

@@ -24,7 +24,7 @@ const guestPause = 250 * time.Millisecond
 func (c *Contact) Invite() (identity.Invitation, error) {
 	addrs := guestAddrs(c.cfg.Roster.Self().Record().Endpoints)
 	if len(addrs) == 0 {
-		return identity.Invitation{}, errors.New("make invitation: no network interface of this host has an address")
+		return identity.Invitation{}, errors.New("create invitation: no network interface on this host has an address")
 	}
 	i, err := identity.NewInvitation(addrs)
 	if err != nil {
@@ -80,7 +80,7 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 		return !errors.Is(err, join.ErrStray)
 	})
 	if failed != nil {
-		return identity.Secret{}, netip.AddrPort{}, fmt.Errorf("show invitation: %w", failed)
+		return identity.Secret{}, netip.AddrPort{}, fmt.Errorf("present invitation: %w", failed)
 	}
 	return secret, answered, err
 }

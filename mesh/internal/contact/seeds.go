@@ -122,7 +122,7 @@ func (c *Contact) noAnswer(addrs []netip.AddrPort) {
 		if id, ok := reached[s.Address]; ok {
 			s.Node, s.Err = id, nil
 		} else if !slices.Contains(alive, s.Node) {
-			s.Err = fmt.Errorf("no answer from %s: %w", s.Address, ErrNoAnswer)
+			s.Err = fmt.Errorf("no response from %s: %w", s.Address, ErrNoAnswer)
 			if websocket.IsURL(s.Address) {
 				s.Err = cmp.Or(c.cfg.Paths.Hubs.WebSocketErr(s.Address), s.Err)
 			}

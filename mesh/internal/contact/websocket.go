@@ -86,7 +86,7 @@ func AskSecretVia(ctx context.Context, socket GuestSocket, i identity.Invitation
 	err = websocket.Exchange(ctx, url, i.Key.JoinKey(), datagram, func(answer []byte) bool { return open(netip.AddrPort{}, url, answer) })
 	asking.Wait()
 	if address == "" {
-		return identity.Secret{}, "", fmt.Errorf("show invitation: no answer by UDP, and %w", err)
+		return identity.Secret{}, "", fmt.Errorf("present invitation: no response over UDP, and %w", err)
 	}
 	return secret, address, refusal
 }

@@ -23,7 +23,7 @@ var (
 func (d *delegate) NodeMeta(limit int) []byte {
 	meta := d.cfg.Meta()
 	if len(meta) > limit {
-		d.cfg.Logger.Error("own node record does not fit", "bytes", len(meta), "limit", limit)
+		d.cfg.Logger.Error("own node record is too large", "bytes", len(meta), "limit", limit)
 		return nil
 	}
 	return bytes.Clone(meta)

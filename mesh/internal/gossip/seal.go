@@ -29,7 +29,7 @@ const (
 	fromAccepter = 2
 )
 
-var errSealed = errors.New("does not open with any gossip key")
+var errSealed = errors.New("cannot be decrypted with any gossip key")
 
 // sealer seals with the first of its keys and opens with any. It is safe for
 // concurrent use.

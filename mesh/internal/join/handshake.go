@@ -48,7 +48,7 @@ func (h *handshake) reset() (err error) {
 	h.config.Random = bytes.NewReader(h.ephemeral[:])
 	h.state, err = noise.NewHandshakeState(h.config)
 	if err != nil {
-		return fmt.Errorf("make join handshake: %w", err)
+		return fmt.Errorf("create join handshake: %w", err)
 	}
 	return nil
 }

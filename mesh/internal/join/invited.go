@@ -105,7 +105,7 @@ type Guest struct {
 // addresses, as often as it wants. People on the other side are shown name.
 func NewGuest(key identity.Secret, name string, random io.Reader) (*Guest, []byte, error) {
 	fail := func(err error) (*Guest, []byte, error) {
-		return nil, nil, fmt.Errorf("show invitation: %w", err)
+		return nil, nil, fmt.Errorf("present invitation: %w", err)
 	}
 	g := Guest{id: guestID(key)}
 	var ephemeral, static [keyLen]byte
@@ -129,7 +129,7 @@ func NewGuest(key identity.Secret, name string, random io.Reader) (*Guest, []byt
 }
 
 // ErrStray says that a datagram is no answer to this guest. Wait for the next one.
-var ErrStray = errors.New("no answer to this invitation")
+var ErrStray = errors.New("no response to this invitation")
 
 // Open opens a datagram that came from an address. It returns the cluster secret, or
 // the error ErrStray or a *RefusedError.

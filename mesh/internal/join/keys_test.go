@@ -34,9 +34,9 @@ func TestOlderSecrets(t *testing.T) {
 		{name: "one that is handed out", number: 6},
 		{name: "older, a former member", number: 4, known: true, old: true},
 		{name: "older, a newcomer", number: 4, want: join.ErrNewcomer,
-			text: "this member's secret is 1 rotation old (key 4, in use is key 5), and lets in former members only; next step: copy the secret file of a member that is up to date"},
+			text: "this member's secret is 1 rotation old (key 4, the current key is 5), and only admits existing members; next step: copy the secret file from an up-to-date member"},
 		{name: "too old, a former member", number: 2, known: true, want: join.ErrOldSecret,
-			text: "this member's secret is 3 rotations old (key 2, in use is key 5); next step: copy the secret file of a member that is up to date"},
+			text: "this member's secret is 3 rotations old (key 2, the current key is 5); next step: copy the secret file from an up-to-date member"},
 		{name: "forgotten", number: 1, known: true, stray: true},
 	} {
 		t.Run(row.name, func(t *testing.T) {

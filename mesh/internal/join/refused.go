@@ -13,7 +13,7 @@ import (
 // Causes of a RefusedError.
 var (
 	// ErrVersion: the other side speaks another version of the protocol.
-	ErrVersion = errors.New("another version of the join protocol")
+	ErrVersion = errors.New("incompatible join protocol version")
 	// ErrNotAdmitted: the NodeID is not in the allowlist.
 	ErrNotAdmitted = errors.New("not admitted: add its NodeID to cluster.allow")
 	// ErrRemoved: the node was removed from the cluster.
@@ -22,12 +22,12 @@ var (
 	ErrOldSecret = errors.New("the secret is too old")
 	// ErrNewcomer: the joiner's secret is older than the one in use, and the
 	// joiner was not a member while that older secret was in use.
-	ErrNewcomer = errors.New("the secret is not the one in use, and the host was no member when it was")
+	ErrNewcomer = errors.New("the secret is outdated, and the host was not a member while it was in use")
 	// ErrUsed: the invitation was used before.
-	ErrUsed = errors.New("the invitation was used already; if not by you, somebody else has the cluster secret now: rotate it with \"serialspan secret rotate\"")
+	ErrUsed = errors.New("the invitation has already been used; if you did not use it, someone else now has the cluster secret: rotate it with \"serialspan secret rotate\"")
 	// ErrReason: the member refused for a reason that this version does not
 	// know.
-	ErrReason = errors.New("refused for a reason that this version does not know; update this host")
+	ErrReason = errors.New("refused for a reason that this version does not recognize; update this host")
 	// ErrRecord: the peer's node record or message is not valid in this
 	// cluster.
 	ErrRecord = errors.New("its node record is not valid in this cluster")
@@ -38,7 +38,7 @@ var (
 	ErrSelf = errors.New("the address leads back to this host")
 	// ErrDuplicateIdentity: another process has proved that it holds this node's
 	// identity.
-	ErrDuplicateIdentity = errors.New("another host runs with this host's identity")
+	ErrDuplicateIdentity = errors.New("another host is running with this host's identity")
 	// ErrOwnRecord: this node's record does not contain its WireGuard key. This is
 	// a mistake of the caller.
 	ErrOwnRecord = errors.New("this host's own record does not contain its WireGuard key")
@@ -92,9 +92,9 @@ func (e *RefusedError) Error() string {
 	}
 	if errors.Is(e.Err, ErrVersion) {
 		if e.Version > protocolVersion {
-			return fmt.Sprintf("join: %s %s: it runs a later SerialSpan, with which this version cannot speak; update this host", who, peer)
+			return fmt.Sprintf("join: %s %s: it runs a newer, incompatible version of SerialSpan; update this host", who, peer)
 		}
-		return fmt.Sprintf("join: %s %s: it runs an older SerialSpan, with which this version cannot speak; update that host", who, peer)
+		return fmt.Sprintf("join: %s %s: it runs an older, incompatible version of SerialSpan; update that host", who, peer)
 	}
 	return fmt.Sprintf("join: %s %s: %v", who, peer, e.Err)
 }
@@ -107,16 +107,16 @@ func (e *RefusedError) secretText() string {
 	}
 	age := "not the one in use"
 	if n := int64(e.Newest) - int64(e.Key); n > 0 {
-		age = fmt.Sprintf("%d rotations old (key %d, in use is key %d)", n, e.Key, e.Newest)
+		age = fmt.Sprintf("%d rotations old (key %d, the current key is %d)", n, e.Key, e.Newest)
 		if n == 1 {
-			age = fmt.Sprintf("1 rotation old (key %d, in use is key %d)", e.Key, e.Newest)
+			age = fmt.Sprintf("1 rotation old (key %d, the current key is %d)", e.Key, e.Newest)
 		}
 	}
 	more := ""
 	if errors.Is(e.Err, ErrNewcomer) {
-		more = ", and lets in former members only"
+		more = ", and only admits existing members"
 	}
-	return fmt.Sprintf("%s is %s%s; next step: %s the secret file of a member that is up to date", whose, age, more, which)
+	return fmt.Sprintf("%s is %s%s; next step: %s the secret file from an up-to-date member", whose, age, more, which)
 }
 
 // Unwrap returns the cause.

@@ -179,7 +179,7 @@ func (m *Members) forgetGone() {
 			id := s.ID()
 			path, since := m.cfg.Paths.Status(id), m.now()-m.liveness[id].goneSince
 			if !path.InUse && (since >= m.cfg.ForgetAfter || len(gone) > manyGone && !path.Verified && since >= forgetUnverified) {
-				m.log.Info("member forgotten, it was gone for too long", "node", s.Record().Name, "id", id.Short())
+				m.log.Info("member forgotten after being offline for too long", "node", s.Record().Name, "id", id.Short())
 				m.forget(id)
 			}
 		}

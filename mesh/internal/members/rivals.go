@@ -51,13 +51,13 @@ func (m *Members) react(was standing, r reaction) {
 	c := &m.own.claim
 	switch {
 	case c.standing == waiting && was != waiting:
-		m.log.Error("another host runs with this host's identity, so this one stays out of the cluster", "node", m.self.Short())
+		m.log.Error("another host is running with this host's identity, so this one is staying out of the cluster", "node", m.self.Short())
 	case c.standing != waiting && was == waiting:
-		m.log.Info("the other host with this host's identity is gone, so this one joins the cluster", "node", m.self.Short())
+		m.log.Info("the other host with this host's identity is gone, so this one is joining the cluster", "node", m.self.Short())
 	case r.epoch > 0 && r.rekey:
-		m.log.Warn("another process has used this host's identity, going on in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
+		m.log.Warn("another process has used this host's identity, continuing in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
 	case r.epoch > 0:
-		m.log.Warn("state directory is older than the mesh remembers, going on in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
+		m.log.Warn("state directory is older than the mesh remembers, continuing in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
 	}
 	if r.epoch > 0 {
 		m.setEpoch(r.epoch)

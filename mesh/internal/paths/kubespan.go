@@ -72,7 +72,7 @@ func (k *HostKubeSpan) mark(wanted bool) {
 	if err == nil {
 		k.marking.on = wanted
 	} else if k.marking.err == nil && !errors.Is(err, os.ErrPermission) {
-		k.log.Warn("datagrams not marked to stay out of a dead KubeSpan", "err", err)
+		k.log.Warn("could not mark datagrams to bypass KubeSpan when it is down", "err", err)
 	}
 	k.marking.err = err
 }

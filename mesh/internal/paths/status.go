@@ -155,7 +155,7 @@ func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, erro
 	t := p.sizes.newTrial(id, status.Route)
 	p.mu.Unlock()
 	if status.Route.IsZero() {
-		return PathSize{}, fmt.Errorf("try datagrams to host %s: %w", id, ErrNoPath)
+		return PathSize{}, fmt.Errorf("send test datagrams to host %s: %w", id, ErrNoPath)
 	}
 	return t.run(ctx, status), nil
 }

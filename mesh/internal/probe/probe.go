@@ -77,7 +77,7 @@ const (
 // Errors of Open. After ErrForged nobody knows who has sent the datagram.
 var (
 	ErrMalformed = errors.New("malformed probe")
-	ErrForged    = errors.New("probe does not open")
+	ErrForged    = errors.New("probe cannot be decrypted")
 	ErrReplayed  = errors.New("probe seen before")
 )
 

@@ -43,7 +43,7 @@ const tlsBadCertificate = quic.TransportErrorCode(0x100 + 42)
 var ErrUnknownProtocol = fmt.Errorf("peer does not serve this protocol: %w", net.ErrClosed)
 
 // ErrBusy means that too many streams of the protocol wait at the peer.
-var ErrBusy = fmt.Errorf("too many streams wait at the peer: %w", net.ErrClosed)
+var ErrBusy = fmt.Errorf("too many streams are waiting at the peer: %w", net.ErrClosed)
 
 // ErrAborted means that the peer closed the stream in the middle of a write. So what was
 // read is not complete.
@@ -53,7 +53,7 @@ var ErrAborted = fmt.Errorf("peer aborted the stream: %w", net.ErrClosed)
 var errPeerClosed = fmt.Errorf("peer closed the stream: %w", net.ErrClosed)
 
 // errForgotten ends dials of a peer that is forgotten.
-var errForgotten = fmt.Errorf("peer is forgotten: %w", net.ErrClosed)
+var errForgotten = fmt.Errorf("peer is no longer known: %w", net.ErrClosed)
 
 // IdentityError means that the machine at a member's address does not hold that
 // member's identity key; with Remote, that the peer says so of this node. Dial does not
@@ -66,7 +66,7 @@ type IdentityError struct {
 
 func (e *IdentityError) Error() string {
 	if e.Remote {
-		return fmt.Sprintf("verify identity: host %s refused this host's: %s", e.Node, e.Cause)
+		return fmt.Sprintf("verify identity: host %s refused this host's identity: %s", e.Node, e.Cause)
 	}
 	return fmt.Sprintf("verify identity of host %s: %s", e.Node, e.Cause)
 }
@@ -119,7 +119,7 @@ func dialError(node identity.NodeID, err error) error {
 		return &IdentityError{Node: node, Remote: true, Cause: "bad certificate"}
 	}
 	if errors.Is(err, quic.ErrTransportClosed) {
-		return &LostError{Node: node, Cause: "this host shuts down"}
+		return &LostError{Node: node, Cause: "this host is shutting down"}
 	}
 	ne, ok := errors.AsType[net.Error](err)
 	return &HandshakeError{Node: node, Cause: causeOf(err), timeout: ok && ne.Timeout()}
@@ -169,7 +169,7 @@ func causeOf(err error) string {
 		case connShutdown:
 			return side + " shut down"
 		case connReplaced:
-			return side + " replaced it by a newer one"
+			return side + " replaced it with a newer one"
 		case connRenewed:
 			return side + " renewed it after an outage"
 		case connForgotten:
@@ -185,7 +185,7 @@ func causeOf(err error) string {
 			}
 			return "nothing heard from the peer"
 		case connLate:
-			return side + " refused a stream that the network had held up"
+			return side + " refused a stream that the network had delayed"
 		}
 	}
 	if errors.Is(err, quic.ErrTransportClosed) {
@@ -198,7 +198,7 @@ func causeOf(err error) string {
 		return "nothing heard from the peer"
 	}
 	if _, ok := errors.AsType[*quic.HandshakeTimeoutError](err); ok {
-		return "no answer in time"
+		return "timed out waiting for a response"
 	}
 	return strings.TrimPrefix(err.Error(), "quic: ")
 }

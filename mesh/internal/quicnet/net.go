@@ -112,7 +112,7 @@ func (n *Net) Run(ctx context.Context) error {
 	n.mu.Lock()
 	if n.started {
 		n.mu.Unlock()
-		return errors.New("run quicnet: it has run before")
+		return errors.New("run quicnet: already started")
 	}
 	n.started = true
 	n.mu.Unlock()

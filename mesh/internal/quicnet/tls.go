@@ -34,7 +34,7 @@ type instance [16]byte
 func newInstance() (instance, error) {
 	var i instance
 	if _, err := rand.Read(i[:]); err != nil {
-		return i, fmt.Errorf("make instance: %w", err)
+		return i, fmt.Errorf("create instance: %w", err)
 	}
 	i[0] = i[0]&0x3f | 0x40
 	return i, nil
@@ -58,7 +58,7 @@ func certificate(id *identity.Identity, own instance) (tls.Certificate, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, id.Public(), id.Private())
 	if err != nil {
-		return tls.Certificate{}, fmt.Errorf("make certificate: %w", err)
+		return tls.Certificate{}, fmt.Errorf("create certificate: %w", err)
 	}
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: id.Private()}, nil
 }
@@ -118,7 +118,7 @@ func verifyPeer(cs tls.ConnectionState, node identity.NodeID) error {
 		return &IdentityError{Node: node, Cause: "certificate without an Ed25519 key"}
 	}
 	if got := identity.NodeIDOf(key); got != node {
-		return &IdentityError{Node: node, Cause: fmt.Sprintf("host %s answers at its address", got)}
+		return &IdentityError{Node: node, Cause: fmt.Sprintf("host %s responded at its address", got)}
 	}
 	return nil
 }

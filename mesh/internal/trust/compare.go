@@ -213,12 +213,12 @@ func (t *Trust) giftFor(id identity.NodeID, ours holdings, theirs admission.Hell
 func (t *Trust) noneInCommon(id identity.NodeID, theirs admission.Hello) error {
 	ours, newest := t.Secret().KeyNumber, theirs.Newest()
 	if newest <= ours {
-		return fmt.Errorf("%w: its newest is key %d, ours key %d", ErrTooOld, newest, ours)
+		return fmt.Errorf("%w: its newest key is %d, this host's is %d", ErrTooOld, newest, ours)
 	}
-	t.report(secretOutdated, problem.Newf(problem.SecretOutdated, "cluster secret", "this member's secret is %d rotations old (key %d, %s uses key %d), too old to be given the new one; copy the secret file of a member that is up to date, and restart the agent",
+	t.report(secretOutdated, problem.Newf(problem.SecretOutdated, "cluster secret", "this member's secret is %d rotations old (key %d, %s uses key %d), too old to be updated automatically; copy the secret file from an up-to-date member, and restart the agent",
 		newest-ours, ours, t.cfg.NameOf(id), newest))
 	t.cfg.OnChange()
-	return fmt.Errorf("%w: this member's is %d rotations old", ErrTooOld, newest-ours)
+	return fmt.Errorf("%w: this member's secret is %d rotations old", ErrTooOld, newest-ours)
 }
 
 // takeGift adds the secrets and removals of a gift that count here.

@@ -32,8 +32,8 @@ func (t *Trust) loadKeys() error {
 		}
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		t.log.Warn("cluster keys of the last run are lost, the secret file counts", "err", err)
-		t.problems[keysDamaged] = problem.Newf(problem.StateDamaged, "state directory", "%v; the secret file counts, older keys are not accepted", err)
+		t.log.Warn("cluster keys from the last run are lost, using the secret file", "err", err)
+		t.problems[keysDamaged] = problem.Newf(problem.StateDamaged, "state directory", "%v; only the key in the secret file is accepted, not older keys", err)
 	}
 	return nil
 }
@@ -87,9 +87,9 @@ func (t *Trust) saveKeys(ring *keyring.Ring) {
 	var unsaved problem.Problem
 	if err := t.cfg.Files.Write(KeysFile, string(ring.Marshal())); err != nil {
 		if !t.has(keysNotSaved) {
-			t.log.Warn("cluster keys not kept", "err", err)
+			t.log.Warn("cluster keys not saved", "err", err)
 		}
-		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "cluster keys are not kept: %v; free or repair the disk, or this host may have to be given the secret by hand after a restart", err)
+		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "cluster keys could not be saved: %v; free up space or repair the disk, or you may have to copy the secret to this host after a restart", err)
 	}
 	t.report(keysNotSaved, unsaved)
 }
@@ -133,8 +133,8 @@ func (t *Trust) refuseKey(key keyring.Key) {
 	if key.Secret.Compare(t.Secret()) <= 0 {
 		return
 	}
-	t.log.Warn("new cluster secret refused, who made it is not in cluster.admins", "node", key.Statement.Issuer().Short(), "key", key.Secret.KeyNumber)
-	t.report(secretRefused, problem.Newf(problem.SecretRefused, "cluster secret", "key %d made by %s is refused, it is not in cluster.admins here; add it there if the rotation was meant, or this member falls behind",
+	t.log.Warn("new cluster secret refused, its creator is not in cluster.admins", "node", key.Statement.Issuer().Short(), "key", key.Secret.KeyNumber)
+	t.report(secretRefused, problem.Newf(problem.SecretRefused, "cluster secret", "key %d was refused because its creator %s is not in cluster.admins on this host; add it if the rotation was intended, or this member will fall behind",
 		key.Secret.KeyNumber, key.Statement.Issuer()))
 	t.cfg.OnChange()
 }
@@ -207,7 +207,7 @@ func (t *Trust) Keys() Keys {
 		}
 	}
 	if s, removed := t.removals.Find(t.self, t.honours); removed && t.problems[selfRemoved].IsZero() {
-		k.Diagnosis = append(k.Diagnosis, problem.Newf(problem.IdentityRemoved, "identity "+t.self.Short(), "this host was removed from the cluster by %s; remove the file \"identity\" in node.state_dir and restart, so that it becomes a new member, if it is to return", s.Issuer().Short()))
+		k.Diagnosis = append(k.Diagnosis, problem.Newf(problem.IdentityRemoved, "identity "+t.self.Short(), "this host was removed from the cluster by %s; to rejoin as a new member, remove the file \"identity\" in node.state_dir and restart the agent", s.Issuer().Short()))
 	}
 	for kind := range problemKinds {
 		if p := t.problems[kind]; !p.IsZero() {

@@ -17,7 +17,7 @@ import (
 const stepTime = 250 * time.Millisecond
 
 // ErrRemoveSelf means that a node was told to remove itself.
-var ErrRemoveSelf = errors.New("a host cannot remove itself; do it on another one")
+var ErrRemoveSelf = errors.New("a host cannot remove itself; run the command on another host")
 
 // Removal says that a node was removed.
 type Removal struct {
@@ -81,10 +81,10 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	for _, s := range statements {
 		added, err := t.removals.Add(s, t.honours)
 		if err != nil {
-			t.log.Warn("removal not kept", "node", s.Node().Short(), "err", err)
+			t.log.Warn("removal not saved", "node", s.Node().Short(), "err", err)
 		}
 		if err != nil && t.honours(s.Issuer()) {
-			t.problems[removalsFull] = problem.Newf(problem.RemovalListFull, "host "+s.Node().Short(), "it stays a member here: %v; keep it out with cluster.admission: allowlist, or make a new cluster", err)
+			t.problems[removalsFull] = problem.Newf(problem.RemovalListFull, "host "+s.Node().Short(), "it stays a member here: %v; keep it out with cluster.admission: allowlist, or create a new cluster", err)
 		}
 		changed = changed || added
 	}
@@ -106,9 +106,9 @@ func (t *Trust) saveRemovals() {
 	var unsaved problem.Problem
 	if err := t.cfg.Files.Write(RemovalsFile, text); err != nil {
 		if !t.has(removalsNotSaved) {
-			t.log.Warn("list of removed hosts not kept", "err", err)
+			t.log.Warn("list of removed hosts not saved", "err", err)
 		}
-		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "list of removed hosts is not kept: %v; free or repair the disk, or a removed host may be let in after a restart", err)
+		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "list of removed hosts could not be saved: %v; free up space or repair the disk, or a removed host may be admitted after a restart", err)
 	}
 	t.report(removalsNotSaved, unsaved)
 }

@@ -73,7 +73,7 @@ type RotateOptions struct {
 // if the others would refuse this node's secret.
 func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 	if !t.mayRotate(t.self) {
-		return 0, fmt.Errorf("rotate cluster secret: %w; the others would refuse it: do it on one that is", ErrNotAdmin)
+		return 0, fmt.Errorf("rotate cluster secret: %w; other members would refuse the new secret, so run the command on an admin host", ErrNotAdmin)
 	}
 	t.changeKeys(func(ring *keyring.Ring) bool {
 		// Newer than all that are known, those too that another member offers now.
@@ -85,7 +85,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		var added bool
 		if added, err = ring.Add(next); added {
 			// Set the first phase before rotateLoop sees the key. The loop sets the later phases.
-			t.log.Info("cluster secret rotation begins", "key", number)
+			t.log.Info("cluster secret rotation started", "key", number)
 			t.setRotation(Rotation{Number: number, Phase: PhaseHandOut})
 		}
 		return added
@@ -99,7 +99,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 // nextKey makes a secret that comes after another.
 func (t *Trust) nextKey(current identity.Secret, number uint32, options RotateOptions) (keyring.Key, error) {
 	if number == 0 {
-		return keyring.Key{}, errors.New("the key numbers are used up")
+		return keyring.Key{}, errors.New("the key numbers are exhausted")
 	}
 	secret, err := current.Renewed(number)
 	if err != nil {
@@ -161,7 +161,7 @@ func (t *Trust) carryOut(ctx context.Context, next keyring.Key) {
 	if overtaken() {
 		r.Phase = PhaseOvertaken
 		t.setRotation(r)
-		t.log.Warn("another member's rotation of the cluster secret counts", "key", t.keys().Keys()[0].Secret.KeyNumber)
+		t.log.Warn("another member's rotation of the cluster secret takes precedence", "key", t.keys().Keys()[0].Secret.KeyNumber)
 		return
 	}
 	next.InUse = true
@@ -187,7 +187,7 @@ func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, pati
 		r.Missing = missing
 		for _, id := range t.cfg.Members() {
 			if missing[id] == "" && !has[id] && id != t.self {
-				r.Missing[id] = "away; it is given the secret when it is back"
+				r.Missing[id] = "away; it will receive the secret when it is back"
 			}
 		}
 		alone := len(has) == 0 && len(r.Missing) > 0
@@ -236,13 +236,13 @@ func (t *Trust) give(ctx context.Context, id identity.NodeID, key keyring.Key) e
 	held, inUse := after.Holds(key)
 	switch {
 	case errors.Is(err, quicnet.ErrUnknownProtocol):
-		return errors.New("its version does not know rotations; update it")
+		return errors.New("its version does not support rotation; update it")
 	case err != nil:
 		return err
 	case !held:
-		return errors.New("it refused the new secret; cluster.admins there says from whom it takes one")
+		return errors.New("it refused the new secret; check cluster.admins on that host")
 	case key.InUse && !inUse:
-		return errors.New("it has not put the new secret to use yet")
+		return errors.New("it has not started using the new secret yet")
 	}
 	return nil
 }

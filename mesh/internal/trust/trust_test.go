@@ -263,7 +263,7 @@ func TestDisk(t *testing.T) {
 		a := c.start(nil)
 		full := c.start(func(n *node) { n.files.full = true })
 		damaged := c.start(func(n *node) { n.files.all["keys"], n.files.all["removed"] = "key", "xyz" })
-		if p := fmt.Sprint(damaged.Keys().Problems); !strings.Contains(p, "older keys are not accepted") || !strings.Contains(p, "other members give it again") {
+		if p := fmt.Sprint(damaged.Keys().Problems); !strings.Contains(p, "not older keys") || !strings.Contains(p, "other members will send it again") {
 			t.Errorf("damaged files: problems %s", p)
 		}
 		if _, err := a.Rotate(trust.RotateOptions{}); err != nil {
@@ -273,7 +273,7 @@ func TestDisk(t *testing.T) {
 		if full.Secret() != a.Secret() || damaged.Secret() != a.Secret() {
 			t.Error("a member has another secret")
 		}
-		if p := fmt.Sprint(full.Keys().Problems); !strings.Contains(p, "no space left on device; free or repair the disk") {
+		if p := fmt.Sprint(full.Keys().Problems); !strings.Contains(p, "no space left on device; free up space or repair the disk") {
 			t.Errorf("full disk: problems %s", p)
 		}
 		again := c.start(func(n *node) { n.files.all = a.files.all })

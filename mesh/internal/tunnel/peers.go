@@ -60,7 +60,7 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	p := t.peer(id)
 	if p == nil {
 		if clash := t.table.Load().byIID[[8]byte(id[:8])]; clash != nil {
-			return fmt.Errorf("add peer %s: its mesh address is that of %s", id, clash.id)
+			return fmt.Errorf("add peer %s: its mesh address is already used by %s", id, clash.id)
 		}
 		p = &peer{id: id, addr: t.cfg.Cluster.Address(id), initiates: t.cfg.Self.Compare(id) < 0}
 		p.initiation.discard()

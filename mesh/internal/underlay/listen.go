@@ -44,7 +44,7 @@ func Listen(address string) (*Socket, error) {
 // explain adds the next step to an error that a person can do something about.
 func explain(err error) error {
 	if errors.Is(err, system.AddressInUse) {
-		return fmt.Errorf("%w: another program (or another agent) has the port; set mesh.listen to a free one", err)
+		return fmt.Errorf("%w: another program (or another agent) is using the port; set mesh.listen to a free port", err)
 	}
 	return err
 }

@@ -30,7 +30,7 @@ func (s *Socket) PathMTU(to netip.AddrPort) (int, error) {
 
 func (s *Socket) pathMTU(to netip.AddrPort) (int, error) {
 	if a := to.Addr(); !a.IsGlobalUnicast() && !a.IsLinkLocalUnicast() && !a.IsLoopback() {
-		return 0, errors.New("not the address of one host")
+		return 0, errors.New("not the address of a single host")
 	}
 	// The system gives a connected socket the address of the route's interface.
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
@@ -41,7 +41,7 @@ func (s *Socket) pathMTU(to netip.AddrPort) (int, error) {
 	local := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap().WithZone("")
 	mtu := s.mtus.of(local)
 	if mtu <= 0 {
-		return 0, fmt.Errorf("no interface with the address %v has one", local)
+		return 0, fmt.Errorf("no interface with the address %v has an MTU", local)
 	}
 	if local.Is4() {
 		mtu = min(mtu, longestIPv4)

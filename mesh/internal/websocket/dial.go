@@ -142,14 +142,14 @@ func (l *Links) dial(ctx context.Context, k *link) {
 type statusError int
 
 func (e statusError) Error() string {
-	return strings.TrimSpace(fmt.Sprintf("the answer is %d %s", int(e), http.StatusText(int(e))))
+	return strings.TrimSpace(fmt.Sprintf("the server responded with %d %s", int(e), http.StatusText(int(e))))
 }
 
 // connect opens a WebSocket. It follows no redirect. roundTrip is that to its host; 0: the time of
 // TCP's handshake stands for it.
 func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onPing func(context.Context, []byte) bool, roundTrip time.Duration) (*ws.Conn, error) {
 	if u, err := url.Parse(to); err != nil || !IsURL(to) || u.User != nil {
-		return nil, errors.New("this is no URL of the form wss://HOST/PATH")
+		return nil, errors.New("not a URL of the form wss://HOST/PATH")
 	}
 	transport := &http.Transport{
 		DialContext:            dial,
@@ -202,23 +202,23 @@ func dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
 
 // explain adds the URL and the next step to the cause of a failed dial.
 func explain(url string, cause error) error {
-	next := "check the URL, the proxy there, and HTTPS_PROXY here"
+	next := "check the URL, the remote proxy, and HTTPS_PROXY on this host"
 	status, _ := errors.AsType[statusError](cause)
 	switch {
 	case status == http.StatusNotFound:
 		next = "check that the proxy passes this path to mesh.websocket.listen, and compare `serialspan secret id`"
 	case status == http.StatusUpgradeRequired:
-		next = "make the proxy pass on the headers Upgrade and Connection, with HTTP/1.1"
+		next = "configure the proxy to use HTTP/1.1 and forward the Upgrade and Connection headers"
 	case status/100 == 3:
-		next = "write the final URL, since redirects are not followed"
+		next = "use the final URL, since redirects are not followed"
 	case status/100 == 5:
-		next = "check that the agent behind the proxy runs, and its mesh.websocket.listen"
+		next = "check that the agent behind the proxy is running, and check its mesh.websocket.listen"
 	case errors.Is(cause, errProxyPassword):
-		next = "write them there as %23, %2F, %3F and %25"
+		next = "encode those characters as %23, %2F, %3F and %25"
 	case errors.Is(cause, errUnproven):
 		next = "run `serialspan status` on that host"
 	case errors.Is(cause, context.DeadlineExceeded):
-		cause = errors.New("no answer")
+		cause = errors.New("no response")
 	}
 	return fmt.Errorf("WebSocket %s: %w; %s", url, cause, next)
 }
@@ -228,7 +228,7 @@ func explain(url string, cause error) error {
 func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, take func([]byte) (done bool)) error {
 	conn, err := connect(ctx, nil, url, [][32]byte{key}, nil, 0)
 	if status, _ := errors.AsType[statusError](err); status == http.StatusNotFound {
-		return fmt.Errorf("WebSocket %s: %w; make a new invitation on the member behind this URL, and check that the proxy passes this path to it", url, err)
+		return fmt.Errorf("WebSocket %s: %w; create a new invitation on the member behind this URL, and check that the proxy passes this path to it", url, err)
 	}
 	if err != nil {
 		return explain(url, err)

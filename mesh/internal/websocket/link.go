@@ -38,7 +38,7 @@ const (
 	pongWithin                          = 15 * time.Second
 )
 
-var errUnproven = errors.New("no member has completed a handshake in it")
+var errUnproven = errors.New("no member has completed a handshake over it")
 
 // link is one WebSocket, from the start of its dial or from its upgrade.
 type link struct {

@@ -17,7 +17,7 @@ func TestBrokenProxyPassword(t *testing.T) {
 			t.Errorf("%q is broken: %v", proxy, have)
 		}
 	}
-	if text := explain("wss://hub.test", errProxyPassword).Error(); !strings.Contains(text, "; write them there as %23") {
+	if text := explain("wss://hub.test", errProxyPassword).Error(); !strings.Contains(text, "; encode those characters as %23") {
 		t.Errorf("the advice is %q", text)
 	}
 }

@@ -161,7 +161,7 @@ func TestNoRedirect(t *testing.T) {
 	}))
 	defer server.Close()
 	err := Exchange(t.Context(), "ws"+strings.TrimPrefix(server.URL, "http"), key, []byte{5}, nil)
-	if err == nil || !strings.Contains(err.Error(), "302 Found; write the final URL") || requests.Load() != 1 {
+	if err == nil || !strings.Contains(err.Error(), "302 Found; use the final URL") || requests.Load() != 1 {
 		t.Errorf("%d requests, error %v", requests.Load(), err)
 	}
 }

@@ -26,9 +26,9 @@ import (
 
 // Why a client is refused.
 var (
-	errBrowser = errors.New("it is a browser, and a web page may not reach a device")
-	errTooMany = &Refusal{"too many others are connected", "stop one of them, or raise max_clients, which a Modbus port and a port with busy: share have"}
-	errSource  = &Refusal{"its address is not in from", "add it to from of the attachment, or stop that client"}
+	errBrowser = errors.New("it is a browser, and web pages are not allowed to access devices")
+	errTooMany = &Refusal{"too many other clients are connected", "stop one of them, or raise max_clients (available on Modbus ports and with busy: share)"}
+	errSource  = &Refusal{"its address is not in the from list", "add it to the attachment's from list, or stop that client"}
 )
 
 // Open makes a listener.
@@ -91,7 +91,7 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 			return fmt.Errorf("listen: %w", err)
 		}
 		a.SetUp(from.Addr().String())
-		a.Log.Info("attachment listens", "address", from.Addr().String())
+		a.Log.Info("attachment is listening", "address", from.Addr().String())
 		return p.loop.Run(ctx, from, func(conn net.Conn) {
 			switch c := NewConn(conn); {
 			case !p.allows(conn):
@@ -123,7 +123,7 @@ func (p *Port) serveClient(ctx context.Context, c *Conn, workers *sync.WaitGroup
 	defer end()
 	address := c.RemoteAddr().String()
 	workers.Go(func() {
-		c.watch(ctx, func() { p.attachment.Log.Info("client's host does not answer any more", "address", address) })
+		c.watch(ctx, func() { p.attachment.Log.Info("client's host stopped responding", "address", address) })
 	})
 	switch err := serve(ctx, c); {
 	case c.refused:

@@ -109,6 +109,6 @@ func (t *turnedAway) problem() problem.Problem {
 	}
 	return problem.Problem{
 		Code: problem.ClientTurnedAway, Since: r.since, Next: c.why.Next,
-		Cause: fmt.Sprintf("%s has waited %v, and was turned away %d times: %s", who, time.Since(r.since).Round(time.Second), r.count, c.why.Cause),
+		Cause: fmt.Sprintf("%s has waited %v and was refused %d times: %s", who, time.Since(r.since).Round(time.Second), r.count, c.why.Cause),
 	}
 }

@@ -171,7 +171,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		a.use = nil
 		if err != use.ErrLocalClosed && ctx.Err() == nil {
 			a.last = err
-			a.Log.Warn("application is hung up", "err", err)
+			a.Log.Warn("application was hung up", "err", err)
 		}
 		a.mu.Unlock()
 		app.Ended(err)
@@ -297,7 +297,7 @@ func userID(name string) (int, error) {
 	}
 	u, err := user.Lookup(name)
 	if err != nil {
-		return 0, fmt.Errorf("look up user %q: %w; create it or name another", name, err)
+		return 0, fmt.Errorf("look up user %q: %w; create it or choose a different user", name, err)
 	}
 	return strconv.Atoi(u.Uid)
 }
@@ -312,7 +312,7 @@ func groupID(group string) (int, error) {
 	}
 	g, err := user.LookupGroup(group)
 	if err != nil {
-		return 0, fmt.Errorf("look up group %q: %w; create it or name another", group, err)
+		return 0, fmt.Errorf("look up group %q: %w; create it or choose a different group", group, err)
 	}
 	return strconv.Atoi(g.Gid)
 }

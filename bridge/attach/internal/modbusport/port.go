@@ -37,9 +37,9 @@ const (
 )
 
 var (
-	errNoBus       = errors.New("the device is no Modbus bus; update SerialSpan on its host, and write protocol: modbus in its rule")
-	errNoModbusTCP = &listener.Refusal{Cause: "it does not speak Modbus TCP", Next: "set the client to Modbus TCP, or give it an attachment with tcp, which is for RTU over TCP"}
-	errRTU         = errors.New("it has sent Modbus RTU")
+	errNoBus       = errors.New("the device is not a Modbus bus; update SerialSpan on its host, and set protocol: modbus in its rule")
+	errNoModbusTCP = &listener.Refusal{Cause: "it does not speak Modbus TCP", Next: "set the client to Modbus TCP, or use a tcp attachment for RTU over TCP"}
+	errRTU         = errors.New("it sent Modbus RTU")
 )
 
 // Port is the local.Side of a port for Modbus TCP.

@@ -82,6 +82,6 @@ func (p *Port) parityProblem() string {
 	}
 	names := [...]string{line.ParityNone: "no", line.ParityOdd: "odd", line.ParityEven: "even", line.ParityMark: "mark", line.ParitySpace: "space"}
 	wish.DataBits = device.DataBits
-	return fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that; set line: %v (or with 7 data bits) in %s, or attach it with --usb, or start the program by: serialspan run %s -- PROGRAM",
+	return fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that; set line: %v (or with 7 data bits) in %s, or attach it with --usb, or start the program with: serialspan run %s -- PROGRAM",
 		names[wish.Parity], names[device.Parity], wish, place, naming.ShellWord(p.attachment.Spec.Device))
 }

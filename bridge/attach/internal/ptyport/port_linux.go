@@ -59,7 +59,7 @@ func (p *Port) Problems() []problem.Problem {
 func (p *Port) orderProblem() string {
 	if master := p.master.Load(); master != nil {
 		if err := master.OrderDoubt(); err != nil {
-			return fmt.Sprintf("bytes may have left at a wrong speed, since the agent cannot see whether its program wrote them before a change or after it: %v", err)
+			return fmt.Sprintf("bytes may have been sent at the wrong baud rate, because the agent cannot tell whether its program wrote them before or after a change: %v", err)
 		}
 	}
 	return ""

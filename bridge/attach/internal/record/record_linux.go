@@ -66,7 +66,7 @@ type Stick struct {
 	UART uart.Saved
 }
 
-var errUnknown = errors.New("the record is damaged or of another version")
+var errUnknown = errors.New("the record is damaged or from a different version")
 
 const (
 	recordMagic  = "SSpH\x02" // with the version
@@ -85,7 +85,7 @@ var (
 func (r Record) encode() ([]byte, error) {
 	body, err := encoding.Marshal(r)
 	if err == nil && recordHeader+len(body) > maxRecord {
-		err = fmt.Errorf("%d bytes, at most %d fit", len(body), maxRecord)
+		err = fmt.Errorf("%d bytes exceed the limit of %d", len(body), maxRecord)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("encode record: %w", err)
@@ -115,7 +115,7 @@ func NewMemory() (*os.File, error) {
 	const name = "serialspan" // in /proc/PID/fd
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, fmt.Errorf("make memory for a record: %w", err)
+		return nil, fmt.Errorf("allocate memory for a record: %w", err)
 	}
 	return os.NewFile(uintptr(fd), name), nil
 }

@@ -26,8 +26,8 @@ const (
 const rivalTime = 10 * time.Second
 
 var (
-	errLeft  = errors.New("the client closed before its turn")
-	errTaken = errors.New("another client has the device, and busy is refuse")
+	errLeft  = errors.New("the client disconnected before its turn")
+	errTaken = errors.New("another client has the device, and busy is set to refuse")
 )
 
 // arbiter decides which client of a listener has the device.
@@ -193,10 +193,10 @@ func (a *arbiter) problem() string {
 func (a *arbiter) logTakeover(before, c *clientConn) {
 	if before.replaces && time.Since(before.since) < rivalTime {
 		a.noteContest(c, true)
-		a.log.Warn("two clients keep taking the device from each other; give each an attachment of its own, or set busy to refuse or wait", "address", c.RemoteAddr().String())
+		a.log.Warn("two clients keep taking the device from each other; give each its own attachment, or set busy to refuse or wait", "address", c.RemoteAddr().String())
 		return
 	}
-	a.log.Info("client takes the device from another client", "address", c.RemoteAddr().String())
+	a.log.Info("client took the device from another client", "address", c.RemoteAddr().String())
 }
 
 // reportTakeover reports that client c takes the device from the client before.
@@ -233,13 +233,13 @@ func (c *contest) note(client string, rivals bool) {
 
 // problem returns "cause; what to do", or "" if there is no contest that has lasted.
 func (c contest) problem() string {
-	const share = ", or set busy: share if both may have it, as with a meter"
+	const share = ", or set busy: share if both may use it at once, as with a meter"
 	switch since, isLasting := c.attempts.Lasting(contestGap); {
 	case !isLasting:
 		return ""
 	case c.rivals:
 		return fmt.Sprintf("two clients keep taking the device from each other, one is %s; stop one of them, or set busy to refuse or wait"+share, c.client)
 	default:
-		return fmt.Sprintf("client %s has waited %v, since another client has the device; stop one of them"+share, c.client, time.Since(since).Round(time.Second))
+		return fmt.Sprintf("client %s has waited %v because another client has the device; stop one of them"+share, c.client, time.Since(since).Round(time.Second))
 	}
 }

@@ -24,7 +24,7 @@ func TestRivals(t *testing.T) {
 	p := newArbiter("", slog.New(slog.NewTextHandler(&log, nil)))
 	var reported []string
 	p.report = func(i incident.Incident) { reported = append(reported, i.Text) }
-	for i, want := range []string{"", "takes the device from another", "taking the device from each other"} {
+	for i, want := range []string{"", "took the device from another", "taking the device from each other"} {
 		program, err := net.Dial("tcp", server.Addr().String())
 		if err != nil {
 			t.Fatal(err)

@@ -255,7 +255,7 @@ func (m *member) putLocked(p piece) {
 	case m.size > maxBacklog:
 		m.deaf, m.backlog = true, nil
 		s.port.dropped.Add(1)
-		s.port.attachment.Log.Info("client does not keep up with the device, and is closed", "address", m.address)
+		s.port.attachment.Log.Info("client cannot keep up with the device, disconnecting it", "address", m.address)
 		m.ended()
 		return
 	case len(p.data) > 0 && last >= 0 && len(m.backlog[last].data) > 0 && len(m.backlog[last].data) < session.MaxData:

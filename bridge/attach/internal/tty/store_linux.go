@@ -61,7 +61,7 @@ func (t *Terminal) Take() []*os.File {
 
 // Abandon removes files from the store that could not be adopted.
 func (t *Terminal) Abandon(why error) {
-	t.Attachment.Log.Warn("could not take over the previous process's terminal; its applications are hung up", "err", why)
+	t.Attachment.Log.Warn("could not take over the previous process's terminal; its applications were hung up", "err", why)
 	t.removeFiles()
 }
 
@@ -93,10 +93,10 @@ func (t *Terminal) Adopt(from Adopted) {
 		a.Count(r.Left.Totals)
 		a.Log.Info("terminal taken over from the previous process", "session", r.Session)
 	case !r.InUse:
-		a.Log.Info("terminal taken over from a process that was killed; no application used it")
+		a.Log.Info("terminal taken over from a process that was killed; no application was using it")
 	default:
 		a.Count(use.Totals{Gaps: 1})
-		a.Log.Warn("terminal taken over from a process that was killed; bytes on their way are lost, in both directions", "session", r.Session, "unknown", true, "err", from.Unread)
+		a.Log.Warn("terminal taken over from a process that was killed; bytes in flight were lost in both directions", "session", r.Session, "unknown", true, "err", from.Unread)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -153,7 +153,7 @@ func (t *Terminal) Problem() string {
 	if t.unkept == nil {
 		return ""
 	}
-	return fmt.Sprintf("a restart of the agent will hang up its program: %v; check the service manager, with systemd FileDescriptorStoreMax of the unit", t.unkept)
+	return fmt.Sprintf("a restart of the agent will hang up its program: %v; check the service manager (for systemd, the unit's FileDescriptorStoreMax)", t.unkept)
 }
 
 // Leave writes the last record of this process. u is the suspended use; nil: there is none. Leave adds
@@ -188,7 +188,7 @@ func (t *Terminal) Drop() {
 
 func (t *Terminal) removeFiles() {
 	if err := t.Store.Drop(Name(t.Attachment.Spec)); err != nil {
-		t.Attachment.Log.Warn("could not remove the terminal from the store of the service manager", "err", err)
+		t.Attachment.Log.Warn("could not remove the terminal from the service manager's store", "err", err)
 	}
 }
 

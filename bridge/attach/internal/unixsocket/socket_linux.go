@@ -46,7 +46,7 @@ func Listen(at pty.Link, f *client.File) (net.Listener, error) {
 		return s.make(dir, name, uid, gid, f.Mode, over)
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make socket %q: %w", s.link.Path, err)
+		return nil, fmt.Errorf("create socket %q: %w", s.link.Path, err)
 	}
 	return s, nil
 }
@@ -69,7 +69,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 		return err
 	}
 	if me, _ := unix.SetfsuidRetUid(-1); int(info.Uid) != me { // -1 only returns the present ID
-		return fmt.Errorf("another user can replace files in that directory: %w; choose another one", fs.ErrPermission)
+		return fmt.Errorf("another user can replace files in that directory: %w; choose a different directory", fs.ErrPermission)
 	}
 	if s.Listener, err = listenIn(at); err != nil {
 		return err
@@ -138,7 +138,7 @@ func probe(dir int, name string) error {
 		return err
 	}
 	if there.Mode&unix.S_IFMT != unix.S_IFSOCK {
-		return fmt.Errorf("%w: it is not a socket; move it away or choose another path", pty.ErrLinkTaken)
+		return fmt.Errorf("%w: it is not a socket; move it or choose a different path", pty.ErrLinkTaken)
 	}
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
@@ -147,7 +147,7 @@ func probe(dir int, name string) error {
 	defer func() { _ = unix.Close(fd) }()
 	err = unix.Connect(fd, socketIn(dir, name))
 	if err == nil || err == unix.EAGAIN || err == unix.EPROTOTYPE { // with a full queue, or for datagrams
-		return fmt.Errorf("%w: a program listens on it; end that program or choose another path", pty.ErrLinkTaken)
+		return fmt.Errorf("%w: a program is listening on it; stop that program or choose a different path", pty.ErrLinkTaken)
 	}
 	return err
 }

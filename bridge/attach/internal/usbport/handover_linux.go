@@ -70,7 +70,7 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 		if r.InUse {
 			p.terminal.ReplaceSession(r.Session)
 		}
-		return nil, errors.New("the process was killed, and a virtual USB stick survives only an end in good order")
+		return nil, errors.New("the process was killed, and a virtual USB stick only survives a clean shutdown")
 	}
 	chip, err := ftdi.Restore(p.identity, r.Left.Stick.Chip)
 	if err != nil {

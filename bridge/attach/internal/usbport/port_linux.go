@@ -71,7 +71,7 @@ func (p *Port) Problems() []problem.Problem {
 // settingProblem returns "cause; what to do" if the device has refused a setting of the application.
 func (p *Port) settingProblem() string {
 	if cause := p.refusal(); cause != "" {
-		return fmt.Sprintf("a setting of its program is not in force: %s; change the program's settings, or the adapter", cause)
+		return fmt.Sprintf("one of its program's settings was not applied: %s; change the program's settings, or use a different adapter", cause)
 	}
 	return ""
 }

@@ -84,7 +84,7 @@ func (s *stick) stopTimerLocked() {
 }
 
 func errDisconnected(err error) error {
-	return fmt.Errorf(`the kernel has disconnected it: %w; "dmesg" may say why`, err)
+	return fmt.Errorf(`the kernel disconnected it: %w; "dmesg" may say why`, err)
 }
 
 // interrupt makes read and forward notice that their context is done.

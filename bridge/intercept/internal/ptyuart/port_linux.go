@@ -146,7 +146,7 @@ func (p *Port) run(ctx context.Context) {
 		case <-t.ctx.Done():
 			why = context.Cause(t.ctx)
 		case <-t.carrier.lost:
-			why = errors.New("the carrier has dropped")
+			why = errors.New("the carrier was lost")
 			if p.config.Terminal.Link.Path != "" {
 				if why = p.plug(t.connection, t); why == nil {
 					continue
@@ -192,7 +192,7 @@ func (p *Port) plug(c *connection, earlier *terminal) error {
 func (p *Port) unplug(why error) {
 	config := p.config.Terminal
 	if config.Link.Path == "" {
-		p.config.Note(fmt.Errorf("the port is hung up, and only a port with --link works again: %w", why))
+		p.config.Note(fmt.Errorf("the port was hung up, and can only be reopened if it has a --link: %w", why))
 		t := p.swap(nil)
 		t.hangUp()
 		p.reserved = t.tty // Linux gives its number to no other PTY while the slave is open

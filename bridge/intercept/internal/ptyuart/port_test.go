@@ -420,7 +420,7 @@ func TestRefusedSettingsFailTheCall(t *testing.T) {
 	if now := r.modes(); now != before {
 		t.Errorf("the modes are %+v, want the earlier %+v", now, before)
 	}
-	if note := <-r.notes; !strings.Contains(note, "refused the line settings 1200m81 and has 9600e71") {
+	if note := <-r.notes; !strings.Contains(note, "refused the line settings 1200m81 and is using 9600e71") {
 		t.Errorf("the note is %q", note)
 	}
 	r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS8))

@@ -56,6 +56,6 @@ func (n *Notes) Current() problem.Problem {
 	if !d.Line.IsZero() {
 		key, flag = fmt.Sprintf(`"line: %v"`, d.Line), d.Line.String()
 	}
-	return problem.Newf(problem.NoteModbusPlain, "", "its program sends Modbus RTU, and after a network outage it can mistake each response for that of its next request; "+
+	return problem.Newf(problem.NoteModbusPlain, "", "its program sends Modbus RTU, and after a network outage it can mistake each response for the response to its next request; "+
 		`on host %s, set "protocol: modbus" and %s in the device's rule, or run: serialspan publish %s --protocol modbus --line %s`, d.Host, key, naming.ShellWord(d.Name), flag)
 }

@@ -123,22 +123,22 @@ func (r *Record) Problem() problem.Problem {
 	failsLong := !r.failingSince.IsZero() && isRecent(r.failed) && r.failed.Sub(r.failingSince) >= modbus.FailingLimit
 	switch {
 	case isRecent(r.mixed) && r.isRTU:
-		return problem.New(problem.ModbusMixedUp, "", "a client has sent Modbus RTU, and this port speaks Modbus TCP; switch the client to Modbus TCP, or attach with --tcp in place of --modbus")
+		return problem.New(problem.ModbusMixedUp, "", "a client has sent Modbus RTU, but this port speaks Modbus TCP; switch the client to Modbus TCP, or attach with --tcp instead of --modbus")
 	case isRecent(r.mixed):
-		return problem.New(problem.ModbusMixedUp, "", "its program has sent Modbus TCP, and this attachment takes Modbus RTU; switch the program to RTU, or attach with --modbus")
+		return problem.New(problem.ModbusMixedUp, "", "its program has sent Modbus TCP, but this attachment expects Modbus RTU; switch the program to RTU, or attach with --modbus")
 	case isRecent(r.overlaps[1]) && r.overlaps[1].Sub(r.overlaps[0]) < modbus.FaultMemory:
-		return problem.New(problem.ModbusTwoPrograms, "", "two Modbus programs seem to use it, and they can read each other's values; give each program an attachment of its own")
+		return problem.New(problem.ModbusTwoPrograms, "", "two Modbus programs seem to be using it, and can read each other's values; give each program its own attachment")
 	case isRecent(r.impatient):
-		return problem.Newf(problem.ModbusImpatient, "", "its program waits only %v for a Modbus answer, and would take a later one for that of its next request; set answer_within to %v, or raise the program's timeout",
+		return problem.Newf(problem.ModbusImpatient, "", "its program waits only %v for a Modbus response, and would mistake a late one for the response to its next request; set answer_within to %v, or raise the program's timeout",
 			r.patience.Round(10*time.Millisecond), (r.patience - r.patience/5).Round(10*time.Millisecond))
 	case isRecent(r.late) && r.lateAfter > 0:
-		return problem.Newf(problem.ModbusAnswerLate, "", "a Modbus answer came after %v, too late for its program, and was dropped; raise the program's timeout, and answer_within if it is set or the program speaks RTU without a PTY", r.lateAfter.Round(10*time.Millisecond))
+		return problem.Newf(problem.ModbusAnswerLate, "", "a Modbus response arrived after %v, too late for its program, and was dropped; raise the program's timeout, and answer_within if it is set or the program speaks RTU without a PTY", r.lateAfter.Round(10*time.Millisecond))
 	case isRecent(r.late):
-		return problem.New(problem.ModbusAnswerLate, "", "a Modbus answer came after its deadline, and was dropped; raise the program's timeout and answer_within")
+		return problem.New(problem.ModbusAnswerLate, "", "a Modbus response arrived after its deadline, and was dropped; raise the program's timeout and answer_within")
 	case failsLong && r.isNoRequest:
-		return problem.Newf(problem.ModbusNotServed, "", "for more than %v its program has sent only bytes that are no Modbus RTU request; switch the program to RTU, or remove \"protocol: modbus\" from the device's rule", modbus.FailingLimit)
+		return problem.Newf(problem.ModbusNotServed, "", "for more than %v its program has sent data but no valid Modbus RTU request; switch the program to RTU, or remove \"protocol: modbus\" from the device's rule", modbus.FailingLimit)
 	case failsLong:
-		return problem.Newf(problem.ModbusNotServed, "", "for more than %v no Modbus request was answered in time; see status on the device's host, and if the bus is too busy or too far away, poll less or raise the program's timeout and answer_within", modbus.FailingLimit)
+		return problem.Newf(problem.ModbusNotServed, "", "all Modbus requests have timed out for more than %v; check status on the device's host, and if the bus is too busy or too far away, poll less often or raise the program's timeout and answer_within", modbus.FailingLimit)
 	}
 	return problem.Problem{}
 }

@@ -73,7 +73,7 @@ func decode(b []byte) (c command, size int, err error) {
 		return c, headerSize, nil
 	}
 	if c.Length > maxTransfer {
-		return command{}, 0, fmt.Errorf("decode transfer of %d bytes: %w: at most %d fit", c.Length, ErrProtocol, maxTransfer)
+		return command{}, 0, fmt.Errorf("decode transfer of %d bytes: %w: the limit is %d", c.Length, ErrProtocol, maxTransfer)
 	}
 	if size = headerSize + int(c.Length); len(b) < size {
 		return command{}, 0, nil

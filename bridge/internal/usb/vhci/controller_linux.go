@@ -18,8 +18,8 @@ import (
 // Why a stick cannot be plugged in.
 var (
 	ErrNoModule = errors.New("the kernel module vhci-hcd is not loaded")
-	ErrNoRight  = errors.New("the agent may not use vhci-hcd")
-	ErrFull     = errors.New("all ports of vhci-hcd are taken")
+	ErrNoRight  = errors.New("the agent is not allowed to use vhci-hcd")
+	ErrFull     = errors.New("all vhci-hcd ports are in use")
 	ErrNoDriver = errors.New("the kernel module ftdi_sio is not loaded")
 )
 
@@ -59,11 +59,11 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	attach, err := os.OpenFile(c.path(controllerDir, "attach"), os.O_WRONLY, 0)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, 0, fmt.Errorf(`%w; run "modprobe vhci-hcd" as root, and for each boot "echo vhci-hcd > /etc/modules-load.d/serialspan.conf"; if the kernel has no such module, use %s`, ErrNoModule, otherWays)
+		return nil, 0, fmt.Errorf(`%w; run "modprobe vhci-hcd" as root, and to load it at boot, run "echo vhci-hcd > /etc/modules-load.d/serialspan.conf"; if the kernel has no such module, use %s`, ErrNoModule, otherWays)
 	case errors.Is(err, unix.EROFS):
-		return nil, 0, fmt.Errorf("%w: /sys is read-only; in a container mount /sys/devices and /dev of the host writable, or use %s", ErrNoRight, otherWays)
+		return nil, 0, fmt.Errorf("%w: /sys is read-only; in a container, mount the host's /sys/devices and /dev read-write, or use %s", ErrNoRight, otherWays)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, 0, fmt.Errorf("%w: that needs root, and it runs as user %d; run the agent as root, or use %s", ErrNoRight, os.Geteuid(), otherWays)
+		return nil, 0, fmt.Errorf("%w: that needs root, but it is running as user %d; run the agent as root, or use %s", ErrNoRight, os.Geteuid(), otherWays)
 	case err != nil:
 		return nil, 0, err
 	}
@@ -77,7 +77,7 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	}
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, 0, fmt.Errorf("make socket pair: %w", err)
+		return nil, 0, fmt.Errorf("create socket pair: %w", err)
 	}
 	defer func() { _ = unix.Close(pair[1]) }() // the kernel has its own reference
 	if socket, err = NewSocket(pair[0]); err != nil {

@@ -49,9 +49,9 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 		c.lacksDriver.Store(true)
 		return "", errNoDriver()
 	case err != nil && node != "":
-		return "", fmt.Errorf("the kernel has made %s, but the agent does not see it; in a container mount /dev of the host", node)
+		return "", fmt.Errorf("the kernel created %s, but the agent cannot see it; in a container, mount the host's /dev", node)
 	case err != nil:
-		return "", fmt.Errorf(`the kernel has made no tty within %v; "dmesg" may say why, for example that the USB device is not authorized`, ttyTimeout)
+		return "", fmt.Errorf(`the kernel did not create a tty within %v; "dmesg" may say why, for example that the USB device is not authorized`, ttyTimeout)
 	}
 	if tty.Found != nil {
 		if err := tty.Found(c.path(node)); err != nil {
@@ -63,7 +63,7 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 		_ = poll(ctx, udevTimeout, func() bool { return c.nodeOf(tty.Entry) == node })
 	}
 	if err := c.makeEntry(tty.Entry, node); err != nil {
-		return "", fmt.Errorf("make the entry in %s: %w", EntryDir, err)
+		return "", fmt.Errorf("create the entry in %s: %w", EntryDir, err)
 	}
 	return c.path(node), setAccess(c.path(node), tty)
 }

@@ -31,7 +31,7 @@ func encode(state any) []byte {
 
 func decode(saved []byte, state any) error {
 	if len(saved) > maxSaved {
-		return fmt.Errorf("%d bytes, at most %d fit", len(saved), maxSaved)
+		return fmt.Errorf("%d bytes exceed the limit of %d", len(saved), maxSaved)
 	}
 	return decoding.Unmarshal(saved, state)
 }
@@ -49,7 +49,7 @@ func (h *Near) Save(now time.Duration) []byte { return encode(savedNear{h.s, now
 func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration, err error) {
 	var from savedNear
 	if err = decode(saved, &from); err == nil && !from.isValid() {
-		err = errors.New("it has impossible values")
+		err = errors.New("it has invalid values")
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("restore Zigbee assist: %w", err)

@@ -40,12 +40,12 @@ func (l *lacks) condition(device string) []metav1.Condition {
 	c := metav1.Condition{Type: serialdevice.Limits, Status: metav1.ConditionFalse, Reason: "TooOld"}
 	switch {
 	case l.claims:
-		c.Message = "Kubernetes before 1.34 gives no devices to pods; set spec.service to reach this one by TCP"
+		c.Message = "Kubernetes before 1.34 cannot assign devices to pods; set spec.service to reach this one over TCP"
 	case l.plugin:
 		c.Reason = "NoPlugin"
-		c.Message = "no pod can get the device, since the chart was rendered for a Kubernetes without claims; upgrade the chart again, and give helm template this cluster's --kube-version"
+		c.Message = "no pod can get the device, since the chart was rendered for a Kubernetes version without claims; upgrade the chart again, and give helm template this cluster's --kube-version"
 	case l.limits:
-		c.Message = fmt.Sprintf("Kubernetes before 1.36 has no limits for devices, and ignores spec.evict; name the DeviceClass %s.%s in a ResourceClaimTemplate", device, serialdevice.Domain)
+		c.Message = fmt.Sprintf("Kubernetes before 1.36 does not support resource limits for devices, and ignores spec.evict; name the DeviceClass %s.%s in a ResourceClaimTemplate", device, serialdevice.Domain)
 	default:
 		return nil
 	}
@@ -88,7 +88,7 @@ func (c *Controller) publish(ctx context.Context, devices []serialdevice.SerialD
 	if !p.AllNodes { // on a node without a plugin a pod would wait for ever
 		selector, err := metav1.ParseToLabelSelector(c.Nodes)
 		if err != nil {
-			return fmt.Errorf("read selector of nodes %q: %w", c.Nodes, err)
+			return fmt.Errorf("parse node selector %q: %w", c.Nodes, err)
 		}
 		p.NodeSelector = nodeSelector(selector)
 	}

@@ -186,13 +186,13 @@ func (c *Controller) open(ctx context.Context) (err error) {
 	}
 	c.lacks.plugin = c.LacksPlugin
 	if _, err = c.API.Discovery().ServerResourcesForGroupVersion("resource.k8s.io/v1"); apierrors.IsNotFound(err) {
-		c.Log.Warn("pods cannot claim devices in this version of Kubernetes, only Services are possible", "err", err)
+		c.Log.Warn("pods cannot claim devices in this version of Kubernetes, only Services are available", "err", err)
 		c.lacks.claims = true
 	} else if err == nil {
 		c.pods, err = watchHolders(ctx, c.API, c.wake)
 	}
 	if err != nil && !c.lacks.claims {
-		return fmt.Errorf("find what this Kubernetes can do: %w", err)
+		return fmt.Errorf("detect Kubernetes features: %w", err)
 	}
 	if c.Failover > 0 {
 		if c.nodes, err = watchSilence(ctx, c.API, c.wake); err != nil {

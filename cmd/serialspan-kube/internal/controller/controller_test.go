@@ -168,10 +168,10 @@ func TestRefusedService(t *testing.T) {
 		k.refusal.Store(apierrors.NewInvalid(schema.GroupKind{Kind: "Service"}, "3d-printer", nil))
 		k.publish("3d-printer")
 		k.serve("3d-printer")
-		k.want("3d-printer", serialdevice.Served, "False Refused: before Kubernetes 1.36 the name of a Service begins with a letter")
+		k.want("3d-printer", serialdevice.Served, "False Refused: before Kubernetes 1.36, a Service name must start with a letter")
 		k.refusal.Store(apierrors.NewConflict(services.GroupResource(), "3d-printer", errors.New("another program manages it")))
 		time.Sleep(time.Minute)
-		if d := k.want("3d-printer", serialdevice.Served, "False Refused: remove the cause"); !d.Status.IsListening() {
+		if d := k.want("3d-printer", serialdevice.Served, "False Refused: fix the cause"); !d.Status.IsListening() {
 			t.Error("the nodes have stopped to listen, though an earlier Service may work")
 		}
 		k.want("3d-printer", serialdevice.ControllerHealthy, "none")
@@ -191,7 +191,7 @@ func TestLastingFaults(t *testing.T) {
 		k.want("lock", serialdevice.ControllerHealthy, "none")
 		k.wantEvents(0)
 		k.withoutAgent(time.Minute)
-		k.want("lock", serialdevice.ControllerHealthy, "False NoAgent: the controller cannot ask the agent")
+		k.want("lock", serialdevice.ControllerHealthy, "False NoAgent: the controller cannot reach the agent")
 		k.want("lock", serialdevice.Ready, "True")
 		k.wantEvents(1)
 		k.withoutAgent(renewPause)

@@ -97,7 +97,7 @@ func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bo
 			return d, nil // the store will call changed
 		}
 		if err != nil {
-			return d, fmt.Errorf("make SerialDevice %s: %w", d.Name, err)
+			return d, fmt.Errorf("create SerialDevice %s: %w", d.Name, err)
 		}
 		d.UID = made.GetUID()
 	} else if d.Spec.Hardware != hardware { // several sticks had the name, and now one has it

@@ -21,7 +21,7 @@ func eventOf(before, now serialdevice.Status) (kind, reason, note string) {
 	case was == nil: // a new device
 		return "", "", ""
 	case is.Status == metav1.ConditionTrue && before.Node != "" && before.Node != now.Node:
-		return core.EventTypeNormal, "Moved", fmt.Sprintf("plugged in at %s now, before at %s", now.Node, before.Node)
+		return core.EventTypeNormal, "Moved", fmt.Sprintf("now plugged in at %s, previously at %s", now.Node, before.Node)
 	case was.Reason == is.Reason:
 		return "", "", ""
 	case is.Status == metav1.ConditionTrue:
@@ -77,7 +77,7 @@ func (c *Controller) event(ctx context.Context, object core.ObjectReference, kin
 		Regarding: object, ReportingController: serialdevice.Domain, ReportingInstance: c.Namespace + "/controller",
 	}, metav1.CreateOptions{})
 	if err != nil {
-		c.Log.Warn("event is not written", "reason", reason, "err", err)
+		c.Log.Warn("could not write event", "reason", reason, "err", err)
 	}
 }
 

@@ -137,9 +137,9 @@ func (all evictions) confirmUnplugs() {
 // evictNote is the text of the event Evict. The controller only taints the device. It cannot know whether the
 // pod ends, since that depends on the version of the kube-controller-manager (kubernetes/kubernetes#141290).
 func evictNote(device, why string, isByLimit bool) string {
-	note := fmt.Sprintf("serial device %s has spec.evict, and %s, so Kubernetes is asked to end this pod", device, why)
+	note := fmt.Sprintf("serial device %s has spec.evict, and %s, so this pod is marked for eviction", device, why)
 	if isByLimit {
-		note += "; the pod asks by a limit, so that needs Kubernetes 1.37.2; on an older one delete the pod, and give it a claim"
+		note += "; the pod requests the device with a resource limit, so eviction needs Kubernetes 1.37.2; on older versions, delete the pod and give it a claim"
 	}
 	return note
 }
@@ -157,5 +157,5 @@ func (all evictions) decide(device string) (ends bool, why string) {
 	if a.isUnplugged {
 		return true, "it is unplugged"
 	}
-	return true, fmt.Sprintf("it has been away for %v", a.limit)
+	return true, fmt.Sprintf("it has been unavailable for %v", a.limit)
 }

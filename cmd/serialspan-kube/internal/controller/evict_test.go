@@ -96,7 +96,7 @@ func TestEvict(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			k.wantSlices("then", podEnds)
 			time.Sleep(time.Hour)
-			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged, so Kubernetes is asked to end this pod")
+			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged, so this pod is marked for eviction")
 			k.sees(here)
 			k.wantSlices("when it is back", podStarts)
 		},
@@ -112,8 +112,8 @@ func TestEvict(t *testing.T) {
 			}
 			k.sees(unplugged)
 			k.endsAfter(unplugTime)
-			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged, so Kubernetes is asked to end this pod; " +
-				"the pod asks by a limit, so that needs Kubernetes 1.37.2; on an older one delete the pod, and give it a claim")
+			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged, so this pod is marked for eviction; " +
+				"the pod requests the device with a resource limit, so eviction needs Kubernetes 1.37.2; on older versions, delete the pod and give it a claim")
 		},
 		"a reset while the API server is slow": func(k *cluster) {
 			k.slices.isSlow.Store(true)
@@ -137,7 +137,7 @@ func TestEvict(t *testing.T) {
 		"host away": func(k *cluster) {
 			k.sees(away)
 			k.endsAfter(5 * time.Minute)
-			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it has been away for 5m0s, so Kubernetes is asked to end this pod")
+			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it has been unavailable for 5m0s, so this pod is marked for eviction")
 		},
 		"nobody publishes it": func(k *cluster) {
 			k.sees()

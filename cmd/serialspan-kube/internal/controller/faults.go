@@ -24,10 +24,10 @@ const (
 
 // faultTexts say what a fault means and what to do.
 var faultTexts = map[string]string{
-	faultAgent:  "the controller cannot ask the agent of its node, so the status of devices is out of date; look at that agent",
-	faultSecret: "new nodes do not get the newest cluster secret; check the Secret, and the controller's right to update it",
-	faultWrite:  "the controller cannot write some objects; check its rights and the cluster's admission policies",
-	faultSlices: "the scheduler does not learn of changes of devices; check the controller's rights and the cluster's admission policies",
+	faultAgent:  "the controller cannot reach the agent on its node, so device status is out of date; check that agent",
+	faultSecret: "new nodes are not getting the latest cluster secret; check the Secret, and the controller's permission to update it",
+	faultWrite:  "the controller cannot write some objects; check its permissions and the cluster's admission policies",
+	faultSlices: "the scheduler is not receiving device updates; check the controller's permissions and the cluster's admission policies",
 }
 
 // faultTime is how long a fault lasts before the operator sees it. A restart of the agent takes less.

@@ -99,7 +99,7 @@ func CheckUnused(ctx context.Context, api kubernetes.Interface) error {
 		}
 	}
 	if users != "" {
-		return fmt.Errorf("pods use serial devices; delete them first, since they cannot end without SerialSpan:%s", users)
+		return fmt.Errorf("pods are using serial devices; delete them first, since they cannot terminate without SerialSpan:%s", users)
 	}
 	return nil
 }

@@ -64,8 +64,8 @@ func TestHistories(t *testing.T) {
 	reinstall := func(d client.Device) []step {
 		again := reinstalled(d)
 		return []step{
-			gets(d), waits(reasonAway, "does not answer", dead(d)),
-			waits(reasonOther, "NodeID "+d.NodeID.String()+" before. Only if you reinstalled it", dead(d), again),
+			gets(d), waits(reasonAway, "is not responding", dead(d)),
+			waits(reasonOther, "NodeID "+d.NodeID.String()+". Only if you reinstalled it", dead(d), again),
 			waits(reasonNotHeard, ""), waits(reasonOther, again.NodeID.String(), again),
 			accepted(gets(again, dead(d))), gets(again, d), waits(reasonOther, "", dead(again), d),
 		}
@@ -83,7 +83,7 @@ func TestHistories(t *testing.T) {
 		"reinstalled while unplugged":           {object(""), []step{waits(reasonAway, "", dead(plain)), waits(reasonOther, "reinstalled", dead(plain), reinstalled(plain))}},
 		"reinstalled before the first start":    {object(""), []step{waits(reasonSeveral, "is away", dead(plain), reinstalled(plain)), accepted(gets(reinstalled(plain), dead(plain)))}},
 		"renamed node":                          {object(""), []step{gets(plain), gets(renamed)}},
-		"replaced while the old node is dead":   {object(""), []step{gets(unique), waits(reasonOther, "To take the first", dead(unique), other), accepted(gets(other, dead(unique))), gets(other, unique)}},
+		"replaced while the old node is dead":   {object(""), []step{gets(unique), waits(reasonOther, "To accept the first", dead(unique), other), accepted(gets(other, dead(unique))), gets(other, unique)}},
 		"a serial number that imitates a place": {object(""), []step{gets(plain), waits(reasonOther, "", dead(plain), at("attic", "port 1-1 at garage"))}},
 		"twins":                                 {object(""), []step{gets(unique), gets(twin(unique), twin(moved)), waits(reasonOther, "", dead(twin(unique)), moved), gets(unique)}},
 		"twin at the first start":               {object(""), []step{gets(twin(unique)), gets(unique), waits(reasonOther, "", dead(unique), moved)}},

@@ -58,9 +58,9 @@ func (s *Secret) create(ctx context.Context, c *Controller, secret identity.Secr
 	}
 	_, err := c.API.CoreV1().Secrets(c.Namespace).Create(ctx, &core.Secret{ObjectMeta: c.meta(s.Name), StringData: map[string]string{SecretKey: secret.Text()}}, metav1.CreateOptions{})
 	if err != nil && !apierrors.IsAlreadyExists(err) {
-		return fmt.Errorf("make the cluster secret: %w", err)
+		return fmt.Errorf("create the cluster secret: %w", err)
 	}
-	c.Log.Info("cluster secret for new nodes was made", "secret", s.Name, "fingerprint", secret.Fingerprint())
+	c.Log.Info("created the cluster secret for new nodes", "secret", s.Name, "fingerprint", secret.Fingerprint())
 	return nil
 }
 
@@ -98,7 +98,7 @@ func (s *Secret) renew(ctx context.Context, c *Controller) error {
 		if _, err := secrets.Update(ctx, object, metav1.UpdateOptions{}); err != nil {
 			return fmt.Errorf("renew the cluster secret: %w", err)
 		}
-		c.Log.Info("new nodes get the new cluster secret", "secret", s.Name, "fingerprint", now.Fingerprint())
+		c.Log.Info("new nodes will get the new cluster secret", "secret", s.Name, "fingerprint", now.Fingerprint())
 	}
 	s.given = now
 	return nil

@@ -71,7 +71,7 @@ func (c *Controller) serve(p pair, status serialdevice.Status, ports map[int32]b
 		is.Status, is.Reason, is.Message = metav1.ConditionFalse, "NotInstalled", "install the chart with service.enabled=true"
 	case len(d.Spec.Namespaces) == 0:
 		is.Status, is.Reason = metav1.ConditionFalse, "Namespaces"
-		is.Message = "any pod could use the device: write into spec.namespaces whose pods may use it"
+		is.Message = "any pod could use the device: list the allowed namespaces in spec.namespaces"
 	case mistake != nil:
 		is.Status, is.Reason, is.Message = metav1.ConditionFalse, "Settings", shorten(mistake.Error())
 	default:
@@ -90,9 +90,9 @@ func (c *Controller) serve(p pair, status serialdevice.Status, ports map[int32]b
 		}
 	}
 	if err := cmp.Or(c.objects.refused[place{services, d.Name}], c.objects.refused[place{policies, d.Name}]); err != nil && is.Status == metav1.ConditionTrue {
-		next := "remove the cause, or publish the device with another name"
+		next := "fix the cause, or publish the device under a different name"
 		if apierrors.IsInvalid(err) && d.Name[0] <= '9' {
-			next = "before Kubernetes 1.36 the name of a Service begins with a letter; publish the device with such a name"
+			next = "before Kubernetes 1.36, a Service name must start with a letter; publish the device under a name that does"
 		}
 		is.Status, is.Reason, is.Message = metav1.ConditionFalse, serialdevice.ServiceRefused, shorten(next+": "+err.Error())
 	}

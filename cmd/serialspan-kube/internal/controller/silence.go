@@ -103,15 +103,15 @@ func (c *Controller) failOver(ctx context.Context) (failed error) {
 		}
 		pod, err := c.API.CoreV1().Pods(who.Namespace).Get(ctx, who.Name, metav1.GetOptions{})
 		if err == nil && pod.UID == who.UID && dead[pod.Spec.NodeName] {
-			c.Log.Warn("node is silent, so its pod is deleted, and another one can have the device", "node", pod.Spec.NodeName, "pod", who.Namespace+"/"+who.Name)
+			c.Log.Warn("node is not responding, deleting its pod so that another pod can use the device", "node", pod.Spec.NodeName, "pod", who.Namespace+"/"+who.Name)
 			now := int64(0)
 			err = c.API.CoreV1().Pods(who.Namespace).Delete(ctx, who.Name, metav1.DeleteOptions{GracePeriodSeconds: &now, Preconditions: &metav1.Preconditions{UID: &who.UID}})
 			if err == nil {
-				c.event(ctx, who, core.EventTypeWarning, "Failover", fmt.Sprintf("deleted, since node %s was silent for %v; another pod can have its serial devices", pod.Spec.NodeName, c.Failover))
+				c.event(ctx, who, core.EventTypeWarning, "Failover", fmt.Sprintf("deleted because node %s did not respond for %v; another pod can now use its serial devices", pod.Spec.NodeName, c.Failover))
 			}
 		}
 		if err != nil && !apierrors.IsNotFound(err) {
-			failed = errors.Join(failed, fmt.Errorf("delete pod of a silent node: %w", err))
+			failed = errors.Join(failed, fmt.Errorf("delete pod on an unresponsive node: %w", err))
 		}
 	}
 	return failed

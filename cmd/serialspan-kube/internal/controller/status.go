@@ -69,7 +69,7 @@ func statusOf(d serialdevice.SerialDevice, named []client.Device) serialdevice.S
 	}
 	if !hasValidName(d) {
 		return judge(metav1.ConditionFalse, reasonBadName, "no pod can get a device with this name, which has a dot or more than 63 characters; "+
-			"delete this object, and write '-' for each dot, as kubectl get serialdevices shows it")
+			"delete this object, and replace each dot with '-', as shown by kubectl get serialdevices")
 	}
 	if len(named) == 0 {
 		return judge(metav1.ConditionUnknown, reasonNotHeard, "no member of the cluster publishes it")
@@ -80,7 +80,7 @@ func statusOf(d serialdevice.SerialDevice, named []client.Device) serialdevice.S
 	case d.Spec.Hardware == "":
 		return judge(metav1.ConditionFalse, reasonSeveral, "several sticks have this name: "+offer(d, named))
 	case !ok || stick.State == client.DeviceAway && len(plugged) > 0:
-		return judge(metav1.ConditionFalse, reasonOther, "another stick has this name: "+offer(d, named))
+		return judge(metav1.ConditionFalse, reasonOther, "a different stick has this name: "+offer(d, named))
 	}
 	s.Kind, s.Node, s.User = stick.Kind, stick.Node, stick.User
 	// An entry that is away may be that of a dead node, which the agent has heard of before the right one.
@@ -89,7 +89,7 @@ func statusOf(d serialdevice.SerialDevice, named []client.Device) serialdevice.S
 	}
 	switch stick.State {
 	case client.DeviceAway:
-		return judge(metav1.ConditionFalse, reasonAway, cmp.Or(stick.Detail, "unplugged, or its host does not answer"))
+		return judge(metav1.ConditionFalse, reasonAway, cmp.Or(stick.Detail, "unplugged, or its host is not responding"))
 	case client.DeviceFault:
 		return judge(metav1.ConditionFalse, reasonFault, stick.Detail)
 	}
@@ -99,7 +99,7 @@ func statusOf(d serialdevice.SerialDevice, named []client.Device) serialdevice.S
 	}
 	others := slices.DeleteFunc(plugged, func(e client.Device) bool { return e.NodeID == stick.NodeID && e.Name == stick.Name })
 	if len(others) > 0 {
-		message += "; no pod gets these sticks with the same name until you publish them with another: " + list(others, named)
+		message += "; pods cannot use these sticks with the same name until you publish them under different names: " + list(others, named)
 	}
 	return judge(metav1.ConditionTrue, reasonPlugged, message)
 }
@@ -128,9 +128,9 @@ func freeOf(s serialdevice.Status, holder string) metav1.Condition {
 	case s.User != "":
 		return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionFalse, Reason: "InUse", Message: "used by " + s.User}
 	case ready.Reason == reasonNotHeard || ready.Reason == reasonSeveral || ready.Reason == reasonOther || ready.Reason == reasonBadName:
-		return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionUnknown, Reason: ready.Reason, Message: "its stick is not known; see the condition Ready"}
+		return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionUnknown, Reason: ready.Reason, Message: "its stick is unknown; see the Ready condition"}
 	}
-	return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionTrue, Reason: "Unused", Message: "nobody uses it"}
+	return metav1.Condition{Type: serialdevice.Free, Status: metav1.ConditionTrue, Reason: "Unused", Message: "not in use"}
 }
 
 // areOneStick reports whether there is one device, or one stick that was moved from node to node.
@@ -144,9 +144,9 @@ func areOneStick(named []client.Device) bool {
 func offer(d serialdevice.SerialDevice, named []client.Device) string {
 	away := slices.DeleteFunc(slices.Clone(named), func(e client.Device) bool { return e.State != client.DeviceAway })
 	all := append(serialdevice.Plugged(named), away...)
-	first, when := all[0], "To take the first"
+	first, when := all[0], "To accept the first"
 	if node, id := d.LastNode(); id != "" && first.Node == node && first.NodeID.String() != id {
-		when = fmt.Sprintf("Host %s had the NodeID %s before. Only if you reinstalled it, take the first", node, id)
+		when = fmt.Sprintf("Host %s previously had the NodeID %s. Only if you reinstalled it, accept the first", node, id)
 	}
 	return fmt.Sprintf("%s. %s: kubectl patch serialdevice %s --type=merge -p %s", list(all, named), when, d.Name,
 		naming.ShellWord(`{"spec": {"hardware": `+quote(toAccept(first, named))+`}}`))

@@ -111,7 +111,7 @@ func (p *Plugin) givenOut() (all []terminal, err error) {
 		}
 		terminals, err := readCDI(filepath.Join(p.CDI, e.Name()))
 		if err != nil {
-			p.Log.Warn("claim of an earlier run is forgotten", "err", err)
+			p.Log.Warn("discarding a claim from an earlier run", "err", err)
 			continue
 		}
 		all = append(all, terminals...)

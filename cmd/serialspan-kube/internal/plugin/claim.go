@@ -39,11 +39,11 @@ func (p *parameters) read(text []byte) error {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	if err := d.Decode(p); err != nil {
-		return fmt.Errorf("read parameters of %s: %w; write only mode, owner, group, line, assist and answer_within", serialdevice.Domain, err)
+		return fmt.Errorf("read parameters of %s: %w; use only mode, owner, group, line, assist and answer_within", serialdevice.Domain, err)
 	}
 	for _, id := range []string{p.Owner, p.Group} {
 		if strings.Trim(id, "0123456789") != "" {
-			return fmt.Errorf("read parameters of %s: %q is no number; write the number, since names of users and groups are only known inside of the image", serialdevice.Domain, id)
+			return fmt.Errorf("read parameters of %s: %q is not a number; use the numeric ID, since user and group names are only known inside the image", serialdevice.Domain, id)
 		}
 	}
 	return nil
@@ -66,7 +66,7 @@ type terminal struct {
 func devicesOf(claim *resource.ResourceClaim, pods string, defaults func(device string) (client.AttachmentSpec, error)) (all []claimed, err error) {
 	// The admission policy of the chart prevents this, unless an administrator has removed it.
 	if len(claim.Status.ReservedFor) != 1 {
-		return nil, fmt.Errorf("it is reserved for %d pods: a serial device serves one pod at a time; give each pod a claim by resourceClaimTemplateName", len(claim.Status.ReservedFor))
+		return nil, fmt.Errorf("it is reserved for %d pods: a serial device serves one pod at a time; give each pod its own claim with resourceClaimTemplateName", len(claim.Status.ReservedFor))
 	}
 	if claim.Status.Allocation == nil {
 		return nil, errors.New("it has no devices yet")

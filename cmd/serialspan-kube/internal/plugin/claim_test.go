@@ -73,7 +73,7 @@ func TestDevicesRefused(t *testing.T) {
 		{"two pods", "{}", "one pod at a time", 2, "garage-zwave"},
 		{"no pod", "{}", "one pod at a time", 0, "garage-zwave"},
 		{"a key that is not known", `{"baud": 9600}`, `unknown field "baud"`, 1, "garage-zwave"},
-		{"a user by name", `{"owner": "root"}`, "is no number", 1, "garage-zwave"},
+		{"a user by name", `{"owner": "root"}`, "is not a number", 1, "garage-zwave"},
 		{"a mode", `{"mode": "4755"}`, "octal permissions", 1, "garage-zwave"},
 		{"line settings", `{"line": "fast"}`, "line settings", 1, "garage-zwave"},
 		{"an assist", `{"assist": "yes"}`, "write zwave or zigbee", 1, "garage-zwave"},

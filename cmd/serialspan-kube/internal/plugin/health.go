@@ -58,7 +58,7 @@ func healthOf(all []use.Status) (report kubeletplugin.DeviceHealthReport) {
 				d.Message = s.Err.Error()
 			}
 		} else if s.Assist == use.AssistRefused {
-			d.Message = "the device works without assist: " + cmp.Or(s.AssistReason, "its host refuses it; update SerialSpan there, or remove busy: share from the device's rule")
+			d.Message = "the device is working without assist: " + cmp.Or(s.AssistReason, "its host refuses it; update SerialSpan there, or remove busy: share from the device's rule")
 		}
 		report.Devices = append(report.Devices, d)
 	}

@@ -22,7 +22,7 @@ func (p *Plugin) readMemory() (m attach.Memory) {
 	}
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			p.Log.Warn("line settings of the rules cannot be read; the agent tells them again", "err", err)
+			p.Log.Warn("cannot read the rules' saved line settings; the agent will send them again", "err", err)
 		}
 		return attach.Memory{}
 	}
@@ -35,6 +35,6 @@ func (p *Plugin) writeMemory(m attach.Memory) {
 		err = identity.ReplaceFile(p.memoryPath(), text)
 	}
 	if err != nil {
-		p.Log.Warn("line settings of the rules cannot be stored; after a restart the agent tells them again", "err", err)
+		p.Log.Warn("cannot save the rules' line settings; the agent will send them again after a restart", "err", err)
 	}
 }

@@ -97,7 +97,7 @@ func (p *Plugin) Run(ctx context.Context) error {
 	case <-ctx.Done():
 		return nil
 	case <-time.After(replaceTime):
-		return errors.New("another plugin has the terminals, but this one was not ended")
+		return errors.New("another plugin took over the terminals, but this one was not stopped")
 	}
 }
 
@@ -129,7 +129,7 @@ func (p *Plugin) restore() error {
 		}
 	}
 	if err := p.removeOthers(wanted); err != nil {
-		p.Log.Warn("folders of pods that have ended cannot be removed", "err", err)
+		p.Log.Warn("cannot remove the directories of terminated pods", "err", err)
 	}
 	return nil
 }
@@ -239,7 +239,7 @@ func (p *Plugin) prepare(ctx context.Context, claim *resource.ResourceClaim) (pr
 			Requests: []string{d.request}, PoolName: d.pool, DeviceName: d.terminal.Device,
 			CDIDeviceIDs: []string{cdiKind + "=" + cdiName(string(claim.UID), d.terminal.Device)},
 		})
-		p.Log.Info("device is given to a pod", "device", d.terminal.Device, "pod", d.terminal.Pod)
+		p.Log.Info("device assigned to a pod", "device", d.terminal.Device, "pod", d.terminal.Pod)
 	}
 	return prepared, nil
 }
@@ -260,7 +260,7 @@ func (p *Plugin) unprepare(claim string) error {
 		return nil
 	}
 	if err != nil { // the next start removes the folders
-		p.Log.Warn("claim ends, but its terminals are not known", "err", err)
+		p.Log.Warn("releasing a claim whose terminals are unknown", "err", err)
 		err = nil
 	}
 	for _, t := range terminals {
@@ -269,7 +269,7 @@ func (p *Plugin) unprepare(claim string) error {
 			err = errors.Join(err, gone)
 		}
 		err = errors.Join(err, removeFolder(t.PTY.Link))
-		p.Log.Info("device is taken back from a pod", "device", t.Device)
+		p.Log.Info("device released from a pod", "device", t.Device)
 	}
 	if err != nil {
 		return err

@@ -91,7 +91,7 @@ func TestSettingsOfPod(t *testing.T) {
 
 func TestHealthOfRefusedAssist(t *testing.T) {
 	have := healthOf([]use.Status{{Device: "lamp", State: use.Connected, Assist: use.AssistRefused, AssistReason: "it is shared"}}).Devices[0]
-	if have.Health != kubeletplugin.HealthStatusHealthy || have.Message != "the device works without assist: it is shared" {
+	if have.Health != kubeletplugin.HealthStatusHealthy || have.Message != "the device is working without assist: it is shared" {
 		t.Errorf("%+v", have)
 	}
 }

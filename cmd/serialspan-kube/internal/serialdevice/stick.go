@@ -144,7 +144,7 @@ func (s Store) Query(agent *client.Client) func(ctx context.Context, name string
 		}
 		named := slices.DeleteFunc(answer.Devices, func(e client.Device) bool { return NameOf(e.Name) != name })
 		if len(named) == 0 && answer.Starting {
-			return "", fmt.Errorf("device %q: the agent has just started, and has not heard all members yet; wait a few seconds", name)
+			return "", fmt.Errorf("device %q: the agent has just started and has not heard from all members yet; wait a few seconds", name)
 		}
 		if len(named) == 0 {
 			return "", fmt.Errorf("no member of the cluster publishes device %q; see: kubectl describe serialdevice %s", name, name)
@@ -160,7 +160,7 @@ func (s Store) Query(agent *client.Client) func(ctx context.Context, name string
 		}
 		stick, ok := d.Choose(named)
 		if !ok {
-			return "", fmt.Errorf("another stick has the name %q; to accept it, see: kubectl describe serialdevice %s", name, name)
+			return "", fmt.Errorf("a different stick has the name %q; to accept it, see: kubectl describe serialdevice %s", name, name)
 		}
 		return stick.Name + "@" + stick.NodeID.String(), nil
 	}

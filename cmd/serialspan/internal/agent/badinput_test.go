@@ -22,7 +22,7 @@ func TestLinkOfOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
-	wait.Until(t, "the file is a problem", r.showsProblem("serialspan.yaml:4: attachments[0]: ", "$DIR/file", "move it away or choose another path"))
+	wait.Until(t, "the file is a problem", r.showsProblem("serialspan.yaml:4: attachments[0]: ", "$DIR/file", "move it or choose a different path"))
 	wait.Until(t, "the link is a problem", r.showsProblem("serialspan.yaml:4: attachments[1]: ", "$DIR/link", "/etc/hostname"))
 	wait.Until(t, "the link of an earlier run is replaced", func() bool {
 		target, err := os.Readlink(old)
@@ -35,7 +35,7 @@ func TestLinkOfOthers(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(r.dir, "other"), []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: filepath.Join(r.dir, "other")}}); err == nil || !strings.Contains(err.Error(), "choose another path") {
+	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: filepath.Join(r.dir, "other")}}); err == nil || !strings.Contains(err.Error(), "choose a different path") {
 		t.Errorf("by command: %v", err)
 	}
 	r.stop()
@@ -55,7 +55,7 @@ func TestTwoAgentsOneStateDirectory(t *testing.T) {
 	r.start()
 	second := *r
 	err := second.make("this machine")
-	if !errors.Is(err, mesh.ErrStoreInUse) || !strings.Contains(err.Error(), r.expand("$DIR/state")) || !strings.Contains(err.Error(), "give this one another node.state_dir") {
+	if !errors.Is(err, mesh.ErrStoreInUse) || !strings.Contains(err.Error(), r.expand("$DIR/state")) || !strings.Contains(err.Error(), "give this agent a different node.state_dir") {
 		t.Errorf("have %v", err)
 	}
 	if _, err := r.ctl.Status(t.Context()); err != nil {
@@ -92,7 +92,7 @@ func TestPortTaken(t *testing.T) {
 	defer taken.Close()
 	r := newReal(t, strings.Replace(base, "127.0.0.1:0", taken.LocalAddr().String(), 1))
 	err = r.make("")
-	if err == nil || !strings.Contains(err.Error(), taken.LocalAddr().String()) || !strings.Contains(err.Error(), "set mesh.listen to a free one") {
+	if err == nil || !strings.Contains(err.Error(), taken.LocalAddr().String()) || !strings.Contains(err.Error(), "set mesh.listen to a free port") {
 		t.Errorf("have %v", err)
 	}
 	// The state directory was not touched: a restart loop would wear the boot counter.

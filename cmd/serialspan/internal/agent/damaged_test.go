@@ -94,7 +94,7 @@ func TestDamagedStateHeals(t *testing.T) {
 			if have := r.state(name); name != "epoch" && !bytes.Equal(have, sound[name]) {
 				t.Errorf("%s %s: has %q, want %q", kind, name, have, sound[name])
 			}
-			if r.problem("state file "+name+": ", "nothing is lost", r.statePath(name)+".damaged") == "" {
+			if r.problem("state file "+name+": ", "nothing was lost", r.statePath(name)+".damaged") == "" {
 				t.Errorf("%s %s: problems are %q", kind, name, r.Status().Problems)
 			}
 			if err := os.Remove(r.statePath(name) + ".damaged"); err != nil {
@@ -152,7 +152,7 @@ func TestAllStateIsWrittenAgain(t *testing.T) {
 	r.changeState(1)
 	_ = r.Store().Write("members", "serialspan members 1\n") // the mesh writes it every 10 minutes
 	for _, name := range blocked {
-		wait.Until(t, "status names "+name, r.showsProblem("state directory", r.statePath(name), "free or repair the disk"))
+		wait.Until(t, "status names "+name, r.showsProblem("state directory", r.statePath(name), "or repair the disk"))
 	}
 	for _, name := range blocked {
 		if err := os.RemoveAll(r.statePath(name)); err != nil {

@@ -124,7 +124,7 @@ var lawFaults = []lawFault{
 		w.stick.stopped.Store(true)
 		return func() { w.stick.stopped.Store(false) }
 	}},
-	{name: "stick hangs", code: problem.DeviceSilent, cause: `device lock: silent: .*the network to shed is fine`, atShed: `device lock: silent: it has not answered`, needsWrites: true, inject: func(w *lawWorld) func() {
+	{name: "stick hangs", code: problem.DeviceSilent, cause: `device lock: silent: .*the network to shed is fine`, atShed: `device lock: silent: it has not responded to`, needsWrites: true, inject: func(w *lawWorld) func() {
 		w.stick.hung.Store(true)
 		return func() { w.stick.hung.Store(false) }
 	}},

@@ -254,7 +254,7 @@ func (p *stoppablePort) Close() error                       { p.closed.Store(tru
 type occupiedError struct{}
 
 func (occupiedError) Error() string        { return "port " + stickPath + " is in use by gpsd (pid 812)" }
-func (occupiedError) Is(target error) bool { return target.Error() == "another program uses it" }
+func (occupiedError) Is(target error) bool { return target.Error() == "another program is using it" }
 
 // lawStyle is how a program behaves when it does not get its device.
 type lawStyle struct {

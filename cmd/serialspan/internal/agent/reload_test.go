@@ -247,7 +247,7 @@ func TestAllow(t *testing.T) {
 		all := r.Attachments()
 		return len(all) == 1 && strings.Contains(all[0].Error, `"one" may not be opened by host `+r.Status().ID.String())
 	})
-	if !strings.Contains(r.log.String(), `level=WARN msg="open refused, it is not allowed" device=one`) {
+	if !strings.Contains(r.log.String(), `level=WARN msg="open refused, access is not allowed" device=one`) {
 		t.Errorf("the owner's log does not say it:\n%s", r.log)
 	}
 	r.write(base + strings.Replace(rule, "WHO", r.Status().ID.String(), 1))

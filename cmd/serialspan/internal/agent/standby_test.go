@@ -109,7 +109,7 @@ func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 		h.setCut(first, true)
 		h.gateway.setWay(first.name, false)
 		time.Sleep(12 * time.Second)
-		wantSays(t, other, "gateway-kept", "keeps the connection of host "+first.name, "kickolduser")
+		wantSays(t, other, "gateway-kept", "still holding the connection from host "+first.name, "kickolduser")
 		h.setCut(first, false)
 		h.gateway.setWay(first.name, true)
 		program.wantAnswer(10 * time.Second)

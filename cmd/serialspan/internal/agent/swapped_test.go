@@ -121,7 +121,7 @@ func TestFileOfUser(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
-	wait.Until(t, "it is said", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]", "user 65534 may not"))
+	wait.Until(t, "it is said", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]", "user 65534 does not have permission"))
 	wait.Until(t, "the other is made", func() bool { _, err := os.Stat(filepath.Join(r.dir, "theirs", "b")); return err == nil })
 	r.untouched()
 }

@@ -239,7 +239,7 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 			got := w.stream(90 * time.Second)
 			time.Sleep(50 * time.Second)
 			who := map[bool]string{false: "the device sends", true: "the program writes"}[toDevice]
-			text := regexp.MustCompile(`^device meter: the line to host \w+ is too thin: ` + who + ` ([\d.]+) kbit/s, and the line carries ([\d.]+) kbit/s`)
+			text := regexp.MustCompile(`^device meter: the link to host \w+ is too slow: ` + who + ` ([\d.]+) kbit/s, but the link carries only ([\d.]+) kbit/s`)
 			for _, n := range []*node{w.shed, w.desk} {
 				status := statusOf(n)
 				if len(status.Problems) != 1 || status.ProblemDetails[0].Code != problem.PathThin || !text.MatchString(status.Problems[0]) {

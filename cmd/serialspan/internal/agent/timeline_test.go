@@ -161,11 +161,11 @@ func TestStoryNamesTheCause(t *testing.T) {
 		}, client.DayAway, []string{
 			"03:00:0*shed  lock was unplugged from shed, while desk used it",
 			"shed  problem: *unplugged",
-			"03:00:3*desk  lock: a program of user 1000 was hung up after an outage of 30 s: the device at shed was unplugged",
+			"03:00:3*desk  lock: a program of user 1000 was hung up after an outage of 30 s: the device on shed was unplugged",
 			"03:00:4*shed  lock is plugged in again at shed",
 		}},
 		{"silent stick", func(w *storyWorld) { w.stick.hung.Store(true) }, client.DayOutage, []string{
-			"03:00:*shed  lock on shed is silent: it has not answered several writes",
+			"03:00:*shed  lock on shed is silent: it has not responded to several writes",
 			"shed  problem: *lock*silent",
 		}},
 		{"host off", func(w *storyWorld) {
@@ -174,15 +174,15 @@ func TestStoryNamesTheCause(t *testing.T) {
 			w.shed.clock.(*hostClock).boot()
 			w.start(w.shed)
 		}, client.DayAway, []string{
-			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not answer",
+			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not respond",
 			"shed  before Jan  1 03:02:00: shed lost power, crashed or was reset",
 			"03:02:00  shed  the agent on shed started",
 		}},
 		{"hang-up after an outage", func(w *storyWorld) { cut(w, 21*time.Second) }, client.DayOutage, []string{
-			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not answer",
+			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not respond",
 		}},
 		{"bridged outage", func(w *storyWorld) { cut(w, 5*time.Second) }, client.DayOutage, []string{
-			"03:00:0*desk  lock: a program of user 1000 had an outage of *, which was bridged: shed did not answer",
+			"03:00:0*desk  lock: a program of user 1000 had an outage of *, and its session resumed: shed did not respond",
 			"desk  lock: up to * bytes from a program of user 1000 to the device were lost: they were too old",
 		}},
 		{"takeover", func(w *storyWorld) {
@@ -234,7 +234,7 @@ func TestStoryWithoutTheOwner(t *testing.T) {
 		w.desk.clock.(*hostClock).boot()
 		w.start(w.desk)
 		story, _ := w.story(w.desk, 0)
-		wantLines(t, story, "03:00:1*was hung up*shed did not answer", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events of desk")
+		wantLines(t, story, "03:00:1*was hung up*shed did not respond", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events of desk")
 		for name, exists := range map[string]bool{"lokc": false, "lock@shde": false, "lock@shed": true} {
 			if _, err := w.desk.Timeline(t.Context(), name); (err == nil) != exists {
 				t.Errorf("the story of %s: %v", name, err)

@@ -40,7 +40,7 @@ var (
 	// sends.
 	ErrMessage = errors.New("not a valid admission message")
 	// ErrVersion means that the other side speaks another version.
-	ErrVersion = errors.New("another version of the admission protocol; update the older host")
+	ErrVersion = errors.New("incompatible admission protocol version; update the older host")
 )
 
 // KeyTag names a secret without revealing it.

@@ -31,7 +31,7 @@ const (
 // Errors of Ring.Add.
 var (
 	// ErrCluster: the secret is that of another cluster.
-	ErrCluster = errors.New("secret of another cluster")
+	ErrCluster = errors.New("secret belongs to a different cluster")
 	// ErrAhead: the key number is too far ahead to be believed.
 	ErrAhead = errors.New("key number too far ahead")
 	// ErrOld: the secret is older than those accepted.
@@ -130,7 +130,7 @@ func (r *Ring) Add(k Key) (changed bool, err error) {
 		err = ErrAhead
 	}
 	if err != nil {
-		return false, fmt.Errorf("take key number %d: %w", k.Secret.KeyNumber, err)
+		return false, fmt.Errorf("accept key number %d: %w", k.Secret.KeyNumber, err)
 	}
 	return r.add(k), nil
 }

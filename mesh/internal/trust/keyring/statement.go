@@ -79,7 +79,7 @@ func ParseStatement(cluster identity.ClusterID, wire []byte) (Statement, error) 
 	case len(body.Hash) != 32 || len(body.Issuer) != ed25519.PublicKeySize:
 		return fail("wrong length of hash or key")
 	case !identity.Verify(body.Issuer, signatureContext, slices.Concat(cluster[:], text), signature):
-		return fail("the signature does not fit")
+		return fail("the signature is invalid")
 	}
 	return Statement{
 		number: body.Number, oldest: body.Oldest, hash: [32]byte(body.Hash),

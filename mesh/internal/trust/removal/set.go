@@ -50,7 +50,7 @@ func (s *Set) Add(statement Statement, counts func(issuer identity.NodeID) bool)
 		limit = maxIdle
 	}
 	if len(s.statements) >= limit {
-		return false, fmt.Errorf("keep removal of %s: %w: %d", statement.node, ErrFull, len(s.statements))
+		return false, fmt.Errorf("store removal of %s: %w: %d", statement.node, ErrFull, len(s.statements))
 	}
 	if s.statements == nil {
 		s.statements = make(map[key]Statement)

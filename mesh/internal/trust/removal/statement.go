@@ -48,7 +48,7 @@ type body struct {
 // one that is too long is left out.
 func Sign(id *identity.Identity, cluster identity.ClusterID, node identity.NodeID, name string) (Statement, error) {
 	if node.IsZero() || node == id.ID() {
-		return Statement{}, fmt.Errorf("sign removal: %w: a host removes another one", ErrStatement)
+		return Statement{}, fmt.Errorf("sign removal: %w: a host cannot remove itself", ErrStatement)
 	}
 	if len(name) > MaxName || !utf8.ValidString(name) {
 		name = ""
@@ -81,11 +81,11 @@ func Parse(cluster identity.ClusterID, wire []byte) (Statement, error) {
 	case len(b.Node) != identity.NodeIDLen || len(b.Issuer) != ed25519.PublicKeySize || len(b.Name) > MaxName:
 		return fail("a field has the wrong length")
 	case !identity.Verify(b.Issuer, signatureContext, slices.Concat(cluster[:], text), signature):
-		return fail("the signature does not fit")
+		return fail("the signature is invalid")
 	}
 	s := Statement{node: identity.NodeID(b.Node), issuer: identity.NodeIDOf(b.Issuer), name: b.Name, wire: string(wire)}
 	if s.node == s.issuer || s.node.IsZero() {
-		return fail("a host removes another one")
+		return fail("a host cannot remove itself")
 	}
 	return s, nil
 }

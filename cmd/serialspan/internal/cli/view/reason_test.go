@@ -24,7 +24,7 @@ func TestReason(t *testing.T) {
 		`device "a" is away: its host is not responding; "serialspan nodes" shows its state`: fmt.Errorf("host shed %w: context deadline exceeded", use.ErrNoAnswer),
 		`no device is named "a"; see the list`:                                               &use.TargetError{Err: client.Errorf(client.NotFound, "see the list", `no device is named "a"`)},
 	} {
-		err := fmt.Errorf("read from device: device was out of reach for the hold time: %w", cause)
+		err := fmt.Errorf("read from device: device was out of reach for longer than the hold time: %w", cause)
 		if have := Reason("a", err); have.Error() != want || !errors.Is(have, client.AsError(err).Code) {
 			t.Errorf("%v: %v, want %s", err, have, want)
 		}

@@ -66,10 +66,10 @@ func TestEvents(t *testing.T) {
 			h.view.Nodes[1].State = client.NodeDead
 			h.view.Devices[0].OwnerAlive, h.view.Devices[0].Device.State = false, registry.StateAway
 		}, []string{"lost: garage does not answer any more, so zwave cannot be used; check that it is on and that its network works"}},
-		{"a stick falls silent", func(h *house) { h.view.Devices[0].Device.Silent = "it has not answered several writes" },
-			[]string{"silent: zwave on garage is silent: it has not answered several writes; check its power and cable, or try: serialspan replug zwave"}},
+		{"a stick falls silent", func(h *house) { h.view.Devices[0].Device.Silent = "it has not responded to several writes" },
+			[]string{"silent: zwave on garage is silent: it has not responded to several writes; check its power and cable, or try: serialspan replug zwave"}},
 		{"a stick sends again", func(h *house) {
-			h.view.Devices[0].Device.Silent = "it has not answered several writes"
+			h.view.Devices[0].Device.Silent = "it has not responded to several writes"
 			h.look(time.Second)
 			h.view.Devices[0].Device.Silent = ""
 		}, []string{"back: zwave on garage is not silent any more"}},
