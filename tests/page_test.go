@@ -68,8 +68,8 @@ func TestPage(t *testing.T) {
 		}
 	}
 	browse("healthy", "Everything works")
-	browse("traffic", "by a PTY\n"+link+"\nPTY · in use", "garage-zwave")
-	browse("idle", "serialspan attach attic-zigbee\nAt most 5 B in 30 s", "attic-zigbee")
+	browse("traffic", "via a PTY\n"+link+"\nPTY · in use", "garage-zwave")
+	browse("idle", "serialspan attach attic-zigbee\nPeak: 5 B in 30 s", "attic-zigbee")
 	browse("access", "Read and write\ndevices.rules[0].allow", "server-ups")
 	unblock := network.Block(t, network.Host("garage").Addr, server.Host().Addr)
 	wait.For(t, "the server to reach garage through attic", func() error {
@@ -78,13 +78,13 @@ func TestPage(t *testing.T) {
 		}
 		return nil
 	})
-	browse("relay", "through attic")
+	browse("relay", "via attic")
 	unblock()
 	if err := os.Remove(plugged); err != nil {
 		t.Fatal(err)
 	}
-	browse("unplugged", "garage-zwave => it is unplugged from host garage\nwaits for garage-zwave")
-	browse("story", "garage-zwave was unplugged from garage\nit is unplugged from host garage\nThe web UI of garage shows that", "garage-zwave")
+	browse("unplugged", "garage-zwave => it is unplugged from host garage\nis waiting for garage-zwave")
+	browse("story", "garage-zwave was unplugged from garage\nit is unplugged from host garage\nSee the web UI on garage", "garage-zwave")
 	server.MustRun("detach", link)
 	browse("unused", "1 device unplugged")
 	host = network.Host("garage")

@@ -30,6 +30,7 @@ const (
 	EventModbus    EventKind = "modbus"    // something happened on a Modbus bus
 	EventProblem   EventKind = "problem"   // a problem began
 	EventSolved    EventKind = "solved"    // a problem ended
+	EventRepair    EventKind = "repair"    // an administrator made a repair in the web UI
 )
 
 // Event is something that happened, described for people. It has an age instead of a time, because

@@ -19,6 +19,8 @@ type AgentOptions struct {
 	AsUnit bool
 	// MachineID replaces that of machine-id(5) for the agent. It needs root.
 	MachineID string
+	// Env has additional environment variables, as NAME=VALUE.
+	Env []string
 }
 
 // withMachineID is a script that runs a command with $0 as its machine ID. A container may lack /etc/machine-id,
@@ -50,6 +52,9 @@ func StartAgentWith(tb testing.TB, o AgentOptions, name, secretFile string, more
 	}
 	if o.MachineID != "" {
 		a.wrapper = append([]string{"unshare", "--mount", "sh", "-ec", withMachineID, o.MachineID}, a.wrapper...)
+	}
+	if o.Env != nil {
+		a.wrapper = append(append(a.wrapper, "env"), o.Env...)
 	}
 	return startAgent(tb, a, secretFile, more)
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
@@ -24,6 +25,15 @@ func (a *Agent) Ready() error {
 	return nil
 }
 
+// FormerIdentity implements web.Agent.
+func (a *Agent) FormerIdentity() identity.NodeID { return a.cluster.FormerIdentity() }
+
+// RecordRepair implements web.Agent.
+func (a *Agent) RecordRepair(node, device, text string) {
+	a.events.ReportRepair(node, device, text)
+	a.cluster.Changes.Notify()
+}
+
 // serveWeb serves HTTP until ctx is done. If that fails, it tries again.
 func (a *Agent) serveWeb(ctx context.Context) {
 	config := a.options.Config
@@ -37,11 +47,11 @@ func (a *Agent) serveWeb(ctx context.Context) {
 		}
 		if errors.Is(err, system.AddressInUse) && config.At["http.listen"] == "" {
 			// The address is the default, and another agent of this machine probably has it.
-			a.log.Info("page and metrics are not served, another program uses the address", "address", config.HTTP.Listen)
+			a.log.Info("web UI and metrics are unavailable, the address is in use", "address", config.HTTP.Listen)
 			return
 		}
 		if before := a.webProblem.Swap(new(problem.New(problem.AgentHTTP, config.Place("http"), err.Error()))); before == nil {
-			a.log.Warn("page and metrics are not served, trying again", "err", err)
+			a.log.Warn("web UI and metrics are unavailable, retrying", "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -74,7 +84,7 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	}
 	return web.Run(ctx, web.Config{
 		Agent: a, Listen: config.HTTP.Listen, Token: token, Proxies: proxies, Hosts: hosts, Logger: a.log,
-		AdminToken: adminToken, ControlSocket: config.Control.Socket,
+		AdminToken: adminToken, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp,
 		OnListening: func(address net.Addr) {
 			a.webProblem.Store(signInProblem)
 			a.log.Info("page and metrics are served by HTTP", "address", address.String())
@@ -85,7 +95,7 @@ func (a *Agent) runWeb(ctx context.Context) error {
 // serveAppLoopback keeps the default address, read-only, while the Home Assistant app uses http.listen for ingress.
 func (a *Agent) serveAppLoopback(ctx context.Context) {
 	if a.options.IsApp && a.options.Config.HTTP.Listen == "172.30.32.1:9646" {
-		if err := web.Run(ctx, web.Config{Agent: a, Listen: "127.0.0.1:9646", Logger: a.log}); err != nil {
+		if err := web.Run(ctx, web.Config{Agent: a, Listen: "127.0.0.1:9646", IsApp: true, Logger: a.log}); err != nil {
 			a.log.Info("metrics are not available on loopback", "err", err)
 		}
 	}

@@ -1,6 +1,10 @@
 package web
 
 import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,6 +32,21 @@ func TestAdminAccepts(t *testing.T) {
 			if have := test.admin.accepts(t.Context(), test.token); have != test.want || time.Since(start) != test.delay {
 				t.Errorf("%s: %v after %v", test.name, have, time.Since(start))
 			}
+		}
+	})
+}
+
+func FuzzRepairRequest(f *testing.F) {
+	f.Add(`{"device": "lock", "hardware": {"vid": "0403"}}`)
+	f.Add(`{"node": "shed"}`)
+	f.Fuzz(func(t *testing.T, body string) {
+		want, response := http.StatusBadRequest, httptest.NewRecorder()
+		serveRepair(func(context.Context, repairTarget) (repairResult, error) {
+			want = http.StatusOK
+			return repairResult{}, nil
+		})(response, httptest.NewRequest(http.MethodPost, "/", strings.NewReader(body)))
+		if response.Code != want {
+			t.Errorf("status %d, want %d", response.Code, want)
 		}
 	})
 }

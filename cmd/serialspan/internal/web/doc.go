@@ -1,5 +1,5 @@
 // Package web serves HTTP: a page for people, /metrics for Prometheus, and /livez and /readyz for
-// a supervisor. Everything is read-only.
+// a supervisor. Without the admin token (admin.go), everything is read-only.
 //
 // The files of the page are in the folder page, and embedded into the program. The browser gets
 // all data by server-sent events from /live. Each event is one part of the page that has changed,
@@ -8,7 +8,7 @@
 //
 // # Who may read it
 //
-// The page gets no data that the GET routes of the control API do not have.
+// The page gets only data that follows from the GET routes of the control API.
 //
 // On a loopback address: every user of this machine. On any other address a request needs the
 // token, or has to come from a proxy that checks who people are. Without either, only /livez and

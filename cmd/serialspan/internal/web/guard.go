@@ -30,7 +30,7 @@ func (c *Config) guard(pages http.Handler) http.Handler {
 		}
 		if status, why := c.refusal(r); status != 0 {
 			if status == http.StatusUnauthorized {
-				header.Set("WWW-Authenticate", `Basic realm="SerialSpan: any user, the token as password", charset="UTF-8"`)
+				header.Set("WWW-Authenticate", `Basic realm="SerialSpan: use the token as the password", charset="UTF-8"`)
 			}
 			http.Error(w, why, status)
 			return
@@ -42,23 +42,23 @@ func (c *Config) guard(pages http.Handler) http.Handler {
 // refusal returns why a request is refused. status is 0 if it is not.
 func (c *Config) refusal(r *http.Request) (status int, why string) {
 	if site := r.Header.Get("Sec-Fetch-Site"); (site == "cross-site" || site == "same-site") && r.Header.Get("Sec-Fetch-Mode") != "navigate" {
-		return http.StatusForbidden, "another web site asks for this; open the page itself"
+		return http.StatusForbidden, "cross-site requests are not allowed; open the web UI directly"
 	}
 	if c.isProxy(r) {
 		return 0, ""
 	}
 	if host := hostOf(r); !c.isHere(host) {
-		return http.StatusForbidden, fmt.Sprintf("this host is not called %q; open the page by its IP address, or add the name to http.hosts in serialspan.yaml", host)
+		return http.StatusForbidden, fmt.Sprintf("%q is not a known name of this host; use its IP address, or add the name to http.hosts in serialspan.yaml", host)
 	}
 	switch _, password, _ := r.BasicAuth(); {
 	case c.Token == "" && c.Proxies == nil:
 		return 0, ""
 	case c.Token == "":
-		return http.StatusForbidden, "only the proxies of http.proxies in serialspan.yaml may ask"
+		return http.StatusForbidden, "access is limited to the proxies listed in http.proxies"
 	case isSameToken(password, c.Token), isSameToken(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "), c.Token):
 		return 0, ""
 	}
-	return http.StatusUnauthorized, "the password is the token in http.token_file of serialspan.yaml, with any user name"
+	return http.StatusUnauthorized, "authentication required; use any user name, and the token from http.token_file as the password"
 }
 
 // isSameToken compares in constant time, so that nobody can guess the token byte by byte.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -36,6 +37,7 @@ const (
 type live struct {
 	agent     Agent
 	hasSignIn bool
+	isApp     bool
 	opened    chan struct{} // capacity 1: a page was opened
 
 	mu      sync.Mutex
@@ -126,10 +128,23 @@ func (l *live) look(ctx context.Context, devices []string, ask bool) {
 			nodes[i].Heard = new(client.Seconds(time.Duration(*n.Heard).Truncate(time.Minute)))
 		}
 	}
-	all["about"] = about{status.Node, status.ID, status.Version, status.Listen, status.Problems, status.Details(), status.Notes, status.Starting, l.hasSignIn}
-	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), events[max(0, len(events)-maxShown):]
+	all["about"] = about{
+		status.Node, status.ID, status.Version, status.Listen, status.Problems, status.Details(), status.Notes, status.Starting,
+		l.hasSignIn, l.isApp, l.agent.FormerIdentity(), removable(l.agent, nodes),
+	}
+	all["ports"] = l.unpublishedPorts(status)
+	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), withoutAdvice(events[max(0, len(events)-maxShown):])
 	all["attachments"] = attachments(l.agent.Attachments())
 	l.set(all)
+}
+
+// withoutAdvice returns shortened copies of events. The page gives advice only for current problems.
+func withoutAdvice(events []client.Event) []client.Event {
+	short := slices.Clone(events)
+	for i, e := range short {
+		short[i].Text = problem.New("", "", e.Text).Cause
+	}
+	return short
 }
 
 // longestRoundTrip returns that of the slowest machine that answers.
@@ -160,6 +175,7 @@ func (l *live) devicePage(ctx context.Context, device string, ask func(context.C
 	if err != nil {
 		return client.ErrorAnswer{API: client.Version, Error: client.AsError(err)}
 	}
+	report.Events = withoutAdvice(report.Events)
 	page := devicePage{DeviceReport: report}
 	name, owner, _ := strings.Cut(device, "@")
 	if slices.ContainsFunc(l.agent.Nodes(), func(n client.Node) bool { return n.Self && n.ID.String() == owner }) {
@@ -174,15 +190,18 @@ func (l *live) devicePage(ctx context.Context, device string, ask func(context.C
 
 // about is the part with data on the agent itself.
 type about struct {
-	Node     string           `json:"node"`
-	ID       identity.NodeID  `json:"id"`
-	Version  string           `json:"version"`
-	Listen   string           `json:"listen"`
-	Problems []string         `json:"problems"`
-	Details  []client.Problem `json:"problem_details,omitempty"`
-	Notes    []client.Problem `json:"notes,omitempty"`
-	Starting bool             `json:"starting,omitempty"`
-	SignIn   bool             `json:"sign_in,omitempty"`
+	Node      string            `json:"node"`
+	ID        identity.NodeID   `json:"id"`
+	Version   string            `json:"version"`
+	Listen    string            `json:"listen"`
+	Problems  []string          `json:"problems"`
+	Details   []client.Problem  `json:"problem_details,omitempty"`
+	Notes     []client.Problem  `json:"notes,omitempty"`
+	Starting  bool              `json:"starting,omitempty"`
+	SignIn    bool              `json:"sign_in,omitempty"`
+	App       bool              `json:"app,omitempty"`
+	Former    identity.NodeID   `json:"former,omitzero"`
+	Removable []identity.NodeID `json:"removable,omitempty"`
 }
 
 // attachment is what a page shows of an attachment of this node. It has no byte counts, which always change.
@@ -260,7 +279,7 @@ func (l *live) enter(device string) (leave func()) {
 func (l *live) news(to *bytes.Buffer, device string, since uint64) (now uint64, changed <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	names := []string{"about", "nodes", "devices", "attachments", "reports", "events"}
+	names := []string{"about", "nodes", "devices", "attachments", "ports", "reports", "events"}
 	if device != "" {
 		names = []string{"about", "nodes", "devices", "attachments", devicePart + device}
 	}
@@ -280,7 +299,7 @@ const maxDevice = 256
 func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	device := r.URL.Query().Get("device")
 	if len(device) > maxDevice {
-		http.Error(w, "no device has such a name", http.StatusBadRequest)
+		http.Error(w, "the device name is too long", http.StatusBadRequest)
 		return
 	}
 	defer l.enter(device)()

@@ -61,13 +61,13 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 	}
 	status := c.agent.Status()
 	gauge("info", "Software version and name of this agent.", 1, "version", status.Version, "node", status.Node)
-	gauge("problems", "Present problems; serialspan status lists them.", float64(len(status.Problems)))
+	gauge("problems", "Current problems; serialspan status lists them.", float64(len(status.Problems)))
 	codes := map[string]float64{}
 	for _, p := range status.ProblemDetails {
 		codes[string(p.Code)]++
 	}
 	for code, n := range codes {
-		gauge("problems_by_code", "Present problems that have this code; the troubleshooting page explains it.", n, "code", code)
+		gauge("problems_by_code", "Current problems with this code; the troubleshooting page explains it.", n, "code", code)
 	}
 	gauge("wire_bytes_per_day", "Bytes sent and received in the last day, with IP and UDP headers; extrapolated in the first day.", float64(status.Traffic.PerDay))
 	count("wire_sent_bytes_total", "Bytes sent to members, with IP and UDP headers.", status.Traffic.Sent)
@@ -114,11 +114,11 @@ func (c collector) devices(status client.Status, gauge gauges, count counters) {
 		}
 		labels := []string{"device", d.Name}
 		gauge("device_up", "1 if the device is plugged in and works, else 0.", flag(d.State == client.DeviceAvailable || d.State == client.DeviceInUse), labels...)
-		gauge("device_used", "1 if somebody uses the device, else 0.", flag(d.State == client.DeviceInUse), labels...)
+		gauge("device_used", "1 if the device is in use, else 0.", flag(d.State == client.DeviceInUse), labels...)
 		gauge("device_silent", "1 if the device's port is open, and the device does not send or answer as it should, else 0.", flag(d.Silent != ""), labels...)
 		t := traffic[d.Name]
 		count("device_received_bytes_total", "Bytes that the device sent.", t.FromDevice, labels...)
-		count("device_sent_bytes_total", "Bytes that the device got.", t.ToDevice, labels...)
+		count("device_sent_bytes_total", "Bytes that the device received.", t.ToDevice, labels...)
 		count("device_gaps_total", "How often bytes of the device were lost.", uint64(t.Gaps), labels...)
 		count("device_lost_bytes_total", "Bytes that were lost, at most.", t.Lost, labels...)
 	}

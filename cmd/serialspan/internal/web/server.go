@@ -37,6 +37,11 @@ type Agent interface {
 	Watch() (changes <-chan struct{}, stop func())
 	// Ready returns why the agent cannot be used yet, nil if it can.
 	Ready() error
+	IsStarting() bool
+	// FormerIdentity returns the identity that this host can take back after a restore; zero if there is none.
+	FormerIdentity() identity.NodeID
+	// RecordRepair adds an event about a node, or about one of its devices.
+	RecordRepair(node, device, text string)
 }
 
 // DeviceReports is the part of an Agent that reports on devices.
@@ -66,6 +71,8 @@ type Config struct {
 	Proxies []netip.Addr
 	// Hosts are the names of this machine. IP addresses and localhost are always accepted.
 	Hosts []string
+	// IsApp says that the agent is the Home Assistant app.
+	IsApp bool
 	// OnListening is called with the address when requests are accepted; default nothing.
 	OnListening func(net.Addr)
 	// Logger. Default: discard.
@@ -89,7 +96,7 @@ func Run(ctx context.Context, config Config) error {
 		return fmt.Errorf("serve HTTP: %w; set http.listen to a free port on one of this host's addresses", err)
 	}
 	live, admin := newLive(config.Agent), newAdmin(&config)
-	live.hasSignIn = admin.isOn()
+	live.hasSignIn, live.isApp = admin.isOn(), config.IsApp
 	monitors := &monitors{admin: admin, agent: config.Agent, slots: make(chan struct{}, maxMonitors)}
 	defer monitors.wait()
 	server := &http.Server{
@@ -130,7 +137,7 @@ var page embed.FS
 // files are the files of the page, with their types. http.FileServerFS would look up the types on
 // the machine, where they may be missing.
 var files = map[string]string{
-	"admin.js":   "text/javascript",
+	"admin.js": "text/javascript", "repairs.js": "text/javascript",
 	"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml",
 	"monitor.js": "text/javascript", "monitor.css": "text/css",
 }
@@ -148,6 +155,7 @@ func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.Serve
 			w.Write(text)
 		})
 	}
+	addRepairs(mux, c.Agent, admin)
 	mux.HandleFunc("POST /admin/sign-in", admin.only(signIn))
 	mux.HandleFunc("GET /live", live.serve)
 	mux.HandleFunc("GET /monitor", monitors.serve)

@@ -109,6 +109,14 @@ func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
 	return all
 }
 
+// FormerIdentity returns the identity that this node can take back, or will have after a restart; zero if there is none.
+func (c *Cluster) FormerIdentity() identity.NodeID {
+	if s := c.standIn; s.isBack.Load() || s.isOpen(c.Mesh) {
+		return s.former.ID()
+	}
+	return identity.NodeID{}
+}
+
 // TakeIdentityBack implements control.Cluster.
 func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID, err error) {
 	s := c.standIn

@@ -197,6 +197,11 @@ func (l *Log) addProblem(p problem.Problem, text string, lasted time.Duration) {
 	l.added(l.AddProblem(e, time.Now()))
 }
 
+// ReportRepair adds the event for a repair in the web UI.
+func (l *Log) ReportRepair(node, device, text string) {
+	l.added(l.AddRepair(node, device, text, time.Now()))
+}
+
 // Retry repeats a write that has failed.
 func (l *Log) Retry() { l.file.Retry() }
 

@@ -211,6 +211,12 @@ func (a *Agent) Traffic() map[string]client.Traffic {
 // Ready returns NotReady.
 func (a *Agent) Ready() error { return a.NotReady }
 
+// FormerIdentity implements web.Agent.
+func (a *Agent) FormerIdentity() identity.NodeID { return identity.NodeID{} }
+
+// RecordRepair implements web.Agent.
+func (a *Agent) RecordRepair(_, _, _ string) {}
+
 // Report knows the last of the events.
 func (a *Agent) Report(_ context.Context, device string) (client.DeviceReport, error) {
 	found, err := a.Resolve(device)

@@ -9,7 +9,7 @@ async function post(route, body = {}, token = adminToken) {
 	const response = await fetch(`admin/${route}`, request).catch(() => {
 		throw new Error('No response from the agent. Check the recent events before you try again.');
 	});
-	if (!response.ok) throw new Error(advice((await response.text()).trim() || `HTTP error ${response.status}`));
+	if (!response.ok) throw new Error(sentence((await response.text()).trim() || `HTTP error ${response.status}`));
 	return response;
 }
 
@@ -27,7 +27,7 @@ function signIn() {
 		const token = form.elements.token.value.trim();
 		failure.textContent = '';
 		try {
-			if (/[^ -~]/.test(token)) throw new Error('Wrong admin token.'); // a header cannot carry it
+			if (/[^ -~]/.test(token)) throw new Error('Wrong admin token'); // a header cannot carry it
 			await post('sign-in', {}, token);
 			if (dialog.open) adminToken = token;
 			dialog.close();

@@ -1,7 +1,7 @@
 'use strict';
 
 // The agent sends the data of the page in parts, as server-sent events: about, nodes, devices,
-// attachments, reports, events, and device for the page of one device. Each replaces the part of that name.
+// attachments, ports, reports, events, and device for the page of one device. Each replaces the part of that name.
 
 const main = document.getElementById('main');
 const monitorContainer = document.getElementById('monitor'); // belongs to the serial monitor; patch never sees it
@@ -16,8 +16,7 @@ let isOutdated = false; // the agent was upgraded after this page was loaded
 const plural = (n, word) => `${n} ${word}${n === 1 ? '' : 's'}`;
 const list = names => names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 const sentence = text => text && text[0].toUpperCase() + text.slice(1);
-// advice is a sentence, but leaves a command at its begin or end as it is: people copy it.
-const advice = text => /^serialspan /.test(text) ? text : sentence(text) + (/: (sudo|serialspan|systemctl|chmod|rm|mv|cp) [^"]*$|'$/.test(text) ? '' : '.');
+const shortID = id => id.slice(0, 8);
 
 // span writes a time in seconds for people.
 function span(s) {
@@ -44,20 +43,34 @@ const milliseconds = ms => `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms`;
 
 const kinds = {zwave: 'Z-Wave', zigbee: 'Zigbee', thread: 'Thread', rfxtrx: 'RFXtrx', serial: 'serial device'};
 
+// paths has the words for all paths that don't use a relay.
+const paths = {self: 'this host', direct: 'direct', kubespan: 'KubeSpan', websocket: 'WebSocket'};
+
 // way writes how a machine is reached.
 function way(path, rtt, lost) {
 	if (!path) return 'not reachable from here';
-	const words = [{self: 'this host', direct: 'direct', kubespan: 'KubeSpan', websocket: 'WebSocket'}[path] || path.replace(/^via /, 'through ')];
+	const words = [paths[path] || path];
 	if (rtt && path !== 'self') words.push(milliseconds(rtt));
 	const most = Math.max(lost?.to_percent || 0, lost?.from_percent || 0);
-	if (most) words.push(`${most} % lost`);
+	if (most) words.push(`${most}% packet loss`);
 	return words.join(' · ');
+}
+
+function hostState(m) {
+	if (m.heard_by) return 'not reachable from here';
+	return {alive: way(m.path, m.rtt_ms, m.lost), left: 'stopped', known: 'not seen yet'}[m.state] || 'not responding';
+}
+
+// describeStick identifies the hardware of a device or a port.
+function describeStick({product, hardware = {}}) {
+	const {vid, pid, serial, port, path} = hardware;
+	return [product, vid && `${vid}:${pid}`, serial && `serial number ${serial}`, port ? `USB port ${port}` : path].filter(Boolean).join(', ');
 }
 
 // settings writes "9600n81" in words.
 function settings(text) {
 	const [, baud, parity, bits, stop, flow] = /^(\d+)([a-z])(\d)([\d.]+)(?:\/(.*))?$/.exec(text) || [];
-	if (!baud) return text || 'not known';
+	if (!baud) return text || 'unknown';
 	const parities = {n: 'no parity', e: 'even parity', o: 'odd parity', m: 'mark parity', s: 'space parity'};
 	return `${baud} baud, ${bits} data bits, ${parities[parity]}, ${plural(+stop, 'stop bit')}${flow ? ', ' + {rtscts: 'RTS/CTS', xonxoff: 'XON/XOFF'}[flow] : ''}`;
 }
@@ -88,8 +101,8 @@ function isFor(attachment, device) {
 
 // useOf returns who uses a device, and for how long ('' if that is not known).
 function useOf(device, sessions = [], part) {
-	if (!isThere(machineOf(device))) return ['out of reach', ''];
-	if (device.state === 'away') return [device.detail?.split(',')[0] || 'unplugged', ''];
+	if (!isThere(machineOf(device))) return ['unreachable', ''];
+	if (device.state === 'away') return [device.detail || 'unplugged', ''];
 	if (device.state === 'fault') return [device.detail || 'cannot be used', ''];
 	if (device.silent) return [`silent: ${device.silent}`, ''];
 	const users = sessions.filter(s => !s.read_only);
@@ -104,15 +117,12 @@ function useOf(device, sessions = [], part) {
 // devicesOf returns the devices that a problem or a note is about. If several fit its object, it returns
 // none: a device that works must not show the fault of another with its name.
 function devicesOf(trouble) {
-	const [kind, name, third] = (trouble.object || '').split(' '), all = value('devices');
-	if (trouble.code === 'device-name-twice') return all.filter(d => `"${d.name}"` === third);
+	const all = value('devices');
+	if (trouble.code === 'device-name-twice') return all.filter(d => d.name === trouble.device);
 	// Its object is a line of the configuration, but it hides the problem of the device that is unplugged.
 	if (trouble.code === 'rule-path-missing') return (trouble.hides || []).flatMap(devicesOf);
-	let query; // NAME, NAME@NODE or labels
-	if (kind === 'device') query = name;
-	if (kind === 'history') query = third;
-	if (kind === 'attachment') query = (value('attachments') || []).find(a => trouble.object === `attachment ${a.where}`)?.device;
-	if (kind === 'program') query = /"([^"]+)"/.exec(trouble.cause)?.[1];
+	const attachment = value('attachments')?.find(a => trouble.object === `attachment ${a.where}`);
+	const query = trouble.device || attachment?.device || /^(?:device|history of) (\S+)/.exec(trouble.object)?.[1]; // NAME, NAME@NODE or labels
 	const found = query ? all.filter(d => isFor({device: query}, d)) : [];
 	return found.length === 1 ? found : [];
 }
@@ -167,9 +177,9 @@ const jump = (id, text) => h('button.jump', {type: 'button', 'data-to': id}, tex
 
 // troubleList shows problems and notes as "serialspan status" lists them. device is set on the page of that device.
 function troubleList(all, device) {
-	const next = p => device && p.code === 'note-recent-events' ? jump('story', 'See what happened') : p.next && h('span', null, advice(p.next));
+	const next = p => device && p.code === 'note-recent-events' ? jump('story', 'See recent events') : p.next && h('span', null, `To do: ${p.next}`);
 	return h('ul.troubles', {'aria-label': 'Problems and notes'}, all.map(p => h(p.isNote ? 'li.note' : 'li', null,
-		h('strong', null, device ? summaryAt(p, device) : p.summary), next(p), p.code && h('small.soft', null, p.code))));
+		h('strong', null, device ? summaryAt(p, device) : p.summary), next(p), p.code && h('small.soft', null, p.code), problemButtons(p))));
 }
 
 // fact makes a row of a list of facts, unless it has no text.
@@ -192,9 +202,9 @@ function patch(was, now) {
 
 // pathIcon draws how a machine is reached: directly, through KubeSpan, or through another machine.
 function pathIcon(path) {
-	const circle = x => h('circle', {cx: x, cy: 5, r: 2.5});
-	const lines = path === 'kubespan' ? ['M7 3.5h18', 'M7 6.5h18'] : path.startsWith('via ') ? ['M7 5h5.5', 'M19.5 5h5.5'] : ['M7 5h18'];
-	return h('svg.sign', {viewBox: '0 0 32 10', 'aria-hidden': 'true'}, circle(4), circle(28), path.startsWith('via ') && circle(16), lines.map(d => h('path', {d})));
+	const isRelayed = !paths[path], circle = x => h('circle', {cx: x, cy: 5, r: 2.5});
+	const lines = path === 'kubespan' ? ['M7 3.5h18', 'M7 6.5h18'] : isRelayed ? ['M7 5h5.5', 'M19.5 5h5.5'] : ['M7 5h18'];
+	return h('svg.sign', {viewBox: '0 0 32 10', 'aria-hidden': 'true'}, circle(4), circle(28), isRelayed && circle(16), lines.map(d => h('path', {d})));
 }
 
 // spark draws the last hour of a device: one point a minute, for both directions together.
@@ -220,9 +230,9 @@ function chart(hour, isOld) {
 		const height = n ? Math.max(1.5, unit * n / most) : 0;
 		return n > 0 && h('rect.' + kind, {x: 720 - 6 * (steps.length - i), width: 4.5, y: (up ? middle - 1 - height : middle + 1).toFixed(1), height: height.toFixed(1)});
 	});
-	const says = peak ? `At most ${size(peak)} in ${hour.step_s} s` : 'No bytes in the last hour';
+	const says = peak ? `Peak: ${size(peak)} in ${hour.step_s} s` : 'No traffic in the last hour';
 	return h('figure.chart', null,
-		h('svg', {viewBox: '0 0 720 140', preserveAspectRatio: 'none', role: 'img', 'aria-label': `Bytes over the last hour. ${says}.`},
+		h('svg', {viewBox: '0 0 720 140', preserveAspectRatio: 'none', role: 'img', 'aria-label': `Traffic over the last hour. ${says}.`},
 			h('line', {x1: 0, x2: 720, y1: middle.toFixed(1), y2: middle.toFixed(1)}), bars(from, 'from', true), bars(to, 'to', false)),
 		h('figcaption', null, h('span', null, isOld ? '1 hour earlier' : '1 hour ago'), h('span', null, says), h('span', null, isOld ? clock(new Date(Date.now() - elapsed('device') * 1000)) : 'now')));
 }
@@ -247,12 +257,12 @@ function eventList(events, part, most) {
 			h(e.wrong ? 'li.bad' : 'li', null,
 				when ? h('span.soft', null, '?') : h('time', {datetime: at.toISOString().slice(0, 16)}, clock(at)),
 				e.host && h('span.host', null, e.host),
-				h('p', null, when, e.text.split('; ')[0], e.times > 1 && h('span.soft', null, ` ${e.times} times since ${clock(new Date(at - (e.over_s || 0) * 1000))}`)))];
+				h('p', null, when, e.text, e.times > 1 && h('span.soft', null, ` (${e.times} times since ${clock(new Date(at - (e.over_s || 0) * 1000))})`)))];
 	}));
 }
 
 // dayStates has the class, the word and the bar's height for each letter of a day.
-const dayStates = {'u': ['used', 'in use', 7], '-': ['idle', 'idle', 4], 'o': ['outage', 'outage', 10], 'a': ['away', 'away', 12], '?': ['unknown', 'unknown', 1]};
+const dayStates = {'u': ['used', 'in use', 7], '-': ['idle', 'idle', 4], 'o': ['outage', 'outage', 10], 'a': ['away', 'unavailable', 12], '?': ['unknown', 'unknown', 1]};
 
 // strip draws the last 24 hours of a device, with one bar for each time in which its state stayed the same.
 function strip(day, isOld) {
@@ -264,7 +274,7 @@ function strip(day, isOld) {
 	});
 	const wrong = bars.filter(b => b.kind === 'outage' || b.kind === 'away').slice(-10).map(b => b.says);
 	return h('figure.strip', null,
-		h('svg', {viewBox: `0 0 ${steps} 12`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `The last 24 hours: ${wrong.join(', ') || 'no outage is known'}.`},
+		h('svg', {viewBox: `0 0 ${steps} 12`, preserveAspectRatio: 'none', role: 'img', 'aria-label': `The last 24 hours: ${wrong.join(', ') || 'no known outages'}.`},
 			bars.map(b => h(`rect.${b.kind}`, {x: b.from, width: b.width, y: (12 - b.height) / 2, height: b.height}, h('title', null, b.says)))),
 		h('div.hours', {'aria-hidden': 'true'}, [0, 1, 2, 3].map(i => h('span', null, timeOf(i * steps / 4 - 1))), h('span', null, last)),
 		h('figcaption', null, Object.values(dayStates).map(([kind, word]) => h(`span.${kind}`, null, word))));
@@ -272,16 +282,16 @@ function strip(day, isOld) {
 
 // story shows what this machine and the device's have seen of it.
 function story(report) {
-	return h('section.story', {'aria-labelledby': 'story'}, h('h2', {id: 'story', tabindex: -1}, 'What happened'),
+	return h('section.story', {'aria-labelledby': 'story'}, h('h2', {id: 'story', tabindex: -1}, 'Recent events'),
 		report.day && strip(report.day, isKept(report)),
 		report.note && h('p.soft', null, `${report.note}.`),
-		report.events?.length ? eventList(report.events, 'device', 20) : h('p.soft', null, 'Nothing is known'));
+		report.events?.length ? eventList(report.events, 'device', 20) : h('p.soft', null, 'No events recorded'));
 }
 
 // ---- Views
 
 function overview() {
-	const devices = value('devices'), machines = value('nodes').filter(n => n.state !== 'removed' && (n.state !== 'left' || devices.some(d => d.node_id === n.id)));
+	const devices = value('devices'), machines = value('nodes').filter(n => n.state !== 'removed' && (n.state !== 'left' || adminToken || devices.some(d => d.node_id === n.id)));
 	const wrong = value('about').problem_details || [], used = devices.filter(d => d.state === 'in-use').length;
 	const all = troubles(), others = all.filter(p => p.devices.length === 0), notes = all.filter(p => p.isNote);
 	const there = machines.filter(isThere).length;
@@ -294,15 +304,16 @@ function overview() {
 		h('div.headline', null,
 			h('h1', {'aria-live': 'polite'}, wrong.length ? plural(wrong.length, 'problem') : value('about').starting ? 'Starting' : unplugged ? `${plural(unplugged, 'device')} unplugged` : devices.length ? 'Everything works' : 'No devices yet'),
 			h('p.soft', null, `${there === machines.length ? '' : `${there} of `}${plural(machines.length, 'host')} online, ${plural(devices.length, 'device')}, ${used || 'none'} in use`,
-				notes.length > 0 && `, ${counted(notes)}`, others.length > 0 && jump('others', `${counted(others)} below the devices`))),
+				notes.length > 0 && `, ${counted(notes)}`, others.length > 0 && jump('others', `${counted(others)} below`))),
 		h('div.machines', null, machines.map(m => machine(m, devices, all)),
-			others.length > 0 && h('section.others', {'aria-labelledby': 'others'}, h('h2', {id: 'others', tabindex: -1}, 'Other problems and notes'), troubleList(others))),
-		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'What happened'), eventList(value('events') || [], 'events', 14)));
+			others.length > 0 && h('section.others', {'aria-labelledby': 'others'}, h('h2', {id: 'others', tabindex: -1}, 'Other problems and notes'), troubleList(others)),
+			unpublished(value('ports') || [])),
+		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'Recent events'), eventList(value('events') || [], 'events', 14)));
 }
 
 function machine(m, devices, all) {
-	const state = m.heard_by ? 'no path to it' : {alive: way(m.path, m.rtt_ms, m.lost), left: 'switched off', known: 'not seen yet'}[m.state] || 'does not answer';
-	const heard = m.metered && isThere(m) && ` · metered, ${m.heard_s === undefined ? 'not heard lately' : m.heard_s < 60 ? 'heard in the last minute' : `heard ${span(m.heard_s)} ago`}`;
+	const hasNamesake = value('nodes').some(n => n !== m && n.name === m.name && n.state !== 'removed');
+	const heard = m.metered && isThere(m) && ` · metered, ${m.heard_s === undefined ? 'no recent contact' : m.heard_s < 60 ? 'last contact under a minute ago' : `last contact ${span(m.heard_s)} ago`}`;
 	const own = devices.filter(d => d.node_id === m.id);
 	// Only this machine's programs are known to wait. Those of others show once they have a session.
 	const waiting = (m.self && value('attachments') || []).filter(a => ['waiting', 'holding', 'kicked'].includes(a.state));
@@ -313,14 +324,28 @@ function machine(m, devices, all) {
 	};
 	const id = `about-${m.id}`, isOpen = document.getElementById(id)?.open; // otherwise patch would close it
 	return h('section.machine', {'aria-labelledby': `m-${m.id}`},
-		h('details', isOpen ? {id, open: ''} : {id}, h('summary', null, h('h2', {id: `m-${m.id}`}, m.name), h(m.state === 'dead' || m.state === 'silent' ? 'span.way.wrong' : 'span.way', null, isThere(m) && !m.self && m.path && pathIcon(m.path), m.self ? 'this host' : state, heard)),
+		h('details', isOpen ? {id, open: ''} : {id}, h('summary', null, h('h2', {id: `m-${m.id}`}, hasNamesake ? hostLabel(m.name, m.id) : m.name), h(m.state === 'dead' || m.state === 'silent' ? 'span.way.wrong' : 'span.way', null, isThere(m) && !m.self && m.path && pathIcon(m.path), m.self ? 'this host' : hostState(m), heard)),
 			h('dl.facts', null,
-				m.self ? fact('Listens at', value('about').listen) : fact('Address', m.endpoint || 'none in use'), fact('KubeSpan', m.kubespan),
-				fact('Version', m.version || 'not known'), fact('NodeID', h('code', null, m.id)))),
+				m.self ? fact('Listening on', value('about').listen) : fact('Address', m.endpoint || 'none in use'), fact('KubeSpan', m.kubespan),
+				fact('Version', m.version || 'unknown'), fact('NodeID', h('code', null, m.id)))),
 		own.length > 0 && h('ul', null, own.map(d => row(d, all.filter(p => p.devices.includes(d))))),
 		uses.length > 0 && h('p.uses', null, 'uses ', uses.map((d, i) => [i > 0 && ', ', h('a', {href: `#${keyOf(d)}`}, d.name)])),
-		waiting.map(a => h('p.uses', null, `a program at ${a.where} waits for `, awaited(a))),
-		own.length + uses.length + waiting.length === 0 && h('p.uses', null, 'has no device'));
+		waiting.map(a => h('p.uses', null, `a program at ${a.where} is waiting for `, awaited(a))),
+		own.length + uses.length + waiting.length === 0 && h('p.uses', null, 'no devices'),
+		hostButtons(m));
+}
+
+// unpublished lists the serial ports of this host that are not published.
+function unpublished(ports) {
+	const place = value('about').app ? 'the devices_rules option (in YAML mode)' : 'devices.rules';
+	const remedy = port => port.rule ?
+		[h('p', null, `If no other program on this host needs the port, add this rule to ${place}. You can also set `,
+			h('code', null, 'name'), ', and for a radio ', h('code', null, 'kind: zwave'), ' or ', h('code', null, 'kind: zigbee'), '.'), h('code.command', {tabindex: 0}, port.rule)] :
+		port.next && h('p', null, `If you need this port: ${port.next}`);
+	return ports.length > 0 && h('section.others', {'aria-labelledby': 'ports'}, h('h2', {id: 'ports'}, `Unpublished ports on ${value('about').node}`),
+		h('ul.troubles', null, ports.map(port => h('li.note', null,
+			h('strong', null, port.path), port.hardware?.vid && h('small.soft', null, describeStick(port)),
+			h('p', null, `Not published: ${port.why}.`, port.user && ` In use by ${port.user}.`), remedy(port)))));
 }
 
 // row shows a device with its problems and notes. All of it is a link to the page of the device.
@@ -330,7 +355,7 @@ function row(device, own) {
 	const flow = pace.from + pace.to;
 	return h('li', null, h(`a.device.${kind}`, {href: `#${key}`},
 		h('span.name', null, device.name, h('small', null, device.product || kinds[device.kind] || device.kind)),
-		h('span.use', null, use, device.conflict && ', another device has this name', since && h('small', null, ` ${since}`)),
+		h('span.use', null, use, device.conflict && ', duplicate name', since && h('small', null, ` ${since}`)),
 		spark(report?.hour),
 		h('span.pace', null, flow >= 1 ? `${size(flow)}/s` : ''),
 		own.map(p => h(p.isNote ? 'span.trouble.note' : 'span.trouble', null, h('b', null, p.isNote ? 'Note ' : 'Problem '), summaryAt(p, device)))));
@@ -340,29 +365,29 @@ function row(device, own) {
 function page(key, device) {
 	const report = value('device') || {};
 	const back = h('a.back', {href: '#'}, 'All devices');
-	if (!device) return [h('div.page', null, back, h('h1', null, key.split('@')[0]), h('p', null, value('about').starting ? 'The agent has just started, and has not heard of this device yet.' : 'No host publishes this device any more.'))];
+	if (!device) return [h('div.page', null, back, h('h1', null, key.split('@')[0]), h('p', null, value('about').starting ? 'The agent has just started, and has not discovered this device yet.' : 'This device is no longer published.'))];
 	document.title = `${device.name} – SerialSpan`;
 	const sessions = report.sessions || [], traffic = report.traffic, pace = paceOf(key), hardware = device.hardware || {};
 	const figure = (name, text, key) => h(key ? `div.${key}` : 'div', null, h('dt', null, name), h('dd', null, text));
 	const own = troubles().filter(p => p.devices.includes(device));
 	const above = h('div.page', null, back,
-		h('div.headline', null, h('h1', null, device.name), h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last' : 'plugged in'} at ${device.node}`)),
+		h('div.headline', null, h('h1', null, device.name), h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), deviceButtons(device, own)),
 		own.length > 0 && troubleList(own, device),
-		isKept(report) && h('p.soft', null, `To spare a metered line, the figures, sessions and events below are those of ${span(elapsed('device'))} ago. Reload the page for newer ones.`),
+		isKept(report) && h('p.soft', null, `To save data on a metered link, the statistics, sessions and events below were last updated ${span(elapsed('device'))} ago. Reload the page to refresh them.`),
 		traffic && h('dl.figures', null,
 			figure('From the device', isKept(report) ? size(traffic.bytes_from_device) : `${size(pace.from)}/s`, 'from'),
 			figure('To the device', isKept(report) ? size(traffic.bytes_to_device) : `${size(pace.to)}/s`, 'to'),
-			figure('Bytes in total', size(traffic.bytes_from_device + traffic.bytes_to_device)),
+			figure('Total', size(traffic.bytes_from_device + traffic.bytes_to_device)),
 			figure('Lost', traffic.gaps ? loss(traffic) : 'nothing')),
 		report.hour && chart(report.hour, isKept(report)),
 		report.modbus && units(report.modbus));
 	const below = h('div.page', null,
 		h('div.details', null,
 			h('section', null, h('h2', null, 'Port'), h('dl.facts', null,
-				fact('Stick', device.product), fact('Kind', kinds[device.kind] || device.kind), fact('Line', settings(device.line)),
+				fact('Stick', device.product), fact('Kind', kinds[device.kind] || device.kind), fact('Line settings', settings(device.line)),
 				sessions[0]?.modem && fact('Modem lines', modem(sessions[0].modem)),
 				fact('USB', hardware.vid && `${hardware.vid}:${hardware.pid}`, hardware.serial && ` serial number ${hardware.serial}`),
-				fact('Plugged in at', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`))),
+				fact('Connected to', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`))),
 			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : h('p.soft', null, 'Nobody'), attached(device), access(device, report.access))),
 		story(report));
 	return [above, below];
@@ -372,25 +397,26 @@ function page(key, device) {
 function attached(device) {
 	const here = (value('attachments') || []).filter(a => isFor(a, device));
 	const kinds = {pty: 'PTY', usb: 'USB tty', tcp: 'TCP', rfc2217: 'RFC 2217', unix: 'Unix socket', modbus: 'Modbus TCP'};
-	const states = {ready: 'no program has it open', connected: 'in use', waiting: 'a program waits', holding: 'a program waits', kicked: 'another program took the device', failed: 'cannot be set up'};
+	const states = {ready: 'no program has it open', connected: 'in use', waiting: 'a program is waiting', holding: 'a program is waiting', kicked: 'another program took the device', failed: 'setup failed'};
 	const hasTwin = value('devices').some(d => d !== device && d.name === device.name);
 	return h('div.attached', null, h('h2', null, `Attached on ${value('about').node}`), here.length ?
 		h('ul.sessions', null, here.map(a => h('li', null, h('code', null, a.where), h('span.soft', null, `${kinds[a.kind] || a.kind} · ${states[a.state] || a.state}`)))) :
-		[h('p.soft', null, 'Not yet. This command gives it a PTY on the host where you run it:'), h('code.command', null, `serialspan attach ${hasTwin ? keyOf(device) : device.name}`)]);
+		value('about').app ? h('p.soft', null, 'The app\'s esphome_devices option offers a device to Home Assistant, and its attachments option to other apps.') :
+		[h('p.soft', null, 'Not attached. To create a PTY for it, run this on the host that needs it:'), h('code.command', {tabindex: 0}, `serialspan attach ${hasTwin ? keyOf(device) : device.name}`)]);
 }
 
 // access shows who may open a device. Only its owner knows that, and only while it is plugged in.
 function access(device, lists) {
 	const member = word => {
 		const known = value('nodes').find(n => n.id === word);
-		return known ? `${known.name} (${word.slice(0, 8)})` : word; // any member can claim a name
+		return known ? `${known.name} (${shortID(word)})` : word; // any member can claim a name
 	};
-	const members = text => ({all: 'every member', none: 'nobody'})[text] || list(text.split(', ').map(member));
-	const unknown = device.node_id !== value('about').id ? `The web UI of ${device.node} shows that.` : device.state === 'away' ? 'This shows when it is plugged in.' : 'Not known yet.';
-	return h('div.access', null, h('h2', null, 'Who may open it'), lists ?
+	const members = text => ({all: 'all members', none: 'nobody'})[text] || list(text.split(', ').map(member));
+	const unknown = device.node_id !== value('about').id ? `See the web UI on ${device.node}.` : device.state === 'away' ? 'Shown only while the device is plugged in.' : 'Not known yet.';
+	return h('div.access', null, h('h2', null, 'Access'), lists ?
 		h('dl.facts', null,
-			fact('Read and write', members(lists.allow || 'all')), fact('Others who may read', lists.allow_read && members(lists.allow_read)),
-			fact('Decided by', lists.by || 'the default: no key limits it')) :
+			fact('Read and write', members(lists.allow || 'all')), fact('Read only', lists.allow_read && members(lists.allow_read)),
+			fact('Set by', lists.by || 'default (no restriction)')) :
 		h('p.soft', null, unknown));
 }
 
@@ -398,7 +424,7 @@ function access(device, lists) {
 function units(all) {
 	const count = n => h(n ? 'td.wrong' : 'td', null, `${n}`);
 	return h('section.units', {'aria-labelledby': 'units'}, h('h2', {id: 'units'}, 'Modbus units'), h('table', null,
-		h('thead', null, h('tr', null, ['Unit', 'Requests', 'Timeouts', 'CRC errors', 'Expired', 'Answers in'].map(name => h('th', {scope: 'col'}, name)))),
+		h('thead', null, h('tr', null, ['Unit', 'Requests', 'Timeouts', 'CRC errors', 'Expired', 'Response time'].map(name => h('th', {scope: 'col'}, name)))),
 		h('tbody', null, all.map(u => h('tr', null,
 			h('th', {scope: 'row'}, u.unit ? `${u.unit}` : 'all'), h('td', null, `${u.requests}`), count(u.timeouts), count(u.crc_errors), count(u.expired),
 			h('td', null, u.answers ? milliseconds(1000 * u.answer_time_s / u.answers) : '–'))))));
@@ -412,11 +438,11 @@ function modem(on) {
 }
 
 function session(s) {
-	const by = {pty: 'by a PTY', usb: 'by a USB tty', run: 'by serialspan run', tcp: 'by TCP', rfc2217: 'by RFC 2217', unix: 'by a socket', modbus: 'by Modbus TCP', console: 'by serialspan console', port: 'by a program', monitor: 'reads along', browser: 'from the serial monitor', esphome: 'for Home Assistant'}[s.kind] || s.kind;
-	const broke = [s.resumed && `continued after ${plural(s.resumed, 'broken connection')}`, s.gaps && `lost: ${loss(s)}`].filter(Boolean);
+	const by = {pty: 'via a PTY', usb: 'via a USB tty', run: 'via serialspan run', tcp: 'via TCP', rfc2217: 'via RFC 2217', unix: 'via a socket', modbus: 'via Modbus TCP', console: 'via serialspan console', port: 'via a program', monitor: 'is monitoring', browser: 'from the serial monitor', esphome: 'for Home Assistant'}[s.kind] || s.kind;
+	const broke = [s.resumed && `resumed after ${plural(s.resumed, 'disconnect')}`, s.gaps && `lost: ${loss(s)}`].filter(Boolean);
 	return h('li', null,
 		h('strong', null, s.peer), ` ${by}`, s.user && ` (${s.user})`,
-		h('span.soft', null, `${span(s.since_s + elapsed('device'))} · ${s.state === 'holding' ? 'out of reach, the device is reserved for it' : way(s.path, s.rtt_ms)}${broke.map(b => ' · ' + b).join('')}`));
+		h('span.soft', null, `${span(s.since_s + elapsed('device'))} · ${s.state === 'holding' ? 'unreachable, device reserved' : way(s.path, s.rtt_ms)}${broke.map(b => ' · ' + b).join('')}`));
 }
 
 // ---- Updates
@@ -430,9 +456,9 @@ function draw() {
 	document.getElementById('account').textContent = adminToken ? 'Sign out' : 'Sign in';
 	const link = document.getElementById('link');
 	link.className = broken ? 'wrong' : '';
-	link.textContent = broken ? `No connection for ${span((performance.now() - broken) / 1000)}, trying again` : parts.about ? 'live' : 'connecting';
+	link.textContent = broken ? `Disconnected for ${span((performance.now() - broken) / 1000)}, retrying` : parts.about ? 'live' : 'connecting';
 	if (!parts.about || !parts.nodes || !parts.devices) return;
-	document.getElementById('seen').textContent = `seen from ${value('about').node}`;
+	document.getElementById('seen').textContent = `on ${value('about').node}`;
 	const device = value('devices').find(d => keyOf(d) === wanted()) || null;
 	const [above, below] = wanted() ? page(wanted(), device) : [overview()];
 	patch(document.getElementById('top'), h('div', {id: 'top'}, above));
@@ -474,7 +500,7 @@ function connect() {
 		if (stream.readyState === EventSource.CLOSED) setTimeout(connect, 5000);
 		redraw();
 	};
-	for (const name of ['about', 'nodes', 'devices', 'attachments', 'reports', 'events', 'device']) stream.addEventListener(name, e => take(name, e.data));
+	for (const name of ['about', 'nodes', 'devices', 'attachments', 'ports', 'reports', 'events', 'device']) stream.addEventListener(name, e => take(name, e.data));
 }
 
 addEventListener('hashchange', () => {
@@ -491,6 +517,9 @@ main.addEventListener('click', e => {
 	const target = document.getElementById(e.target.dataset.to);
 	target?.focus({preventScroll: true});
 	target?.scrollIntoView();
+});
+main.addEventListener('focusin', e => {
+	if (e.target.matches('.command')) getSelection().selectAllChildren(e.target); // ready for Ctrl-C
 });
 addEventListener('keydown', e => {
 	if (monitorContainer.contains(e.target) || document.querySelector('dialog[open]')) return;

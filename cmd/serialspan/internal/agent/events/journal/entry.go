@@ -170,3 +170,10 @@ func (j *Journal) AddProblem(p Problem, at time.Time) client.Event {
 	defer j.mu.Unlock()
 	return j.add(e, at)
 }
+
+// AddRepair adds the event for a repair in the web UI, and returns it. device may be empty.
+func (j *Journal) AddRepair(node, device, text string, at time.Time) client.Event {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.add(entry{Kind: client.EventRepair, Node: node, Device: device, Text: text, Group: agentGroup}, at)
+}

@@ -1,0 +1,89 @@
+// Operates the web UI in a real browser, by keyboard alone, behind a stand-in for Home Assistant's ingress:
+// a proxy at IP that serves the agent under a sub-path, in a frame, over plain HTTP.
+//
+//   node ingress.cjs IP AGENT-IP DIR STEP...
+//
+// Each step is a verb of `verbs` below, a space, and its argument.
+"use strict";
+const { once } = require("node:events");
+const http = require("node:http");
+const path = require("node:path");
+const { chromium } = require("playwright-core");
+
+const prefix = "/api/hassio_ingress/session";
+
+function ingress(agent) {
+  return http.createServer((request, response) => {
+    if (!request.url.startsWith(`${prefix}/`)) {
+      response.setHeader("Content-Type", "text/html");
+      response.end(`<iframe src="${prefix}/" style="position:fixed;inset:0;width:100%;height:100%;border:0"></iframe>`);
+      return;
+    }
+    const { method, headers } = request;
+    const forwarded = http.request({ host: agent, port: 9646, path: request.url.slice(prefix.length), method, headers, agent: false }, (answer) => {
+      answer.on("error", () => response.destroy()).pipe(response.writeHead(answer.statusCode, answer.headers));
+    });
+    request.pipe(forwarded).on("error", () => response.destroy());
+    response.on("close", () => forwarded.destroy());
+  });
+}
+
+function verbs(page, frame, dir) {
+  const scope = async () => ((await frame.locator("dialog[open]").count()) ? frame.locator("dialog[open]") : frame);
+  const activate = (role) => async (name) => {
+    const target = (await scope()).getByRole(role, { name }).first();
+    for (let i = 0; !(await target.evaluate((e) => e === document.activeElement)); i++) {
+      if (i > 100) throw new Error("it cannot be reached by keyboard");
+      await page.keyboard.press("Tab");
+    }
+    await page.keyboard.press("Enter");
+  };
+  const visible = async (text) => (await scope()).getByText(text).locator("visible=true").first();
+  return {
+    press: activate("button"),
+    follow: activate("link"),
+    key: (name) => page.keyboard.press(name),
+    enter: (text) => page.keyboard.type(`${text}\n`),
+    dialog: (name) => frame.getByRole("dialog", { name }).waitFor(),
+    closed: () => frame.locator("dialog[open]").waitFor({ state: "detached" }),
+    see: async (text) => (await visible(text)).waitFor(),
+    lack: async (text) => (await visible(text)).waitFor({ state: "detached" }),
+    print: async (selector) => console.log(await frame.locator(selector).textContent()),
+    async screenshot(name) {
+      for (const width of [390, 1280]) {
+        await page.setViewportSize({ width, height: 1000 });
+        await page.screenshot({ path: path.join(dir, `${name}-${width}.png`) });
+        if (await frame.evaluate(() => document.documentElement.scrollWidth > innerWidth)) throw new Error(`wider than ${width} px`);
+      }
+    },
+  };
+}
+
+async function main(ip, agent, dir, ...steps) {
+  const proxy = ingress(agent).listen(0, ip);
+  await once(proxy, "listening");
+  const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox", "--no-proxy-server"] });
+  try {
+    const page = await browser.newPage(), errors = [];
+    page.setDefaultTimeout(120000);
+    page.on("pageerror", (e) => errors.push(String(e)));
+    page.on("console", (m) => m.text().includes("Content Security Policy") && errors.push(m.text()));
+    await page.goto(`http://${ip}:${proxy.address().port}/`);
+    const frame = page.frames()[1], run = verbs(page, frame, dir);
+    await frame.locator("h1").waitFor();
+    for (const step of steps) {
+      const [verb, ...words] = step.split(" ");
+      await run[verb](words.join(" ")).catch(async (e) => errors.push(e.message, await frame.locator("body").innerText()));
+      if (errors.length > 0) throw new Error(`${step}: ${errors.join("\n")}`);
+    }
+    if (await frame.evaluate(() => document.cookie || localStorage.length || sessionStorage.length)) throw new Error("the page stores data in the browser");
+  } finally {
+    await browser.close();
+    proxy.close().closeAllConnections();
+  }
+}
+
+main(...process.argv.slice(2)).catch((e) => {
+  console.error(e.message);
+  process.exit(1);
+});
