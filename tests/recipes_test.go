@@ -128,8 +128,8 @@ func playMeter(t *testing.T, r *recipe) {
 	r.run("attach")
 	r.run("grep")
 
-	address := r.quoted("connection to `(.*?)`, port `(.*?)`")
-	link := r.quoted("serial port \\| `(.*?)`")[0]
+	address := r.quoted("`socket://(.*?):(.*?)`")
+	link := r.quoted("serial port \\| Use `(.*?)`")[0]
 	server.WaitAttachment(link, client.AttachmentReady) // the agent has seen the end of grep
 	programs := []lab.End{server.open(link)}
 	for range 2 {
