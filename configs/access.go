@@ -9,7 +9,6 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/system"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Member returns the NodeID for an item of a list such as cluster.allow: a NodeID, or a
@@ -33,11 +32,9 @@ func (c Cluster) Member(word string) (identity.NodeID, error) {
 func (c *Config) checkNodes(p *places) {
 	for _, name := range slices.Sorted(maps.Keys(c.Cluster.Nodes)) {
 		key := "cluster.nodes." + name
-		if !naming.Valid(name) {
-			p.report(key, "%s", noName(name))
-		}
+		checkNodeName(p, key, name)
 		if _, err := identity.ParseNodeID(c.Cluster.Nodes[name]); err != nil {
-			p.report(key, "%q is no NodeID; write the 26 characters that \"serialspan status -v\" shows as id on that host", c.Cluster.Nodes[name])
+			p.report(key, "%q is no NodeID", c.Cluster.Nodes[name]).advise("write the 26 characters that \"serialspan status -v\" shows as id on that host")
 		}
 	}
 }
@@ -62,9 +59,9 @@ func (c *Config) checkAdmission(p *places) {
 	listed := c.Cluster.Admission == "allowlist"
 	switch {
 	case listed && len(c.Cluster.Allow) == 0:
-		p.report("cluster.allow", "is empty, so no other host could be a member; list NodeIDs or names of cluster.nodes")
+		p.report("cluster.allow", "is empty, so no other host could be a member").advise("list NodeIDs or names of cluster.nodes")
 	case !listed && len(c.Cluster.Allow) > 0:
-		p.report("cluster.allow", "has no effect without admission: allowlist; add that, or remove the list")
+		p.report("cluster.allow", "has no effect without admission: allowlist").advise("add that, or remove the list")
 	}
 }
 
@@ -81,7 +78,7 @@ func (c *Config) checkMember(p *places, key, word string) {
 		return // checkNodes reports a wrong NodeID
 	}
 	if _, err := c.Cluster.Member(word); err != nil {
-		p.report(key, "%v", err)
+		p.reportError(key, err)
 	}
 }
 

@@ -46,19 +46,21 @@ func (c Cluster) RuleMembers(list []string) (ids []identity.NodeID, access profi
 	return ids, access, nil
 }
 
-// checkRuleList checks a rule's allow or allow_read, which is at key.
-func (c *Config) checkRuleList(p *places, key string, list []string) {
+// checkRuleList checks a rule's allow or allow_read, which is at key, and returns its RuleMembers.
+func (c *Config) checkRuleList(p *places, key string, list []string) ([]identity.NodeID, profile.Access) {
 	has := func(word string) bool {
 		return slices.ContainsFunc(list, func(item string) bool { return c.Cluster.isWord(item, word) })
 	}
 	if has(wordAll) && has(wordNone) {
-		p.report(key, "has both all and none; keep one")
+		p.report(key, "has both all and none").advise("keep one")
 	}
 	for i, item := range list {
 		if !c.Cluster.isWord(item, wordAll) && !c.Cluster.isWord(item, wordNone) {
 			c.checkMember(p, fmt.Sprintf("%s[%d]", key, i), item)
 		}
 	}
+	ids, access, _ := c.Cluster.RuleMembers(list) // checkMember reports the error
+	return ids, access
 }
 
 // isAllow reports whether key is a rule's allow, or its default.

@@ -11,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
 	"go.yaml.in/yaml/v3"
 
@@ -95,19 +94,17 @@ func JoinAddress(s string) (string, error) {
 }
 
 func (c *Config) check(p *places) {
-	if !naming.Valid(c.Node.Name) {
-		p.report("node.name", "%s", noName(c.Node.Name))
-	}
+	checkNodeName(p, "node.name", c.Node.Name)
 	for key, value := range c.Node.Labels {
 		if !labelPattern.MatchString(key) {
-			p.report("node.labels."+key, "write the key with lower-case letters, digits and . _ / - only, at most 63")
+			p.report("node.labels."+key, "is not a valid label key").advise("use up to 63 lower-case letters, digits and . _ / -")
 		}
 		if len(value) > maxLabelValue {
-			p.report("node.labels."+key, "%d bytes long; at most %d fit", len(value), maxLabelValue)
+			p.report("node.labels."+key, "%d bytes long", len(value)).advise("at most %d fit", maxLabelValue)
 		}
 	}
 	if len(c.Node.Labels) > maxLabels {
-		p.report("node.labels", "%d labels; at most %d fit", len(c.Node.Labels), maxLabels)
+		p.report("node.labels", "%d labels", len(c.Node.Labels)).advise("at most %d fit", maxLabels)
 	}
 	required(p, "node.state_dir", c.Node.StateDir)
 	required(p, "cluster.secret_file", c.Cluster.SecretFile)
@@ -134,37 +131,43 @@ const (
 
 var labelPattern = regexp.MustCompile(`^[a-z0-9]([a-z0-9._/-]{0,61}[a-z0-9])?$`)
 
+func checkNodeName(p *places, key, name string) {
+	if err := naming.Check(name); err != nil {
+		p.reportError(key, fmt.Errorf("%q is not a valid name: %w", name, err))
+	}
+}
+
 func required(p *places, key, value string) {
 	if value == "" {
-		p.report(key, "is empty; write a path, or remove the key for the default")
+		p.report(key, "is empty").advise("write a path, or remove the key for the default")
 	}
 }
 
 func (c *Config) checkMesh(p *places) {
 	for i, host := range c.Cluster.Join {
 		if _, err := JoinAddress(host); err != nil {
-			p.report(fmt.Sprintf("cluster.join[%d]", i), "%v", err)
+			p.reportError(fmt.Sprintf("cluster.join[%d]", i), err)
 		}
 	}
 	host, port, err := net.SplitHostPort(c.Mesh.Listen)
 	n, portErr := strconv.ParseUint(port, 10, 16)
 	if err != nil || portErr != nil || host != "" && !isIP(host) {
-		p.report("mesh.listen", "%q is no UDP address; write \":%d\" or \"IP:PORT\"", c.Mesh.Listen, DefaultPort)
+		p.report("mesh.listen", "%q is no UDP address", c.Mesh.Listen).advise("write \":%d\" or \"IP:PORT\"", DefaultPort)
 	} else if n == kubeSpanPort {
-		p.report("mesh.listen", "port %d is KubeSpan's; write another, \":%d\" is the default", n, DefaultPort)
+		p.report("mesh.listen", "port %d is KubeSpan's", n).advise("write another, \":%d\" is the default", DefaultPort)
 	}
 	if c.Mesh.Metered && c.Mesh.Relay == "on" {
-		p.report("mesh.relay", "a host with mesh.metered relays for nobody; remove one of the two keys")
+		p.report("mesh.relay", "a host with mesh.metered relays for nobody").advise("remove one of the two keys")
 	}
 	for i, addr := range c.Mesh.Advertise {
 		key := fmt.Sprintf("mesh.advertise[%d]", i)
 		switch {
 		case addr.Port() == kubeSpanPort:
-			p.report(key, "port %d is KubeSpan's; advertise the port that reaches this agent", kubeSpanPort)
+			p.report(key, "port %d is KubeSpan's", kubeSpanPort).advise("advertise the port that reaches this agent")
 		case addr.Port() == 0 || !addr.Addr().IsValid() || addr.Addr().IsUnspecified() || addr.Addr().IsMulticast():
-			p.report(key, "%s cannot be reached; write the IP:PORT that others send to", addr)
+			p.report(key, "%s cannot be reached", addr).advise("write the IP:PORT that others send to")
 		case i >= maxAdvertise:
-			p.report(key, "at most %d addresses fit; remove this one", maxAdvertise)
+			p.report(key, "at most %d addresses fit", maxAdvertise).advise("remove this one")
 		}
 	}
 }
@@ -204,16 +207,20 @@ func unknownKeys(goos string, m profile.Match) (keys []string) {
 	return keys
 }
 
-// checkRule checks a rule. first has the rules before it.
+// checkRule checks how a rule is written, and leaves its meaning to profile.Rule.Problems. first has the rules before it.
 func (c *Config) checkRule(p *places, i int, first firstRules) {
 	rule := c.Devices.Rules[i]
 	key := fmt.Sprintf("devices.rules[%d]", i)
-	if rule.Connect != "" {
-		checkConnect(p, key, rule, i, first)
-	} else if rule.Match == (profile.Match{}) {
-		p.report(key+".match", "matches nothing; write at least one of vid, pid, product, manufacturer, interface, driver, serial, port, path")
-	} else if j, ok := first.earlier(rule.Match, i); ok {
-		p.report(key+".match", "the same as in devices.rules[%d], which is tried first; remove one", j)
+	if rule.Match != (profile.Match{}) {
+		if rule.Connect != "" {
+			p.report(key+".connect", "a rule needs either connect or match, not both").advise("remove one, or use two rules")
+		} else if j, ok := first.earlier(rule.Match, i); ok {
+			p.report(key+".match", "duplicates devices.rules[%d], which is tried first", j).advise("remove one")
+		}
+	} else if g, err := profile.ParseGateway(rule.Connect); err == nil {
+		if j, ok := first.earlier(g.Address, i); ok {
+			p.report(key+".connect", "the same gateway as in devices.rules[%d]", j).advise("remove one")
+		}
 	}
 	for _, field := range []struct {
 		key, value string
@@ -226,111 +233,64 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 		{"port", rule.Match.Port, usbPortPath, usbPortForm},
 	} {
 		if field.value != "" && !field.pattern.MatchString(field.value) {
-			p.report(key+".match."+field.key, "%q: write %s", field.value, field.want)
+			p.report(key+".match."+field.key, "%q is not valid", field.value).advise("use %s", field.want)
 		}
 	}
 	for _, unknown := range unknownKeys(runtime.GOOS, rule.Match) {
-		p.report(key+".match."+unknown, "is never known on this system, so the rule would match nothing; leave it out, or match by path")
+		p.report(key+".match."+unknown, "is never known on this system, so the rule would match nothing").advise("leave it out, or match by path")
 	}
 	if path := rule.Match.Path; profile.IsGateway(path) {
-		p.report(key+".match.path", "%q is a gateway; write connect: %[1]q instead of match", path)
+		p.report(key+".match.path", "%q is a gateway", path).advise("use connect: %q instead of match", path)
 	} else if path != "" && !isPortPath(path) {
 		p.report(key+".match.path", "%q must be %s", path, portPathForm)
 	}
-	if rule.Name != "" {
-		if device, err := naming.Expand(rule.Name, c.Node.Name, "serial"); err != nil {
-			p.report(key+".name", "%v; write for example \"{{.Node}}-zwave\"", err)
-		} else if !naming.Valid(device) && naming.Valid(c.Node.Name) {
-			p.report(key+".name", "%s", noName(device))
-		}
-	}
-	if rule.Line != "" {
-		if err := new(line.Settings).UnmarshalText([]byte(rule.Line)); err != nil {
-			p.report(key+".line", "%v", err)
-		}
-	}
-	if rule.CloseUnused && rule.History > 0 {
-		p.report(key+".close_unused", "history keeps the port open; remove one of them")
-	}
-	if rule.KeepHistory && rule.History <= 0 {
-		p.report(key+".keep_history", "needs the size of the history; add one, such as history: 1MB")
-	}
-	checkName(p, key+".kind", rule.Kind)
-	checkName(p, key+".profile", rule.Profile)
-	c.checkRuleList(p, key+".allow", rule.Allow)
-	c.checkRuleList(p, key+".allow_read", rule.AllowRead)
+	parsed := c.parseRule(p, key, rule)
 	if len(rule.AllowRead) > 0 && rule.Allow == nil && c.Devices.DefaultAllow == nil {
-		p.report(key+".allow_read", "has no effect without allow, since then every member may open the device; add allow, or remove it")
+		p.report(key+".allow_read", "has no effect without allow, since then every member may open the device").advise("add allow, or remove it")
 	}
-	checkRS485(p, key+".rs485", rule.RS485)
-	checkModbus(p, key, rule)
-	checkSilent(p, key, rule)
-	c.checkStandby(p, key+".standby", rule)
-}
-
-// noName says what is wrong with a word that is no valid name.
-func noName(word string) string {
-	text := fmt.Sprintf("%q is no name; write 1 to 63 letters, digits, '.', '_' or '-'", word)
-	if strings.ContainsFunc(word, func(r rune) bool { return r > unicode.MaxASCII }) {
-		text += "; only a-z and A-Z count as letters"
+	if parsed.Standby && len(rule.Allow) == 0 { // standby limits the length of the default list too
+		parsed.Allow, _, _ = c.Cluster.RuleMembers(c.Devices.DefaultAllow)
 	}
-	return text
-}
-
-// checkName checks an optional word.
-func checkName(p *places, key, word string) {
-	if word != "" && !naming.Valid(word) {
-		p.report(key, "%s", noName(word))
-	}
-}
-
-func checkRS485(p *places, key string, r RS485) {
-	if !r.On && r != (RS485{}) {
-		p.report(key, "has no effect without on: true; add it, or remove the rest")
-	}
-	for _, wait := range []struct {
-		key   string
-		value time.Duration
-	}{{"before_send", r.BeforeSend}, {"after_send", r.AfterSend}} {
-		if wait.value%time.Millisecond != 0 || wait.value > maxRS485 {
-			p.report(key+"."+wait.key, "%v: write whole milliseconds, at most %v", wait.value, maxRS485)
+	for _, found := range parsed.Problems(c.Node.Name) {
+		hasBadAddress := rule.Connect != "" && parsed.Match.Path == ""
+		if needsAddress := found.Object == "match" || found.Object == "standby"; !hasBadAddress || !needsAddress {
+			p.report(key+"."+found.Object, "%s", found.Cause).advise("%s", found.Next)
 		}
 	}
 }
 
-// maxRS485 is the longest delay that the kernel accepts: RS485_MAX_RTS_DELAY in
-// drivers/tty/serial/serial_core.c.
-const maxRS485 = 100 * time.Millisecond
+// BridgeRule converts an item of devices.rules to the form that the bridge uses, with the names of
+// cluster.nodes resolved. It fails if a value cannot be parsed.
+func (c Config) BridgeRule(r Rule) (profile.Rule, error) {
+	p := newPlaces()
+	return c.parseRule(p, "rule", r), p.err()
+}
 
-// checkConnect checks the rule i, which has the key connect. first has the rules before it.
-func checkConnect(p *places, key string, rule Rule, i int, first firstRules) {
-	if rule.Match != (profile.Match{}) {
-		p.report(key+".connect", "a rule has either connect or match; remove one, or write two rules")
+// parseRule converts the rule at key. It reports the values that it cannot parse, and leaves them out.
+func (c *Config) parseRule(p *places, key string, r Rule) profile.Rule {
+	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff}
+	result := profile.Rule{
+		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
+		Busy: profile.Busy(r.Busy), CloseUnused: r.CloseUnused, Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
+		Hold: r.Hold, MaxStale: time.Duration(r.MaxStale), History: int(r.History), KeepHistory: r.KeepHistory, Expect: r.Expect, WhenSilent: r.WhenSilent,
+		RS485: line.RS485{
+			On: r.RS485.On, RTSOnSend: levels[r.RS485.RTSOnSend], RTSAfterSend: levels[r.RS485.RTSAfterSend],
+			BeforeSend: r.RS485.BeforeSend, AfterSend: r.RS485.AfterSend,
+			ReceiveDuringSend: r.RS485.ReceiveDuringSend, Terminate: r.RS485.Terminate,
+		},
 	}
-	g, err := profile.ParseGateway(rule.Connect)
-	if err != nil {
-		p.report(key+".connect", "%v", err)
-		return
+	if g, err := profile.ParseGateway(r.Connect); err == nil {
+		result.Match.Path = g.String()
+	} else if r.Connect != "" {
+		p.reportError(key+".connect", err)
 	}
-	if j, ok := first.earlier(g.Address, i); ok {
-		p.report(key+".connect", "the same gateway as in devices.rules[%d]; remove one", j)
-	}
-	settings, _ := line.Parse(rule.Line) // checkRule reports the error
-	dtr, _ := line.ParseDrive(rule.DTR)
-	rts, _ := line.ParseDrive(rule.RTS)
-	var hupcl line.Drive
-	if rule.HUPCL == "on" {
-		hupcl = line.DriveOn
-	}
-	for _, one := range []struct {
-		key  string
-		rule profile.Rule
-	}{{"line", profile.Rule{Line: settings, Protocol: profile.Protocol(rule.Protocol)}}, {"dtr", profile.Rule{DTR: dtr}}, {"rts", profile.Rule{RTS: rts}}, {"hupcl", profile.Rule{HUPCL: hupcl}}, {"rs485", profile.Rule{RS485: line.RS485{On: rule.RS485.On}}}} {
-		one.rule.Match.Path = g.String()
-		if err := one.rule.CheckGateway(); err != nil {
-			p.report(key+"."+one.key, "%v", err)
-		}
-	}
+	p.reportError(key+".line", result.Line.UnmarshalText([]byte(r.Line)))
+	result.Allow, result.Access = c.checkRuleList(p, key+".allow", r.Allow)
+	readers, access := c.checkRuleList(p, key+".allow_read", r.AllowRead)
+	result.AllowRead, result.AllMayRead = readers, access == profile.AccessAll
+	c.checkStandby(p, key+".standby", r)
+	result.Standby, result.StandbyNodes, _ = c.Cluster.StandbyMembers(r.Standby) // checkStandby reports the error
+	return result
 }
 
 // StandbyMembers parses the standby list of a rule. If isOn is true and ids is empty, the rule trusts every
@@ -361,40 +321,14 @@ func isStandby(key string) bool {
 // checkStandby checks the standby of a rule, which is at key.
 func (c *Config) checkStandby(p *places, key string, rule Rule) {
 	if rule.Standby != nil && len(rule.Standby) == 0 {
-		p.report(key, "is empty; write true, list the members that may stand by, or remove it")
+		p.report(key, "is empty").advise("write true, list the members that may stand by, or remove it")
 	}
 	for i, item := range rule.Standby {
 		if _, isWord := c.Cluster.standbyWord(item); !isWord {
 			c.checkMember(p, fmt.Sprintf("%s[%d]", key, i), item)
 		} else if len(rule.Standby) > 1 {
-			p.report(key, "has %s in a list; write either true, false or members", item)
+			p.report(key, "has %s in a list", item).advise("write either true, false or members")
 		}
-	}
-	if _, err := profile.ParseGateway(rule.Connect); err != nil && rule.Connect != "" {
-		return // checkConnect reports it
-	}
-	r := profile.Rule{Match: profile.Match{Path: rule.Connect}, Name: rule.Name, CloseUnused: rule.CloseUnused, Hold: rule.Hold}
-	r.Standby, r.StandbyNodes, _ = c.Cluster.StandbyMembers(rule.Standby) // wrong members are reported already
-	if len(rule.Allow) == 0 {
-		rule.Allow = c.Devices.DefaultAllow
-	}
-	r.Allow, _, _ = c.Cluster.RuleMembers(rule.Allow)
-	r.AllowRead, _, _ = c.Cluster.RuleMembers(rule.AllowRead)
-	if err := r.CheckStandby(); err != nil {
-		p.report(key, "%v", err)
-	}
-}
-
-func checkSilent(p *places, key string, r Rule) {
-	if r.Expect != 0 && r.Expect < profile.MinExpect {
-		p.report(key+".expect", "%v is too short; write at least %v", r.Expect, profile.MinExpect)
-	}
-	switch {
-	case r.WhenSilent == "":
-	case !profile.MayReplugUnasked(r.Kind):
-		p.report(key+".when_silent", "the agent never replugs a %s by itself; remove it", r.Kind)
-	case r.Expect == 0:
-		p.report(key+".when_silent", "has no effect without expect; add that, such as expect: 30s, or remove this")
 	}
 }
 
@@ -415,7 +349,7 @@ func (c *Config) checkAttachments(p *places) {
 	for i, a := range c.Attachments {
 		key := fmt.Sprintf("attachments[%d]", i)
 		for _, err := range a.Check() {
-			p.report(strings.TrimSuffix(key+"."+err.Key, "."), "%v", err)
+			p.report(strings.TrimSuffix(key+"."+err.Key, "."), "%s", err.Text).advise("%s", err.Next)
 		}
 		where := a.Where()
 		if where == "" || a.HasFreePort() {
@@ -425,7 +359,7 @@ func (c *Config) checkAttachments(p *places) {
 			where = "the usual link for " + a.Device
 		}
 		if j, twice := first[where]; twice {
-			p.report(key+"."+string(a.Kind()), "%s is also the place of attachments[%d]; remove one", where, j)
+			p.report(key+"."+string(a.Kind()), "%s is also the place of attachments[%d]", where, j).advise("remove one")
 			continue
 		}
 		first[where] = i

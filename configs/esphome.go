@@ -44,21 +44,21 @@ const mostOffered = 100
 func (c *Config) checkESPHome(p *places) {
 	e := c.ESPHome
 	if _, _, err := e.Port(); err != nil {
-		p.report("esphome.listen", "%v", err)
+		p.reportError("esphome.listen", err)
 	}
 	if _, err := e.PSK(e.Key); e.Key != "" && err != nil {
-		p.report("esphome.key", "%v", err) // never the key itself
+		p.reportError("esphome.key", err) // never the key itself
 	}
 	for i, device := range e.Devices {
 		key := fmt.Sprintf("esphome.devices[%d]", i)
 		name, node, at := strings.Cut(device, "@")
 		switch {
 		case !naming.Valid(name) || at && !naming.Valid(node):
-			p.report(key, "%q is no device; write NAME or NAME@NODE", device)
+			p.report(key, "%q is no device", device).advise("write NAME or NAME@NODE")
 		case slices.Contains(e.Devices[:i], device):
-			p.report(key, "%q is there twice; remove one", device)
+			p.report(key, "%q is there twice", device).advise("remove one")
 		case i == mostOffered:
-			p.report(key, "an agent offers at most %d devices; remove this one", mostOffered)
+			p.report(key, "an agent offers at most %d devices", mostOffered).advise("remove this one")
 		}
 		if i >= mostOffered {
 			return

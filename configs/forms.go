@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -87,7 +88,7 @@ func (w *walker) asMapping(n *yaml.Node, key string) *yaml.Node {
 	mapping, err := yamlfile.Mapping(n)
 	switch {
 	case err != nil:
-		w.add(w.place(n), key, "%s", err.(*yamlfile.Error).Text)
+		w.reportError(key, errors.New(err.(*yamlfile.Error).Text))
 	case mapping.Kind == yaml.MappingNode:
 		return mapping
 	case n.Kind != yaml.ScalarNode || n.Value != "": // a form's empty field means that the key is not set

@@ -21,22 +21,22 @@ func (c *Config) checkHTTP(p *places) {
 	h := c.HTTP
 	for i, proxy := range h.Proxies {
 		if !isIP(proxy) {
-			p.report(fmt.Sprintf("http.proxies[%d]", i), "%q is no IP address; write for example 172.30.32.2", proxy)
+			p.report(fmt.Sprintf("http.proxies[%d]", i), "%q is no IP address", proxy).advise("write for example 172.30.32.2")
 		}
 	}
 	if !h.IsOn() {
 		return
 	}
 	if h.AdminTokenFile != "" && h.AdminTokenFile == h.TokenFile {
-		p.report("http.admin_token_file", "this is the same file as http.token_file; use a separate file for the admin token")
+		p.report("http.admin_token_file", "this is the same file as http.token_file").advise("use a separate file for the admin token")
 	}
 	host, _, err := net.SplitHostPort(h.Listen)
 	address, _ := netip.ParseAddr(host)
 	switch {
 	case err != nil || host != "" && !address.IsValid():
-		p.report("http.listen", "%q is no TCP address; write \"IP:PORT\" or off", h.Listen)
+		p.report("http.listen", "%q is no TCP address", h.Listen).advise("write \"IP:PORT\" or off")
 	case !address.IsLoopback() && h.TokenFile == "" && len(h.Proxies) == 0:
-		p.report("http.listen", "other hosts could read everything at %s; set http.token_file too, or http.proxies if a proxy asks people who they are", h.Listen)
+		p.report("http.listen", "other hosts could read everything at %s", h.Listen).advise("set http.token_file too, or http.proxies if a proxy asks people who they are")
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs/internal/yamlfile"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/mesh/system"
 )
@@ -240,7 +241,7 @@ func leafOf(where *places, s Setting) (leaf, bool) {
 		}
 		known = append(known, l.key)
 	}
-	where.add(place{source: s.Source}, s.Key, "unknown key; %s", suggestion(s.Key, known))
+	where.add(place{source: s.Source}, s.Key, "unknown key").advise("%s", suggestion(s.Key, known))
 	return leaf{}, false
 }
 
@@ -271,7 +272,7 @@ func fromText(where *places, l leaf, source, text string) any {
 		for _, pair := range commaList(text, 0).Content {
 			key, value, ok := strings.Cut(pair.Value, "=")
 			if !ok {
-				where.add(place{source: source}, l.key, "%q has no value; write KEY=VALUE,KEY=VALUE", key)
+				where.add(place{source: source}, l.key, "%q has no value", key).advise("write KEY=VALUE,KEY=VALUE")
 			}
 			for _, word := range []string{key, value} {
 				node.Content = append(node.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.TrimSpace(word)})
@@ -284,7 +285,7 @@ func fromText(where *places, l leaf, source, text string) any {
 			if wrong, ok := errors.AsType[*yamlfile.Error](err); ok {
 				why = wrong.Text
 			}
-			where.add(place{source: source}, l.key, "%s; write it in one line: [ … ] or { … }", why)
+			where.add(place{source: source}, l.key, "%s", why).advise("write it in one line: [ … ] or { … }")
 			return nil
 		}
 		node = parsed
@@ -296,7 +297,8 @@ func fromText(where *places, l leaf, source, text string) any {
 func parse(data []byte, source string) (*yaml.Node, error) {
 	root, err := yamlfile.Parse(data)
 	if wrong, ok := errors.AsType[*yamlfile.Error](err); ok {
-		return nil, &Problem{Source: source, Line: wrong.Line, Text: wrong.Text}
+		parts := problem.New(problem.ConfigInvalid, "", wrong.Text)
+		return nil, place{source, wrong.Line}.problem("", parts.Cause).advise("%s", parts.Next)
 	}
 	return root, err
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -16,7 +17,9 @@ type Problem struct {
 	Source string // the file, or "environment" and the variable; "" if unknown
 	Line   int    // from 1; 0 if the source has no lines
 	Key    string // "devices.rules[1].line"; "" for the file as a whole
-	Text   string // what is wrong and what to write instead
+	Text   string // Cause and Next in one line
+	Cause  string // what is wrong
+	Next   string // how to fix it; may be empty
 }
 
 // Error returns one line: source:line: key: text.
@@ -59,10 +62,26 @@ func (p place) String() string {
 
 func newPlaces() *places { return &places{at: map[string]place{}} }
 
-func (p *places) add(where place, key, format string, args ...any) {
-	if !p.isFull() {
-		p.problems = append(p.problems, &Problem{Source: where.source, Line: where.line, Key: shortened(key), Text: shortened(fmt.Sprintf(format, args...))})
+// problem returns a problem at this place that has no advice yet.
+func (p place) problem(key, cause string) *Problem {
+	return &Problem{Source: p.source, Line: p.line, Key: shortened(key), Text: shortened(cause), Cause: shortened(cause)}
+}
+
+// advise sets Next, and returns p.
+func (p *Problem) advise(format string, args ...any) *Problem {
+	if p.Next = shortened(fmt.Sprintf(format, args...)); p.Next != "" {
+		p.Text = shortened(p.Cause + "; " + p.Next)
 	}
+	return p
+}
+
+// add adds a problem with the given cause, and returns it for advise.
+func (p *places) add(where place, key, format string, args ...any) *Problem {
+	added := where.problem(key, fmt.Sprintf(format, args...))
+	if !p.isFull() {
+		p.problems = append(p.problems, added)
+	}
+	return added
 }
 
 // isFull reports whether further problems are dropped. Then nobody needs to look for them.
@@ -78,8 +97,17 @@ func shortened(text string) string {
 
 // report adds a problem at the place of key, or of the nearest key around it
 // that was written.
-func (p *places) report(key, format string, args ...any) {
-	p.add(p.find(key), key, format, args...)
+func (p *places) report(key, format string, args ...any) *Problem {
+	return p.add(p.find(key), key, format, args...)
+}
+
+// reportError is report for a parser's error, whose text may end with advice. It ignores nil.
+func (p *places) reportError(key string, err error) {
+	if err == nil {
+		return
+	}
+	parts := problem.New(problem.ConfigInvalid, key, err.Error())
+	p.report(key, "%s", parts.Cause).advise("%s", parts.Next)
 }
 
 func (p *places) find(key string) place {
@@ -111,7 +139,7 @@ func (p *places) err() error {
 		all = append(all, problem)
 	}
 	if p.isFull() {
-		all = append(all, &Problem{Source: p.at[""].source, Text: fmt.Sprintf("the check stops after %d mistakes; correct them, and check again", maxProblems)})
+		all = append(all, place{source: p.at[""].source}.problem("", fmt.Sprintf("stopped after %d errors", maxProblems)).advise("fix them and check again"))
 	}
 	return errors.Join(all...)
 }

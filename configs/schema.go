@@ -112,7 +112,7 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	}
 	switch {
 	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Kind == yaml.MappingNode:
-		w.add(w.place(n), key, "YAML takes the brackets of a template for its own; put it in quotes, such as \"{{.Node}}\"")
+		w.add(w.place(n), key, "YAML takes the brackets of a template for its own").advise("put it in quotes, such as \"{{.Node}}\"")
 		return nil
 	case n.Kind != yaml.ScalarNode:
 		w.add(w.place(n), key, "want one value, have %s", kindName(n))
@@ -161,9 +161,9 @@ func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
 		first, twice := seen[word]
 		switch {
 		case !ok:
-			w.add(w.place(name), full, "unknown key; %s", unknownKey(key, name, value, k.known))
+			w.add(w.place(name), full, "unknown key").advise("%s", unknownKey(key, name, value, k.known))
 		case twice:
-			w.add(w.place(name), full, "written twice, first in line %d; %s", all[first].Line, twiceAdvice(all[first], all[first+1], value))
+			w.add(w.place(name), full, "written twice, first in line %d", all[first].Line).advise("%s", twiceAdvice(all[first], all[first+1], value))
 		default:
 			seen[word] = i
 			if v := w.value(value, field.Type, full, field.Tag.Get("oneof")); v != nil {
@@ -199,7 +199,7 @@ func (w *walker) words(n *yaml.Node, key string) any {
 	}
 	all := pairs(n)
 	if len(all) > 2*maxItems {
-		w.add(w.place(n), key, "has %d keys; write at most %d", len(all)/2, maxItems)
+		w.add(w.place(n), key, "has %d keys", len(all)/2).advise("write at most %d", maxItems)
 		return nil
 	}
 	out := map[string]any{}
@@ -207,12 +207,12 @@ func (w *walker) words(n *yaml.Node, key string) any {
 		name, value := all[i], all[i+1]
 		full := joinKey(key, name.Value)
 		if _, twice := out[name.Value]; twice {
-			w.add(w.place(name), full, "written twice; keep one")
+			w.add(w.place(name), full, "written twice").advise("keep one")
 			continue
 		}
 		if name.Value != strings.ToLower(name.Value) {
 			// viper would change the key to lower case without a word.
-			w.add(w.place(name), full, "write the key in lower case")
+			w.add(w.place(name), full, "contains upper-case letters").advise("use lower case")
 			continue
 		}
 		if v := w.value(value, reflect.TypeFor[string](), full, ""); v != nil {
@@ -232,11 +232,11 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{n}}
 	}
 	if n.Kind != yaml.SequenceNode {
-		w.add(w.place(n), key, "want a list, have %s; write [ … ] or lines that begin with \"- \"", kindName(n))
+		w.add(w.place(n), key, "want a list, have %s", kindName(n)).advise("write [ … ] or lines that begin with \"- \"")
 		return nil
 	}
 	if len(n.Content) > mostItems(key) {
-		w.add(w.place(n), key, "has %d items; write at most %d", len(n.Content), mostItems(key))
+		w.add(w.place(n), key, "has %d items", len(n.Content)).advise("write at most %d", mostItems(key))
 		return nil
 	}
 	out := []any{}
@@ -247,7 +247,7 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		at := fmt.Sprintf("%s[%d]", key, i)
 		v := w.value(item, elem, at, oneof)
 		if item := resolved(item); v == nil && (yamlfile.IsNull(item) || item.Kind == yaml.ScalarNode && item.Value == "") {
-			w.add(w.place(item), at, "is empty; remove it")
+			w.add(w.place(item), at, "is empty").advise("remove it")
 		}
 		out = append(out, v)
 	}
@@ -272,7 +272,7 @@ func (w *walker) sources(n *yaml.Node, key string) any {
 	}
 	text := strings.Join(words, ",")
 	if text == "" {
-		w.add(w.place(n), key, "is empty; name the addresses that may connect, or remove it to allow all")
+		w.add(w.place(n), key, "is empty").advise("name the addresses that may connect, or remove it to allow all")
 	}
 	return text
 }
@@ -287,26 +287,26 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 		if word := oneOf(text, words); word != "" {
 			return word
 		}
-		w.add(w.place(n), key, "%q is not supported; write %s", text, strings.Join(words, " or "))
+		w.add(w.place(n), key, "%q is not supported", text).advise("write %s", strings.Join(words, " or "))
 		return nil
 	case t == durationType:
 		d, ok := spelling.Duration(text)
 		mayBeZero := strings.Contains(key, ".rs485.") // elsewhere zero would stand for the default
 		if !ok || d < 0 || d == 0 && !mayBeZero || d > maxAge {
-			w.add(w.place(n), key, "%q is no duration between 0 and 24h; %s", text, spelling.DurationAdvice(text, "15s or 500ms"))
+			w.add(w.place(n), key, "%q is no duration between 0 and 24h", text).advise("%s", spelling.DurationAdvice(text, "15s or 500ms"))
 			return nil
 		}
 		return d
 	case t == addrPortType:
 		if _, err := netip.ParseAddrPort(text); err != nil {
-			w.add(w.place(n), key, "%q is no IP:PORT; write for example 203.0.113.7:%d", text, DefaultPort)
+			w.add(w.place(n), key, "%q is no IP:PORT", text).advise("write for example 203.0.113.7:%d", DefaultPort)
 			return nil
 		}
 		return text
 	case isText(t):
 		parsed := reflect.New(t)
 		if err := parsed.Interface().(encoding.TextUnmarshaler).UnmarshalText([]byte(text)); err != nil {
-			w.add(w.place(n), key, "%v", err)
+			w.reportError(key, err)
 			return nil
 		}
 		return text

@@ -48,6 +48,7 @@ func withoutSecrets(err error, data []byte, settings []Setting) error {
 			return errors.New(set.Hide(err.Error()))
 		}
 		problem.Key, problem.Text = set.Hide(problem.Key), set.Hide(problem.Text)
+		problem.Cause, problem.Next = set.Hide(problem.Cause), set.Hide(problem.Next)
 	}
 	return err
 }
@@ -66,12 +67,12 @@ const misplacedSecret = "secret.invalid"
 // withoutMisplacedSecret returns the text of n. If that is a secret in a wrong key, it adds a note, or
 // adds a problem and returns false.
 func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, ok bool) {
-	var advice string
+	var cause, advice string
 	switch {
 	case secrets.IsCode(n.Value):
-		advice = `this is a cluster secret or an invitation, which no key takes; give it to "serialspan join", or save a secret in the file that cluster.secret_file names`
+		cause, advice = "this is a cluster secret or an invitation, which does not belong in the configuration", `pass it to "serialspan join", or save a secret in the file that cluster.secret_file names`
 	case secrets.IsKey(n.Value) && key != "esphome.key" && !strings.HasPrefix(key, "node.labels."):
-		advice = "this looks like an ESPHome key; write it at esphome.key"
+		cause, advice = "this looks like an ESPHome key", "move it to esphome.key"
 	default:
 		return n.Value, true
 	}
@@ -81,11 +82,11 @@ func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, 
 	case replacedKeys.MatchString(key):
 		text = strings.ReplaceAll(new(secrets.Set).Hide(n.Value), secrets.Hidden, misplacedSecret)
 	default:
-		w.add(w.place(n), key, "%s", advice)
+		w.add(w.place(n), key, "%s", cause).advise("%s", advice)
 		return "", false
 	}
 	if at := w.place(n); len(w.notes) < maxProblems {
-		w.notes = append(w.notes, Problem{Source: at.source, Line: at.line, Key: shortened(key), Text: advice})
+		w.notes = append(w.notes, *at.problem(key, cause).advise("%s", advice))
 	}
 	return text, true
 }

@@ -60,9 +60,9 @@ func defaultLinkDirs() []string { return nil }
 // checkControlOfSystem refuses the keys that this system cannot carry out.
 func (c *Config) checkControlOfSystem(p *places) {
 	if len(c.Control.LinkDirs) > 0 {
-		p.report("control.link_dirs", "has no effect on Windows, where no attachment is a link; remove it")
+		p.report("control.link_dirs", "has no effect on Windows, where no attachment is a link").advise("remove it")
 	}
 	if c.Control.Mode != 0 && c.Control.Mode != 0o660 {
-		p.report("control.mode", "has no effect on Windows; remove it, and name a user or group in control.group")
+		p.report("control.mode", "has no effect on Windows").advise("remove it, and name a user or group in control.group")
 	}
 }

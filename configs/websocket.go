@@ -47,14 +47,14 @@ func isTCPPort(s string) bool {
 func (c *Config) checkWebSocket(p *places) {
 	w := c.Mesh.WebSocket
 	if host, port, err := net.SplitHostPort(w.Listen); w.Listen != "" && (err != nil || !isTCPPort(port) || host != "" && !isIP(host)) {
-		p.report("mesh.websocket.listen", "%q is no TCP address; write \":8443\" or \"IP:PORT\"", w.Listen)
+		p.report("mesh.websocket.listen", "%q is no TCP address", w.Listen).advise("write \":8443\" or \"IP:PORT\"")
 	}
 	if w.URL == "" {
 		return
 	}
 	if err := checkURL(w.URL, maxAnnouncedURL); err != nil {
-		p.report("mesh.websocket.url", "%v", err)
+		p.reportError("mesh.websocket.url", err)
 	} else if w.Listen == "" {
-		p.report("mesh.websocket.url", "this host does not listen for WebSockets; set mesh.websocket.listen too, or write another member's URL into cluster.join")
+		p.report("mesh.websocket.url", "this host does not listen for WebSockets").advise("set mesh.websocket.listen too, or write another member's URL into cluster.join")
 	}
 }

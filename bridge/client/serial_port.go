@@ -1,13 +1,10 @@
 package client
 
 import (
-	"regexp"
-	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // SerialPort is a serial port of this machine, and whether it is published.
@@ -78,41 +75,13 @@ func (r PublishRequest) Choice() profile.Choice {
 	}}
 }
 
-var kindWord = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$`)
-
 // Check returns an error in r that does not depend on the machine.
 func (r PublishRequest) Check() error {
 	if r.Port == "" {
 		return Errorf(Invalid, "\"serialspan ports\" lists them", "publish: no port given")
 	}
-	if r.Name != "" {
-		if err := naming.Check(r.Name); err != nil {
-			return Errorf(Invalid, "", "publish %s as %.70q: %v", r.Port, r.Name, err)
-		}
-	}
-	if r.Kind != "" && !kindWord.MatchString(r.Kind) {
-		return Errorf(Invalid, "write a word such as zwave, zigbee, thread, board or serial", "publish %s: %.70q is no kind of device", r.Port, r.Kind)
-	}
-	if !r.Line.IsZero() {
-		if err := r.Line.Check(); err != nil {
-			return Errorf(Invalid, "write for example 9600e71", "publish %s: %v", r.Port, err)
-		}
-	}
-	return r.checkOptions()
-}
-
-func (r PublishRequest) checkOptions() error {
-	switch {
-	case r.Protocol != "" && r.Protocol != profile.ProtocolModbus:
-		return Errorf(Invalid, "write modbus, or leave it out; for a Z-Wave or Zigbee stick write --kind", "publish %s: %.70q is no protocol", r.Port, r.Protocol)
-	case !slices.Contains([]profile.Busy{"", profile.BusyKick, profile.BusyRefuse, profile.BusyWait, profile.BusyShare}, r.Busy):
-		return Errorf(Invalid, "write kick, refuse, wait or share", "publish %s: busy %.70q is not supported", r.Port, r.Busy)
-	case r.History != 0 && (r.History < profile.MinHistory || r.History > profile.MaxHistory):
-		return Errorf(Invalid, "write 4kB to 64MB", "publish %s: a history of %d bytes is not supported", r.Port, r.History)
-	case r.Hold < 0:
-		return Errorf(Invalid, "write a time such as 2m", "publish %s: hold %v is negative", r.Port, r.Hold)
-	case r.Expect != 0 && time.Duration(r.Expect) < profile.MinExpect:
-		return Errorf(Invalid, "write at least "+profile.MinExpect.String(), "publish %s: expect %v is too short", r.Port, r.Expect)
+	if all := r.Choice().Problems(); len(all) > 0 {
+		return Errorf(Invalid, all[0].Next, "publish %s: --%s", r.Port, all[0].Summary())
 	}
 	return nil
 }

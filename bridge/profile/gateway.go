@@ -10,9 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/registry"
 )
 
 // Gateway is the address of a device that is behind a socket. Its String stands where a tty has
@@ -113,33 +110,6 @@ func (g Gateway) String() string {
 	return "tcp://" + g.Address
 }
 
-// CheckGateway refuses the settings that the rule's gateway cannot carry out. Check includes it.
-func (r Rule) CheckGateway() error {
-	if !IsGateway(r.Match.Path) {
-		return nil
-	}
-	g, err := ParseGateway(r.Match.Path)
-	switch {
-	case err != nil:
-		return err
-	case r.RS485 != line.RS485{}:
-		return fmt.Errorf("%s cannot set rs485; set it on the gateway itself, and remove it here", g)
-	case g.RFC2217:
-		return nil
-	case g.Modbus && !r.Line.IsZero():
-		return fmt.Errorf("%s speaks Modbus TCP, which has no line settings; remove them here, and set those of a gateway on the gateway itself", g)
-	case g.Modbus && (r.DTR != line.DriveUnchanged || r.RTS != line.DriveUnchanged || r.HUPCL == line.DriveOn):
-		return fmt.Errorf("%s speaks Modbus TCP, which has no modem lines; remove dtr, rts and hupcl", g)
-	case !r.Line.IsZero() && r.Protocol == "": // a protocol takes its timing from the line
-		return fmt.Errorf("%s carries only bytes and cannot set the line; set it on the gateway itself and remove it here, or use rfc2217:// if the gateway speaks it", g)
-	case r.DTR != line.DriveUnchanged || r.RTS != line.DriveUnchanged:
-		return fmt.Errorf("%s carries only bytes and cannot set dtr or rts; remove them, or use rfc2217:// if the gateway speaks it", g)
-	case r.HUPCL == line.DriveOn:
-		return fmt.Errorf("%s carries only bytes and cannot move DTR or RTS; remove hupcl, or use rfc2217:// if the gateway speaks it", g)
-	}
-	return nil
-}
-
 // ShortPath returns the shortest text by which "serialspan publish" knows the port: "ttyUSB0" for
 // /dev/ttyUSB0, and the whole address of a gateway.
 func (c Candidate) ShortPath() string {
@@ -159,31 +129,4 @@ func (g Gateway) IsLocal() bool {
 	host = strings.TrimSuffix(host, ".")
 	ip, err := netip.ParseAddr(host)
 	return g.Network == "unix" || err == nil && ip.IsLoopback() || host == "localhost" || strings.HasSuffix(host, ".localhost")
-}
-
-// CheckStandby returns an error if the rule has Standby, but several hosts could not serve one device by it. Check
-// calls it.
-func (r Rule) CheckStandby() error {
-	if !r.Standby {
-		return nil
-	}
-	if !IsGateway(r.Match.Path) {
-		return errors.New("standby is for a gateway that several hosts can reach; remove it, or give a gateway's address")
-	}
-	g, err := ParseGateway(r.Match.Path)
-	switch {
-	case err != nil:
-		return err
-	case g.IsLocal():
-		return fmt.Errorf("no other host can reach %s, so none can stand by; remove standby, or write the gateway's address on the network", g)
-	case r.Name == "" || strings.Contains(r.Name, "{{"):
-		return errors.New("standby needs the same name on all hosts; give a name without {{ }}, such as zwave")
-	case r.CloseUnused:
-		return errors.New("with standby one host keeps the connection, and close_unused closes it; remove one of them")
-	case r.Hold > 0 && r.Hold < StandbyHold:
-		return fmt.Errorf("a hold of %v could end during a takeover; with standby write at least 1m, or remove hold", r.Hold)
-	case max(len(r.StandbyNodes), len(r.Allow), len(r.AllowRead)) > registry.MaxNodes:
-		return fmt.Errorf("standby, allow and allow_read may each list %d members, since the hosts compare them; list fewer", registry.MaxNodes)
-	}
-	return nil
 }

@@ -28,6 +28,10 @@ const (
 	BusyShare  Busy = "share"  // all use the device together
 )
 
+func (b Busy) isValid() bool {
+	return slices.Contains([]Busy{"", BusyKick, BusyRefuse, BusyWait, BusyShare}, b)
+}
+
 // Radios are the protocols of Zigbee coordinators, as Home Assistant's ZHA calls them.
 func Radios() []string { return []string{"ezsp", "znp", "deconz", "zigate", "xbee"} }
 
@@ -145,7 +149,7 @@ func (p Profile) Check() error {
 	if p.MaxStaleToDevice < 0 || p.MaxStaleToDevice > maxAge {
 		wrong("max_stale_to_device must not be negative, nor longer than %v", maxAge)
 	}
-	if !slices.Contains([]Busy{"", BusyKick, BusyRefuse, BusyWait, BusyShare}, p.Busy) {
+	if !p.Busy.isValid() {
 		wrong("busy must be kick, refuse, wait or share, not %q", p.Busy)
 	}
 	for i, r := range p.Recipes {
@@ -168,10 +172,7 @@ func (p Profile) Check() error {
 // validName reports whether name has only lower-case letters and digits, and '-' between them.
 func validName(name string, limit int) bool {
 	return name != "" && len(name) <= limit && name[0] != '-' && name[len(name)-1] != '-' &&
-		strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") == "" &&
-		!strings.ContainsFunc(name, func(r rune) bool {
-			return r != '-' && (r < 'a' || r > 'z') && (r < '0' || r > '9')
-		})
+		strings.Trim(name, "abcdefghijklmnopqrstuvwxyz0123456789-") == ""
 }
 
 // CheckSet checks each of the profiles. It also reports two with the same name or the same match:

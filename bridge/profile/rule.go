@@ -2,7 +2,6 @@ package profile
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -76,39 +75,8 @@ type Rule struct {
 	StandbyNodes []identity.NodeID
 }
 
-// maxRS485Delay is the kernel's limit (RS485_MAX_RTS_DELAY).
-const maxRS485Delay = 100 * time.Millisecond
-
 // ProfileNone is the Rule.Profile that turns profiles off.
 const ProfileNone = "none"
-
-// Check returns the first error of the rule, in the words of the configuration.
-func (r Rule) Check() error {
-	if r.Match == (Match{}) {
-		return fmt.Errorf("check rule: match has no field; give at least one of vid, pid, serial, interface, port, path")
-	}
-	if err := cmp.Or(r.CheckGateway(), r.CheckStandby()); err != nil {
-		return fmt.Errorf("check rule: %w", err)
-	}
-	if r.CloseUnused && r.History > 0 {
-		return fmt.Errorf("check rule: history keeps the port open, and close_unused closes it; remove one of them")
-	}
-	if r.KeepHistory && r.History <= 0 {
-		return fmt.Errorf("check rule: keep_history needs the size of the history; add one, such as history: 1MB")
-	}
-	if !r.Line.IsZero() {
-		if err := r.Line.Check(); err != nil {
-			return fmt.Errorf("check rule: %w", err)
-		}
-	}
-	for _, delay := range []time.Duration{r.RS485.BeforeSend, r.RS485.AfterSend} {
-		if delay < 0 || delay > maxRS485Delay || delay%time.Millisecond != 0 {
-			return fmt.Errorf("check rule: rs485 delay of %v; give whole milliseconds from 0 to %v", delay, maxRS485Delay)
-		}
-	}
-	_, err := r.Expand("node", "kind")
-	return err
-}
 
 // Expand returns the logical name for a device of this kind on this node.
 func (r Rule) Expand(node, kind string) (string, error) {

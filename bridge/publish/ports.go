@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
-	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -484,59 +484,36 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 	return c, nil
 }
 
-// checkChoice returns why a choice cannot be carried out together with the rule for the port c; nil: it can.
-// The error's Text is only the cause.
-func (v *inventory) checkChoice(c profile.Candidate, choice profile.Choice) *client.Error {
+// checkChoice returns the first conflict that a choice adds to the rule for the port c, or else zero.
+// The problem's Object is the key.
+func (v *inventory) checkChoice(c profile.Candidate, choice profile.Choice) problem.Problem {
 	var rule profile.Rule
 	if at := v.ruleFor(c); at >= 0 {
 		rule = v.policy.Rules[at]
 	}
-	r := choice.Over(rule)
-	isBus := r.Protocol == profile.ProtocolModbus || profile.IsModbusTCP(c.Path)
-	known := v.profileNames()
-	switch {
-	case choice.Options.Profile != "" && !slices.Contains(known, r.Profile):
-		return client.Errorf(client.Invalid, "write one of: "+strings.Join(known, ", "), "the profile %.70q is not known", r.Profile)
-	case isBus && cmp.Or(r.Busy, profile.BusyShare) != profile.BusyShare && (choice.Options.Busy != "" || choice.Options.Protocol != ""):
-		return client.Errorf(client.Invalid, "publish it with --busy share", "busy %s is not possible on a Modbus bus, which all programs share", r.Busy)
-	case choice.Options.Protocol != "" && r.HUPCL == line.DriveOn:
-		return client.Errorf(client.Invalid, "remove hupcl from its rule", "hupcl is not possible on a Modbus bus, where no program moves DTR and RTS")
-	case choice.Options.History > 0 && r.CloseUnused:
-		return client.Errorf(client.Invalid, "remove close_unused from its rule", "a history keeps the port open, and close_unused closes it")
-	case choice.Options.KeepHistory && r.History <= 0:
-		return client.Errorf(client.Invalid, "publish it with a size, such as --history 1MB", "--keep-history needs the size of the history")
+	rule.Match.Path = c.Path
+	ofRule := rule.Problems(v.config.NodeName)
+	for _, p := range choice.Over(rule).Problems(v.config.NodeName) {
+		isNew := !slices.ContainsFunc(ofRule, func(old problem.Problem) bool { return old.Object == p.Object })
+		if isNew && p.Code == problem.RuleContradicted {
+			return p
+		}
 	}
-	if err := (profile.Rule{Match: profile.Match{Path: c.Path}, Line: choice.Line, Protocol: r.Protocol}).CheckGateway(); err != nil {
-		return client.Errorf(client.Unsupported, "", "%v", err)
-	}
-	r.Match.Path = c.Path
-	if err := r.CheckStandby(); err != nil {
-		cause, next, _ := strings.Cut(err.Error(), "; ")
-		return client.Errorf(client.Invalid, next, "%s", cause)
-	}
-	return nil
+	return choice.Over(profile.Rule{}).ProfileProblem(v.policy.Profiles)
 }
 
-// refuseChoice returns the error of checkChoice, with a complete text for the person who ran the command.
+// refuseChoice returns the problem of checkChoice as an error that names the flag, or the key of the rule.
 func (v *inventory) refuseChoice(c profile.Candidate, choice profile.Choice) error {
-	err := v.checkChoice(c, choice)
-	switch {
-	case err == nil:
+	p := v.checkChoice(c, choice)
+	if p.IsZero() {
 		return nil
-	case err.Code == client.Unsupported: // its text begins with the gateway
-		err.Text = "publish: " + err.Text
-	default:
-		err.Text = fmt.Sprintf("publish %s: %s", c.Path, err.Text)
 	}
-	return err
-}
-
-// profileNames returns the sorted values that a rule's profile may have.
-func (v *inventory) profileNames() []string {
-	names := []string{profile.ProfileNone}
-	for _, p := range v.policy.Profiles {
-		names = append(names, p.Name)
+	code, where := client.Invalid, "--"+strings.ReplaceAll(p.Object, "_", "-")
+	if valuesOf(choice.Over(profile.Rule{}))[p.Object] == "" {
+		where = ruleKey(v.ruleFor(c)) + "." + p.Object
 	}
-	slices.Sort(names)
-	return names
+	if p.Object == "line" { // the settings are valid, but the gateway cannot apply them
+		code = client.Unsupported
+	}
+	return client.Errorf(code, p.Next, "publish %s: %s: %s", c.Path, where, p.Cause)
 }

@@ -267,10 +267,10 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 				all = append(all, problem.Newf(problem.NoteKindSpelling, object, "its kind %q is not %s, so it gets no profile of that kind; run: serialspan publish %s --kind %[2]s",
 					kind, profile.MeantKind(v.policy.Profiles, kind), naming.ShellWord(s.Name)))
 			}
-			if err := v.checkChoice(s.forRules(), v.policy.Choices[at]); err != nil {
+			if p := v.checkChoice(s.forRules(), v.policy.Choices[at]); !p.IsZero() {
 				all = append(all, problem.Problem{
-					Code: problem.RuleContradicted, Object: object, Cause: "an option of \"serialspan publish\" does not fit the configuration: " + err.Text,
-					Next: cmp.Or(err.Next, "change its rule") + ", or to drop all its options run: serialspan unpublish " + naming.ShellWord(s.Name),
+					Code: problem.RuleContradicted, Object: object, Cause: "an option of \"serialspan publish\" does not fit the configuration: " + p.Summary(),
+					Next: p.Next + ", or to drop all its options run: serialspan unpublish " + naming.ShellWord(s.Name),
 				})
 			}
 		}

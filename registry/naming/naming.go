@@ -22,14 +22,14 @@ func Valid(s string) bool { return Check(s) == nil }
 // can be used without quotes in shells, URLs, file names and name@node.
 func Check(s string) error {
 	if len(s) == 0 || len(s) > MaxLen {
-		return fmt.Errorf("the name has %d bytes, want 1 to %d", len(s), MaxLen)
+		return fmt.Errorf("the name is %d bytes long; use 1 to %d characters", len(s), MaxLen)
 	}
-	for i, c := range []byte(s) {
+	for i, c := range s {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
 		case i > 0 && (c == '-' || c == '_' || c == '.'):
 		default:
-			return fmt.Errorf("%q is not allowed at position %d of a name; use letters, digits, '-', '_' and '.'", c, i+1)
+			return fmt.Errorf("%q is not allowed at position %d; use ASCII letters, digits, '-', '_' and '.', starting with a letter or digit", c, i+1)
 		}
 	}
 	return nil

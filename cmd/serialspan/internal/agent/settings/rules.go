@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -8,9 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/profiles"
@@ -54,68 +53,17 @@ func askedNames(config configs.Config) (names []string) {
 func bridgeRules(config configs.Config, known []profile.Profile) ([]profile.Rule, error) {
 	var all []profile.Rule
 	for i, r := range config.Devices.Rules {
-		result, err := bridgeRule(config, r, known)
-		if err == nil {
-			err = result.Check()
+		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
+		result, err := config.BridgeRule(r)
+		if err := cmp.Or(err, result.Check()); err != nil {
+			return nil, fmt.Errorf("%s: %w", place, err)
 		}
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", config.Place(fmt.Sprintf("devices.rules[%d]", i)), err)
+		if p := result.ProfileProblem(known); !p.IsZero() {
+			return nil, &configs.Problem{Source: place, Text: p.String(), Cause: p.Summary(), Next: p.Next}
 		}
 		all = append(all, result)
 	}
 	return all, nil
-}
-
-func bridgeRule(config configs.Config, r configs.Rule, known []profile.Profile) (profile.Rule, error) {
-	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff}
-	result := profile.Rule{
-		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
-		Busy: profile.Busy(r.Busy), CloseUnused: r.CloseUnused, Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
-		Hold: r.Hold, MaxStale: time.Duration(r.MaxStale), History: int(r.History), KeepHistory: r.KeepHistory, Expect: r.Expect, WhenSilent: r.WhenSilent,
-		RS485: line.RS485{
-			On: r.RS485.On, RTSOnSend: levels[r.RS485.RTSOnSend], RTSAfterSend: levels[r.RS485.RTSAfterSend],
-			BeforeSend: r.RS485.BeforeSend, AfterSend: r.RS485.AfterSend,
-			ReceiveDuringSend: r.RS485.ReceiveDuringSend, Terminate: r.RS485.Terminate,
-		},
-	}
-	if r.Connect != "" {
-		g, err := profile.ParseGateway(r.Connect)
-		if err != nil {
-			return result, fmt.Errorf("connect: %w", err)
-		}
-		result.Match.Path = g.String()
-	}
-	var err error
-	if r.Line != "" {
-		if result.Line, err = line.Parse(r.Line); err != nil {
-			return result, fmt.Errorf("line: %w", err)
-		}
-	}
-	if r.Profile != "" && r.Profile != profile.ProfileNone &&
-		!slices.ContainsFunc(known, func(p profile.Profile) bool { return p.Name == r.Profile }) {
-		return result, fmt.Errorf("profile: %q is not known; write %q for none, one of devices.profiles_dir, or one of: %s", r.Profile, profile.ProfileNone, profileNames(known))
-	}
-	if result.Allow, result.Access, err = config.Cluster.RuleMembers(r.Allow); err != nil {
-		return result, fmt.Errorf("allow: %w", err)
-	}
-	if result.Standby, result.StandbyNodes, err = config.Cluster.StandbyMembers(r.Standby); err != nil {
-		return result, fmt.Errorf("standby: %w", err)
-	}
-	var readers profile.Access
-	if result.AllowRead, readers, err = config.Cluster.RuleMembers(r.AllowRead); err != nil {
-		return result, fmt.Errorf("allow_read: %w", err)
-	}
-	result.AllMayRead = readers == profile.AccessAll
-	return result, nil
-}
-
-func profileNames(all []profile.Profile) string {
-	var names []string
-	for _, p := range all {
-		names = append(names, p.Name)
-	}
-	slices.Sort(names)
-	return strings.Join(names, ", ")
 }
 
 // maxProfileFile is the greatest size of a file in devices.profiles_dir, in bytes.

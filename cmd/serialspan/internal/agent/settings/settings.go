@@ -9,6 +9,7 @@
 package settings
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // lookPause is how often the file is read if it cannot be watched.
@@ -107,12 +109,32 @@ func (s *Settings) Problems() []problem.Problem {
 		all = append(all, lockProblem(s.config))
 	}
 	if s.wrong != nil {
-		for line := range strings.SplitSeq(s.wrong.Error(), "\n") {
-			all = append(all, problem.Parse(problem.ConfigInvalid, line+" (the last valid configuration stays in use)"))
-		}
+		all = append(all, invalidProblems(s.wrong)...)
 	}
 	for _, key := range s.restart {
 		all = append(all, problem.New(problem.ConfigRestart, s.config.Place(key), "changed; restart the agent to apply it"))
+	}
+	return all
+}
+
+// invalidProblems returns one problem for each error that err joins.
+func invalidProblems(err error) (all []problem.Problem) {
+	const kept = " (the last valid configuration stays in use)"
+	switch err := err.(type) {
+	case *configs.Problem:
+		place := configs.Problem{Source: err.Source, Line: err.Line, Key: err.Key}
+		all = append(all, problem.Problem{
+			Code: problem.ConfigInvalid, Object: strings.TrimSuffix(place.Error(), ": "),
+			Cause: naming.Printable(err.Cause), Next: naming.Printable(cmp.Or(err.Next, "correct it")) + kept,
+		})
+	case interface{ Unwrap() []error }:
+		for _, one := range err.Unwrap() {
+			all = append(all, invalidProblems(one)...)
+		}
+	default: // an unreadable file, or an error in a profile
+		for line := range strings.SplitSeq(err.Error(), "\n") {
+			all = append(all, problem.Parse(problem.ConfigInvalid, line+kept))
+		}
 	}
 	return all
 }
@@ -249,7 +271,7 @@ func Notes(config configs.Config) []problem.Problem {
 // cluster.nodes that are also words of a rule's allow.
 func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Problem) {
 	for _, misplaced := range config.MisplacedSecrets {
-		all = append(all, problem.New(problem.NoteMisplacedSecret, config.Place(misplaced.Key), misplaced.Text))
+		all = append(all, problem.Problem{Code: problem.NoteMisplacedSecret, Object: config.Place(misplaced.Key), Cause: misplaced.Cause, Next: misplaced.Next})
 	}
 	for i, rule := range config.Devices.Rules {
 		if g, _ := profile.ParseGateway(rule.Connect); strings.EqualFold(rule.Kind, "modbus") && rule.Protocol == "" && !g.Modbus {
