@@ -52,9 +52,6 @@ func (r *Rule) respell() {
 	if settings.UnmarshalText([]byte(r.Line)) == nil {
 		r.Line = settings.String()
 	}
-	if r.Connect == "" {
-		return
-	}
 	if g, err := profile.ParseGateway(r.Connect); err == nil {
 		r.Connect = g.String()
 	}

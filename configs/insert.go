@@ -61,17 +61,13 @@ func insert(data []byte, items Items) ([]byte, error) {
 		if node.Kind != yaml.MappingNode || node.Style&yaml.FlowStyle != 0 && len(node.Content) > 0 {
 			return nil, fmt.Errorf("line %d does not have one key a line; add %s there by hand", node.Line, items.Key)
 		}
-		i := 0
-		for i < len(node.Content) && node.Content[i].Value != words[0] {
-			i += 2
-		}
-		if i >= len(node.Content) {
+		key, value := entryOf(node, words[0])
+		if key == nil {
 			if len(node.Content) > 0 && len(words) < strings.Count(items.Key, ".")+1 {
 				at, indent = node.Content[0].Line-1, node.Content[0].Column-1
 			}
 			break
 		}
-		key, value := node.Content[i], node.Content[i+1]
 		if value.Line > len(lines)+1 || key.Line > len(lines) { // YAML knows more line breaks than "\n"
 			return nil, fmt.Errorf("the file has unusual line breaks; add %s by hand", items.Key)
 		}

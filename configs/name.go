@@ -65,10 +65,6 @@ func withNodeName(text string, root *yaml.Node, quoted string) string {
 
 // valueOf returns the value of a key in a mapping, nil if there is none.
 func valueOf(mapping *yaml.Node, key string) *yaml.Node {
-	for i := 0; mapping != nil && mapping.Kind == yaml.MappingNode && i+1 < len(mapping.Content); i += 2 {
-		if mapping.Content[i].Value == key {
-			return mapping.Content[i+1]
-		}
-	}
-	return nil
+	_, value := entryOf(mapping, key)
+	return value
 }

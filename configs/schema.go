@@ -371,7 +371,7 @@ func twiceAdvice(first, firstValue, secondValue *yaml.Node) string {
 
 // entryOf returns a key of a mapping and its value, or nil.
 func entryOf(mapping *yaml.Node, word string) (key, value *yaml.Node) {
-	for i := 0; mapping.Kind == yaml.MappingNode && i+1 < len(mapping.Content); i += 2 {
+	for i := 0; mapping != nil && mapping.Kind == yaml.MappingNode && i+1 < len(mapping.Content); i += 2 {
 		if mapping.Content[i].Value == word {
 			return mapping.Content[i], mapping.Content[i+1]
 		}

@@ -273,10 +273,8 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	const shareTTY = "remove it, and give each program an attachment of its own, with read_only or with busy: share in the device's rule"
 	switch {
 	case s.Busy == "":
-	case kind.Kind == KindPTY:
-		wrong(Invalid, "busy", shareTTY, "it has no effect on a pty, where several programs would split the bytes between them")
-	case kind.Kind == KindUSB:
-		wrong(Invalid, "busy", shareTTY, "it has no effect on a tty, where several programs would split the bytes between them")
+	case kind.Kind == KindPTY, kind.Kind == KindUSB:
+		wrong(Invalid, "busy", shareTTY, "has no effect on a %s attachment, where programs would each get only part of the data", kind.Kind)
 	case s.Busy != profile.BusyKick && s.Busy != profile.BusyRefuse && s.Busy != profile.BusyWait && s.Busy != profile.BusyShare:
 		wrong(Invalid, "busy", "write kick, refuse, wait or share", "%q is not supported", s.Busy)
 	}

@@ -22,9 +22,17 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 	if err != nil {
 		return profile.Policy{}, err
 	}
-	rules, err := bridgeRules(config, known)
-	if err != nil {
-		return profile.Policy{}, err
+	var rules []profile.Rule
+	for i, r := range config.Devices.Rules {
+		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
+		result, err := config.BridgeRule(r)
+		if err := cmp.Or(err, result.Check()); err != nil {
+			return profile.Policy{}, fmt.Errorf("%s: %w", place, err)
+		}
+		if p := result.ProfileProblem(known); !p.IsZero() {
+			return profile.Policy{}, &configs.Problem{Source: place, Text: p.String(), Cause: p.Summary(), Next: p.Next}
+		}
+		rules = append(rules, result)
 	}
 	allowed, access, err := config.Cluster.RuleMembers(config.Devices.DefaultAllow)
 	if err != nil {
@@ -47,23 +55,6 @@ func askedNames(config configs.Config) (names []string) {
 		names = append(names, strings.TrimSuffix(query, "@"+config.Node.Name))
 	}
 	return names
-}
-
-// bridgeRules translates the rules of the configuration into those of the bridge.
-func bridgeRules(config configs.Config, known []profile.Profile) ([]profile.Rule, error) {
-	var all []profile.Rule
-	for i, r := range config.Devices.Rules {
-		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
-		result, err := config.BridgeRule(r)
-		if err := cmp.Or(err, result.Check()); err != nil {
-			return nil, fmt.Errorf("%s: %w", place, err)
-		}
-		if p := result.ProfileProblem(known); !p.IsZero() {
-			return nil, &configs.Problem{Source: place, Text: p.String(), Cause: p.Summary(), Next: p.Next}
-		}
-		all = append(all, result)
-	}
-	return all, nil
 }
 
 // maxProfileFile is the greatest size of a file in devices.profiles_dir, in bytes.

@@ -175,20 +175,18 @@ func (s *Settings) Reload() {
 	if err == nil && config.IsFileEmpty() && !s.config.IsFileEmpty() {
 		err = fmt.Errorf("%s: the file is empty; %s", config.File, nextEmpty)
 	}
+	var policy profile.Policy
+	if err == nil {
+		policy, err = bridgePolicy(config)
+	}
+	if err == nil {
+		err = s.admission.set(config.Cluster)
+	}
 	if err != nil {
 		if s.wrong == nil || s.wrong.Error() != err.Error() {
 			s.log.Error("configuration is wrong, the last valid one stays in use", "err", err)
 		}
 		s.wrong = err
-		return
-	}
-	policy, err := bridgePolicy(config)
-	if err == nil {
-		err = s.admission.set(config.Cluster)
-	}
-	if err != nil {
-		s.wrong = err
-		s.log.Error("configuration is wrong, the last valid one stays in use", "err", err)
 		return
 	}
 	wasLocked := s.isLocked
