@@ -275,7 +275,8 @@ type SignalRequest struct {
 }
 
 // Take says whether an open may take the device from another consumer. The zero value is
-// TakeNormal.
+// TakeNormal, which follows the device's busy setting. By default that is "kick", so the open takes the
+// device from its holder. TakePolite never does, and TakeForce does regardless of busy.
 type Take = session.Take
 
 // The values of Take.

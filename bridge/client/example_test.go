@@ -1,7 +1,7 @@
 package client_test
 
 import (
-	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -47,11 +47,20 @@ func ExampleClient_OpenPort() {
 	if err := port.Drain(); err != nil { // wait until the device has it
 		log.Fatal(err)
 	}
-	answer, err := bufio.NewReader(port).ReadString('\n')
-	if err != nil {
-		log.Fatal(err)
+	// Read returns 0 bytes on a timeout. Avoid bufio here: it would retry 100 times.
+	var answer []byte
+	buf := make([]byte, 256)
+	for !bytes.Contains(answer, []byte("\n")) {
+		n, err := port.Read(buf)
+		if err != nil {
+			log.Fatal(err)
+		}
+		if n == 0 {
+			log.Fatal("the device did not respond")
+		}
+		answer = append(answer, buf[:n]...)
 	}
-	fmt.Print(answer)
+	fmt.Printf("%s", answer)
 }
 
 // A program makes a PTY for another program that does not know SerialSpan. That one opens the link as

@@ -28,7 +28,8 @@ type PortOptions struct {
 	// (go.bug.st/serial would switch both on, which resets some sticks.) Flow control stays the
 	// device's, because a Mode has no field for it.
 	Mode *serial.Mode
-	// Take says whether to take the device from another consumer.
+	// Take says whether to take the device from another consumer. The zero value follows the
+	// device's busy setting, which by default takes it. Use TakePolite to leave the holder alone.
 	Take Take
 	// ReadOnly reads along while others use the device. The device's rule must allow this node to
 	// read. Mode must be nil, and methods that would change something fail.
@@ -222,7 +223,8 @@ func (p *Port) Write(b []byte) (int, error) {
 }
 
 // SetReadTimeout sets how long later Reads wait for bytes. 0: not at all; serial.NoTimeout, the
-// default: without a limit. Other negative times are an error.
+// default: without a limit. Other negative times are an error. A bufio.Reader retries an empty
+// Read 100 times, which multiplies the timeout.
 func (p *Port) SetReadTimeout(t time.Duration) error {
 	if t < 0 && t != serial.NoTimeout {
 		return &PortError{code: serial.InvalidTimeoutValue, err: Errorf(Invalid, "give 0 or more, or serial.NoTimeout", "set read timeout of device %q: %v", p.device, t)}

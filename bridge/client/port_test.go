@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"reflect"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -414,5 +415,24 @@ func TestPortClosedInWrite(t *testing.T) {
 			t.Errorf("wrote %d, %v", n, err)
 		}
 		<-closed
+	})
+}
+
+// TestPortTakenByAnother: the zero Take displaces the holder, whose error names that cause.
+func TestPortTakenByAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
+		defer w.Close()
+		first := openPort(w, "garage-zwave", client.PortOptions{})
+		defer first.Close()
+		second, err := w.Consumer(2, 0).Open("garage-zwave", client.PortOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer second.Close()
+		_, err = first.Read(make([]byte, 1))
+		if !errors.Is(err, client.Busy) || !strings.Contains(err.Error(), "another program took it") || strings.Contains(err.Error(), "out of reach") {
+			t.Errorf("the displaced program got: %v", err)
+		}
 	})
 }

@@ -1,11 +1,14 @@
 package profile_test
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func TestRuleCheck(t *testing.T) {
@@ -31,5 +34,37 @@ func TestRuleCheck(t *testing.T) {
 				t.Fatal(err)
 			}
 		})
+	}
+}
+
+// TestKinds: a rule and a command accept the same kinds, except that a rule with a long one still loads.
+func TestKinds(t *testing.T) {
+	for kind, want := range map[string][2]int{
+		"heat_meter": {0, 0}, "Meter.2": {0, 0}, "heat meter": {1, 1}, "-x": {1, 1},
+		strings.Repeat("k", 32): {0, 0}, strings.Repeat("k", 33): {0, 1},
+	} {
+		choice := profile.Choice{Match: profile.Match{Path: "/dev/ttyS0"}, Kind: kind}
+		ofRule, ofChoice := choice.Over(profile.Rule{}).Problems("shed"), choice.Problems()
+		if [2]int{len(ofRule), len(ofChoice)} != want {
+			t.Errorf("kind %q: rule %v, command %v", kind, ofRule, ofChoice)
+		}
+	}
+}
+
+func TestNameProblemQuotesWholeCharacter(t *testing.T) {
+	all := profile.Choice{Name: "Küche"}.Problems()
+	if len(all) != 1 || all[0].Object != "name" || !strings.Contains(all[0].Cause, "'ü'") || !strings.HasPrefix(all[0].Next, "use ASCII") {
+		t.Errorf("problems: %#v", all)
+	}
+}
+
+func TestRuleCheckWrapsParserErrors(t *testing.T) {
+	path := profile.Match{Path: "/dev/ttyS0"}
+	for want, rule := range map[error]profile.Rule{
+		line.ErrSettings: {Match: path, Line: line.Settings{Baud: 9600}}, naming.ErrTemplate: {Match: path, Name: "{{"},
+	} {
+		if err := rule.Check(); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/profiles"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -101,6 +102,14 @@ func (a *app) publishCommand() *cobra.Command {
 		}
 		if port.Device != "" && strings.EqualFold(request.Kind, "modbus") && port.Settings.Protocol.Value == "" {
 			a.note("--kind modbus is only a label, and makes no Modbus bus; for a bus that programs share, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
+		}
+		if request.Kind != "" {
+			status, _ := a.client().Status(c.Context()) // no notes after an error; the port is published anyway
+			for _, note := range status.Notes {
+				if note.Code == problem.NoteKindSpelling && note.Object == "device "+port.Device {
+					a.note("%s; %s", note.Summary, note.Next)
+				}
+			}
 		}
 		defer noteChanges(a, port)
 		if *asJSON {

@@ -43,3 +43,22 @@ func TestNamedPipeIsNoProfile(t *testing.T) {
 		t.Errorf("problems without the pipe: %q", s.Problems())
 	}
 }
+
+// The advice for this error contains "; ", and the file's name contains ": ".
+func TestStatusKeepsCauseAndAdviceApart(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "a: b.yaml")
+	if err := os.WriteFile(file, []byte("attachments: [{device: a, unix: /a, from: 10.0.0.1}]"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s, err := settings.New(settings.Config{
+		Start: configs.Default(), Reload: func() (configs.Config, error) { return configs.Load(file) }, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.Reload()
+	all := s.Problems()
+	if len(all) != 1 || all[0].Object != file+":1: attachments[0].from" || all[0].Cause != "requires a network port" || !strings.HasPrefix(all[0].Next, "remove it; ") {
+		t.Errorf("problems: %#v", all)
+	}
+}
