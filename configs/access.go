@@ -20,13 +20,13 @@ func (c Cluster) Member(word string) (identity.NodeID, error) {
 	case err == nil:
 		return id, nil
 	case ok:
-		return id, fmt.Errorf("cluster.nodes.%s is no NodeID", word)
+		return id, fmt.Errorf("cluster.nodes.%s is not a valid NodeID", word)
 	}
 	best := nearest(word, slices.Sorted(maps.Keys(c.Nodes)))
 	if best != "" {
-		return id, fmt.Errorf("%q is neither a NodeID nor a name of cluster.nodes; did you mean %q?", word, best)
+		return id, fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes; did you mean %q?", word, best)
 	}
-	return id, fmt.Errorf("%q is neither a NodeID nor a name of cluster.nodes; \"serialspan nodes --json\" shows NodeIDs", word)
+	return id, fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes; replace it with the NodeID that \"serialspan nodes --json\" shows on any running member (to start this agent first, a device's allow list can be set to none)", word)
 }
 
 func (c *Config) checkNodes(p *places) {
@@ -34,7 +34,7 @@ func (c *Config) checkNodes(p *places) {
 		key := "cluster.nodes." + name
 		checkNodeName(p, key, name)
 		if _, err := identity.ParseNodeID(c.Cluster.Nodes[name]); err != nil {
-			p.report(key, "%q is no NodeID", c.Cluster.Nodes[name]).advise("write the 26 characters that \"serialspan status -v\" shows as id on that host")
+			p.report(key, "%q is not a valid NodeID", c.Cluster.Nodes[name]).advise("use the 26-character id that \"serialspan status -v\" shows on that host")
 		}
 	}
 }
@@ -59,9 +59,9 @@ func (c *Config) checkAdmission(p *places) {
 	listed := c.Cluster.Admission == "allowlist"
 	switch {
 	case listed && len(c.Cluster.Allow) == 0:
-		p.report("cluster.allow", "is empty, so no other host could be a member").advise("list NodeIDs or names of cluster.nodes")
+		p.report("cluster.allow", "is empty, so no other host could be a member").advise("list NodeIDs or names from cluster.nodes")
 	case !listed && len(c.Cluster.Allow) > 0:
-		p.report("cluster.allow", "has no effect without admission: allowlist").advise("add that, or remove the list")
+		p.report("cluster.allow", "has no effect on its own").advise("add admission: allowlist, or remove the list")
 	}
 }
 

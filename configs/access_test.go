@@ -27,7 +27,7 @@ func TestSettingsAreStrongest(t *testing.T) {
 		configs.Setting{Source: "flag --set", Key: "log.level", Value: "loud"})
 	want := []string{
 		`flag --set: node.nam: unknown key; did you mean "node.name"?`,
-		`flag --set: log.level: "loud" is not supported; write debug or info or warn or error`,
+		`flag --set: log.level: "loud" is not supported; use one of: debug, info, warn, error`,
 	}
 	if have := problems(err); !reflect.DeepEqual(have, want) {
 		t.Errorf("have\n  %s", strings.Join(have, "\n  "))

@@ -52,7 +52,7 @@ func (c *Config) checkRuleList(p *places, key string, list []string) ([]identity
 		return slices.ContainsFunc(list, func(item string) bool { return c.Cluster.isWord(item, word) })
 	}
 	if has(wordAll) && has(wordNone) {
-		p.report(key, "has both all and none").advise("keep one")
+		p.report(key, "contains both all and none").advise("keep one")
 	}
 	for i, item := range list {
 		if !c.Cluster.isWord(item, wordAll) && !c.Cluster.isWord(item, wordNone) {

@@ -42,7 +42,7 @@ func TestFormsOfAllow(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"allow: [all, none]":                "has both all and none",
+		"allow: [all, none]":                "contains both all and none",
 		"allow: ALL" + alias:                `did you mean "all"`,
 		"name: a\ncluster: {admins: [all]}": "neither a NodeID nor a name",
 		"allow_read: all":                   "has no effect without allow",

@@ -80,15 +80,15 @@ func JoinAddress(s string) (string, error) {
 	} else if strings.Contains(s, ":") {
 		var err error
 		if host, port, err = net.SplitHostPort(s); err != nil {
-			return "", fmt.Errorf("parse address %q: write HOST or HOST:PORT, an IPv6 address in brackets", s)
+			return "", fmt.Errorf("parse address %q: expected HOST or HOST:PORT, with IPv6 addresses in brackets", s)
 		}
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || n == 0 || host == "" || strings.ContainsAny(host, "/@[] \t\n") {
-		return "", fmt.Errorf("parse address %q: write HOST or HOST:PORT", s)
+		return "", fmt.Errorf("parse address %q: expected HOST or HOST:PORT", s)
 	}
 	if n == kubeSpanPort {
-		return "", fmt.Errorf("parse address %q: port %d is KubeSpan's; SerialSpan's is %d unless changed", s, kubeSpanPort, DefaultPort)
+		return "", fmt.Errorf("parse address %q: port %d is reserved for KubeSpan; use the member's SerialSpan port, %d by default", s, kubeSpanPort, DefaultPort)
 	}
 	return net.JoinHostPort(host, port), nil
 }
@@ -100,11 +100,11 @@ func (c *Config) check(p *places) {
 			p.report("node.labels."+key, "is not a valid label key").advise("use up to 63 lower-case letters, digits and . _ / -")
 		}
 		if len(value) > maxLabelValue {
-			p.report("node.labels."+key, "%d bytes long", len(value)).advise("at most %d fit", maxLabelValue)
+			p.report("node.labels."+key, "is %d bytes long", len(value)).advise("use at most %d", maxLabelValue)
 		}
 	}
 	if len(c.Node.Labels) > maxLabels {
-		p.report("node.labels", "%d labels", len(c.Node.Labels)).advise("at most %d fit", maxLabels)
+		p.report("node.labels", "has %d labels", len(c.Node.Labels)).advise("use at most %d", maxLabels)
 	}
 	required(p, "node.state_dir", c.Node.StateDir)
 	required(p, "cluster.secret_file", c.Cluster.SecretFile)
@@ -139,7 +139,7 @@ func checkNodeName(p *places, key, name string) {
 
 func required(p *places, key, value string) {
 	if value == "" {
-		p.report(key, "is empty").advise("write a path, or remove the key for the default")
+		p.report(key, "is empty").advise("set a path, or remove the key to use the default")
 	}
 }
 
@@ -152,22 +152,22 @@ func (c *Config) checkMesh(p *places) {
 	host, port, err := net.SplitHostPort(c.Mesh.Listen)
 	n, portErr := strconv.ParseUint(port, 10, 16)
 	if err != nil || portErr != nil || host != "" && !isIP(host) {
-		p.report("mesh.listen", "%q is no UDP address", c.Mesh.Listen).advise("write \":%d\" or \"IP:PORT\"", DefaultPort)
+		p.report("mesh.listen", "%q is not a valid UDP address", c.Mesh.Listen).advise("use \":%d\" or \"IP:PORT\"", DefaultPort)
 	} else if n == kubeSpanPort {
-		p.report("mesh.listen", "port %d is KubeSpan's", n).advise("write another, \":%d\" is the default", DefaultPort)
+		p.report("mesh.listen", "port %d is reserved for KubeSpan", n).advise("use a different port, such as the default \":%d\"", DefaultPort)
 	}
 	if c.Mesh.Metered && c.Mesh.Relay == "on" {
-		p.report("mesh.relay", "a host with mesh.metered relays for nobody").advise("remove one of the two keys")
+		p.report("mesh.relay", "a host with mesh.metered cannot be a relay").advise("remove one of the two keys")
 	}
 	for i, addr := range c.Mesh.Advertise {
 		key := fmt.Sprintf("mesh.advertise[%d]", i)
 		switch {
 		case addr.Port() == kubeSpanPort:
-			p.report(key, "port %d is KubeSpan's", kubeSpanPort).advise("advertise the port that reaches this agent")
+			p.report(key, "port %d is reserved for KubeSpan", kubeSpanPort).advise("advertise the port that reaches this agent")
 		case addr.Port() == 0 || !addr.Addr().IsValid() || addr.Addr().IsUnspecified() || addr.Addr().IsMulticast():
-			p.report(key, "%s cannot be reached", addr).advise("write the IP:PORT that others send to")
+			p.report(key, "%s cannot be reached", addr).advise("use the IP:PORT at which other hosts reach this one")
 		case i >= maxAdvertise:
-			p.report(key, "at most %d addresses fit", maxAdvertise).advise("remove this one")
+			p.report(key, "at most %d addresses are allowed", maxAdvertise).advise("remove this one")
 		}
 	}
 }
@@ -219,7 +219,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 		}
 	} else if g, err := profile.ParseGateway(rule.Connect); err == nil {
 		if j, ok := first.earlier(g.Address, i); ok {
-			p.report(key+".connect", "the same gateway as in devices.rules[%d]", j).advise("remove one")
+			p.report(key+".connect", "uses the same gateway as devices.rules[%d]", j).advise("remove one")
 		}
 	}
 	for _, field := range []struct {
@@ -229,7 +229,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 	}{
 		{"vid", rule.Match.VID, usbID, `4 hexadecimal digits such as "0658"`},
 		{"pid", rule.Match.PID, usbID, `4 hexadecimal digits such as "0200"`},
-		{"interface", rule.Match.Interface, usbInterface, `2 hexadecimal digits such as "00", or "00.2" with its quotes for one of several ttys`},
+		{"interface", rule.Match.Interface, usbInterface, `2 hexadecimal digits such as "00", or "00.2" (in quotes) to select one of several ttys`},
 		{"port", rule.Match.Port, usbPortPath, usbPortForm},
 	} {
 		if field.value != "" && !field.pattern.MatchString(field.value) {
@@ -237,7 +237,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 		}
 	}
 	for _, unknown := range unknownKeys(runtime.GOOS, rule.Match) {
-		p.report(key+".match."+unknown, "is never known on this system, so the rule would match nothing").advise("leave it out, or match by path")
+		p.report(key+".match."+unknown, "is not available on this system, so the rule would match nothing").advise("remove it, or match by path")
 	}
 	if path := rule.Match.Path; profile.IsGateway(path) {
 		p.report(key+".match.path", "%q is a gateway", path).advise("use connect: %q instead of match", path)
@@ -246,7 +246,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 	}
 	parsed := c.parseRule(p, key, rule)
 	if len(rule.AllowRead) > 0 && rule.Allow == nil && c.Devices.DefaultAllow == nil {
-		p.report(key+".allow_read", "has no effect without allow, since then every member may open the device").advise("add allow, or remove it")
+		p.report(key+".allow_read", "has no effect without allow, because every member can already open the device").advise("add allow, or remove this key")
 	}
 	if parsed.Standby && len(rule.Allow) == 0 { // standby limits the length of the default list too
 		parsed.Allow, _, _ = c.Cluster.RuleMembers(c.Devices.DefaultAllow)
@@ -321,13 +321,13 @@ func isStandby(key string) bool {
 // checkStandby checks the standby of a rule, which is at key.
 func (c *Config) checkStandby(p *places, key string, rule Rule) {
 	if rule.Standby != nil && len(rule.Standby) == 0 {
-		p.report(key, "is empty").advise("write true, list the members that may stand by, or remove it")
+		p.report(key, "is empty").advise("set it to true, list the members that may stand by, or remove it")
 	}
 	for i, item := range rule.Standby {
 		if _, isWord := c.Cluster.standbyWord(item); !isWord {
 			c.checkMember(p, fmt.Sprintf("%s[%d]", key, i), item)
 		} else if len(rule.Standby) > 1 {
-			p.report(key, "has %s in a list", item).advise("write either true, false or members")
+			p.report(key, "cannot combine %s with other items", item).advise("use true, false or a list of members")
 		}
 	}
 }
@@ -356,10 +356,10 @@ func (c *Config) checkAttachments(p *places) {
 			continue
 		}
 		if a.USB.Link == client.UsualLink {
-			where = "the usual link for " + a.Device
+			where = "the default link for " + a.Device
 		}
 		if j, twice := first[where]; twice {
-			p.report(key+"."+string(a.Kind()), "%s is also the place of attachments[%d]", where, j).advise("remove one")
+			p.report(key+"."+string(a.Kind()), "%s is already used by attachments[%d]", where, j).advise("remove one")
 			continue
 		}
 		first[where] = i

@@ -23,7 +23,7 @@ func (ESPHome) PSK(text string) ([]byte, error) {
 	}
 	key, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(key) != esphome.KeySize {
-		return nil, errors.New("it is no key; write the 44 characters that \"serialspan esphome\" shows on the other agent, or remove it and the agent makes one")
+		return nil, errors.New("not a valid key; use the 44-character key that \"serialspan esphome\" shows on the other agent, or remove it to have one generated")
 	}
 	return key, nil
 }
@@ -33,7 +33,7 @@ func (e ESPHome) Port() (host string, port uint16, err error) {
 	host, text, err := net.SplitHostPort(e.Listen)
 	number, parseErr := strconv.ParseUint(text, 10, 16)
 	if err != nil || parseErr != nil || number == 0 || number > 1<<16-1-mostOffered || host != "" && !isIP(host) {
-		return "", 0, fmt.Errorf("%q is no TCP address; write \":6060\" or \"IP:PORT\"", e.Listen)
+		return "", 0, fmt.Errorf("%q is not a valid TCP address; use \":6060\" or \"IP:PORT\"", e.Listen)
 	}
 	return host, uint16(number), nil
 }
@@ -54,11 +54,11 @@ func (c *Config) checkESPHome(p *places) {
 		name, node, at := strings.Cut(device, "@")
 		switch {
 		case !naming.Valid(name) || at && !naming.Valid(node):
-			p.report(key, "%q is no device", device).advise("write NAME or NAME@NODE")
+			p.report(key, "%q is not a valid device name", device).advise("use NAME or NAME@NODE")
 		case slices.Contains(e.Devices[:i], device):
-			p.report(key, "%q is there twice", device).advise("remove one")
+			p.report(key, "%q is listed twice", device).advise("remove one")
 		case i == mostOffered:
-			p.report(key, "an agent offers at most %d devices", mostOffered).advise("remove this one")
+			p.report(key, "an agent can offer at most %d devices", mostOffered).advise("remove this one")
 		}
 		if i >= mostOffered {
 			return

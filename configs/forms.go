@@ -89,7 +89,7 @@ func (w *walker) asMapping(n *yaml.Node, key string) *yaml.Node {
 	case mapping.Kind == yaml.MappingNode:
 		return mapping
 	case n.Kind != yaml.ScalarNode || n.Value != "": // a form's empty field means that the key is not set
-		w.add(w.place(n), key, "want keys with values, have %s", kindName(n))
+		w.add(w.place(n), key, "expected a mapping, got %s", kindName(n))
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func unknownKey(section string, name, value *yaml.Node, known []string) string {
 		}
 	}
 	if key, rest, ok := strings.Cut(name.Value, ":"); ok && slices.Contains(known, key) {
-		return fmt.Sprintf("write a space after the colon: %s: %s", key, rest)
+		return fmt.Sprintf("add a space after the colon: %s: %s", key, rest)
 	}
 	if spelling.IsPort(name.Value) && slices.Contains(known, "line") {
 		return "inside { } a comma ends the value, so put it in quotes: line: \"9600,8,N,1\""

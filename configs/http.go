@@ -21,7 +21,7 @@ func (c *Config) checkHTTP(p *places) {
 	h := c.HTTP
 	for i, proxy := range h.Proxies {
 		if !isIP(proxy) {
-			p.report(fmt.Sprintf("http.proxies[%d]", i), "%q is no IP address", proxy).advise("write for example 172.30.32.2")
+			p.report(fmt.Sprintf("http.proxies[%d]", i), "%q is not a valid IP address", proxy).advise("use an address such as 172.30.32.2")
 		}
 	}
 	if !h.IsOn() {
@@ -34,9 +34,9 @@ func (c *Config) checkHTTP(p *places) {
 	address, _ := netip.ParseAddr(host)
 	switch {
 	case err != nil || host != "" && !address.IsValid():
-		p.report("http.listen", "%q is no TCP address", h.Listen).advise("write \"IP:PORT\" or off")
+		p.report("http.listen", "%q is not a valid TCP address", h.Listen).advise("use \"IP:PORT\" or off")
 	case !address.IsLoopback() && h.TokenFile == "" && len(h.Proxies) == 0:
-		p.report("http.listen", "other hosts could read everything at %s", h.Listen).advise("set http.token_file too, or http.proxies if a proxy asks people who they are")
+		p.report("http.listen", "other hosts could read everything at %s", h.Listen).advise("set http.token_file too, or http.proxies if a proxy authenticates users")
 	}
 }
 

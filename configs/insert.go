@@ -36,7 +36,7 @@ func Insert(file string, all ...Items) error {
 		}
 	}
 	if _, err := merge(data, file, nil); err != nil {
-		return fmt.Errorf("change configuration %q: it would have mistakes, so nothing was changed: %w", file, err)
+		return fmt.Errorf("change configuration %q: the result would be invalid, so nothing was changed: %w", file, err)
 	}
 	if err := identity.ReplaceFile(file, restore(data)); err != nil {
 		return fmt.Errorf("change configuration: %w", err)
@@ -59,7 +59,7 @@ func insert(data []byte, items Items) ([]byte, error) {
 	words := strings.Split(items.Key, ".")
 	for node != nil && len(words) > 0 {
 		if node.Kind != yaml.MappingNode || node.Style&yaml.FlowStyle != 0 && len(node.Content) > 0 {
-			return nil, fmt.Errorf("line %d does not have one key a line; add %s there by hand", node.Line, items.Key)
+			return nil, fmt.Errorf("line %d is not in block style (one key per line); add %s there by hand", node.Line, items.Key)
 		}
 		key, value := entryOf(node, words[0])
 		if key == nil {
@@ -86,7 +86,7 @@ func insert(data []byte, items Items) ([]byte, error) {
 	}
 	if len(words) == 0 && node != nil {
 		if node.Kind != yaml.SequenceNode || node.Style&yaml.FlowStyle != 0 {
-			return nil, fmt.Errorf("the list in line %d does not begin each item with \"- \"; add to %s there by hand", node.Line, items.Key)
+			return nil, fmt.Errorf("the list on line %d does not start each item with \"- \"; add to %s there by hand", node.Line, items.Key)
 		}
 		at, indent = node.Line-1, node.Column-1
 	}

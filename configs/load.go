@@ -70,11 +70,11 @@ func Find(path string) (string, error) {
 			return "", fmt.Errorf("find configuration: %w", err)
 		}
 		if isHere && !isOwn(candidate) {
-			return "", fmt.Errorf("find configuration: ./%s belongs to another user; if you trust it, name it with --config", candidate)
+			return "", fmt.Errorf("find configuration: ./%s belongs to another user; if you trust it, pass it with --config", candidate)
 		}
 		return candidate, nil
 	}
-	return "", fmt.Errorf("find configuration: %w at %s; make one with \"serialspan init\" or \"serialspan join\", or name one with --config",
+	return "", fmt.Errorf("find configuration: %w at %s; create one with \"serialspan init\" or \"serialspan join\", or specify one with --config",
 		ErrNoConfig, strings.Join(candidates, ", "))
 }
 
@@ -115,7 +115,7 @@ func Load(path string, settings ...Setting) (Config, error) {
 	}
 	data, err := readTrusted(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Config{}, fmt.Errorf("read configuration %q: %w; make one with \"serialspan init\" or \"serialspan join\"", file, ErrNoConfig)
+		return Config{}, fmt.Errorf("read configuration %q: %w; create one with \"serialspan init\" or \"serialspan join\"", file, ErrNoConfig)
 	}
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
@@ -272,7 +272,7 @@ func fromText(where *places, l leaf, source, text string) any {
 		for _, pair := range commaList(text, 0).Content {
 			key, value, ok := strings.Cut(pair.Value, "=")
 			if !ok {
-				where.add(place{source: source}, l.key, "%q has no value", key).advise("write KEY=VALUE,KEY=VALUE")
+				where.add(place{source: source}, l.key, "%q has no value", key).advise("use KEY=VALUE,KEY=VALUE")
 			}
 			for _, word := range []string{key, value} {
 				node.Content = append(node.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: strings.TrimSpace(word)})
@@ -285,7 +285,7 @@ func fromText(where *places, l leaf, source, text string) any {
 			if wrong, ok := errors.AsType[*yamlfile.Error](err); ok {
 				why = wrong.Text
 			}
-			where.add(place{source: source}, l.key, "%s", why).advise("write it in one line: [ … ] or { … }")
+			where.add(place{source: source}, l.key, "%s", why).advise("put it on one line: [ … ] or { … }")
 			return nil
 		}
 		node = parsed

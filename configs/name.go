@@ -26,10 +26,10 @@ func SetNodeName(file, name string) error {
 	data = []byte(withNodeName(string(data), root, strconv.Quote(name)))
 	config, err := merge(data, file, nil)
 	if err != nil {
-		return fmt.Errorf("set node.name in %q: the file would have mistakes: %w", file, err)
+		return fmt.Errorf("set node.name in %q: the result would be invalid: %w", file, err)
 	}
 	if config.Node.Name != name {
-		return fmt.Errorf("set node.name in %q: %s has priority", file, config.Place("node.name"))
+		return fmt.Errorf("set node.name in %q: %s takes precedence", file, config.Place("node.name"))
 	}
 	if err := identity.ReplaceFile(file, restore(data)); err != nil {
 		return fmt.Errorf("set node.name: %w", err)

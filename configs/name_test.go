@@ -16,7 +16,7 @@ func TestSetNodeName(t *testing.T) {
 		{what: "no name, one line", before: "node: {state_dir: s}\n", after: "node: {name: \"shed\", state_dir: s}\n"},
 		{what: "no node", before: "log: {level: debug}", after: "log: {level: debug}\nnode:\n  name: \"shed\"\n"},
 		{what: "not understood", before: "node:\n  name: >-\n    pi\n"},
-		{what: "the environment has priority", before: "node: {name: pi}\n", variable: "pi"},
+		{what: "the environment takes precedence", before: "node: {name: pi}\n", variable: "pi"},
 	} {
 		t.Run(row.what, func(t *testing.T) {
 			t.Setenv("SERIALSPAN_NODE_NAME", row.variable)

@@ -124,18 +124,18 @@ func (r *reference) page() {
 
 <!-- Made from the schema by "go test ./configs -run TestReference -update"; do not edit. -->
 
-**Which file.** The agent reads the file that ` + "`--config` or `$SERIALSPAN_CONFIG`" + ` names. Without them it reads the first that exists of
+**Which file.** The agent reads the file that ` + "`--config` or `$SERIALSPAN_CONFIG`" + ` names. Without them it reads the first existing file among
 ` + "`./serialspan.yaml`, `~/.config/serialspan/serialspan.yaml` and `/etc/serialspan/serialspan.yaml`" + `. An unknown key is an error that names its line.
-The paths on this page are those of Linux. [Windows](../docs/windows.md#install) and [macOS](../docs/macos.md#install) have others, and refuse some keys.
+The paths on this page are for Linux. [Windows](../docs/windows.md#install) and [macOS](../docs/macos.md#install) use different paths, and reject some keys.
 
 **Environment.** A variable overrides its key in the file, and ` + "`serialspan agent --set KEY=VALUE`" + ` overrides both. In a variable, separate the items
 of a list with commas, and write a list of mappings as YAML in one line.
 
-**Changes.** The agent watches the file. Changes of ` + "`devices`, `attachments`, `esphome`, `cluster.join`, `cluster.nodes`, `cluster.admins`, `node.labels`" + `
-and ` + "`log.level`" + ` count at once, and so do new items in ` + "`cluster.allow`" + `. For other keys ` + "`serialspan status`" + ` says that the agent has to be restarted.
-If the file has a mistake or becomes empty, the agent keeps its last valid configuration, and ` + "`serialspan status`" + ` shows the mistake.
+**Changes.** The agent watches the file. Changes to ` + "`devices`, `attachments`, `esphome`, `cluster.join`, `cluster.nodes`, `cluster.admins`, `node.labels`" + `
+and ` + "`log.level`" + ` apply immediately, and so do new items in ` + "`cluster.allow`" + `. For other keys ` + "`serialspan status`" + ` says that the agent has to be restarted.
+If the file is invalid or becomes empty, the agent keeps its last valid configuration, and ` + "`serialspan status`" + ` shows the error.
 
-**Checking.** ` + "`serialspan config check`" + ` finds mistakes without an agent, and ` + "`serialspan config show`" + ` prints the result with its defaults. Editors
+**Checking.** ` + "`serialspan config check`" + ` finds errors without an agent, and ` + "`serialspan config show`" + ` prints the result with its defaults. Editors
 complete and check the file with its [JSON Schema](serialspan.schema.json), which the packages install as ` + "`/usr/share/serialspan/serialspan.schema.json`" + `.
 Values have several [forms](#forms), and a file has [limits](#limits).
 `)
@@ -277,7 +277,7 @@ type meaning struct {
 func meanings(t *testing.T) map[string]meaning {
 	t.Helper()
 	all := map[string]meaning{}
-	for _, name := range []string{"config.go", "modbus.go", "websocket.go", "../bridge/client/attachment.go", "../bridge/profile/match.go"} {
+	for _, name := range []string{"config.go", "websocket.go", "../bridge/client/attachment.go", "../bridge/profile/match.go"} {
 		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

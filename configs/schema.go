@@ -112,10 +112,10 @@ func (w *walker) value(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	}
 	switch {
 	case n.Kind == yaml.MappingNode && len(n.Content) == 2 && n.Content[0].Kind == yaml.MappingNode:
-		w.add(w.place(n), key, "YAML takes the brackets of a template for its own").advise("put it in quotes, such as \"{{.Node}}\"")
+		w.add(w.place(n), key, "YAML reads an unquoted template as a mapping").advise("put it in quotes, such as \"{{.Node}}\"")
 		return nil
 	case n.Kind != yaml.ScalarNode:
-		w.add(w.place(n), key, "want one value, have %s", kindName(n))
+		w.add(w.place(n), key, "expected a single value, got %s", kindName(n))
 		return nil
 	}
 	return w.scalar(n, t, key, oneof)
@@ -163,7 +163,7 @@ func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
 		case !ok:
 			w.add(w.place(name), full, "unknown key").advise("%s", unknownKey(key, name, value, k.known))
 		case twice:
-			w.add(w.place(name), full, "written twice, first in line %d", all[first].Line).advise("%s", twiceAdvice(all[first], all[first+1], value))
+			w.add(w.place(name), full, "duplicate key, first set on line %d", all[first].Line).advise("%s", twiceAdvice(all[first], all[first+1], value))
 		default:
 			seen[word] = i
 			if v := w.value(value, field.Type, full, field.Tag.Get("oneof")); v != nil {
@@ -178,7 +178,7 @@ func suggestion(word string, known []string) string {
 	if best := nearest(word, known); best != "" {
 		return fmt.Sprintf("did you mean %q?", best)
 	}
-	return "known here: " + strings.Join(known, ", ")
+	return "use one of: " + strings.Join(known, ", ")
 }
 
 // elsewhere says to which section an unknown key belongs. If no other section has such a
@@ -186,7 +186,7 @@ func suggestion(word string, known []string) string {
 func elsewhere(section, word, otherwise string) string {
 	for _, l := range leaves(Config{}) {
 		if i := strings.LastIndexByte(l.key, '.'); i > 0 && l.key[i+1:] == word && l.key[:i] != section {
-			return fmt.Sprintf("it belongs to %s: write %q below %q", l.key[:i], word+":", l.key[:i]+":")
+			return fmt.Sprintf("it belongs in %s: move %q under %q", l.key[:i], word+":", l.key[:i]+":")
 		}
 	}
 	return otherwise
@@ -199,7 +199,7 @@ func (w *walker) words(n *yaml.Node, key string) any {
 	}
 	all := pairs(n)
 	if len(all) > 2*maxItems {
-		w.add(w.place(n), key, "has %d keys", len(all)/2).advise("write at most %d", maxItems)
+		w.add(w.place(n), key, "has %d keys", len(all)/2).advise("use at most %d", maxItems)
 		return nil
 	}
 	out := map[string]any{}
@@ -207,7 +207,7 @@ func (w *walker) words(n *yaml.Node, key string) any {
 		name, value := all[i], all[i+1]
 		full := joinKey(key, name.Value)
 		if _, twice := out[name.Value]; twice {
-			w.add(w.place(name), full, "written twice").advise("keep one")
+			w.add(w.place(name), full, "duplicate key").advise("keep one")
 			continue
 		}
 		if name.Value != strings.ToLower(name.Value) {
@@ -232,11 +232,11 @@ func (w *walker) list(n *yaml.Node, elem reflect.Type, key, oneof string) any {
 		n = &yaml.Node{Kind: yaml.SequenceNode, Line: n.Line, Content: []*yaml.Node{n}}
 	}
 	if n.Kind != yaml.SequenceNode {
-		w.add(w.place(n), key, "want a list, have %s", kindName(n)).advise("write [ … ] or lines that begin with \"- \"")
+		w.add(w.place(n), key, "expected a list, got %s", kindName(n)).advise("use [ … ] or lines that begin with \"- \"")
 		return nil
 	}
 	if len(n.Content) > mostItems(key) {
-		w.add(w.place(n), key, "has %d items", len(n.Content)).advise("write at most %d", mostItems(key))
+		w.add(w.place(n), key, "has %d items", len(n.Content)).advise("use at most %d", mostItems(key))
 		return nil
 	}
 	out := []any{}
@@ -272,7 +272,7 @@ func (w *walker) sources(n *yaml.Node, key string) any {
 	}
 	text := strings.Join(words, ",")
 	if text == "" {
-		w.add(w.place(n), key, "is empty").advise("name the addresses that may connect, or remove it to allow all")
+		w.add(w.place(n), key, "is empty").advise("list the addresses that may connect, or remove it to allow all")
 	}
 	return text
 }
@@ -287,19 +287,19 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 		if word := oneOf(text, words); word != "" {
 			return word
 		}
-		w.add(w.place(n), key, "%q is not supported", text).advise("write %s", strings.Join(words, " or "))
+		w.add(w.place(n), key, "%q is not supported", text).advise("use one of: %s", strings.Join(words, ", "))
 		return nil
 	case t == durationType:
 		d, ok := spelling.Duration(text)
 		mayBeZero := strings.Contains(key, ".rs485.") // elsewhere zero would stand for the default
 		if !ok || d < 0 || d == 0 && !mayBeZero || d > maxAge {
-			w.add(w.place(n), key, "%q is no duration between 0 and 24h", text).advise("%s", spelling.DurationAdvice(text, "15s or 500ms"))
+			w.add(w.place(n), key, "%q is not a duration between 0 and 24h", text).advise("%s", spelling.DurationAdvice(text, "15s or 500ms"))
 			return nil
 		}
 		return d
 	case t == addrPortType:
 		if _, err := netip.ParseAddrPort(text); err != nil {
-			w.add(w.place(n), key, "%q is no IP:PORT", text).advise("write for example 203.0.113.7:%d", DefaultPort)
+			w.add(w.place(n), key, "%q is not a valid IP:PORT", text).advise("use an address such as 203.0.113.7:%d", DefaultPort)
 			return nil
 		}
 		return text
@@ -320,7 +320,7 @@ func (w *walker) scalar(n *yaml.Node, t reflect.Type, key, oneof string) any {
 	case t.Kind() == reflect.Int:
 		number, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil || number <= 0 {
-			w.add(w.place(n), key, "%q is no whole number above 0", text)
+			w.add(w.place(n), key, "%q is not a positive integer", text)
 			return nil
 		}
 		return number
@@ -338,7 +338,7 @@ func joinKey(prefix, key string) string {
 func kindName(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
-		return "keys with values"
+		return "a mapping"
 	case yaml.SequenceNode:
 		return "a list"
 	}
@@ -366,7 +366,7 @@ func twiceAdvice(first, firstValue, secondValue *yaml.Node) string {
 	default:
 		return "keep one"
 	}
-	return fmt.Sprintf("move the %s from here below %q in line %d, and delete this %q", what, target.Value+":", target.Line, second+":")
+	return fmt.Sprintf("move these %s under %q on line %d, and delete this %q", what, target.Value+":", target.Line, second+":")
 }
 
 // entryOf returns a key of a mapping and its value, or nil.

@@ -18,7 +18,7 @@ type Starter struct {
 func (s Starter) File() []byte {
 	var b strings.Builder
 	b.WriteString(starterHead)
-	b.WriteString("# SerialSpan, this host's configuration. \"serialspan config check\" finds mistakes.\n")
+	b.WriteString("# SerialSpan configuration for this host. Validate it with \"serialspan config check\".\n")
 	b.WriteString("node:\n  name: " + strconv.Quote(s.Name) + "\n")
 	if s.StateDir != "" {
 		b.WriteString("  state_dir: " + strconv.Quote(s.StateDir) + "\n")

@@ -56,6 +56,6 @@ func defaultLinkDirs() []string {
 // checkControlOfSystem refuses the keys that this system cannot carry out.
 func (c *Config) checkControlOfSystem(p *places) {
 	if runtime.GOOS != "linux" && len(c.Control.LinkDirs) > 0 {
-		p.report("control.link_dirs", "has no effect on this system, where no attachment is a link").advise("remove it")
+		p.report("control.link_dirs", "has no effect on this system, where attachments do not create links").advise("remove it")
 	}
 }

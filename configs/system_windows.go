@@ -12,7 +12,7 @@ import (
 // Parts of a first configuration file.
 const (
 	starterHead     = ""
-	starterSecret   = "let no other user read it"
+	starterSecret   = "keep it private"
 	starterExamples = `#    - {match: {path: COM1}, name: "{{.Node}}-meter", line: 9600e71}
 attachments:
 #  - {device: lab-esp32, rfc2217: "127.0.0.1:7000"}
@@ -60,9 +60,9 @@ func defaultLinkDirs() []string { return nil }
 // checkControlOfSystem refuses the keys that this system cannot carry out.
 func (c *Config) checkControlOfSystem(p *places) {
 	if len(c.Control.LinkDirs) > 0 {
-		p.report("control.link_dirs", "has no effect on Windows, where no attachment is a link").advise("remove it")
+		p.report("control.link_dirs", "has no effect on Windows, where attachments do not create links").advise("remove it")
 	}
 	if c.Control.Mode != 0 && c.Control.Mode != 0o660 {
-		p.report("control.mode", "has no effect on Windows").advise("remove it, and name a user or group in control.group")
+		p.report("control.mode", "has no effect on Windows").advise("remove it, and set a user or group in control.group")
 	}
 }

@@ -26,7 +26,7 @@ func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 func (s *Size) UnmarshalText(text []byte) error {
 	n, ok := spelling.Size(string(text))
 	if !ok || n < profile.MinHistory || n > profile.MaxHistory {
-		return fmt.Errorf("%q is no size from 4kB to 64MB; write for example 1MB", text)
+		return fmt.Errorf("%q is not a size between 4kB and 64MB; use a value such as 1MB", text)
 	}
 	*s = Size(n)
 	return nil
@@ -48,7 +48,7 @@ func (b Budget) MarshalText() ([]byte, error) { return Size(b).MarshalText() }
 func (b *Budget) UnmarshalText(text []byte) error {
 	n, ok := spelling.Size(string(text))
 	if !ok || n < minBudget {
-		return fmt.Errorf("%q is no size from 100kB to 1000MB; write the traffic of one day, for example 10MB", text)
+		return fmt.Errorf("%q is not a size between 100kB and 1000MB; set the daily traffic budget, such as 10MB", text)
 	}
 	*b = Budget(n)
 	return nil

@@ -21,13 +21,13 @@ func TestUSBForms(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"usb: tty":                               `"tty" is no absolute path`,
-		"usb: false":                             "want exactly one place",
-		"usb: true, pty: /a":                     "want exactly one place",
-		"usb: [a]":                               "want keys with values",
-		"usb: true, busy: share":                 "it has no effect on a tty",
-		"usb: true, line: 45n51":                 "a virtual USB stick cannot have 45n51",
-		"usb: true}, {device: boiler, usb: true": "the usual link for boiler is also the place of attachments[0]",
+		"usb: tty":                               `"tty" is not an absolute path`,
+		"usb: false":                             "exactly one attachment type is required",
+		"usb: true, pty: /a":                     "exactly one attachment type is required",
+		"usb: [a]":                               "expected a mapping",
+		"usb: true, busy: share":                 "has no effect on a usb attachment",
+		"usb: true, line: 45n51":                 "a virtual USB stick does not support 45n51",
+		"usb: true}, {device: boiler, usb: true": "the default link for boiler is already used by attachments[0]",
 	} {
 		if _, err := load(t, "attachments: [{device: boiler, "+text+"}]"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)

@@ -14,11 +14,11 @@ const maxAnnouncedURL, maxJoinURL = 56, 255
 
 // WebSocket is the key websocket of the section "mesh".
 type WebSocket struct {
-	// Local TCP address, [IP]:PORT, for members whose network blocks UDP. It takes plain HTTP from
-	// a reverse proxy, and TLS with a certificate of its own. Empty: off.
+	// Local TCP address, [IP]:PORT, for members whose network blocks UDP. It accepts plain HTTP from a
+	// reverse proxy, and TLS with its own certificate. Empty: off.
 	Listen string `mapstructure:"listen"`
-	// The URL that leads to this address, `wss://HOST[:PORT]/PATH`, at most 56 bytes. All members
-	// learn it, and "serialspan invite" prints it. Empty: members need it in cluster.join.
+	// The public URL of this listener, `wss://HOST[:PORT]/PATH`, at most 56 bytes. It is announced to all
+	// members, and "serialspan invite" prints it. Empty: members need it in cluster.join.
 	URL string `mapstructure:"url"`
 }
 
@@ -27,14 +27,14 @@ func checkURL(s string, most int) error {
 	u, err := url.Parse(s)
 	switch {
 	case strings.HasPrefix(s, "https://"), strings.HasPrefix(s, "http://"):
-		return errors.New("the URL of a WebSocket begins with wss:// or ws://; write wss:// for https://")
+		return errors.New("a WebSocket URL must start with wss:// or ws://; use wss:// instead of https://")
 	case len(s) > most:
-		return fmt.Errorf("the URL has %d bytes, and at most %d fit; take a shorter host name or path", len(s), most)
+		return fmt.Errorf("the URL is %d bytes long, but the limit is %d; use a shorter host name or path", len(s), most)
 	case err != nil, !strings.HasPrefix(s, "wss://") && !strings.HasPrefix(s, "ws://"), u.Hostname() == "",
 		strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }), u.Port() != "" && !isTCPPort(u.Port()):
-		return errors.New("this is no URL of a WebSocket; write wss://HOST[:PORT]/PATH, in ASCII")
+		return errors.New("not a valid WebSocket URL; use wss://HOST[:PORT]/PATH, in ASCII")
 	case u.User != nil || strings.Contains(s, "#"):
-		return errors.New("the URL of a WebSocket has no user, password or '#'; write wss://HOST[:PORT]/PATH")
+		return errors.New("a WebSocket URL cannot contain a user, password or '#'; use wss://HOST[:PORT]/PATH")
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func isTCPPort(s string) bool {
 func (c *Config) checkWebSocket(p *places) {
 	w := c.Mesh.WebSocket
 	if host, port, err := net.SplitHostPort(w.Listen); w.Listen != "" && (err != nil || !isTCPPort(port) || host != "" && !isIP(host)) {
-		p.report("mesh.websocket.listen", "%q is no TCP address", w.Listen).advise("write \":8443\" or \"IP:PORT\"")
+		p.report("mesh.websocket.listen", "%q is not a valid TCP address", w.Listen).advise("use \":8443\" or \"IP:PORT\"")
 	}
 	if w.URL == "" {
 		return
@@ -55,6 +55,6 @@ func (c *Config) checkWebSocket(p *places) {
 	if err := checkURL(w.URL, maxAnnouncedURL); err != nil {
 		p.reportError("mesh.websocket.url", err)
 	} else if w.Listen == "" {
-		p.report("mesh.websocket.url", "this host does not listen for WebSockets").advise("set mesh.websocket.listen too, or write another member's URL into cluster.join")
+		p.report("mesh.websocket.url", "this host does not listen for WebSockets").advise("set mesh.websocket.listen too, or put another member's URL in cluster.join")
 	}
 }

@@ -13,16 +13,16 @@ func TestWebSocket(t *testing.T) {
 	for _, c := range []struct{ listen, url, join, want string }{
 		{listen: ":8443", url: longest, join: "ws://[2001:db8::1]:8443"},
 		{listen: "127.0.0.1:8443", join: longest + "/longer"},
-		{listen: ":8443", url: longest + "x", want: "mesh.websocket.url: the URL has 57 bytes"},
+		{listen: ":8443", url: longest + "x", want: "mesh.websocket.url: the URL is 57 bytes"},
 		{url: longest, want: "set mesh.websocket.listen too"},
 		{listen: "8443", want: "mesh.websocket.listen"},
 		{listen: ":0", want: "mesh.websocket.listen"},
-		{listen: ":8443", url: "hub.example.net", want: "write wss://HOST"},
-		{join: "https://hub.example.net", want: "write wss:// for https://"},
+		{listen: ":8443", url: "hub.example.net", want: "use wss://HOST"},
+		{join: "https://hub.example.net", want: "use wss:// instead of https://"},
 		{join: "wss://", want: "cluster.join[0]"},
 		{join: "wss://hub:70000", want: "cluster.join[0]"},
 		{join: "wss://hub/a b", want: "cluster.join[0]"},
-		{join: "wss://me:hunter2@hub", want: "has no user"},
+		{join: "wss://me:hunter2@hub", want: "cannot contain a user"},
 	} {
 		config := configs.Default()
 		config.Mesh.WebSocket = configs.WebSocket{Listen: c.listen, URL: c.url}

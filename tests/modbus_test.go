@@ -174,7 +174,7 @@ func TestModbusWithRelease(t *testing.T) {
 	if units := now.MustRun("status", "-v"); !strings.Contains(units, "bus unit 1: requests") {
 		t.Errorf("status -v:\n%s", units)
 	}
-	says("programs on host old can get late Modbus answers")
+	says("programs on host old may get late Modbus responses")
 
 	holder := modbusMaster(t, now, "plain", "pty", 0)
 	reads(&holder, 300)

@@ -98,7 +98,7 @@ func TestAlpinePackage(t *testing.T) {
 	}
 	m.MustRun("sh", "-ec", "/root/apk/.pre-install; "+copyFiles+"; /root/apk/.post-install")
 	for _, command := range [][]string{{"serialspan", "status"}, {"rc-service", "serialspan", "start"}} {
-		if out, err := m.Run(command[0], command[1:]...); err == nil || !strings.Contains(out, `make one with "serialspan init"`) {
+		if out, err := m.Run(command[0], command[1:]...); err == nil || !strings.Contains(out, `create one with "serialspan init"`) {
 			t.Errorf("without a configuration %v says %s, %v", command, out, err)
 		}
 	}

@@ -50,7 +50,7 @@ func TestPackage(t *testing.T) {
 	consumer.install(first)
 
 	// It is enabled, and not failed for want of a configuration.
-	if out, err := edge.Run("serialspan", "status"); err == nil || !strings.Contains(out, `make one with "serialspan init"`) {
+	if out, err := edge.Run("serialspan", "status"); err == nil || !strings.Contains(out, `create one with "serialspan init"`) {
 		t.Errorf("without an agent status says %s, %v", out, err)
 	}
 	for _, check := range [][]string{{"systemctl", "is-enabled", "serialspan"}, {"systemctl", "start", "serialspan"}} {

@@ -97,7 +97,7 @@ func portableOwner(t *testing.T, program string) {
 		}
 		return err
 	})
-	wantRefusal(t, owner, "only a host with Linux can replug a stick; power-cycle it manually", "replug", "meter")
+	wantRefusal(t, owner, "only a Linux host can replug a stick; power-cycle it manually", "replug", "meter")
 }
 
 // portableConsumer finds its owner by multicast, serves pyserial, and is found by mDNS.

@@ -87,7 +87,7 @@ func TestPublishStandby(t *testing.T) {
 	var agent *lab.Agent
 	for _, name := range []string{"a", "b"} {
 		agent = lab.StartAgent(t, network.Host(name), name, secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("a").Addr.String()}}})
-		if _, err := agent.Run("publish", "tcp://"+gateway.Addr().String(), "--standby"); err == nil || !strings.Contains(err.Error(), "the same name on all hosts") {
+		if _, err := agent.Run("publish", "tcp://"+gateway.Addr().String(), "--standby"); err == nil || !strings.Contains(err.Error(), "the same device name on all hosts") {
 			t.Errorf("--standby without --name: %v", err)
 		}
 		agent.MustRun("publish", "tcp://"+gateway.Addr().String(), "--name", "zwave", "--standby")

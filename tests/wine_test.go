@@ -403,7 +403,7 @@ func (w windowsLab) commands(t *testing.T) {
 	w.says(t, "sessions")
 	w.refuses(t, "agent --set control.mode=0666", "has no effect on Windows")
 	w.awaits(t, "agent", "is already running on this host") // it says so only if the first agent answers within 1 s
-	w.refuses(t, `agent --set devices.rules=[{"match":{"manufacturer":"acme"}}]`, "match.manufacturer: is never known on this system")
+	w.refuses(t, `agent --set devices.rules=[{"match":{"manufacturer":"acme"}}]`, "match.manufacturer: is not available on this system")
 	w.refuses(t, "agent --socket other --set mesh.listen=:0", "another agent is using it")
 	page := w.dial(t, "desk", "127.0.0.1:9646")
 	fmt.Fprint(page, "GET / HTTP/1.0\r\nHost: localhost\r\n\r\n")

@@ -177,7 +177,7 @@ func (w *agentDialer) ask(ctx context.Context, query url.Values) (*request, Devi
 	}
 	if err := json.Unmarshal([]byte(header.Get(DeviceHeader)), &device); err != nil {
 		conn.Close()
-		return nil, device, fmt.Errorf("read which device was found: %w", err)
+		return nil, device, fmt.Errorf("read resolved device: %w", err)
 	}
 	w.roundTrip, _ = time.ParseDuration(header.Get(RoundTripHeader)) // 0 if the agent is older
 	return r, device, nil

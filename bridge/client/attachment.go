@@ -31,9 +31,9 @@ type AttachmentSpec struct {
 	// Pseudoterminal (PTY), with a symbolic link to it. The path of the link is enough:
 	// "pty: /run/serialspan/zwave".
 	PTY File `json:"pty,omitzero" mapstructure:"pty"`
-	// A real tty, /dev/ttyUSBn, with parity, modem lines and break, and a symbolic link to it. The
-	// agent plays a USB serial chip, which needs root and the kernel module vhci-hcd. "usb: true"
-	// is enough: then the link is the device's name in the first folder of control.link_dirs.
+	// A real tty, /dev/ttyUSBn, with parity, modem lines and break, and a symbolic link to it. The agent
+	// emulates a USB serial chip, which requires root and the vhci-hcd kernel module. With "usb: true",
+	// the link is named after the device, in the first directory of control.link_dirs.
 	USB File `json:"usb,omitzero" mapstructure:"usb"`
 	// Address to listen on for raw bytes, IP:PORT. Port 0: any free port. Any local user
 	// can connect. Web browsers are refused, since a web site could use them to send bytes
@@ -42,17 +42,16 @@ type AttachmentSpec struct {
 	// Address to listen on for rfc2217:// clients, which can also set baud rate and modem
 	// lines, IP:PORT. Port 0: any free port.
 	RFC2217 string `json:"rfc2217,omitempty" mapstructure:"rfc2217"`
-	// UNIX stream socket for raw bytes. The agent replaces a
-	// socket that nobody listens on, and no other. The path is enough:
-	// "unix: /run/serialspan/zwave.sock".
+	// UNIX stream socket for raw bytes. An existing socket is replaced only if nothing is listening on it.
+	// The path is enough: "unix: /run/serialspan/zwave.sock".
 	Unix File `json:"unix,omitzero" mapstructure:"unix"`
 	// Address to listen on for Modbus TCP clients, many at a time, IP:PORT. The device's rule
 	// needs `protocol: modbus`.
 	Modbus string `json:"modbus,omitempty" mapstructure:"modbus"`
 	// Must be true if other hosts can reach the address.
 	Expose bool `json:"expose,omitempty" mapstructure:"expose"`
-	// The line settings at the start of a session. A PTY keeps data bits and parity from here,
-	// since no application can set them there. Default: the device's.
+	// The line settings at the start of a session. A PTY always uses these data bits and parity, because
+	// applications cannot set them on a PTY. Default: the device's.
 	Line line.Settings `json:"line,omitzero" mapstructure:"line"`
 	// Policy for a second client of tcp, rfc2217 and unix. `kick`: the new
 	// client replaces the old one when it sends, or after 2 s. `refuse`: the agent closes its
@@ -61,26 +60,25 @@ type AttachmentSpec struct {
 	Busy profile.Busy `json:"busy,omitempty" mapstructure:"busy"`
 	// How many clients may be connected with `busy: share` or modbus, up to 256. Default: `16`.
 	MaxClients int `json:"max_clients,omitempty" mapstructure:"max_clients"`
-	// Discard what applications write and set. The attachment never takes the device from its
-	// writer, and allow_read of the device's rule is enough for it.
+	// Discard writes and setting changes from applications. The attachment never takes the device from its
+	// writer, and needs only allow_read in the device's rule.
 	ReadOnly bool `json:"read_only,omitempty" mapstructure:"read_only"`
 	// The IP addresses and prefixes that may connect to a network port, such as
 	// [192.168.1.0/24, 10.0.0.7]. Empty: all.
 	From Sources `json:"from,omitempty" mapstructure:"from"`
-	// Hand a reply over in one piece, for applications that read only once: after the device was
-	// silent for this time, such as 5ms, and at the latest after 100 ms or 4 KiB. Empty: each
-	// byte is handed over at once.
+	// Deliver each reply in one piece, for applications that read only once. Data is buffered until the
+	// device has been silent for this long, such as 5ms, up to 100 ms or 4 KiB. Empty: each byte is
+	// delivered immediately.
 	Gather Duration `json:"gather,omitempty" mapstructure:"gather"`
-	// For a device with `protocol: modbus`: how long an answer may take. A later one is dropped,
-	// and a Modbus TCP client gets an exception. Keep it below the program's timeout.
-	// Default: `900ms` for RTU without a PTY; otherwise it follows the request and the bus.
+	// Response timeout for a device with `protocol: modbus`. A late response is dropped, and a Modbus TCP
+	// client gets an exception. Keep it below the program's timeout. Default: `900ms` for RTU without a
+	// PTY; otherwise it depends on the request and the bus.
 	AnswerWithin Duration `json:"answer_within,omitempty" mapstructure:"answer_within"`
-	// `zwave`: for programs that use a Z-Wave stick, such as Z-Wave JS. They then lose no
-	// command in outages of up to 30 s: this host confirms their commands at once. A
-	// command can then reach the stick 40 s late or more. `zigbee`: for Zigbee2MQTT
-	// or ZHA with a stick of Silicon Labs. An outage then resets nothing and loses no report,
-	// and a command that cannot reach the stick within 6 s fails. Empty: only the stick
-	// confirms commands.
+	// `zwave`: for programs that use a Z-Wave stick, such as Z-Wave JS. This host acknowledges commands
+	// immediately, so none is lost in outages of up to 30 s. A command can then reach the stick 40 s late
+	// or more. `zigbee`: for Zigbee2MQTT or ZHA with a Silicon Labs stick. An outage then causes no reset
+	// and loses no reports, and a command that cannot reach the stick within 6 s fails. Empty: only the
+	// stick acknowledges commands.
 	Assist Assist `json:"assist,omitempty" mapstructure:"assist"`
 
 	// Take is about other users of the device. A file cannot say it.
@@ -113,9 +111,9 @@ const AssistZigbee Assist = "zigbee"
 
 // File is the path at which applications open an attachment, and who may open it.
 type File struct {
-	Link  string   `json:"link" mapstructure:"link"`             // Absolute path. An agent that runs as root makes it with the rights of the user who owns the configuration file, or who ran "serialspan attach".
+	Link  string   `json:"link" mapstructure:"link"`             // Absolute path. An agent running as root creates it with the permissions of the user who owns the configuration file, or who ran "serialspan attach".
 	Mode  FileMode `json:"mode,omitempty" mapstructure:"mode"`   // Permissions. Default: `0600`, with a group `0660`.
-	Owner string   `json:"owner,omitempty" mapstructure:"owner"` // Name or number of the user. Any other than the default needs an agent that runs as root. Default: the agent's user, or who ran "serialspan attach".
+	Owner string   `json:"owner,omitempty" mapstructure:"owner"` // Name or number of the user. Changing it requires an agent running as root. Default: the agent's user, or whoever ran "serialspan attach".
 	Group string   `json:"group,omitempty" mapstructure:"group"` // Name or number of the group. Default: the agent's.
 }
 
@@ -148,10 +146,10 @@ type AttachmentKind struct {
 // AttachmentKinds returns all kinds of attachments.
 func AttachmentKinds() []AttachmentKind {
 	return []AttachmentKind{
-		{Kind: KindPTY, file: func(s *AttachmentSpec) *File { return &s.PTY }, Usage: "make a PTY and a link to it at `PATH`"},
-		{Kind: KindTCP, address: func(s *AttachmentSpec) *string { return &s.TCP }, Usage: "listen on `IP:PORT`, raw bytes"},
-		{Kind: KindRFC2217, address: func(s *AttachmentSpec) *string { return &s.RFC2217 }, Usage: "listen on `IP:PORT` for rfc2217:// clients, which also set baud rate and modem lines"},
-		{Kind: KindUnix, file: func(s *AttachmentSpec) *File { return &s.Unix }, Usage: "listen on a UNIX socket at `PATH`, raw bytes"},
+		{Kind: KindPTY, file: func(s *AttachmentSpec) *File { return &s.PTY }, Usage: "create a PTY with a symlink at `PATH`"},
+		{Kind: KindTCP, address: func(s *AttachmentSpec) *string { return &s.TCP }, Usage: "listen on `IP:PORT` for raw TCP clients"},
+		{Kind: KindRFC2217, address: func(s *AttachmentSpec) *string { return &s.RFC2217 }, Usage: "listen on `IP:PORT` for rfc2217:// clients, which can also set baud rate and modem lines"},
+		{Kind: KindUnix, file: func(s *AttachmentSpec) *File { return &s.Unix }, Usage: "listen on a UNIX socket at `PATH` for raw bytes"},
 		{Kind: KindModbus, address: func(s *AttachmentSpec) *string { return &s.Modbus }, Usage: "listen on `IP:PORT` for Modbus TCP clients; the device must be published with --protocol modbus, or have protocol: modbus in its rule"},
 		{Kind: KindUSB, file: func(s *AttachmentSpec) *File { return &s.USB }, Usage: usbUsage},
 	}
@@ -252,11 +250,11 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	name, node, at := strings.Cut(s.Device, "@")
 	named := deviceOrQuery.MatchString(s.Device) && naming.Valid(name) && (!at || naming.Valid(node))
 	if !named && !labelQuery.MatchString(s.Device) {
-		wrong(Invalid, "device", "write NAME, NAME@NODE or LABEL=VALUE,...", "%q is no device", s.Device)
+		wrong(Invalid, "device", "use NAME, NAME@NODE or LABEL=VALUE,...", "%q is not a valid device name", s.Device)
 	}
 	for key := range strings.SplitSeq(s.Reset, ",") {
 		if key != "" && !slices.Contains(ResettableKeys(), key) {
-			wrong(Invalid, "reset", "write some of "+strings.Join(ResettableKeys(), ","), "%q cannot be reset", key)
+			wrong(Invalid, "reset", "choose from "+strings.Join(ResettableKeys(), ","), "%q cannot be reset", key)
 		}
 	}
 	kind, ok := s.kind()
@@ -266,51 +264,51 @@ func (s AttachmentSpec) Check() (all []*Error) {
 			names = append(names, string(k.Kind))
 		}
 		last := len(names) - 1
-		wrong(Invalid, "", "write one of "+strings.Join(names[:last], ", ")+" and "+names[last], "want exactly one place")
+		wrong(Invalid, "", "set one of "+strings.Join(names[:last], ", ")+" and "+names[last], "exactly one attachment type is required")
 		return all
 	}
 	key, where := string(kind.Kind), *kind.Where(&s)
-	const shareTTY = "remove it, and give each program an attachment of its own, with read_only or with busy: share in the device's rule"
+	const shareTTY = "remove it, and give each program its own attachment, with read_only or with busy: share in the device's rule"
 	switch {
 	case s.Busy == "":
 	case kind.Kind == KindPTY, kind.Kind == KindUSB:
 		wrong(Invalid, "busy", shareTTY, "has no effect on a %s attachment, where programs would each get only part of the data", kind.Kind)
 	case s.Busy != profile.BusyKick && s.Busy != profile.BusyRefuse && s.Busy != profile.BusyWait && s.Busy != profile.BusyShare:
-		wrong(Invalid, "busy", "write kick, refuse, wait or share", "%q is not supported", s.Busy)
+		wrong(Invalid, "busy", "use kick, refuse, wait or share", "%q is not supported", s.Busy)
 	}
 	s.checkClients(kind, wrong)
 	s.checkModbus(wrong)
 	switch zwave := line.Default(); {
 	case s.Assist == "", s.Assist == AssistZigbee:
 	case s.Assist != AssistZWave:
-		wrong(Invalid, "assist", "write zwave or zigbee, or remove it", "%q is not supported", s.Assist)
+		wrong(Invalid, "assist", "use zwave or zigbee, or remove it", "%q is not supported", s.Assist)
 	case !s.Line.IsZero() && s.Line != zwave:
-		wrong(Invalid, "assist", "remove line or assist", "a Z-Wave stick speaks at %v, not at %v", zwave, s.Line)
+		wrong(Invalid, "assist", "remove line or assist", "a Z-Wave stick uses %v, not %v", zwave, s.Line)
 	}
 	if kind.file == nil {
 		switch reach, err := reachOf(where); {
 		case err != nil && s.Expose && spelling.IsPort(where):
-			wrong(Invalid, key, fmt.Sprintf("write :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
+			wrong(Invalid, key, fmt.Sprintf("use :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
 		case err != nil:
-			wrong(Invalid, key, "write IP:PORT such as 127.0.0.1:6639", "%q is no address to listen on", where)
+			wrong(Invalid, key, "use IP:PORT such as 127.0.0.1:6639", "%q is not a valid listen address", where)
 		case reach && !s.Expose:
-			wrong(Refused, key, "write a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)", "%s can be reached from other hosts, without a password", where)
+			wrong(Refused, key, "use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)", "%s would be reachable from other hosts without a password", where)
 		}
 		return all
 	}
 	if kind.Kind == KindUSB && !s.Line.IsZero() && !isUSBLine(s.Line) {
-		wrong(Invalid, "line", "write 300 to 3000000 baud and 7 or 8 data bits, or use a pty", "a virtual USB stick cannot have %v", s.Line)
+		wrong(Invalid, "line", "use 300 to 3000000 baud and 7 or 8 data bits, or use a pty", "a virtual USB stick does not support %v", s.Line)
 	}
 	key += ".link"
 	if !filepath.IsAbs(where) && s.USB.Link != UsualLink {
-		wrong(Invalid, key, "write an absolute path such as /run/serialspan/zwave", "%q is no absolute path", where)
+		wrong(Invalid, key, "use a path such as /run/serialspan/zwave", "%q is not an absolute path", where)
 	}
 	if kind.Kind == KindUnix && len(where) > maxSocketPath {
-		wrong(Invalid, key, "write a shorter path", "%d bytes are too long for the path of a socket, which has at most %d", len(where), maxSocketPath)
+		wrong(Invalid, key, "use a shorter path", "the socket path is %d bytes long, but the limit is %d", len(where), maxSocketPath)
 	}
 	for _, dir := range [...]string{"/proc", "/sys", "/dev/pts"} {
 		if where = filepath.Clean(where); where == dir || strings.HasPrefix(where, dir+"/") {
-			wrong(Refused, key, "write a path such as /run/serialspan/zwave", "%q is in %s, where only the kernel makes files", where, dir)
+			wrong(Refused, key, "use a path such as /run/serialspan/zwave", "%q is in %s, where only the kernel can create files", where, dir)
 		}
 	}
 	return all
@@ -359,7 +357,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 func (d *Duration) UnmarshalText(text []byte) error {
 	parsed, ok := spelling.Duration(string(text))
 	if len(text) > 0 && (!ok || parsed <= 0) {
-		return fmt.Errorf("%q is no duration above 0; %s", text, spelling.DurationAdvice(string(text), "50ms"))
+		return fmt.Errorf("%q is not a positive duration; %s", text, spelling.DurationAdvice(string(text), "50ms"))
 	}
 	*d = Duration(parsed)
 	return nil
@@ -386,7 +384,7 @@ func (s Sources) prefixes() ([]netip.Prefix, error) {
 			p, err = addr.Prefix(addr.BitLen())
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%q is no IP address or prefix", word)
+			return nil, fmt.Errorf("%q is not a valid IP address or prefix", word)
 		}
 		if mapped := p.Bits() - 96; p.Addr().Is4In6() && mapped >= 0 {
 			p = netip.PrefixFrom(p.Addr().Unmap(), mapped)
@@ -401,31 +399,31 @@ func (s AttachmentSpec) checkClients(kind AttachmentKind, wrong func(code Code, 
 	switch {
 	case s.MaxClients == 0:
 	case s.MaxClients < 0 || s.MaxClients > greatestMaxClients:
-		wrong(Invalid, "max_clients", fmt.Sprintf("write a number from 1 to %d", greatestMaxClients), "%d is not supported", s.MaxClients)
+		wrong(Invalid, "max_clients", fmt.Sprintf("use a number from 1 to %d", greatestMaxClients), "%d is not supported", s.MaxClients)
 	case !s.hasManyClients():
-		wrong(Invalid, "max_clients", "remove it, or use a port or socket with busy: share (--busy share)", "it needs an attachment that takes many clients")
+		wrong(Invalid, "max_clients", "remove it, or use a port or socket with busy: share (--busy share)", "requires an attachment that accepts multiple clients")
 	}
 	switch _, err := s.From.prefixes(); {
 	case s.From == "":
 	case kind.address == nil:
-		wrong(Invalid, "from", "remove it; mode and group say who may open a path", "it needs a network port")
+		wrong(Invalid, "from", "remove it; use mode and group to control access to a path", "requires a network port")
 	case err != nil:
-		wrong(Invalid, "from", "write addresses such as 192.168.1.7 or prefixes such as 192.168.1.0/24", "%v", err)
+		wrong(Invalid, "from", "use addresses such as 192.168.1.7 or prefixes such as 192.168.1.0/24", "%v", err)
 	}
 	if s.Gather < 0 || time.Duration(s.Gather) > MaxGather {
-		wrong(Invalid, "gather", fmt.Sprintf("write up to %v, such as 5ms", MaxGather), "%v is not supported", s.Gather)
+		wrong(Invalid, "gather", fmt.Sprintf("use up to %v, such as 5ms", MaxGather), "%v is not supported", s.Gather)
 	}
 	if s.Assist != "" && s.Busy == profile.BusyShare {
-		wrong(Invalid, "assist", "remove assist or busy", "it works for one program, and busy is share")
+		wrong(Invalid, "assist", "remove assist or busy", "supports only one program, but busy is set to share")
 	}
 	switch {
 	case !s.ReadOnly:
 	case s.Assist != "":
-		wrong(Invalid, "read_only", "remove assist or read_only", "assist would confirm commands that are discarded")
+		wrong(Invalid, "read_only", "remove assist or read_only", "assist would acknowledge commands that are discarded")
 	case !s.Line.IsZero():
-		wrong(Invalid, "read_only", "write line in the device's rule instead", "the attachment cannot set the line to %v", s.Line)
+		wrong(Invalid, "read_only", "set line in the device's rule instead", "the attachment cannot set the line to %v", s.Line)
 	case s.Take == TakeForce:
-		wrong(Invalid, "read_only", "remove --take", "the attachment reads along, and takes the device from nobody")
+		wrong(Invalid, "read_only", "remove --take", "a read-only attachment never takes the device")
 	}
 }
 
@@ -457,7 +455,7 @@ func (s AttachmentSpec) Canonical() AttachmentSpec {
 // name in the first folder of control.link_dirs.
 const UsualLink = "auto"
 
-const usbUsage = "make a real tty, with parity, modem lines and break, and a link to it at `PATH`; needs root and the kernel module vhci-hcd"
+const usbUsage = "create a real tty (with parity, modem lines and break) and a symlink at `PATH`; requires root and the vhci-hcd kernel module"
 
 // The baud rates that the chip of a virtual USB stick has.
 const (
@@ -478,7 +476,7 @@ type FileMode uint32
 func ParseFileMode(s string) (FileMode, error) {
 	n, err := strconv.ParseUint(s, 8, 32)
 	if err != nil || len(s) < 3 || len(s) > 4 || n == 0 || n > 0o777 {
-		return 0, fmt.Errorf("parse file mode %q: write octal permissions such as \"0660\"", s)
+		return 0, fmt.Errorf("parse file mode %q: expected octal permissions such as \"0660\"", s)
 	}
 	return FileMode(n), nil
 }

@@ -154,13 +154,13 @@ func AsError(err error) *Error {
 		{line.ErrNoSignals, Unsupported, ""},
 		{session.CodeNotFound, NotFound, ""},
 		{session.CodeBusy, Busy, "take it with --take, or watch its traffic: serialspan monitor " + device},
-		{session.CodeFull, Busy, "\"serialspan sessions\" at the device's host lists them"},
-		{session.CodeOccupied, Busy, "end that program, or let it use the device through an attachment"},
+		{session.CodeFull, Busy, "\"serialspan sessions\" on the device's host lists them"},
+		{session.CodeOccupied, Busy, "stop that program, or let it use the device through an attachment"},
 		{session.CodeKicked, Kicked, "take it back with --take"},
 		{session.CodeRefused, Refused, ""}, // the owner's text has the next step
 		{session.CodeGone, Away, ""},
 		{session.CodeRemoved, Refused, ""},
-		{session.CodeWithdrawn, NotFound, "its host decides that: publish and the rules in its configuration"},
+		{session.CodeWithdrawn, NotFound, "run \"serialspan ports\" on its host to see why"},
 		{session.CodeShuttingDown, Stopping, ""},
 	} {
 		if errors.Is(err, row.is) {
@@ -186,11 +186,11 @@ type NoAgentError struct {
 func (e *NoAgentError) Error() string {
 	service, installed := FindService(e.Socket)
 	if installed && !configured() {
-		return fmt.Sprintf("no agent at %s: this host is in no cluster yet; make one with \"serialspan init\", or join one with \"serialspan join\"", e.Socket)
+		return fmt.Sprintf("no agent at %s: this host is not in a cluster yet; create one with \"serialspan init\", or join one with \"serialspan join\"", e.Socket)
 	}
 	text := fmt.Sprintf("no agent at %s: start it with %q", e.Socket, StartCommand(e.Socket))
 	if installed {
-		text += fmt.Sprintf("; if it ends again, %q says why", service.Log)
+		text += fmt.Sprintf("; if it exits again, check %q", service.Log)
 	}
 	return text
 }

@@ -42,7 +42,7 @@ type ModbusRequests struct {
 // checkModbus checks answer_within, and the options that a port for Modbus TCP cannot carry out.
 func (s AttachmentSpec) checkModbus(wrong func(code Code, key, next, format string, args ...any)) {
 	if within := time.Duration(s.AnswerWithin); within != 0 && (within < leastAnswerWithin || within > session.MaxAnswerWithin) {
-		wrong(Invalid, "answer_within", fmt.Sprintf("write %v to %v, a little less than the program's timeout", leastAnswerWithin, session.MaxAnswerWithin), "%v is not supported", within)
+		wrong(Invalid, "answer_within", fmt.Sprintf("use %v to %v, a little less than the program's timeout", leastAnswerWithin, session.MaxAnswerWithin), "%v is not supported", within)
 	}
 	if s.Kind() != KindModbus {
 		return
@@ -52,11 +52,11 @@ func (s AttachmentSpec) checkModbus(wrong func(code Code, key, next, format stri
 		isSet bool
 		why   string
 	}{
-		{"busy", s.Busy != "" && s.Busy != profile.BusyShare, "all Modbus TCP clients use the bus together"},
+		{"busy", s.Busy != "" && s.Busy != profile.BusyShare, "all Modbus TCP clients share the bus"},
 		{"take", s.Take == TakeForce, "a Modbus bus is shared"},
-		{"line", !s.Line.IsZero(), "only the device's rule sets the line of a Modbus bus"},
-		{"gather", s.Gather != 0, "a Modbus TCP client gets each answer in one piece anyway"},
-		{"assist", s.Assist != "", "it is for Z-Wave and Zigbee sticks"},
+		{"line", !s.Line.IsZero(), "only the device's rule can change the line settings of a Modbus bus"},
+		{"gather", s.Gather != 0, "a Modbus TCP client always gets each response in one piece"},
+		{"assist", s.Assist != "", "applies only to Z-Wave and Zigbee sticks"},
 	} {
 		if option.isSet {
 			wrong(Invalid, option.key, "remove it", "%s", option.why)

@@ -58,8 +58,8 @@ func (c *Client) OpenHistory(ctx context.Context, device string, since time.Dura
 		if !naming.Valid(name) { // it is labels
 			name = "NAME"
 		}
-		next := fmt.Sprintf(`write "history: 1MB" into its rule, or run on that host: serialspan publish %s --history 1MB`, naming.ShellWord(name))
-		return nil, Errorf(Failed, next, "read history of %q: its host keeps none", device)
+		next := fmt.Sprintf(`add "history: 1MB" to its rule, or run on that host: serialspan publish %s --history 1MB`, naming.ShellWord(name))
+		return nil, Errorf(Failed, next, "read history of %q: history is not enabled on its host", device)
 	}
 	return m, nil
 }
@@ -81,7 +81,7 @@ func (m *Monitor) Next() (capture.Event, error) {
 	for {
 		e, size, err := capture.Decode(m.buf[m.decoded:])
 		if err != nil {
-			return capture.Event{}, fmt.Errorf("monitor %q: %w; is the device's host of the same version as this program?", m.device, err)
+			return capture.Event{}, fmt.Errorf("monitor %q: %w; check that the device's host runs the same version as this program", m.device, err)
 		}
 		if size > 0 {
 			m.decoded += size

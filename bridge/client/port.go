@@ -116,7 +116,7 @@ var _ serial.Port = (*Port)(nil)
 func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*Port, error) {
 	if o.Owner != "" {
 		if strings.Contains(device, "@") {
-			return nil, Errorf(Invalid, "name the host only once", "open port %q: PortOptions.Owner also names a host, %q", device, o.Owner)
+			return nil, Errorf(Invalid, "specify the host only once", "open port %q: PortOptions.Owner also names a host, %q", device, o.Owner)
 		}
 		device += "@" + o.Owner
 	}
@@ -227,7 +227,7 @@ func (p *Port) Write(b []byte) (int, error) {
 // Read 100 times, which multiplies the timeout.
 func (p *Port) SetReadTimeout(t time.Duration) error {
 	if t < 0 && t != serial.NoTimeout {
-		return &PortError{code: serial.InvalidTimeoutValue, err: Errorf(Invalid, "give 0 or more, or serial.NoTimeout", "set read timeout of device %q: %v", p.device, t)}
+		return &PortError{code: serial.InvalidTimeoutValue, err: Errorf(Invalid, "use 0 or more, or serial.NoTimeout", "set read timeout of device %q: %v", p.device, t)}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -274,7 +274,7 @@ func (p *Port) state() portState {
 	case seen.Failure != nil && !seen.Over:
 		s.note = fmt.Sprintf("the connection to the device is broken: %v", seen.Failure)
 	case seen.Users != "":
-		s.note = "used by others too: " + seen.Users
+		s.note = "also in use by: " + seen.Users
 	}
 	return s
 }
@@ -481,5 +481,5 @@ func (e *closedPort) Error() string {
 func (e *closedPort) Unwrap() error { return net.ErrClosed }
 
 func (p *Port) readOnlyError(verb string) error {
-	return Errorf(Refused, "open it without ReadOnly", "%s device %q: it was opened to read along", verb, p.device)
+	return Errorf(Refused, "open it without ReadOnly", "%s device %q: the port is read-only", verb, p.device)
 }

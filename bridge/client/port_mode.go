@@ -241,7 +241,7 @@ func (e refusedError) Error() string {
 		}
 		text += "its line settings are " + e.InForce.String()
 	}
-	return "the device did not do what was asked: " + text
+	return "the device did not apply the request: " + text
 }
 
 func (e refusedError) Unwrap() error { return e.Refusal }

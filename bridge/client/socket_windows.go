@@ -11,7 +11,7 @@ import (
 const (
 	systemSocket = system.HostPipe
 	// nextWithoutAccess is the next step for a user who may not open the pipe.
-	nextWithoutAccess = "run it as an elevated administrator, or let one name you or a group of yours in control.group"
+	nextWithoutAccess = "run it as an elevated administrator, or ask one to set control.group to your user or group"
 )
 
 // userSocket is DefaultSocket without elevation.
@@ -22,7 +22,7 @@ func socketExists(path string) bool { return system.PipeExists(path) }
 func dialSocket(ctx context.Context, path string) (net.Conn, error) {
 	conn, err := system.DialPipe(ctx, path)
 	if errors.Is(err, system.ErrForeignPipe) {
-		return nil, Errorf(Refused, "stop that user's program, or set control.socket to another path", "open control socket %s: %v", path, err)
+		return nil, Errorf(Refused, "stop that user's program, or set control.socket to a different path", "open control socket %s: %v", path, err)
 	}
 	return conn, err
 }

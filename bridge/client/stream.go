@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -48,9 +49,9 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 	o.Device, o.FailFast = s.device, true
 	switch {
 	case s.device == "":
-		return Errorf(Invalid, "write NAME or NAME@NODE", "open device: no device is named")
+		return Errorf(Invalid, "use NAME or NAME@NODE", "open device: no device specified")
 	case take > TakeForce:
-		return Errorf(Invalid, "", "open %q: %v is not known", s.device, take)
+		return Errorf(Invalid, "", "open %q: %v is not a valid Take value", s.device, take)
 	}
 	config, leave := c.useConfig(&agentDialer{query: s.device, isFirst: true, history: o.Since > 0})
 	remember := config.Opened
@@ -136,9 +137,11 @@ func (s *stream) ended(verb string) error {
 
 // endedLocked is ended with mu held.
 func (s *stream) endedLocked(verb string) error {
-	switch {
+	switch closed, ok := errors.AsType[*session.CloseError](s.reason); {
 	case s.closed:
 		return closedError(verb, s.device)
+	case ok && closed.Code == session.CodeBusy: // the hold time expired, but the device was reachable
+		return portError(failed(closed, "%s device %q: another program took it", verb, s.device))
 	case s.over:
 		return portError(failed(s.reason, "%s device %q", verb, s.device))
 	}

@@ -70,7 +70,7 @@ func ParseDrive(text string) (Drive, error) {
 			return Drive(i), nil
 		}
 	}
-	return 0, fmt.Errorf("parse modem line %.32q: %w: want on, off or unchanged", text, ErrDrive)
+	return 0, fmt.Errorf("parse modem line %.32q: %w: expected on, off or unchanged", text, ErrDrive)
 }
 
 // String returns the text that ParseDrive reads.

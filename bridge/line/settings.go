@@ -9,7 +9,7 @@ import (
 )
 
 // ErrSettings is wrapped by every error of Parse and Settings.Check.
-var ErrSettings = errors.New("not line settings")
+var ErrSettings = errors.New("invalid line settings")
 
 // Parity is the parity bit of a character.
 type Parity uint8
@@ -66,7 +66,7 @@ func Parse(text string) (Settings, error) {
 	digits := len(frame) - len(strings.TrimLeft(frame, "0123456789"))
 	number, rest := frame[:digits], frame[digits:]
 	if number == "" || len(rest) < 3 {
-		return Settings{}, refuse(text, `want a form like "115200n81"`)
+		return Settings{}, refuse(text, `expected a value such as "115200n81"`)
 	}
 	baud, err := strconv.ParseUint(number, 10, 32)
 	if err != nil || number[0] == '0' {
@@ -120,9 +120,9 @@ func (s Settings) Check() error {
 	case s.StopBits > StopTwo:
 		return fmt.Errorf("%w: unknown stop bits %d", ErrSettings, s.StopBits)
 	case s.StopBits == StopOneAndHalf && s.DataBits != 5:
-		return fmt.Errorf("%w: 1.5 stop bits exist with 5 data bits only", ErrSettings)
+		return fmt.Errorf("%w: 1.5 stop bits require 5 data bits", ErrSettings)
 	case s.StopBits == StopTwo && s.DataBits == 5:
-		return fmt.Errorf("%w: with 5 data bits the longer stop bit is 1.5", ErrSettings)
+		return fmt.Errorf("%w: 5 data bits require 1 or 1.5 stop bits", ErrSettings)
 	case s.Flow > FlowXONXOFF:
 		return fmt.Errorf("%w: unknown flow control %d", ErrSettings, s.Flow)
 	}
@@ -235,7 +235,7 @@ func parseSpelling(text string) (Settings, error) {
 	}
 	match := spellings.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
 	if match == nil {
-		return Settings{}, refuse(text, `want a form like "115200n81", "9600 8N1" or "9600e71/rtscts"`)
+		return Settings{}, refuse(text, `expected a value such as "115200n81", "9600 8N1" or "9600e71/rtscts"`)
 	}
 	part := map[string]string{"parity": "n", "data": "8", "stop": "1"}
 	for i, name := range spellings.SubexpNames() {

@@ -49,11 +49,11 @@ func ParseGateway(text string) (Gateway, error) {
 	var err error
 	switch scheme = strings.ToLower(scheme); {
 	case strings.ContainsFunc(rest, func(c rune) bool { return !strconv.IsPrint(c) || c == '\uFFFD' }):
-		err = errors.New("it has a character that cannot be printed; remove it")
+		err = errors.New("remove the unprintable character")
 	case scheme == "unix":
 		g = Gateway{Network: "unix", Address: path.Clean(address)}
 		if !path.IsAbs(address) || len(g.Address) > maxSocketPath {
-			err = fmt.Errorf("write an absolute path of at most %d bytes, such as unix:/run/vm/console.sock", maxSocketPath)
+			err = fmt.Errorf("use an absolute path of at most %d bytes, such as unix:/run/vm/console.sock", maxSocketPath)
 		}
 	case hasSlashes && (scheme == "tcp" || scheme == "socket" || scheme == "rfc2217"):
 		g.RFC2217 = scheme == "rfc2217"
@@ -65,13 +65,13 @@ func ParseGateway(text string) (Gateway, error) {
 		g.Modbus = true
 		g.Address, err = hostAndPort(address)
 	default:
-		err = errors.New("write tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, modbus://HOST:PORT for Modbus TCP, or unix:PATH")
+		err = errors.New("use tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, modbus://HOST:PORT for Modbus TCP, or unix:PATH")
 	}
 	if err == nil && len(g.String()) > maxGateway {
-		err = fmt.Errorf("it is longer than %d bytes; write the IP address", maxGateway)
+		err = fmt.Errorf("shorten it to %d bytes, for example by using the IP address", maxGateway)
 	}
 	if err != nil {
-		return Gateway{}, fmt.Errorf("%.140q is no address of a gateway: %w", text, err)
+		return Gateway{}, fmt.Errorf("%.140q is not a valid gateway address; %w", text, err)
 	}
 	return g, nil
 }
@@ -79,20 +79,20 @@ func ParseGateway(text string) (Gateway, error) {
 // hostAndPort returns HOST:PORT in the one spelling by which equal addresses are equal texts.
 func hostAndPort(text string) (string, error) {
 	if strings.ContainsAny(text, "@?#/") {
-		return "", errors.New("write only HOST:PORT after the scheme, without user, path or options")
+		return "", errors.New("use only HOST:PORT after the scheme, without user, path or options")
 	}
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
-		return "", errors.New("write HOST:PORT after the scheme, an IPv6 address in brackets")
+		return "", errors.New("use HOST:PORT after the scheme, with IPv6 addresses in brackets")
 	}
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || number == 0 {
-		return "", errors.New("write a port from 1 to 65535")
+		return "", errors.New("use a port from 1 to 65535")
 	}
 	if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() && !ip.IsMulticast() {
 		host = ip.Unmap().String()
 	} else if host = strings.ToLower(host); !hostName.MatchString(host) || strings.Trim(host, "0123456789.") == "" {
-		return "", errors.New("write the gateway's host name or IP address")
+		return "", errors.New("use the gateway's host name or IP address")
 	}
 	return net.JoinHostPort(host, strconv.FormatUint(number, 10)), nil
 }

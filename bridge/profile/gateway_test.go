@@ -20,9 +20,9 @@ var gatewayTexts = map[string]string{
 	"modbus://inverter/1":                        "without user, path or options",
 	"modbus://":                                  "host name or IP address",
 	"modbus-tcp://inverter:502":                  "HOST:PORT for Modbus TCP",
-	"nport:4001":                                 "write tcp://HOST:PORT",
-	"telnet://nport:23":                          "write tcp://HOST:PORT",
-	"tcp://nport":                                "write HOST:PORT",
+	"nport:4001":                                 "use tcp://HOST:PORT",
+	"telnet://nport:23":                          "use tcp://HOST:PORT",
+	"tcp://nport":                                "use HOST:PORT",
 	"tcp://fe80::1:23":                           "in brackets",
 	"tcp://:23":                                  "host name or IP address",
 	"tcp://0.0.0.0:23":                           "host name or IP address",
@@ -30,8 +30,8 @@ var gatewayTexts = map[string]string{
 	"tcp://nport:65536":                          "port from 1 to 65535",
 	"rfc2217://nport:4001?ign_set_control":       "without user, path or options",
 	"unix:console":                               "absolute path",
-	"unix:/a\x1b":                                "cannot be printed",
-	"tcp://" + strings.Repeat("a.", 70) + "a:23": "longer than 128",
+	"unix:/a\x1b":                                "unprintable",
+	"tcp://" + strings.Repeat("a.", 70) + "a:23": "shorten it to 128",
 }
 
 func TestParseGateway(t *testing.T) {

@@ -18,7 +18,7 @@ type Match struct {
 	VID          string `json:"vid,omitempty" mapstructure:"vid"`                   // USB vendor ID, 4 hexadecimal digits
 	PID          string `json:"pid,omitempty" mapstructure:"pid"`                   // USB product ID, 4 hexadecimal digits
 	Product      string `json:"product,omitempty" mapstructure:"product"`           // Part of the product's name, as lsusb shows it
-	Manufacturer string `json:"manufacturer,omitempty" mapstructure:"manufacturer"` // Part of the maker's name
+	Manufacturer string `json:"manufacturer,omitempty" mapstructure:"manufacturer"` // Part of the manufacturer's name
 	Interface    string `json:"interface,omitempty" mapstructure:"interface"`       // USB interface number, 2 hexadecimal digits; "00.2" is its third tty, if it has several
 	Driver       string `json:"driver,omitempty" mapstructure:"driver"`             // Linux driver, such as cp210x
 
@@ -26,7 +26,7 @@ type Match struct {
 
 	Serial string `json:"serial,omitempty" mapstructure:"serial"` // USB serial number
 	Port   string `json:"port,omitempty" mapstructure:"port"`     // USB port path, "1-1.2"
-	Path   string `json:"path,omitempty" mapstructure:"path"`     // Absolute path of any tty, also of a PTY
+	Path   string `json:"path,omitempty" mapstructure:"path"`     // Absolute path of any tty, including a PTY
 }
 
 // Matches reports whether m selects c. A Match without any field selects nothing.
@@ -88,15 +88,15 @@ func (m Match) lower() Match {
 func (m Match) check() error {
 	switch {
 	case m == Match{}:
-		return errors.New("it is empty; give at least one field")
+		return errors.New("it is empty; set at least one field")
 	case m.VID != "" && !hex(m.VID, 4), m.PID != "" && !hex(m.PID, 4):
-		return errors.New("vid and pid are four hexadecimal digits in quotes")
+		return errors.New("vid and pid must be four hexadecimal digits in quotes")
 	case m.PID != "" && m.VID == "":
-		return errors.New("a pid needs its vid")
+		return errors.New("pid requires vid")
 	case m.Interface != "" && !hex(m.Interface, 2):
-		return errors.New("interface is two hexadecimal digits in quotes")
+		return errors.New("interface must be two hexadecimal digits in quotes")
 	case m.VID == "" && m.Driver == "":
-		return errors.New("give a vid or a driver: any manufacturer may use the same texts")
+		return errors.New("vid or driver is required, because other manufacturers may use the same strings")
 	}
 	return nil
 }

@@ -117,13 +117,13 @@ func (p Profile) Check() error {
 		wrong("the kind must be 1 to %d lower-case letters, digits and '-', such as zwave, zigbee, thread, board or serial", maxKind)
 	}
 	if p.Generic && p.Kind != KindSerial {
-		wrong("a generic profile is of kind serial, not %q", p.Kind)
+		wrong("a generic profile must have kind serial, not %q", p.Kind)
 	}
 	if len(p.Title) > maxTitle {
-		wrong("the title must have at most %d bytes", maxTitle)
+		wrong("the title must be at most %d bytes", maxTitle)
 	}
 	if len(p.Matches) == 0 && p.Name != p.Kind {
-		wrong("it has no match; give at least one, or make its name the same as its kind")
+		wrong("it has no match; add at least one, or make its name the same as its kind")
 	}
 	for i, m := range p.Matches {
 		if err := m.check(); err != nil {
@@ -132,7 +132,7 @@ func (p Profile) Check() error {
 	}
 	for i, m := range p.Bootloaders {
 		if m.check() != nil || m.PID == "" {
-			wrong("bootloader %d: give its vid and pid, each as four hexadecimal digits in quotes", i+1)
+			wrong("bootloader %d: set its vid and pid, each as four hexadecimal digits in quotes", i+1)
 		}
 	}
 	if !p.Line.IsZero() {
@@ -144,10 +144,10 @@ func (p Profile) Check() error {
 		wrong("dtr and rts must be on, off or unchanged")
 	}
 	if min(p.MaxStale, p.Hold) < 0 || max(p.MaxStale, p.Hold) > maxAge {
-		wrong("max_stale and hold must not be negative, nor longer than %v", maxAge)
+		wrong("max_stale and hold must be between 0 and %v", maxAge)
 	}
 	if p.MaxStaleToDevice < 0 || p.MaxStaleToDevice > maxAge {
-		wrong("max_stale_to_device must not be negative, nor longer than %v", maxAge)
+		wrong("max_stale_to_device must be between 0 and %v", maxAge)
 	}
 	if !p.Busy.isValid() {
 		wrong("busy must be kick, refuse, wait or share, not %q", p.Busy)
@@ -157,7 +157,7 @@ func (p Profile) Check() error {
 			wrong("%v", err)
 		}
 		if slices.ContainsFunc(p.Recipes[:i], func(other Recipe) bool { return other.Name == r.Name }) {
-			wrong("two recipes are called %q", r.Name)
+			wrong("two recipes are named %q", r.Name)
 		}
 	}
 	if p.Radio != "" && !slices.Contains(Radios(), p.Radio) {

@@ -70,7 +70,7 @@ func (r Recipe) Check() error {
 		return wrong("the name must be 1 to %d lower-case letters, digits and '-'", maxName)
 	}
 	if r.Name == Replug {
-		return wrong("all USB devices have a recipe with this name already; choose another name")
+		return wrong("this name is reserved for a built-in USB recipe; choose a different name")
 	}
 	if len(r.Steps) == 0 || len(r.Steps) > MaxSteps {
 		return wrong("it must have 1 to %d steps, not %d", MaxSteps, len(r.Steps))
@@ -90,10 +90,10 @@ func (r Recipe) Check() error {
 		}
 	}
 	if run := r.Run(); run > MaxRun {
-		return wrong("its waits last %v, more than %v", run, MaxRun)
+		return wrong("its waits add up to %v, but the limit is %v", run, MaxRun)
 	}
 	if breaking {
-		return wrong("the break does not end")
+		return wrong("the break is never turned off")
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 		return nil, "", fmt.Errorf("parse signal %.70q: %w: %s", word, ErrProfile, why)
 	}
 	if len(words) == 0 {
-		return wrong("", "give dtr=on|off, rts=on|off, break=TIME or reset=RECIPE")
+		return wrong("", "expected dtr=on|off, rts=on|off, break=TIME or reset=RECIPE")
 	}
 	fresh := true // the next dtr or rts begins a new step
 	for _, word := range words {
@@ -115,20 +115,20 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 		switch name = spelling.Word(name); name {
 		case "reset":
 			if len(words) > 1 || value == "" {
-				return wrong(word, "reset needs the name of a recipe, and nothing else may follow")
+				return wrong(word, "reset requires a recipe name and cannot be combined with other signals")
 			}
 			return nil, value, nil
 		case "break":
 			length, ok := spelling.Duration(value)
 			if !ok || length < time.Millisecond || length > MaxRun {
-				return wrong(word, "want a time from 1ms to 10s, such as break=250ms")
+				return wrong(word, "expected a duration from 1ms to 10s, such as break=250ms")
 			}
 			steps = append(steps, Step{Break: line.DriveOn, Wait: length}, Step{Break: line.DriveOff})
 			fresh = true
 		case "dtr", "rts":
 			to, err := line.ParseDrive(spelling.OnOff(value))
 			if err != nil || to == line.DriveUnchanged {
-				return wrong(word, "want on or off")
+				return wrong(word, "expected on or off")
 			}
 			last := len(steps) - 1
 			if fresh || name == "dtr" && steps[last].DTR != line.DriveUnchanged || name == "rts" && steps[last].RTS != line.DriveUnchanged {
@@ -142,7 +142,7 @@ func ParseSignal(words []string) (steps []Step, recipe string, err error) {
 			}
 			fresh = false
 		default:
-			return wrong(word, "want dtr=on|off, rts=on|off, break=TIME or reset=RECIPE")
+			return wrong(word, "expected dtr=on|off, rts=on|off, break=TIME or reset=RECIPE")
 		}
 	}
 	if err := (Recipe{Name: "signal", Steps: steps}).Check(); err != nil {

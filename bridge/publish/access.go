@@ -190,11 +190,11 @@ func (v *inventory) accessProblems() (all []problem.Problem) {
 	for at, rule := range v.restrictions.rules {
 		switch key := ruleKey(at) + ".allow"; {
 		case v.restrictions.isEmptied(at):
-			all = append(all, problem.New(problem.RuleAllowEmptied, key, "the list has become empty, so nobody may open "+v.devicesOf(at)+"; list a host, or write allow: none to keep it closed, or allow: all to open it"))
+			all = append(all, problem.New(problem.RuleAllowEmptied, key, "the list has become empty, so nobody may open "+v.devicesOf(at)+"; list a host, or set allow: none to keep it closed, or allow: all to open it"))
 		case rule.Access == profile.AccessEmpty && hasDefaultAllow(v.policy):
-			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so "+defaultAllowKey+" says who may open "+v.devicesOf(at)+"; delete the key, or write allow: all or allow: none"))
+			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so "+defaultAllowKey+" controls who may open "+v.devicesOf(at)+"; delete the key, or set allow: all or allow: none"))
 		case rule.Access == profile.AccessEmpty:
-			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so every member may open "+v.devicesOf(at)+"; write allow: all or allow: none"))
+			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so every member may open "+v.devicesOf(at)+"; set allow: all or allow: none"))
 		}
 	}
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
@@ -235,7 +235,7 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 	}
 	holder := v.restrictions.rule(holders[0])
 	var own profile.Rule
-	cause := "does not match it now"
+	cause := "no longer matches it"
 	if at >= 0 {
 		own = v.policy.Rules[at]
 	}
@@ -244,12 +244,12 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 		if own.IsRestricted() && inForce.HasSameAccess(own.Within(own)) {
 			return problem.Problem{} // an earlier rule is stricter
 		}
-		cause = "an earlier rule matches it now"
+		cause = "an earlier rule now matches it"
 	}
 	return problem.Problem{
 		Code: problem.RuleLostStick, Object: "port " + s.Path, Subject: problem.OfRule(holders[0]),
-		Cause: ruleKey(holders[0]) + " has restricted this stick, but " + cause + ", so the rule's allow still holds for it",
-		Next:  "give the stick's rule this match and an allow (all opens it), or put this rule first: " + v.hardwareRule(s, inForce),
+		Cause: ruleKey(holders[0]) + " restricted this stick, but " + cause + ", so the rule's allow list still applies to it",
+		Next:  "update the stick's rule with the following match and an allow list (all lifts the restriction), or put this rule first: " + v.hardwareRule(s, inForce),
 	}
 }
 
@@ -295,8 +295,8 @@ func (v *inventory) kindProblem(s *stick) problem.Problem {
 	}
 	return problem.Problem{
 		Code: problem.RuleWrongKind, Object: ruleKey(at),
-		Cause: "it is for a " + meant + " device, but " + rule.Match.Path + " is a " + known.Kind + " stick (" + cmp.Or(known.Title, known.Name) + ")",
-		Next: "tty numbers change, so match the device by the IDs that `serialspan ports --json` shows, which for this stick are " +
+		Cause: "the rule is for a " + meant + " device, but " + rule.Match.Path + " is a " + known.Kind + " stick (" + cmp.Or(known.Title, known.Name) + ")",
+		Next: "tty numbers can change, so match the device by the IDs that `serialspan ports --json` shows, which for this stick are " +
 			profile.MatchOf(s.Candidate, v.byPort(s.Candidate)).YAML(),
 	}
 }

@@ -15,19 +15,19 @@ const SkipNotInDev = "no node"
 // whyNotInDev returns why a port is missing in /dev, and how to get it there.
 func whyNotInDev(path string) (why, next string) {
 	if name, isTaken := strings.CutPrefix(path, "/sys/class/tty/"); isTaken {
-		return "the host's " + name + " has no node here, and /dev/" + name + " is a different device", "to use both, give this one to the container under a different name in /dev"
+		return "the host's " + name + " has no device node here, and /dev/" + name + " is a different device", "to use both, pass this one to the container under a different name in /dev"
 	}
 	switch container() {
 	case "":
-		return "the kernel has it, but " + path + " is missing", "mount devtmpfs at /dev, or start udev"
+		return "the kernel detected it, but " + path + " is missing", "mount devtmpfs at /dev, or start udev"
 	case "lxc":
 		_, gid := SerialGroup()
-		return "it is not given to this container", fmt.Sprintf(
-			"on Proxmox add the line \"dev0: %s,gid=%d\" to /etc/pve/lxc/ID.conf, and restart the container; a path below /dev/serial/by-id stays with the stick", path, gid)
+		return "it is not passed through to this container", fmt.Sprintf(
+			"on Proxmox add the line \"dev0: %s,gid=%d\" to /etc/pve/lxc/ID.conf, and restart the container (a /dev/serial/by-id path is more stable)", path, gid)
 	case "docker", "podman":
-		return "it is not given to this container", fmt.Sprintf("start the container with --device %s", path)
+		return "it is not passed through to this container", fmt.Sprintf("start the container with --device %s", path)
 	}
-	return "it is not given to this container", "mount the host's /dev into the container"
+	return "it is not passed through to this container", "mount the host's /dev into the container"
 }
 
 // container returns in which kind of container this process runs, with the names that

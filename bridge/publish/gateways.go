@@ -20,7 +20,7 @@ import (
 func (p *Publisher) refuseLoop(ctx context.Context, port string) error {
 	g, err := profile.ParseGateway(port)
 	if err == nil && (gateway.Network{Own: p.config.OwnAddresses}).IsLoop(ctx, g) {
-		return client.Errorf(client.Refused, "write the gateway's own address", "publish %s: %v", g, gateway.ErrLoop)
+		return client.Errorf(client.Refused, "use the gateway's own address", "publish %s: %v", g, gateway.ErrLoop)
 	}
 	return nil
 }

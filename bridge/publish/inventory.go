@@ -318,7 +318,7 @@ func (v *inventory) dropOldest() {
 		return one.left.Compare(two.left)
 	})
 	for _, k := range away[:min(len(away), len(v.sticks)-maxSticks)] {
-		v.config.Logger.Info("name of an unplugged device is forgotten, there are too many others", "device", v.sticks[k].Name)
+		v.config.Logger.Info("too many unplugged devices, forgetting the name of one", "device", v.sticks[k].Name)
 		delete(v.sticks, k)
 	}
 }
@@ -514,7 +514,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 		if v.sticks[holder].unseen && !v.isSettled() {
 			return false, nil
 		}
-		v.config.Logger.Info("device name goes to another stick, as its rule says", "device", base, "path", s.Path)
+		v.config.Logger.Info("device name moved to a different stick by its rule", "device", base, "path", s.Path)
 		delete(v.sticks, holder)
 	}
 	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {

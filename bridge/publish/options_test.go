@@ -85,16 +85,16 @@ func TestPublishRefusesOptions(t *testing.T) {
 		options profile.Options
 		want    string // "": it is accepted
 	}{
-		{profile.Rule{}, profile.Options{Profile: "modbus"}, `the profile "modbus" is not known; write one of: a-zigbee-stick, a-zwave-stick, none`},
+		{profile.Rule{}, profile.Options{Profile: "modbus"}, `--profile: "modbus" is not a known profile; add it to devices.profiles_dir, or use one of: a-zigbee-stick, a-zwave-stick, none`},
 		{profile.Rule{}, profile.Options{Protocol: profile.ProtocolModbus, Busy: profile.BusyKick}, "--busy share"},
 		{profile.Rule{Protocol: profile.ProtocolModbus}, profile.Options{Busy: profile.BusyWait}, "--busy share"},
 		{profile.Rule{Busy: profile.BusyRefuse}, profile.Options{Protocol: profile.ProtocolModbus}, "--busy share"},
 		{profile.Rule{HUPCL: line.DriveOn}, profile.Options{Protocol: profile.ProtocolModbus}, "remove hupcl"},
-		{profile.Rule{CloseUnused: true}, profile.Options{History: 1e6}, "remove close_unused"},
+		{profile.Rule{CloseUnused: true}, profile.Options{History: 1e6}, "devices.rules[0].close_unused: history keeps the port open; remove close_unused"},
 		{profile.Rule{}, profile.Options{KeepHistory: true}, "--history 1MB"},
 		{profile.Rule{History: 1e6}, profile.Options{KeepHistory: true}, ""},
 		{profile.Rule{}, profile.Options{Protocol: profile.ProtocolModbus, Busy: profile.BusyShare, Profile: profile.ProfileNone}, ""},
-		{profile.Rule{}, profile.Options{Standby: true}, "standby is for a gateway"},
+		{profile.Rule{}, profile.Options{Standby: true}, "--standby: requires a gateway"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			test.rule.Match = profile.Match{VID: "0658"}

@@ -64,7 +64,7 @@ func TestCommandAgainstRule(t *testing.T) {
 		"unpublished": {profile.Choice{Unpublished: true}, profile.Rule{Name: "lock"}, "run: serialspan publish " + bridgetest.Zwave.Path, profile.Choice{}},
 		"keys that exclude each other": {
 			profile.Choice{Name: "lock", Options: profile.Options{History: 1e6}}, profile.Rule{CloseUnused: true},
-			"remove close_unused from its rule, or to drop all its options run: serialspan unpublish lock", profile.Choice{Unpublished: true},
+			"remove close_unused or history, or to clear all its options run: serialspan unpublish lock", profile.Choice{Unpublished: true},
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {

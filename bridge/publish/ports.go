@@ -216,9 +216,9 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.inventory.listErr; err != nil {
-		return fmt.Errorf("the serial ports of this host cannot be listed: %v; %s", err, nextNotListed)
+		return fmt.Errorf("cannot list this host's serial ports: %v; %s", err, nextNotListed)
 	}
-	return fmt.Errorf("listing the serial ports takes over %v, since this host is busy or a stick does not answer its driver; try again", rescanTimeout)
+	return fmt.Errorf("listing the serial ports took more than %v, because this host is busy or a stick is not responding; try again", rescanTimeout)
 }
 
 // ports returns the ports that are plugged in, and those that are unplugged.
@@ -235,7 +235,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 			one.Why = whyUnasked
 			one.Next = v.unaskedNote(s).Next
 		case s.Name == "":
-			one.Why = "it waits some seconds for its name: the stick that has this name may still appear"
+			one.Why = "waiting a few seconds in case the stick that owns this name appears"
 		default:
 			one.Device, one.Settings, one.Access = s.Name, v.originsOf(s).settings(), s.access.shown()
 		}
@@ -262,11 +262,11 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 func whyNever(c profile.Candidate) (why, next string) {
 	switch c.Skip {
 	case string(port.SkipConsole):
-		return "the kernel writes its messages there", consoleAdvice(c, "/sys/firmware/devicetree/base/model")
+		return "it is the kernel console", consoleAdvice(c, "/sys/firmware/devicetree/base/model")
 	case string(port.SkipNoHardware):
 		return "there is no hardware behind it", ""
 	case string(port.SkipVirtual):
-		return "it is the virtual stick of an attachment", "\"serialspan attachments\" names its device"
+		return "it is an attachment's virtual stick", "\"serialspan attachments\" shows its device"
 	case SkipNotInDev:
 		return whyNotInDev(c.Path)
 	}
@@ -280,7 +280,7 @@ func consoleAdvice(c profile.Candidate, modelFile string) string {
 	if strings.HasPrefix(string(model), "Raspberry Pi") { // its firmware replaces serial0 with the tty's name
 		return "remove console=serial0 (or " + option + ") and its baud rate from cmdline.txt on the boot partition, then reboot"
 	}
-	return "remove " + option + " from the kernel's command line"
+	return "remove " + option + " from the kernel command line"
 }
 
 // whyNot returns why a port is not published, and what to do about it. by is SerialPort.By.
@@ -294,9 +294,9 @@ func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
 	}
 	next += " --name NAME"
 	if v.policy.Publish == profile.PublishListed {
-		return client.ByPublish, "devices.publish is listed, and no rule matches it", next
+		return client.ByPublish, "devices.publish is set to listed, and no rule matches it", next
 	}
-	return "", "its IDs do not say what it is", next + ", and --kind zwave or --kind zigbee if it is that"
+	return "", "it cannot be identified from its IDs", next + ", adding --kind zwave or --kind zigbee for a radio stick"
 }
 
 // choiceOf returns the index of the choice for c; -1: there is none.
@@ -377,12 +377,12 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 	if c.Path == "" && publish && v.config.Ports.Exists(path) {
 		err := v.config.Ports.Look(path)
 		if errors.Is(err, port.ErrNotTTY) || errors.Is(err, fs.ErrNotExist) {
-			return c, client.Errorf(client.Invalid, "\"serialspan ports\" lists the ports of this host", "publish: %v", err)
+			return c, client.Errorf(client.Invalid, "\"serialspan ports\" lists this host's ports", "publish: %v", err)
 		}
 		return profile.Candidate{Path: path}, nil
 	}
 	if _, _, err := net.SplitHostPort(what); c.Path == "" && err == nil && !strings.Contains(what, "/") {
-		return c, client.Errorf(client.NotFound, "for a gateway write tcp://, rfc2217:// or modbus:// before its address", "%s %q: this host has no such serial port", verb, what)
+		return c, client.Errorf(client.NotFound, "for a gateway, put tcp://, rfc2217:// or modbus:// before its address", "%s %q: this host has no such serial port", verb, what)
 	}
 	if c.Path == "" {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists them", "%s %q: this host has no such serial port", verb, what)
@@ -421,7 +421,7 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	case s != nil && !s.isHere():
 		delete(v.sticks, v.keyOf(c))
 	case len(said) == len(others):
-		err := client.Errorf(client.Refused, "remove it there", "unpublish %s: %s publishes it", c.Path, by)
+		err := client.Errorf(client.Refused, "remove that rule", "unpublish %s: %s publishes it", c.Path, by)
 		err.Key = by
 		return err
 	}
@@ -435,12 +435,12 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
 		if old.isHere() && profile.IsGateway(old.Path) {
-			return nil, client.Errorf(client.Exists, "choose another name, or first run: serialspan unpublish "+naming.ShellWord(name), "publish %s as %q: %s has this name", c.Path, name, old.Path)
+			return nil, client.Errorf(client.Exists, "choose a different name, or first run: serialspan unpublish "+naming.ShellWord(name), "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		if old.isHere() {
-			return nil, client.Errorf(client.Exists, "choose another name, or first give that device another name; to replace it with its settings, unplug it first", "publish %s as %q: %s has this name", c.Path, name, old.Path)
+			return nil, client.Errorf(client.Exists, "choose a different name, or rename that device first (to replace it and keep its settings, unplug it first)", "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
-		v.config.Logger.Info("device name goes to another stick, as a person says", "device", name, "path", c.Path)
+		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
 		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
 		if old.access.rule >= 0 { // noteRestricted does not note each rule of an unplugged stick
 			v.restrictions.add(old.access.rule, old.Candidate)
@@ -474,11 +474,11 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 	}
 	c := profile.Candidate{Path: g.String()}
 	if s := v.sticks[key(c)]; !publish && (s == nil || !s.isHere() && !s.isPublished) {
-		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists those that it does", "unpublish %s: this host does not publish that gateway", c.Path)
+		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways", "unpublish %s: this host does not publish that gateway", c.Path)
 	}
 	for _, s := range v.sticks {
 		if other, err := profile.ParseGateway(s.Path); publish && err == nil && other != g && other.Address == g.Address && s.isHere() && s.isPublished {
-			return c, client.Errorf(client.Exists, "to change its scheme, first run: serialspan unpublish "+naming.ShellWord(s.Path), "publish %s: this gateway is published as %s", c.Path, s.Path)
+			return c, client.Errorf(client.Exists, "to change its scheme, first run: serialspan unpublish "+naming.ShellWord(s.Path), "publish %s: this gateway is already published as %s", c.Path, s.Path)
 		}
 	}
 	return c, nil

@@ -39,7 +39,7 @@ func (p *Publisher) noteAbsent(devices []registry.Device) {
 func (p *Publisher) Problems() []string { return problem.Texts(p.Diagnose()) }
 
 // nextNotListed is the next step for a user if the ports cannot be listed.
-const nextNotListed = "check that /sys is mounted, and that the agent may read it"
+const nextNotListed = "check that /sys is mounted, and that the agent can read it"
 
 // Diagnose says why devices that the policy wants are not there, or silent. Devices in
 // registry.StateFault are left out, since OnDevices reports their cause.
@@ -48,7 +48,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	defer p.mu.Unlock()
 	var all []problem.Problem
 	if err := p.inventory.listErr; err != nil {
-		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so no new stick is published: %v; %s", err, nextNotListed))
+		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so new sticks will not be published: %v; %s", err, nextNotListed))
 	}
 	all = append(all, p.modbusProblems()...)
 	all = append(all, p.inventory.accessProblems()...)
@@ -100,7 +100,7 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 			continue
 		}
 		if s.isHere() {
-			return problem.Newf(problem.DeviceUnusable, "device "+name, "plugged in, but not usable for %v: %s; pull it out and plug it in again, and read the kernel's log", lasts, strings.TrimSuffix(detail, registry.DetailHeld))
+			return problem.Newf(problem.DeviceUnusable, "device "+name, "plugged in, but not usable for %v: %s; unplug it, plug it back in and check the kernel log", lasts, strings.TrimSuffix(detail, registry.DetailHeld))
 		}
 		c := s.Candidate
 		c.Path = s.RulePath

@@ -97,8 +97,8 @@ func TestPortsThatCannotBePublished(t *testing.T) {
 // A command that gets no list of the ports says whether listing fails or is slow, and works when it is repeated.
 func TestPublishWithoutList(t *testing.T) {
 	for want, trouble := range map[string]func() error{
-		"cannot be listed: no sysfs; check that": func() error { return errors.New("no sysfs") },
-		"listing the serial ports takes over 5s": func() error { time.Sleep(8 * time.Second); return nil },
+		"serial ports: no sysfs; check that": func() error { return errors.New("no sysfs") },
+		"listing the serial ports took more than 5s": func() error { time.Sleep(8 * time.Second); return nil },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var isTroubled atomic.Bool

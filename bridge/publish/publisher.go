@@ -130,7 +130,7 @@ func (p *Publisher) Run(ctx context.Context) error {
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	hardware := &watching{rescan: p.rescan, broken: "no hot-plug events, so ports are listed every second", log: p.log}
+	hardware := &watching{rescan: p.rescan, broken: "no hot-plug events, polling for ports every second", log: p.log}
 	running.Go(func() { hardware.run(ctx, p.config.Ports.Watch) })
 	paths := &pathWatching{watch: p.config.Ports.WatchPaths, rescan: p.rescan, log: p.log}
 	var told []registry.Device
@@ -457,7 +457,7 @@ func (p *Publisher) modbusProblems() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		all = append(all, p.devices[name].ModbusProblems()...)
 		for _, node := range p.devices[name].Unprotected() {
-			all = append(all, problem.Newf(problem.VersionModbus, "device "+name, "programs on host %s can get late Modbus answers, since they use an older SerialSpan; update it there", p.config.NameOf(node)))
+			all = append(all, problem.Newf(problem.VersionModbus, "device "+name, "programs on host %s may get late Modbus responses because they use an older SerialSpan version; upgrade that host", p.config.NameOf(node)))
 		}
 	}
 	return all

@@ -38,8 +38,8 @@ func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
 	if profile.IsGateway(c.Path) {
 		match = "connect: " + strconv.Quote(c.Path)
 	}
-	err := client.Errorf(client.Refused, "replace the match of that rule, or of a copy if other sticks need it, by "+match,
-		"publish %s as %q: the unplugged stick has this name or its settings from %s", c.Path, old.Name, ruleKey(at))
+	err := client.Errorf(client.Refused, "change that rule (or a copy, if other sticks need it) to use "+match,
+		"publish %s as %q: the unplugged stick gets its name or settings from %s", c.Path, old.Name, ruleKey(at))
 	err.Key = ruleKey(at)
 	return err
 }

@@ -16,8 +16,8 @@ import (
 
 // Errors that Replug may wrap.
 var (
-	ErrNotUSB     = errors.New("it is not on USB")
-	ErrStickInUse = errors.New("another port of the same stick is in use")
+	ErrNotUSB     = errors.New("it is not a USB device")
+	ErrStickInUse = errors.New("another port on the same stick is in use")
 )
 
 // Replug has the effect of pulling out one of this node's devices and plugging it in again.
@@ -36,7 +36,7 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 			return false, fmt.Errorf("replug device %q: %w", name, err)
 		}
 		d.ReportReplug()
-		p.log.Info("gateway dialled again", "device", name)
+		p.log.Info("reconnecting to gateway", "device", name)
 		return true, nil
 	}
 	seen := d.View()

@@ -88,7 +88,7 @@ func (v *inventory) profileFor(chosen profile.Rule, c profile.Candidate) (profil
 	}
 	at := slices.IndexFunc(v.policy.Profiles, func(p profile.Profile) bool { return p.Name == chosen.Profile })
 	if at < 0 {
-		v.config.Logger.Warn("rule names a profile that is not known", "profile", chosen.Profile)
+		v.config.Logger.Warn("rule names an unknown profile", "profile", chosen.Profile)
 		return profile.Profile{}, false
 	}
 	return v.policy.Profiles[at], true
@@ -103,7 +103,7 @@ func withWiringOf(detected, p profile.Profile) profile.Profile {
 
 // Why a port is not published while Config.OnlyKnown holds, and what to do about it.
 const (
-	whyWithheld  = "this host's disk comes from another board, so this may be another stick"
+	whyWithheld  = "this host's disk comes from another board, so this may be a different stick"
 	nextWithheld = "if the disk was moved here: serialspan accept --board"
 )
 
@@ -123,7 +123,7 @@ func (v *inventory) withholds(s *stick) bool {
 }
 
 // Why a port is not published while Config.OnlyAsked holds.
-const whyUnasked = "a program of the host may use it, which this app cannot see"
+const whyUnasked = "this app cannot tell whether a program on the host is using it"
 
 // isUnasked reports whether Config.OnlyAsked keeps a stick from being published. Such a stick has a name,
 // by which the configuration can ask for it.
@@ -138,7 +138,7 @@ func (v *inventory) unaskedNote(s *stick) problem.Problem {
 	}
 	return problem.Problem{
 		Code: problem.NoteStickUnasked, Object: "port " + s.Path, Cause: "not published: " + whyUnasked,
-		Next: "if none does, add to the option devices_rules: " + appRule(profile.MatchOf(s.Candidate, v.byPort(s.Candidate))),
+		Next: "if it is unused, add this to the devices_rules option: " + appRule(profile.MatchOf(s.Candidate, v.byPort(s.Candidate))),
 	}
 }
 
@@ -146,7 +146,7 @@ func (v *inventory) unaskedNote(s *stick) problem.Problem {
 func (v *inventory) logUnasked(s *stick) {
 	if note := v.unaskedNote(s); !note.IsZero() && s.isHere() && !s.isLogged {
 		s.isLogged = true
-		v.config.Logger.Info("stick is left alone, no option names it", "path", s.Path, "err", note.Cause+"; "+note.Next)
+		v.config.Logger.Info("stick not published because no option refers to it", "path", s.Path, "err", note.Cause+"; "+note.Next)
 	}
 }
 
@@ -264,13 +264,13 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 				all = append(all, p)
 			}
 			if kind := v.policy.Choices[at].Kind; profile.MeantKind(v.policy.Profiles, kind) != "" {
-				all = append(all, problem.Newf(problem.NoteKindSpelling, object, "its kind %q is not %s, so it gets no profile of that kind; run: serialspan publish %s --kind %[2]s",
+				all = append(all, problem.Newf(problem.NoteKindSpelling, object, "its kind %q is not %s, so that kind's profile does not apply; run: serialspan publish %s --kind %[2]s",
 					kind, profile.MeantKind(v.policy.Profiles, kind), naming.ShellWord(s.Name)))
 			}
 			if p := v.checkChoice(s.forRules(), v.policy.Choices[at]); !p.IsZero() {
 				all = append(all, problem.Problem{
-					Code: problem.RuleContradicted, Object: object, Cause: "an option of \"serialspan publish\" does not fit the configuration: " + p.Summary(),
-					Next: p.Next + ", or to drop all its options run: serialspan unpublish " + naming.ShellWord(s.Name),
+					Code: problem.RuleContradicted, Object: object, Cause: "a \"serialspan publish\" option conflicts with the configuration: " + p.Summary(),
+					Next: p.Next + ", or to clear all its options run: serialspan unpublish " + naming.ShellWord(s.Name),
 				})
 			}
 		}

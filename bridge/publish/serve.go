@@ -49,7 +49,7 @@ func readOpen(frames *link.FrameReader) (session.Open, error) {
 		return session.Open{}, err
 	}
 	if f.Type != session.TypeOpen {
-		return session.Open{}, fmt.Errorf("read OPEN: %w: %v came", session.ErrProtocol, f.Type)
+		return session.Open{}, fmt.Errorf("read OPEN: %w: got %v", session.ErrProtocol, f.Type)
 	}
 	return session.ParseOpen(f.Payload)
 }

@@ -9,5 +9,5 @@ import (
 
 // OpenSimulatedPTY fails: only Linux has simulated devices.
 func OpenSimulatedPTY() (master io.ReadWriteCloser, slavePath string, err error) {
-	return nil, "", errors.New("a simulated stick needs a PTY of Linux; on this system, publish a real port or a gateway")
+	return nil, "", errors.New("a simulated stick requires a Linux PTY; on this system, publish a real port or a gateway")
 }

@@ -49,7 +49,7 @@ var errNoPlace error = needsLinux{}
 // needsLinux counts as ErrNotUSB, because the way out is the same.
 type needsLinux struct{}
 
-func (needsLinux) Error() string { return "only a host with Linux can replug a stick" }
+func (needsLinux) Error() string { return "only a Linux host can replug a stick" }
 func (needsLinux) Unwrap() error { return ErrNotUSB }
 
 func replugUSB(port.Host, string, string) (switched bool, err error) { return false, errNoPlace }

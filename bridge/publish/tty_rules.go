@@ -202,13 +202,13 @@ func (g *ttyGuard) caughtProblem(v *inventory, s *stick) problem.Problem {
 		return problem.Problem{}
 	}
 	rule := g.rules[s.access.rule]
-	next := "tty numbers change, so replace the rule's match with "
+	next := "tty numbers can change, so replace the rule's match with "
 	if rule.First != (profile.Match{}) {
 		next += rule.First.YAML() + " for its first stick, or with "
 	}
 	return problem.Problem{
 		Code: problem.RuleCaughtStick, Object: ruleKey(s.access.rule),
-		Cause: rule.Match.Path + " has led to different sticks, so the rule cannot give more hosts access to the current one",
+		Cause: rule.Match.Path + " has pointed to different sticks, so the rule cannot give more hosts access to the current one",
 		Next:  next + idOf(v, s).YAML() + " if it is meant for the current stick",
 	}
 }

@@ -73,7 +73,7 @@ func (w *pathWatching) follow(ctx context.Context, running *sync.WaitGroup, path
 		return
 	}
 	ctx, w.stop = context.WithCancel(ctx)
-	current := &watching{rescan: w.rescan, broken: "paths of rules are not watched, so they are checked every second", log: w.log}
+	current := &watching{rescan: w.rescan, broken: "cannot watch the paths in rules, polling them every second", log: w.log}
 	w.current = current
 	running.Go(func() {
 		current.run(ctx, func(ctx context.Context, changed func()) error { return w.watch(ctx, paths, changed) })

@@ -20,7 +20,7 @@ func (a *app) configCommand() *cobra.Command {
 		Short: "Check or show the configuration",
 		Args:  cobra.ArbitraryArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return wrongUsage("config: write \"config check\" or \"config show\"")
+			return wrongUsage("config: use \"config check\" or \"config show\"")
 		},
 	}
 	c.AddCommand(a.configCheckCommand(), a.configShowCommand())

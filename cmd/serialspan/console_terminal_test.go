@@ -106,7 +106,7 @@ func TestConsoleCommands(t *testing.T) {
 		{"\x01\x06", "57600o72/rtscts"},
 		{"\x01\x02", "baud rate or line settings: "},
 		{"96x\x7f00e71\r", "line settings are 9600e71\r\n"},
-		{"\x01\x02fast\r", "not line settings"},
+		{"\x01\x02fast\r", "invalid line settings"},
 		{"\x01\x02300\x1b", "nothing was done"},
 		{"\x01\x02\r", "nothing was done"},
 		{"\x01\x14", "DTR is off"},
@@ -161,7 +161,7 @@ func TestConsoleNotes(t *testing.T) {
 func TestConsoleRefuses(t *testing.T) {
 	d := sit(t, &controltest.Agent{NoBreak: errors.New("no\x1b lines")})
 	d.types("\x01\x1c")
-	d.sees("*** send break to device \"stick\": the device did not do what was asked: ")
+	d.sees("*** send break to device \"stick\": the device did not apply the request: ")
 	d.sees("no  lines")
 	d.types("more")
 	d.sees("more")

@@ -35,7 +35,7 @@ func (a *app) portsCommand() *cobra.Command {
 			} else if err == nil {
 				var failure error
 				if answer.Gateways, failure = c.Gateways(ctx); failure != nil {
-					a.note("gateways on the network are not listed: %v", failure)
+					a.note("cannot list gateways on the network: %v", failure)
 				}
 			}
 			return answer, err
@@ -101,7 +101,7 @@ func (a *app) publishCommand() *cobra.Command {
 			return err
 		}
 		if port.Device != "" && strings.EqualFold(request.Kind, "modbus") && port.Settings.Protocol.Value == "" {
-			a.note("--kind modbus is only a label, and makes no Modbus bus; for a bus that programs share, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
+			a.note("--kind modbus is only a label and does not enable Modbus; to share the bus between programs, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
 		}
 		if request.Kind != "" {
 			status, _ := a.client().Status(c.Context()) // no notes after an error; the port is published anyway
@@ -142,16 +142,16 @@ func noteChanges(a *app, port client.SerialPort) {
 		a.note("renamed %s to %s; attachments of %[1]s on any host wait until you attach %[2]s there", changes.OldName, port.Device)
 	}
 	if changes.Sessions != "" {
-		a.note("this has ended the sessions of %s on: %s", changes.OldName, changes.Sessions)
+		a.note("closed the sessions of %s on: %s", changes.OldName, changes.Sessions)
 	}
 	if changes.Replaced {
-		a.note("it replaces the unplugged stick of that name, and has its options and restrictions; \"serialspan ports\" shows them")
+		a.note("it replaces the unplugged stick of that name and inherits its options and restrictions; \"serialspan ports\" shows them")
 	}
 	switch {
 	case changes.HistoryDeleted && changes.Replaced:
-		a.note("the history of the unplugged stick is deleted")
+		a.note("the history of the unplugged stick was deleted")
 	case changes.HistoryDeleted:
-		a.note("the history of %s is deleted", cmp.Or(changes.OldName, port.Device))
+		a.note("the history of %s was deleted", cmp.Or(changes.OldName, port.Device))
 	}
 }
 
@@ -193,7 +193,7 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 func refuseEmptyOptions(c *cobra.Command, port string) error {
 	for _, name := range []string{"profile", "protocol", "busy", "hold", "keep-history", "expect", "standby"} {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {
-			return wrongUsage("publish %q: --%s cannot turn the setting off; leave it out, and to drop what an earlier publish has set, first run: serialspan unpublish %s", port, name, naming.ShellWord(port))
+			return wrongUsage("publish %q: --%s cannot turn the setting off; omit the flag, and to clear earlier options, first run: serialspan unpublish %s", port, name, naming.ShellWord(port))
 		}
 	}
 	return nil

@@ -86,7 +86,7 @@ func TestSecretsWithTypos(t *testing.T) {
 		all += r.out + r.err
 	}
 	files := unpack(t, report)
-	if wantHidden(t, text, markedKey, all+fmt.Sprint(files)); files["log.txt"] != "have \"(secret)\"\n" || !strings.Contains(all, "c.yaml:2: esphome: want keys with values") {
+	if wantHidden(t, text, markedKey, all+fmt.Sprint(files)); files["log.txt"] != "have \"(secret)\"\n" || !strings.Contains(all, "c.yaml:2: esphome: expected a mapping") {
 		t.Errorf("the report's log is %q, and the commands print:\n%s", files["log.txt"], all)
 	}
 }

@@ -1,4 +1,4 @@
-# A workbench: boards that several people watch, and a bus on RS-485.
+# A workbench: boards that several people watch, and an RS-485 bus.
 node: {name: lab}
 cluster:
   join: [cloud.example.net]
@@ -10,7 +10,7 @@ cluster:
 mesh: {relay: on, lan: false}
 devices:
   rules:
-    - match: {vid: "10c4", pid: "ea60", port: "1-1.2"}   # only the USB port tells which board this is
+    - match: {vid: "10c4", pid: "ea60", port: "1-1.2"}   # only the USB port identifies this board
       name: "{{.Node}}-esp32"
       kind: board
       busy: share                            # several people can use it at the same time
@@ -20,7 +20,7 @@ devices:
       line: 19200e81
       rs485: {on: true, after_send: 1ms}
       busy: wait
-      max_stale: 200ms                       # an old request would only disturb
+      max_stale: 200ms                       # drop stale requests
       allow: [cloud]
       allow_read: [laptop]                   # "serialspan monitor lab-bus"
 attachments:

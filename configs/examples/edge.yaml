@@ -1,4 +1,4 @@
-# A host with sticks. Known USB sticks need no rule; this one names two.
+# A host with sticks. Known USB sticks need no rule; these rules name two devices.
 node: {name: garage, labels: {zone: garage}}
 cluster:
   secret_file: cluster.secret

@@ -1,10 +1,10 @@
-# A host with a device that only two others may open. cluster.nodes gives their
-# NodeIDs names for the list in allow.
+# A host with a device that only two other hosts may open. cluster.nodes defines
+# aliases for their NodeIDs, for use in allow.
 node: {name: shed}
 cluster:
   join: [cloud.example.net]
   nodes:
-    server: s6ufnswinbfl27xekkyqkouile     # "serialspan status" shows a host's id
+    server: s6ufnswinbfl27xekkyqkouile     # "serialspan status -v" shows a host's id
     laptop: fq5jkgcv5q5laud7gcmcap56gi
 devices:
   rules:
@@ -13,4 +13,4 @@ devices:
       line: 9600e71
       busy: refuse
       allow: [server, laptop]
-control: {mode: "0660", group: dialout}     # members of this group can command the agent
+control: {mode: "0660", group: dialout}     # members of this group can control the agent

@@ -1,4 +1,4 @@
-# A host that runs the applications and opens devices of others.
+# A host that runs the applications and uses devices on other hosts.
 node: {name: server}
 cluster:
   secret_file: cluster.secret

@@ -1,7 +1,7 @@
 # Microcontroller boards with USB IDs of their own, and other devices with a USB cable.
 profiles:
   - name: arduino-uno
-    title: Arduino Uno, Mega 2560 and others with a USB chip beside the AVR
+    title: Arduino Uno, Mega 2560 and others with a separate USB chip
     match:
       - {vid: "2341", pid: "0001"}
       - {vid: "2341", pid: "0010"}
@@ -14,14 +14,14 @@ profiles:
       - {vid: "2a03", pid: "0043"}
     kind: board
     line: 9600n81
-    pulse: An open resets the board, and its bootloader then listens for about a second. SerialSpan keeps the port open after the first use, but the next open of a PTY resets it again, unless its rule turns hupcl off.
+    pulse: Opening the port resets the board, and its bootloader then listens for about a second. SerialSpan keeps the port open after the first use, but the next open of a PTY resets it again, unless its rule turns hupcl off.
     recipes: {run: arduino-run, bootloader: arduino-run}
     sources:
       - https://github.com/arduino/ArduinoCore-avr/blob/master/boards.txt
       - https://playground.arduino.cc/Main/DisablingAutoResetOnSerialConnection
       - https://github.com/avrdudes/avrdude/blob/main/src/arduino.c
   - name: arduino-32u4
-    title: Arduino Leonardo, Micro and others with USB in the AVR
+    title: Arduino Leonardo, Micro and others with native USB
     match:
       - {vid: "2341", pid: "8036"}
       - {vid: "2341", pid: "8037"}
@@ -42,9 +42,9 @@ profiles:
     sources:
       - https://github.com/arduino/ArduinoCore-avr/blob/master/boards.txt
       - https://github.com/sudar/Arduino-Makefile/pull/340
-    notes: The bootloader is another USB device, which keeps the board's name.
+    notes: The bootloader appears as a separate USB device, which keeps the board's name.
   - name: raspberry-pico
-    title: Raspberry Pi Pico (RP2040, RP2350) with a serial port of its program
+    title: Raspberry Pi Pico (RP2040, RP2350) with USB serial firmware
     match: [{vid: "2e8a"}]
     kind: board
     line: 115200n81
@@ -52,18 +52,18 @@ profiles:
     sources:
       - https://github.com/raspberrypi/pico-sdk/pull/197
       - https://pypi.org/project/jumpstarter-driver-pi-pico/
-    notes: The baud rate has no effect, except that 1200 starts the bootloader. The program on it may send nothing while DTR is off.
+    notes: The baud rate has no effect, except that 1200 starts the bootloader. The firmware may send nothing while DTR is off.
   - name: esp-usb-jtag
-    title: Espressif ESP32-C3, S3 and later on their own USB (JTAG/serial)
+    title: Espressif ESP32-C3, S3 and later with native USB (JTAG/serial)
     match: [{vid: "303a", pid: "1001"}]
     kind: board
     line: 115200n81
     recipes: {bootloader: esp-usb-jtag-bootloader, run: esp-usb-jtag-run}
     sources:
       - https://github.com/espressif/esptool/blob/master/esptool/reset.py
-    notes: RTS on with DTR off holds it in reset. After a reset it is gone from USB for a moment.
+    notes: RTS on with DTR off holds it in reset. After a reset it briefly disconnects from USB.
   - name: printer
-    title: 3D printer, CNC machine or plotter that a host feeds for hours
+    title: 3D printer, CNC machine or plotter that streams long jobs from a host
     kind: printer
     line: 115200n81
     dtr: on
@@ -72,7 +72,7 @@ profiles:
     pulse: The first open resets many controllers. Later opens and closes leave DTR and RTS on.
     sources:
       - https://playground.arduino.cc/Main/DisablingAutoResetOnSerialConnection
-    notes: Printers have the USB IDs of boards and bridge chips, so only a rule chooses this profile. No byte is dropped as stale, since a missing line spoils the job.
+    notes: Printers have the USB IDs of boards and bridge chips, so this profile must be selected by a rule. No byte is dropped as stale, since a missing line ruins the job.
   - name: rfxtrx
     title: RFXCOM RFXtrx433 and relatives
     match: [{vid: "0403", product: "rfxtrx"}, {vid: "0403", manufacturer: "rfxcom"}]

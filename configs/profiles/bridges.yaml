@@ -13,7 +13,7 @@ profiles:
       - https://github.com/torvalds/linux/blob/master/drivers/usb/serial/ftdi_sio.c
       - https://github.com/raspberrypi/firmware/issues/173
       - https://github.com/espressif/esptool/blob/master/esptool/reset.py
-    notes: The chip holds short replies back for 16 ms. The agent turns that off at each open (low latency). The recipes are for ESP boards only.
+    notes: The chip delays short replies by 16 ms. The agent turns that off at each open (low latency). The recipes are for ESP boards only.
   - name: cp210x
     title: Silicon Labs CP210x chip
     match:
@@ -43,7 +43,7 @@ profiles:
       - https://github.com/torvalds/linux/blob/master/drivers/usb/serial/ch341.c
       - https://github.com/WCHSoftGroup/ch343ser_linux/issues/68
       - https://github.com/espressif/esptool/blob/master/esptool/reset.py
-    notes: Most CH340 have no serial number, so only the USB port tells two of them apart. CH9102 uses the driver cdc_acm. The recipes are for ESP boards only.
+    notes: Most CH340 chips have no serial number, so only the USB port tells two of them apart. CH9102 uses the driver cdc_acm. The recipes are for ESP boards only.
   - name: pl2303
     title: Prolific PL2303 chip
     match: [{vid: "067b"}, {driver: pl2303}]
@@ -52,10 +52,10 @@ profiles:
     sources:
       - https://github.com/torvalds/linux/blob/master/drivers/usb/serial/pl2303.c
   - name: cdc-acm
-    title: Device with USB serial of its own (CDC-ACM)
+    title: Device with native USB serial (CDC-ACM)
     match: [{driver: cdc_acm}]
     kind: serial
     generic: true
     sources:
       - https://github.com/torvalds/linux/blob/master/drivers/usb/class/cdc-acm.c
-    notes: Each device decides what baud rate, DTR and RTS do. Many answer only while DTR is on.
+    notes: Each device decides what baud rate, DTR and RTS do. Many respond only while DTR is on.

@@ -23,7 +23,7 @@ type text struct {
 // UnmarshalYAML takes any scalar.
 func (t *text) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind != yaml.ScalarNode {
-		return &yaml.TypeError{Errors: []string{"line " + strconv.Itoa(n.Line) + ": want one word or text here"}}
+		return &yaml.TypeError{Errors: []string{"line " + strconv.Itoa(n.Line) + ": expected a single value"}}
 	}
 	if n.Tag != "!!null" {
 		t.value = n.Value
@@ -116,7 +116,7 @@ func (r *reader) duration(t text) time.Duration {
 	}
 	d, ok := spelling.Duration(t.value)
 	if !ok {
-		r.wrong(t.line, strconv.Quote(t.value)+" is no duration; "+spelling.DurationAdvice(t.value, "1500ms or 15s"))
+		r.wrong(t.line, strconv.Quote(t.value)+" is not a valid duration; "+spelling.DurationAdvice(t.value, "1500ms or 15s"))
 	}
 	return d
 }
@@ -135,7 +135,7 @@ func (r *reader) baud(t text) uint32 {
 	}
 	baud, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || baud == 0 {
-		r.wrong(t.line, strconv.Quote(t.value)+" is no rate in bit/s; write one like 1200")
+		r.wrong(t.line, strconv.Quote(t.value)+" is not a valid baud rate; use a number such as 1200")
 	}
 	return uint32(baud)
 }
@@ -219,7 +219,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 			reference := e.Recipes[name]
 			recipe, ok := known[reference.value]
 			if !ok {
-				r.wrong(reference.line, "no recipe is called "+strconv.Quote(reference.value))
+				r.wrong(reference.line, "there is no recipe named "+strconv.Quote(reference.value))
 				continue
 			}
 			recipe.Name = name

@@ -25,7 +25,7 @@ func TestForms(t *testing.T) {
 		}
 	}
 	bomb := "profiles: [&p {sources: [" + strings.Repeat("a,", 1000) + "]}" + strings.Repeat(",*p", 1000) + "]"
-	if _, err := profiles.Parse("f.yaml", []byte(bomb)); err == nil || !strings.Contains(err.Error(), "an alias counts as a copy") {
+	if _, err := profiles.Parse("f.yaml", []byte(bomb)); err == nil || !strings.Contains(err.Error(), "alias as a copy") {
 		t.Errorf("many aliases: %.200v", err)
 	}
 }

@@ -92,7 +92,7 @@ func (r *reader) shapeMapping(written *yaml.Node, t reflect.Type) *yaml.Node {
 		r.failed(err)
 		return written
 	case n.Kind != yaml.MappingNode:
-		r.wrong(n.Line, "want keys with values here")
+		r.wrong(n.Line, "expected a mapping")
 		return n
 	case len(n.Content) > 2*maxKeys:
 		r.wrong(n.Line, "more than "+strconv.Itoa(maxKeys)+" keys; split them over several files")

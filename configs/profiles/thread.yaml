@@ -22,4 +22,4 @@ profiles:
     sources:
       - https://github.com/openthread/ot-nrf528xx/issues/172
       - https://github.com/openthread/openthread/blob/main/src/lib/spinel/radio_spinel.hpp
-    notes: The chip has USB itself, so the baud rate has no effect.
+    notes: The chip has native USB, so the baud rate has no effect.

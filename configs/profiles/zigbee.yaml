@@ -13,7 +13,7 @@ profiles:
     busy: kick
     sources:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/ember/uart/ash.ts
-    notes: Some have a chip of TI, some of Silicon Labs. The limit for commands is that for Silicon Labs.
+    notes: Some use a TI chip, others a Silicon Labs chip. The Silicon Labs limit for stale commands applies.
   - name: conbee-2
     title: dresden elektronik ConBee II
     match: [{vid: "1cf1", pid: "0030"}]
@@ -28,7 +28,7 @@ profiles:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
       - https://github.com/dresden-elektronik/phoscon-rcp/releases
-    notes: The chip has USB itself, so the baud rate has no effect.
+    notes: The chip has native USB, so the baud rate has no effect.
   - name: conbee-3
     title: dresden elektronik ConBee III
     match: [{vid: "0403", pid: "6015", product: "conbee"}]
@@ -58,7 +58,7 @@ profiles:
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
       - https://zigbee2mqtt.io/guide/adapters/emberznet.html
-    notes: The usual Zigbee firmware has RTS/CTS flow control, for which a TCP client can't ask. With Thread firmware it runs at 460800. No wires to reset it.
+    notes: The usual Zigbee firmware has RTS/CTS flow control, which a TCP client can't request. With Thread firmware it runs at 460800. It has no reset wiring.
   - name: zbt-2
     title: Home Assistant Connect ZBT-2
     match:
@@ -76,7 +76,7 @@ profiles:
       - https://github.com/NabuCasa/universal-silabs-flasher/blob/dev/universal_silabs_flasher/flasher.py
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
-    notes: DTR and RTS reset only one batch. The others go to the bootloader after the baud rates 150, 300, 1200 and then the bytes "BZ".
+    notes: DTR and RTS reset only one production batch. The others enter the bootloader after the baud rates 150, 300, 1200 and then the bytes "BZ".
   - name: sonoff-dongle-p
     title: Sonoff Zigbee 3.0 USB Dongle Plus (ZBDongle-P)
     match: [{vid: "10c4", pid: "ea60", product: "sonoff zigbee 3.0 usb dongle plus"}]
@@ -175,7 +175,7 @@ profiles:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
       - https://zigbee2mqtt.io/guide/adapters/emberznet.html
       - https://github.com/NabuCasa/universal-silabs-flasher/blob/dev/universal_silabs_flasher/const.py
-    notes: GPIO pins of the CP2102N reset it, not DTR and RTS.
+    notes: It is reset by the CP2102N's GPIO pins, not by DTR and RTS.
   - name: smlight-cc2652
     title: SMLIGHT SLZB-07p7, SLZB-06p7, SLZB-06p10
     match:
@@ -237,7 +237,7 @@ profiles:
     busy: kick
     sources:
       - https://github.com/home-assistant/core/blob/dev/homeassistant/generated/usb.py
-    notes: Some have a chip of TI, some of Silicon Labs. The limit for commands is that for Silicon Labs.
+    notes: Some use a TI chip, others a Silicon Labs chip. The Silicon Labs limit for stale commands applies.
   - name: zigstar
     title: ZigStar coordinator
     match: [{vid: "1a86", pid: "7523", product: "zigstar"}]
@@ -262,7 +262,7 @@ profiles:
     busy: kick
     sources:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
-    notes: After power-up it stays in its bootloader until the host sends the byte 0xEF. Hosts do that.
+    notes: After power-up it stays in its bootloader until the host sends the byte 0xEF. Zigbee software does this automatically.
   - name: ti-cc2538
     title: Texas Instruments CC2538 stick
     match: [{vid: "0451", pid: "16c8"}]
@@ -287,7 +287,7 @@ profiles:
     busy: kick
     sources:
       - https://github.com/Koenkk/zigbee-herdsman/blob/master/src/adapter/adapterDiscovery.ts
-    notes: It shows two ports; the first is the radio, the other the debugger's.
+    notes: It has two ports; the first is the radio and the second is the debugger.
   - name: husbzb1-zigbee
     title: Nortek HUSBZB-1, Zigbee half
     match: [{vid: "10c4", pid: "8a2a", interface: "01"}]

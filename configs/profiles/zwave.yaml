@@ -21,7 +21,7 @@ profiles:
     sources:
       - https://github.com/home-assistant/core/pull/54986
       - https://github.com/zwave-js/zwave-js/blob/master/packages/zwave-js/src/lib/driver/Driver.ts
-    notes: After a soft reset it is gone from USB for a moment. The session continues when it is back.
+    notes: After a soft reset it briefly disconnects from USB. The session resumes when it returns.
   - name: zwave-zwa2
     title: Home Assistant Connect ZWA-2
     match: [{vid: "303a", pid: "4001", product: "zwa-2"}]
@@ -45,7 +45,7 @@ profiles:
     busy: kick
     sources:
       - https://github.com/home-assistant/core/pull/54986
-    notes: Early ones have the serial number 0001, so only the USB port tells two of them apart.
+    notes: Early units have the serial number 0001, so only the USB port tells two of them apart.
   - name: zooz-800
     title: Zooz 800 Z-Wave Stick (ZST39)
     match: [{vid: "1a86", pid: "55d4", product: "800 z-wave stick"}]
@@ -56,7 +56,7 @@ profiles:
     busy: kick
     sources:
       - https://github.com/zwave-js/zwave-js/blob/master/packages/zwave-js/src/lib/driver/Driver.ts
-    notes: All of them have the serial number 533D004242, so only the USB port tells two of them apart.
+    notes: All units have the serial number 533D004242, so only the USB port tells two of them apart.
   - name: sonoff-pzg23
     title: Sonoff Z-Wave Dongle-PZG23
     match: [{vid: "10c4", pid: "ea60", product: "dongle-pzg23"}]

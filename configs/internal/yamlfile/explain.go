@@ -104,32 +104,32 @@ var (
 func cause(before []byte, line, problem string) string {
 	content := strings.TrimLeft(line, " \t")
 	if strings.Contains(line[:len(line)-len(content)], "\t") {
-		return "the line begins with a tab; write spaces instead"
+		return "the line begins with a tab; use spaces instead"
 	}
 	if strings.HasPrefix(content, "```") {
-		return "the line is from Markdown; remove it"
+		return "the line is a Markdown code fence; remove it"
 	}
 	for _, bare := range []*regexp.Regexp{bareTemplate, bareAddress} {
 		if m := bare.FindStringSubmatch(line); m != nil {
-			return fmt.Sprintf("YAML takes the brackets in %.80s for its own; put it in quotes: %.80[1]q", m[1])
+			return fmt.Sprintf("YAML treats the brackets in %.80s as syntax; put it in quotes: %.80[1]q", m[1])
 		}
 	}
 	if number, last := lastContent(before); strings.HasPrefix(content, "-") {
 		if m := emptyList.FindSubmatch(last); m != nil {
-			return fmt.Sprintf("%.80q in line %d says that the list is empty; remove the [] there", m[1], number)
+			return fmt.Sprintf("%.80q on line %d declares an empty list; remove the [] there", m[1], number)
 		}
 	}
 	for _, known := range [][2]string{
-		{"escape", "put a text with a backslash in single quotes"},
-		{"hexdecimal", "put a text with a backslash in single quotes"},
+		{"escape", "use single quotes around values that contain a backslash"},
+		{"hexdecimal", "use single quotes around values that contain a backslash"},
 		{"end of stream", "add the closing quote"},
-		{"mapping values", "indent the line like its neighbours, or put a value that has \": \" in quotes"},
-		{"expected ':'", "write a colon and a space after the key"},
+		{"mapping values", "indent the line like its neighbours, or quote values that contain \": \""},
+		{"expected ':'", "add a colon and a space after the key"},
 		{"expected ','", "add the comma or the closing bracket"},
 		{"node content", "add the value or the closing bracket"},
 		{"cannot start any token", "put a value that begins with @, % or ` in quotes"},
 		{"alphabetic or numeric", "put a value that begins with * or & in quotes"},
-		{"unknown anchor", "put a value that begins with * in quotes, or write the anchor before it"},
+		{"unknown anchor", "put a value that begins with * in quotes, or define the anchor first"},
 		{"max depth", "nest fewer lists and mappings"},
 	} {
 		if strings.Contains(problem, known[0]) {
@@ -164,5 +164,5 @@ func LineAdvice(key, value string) string {
 	default:
 		return ""
 	}
-	return "write baud rate, parity, data bits and stop bits in one key, such as line: " + rate + "n81"
+	return "set baud rate, parity, data bits and stop bits in one key, such as line: " + rate + "n81"
 }

@@ -110,7 +110,7 @@ func Mapping(n *yaml.Node) (*yaml.Node, error) {
 	}
 	inner, err := decode(strings.NewReader(n.Value))
 	if err != nil || inner.Kind != yaml.MappingNode || !moveTo(inner, n.Line) {
-		return nil, &Error{Line: n.Line, Text: fmt.Sprintf("%.80q is no mapping; write it as {key: value, key: value}, without aliases", n.Value)}
+		return nil, &Error{Line: n.Line, Text: fmt.Sprintf("%.80q is not a mapping; use the form {key: value, key: value}, without aliases", n.Value)}
 	}
 	return inner, nil
 }
@@ -131,7 +131,7 @@ func moveTo(n *yaml.Node, line int) bool {
 }
 
 func tooMany(line int) error {
-	return &Error{Line: line, Text: fmt.Sprintf("more than %d keys and values, where an alias counts as a copy; make the file smaller", MaxNodes)}
+	return &Error{Line: line, Text: fmt.Sprintf("more than %d keys and values, counting each alias as a copy; make the file smaller", MaxNodes)}
 }
 
 // estimate returns about how many nodes a text has, from its punctuation. The library has no limit
@@ -166,7 +166,7 @@ type counter map[*yaml.Node]int
 func (c counter) count(n *yaml.Node) (int, error) {
 	if n.Kind == yaml.AliasNode {
 		if c[n.Alias] == 0 {
-			return 0, &Error{Line: n.Line, Text: fmt.Sprintf("the alias *%.40s is inside its own anchor; write the value here", n.Value)}
+			return 0, &Error{Line: n.Line, Text: fmt.Sprintf("the alias *%.40s is inside its own anchor; replace it with a value", n.Value)}
 		}
 		return c[n.Alias], nil
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // ErrMessage is wrapped by the errors of Parse.
-var ErrMessage = errors.New("not a uevent of the kernel")
+var ErrMessage = errors.New("not a kernel uevent")
 
 // Event is a message of the kernel about one device. Fields that the message does not have
 // are empty.
@@ -25,7 +25,7 @@ func Parse(message []byte) (Event, error) {
 	header, rest, ok := bytes.Cut(message, []byte{0})
 	action, path, at := bytes.Cut(header, []byte("@"))
 	if !ok || !at || len(action) == 0 || len(path) == 0 || path[0] != '/' {
-		return Event{}, fmt.Errorf("parse %d bytes: %w: they begin %.20q", len(message), ErrMessage, header)
+		return Event{}, fmt.Errorf("parse %d bytes: %w: they start with %.20q", len(message), ErrMessage, header)
 	}
 	e := Event{Action: string(action), Path: string(path)}
 	for len(rest) > 0 {

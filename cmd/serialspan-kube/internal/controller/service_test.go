@@ -60,7 +60,7 @@ func TestServiceSettings(t *testing.T) {
 		k.serve("meter")
 		for _, step := range [][2]string{
 			{`{"busy": "share"}`, "True Service: tcp://meter.serialspan:6638; for clients on several nodes, the device's rule needs busy: share too"},
-			{`{"assist": "zwave"}`, "False Settings: spec.assist of SerialDevice meter: it works for one program, and busy is share; remove assist or busy"},
+			{`{"assist": "zwave"}`, "False Settings: spec.assist of SerialDevice meter: supports only one program, but busy is set to share; remove assist or busy"},
 			{`{"busy": null, "answer_within": "1h"}`, "False Settings: spec.answer_within of SerialDevice meter: 1h0m0s is not supported"},
 			{`{"answer_within": "2s"}`, "True Service"},
 		} {

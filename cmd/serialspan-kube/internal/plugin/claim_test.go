@@ -76,11 +76,11 @@ func TestDevicesRefused(t *testing.T) {
 		{"a user by name", `{"owner": "root"}`, "is not a number", 1, "garage-zwave"},
 		{"a mode", `{"mode": "4755"}`, "octal permissions", 1, "garage-zwave"},
 		{"line settings", `{"line": "fast"}`, "line settings", 1, "garage-zwave"},
-		{"an assist", `{"assist": "yes"}`, "write zwave or zigbee", 1, "garage-zwave"},
+		{"an assist", `{"assist": "yes"}`, "use zwave or zigbee", 1, "garage-zwave"},
 		{"an assist at another speed", `{"assist": "zwave", "line": "9600n81"}`, "remove line or assist", 1, "garage-zwave"},
-		{"a time without a unit", `{"answer_within": "900"}`, "is no duration", 1, "garage-zwave"},
+		{"a time without a unit", `{"answer_within": "900"}`, "is not a positive duration", 1, "garage-zwave"},
 		{"a time that is too long", `{"answer_within": "1h"}`, "answer_within", 1, "garage-zwave"},
-		{"a device in another folder", "{}", "is no device", 1, "../../etc"},
+		{"a device in another folder", "{}", "is not a valid device name", 1, "../../etc"},
 	} {
 		stick.Device = test.device
 		c := claimFor(test.pods, stick)

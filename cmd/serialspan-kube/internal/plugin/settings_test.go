@@ -67,7 +67,7 @@ func TestSettingsOfPod(t *testing.T) {
 		{"lock", `{"assist": "", "answer_within": ""}`, `assist "" within ""`},
 		{"unknown", `{}`, `assist "" within ""`},
 		{"unknown", `{"answer_within": "2500ms"}`, `assist "" within "2.5s"`},
-		{"typo", `{}`, `spec.answer_within of SerialDevice typo: "soon" is no duration`},
+		{"typo", `{}`, `spec.answer_within of SerialDevice typo: "soon" is not a positive duration`},
 	} {
 		c := claimOf(test.device)
 		say(c, test.parameters)

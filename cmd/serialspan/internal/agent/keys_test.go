@@ -183,7 +183,7 @@ func TestProfiles(t *testing.T) {
 		return len(devices) == 1 && devices[0].Name == "garage-meter" && devices[0].Kind == "meter" && devices[0].Line == "9600n81" && devices[0].Profile == "my-meter"
 	})
 	r.write(strings.Replace(base+rules, "my-meter", "my-mater", 1))
-	wait.Until(t, "the profile is missed", r.showsProblem(`devices.rules[0]: profile: "my-mater" is not known`))
+	wait.Until(t, "the profile is missed", r.showsProblem(`devices.rules[0]: profile: "my-mater" is not a known profile`))
 }
 
 // TestRFC2217: the configuration and the command make RFC 2217 ports; a client

@@ -51,13 +51,13 @@ func TestRestrictionOverRestarts(t *testing.T) {
 		r.stop()
 		damage()
 		r.start()
-		wait.Until(t, "status names the stick", r.showsProblem("devices.rules[0] has restricted this stick, but does not match it now"))
+		wait.Until(t, "status names the stick", r.showsProblem("devices.rules[0] restricted this stick, but no longer matches it"))
 		r.wantOpen("this node is still refused", false)
 	}
 	if also := r.problem("match.path"); also != "" {
 		t.Errorf("the same cause gives a second problem: %s", also)
 	}
-	_, rule, _ := strings.Cut(r.problem("has restricted this stick"), "put this rule first: ")
+	_, rule, _ := strings.Cut(r.problem("restricted this stick"), "put this rule first: ")
 	r.write(head + rule + "\n")
 	wait.Until(t, "the stick has its name", func() bool { return slices.Equal(r.deviceNames(), []string{"lock"}) && r.problem("rules[") == "" })
 	r.wantOpen("the printed rule refuses this node too", false)
@@ -86,7 +86,7 @@ func TestLastNodeTakenOut(t *testing.T) {
 
 	const secret = "M4rkEdS3cret+Qz7Wx9"
 	r.write(head + "esphome:\n  key:" + secret + "\n")
-	wait.Until(t, "status names the mistake", r.showsProblem("esphome: want keys with values"))
+	wait.Until(t, "status names the mistake", r.showsProblem("esphome: expected a mapping"))
 	r.wantOpen("a wrong file opens nothing", false)
 	if all := fmt.Sprint(r.Status(), r.Events(0), r.log); strings.Contains(all, secret[:10]) {
 		t.Errorf("the secret shows in %s", all)
@@ -113,7 +113,7 @@ func TestCaughtStickOverRestarts(t *testing.T) {
 		r.start()
 		r.wantOpen("the lock is closed", false)
 	}
-	advice := r.problem("has led to different sticks")
+	advice := r.problem("has pointed to different sticks")
 	r.write(fmt.Sprintf(text, advice[strings.LastIndex(advice, "{"):strings.LastIndex(advice, "}")+1]))
 	r.wantOpen("the printed match opens the lock", true)
 }

@@ -21,7 +21,7 @@ func TestHUPCLKey(t *testing.T) {
 		{rule: "match: {path: /dev/ttyS1}, hupcl: true", want: line.DriveOn},
 		{rule: "match: {path: /dev/ttyS1}, hupcl: off", want: line.DriveOff},
 		{rule: "match: {path: /dev/ttyS1}, hupcl: false", want: line.DriveOff},
-		{rule: "match: {path: /dev/ttyS1}, hupcl: always", refusal: "write on or off"},
+		{rule: "match: {path: /dev/ttyS1}, hupcl: always", refusal: "use one of: on, off"},
 		{rule: `connect: "rfc2217://192.0.2.1:4000", hupcl: on`, want: line.DriveOn},
 		{rule: `connect: "tcp://192.0.2.1:4000", hupcl: on`, refusal: "remove hupcl"},
 	} {
@@ -39,7 +39,7 @@ func TestHUPCLKey(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", tt.rule, err)
 		}
-		if rule, err := bridgeRule(config, config.Devices.Rules[0], nil); err != nil || rule.HUPCL != tt.want {
+		if rule, err := config.BridgeRule(config.Devices.Rules[0]); err != nil || rule.HUPCL != tt.want {
 			t.Errorf("%s: hupcl is %v, %v, want %v", tt.rule, rule.HUPCL, err, tt.want)
 		}
 	}
