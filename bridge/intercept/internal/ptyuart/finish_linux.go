@@ -42,7 +42,7 @@ func (t *terminal) giveUpAfter(ctx context.Context) {
 	}
 	defer time.AfterFunc(lastTime, func() { t.use.Cancel(use.ErrLocalClosed) }).Stop()
 	if sent, acknowledged := t.use.Link().Offsets(); sent != acknowledged {
-		t.note(errors.New("dropping the bytes that the device has not accepted yet"))
+		t.note(errors.New("bytes that the device had not accepted yet were dropped"))
 		t.purge(session.PurgeTransmit)
 	}
 	<-t.ctx.Done()
