@@ -96,7 +96,7 @@ func (w *kubeWorld) rename(t *testing.T) {
 		t.Errorf("generation and namespaces of the renamed device are %q, want 1 and home", have)
 	}
 	w.Apply(fmt.Sprintf(kubeApp, "door", "default", "front-door", ""))
-	w.waits(t, "door", "default", "serial device front-door is not for pods of namespace default")
+	w.waits(t, "door", "default", "serial device front-door is not available to pods in namespace default")
 	w.MustKubectl("delete", "deployment", "door")
 	w.MustKubectl("delete", "serialdevice", "garage-lock")
 	w.garage.MustRun("unpublish", "front-door")

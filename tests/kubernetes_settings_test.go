@@ -21,7 +21,7 @@ func (w *kubeWorld) settings(t *testing.T) {
 	}
 	for spec, want := range map[string]string{
 		`{"assist": "yes"}`:                    "zigbee",
-		`{"answer_within": "2m"}`:              "write 10ms to 1m",
+		`{"answer_within": "2m"}`:              "use 10ms to 1m",
 		`{"assist": "zwave", "busy": "share"}`: "remove one of them",
 	} {
 		if out, err := patch(spec); err == nil || !strings.Contains(err.Error(), want) {

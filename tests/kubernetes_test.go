@@ -429,7 +429,7 @@ func (w *kubeWorld) whoMay(t *testing.T) {
 	_ = first.Close()
 	w.MustKubectl("patch", "serialdevice", "garage-zwave", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
 	w.MustKubectl("delete", "deployment", "zwave")
-	w.waits(t, "second", "default", "serial device garage-zwave is not for pods of namespace default; an administrator can add it to spec.namespaces of the SerialDevice")
+	w.waits(t, "second", "default", "serial device garage-zwave is not available to pods in namespace default; an administrator can add it to spec.namespaces of the SerialDevice")
 	w.MustKubectl("create", "namespace", "home")
 	w.open("third", "home", "garage-zwave", "").Close()
 	w.MustKubectl("delete", "deployment", "second")
@@ -442,7 +442,7 @@ func (w *kubeWorld) whoMay(t *testing.T) {
 func (w *kubeWorld) badName(t *testing.T) {
 	for _, name := range []string{"garage.zwave", strings.Repeat("x", 64)} {
 		out, err := w.Kubectl("create", "--filename="+lab.WriteTemp(t, "{apiVersion: serialspan.io/v1alpha1, kind: SerialDevice, metadata: {name: "+name+"}}"))
-		if err == nil || !strings.Contains(err.Error(), "write '-' for") {
+		if err == nil || !strings.Contains(err.Error(), "use '-' for") {
 			t.Errorf("SerialDevice %s: %s, %v; want a refusal that says what to write", name, out, err)
 		}
 	}
@@ -489,7 +489,7 @@ spec:
 // share: a claim that two pods name serves one of them.
 func (w *kubeWorld) share(t *testing.T) {
 	w.Apply(kubeShared)
-	w.waits(t, "sharing", "home", "a serial device serves one pod at a time; give each pod a claim of its own by resourceClaimTemplateName")
+	w.waits(t, "sharing", "home", "a serial device serves one pod at a time; give each pod its own claim with resourceClaimTemplateName")
 	wait.Within(t, "the other pod to run", kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=sharing", "--output=jsonpath={.items[*].status.phase}")
 		if err == nil && out != "Pending Running" && out != "Running Pending" {

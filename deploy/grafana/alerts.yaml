@@ -9,7 +9,7 @@ groups:
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.device }} is unplugged or cannot be opened"
-      description: "Plug it in again. If it is, `serialspan ports` on its host ({{ $labels.instance }}) says what is wrong."
+      description: "Check that it is plugged in. If it is, `serialspan ports` on its host ({{ $labels.instance }}) says what is wrong."
   - alert: SerialSpanDeviceSilent
     expr: serialspan_device_silent == 1
     for: 2m
@@ -29,7 +29,7 @@ groups:
     for: 5m
     labels: {severity: critical}
     annotations:
-      summary: "the agent on {{ $labels.instance }} does not answer"
+      summary: "the agent on {{ $labels.instance }} is not responding"
       description: "Check that the host is on, then run `systemctl status serialspan` there."
   - alert: SerialSpanBytesLost
     expr: increase(serialspan_device_gaps_total[15m]) > 0 or increase(serialspan_attachment_gaps_total[15m]) > 0
@@ -43,11 +43,11 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "problems at {{ $labels.instance }}: {{ $value }}"
-      description: "`serialspan status` there names them, and what to do."
+      description: "`serialspan status` on that host lists them, with next steps."
   - alert: SerialSpanSlow
     expr: serialspan_attachment_round_trip_seconds > 0.5
     for: 10m
     labels: {severity: warning}
     annotations:
-      summary: "{{ $labels.device }} answers {{ $labels.instance }} only after {{ $value | humanizeDuration }}"
+      summary: "the round trip from {{ $labels.instance }} to {{ $labels.device }} is {{ $value | humanizeDuration }}"
       description: "`serialspan doctor` on {{ $labels.instance }} looks for the cause."

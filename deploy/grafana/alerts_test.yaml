@@ -16,7 +16,7 @@ tests:
     - exp_labels: {device: zwave, instance: garage, severity: critical}
       exp_annotations:
         summary: zwave is unplugged or cannot be opened
-        description: "Plug it in again. If it is, `serialspan ports` on its host (garage) says what is wrong."
+        description: "Check that it is plugged in. If it is, `serialspan ports` on its host (garage) says what is wrong."
   - {alertname: SerialSpanAttachmentWaits, eval_time: 8m, exp_alerts: []}
   - alertname: SerialSpanAttachmentWaits
     eval_time: 12m
@@ -59,7 +59,7 @@ tests:
     - exp_labels: {instance: garage, severity: warning}
       exp_annotations:
         summary: "problems at garage: 2"
-        description: "`serialspan status` there names them, and what to do."
+        description: "`serialspan status` on that host lists them, with next steps."
 - name: bytes are lost once, and a device is far away
   interval: 1m
   input_series:
@@ -80,5 +80,5 @@ tests:
     exp_alerts:
     - exp_labels: {device: zwave, attachment: /run/zwave, instance: server, severity: warning}
       exp_annotations:
-        summary: zwave answers server only after 600ms
+        summary: the round trip from server to zwave is 600ms
         description: "`serialspan doctor` on server looks for the cause."

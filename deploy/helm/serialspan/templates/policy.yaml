@@ -17,12 +17,12 @@ spec:
     expression: size(object.status.?reservedFor.orValue([])) > size(oldObject.?status.reservedFor.orValue([]))
   validations:
   - expression: size(object.status.reservedFor) == 1
-    message: a serial device serves one pod at a time; give each pod a claim of its own by resourceClaimTemplateName
+    message: a serial device serves one pod at a time; give each pod its own claim with resourceClaimTemplateName
   - expression: >-
       !object.status.allocation.devices.results.exists(r, r.driver == 'serialspan.io' && r.device == params.metadata.name) ||
       size(params.?spec.namespaces.orValue([])) == 0 || object.metadata.namespace in params.spec.namespaces
     messageExpression: >-
-      'serial device ' + params.metadata.name + ' is not for pods of namespace ' + object.metadata.namespace +
+      'serial device ' + params.metadata.name + ' is not available to pods in namespace ' + object.metadata.namespace +
       '; an administrator can add it to spec.namespaces of the SerialDevice'
 ---
 apiVersion: admissionregistration.k8s.io/v1
