@@ -63,52 +63,52 @@ spec:
         x-kubernetes-validations:
         - rule: oldSelf.hasValue() || self.metadata.name.matches('^[-a-z0-9]{1,63}$')
           optionalOldSelf: true # an object that exists can still be changed
-          message: the name may have 63 small letters, digits and '-'; write '-' for each '.' and '_' in the name of the device
+          message: the name may contain up to 63 lowercase letters, digits and '-'; use '-' for each '.' and '_' in the device name
         properties:
           spec:
             type: object
             x-kubernetes-validations:
-            - {rule: "!has(self.assist) || !has(self.busy) || self.busy != 'share'", message: 'assist works for one application, and busy is share; remove one of them'}
+            - {rule: "!has(self.assist) || !has(self.busy) || self.busy != 'share'", message: 'assist supports only one application, but busy is share; remove one of them'}
             properties:
               hardware:
                 type: string
-                description: The stick that has this name. If another stick has the name, no pod gets it. Change it to accept another stick on all nodes.
+                description: The stick that has this name. If a different stick takes the name, no pod can use it. Change this field to accept a different stick on all nodes.
               namespaces:
                 type: array
                 items: {type: string}
-                description: Namespaces whose pods may have the device. Empty means all.
+                description: Namespaces whose pods may use the device. Empty means all.
               service:
                 type: boolean
-                description: Pods of these namespaces can also reach the device by TCP, at NAME.serialspan:6638. A Modbus bus also has Modbus TCP at port 502.
+                description: Pods in these namespaces can also reach the device over TCP, at NAME.serialspan:6638. A Modbus bus also has Modbus TCP at port 502.
               busy:
                 type: string
                 enum: [kick, refuse, wait, share]
-                description: What a second client of the Service on the same node gets. The default is kick. With share, all clients use the device together.
+                description: What happens when a second client connects to the Service on the same node. The default is kick. With share, all clients use the device together.
               assist:
                 type: string
                 enum: [zwave, zigbee]
-                description: The pod's node answers for a Z-Wave stick, or a Zigbee stick of Silicon Labs, so that the application outlasts an outage. A running pod keeps its setting.
+                description: The pod's node responds on behalf of a Z-Wave or Silicon Labs Zigbee stick, so that the application survives an outage. A running pod keeps its setting.
               answer_within:
                 type: string
                 maxLength: 16
                 pattern: '^([0-9]+(\.[0-9]+)?(ms|s|m))+$'
                 x-kubernetes-validations:
-                - {rule: "duration(self) >= duration('10ms') && duration(self) <= duration('1m')", message: 'write 10ms to 1m, a little less than the timeout of the application'}
-                description: How long an answer of a Modbus bus may take, such as 2500ms. A running pod keeps its setting.
+                - {rule: "duration(self) >= duration('10ms') && duration(self) <= duration('1m')", message: 'use 10ms to 1m, a little less than the timeout of the application'}
+                description: How long a Modbus response may take, such as 2500ms. A running pod keeps its setting.
               evict:
                 type: boolean
-                description: A pod ends when its device is unplugged, or when the device's host has been away for 5 minutes or for a longer hold. Otherwise it keeps its terminal and waits. Needs Kubernetes 1.36 for a pod with a claim, and 1.37.2 for a pod with a limit.
+                description: Evicts a pod when its device is unplugged, or when the device's host has been offline for 5 minutes (or for the hold time, if that is longer). Otherwise it keeps its terminal and waits. Needs Kubernetes 1.36 for a pod with a claim, and 1.37.2 for a pod with a limit.
           status:
             type: object
             properties:
               kind: {type: string}
               node: {type: string, description: 'Host with the stick, or the last one that had it.'}
-              nodeID: {type: string, description: NodeID of that host. A stick without a unique serial number counts only there.}
-              hardware: {type: string, description: The spec.hardware that node and nodeID are about.}
+              nodeID: {type: string, description: NodeID of that host. A stick without a unique serial number is accepted only on that host.}
+              hardware: {type: string, description: The spec.hardware that node and nodeID refer to.}
               standby: {type: string, description: 'The hosts that may take a gateway over from that host: all, or NodeIDs.'}
               user: {type: string, description: 'Pod that has the device. If none has it, the host that uses it.'}
               port: {type: integer, description: TCP port on which the pods of the plugin serve the device.}
-              modbusPort: {type: integer, description: The same for Modbus TCP. 0 means that the device is no bus.}
+              modbusPort: {type: integer, description: The same for Modbus TCP. 0 means that the device is not a Modbus bus.}
               conditions:
                 type: array
                 items:
@@ -227,7 +227,7 @@ spec:
         - operator: Exists
       containers:
       - name: agent
-        image: ghcr.io/serialspan/serialspan:0.4.0
+        image: ghcr.io/serialspan/serialspan:0.5.0
         imagePullPolicy: IfNotPresent
         env:
         - {name: SERIALSPAN_CONFIG, value: /etc/serialspan/serialspan.yaml}
@@ -278,7 +278,7 @@ spec:
         - operator: Exists
       containers:
       - name: plugin
-        image: ghcr.io/serialspan/serialspan:0.4.0
+        image: ghcr.io/serialspan/serialspan:0.5.0
         imagePullPolicy: IfNotPresent
         command: [/serialspan-kube, plugin, --kubelet=/var/lib/kubelet, --cdi=/run/cdi]
         env: [{name: SERIALSPAN_CONTROL_SOCKET, value: /host/run/serialspan/agent.sock}]
@@ -328,7 +328,7 @@ spec:
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
       containers:
       - name: controller
-        image: ghcr.io/serialspan/serialspan:0.4.0
+        image: ghcr.io/serialspan/serialspan:0.5.0
         imagePullPolicy: IfNotPresent
         command:
         - /serialspan-kube
@@ -376,12 +376,12 @@ spec:
     expression: size(object.status.?reservedFor.orValue([])) > size(oldObject.?status.reservedFor.orValue([]))
   validations:
   - expression: size(object.status.reservedFor) == 1
-    message: a serial device serves one pod at a time; give each pod a claim of its own by resourceClaimTemplateName
+    message: a serial device serves one pod at a time; give each pod its own claim with resourceClaimTemplateName
   - expression: >-
       !object.status.allocation.devices.results.exists(r, r.driver == 'serialspan.io' && r.device == params.metadata.name) ||
       size(params.?spec.namespaces.orValue([])) == 0 || object.metadata.namespace in params.spec.namespaces
     messageExpression: >-
-      'serial device ' + params.metadata.name + ' is not for pods of namespace ' + object.metadata.namespace +
+      'serial device ' + params.metadata.name + ' is not available to pods in namespace ' + object.metadata.namespace +
       '; an administrator can add it to spec.namespaces of the SerialDevice'
 ---
 # Source: serialspan/templates/policy.yaml
