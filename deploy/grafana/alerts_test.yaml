@@ -51,7 +51,7 @@ tests:
     exp_alerts:
     - exp_labels: {job: serialspan, instance: attic, severity: critical}
       exp_annotations:
-        summary: the agent on attic does not answer
+        summary: the agent on attic is not responding
         description: "Check that the host is on, then run `systemctl status serialspan` there."
   - alertname: SerialSpanProblem
     eval_time: 16m
