@@ -24,7 +24,7 @@ const typeMethods = 60
 var largeTypes = map[string]int{
 	"bridge/internal/link.Link": 77,
 	"bridge/use.Use":            71,
-	"bridge/publish.inventory":  70,
+	"bridge/publish.inventory":  69,
 	"cmd/serialspan.app":        67,
 	"mesh/internal/trust.Trust": 63,
 	"bridge/session.End":        61,
