@@ -10,7 +10,7 @@
 //
 // # The control API, version serialspan/v1
 //
-// HTTP/1.1 with JSON on a UNIX socket. Every answer is an object with "api": "serialspan/v1"; lists
+// HTTP/1.1 with JSON on a UNIX socket. Every response is an object with "api": "serialspan/v1"; lists
 // have their own key in it. Later releases only add keys to a version, so readers must ignore
 // unknown keys.
 //
@@ -41,13 +41,13 @@
 //	POST   /v1/sessions?device=NAME            Upgrade: serialspan-session → 103, 101, then frames of bridge/session
 //	                                           with &history=1 it also finds an unplugged device
 //
-// The first seven accept ?watch=1. Then the answer is one JSON object per line
-// (application/x-ndjson): the first at once, and another after each change, until the client closes
-// the connection or the agent ends. These alone do not count as changes: ages (uptime_s, since_s,
+// The first seven accept ?watch=1. The response is then one JSON object per line
+// (application/x-ndjson): the first immediately, and another after each change, until the client closes
+// the connection or the agent exits. These do not count as changes on their own: ages (uptime_s, since_s,
 // heard_s), round trips in sessions and status, and small differences of skew_s. For events, each
 // line has only the new ones.
 //
-// An agent needs up to 10 s after its start to hear its members (Status.Starting). A watch of the
+// An agent needs up to 10 s after starting to hear from the other members (Status.Starting). A watch of the
 // devices begins after that. A request that names a device or a member waits until the name is found,
 // or until then. A request for a session waits only with first=1, and for 4 s at most.
 //
@@ -59,20 +59,20 @@
 //
 // # Sessions of programs
 //
-// Each stream of a session is one request. When the agent has found the device, it answers 103, with
+// Each stream of a session is one request. When the agent has found the device, it responds with 103, with
 // the Device in the header Serialspan-Device, and the round trip to its owner, such as "1.2s", in
-// Serialspan-Round-Trip. When it has reached the device's owner, it answers 101,
-// and from then on passes on the frames of package bridge/session. The first frame is the program's
+// Serialspan-Round-Trip. When it has reached the device's owner, it responds with 101,
+// and from then on forwards the frames of package bridge/session. The first frame is the program's
 // OPEN. In it, the agent sets the name that the device has at its owner. It also replaces the
-// session's ID by another, so that no other user of this host can get the session.
+// session's ID, so that no other user of this host can take over the session.
 //
-//   - After an agent's start, a name may lead nowhere for a while. To resume a session then, a program
+//   - After an agent starts, a name may not resolve for a while. To resume a session then, a program
 //     adds node=NODEID.
-//   - The connection of an error answer stays open until another attempt may succeed. A program that
+//   - After an error response, the connection stays open until another attempt may succeed. A program that
 //     does not want to wait closes it.
 //   - If the program ends the connection without a CLOSE, the agent ends the session: the program has
-//     died. To replace a stream, a program keeps the old connection until the owner has answered on
-//     the new one. With keep=1 the session does not end: another program may go on with it.
+//     died. To replace a stream, a program keeps the old connection until the owner has responded on
+//     the new one. With keep=1 the session does not end: another program can resume it.
 //   - If the agent ends the connection without a CLOSE, the program can resume the session.
 //   - A program posts the outages, hang-ups and gaps of its session to /v1/events. Their events name its user.
 package client

@@ -102,7 +102,7 @@ func (c collector) nodes(gauge gauges) {
 		gauge("nodes", "Members of the cluster by state, this one included.", float64(n), "state", string(state))
 	}
 	for path, n := range paths {
-		gauge("paths", "Online members by path. A member whose devices nobody here uses may have none.", float64(n), "path", path)
+		gauge("paths", "Online members by path. A member may have no path while this host is not using its devices.", float64(n), "path", path)
 	}
 }
 
@@ -115,12 +115,12 @@ func (c collector) devices(status client.Status, gauge gauges, count counters) {
 		labels := []string{"device", d.Name}
 		gauge("device_up", "1 if the device is plugged in and works, else 0.", flag(d.State == client.DeviceAvailable || d.State == client.DeviceInUse), labels...)
 		gauge("device_used", "1 if the device is in use, else 0.", flag(d.State == client.DeviceInUse), labels...)
-		gauge("device_silent", "1 if the device's port is open, and the device does not send or answer as it should, else 0.", flag(d.Silent != ""), labels...)
+		gauge("device_silent", "1 if the device's port is open but the device is not sending or responding as expected, else 0.", flag(d.Silent != ""), labels...)
 		t := traffic[d.Name]
 		count("device_received_bytes_total", "Bytes that the device sent.", t.FromDevice, labels...)
 		count("device_sent_bytes_total", "Bytes that the device received.", t.ToDevice, labels...)
-		count("device_gaps_total", "How often bytes of the device were lost.", uint64(t.Gaps), labels...)
-		count("device_lost_bytes_total", "Bytes that were lost, at most.", t.Lost, labels...)
+		count("device_gaps_total", "Number of times that data to or from the device was lost.", uint64(t.Gaps), labels...)
+		count("device_lost_bytes_total", "Upper bound of the bytes lost.", t.Lost, labels...)
 	}
 }
 
@@ -134,15 +134,15 @@ func (c collector) attachments(gauge gauges, count counters) {
 			seen[key] = true
 		}
 		gauge("attachment_up", "1 if the attachment is connected to the device or can connect, else 0.", flag(a.State == client.AttachmentConnected || a.State == client.AttachmentReady), labels...)
-		gauge("attachment_round_trip_seconds", "Round trip to the device's host; 0: not measured.", a.RTT/1000, labels...)
-		count("attachment_received_bytes_total", "Bytes from the device.", a.Received, labels...)
-		count("attachment_sent_bytes_total", "Bytes for the device.", a.Sent, labels...)
-		count("attachment_resumed_total", "How often a session continued after a broken connection.", uint64(a.Resumed), labels...)
-		count("attachment_gaps_total", "How often bytes were lost.", uint64(a.Gaps), labels...)
-		count("attachment_lost_bytes_total", "Bytes that were lost, at most.", a.Lost, labels...)
-		count("attachment_refused_commands_total", "Commands that assist: zigbee refused, since the stick did not answer in time.", uint64(a.Refusals), labels...)
+		gauge("attachment_round_trip_seconds", "Round-trip time to the device's host, or 0 if it has not been measured.", a.RTT/1000, labels...)
+		count("attachment_received_bytes_total", "Bytes received from the device.", a.Received, labels...)
+		count("attachment_sent_bytes_total", "Bytes sent to the device.", a.Sent, labels...)
+		count("attachment_resumed_total", "Number of times that a session resumed after a broken connection.", uint64(a.Resumed), labels...)
+		count("attachment_gaps_total", "Number of times that data was lost.", uint64(a.Gaps), labels...)
+		count("attachment_lost_bytes_total", "Upper bound of the bytes lost.", a.Lost, labels...)
+		count("attachment_refused_commands_total", "Commands that the Zigbee assist rejected because the stick did not respond in time.", uint64(a.Refusals), labels...)
 		gauge("attachment_clients", "Connected clients of an attachment with busy: share.", float64(a.Clients), labels...)
-		count("attachment_dropped_clients_total", "Clients that were closed because they fell behind.", uint64(a.ClientsDropped), labels...)
+		count("attachment_dropped_clients_total", "Clients that were disconnected because they fell behind.", uint64(a.ClientsDropped), labels...)
 	}
 }
 
@@ -155,17 +155,17 @@ func flag(is bool) float64 {
 
 // modbusMetrics sends the counts of each unit on this node's Modbus buses.
 func modbusMetrics(to chan<- prometheus.Metric, units []client.ModbusUnit, count counters) {
-	times := prometheus.NewDesc("serialspan_modbus_answer_seconds", "Time from the write of a request to the last byte of its answer.", []string{"device", "unit"}, nil)
+	times := prometheus.NewDesc("serialspan_modbus_answer_seconds", "Time from sending a request to receiving the last byte of its response.", []string{"device", "unit"}, nil)
 	for _, u := range units {
 		unit := strconv.Itoa(u.Unit)
 		labels := []string{"device", u.Device, "unit", unit}
 		count("modbus_requests_total", "Requests that were sent to the unit.", u.Requests, labels...)
-		count("modbus_timeouts_total", "Requests that the unit did not answer.", u.Timeouts, labels...)
-		count("modbus_crc_errors_total", "Requests whose answer had a wrong CRC.", u.CRCErrors, labels...)
+		count("modbus_timeouts_total", "Requests that the unit did not respond to.", u.Timeouts, labels...)
+		count("modbus_crc_errors_total", "Requests whose response had an invalid CRC.", u.CRCErrors, labels...)
 		count("modbus_expired_total", "Requests that waited too long, and were not sent.", u.Expired, labels...)
-		count("modbus_cancelled_total", "Requests whose program replaced them or left before they were sent.", u.Cancelled, labels...)
-		count("modbus_refused_total", "Writes of programs that may only read.", u.Refused, labels...)
-		count("modbus_late_total", "Answers that came after the wait for them had ended.", u.Late, labels...)
+		count("modbus_cancelled_total", "Requests that were not sent because their program replaced them or disconnected.", u.Cancelled, labels...)
+		count("modbus_refused_total", "Write requests that were rejected because the program has read-only access.", u.Refused, labels...)
+		count("modbus_late_total", "Responses that arrived after their timeout.", u.Late, labels...)
 		to <- prometheus.MustNewConstSummary(times, u.Answers, time.Duration(u.AnswerTime).Seconds(), nil, u.Device, unit)
 	}
 }
