@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -195,7 +196,7 @@ func (s *monitorSink) Apply(_ context.Context, c session.Control) {
 	case session.KindPort:
 		e = capture.Event{Kind: capture.Port, Open: c.Bits == session.PortOpen, Text: c.Text}
 	case session.KindUsers:
-		e = capture.Event{Kind: capture.Note, Text: "in use by: " + c.Text}
+		e = capture.Event{Kind: capture.Note, Text: "in use by: " + cmp.Or(c.Text, "nobody")}
 	case session.KindFailed:
 		e = capture.Event{Kind: capture.Line, Text: c.Line}
 	}

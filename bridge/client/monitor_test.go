@@ -68,6 +68,11 @@ func TestMonitor(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		_ = r.Close()
+		for e := (capture.Event{}); e.Text != "in use by: nobody"; {
+			if e, err = m.Next(); err != nil || e.Text == "in use by: " {
+				t.Fatalf("after the last user left: %+v, %v", e, err)
+			}
+		}
 		// A restarted owner: there is a gap, and its times begin at 0 again.
 		w.Set(func() { w.Down = true })
 		w.RestartOwner(publish.Config{})
