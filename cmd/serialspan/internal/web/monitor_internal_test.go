@@ -34,6 +34,7 @@ type monitorWorld struct {
 	admin   admin
 	device  client.Device
 	offered string // the entry of esphome.devices
+	assist  string // of the stick's attachment
 	stick   net.Conn
 	conns   chan net.Conn
 	writers atomic.Int32 // other programs that Timeline reports
@@ -48,6 +49,10 @@ func (w *monitorWorld) Devices() []client.Device { return []client.Device{w.devi
 
 func (w *monitorWorld) ESPHome() client.ESPHomeAnswer {
 	return client.ESPHomeAnswer{Devices: []client.ESPHomeDevice{{Device: w.offered}}}
+}
+
+func (w *monitorWorld) Attachments() []client.Attachment {
+	return []client.Attachment{{Device: "other", Assist: "on"}, {Device: "stick@garage", Assist: w.assist}}
 }
 
 func (w *monitorWorld) Resolve(name string) (client.Resolution, error) {
@@ -306,6 +311,8 @@ func TestMonitorRefusesToSend(t *testing.T) {
 		"zwave":           func(w *monitorWorld) { w.device.Kind = "zwave" },
 		"zigbee":          func(w *monitorWorld) { w.device.Kind = "zigbee" },
 		"thread":          func(w *monitorWorld) { w.device.Kind = "thread" },
+		"misspelled kind": func(w *monitorWorld) { w.device.Kind = "Z-Wave" },
+		"assist":          func(w *monitorWorld) { w.assist = "on" },
 		"modbus":          func(w *monitorWorld) { w.device.Capabilities = []string{session.CapabilityModbus} },
 		"esphome by name": func(w *monitorWorld) { w.offered = "stick" },
 		"esphome by host": func(w *monitorWorld) { w.offered = "stick@garage" },

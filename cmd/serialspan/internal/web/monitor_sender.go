@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -29,6 +30,9 @@ var (
 	errTaken        = errors.New("another program has taken the device")
 	errShared       = errors.New("another program is using this device, and your input may disrupt it")
 )
+
+// radioKind matches the kinds of radio sticks. A kind is free text, so it allows for spellings such as "Z-Wave".
+var radioKind = regexp.MustCompile(`(?i)^(z[-_.]?wave|zigbee|thread)$`)
 
 // sender writes a tab's input to its device. It runs one request at a time, so input never waits in a queue.
 type sender struct {
@@ -107,17 +111,22 @@ func (s *sender) checkDevice() error {
 	isOurs := func(d client.Device) bool { return d.Name+"@"+d.NodeID.String() == s.device }
 	devices := s.agent.Devices()
 	i := slices.IndexFunc(devices, isOurs)
-	switch {
-	case i < 0:
+	if i < 0 {
 		return errors.New("this device is no longer published")
-	case slices.Contains([]string{"zwave", "zigbee", "thread"}, devices[i].Kind):
+	}
+	namesOurs := func(name string) bool {
+		found, _ := s.agent.Resolve(name) // fails for an ambiguous name, so compare that too
+		return isOurs(found.Device) || name == devices[i].Name
+	}
+	assistsOurs := func(a client.Attachment) bool { return a.Assist != "" && namesOurs(a.Device) }
+	switch {
+	case radioKind.MatchString(devices[i].Kind), slices.ContainsFunc(s.agent.Attachments(), assistsOurs):
 		return errors.New("the serial monitor cannot send to Z-Wave, Zigbee or Thread sticks")
 	case slices.Contains(devices[i].Capabilities, session.CapabilityModbus):
 		return errors.New("the serial monitor cannot send to a Modbus bus")
 	}
 	for _, offer := range s.agent.ESPHome().Devices {
-		found, _ := s.agent.Resolve(offer.Device) // fails for an ambiguous name, so compare that too
-		if isOurs(found.Device) || offer.Device == devices[i].Name {
+		if namesOurs(offer.Device) {
 			return errors.New("the serial monitor cannot send to a device that is offered to Home Assistant")
 		}
 	}
