@@ -203,13 +203,15 @@ func (a *arbiter) endReplaced(leases []*lease, ids []session.ID, peer identity.N
 }
 
 // endListeners ends the sessions that only wait for a last reply, if they are in the way of an OPEN.
+// It also ends those of disconnected browser tabs, which never resume.
 // It returns the other leases. The gate is held.
 func (a *arbiter) endListeners(leases []*lease, open session.Open, busy profile.Busy) []*lease {
 	if open.ReadOnly || busy == profile.BusyShare {
 		return leases
 	}
 	for _, l := range leases {
-		if l.listens.Load() {
+		_, connected := l.link.View()
+		if isLostTab := l.kind == "browser" && !connected; isLostTab || l.listens.Load() {
 			leases = a.dismiss(leases, l)
 		}
 	}

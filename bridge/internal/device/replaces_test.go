@@ -66,6 +66,35 @@ func TestESPHomeAfterCrash(t *testing.T) {
 	})
 }
 
+// TestDisconnectedBrowser: a browser tab never resumes its session, so the device is not reserved for it.
+func TestDisconnectedBrowser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
+		defer w.Close()
+		me, other := w.Consumer(1, 0).ID, w.Consumer(2, 0).ID
+		open := func(id byte, kind string) session.Open {
+			return session.Open{Device: "garage-zwave", ID: session.ID{id}, Kind: kind, Take: session.TakePolite}
+		}
+		if _, err := w.TryOwner(me, open(1, "browser")); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if _, err := w.TryOwner(other, open(2, "pty")); !errors.Is(err, session.CodeBusy) {
+			t.Errorf("while the tab is connected: %v, want busy", err)
+		}
+		w.Cut()
+		synctest.Wait()
+		if _, err := w.TryOwner(other, open(3, "pty")); err != nil {
+			t.Errorf("the disconnected tab keeps a program out: %v", err)
+		}
+		w.Cut()
+		synctest.Wait()
+		if _, err := w.TryOwner(me, open(4, "browser")); !errors.Is(err, session.CodeBusy) {
+			t.Errorf("while the program is disconnected: %v, want busy", err)
+		}
+	})
+}
+
 // TestOvertakenOpen: an open ends the sessions that it replaces. An older open for one of them that
 // arrives later is refused.
 func TestOvertakenOpen(t *testing.T) {
