@@ -9,7 +9,11 @@ import (
 	"testing/synctest"
 
 	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -68,5 +72,33 @@ func TestOfferFollowsListen(t *testing.T) {
 				t.Errorf("%s: the problems are %q", listen, problems)
 			}
 		})
+	}
+}
+
+// The web UI takes its "Use this stick" button from a problem, which must not depend on a waiting client.
+func TestReplacedStickIsAProblem(t *testing.T) {
+	other := []registry.Status{{Owner: identity.NodeID{3}, Device: registry.Device{Name: "lock"}}}
+	changed, accept := &registry.ChangedError{Query: "lock", Devices: other}, []problem.Action{control.AcceptAction("lock", other[0].Owner)}
+	for name, c := range map[string]struct {
+		err        error
+		isNewEntry bool
+		want       []problem.Action
+	}{
+		"stick replaced":   {err: changed, want: accept},
+		"not yet offered":  {err: changed, isNewEntry: true, want: accept},
+		"host reinstalled": {err: &registry.AwayError{Query: "lock", Online: other}, want: accept},
+		"host offline":     {err: &registry.AwayError{Query: "lock"}},
+		"agent starting":   {err: &resolver.EarlyError{Query: "lock", Err: changed}},
+	} {
+		o, _ := open(t, func() configs.Config { return listing("lock") })
+		o.asked = true
+		if !c.isNewEntry {
+			o.Update()
+		}
+		o.config.Resolve = func(string) (registry.Status, error) { return registry.Status{}, c.err }
+		o.Update()
+		if have := o.Problems(); len(have) != len(c.want) || len(have) > 0 && !slices.Equal(have[0].Actions, c.want) {
+			t.Errorf("%s: the problems are %q, want the actions %v", name, have, c.want)
+		}
 	}
 }

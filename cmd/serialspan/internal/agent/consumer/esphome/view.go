@@ -141,7 +141,7 @@ func outgoing() netip.Addr {
 	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
 }
 
-// Problems lists the devices that are not offered to Home Assistant.
+// Problems lists the devices that are not offered to Home Assistant, or that it cannot use.
 func (o *Set) Problems() []problem.Problem {
 	var all []problem.Problem
 	config := o.config.Settings()
@@ -153,7 +153,8 @@ func (o *Set) Problems() []problem.Problem {
 		if d.State != client.ESPHomeOffered && d.Why != "" {
 			p := problem.Newf(problem.ESPHomeNotOffered, config.Place(fmt.Sprintf("esphome.devices[%d]", i)), "%q is not offered to Home Assistant here: %s", d.Device, d.Why)
 			if err := why[d.Device].lookup; err != nil {
-				p.Affects, p.Subject = "Home Assistant", resolver.Problem(err, o.config.Mesh.Self()).Subject
+				cause := resolver.Problem(err, o.config.Mesh.Self())
+				p.Affects, p.Subject, p.Actions = "Home Assistant", cause.Subject, cause.Actions
 			}
 			all = append(all, p)
 		}
@@ -161,6 +162,13 @@ func (o *Set) Problems() []problem.Problem {
 	for _, s := range o.Statuses() {
 		if stick, ok := known[s.Offer.Device]; ok && stick.first != first {
 			all = append(all, problem.Newf(problem.NoteESPHomePort, config.Place("esphome.listen"), "%q stays on port %d, which still works; if that is below the new port, it will move when the agent restarts, so update its clients then", s.Offer.Device, stick.Port))
+		}
+		// A stick that must be accepted stays unusable until someone acts, so report it even if no client is waiting.
+		if _, err := o.config.Resolve(s.Offer.Device); err != nil && !resolver.IsEarly(err) {
+			if p := resolver.Problem(err, o.config.Mesh.Self()); len(p.Actions) > 0 {
+				p.Object, p.Device, p.Affects = "ESPHome device "+s.Offer.Device, s.Offer.Device, "Home Assistant"
+				all = append(all, p)
+			}
 		}
 		if s.Silent {
 			all = append(all, problem.Newf(problem.ESPHomeNoZWave, "device "+s.Offer.Device, "it is not responding to Z-Wave requests, so Home Assistant cannot see it; check its kind and line settings, or try: serialspan replug %s", naming.ShellWord(s.Offer.Device)))
