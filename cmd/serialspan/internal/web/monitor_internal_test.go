@@ -314,6 +314,7 @@ func TestMonitorRefusesToSend(t *testing.T) {
 		"misspelled kind": func(w *monitorWorld) { w.device.Kind = "Z-Wave" },
 		"assist":          func(w *monitorWorld) { w.assist = "on" },
 		"modbus":          func(w *monitorWorld) { w.device.Capabilities = []string{session.CapabilityModbus} },
+		"modbus by kind":  func(w *monitorWorld) { w.device.Kind = "modbus" },
 		"esphome by name": func(w *monitorWorld) { w.offered = "stick" },
 		"esphome by host": func(w *monitorWorld) { w.offered = "stick@garage" },
 	} {

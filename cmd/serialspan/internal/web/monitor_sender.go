@@ -122,7 +122,7 @@ func (s *sender) checkDevice() error {
 	switch {
 	case radioKind.MatchString(devices[i].Kind), slices.ContainsFunc(s.agent.Attachments(), assistsOurs):
 		return errors.New("the serial monitor cannot send to Z-Wave, Zigbee or Thread sticks")
-	case slices.Contains(devices[i].Capabilities, session.CapabilityModbus):
+	case slices.Contains(devices[i].Capabilities, session.CapabilityModbus), strings.EqualFold(devices[i].Kind, "modbus"):
 		return errors.New("the serial monitor cannot send to a Modbus bus")
 	}
 	for _, offer := range s.agent.ESPHome().Devices {
