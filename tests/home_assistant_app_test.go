@@ -312,7 +312,7 @@ func TestAppOptions(t *testing.T) {
 	_, stop := a.start(nil)
 	stop()
 	other := newSecretText(t)
-	for want, changes := range map[string]lab.Settings{"option leave": {"secret": other}, "option cluster_admins": {"cluster_admins": "stranger"}} {
+	for want, changes := range map[string]lab.Settings{"option leave": {"secret": other}, "option secret": {"secret": "abc"}, "option cluster_admins": {"cluster_admins": "stranger"}} {
 		if out, err := a.command(changes, "config", "check").CombinedOutput(); err == nil || !strings.Contains(string(out), want) {
 			t.Errorf("want an error that names the %s, have %v: %s", want, err, out)
 		}

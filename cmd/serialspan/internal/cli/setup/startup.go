@@ -81,6 +81,9 @@ func variablesOfOptions(text []byte) (map[string]string, error) {
 	return variables, nil
 }
 
+// sourceOf names what the user has set: the variable itself, or the app's option.
+func sourceOf(variable string) string { return cmp.Or(os.Getenv(variable+"_SOURCE"), "$"+variable) }
+
 func appTokenFile() string {
 	return filepath.Join(filepath.Dir(os.Getenv(optionsVariable)), "web-admin.token")
 }
@@ -117,7 +120,7 @@ func KeepEnvironmentSecret(notes io.Writer) error {
 		if err := identity.ReplaceSecretFile(file, secret); err != nil {
 			return err
 		}
-		fmt.Fprintf(notes, "this host moved to cluster %s, as allowed by $%s; its previous secret is in %s\n", secret.Fingerprint(), leaveVariable, naming.Printable(file+identity.PreviousSuffix))
+		fmt.Fprintf(notes, "this host moved to cluster %s, as allowed by %s; its previous secret is in %s\n", secret.Fingerprint(), naming.Printable(sourceOf(leaveVariable)), naming.Printable(file+identity.PreviousSuffix))
 		return nil
 	}
 	return identity.WriteSecretFile(file, secret)
@@ -131,7 +134,7 @@ func environmentSecret() (secret identity.Secret, file string, err error) {
 		return secret, "", nil
 	}
 	if secret, err = identity.ParseSecret(text); err != nil {
-		return secret, "", fmt.Errorf("read $%s: %w", SecretVariable, err)
+		return secret, "", fmt.Errorf("read %s: %w", sourceOf(SecretVariable), err)
 	}
 	mayLeave, ok := spelling.Bool(cmp.Or(strings.TrimSpace(os.Getenv(leaveVariable)), "false"))
 	if !ok {
