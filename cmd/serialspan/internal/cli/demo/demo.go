@@ -173,7 +173,7 @@ func (d *demo) serveWeb(ctx context.Context) error {
 		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, ControlSocket: d.socket("consumer"),
 		OnListening: func(address net.Addr) {
 			fmt.Fprintf(d.Out, "Or use the serial monitor in your browser. Sign in, then click %s:\n\n", demoDevice)
-			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\nPress Ctrl-C to stop the demo and remove its files.\n", address, token)
+			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\nPress Ctrl-C to stop the demo and remove its files.\n", address, naming.Printable(token))
 		},
 	})
 }
