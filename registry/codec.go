@@ -222,7 +222,7 @@ func (m *message) decodeList(encoded []byte) error {
 		case i > 0 && b.Names[i-1].Name >= item.Name:
 			return errors.New("names out of order")
 		case v.Compare(m.version) >= 0:
-			return errors.New("a listed version is not before the list's")
+			return errors.New("a listed version is not older than the list")
 		}
 		m.listed[item.Name] = v
 	}

@@ -103,8 +103,8 @@ func TestFindSaysWhatToDo(t *testing.T) {
 		want   string
 	}{
 		{nil, `device "zwave" is ambiguous: 2 sticks have that name; open one of zwave@garage, zwave@shed`},
-		{&registry.Opened{Owner: ident(1).ID()}, fmt.Sprintf("device \"zwave\": this host opened it at host server (%s), and now other sticks have the name: "+
-			"zwave@garage, zwave@shed; type `serialspan accept` and the right one of them", ident(1).ID().Short())},
+		{&registry.Opened{Owner: ident(1).ID()}, fmt.Sprintf("device \"zwave\": this host last opened it on host server (%s), but now other sticks have the name: "+
+			"zwave@garage, zwave@shed; run `serialspan accept` with the right one", ident(1).ID().Short())},
 	} {
 		if _, err := r.Find("zwave", row.opened); err == nil || err.Error() != row.want {
 			t.Errorf("error %q,\nwant %q", err, row.want)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -20,9 +21,9 @@ func TestAdviceForADeadOwner(t *testing.T) {
 		is                error
 		has, lacks        string
 	}{
-		{"reinstalled", "garage", "lock", opened, registry.ErrAway, "is online, but may be another stick; only if you reinstalled it: " + accept, "switch"},
+		{"reinstalled", "garage", "lock", opened, registry.ErrAway, "is online, but may be a different stick; only if you reinstalled it: " + accept, "switch"},
 		{"another node", "shed", "lock", opened, registry.ErrAway, "only if you reinstalled it, or moved the stick: " + accept, "is offline"},
-		{"named by NodeID", "garage", "lock@" + old.String(), nil, registry.ErrAway, "replace the old NodeID by " + other.String(), "accept"},
+		{"named by NodeID", "garage", "lock@" + old.String(), nil, registry.ErrAway, "replace the old NodeID with " + other.String(), "accept"},
 		{"a first open", "garage", "lock", nil, registry.ErrAmbiguous, " (offline: lock@" + old.String() + ")", "lock@garage"},
 	} {
 		r := node(t, 5)
@@ -34,6 +35,9 @@ func TestAdviceForADeadOwner(t *testing.T) {
 		_, err := r.Resolve(row.query, row.opened)
 		if !errors.Is(err, row.is) || !strings.Contains(err.Error(), row.has) || strings.Contains(err.Error(), row.lacks) {
 			t.Errorf("%s: %v", row.what, err)
+		}
+		if p := problem.New("", "", err.Error()); strings.Contains(p.Cause, "open one") || strings.Contains(p.Cause, "switch") {
+			t.Errorf("%s: the cause contains advice: %q", row.what, p.Cause)
 		}
 	}
 }

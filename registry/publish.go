@@ -59,9 +59,9 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 		switch {
 		case err != nil:
 		case seen[d.Name]:
-			err = errors.New("this host has another device with that name; give one of them another name: serialspan publish NAME --name OTHER")
+			err = errors.New("this host already has a device with that name; rename one of them: serialspan publish NAME --name OTHER")
 		case len(wanted) == maxDevices:
-			err = fmt.Errorf("a host can publish %d devices", maxDevices)
+			err = fmt.Errorf("a host can publish at most %d devices", maxDevices)
 		default:
 			if err = r.checkSize(d); err != nil {
 				d.RuleLine, d.USB, d.Silent, d.LongHold = "", USB{}, "", 0 // consumers can do without them

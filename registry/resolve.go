@@ -16,7 +16,7 @@ var (
 	ErrNotFound  = errors.New("no such device")
 	ErrAway      = errors.New("device is away")
 	ErrAmbiguous = errors.New("device is ambiguous")
-	ErrChanged   = errors.New("device is another one now")
+	ErrChanged   = errors.New("device has changed")
 )
 
 // NotFoundError says that no device fits the query. It unwraps to ErrNotFound.
@@ -101,7 +101,7 @@ func (e *AmbiguousError) Error() string {
 	}
 	text := fmt.Sprintf("device %q is ambiguous: %d sticks have %s; open one of %s", e.Query, e.Sticks, what, strings.Join(e.Candidates, ", "))
 	if e.Sticks > len(e.Candidates) {
-		text += ", or another of `serialspan devices`"
+		text += ", or see `serialspan devices` for more"
 	}
 	if len(e.Offline) > 0 {
 		text += " (offline: " + strings.Join(e.Offline, ", ") + ")"
@@ -124,17 +124,17 @@ type ChangedError struct {
 }
 
 func (e *ChangedError) Error() string {
-	text := fmt.Sprintf("device %q: this host opened it at host %s, and now ", e.Query, e.OpenedAt)
+	text := fmt.Sprintf("device %q: this host last opened it on host %s, but now ", e.Query, e.OpenedAt)
 	places := strings.Join(e.Now, ", ")
 	switch {
 	case isLabels(e.Query) && len(e.Now) > 1:
-		return text + "other sticks have the labels; open the right one of " + places
+		return text + "other sticks have the labels; open one of " + places
 	case isLabels(e.Query):
-		return text + fmt.Sprintf("another stick has the labels: %s; if that is the right one, type `serialspan accept %s`", places, naming.ShellWord(e.Query))
+		return text + fmt.Sprintf("a different stick has the labels: %s; if that is the right one, run `serialspan accept %s`", places, naming.ShellWord(e.Query))
 	case len(e.Now) > 1:
-		return text + fmt.Sprintf("other sticks have the name: %s; type `serialspan accept` and the right one of them", places)
+		return text + fmt.Sprintf("other sticks have the name: %s; run `serialspan accept` with the right one", places)
 	}
-	return text + fmt.Sprintf("another stick has the name: %s; if that is the right one, type `serialspan accept %s`", places, naming.ShellWord(places))
+	return text + fmt.Sprintf("a different stick has the name: %s; if that is the right one, run `serialspan accept %s`", places, naming.ShellWord(places))
 }
 
 // Unwrap returns ErrChanged.
@@ -298,10 +298,10 @@ func (e *AwayError) offlineText() string {
 	}
 	var online, steps []string
 	for _, s := range e.Online {
-		online = append(online, fmt.Sprintf("%s at host %s is online", s.Device.Name, nodeText(s.OwnerName, s.Owner)))
+		online = append(online, fmt.Sprintf("%s on host %s is online", s.Device.Name, nodeText(s.OwnerName, s.Owner)))
 		step := "serialspan accept " + naming.ShellWord(s.byNodeID())
 		if NamesNodeID(e.Query) {
-			step = fmt.Sprintf("replace the old NodeID by %s, in cluster.nodes or where the device is named", s.Owner)
+			step = fmt.Sprintf("replace the old NodeID with %s, in cluster.nodes or where the device is named", s.Owner)
 		}
 		steps = append(steps, step)
 	}
@@ -309,5 +309,5 @@ func (e *AwayError) offlineText() string {
 	if e.Online[0].OwnerName == e.Device.OwnerName {
 		text, condition = fmt.Sprintf("device %q is away: its host %s is offline", e.Query, node), "only if you reinstalled it"
 	}
-	return fmt.Sprintf("%s; %s, but may be another stick; %s: %s", text, strings.Join(online, ", "), condition, strings.Join(steps, " or "))
+	return fmt.Sprintf("%s; %s, but may be a different stick; %s: %s", text, strings.Join(online, ", "), condition, strings.Join(steps, " or "))
 }

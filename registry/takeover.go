@@ -83,11 +83,11 @@ func (s Status) IsUnpublished() bool { return s.Standby != nil && s.Version == V
 func (r *Registry) standingBy(query string) error {
 	name, node, at := strings.Cut(strings.TrimSpace(query), "@")
 	hosts := slices.DeleteFunc(r.standbyHosts(name), func(h StandbyHost) bool { return h.Role == RolePlain })
-	detail := "no host has dialled the gateway yet; wait a few seconds, or run `serialspan status` there"
+	detail := "no host has connected to the gateway yet; wait a few seconds, or run `serialspan status` there"
 	if at {
 		nodes := r.nodesNamed(node)
 		hosts = slices.DeleteFunc(hosts, func(h StandbyHost) bool { return !slices.Contains(nodes, h.Node) })
-		detail = "it stands by for the gateway; to follow the host that dials, open " + name + " without @NODE"
+		detail = "it is on standby for the gateway; to follow whichever host is connected, open " + name + " without @NODE"
 	}
 	if len(hosts) == 0 {
 		return nil

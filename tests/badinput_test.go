@@ -233,7 +233,7 @@ func TestFullDisk(t *testing.T) {
 	if _, err := a.Attach(t.Context(), client.AttachmentSpec{Device: "solo-stick", PTY: client.File{Link: link}}); err != nil {
 		t.Fatalf("attach on a full disk: %v", err)
 	}
-	a.wantProblem(t, "state directory", "made by command are lost", "no space left on device")
+	a.wantProblem(t, "state directory", "from the command line are lost", "no space left on device")
 	app := lab.OpenTTY(t, link)
 	waitAttachment(t, a.Client, link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 4<<10)
@@ -350,7 +350,7 @@ func TestDeviceIsPlainFile(t *testing.T) {
 	}
 	a := newSolo(t, nil, lab.Settings{"devices": lab.Device("solo-stick", file)})
 	a.start(t)
-	a.wantProblem(t, "serialspan.yaml:", "devices.rules", file, "no tty")
+	a.wantProblem(t, "serialspan.yaml:", "devices.rules", file, "not a tty")
 	if text, err := os.ReadFile(file); err != nil || string(text) != "letters" {
 		t.Errorf("the file has %q, %v", text, err)
 	}

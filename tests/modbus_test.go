@@ -179,7 +179,7 @@ func TestModbusWithRelease(t *testing.T) {
 	holder := modbusMaster(t, now, "plain", "pty", 0)
 	reads(&holder, 300)
 	refused := modbusMaster(t, now, "plain", "modbus", 5021)
-	says("Modbus TCP clients get no answers, since host old does not run plain as a Modbus bus")
+	says("Modbus TCP clients get no responses, since host old does not run plain as a Modbus bus")
 	wait.For(t, "exception 0A", func() error {
 		if err := refused.Read(0, 1); err == nil || !strings.HasSuffix(err.Error(), "01 83 0a") {
 			return fmt.Errorf("the read ends with: %v", err)

@@ -56,7 +56,7 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	awaitPrinted(t, "the takeover", events, "took the device from")
 	_ = port.Close()
 	shed.Kill()
-	awaitPrinted(t, "the loss of the host", func() string { return server.MustRun("events") }, "does not answer any more")
+	awaitPrinted(t, "the loss of the host", func() string { return server.MustRun("events") }, "stopped responding")
 	shed.Start()
 	shed.WaitControl()
 	awaitPrinted(t, "the crash", events, "crashed")

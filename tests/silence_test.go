@@ -22,7 +22,7 @@ func TestSilenceIsSaid(t *testing.T) {
 	}
 	c.edge.Kill()
 	lab.Pass(t, 3*time.Second) // the answers from before no longer hold
-	for command, want := range map[string]string{"status": "edge: no answer", "devices": "away", "nodes": "silent"} {
+	for command, want := range map[string]string{"status": "edge: no response", "devices": "away", "nodes": "silent"} {
 		began := time.Now()
 		said := c.consumer.MustRun(command)
 		if took := time.Since(began); !strings.Contains(said, want) || took > 2*time.Second {

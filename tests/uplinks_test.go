@@ -249,7 +249,9 @@ func TestMeteredNamesOldMembers(t *testing.T) {
 	f := openFarStick(t, behindRouters(t, lab.Symmetric), farOptions{cloud: lab.ProgramOf(t, release010), metered: true})
 	f.carries(t, 16<<10)
 	status, err := f.edge.Client().Status(t.Context())
-	if err != nil || !slices.ContainsFunc(status.Problems, func(p string) bool { return strings.HasPrefix(p, "mesh.metered: an older version runs on cloud,") }) {
+	if err != nil || !slices.ContainsFunc(status.Problems, func(p string) bool {
+		return strings.HasPrefix(p, "mesh.metered: an older version is running on cloud,")
+	}) {
 		t.Errorf("the problems are %q, %v", status.Problems, err)
 	}
 }

@@ -390,7 +390,7 @@ func (w windowsLab) modbus(t *testing.T) {
 	awaitText(t, program, "\x00\x07\x00\x00\x00\x05\x01\x03\x02\x00\x2a")
 	w.says(t, "detach inverter")
 	w.wine.Unplug("COM7")
-	w.awaits(t, "status", "COM7 is not there")
+	w.awaits(t, "status", "COM7 does not exist")
 }
 
 func (w windowsLab) commands(t *testing.T) {
@@ -398,7 +398,7 @@ func (w windowsLab) commands(t *testing.T) {
 	w.awaits(t, "events", "lock")
 	w.says(t, "invite", "serialspan join")
 	w.says(t, "signal meter dtr=off rts=off")
-	w.awaits(t, "doctor", `COM7 is not there`)
+	w.awaits(t, "doctor", `COM7 does not exist`)
 	w.says(t, "attachments")
 	w.says(t, "sessions")
 	w.refuses(t, "agent --set control.mode=0666", "has no effect on Windows")

@@ -142,7 +142,7 @@ func AsError(err error) *Error {
 	}
 	device := "NAME"
 	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.Device != "" {
-		device = naming.ShellWord(closed.Device)
+		device = closed.Device
 	}
 	for _, row := range []struct {
 		is   error
@@ -153,7 +153,7 @@ func AsError(err error) *Error {
 		{use.ErrNoAnswer, Away, "\"serialspan nodes\" shows its state"},
 		{line.ErrNoSignals, Unsupported, ""},
 		{session.CodeNotFound, NotFound, ""},
-		{session.CodeBusy, Busy, "take it with --take, or watch its traffic: serialspan monitor " + device},
+		{session.CodeBusy, Busy, "take it with --take, or watch its traffic: serialspan monitor " + naming.ShellWord(device)},
 		{session.CodeFull, Busy, "\"serialspan sessions\" on the device's host lists them"},
 		{session.CodeOccupied, Busy, "stop that program, or let it use the device through an attachment"},
 		{session.CodeKicked, Kicked, "take it back with --take"},

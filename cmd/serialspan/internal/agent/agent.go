@@ -283,7 +283,7 @@ func (a *Agent) tellManager(ctx, users context.Context) {
 // said that it stops, and only a restart of the unit returns the PTYs.
 func (a *Agent) Restart() error {
 	if m := a.options.Manager; a.options.Restart == nil || m != nil && m.IsSystemd() {
-		return client.Errorf(client.Unsupported, "restart its service", "restart the agent: it cannot do that itself")
+		return client.Errorf(client.Unsupported, "restart its service", "restart the agent: it cannot restart itself")
 	}
 	a.log.Info("agent restarts on request")
 	select {
@@ -349,7 +349,7 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 		}
 		if err != nil {
 			done.Node = config.Node.Name
-			done.Notes = append(done.Notes, fmt.Sprintf("it keeps its name: %v; set node.name yourself, and restart the agent", err))
+			done.Notes = append(done.Notes, fmt.Sprintf("the host keeps its old name: %v; set node.name yourself, and restart the agent", err))
 		}
 	}
 	if config.Cluster.Admission == "allowlist" {

@@ -43,9 +43,9 @@ func TestAttachmentFollowsRename(t *testing.T) {
 	config = strings.Replace(config, "name: lock", "name: door", 1)
 	r.write(config + filed)
 	r.start()
-	wait.Until(t, "the problem has the edit", r.showsProblem(`renamed to "door"`, `write "device: door" at $DIR/serialspan.yaml:5: attachments[0]`))
+	wait.Until(t, "the problem has the edit", r.showsProblem(`renamed to "door"`, `set "device: door" at $DIR/serialspan.yaml:5: attachments[0]`))
 	for _, refused := range []struct{ device, link, next string }{
-		{"door", "$DIR/filed", `write "device: door"`},
+		{"door", "$DIR/filed", `set "device: door"`},
 		{"other", "$DIR/kept", "serialspan detach " + r.Attachments()[1].ID},
 	} {
 		_, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: refused.device, Unix: client.File{Link: r.expand(refused.link)}})

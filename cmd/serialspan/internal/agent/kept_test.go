@@ -80,7 +80,7 @@ func TestKeptFileBroken(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, data, err)
 		}
 	}
-	for _, want := range []string{"attachments made by command are lost", "the names of this host's sticks may change"} {
+	for _, want := range []string{"attachments created from the command line are lost", "the names of this host's sticks may change"} {
 		if !strings.Contains(r.log.String(), want) {
 			t.Errorf("not in the log: %s\n%s", want, r.log)
 		}
@@ -105,10 +105,10 @@ func TestStateCannotBeWritten(t *testing.T) {
 	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
 	wait.Until(t, "names are said to be lost", r.showsProblem("the names of this host's sticks may change", "names.json"))
 	made := r.attach(client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "x")}})
-	if made.State == client.AttachmentFailed || !strings.Contains(made.Error, "will not be there after a restart") {
+	if made.State == client.AttachmentFailed || !strings.Contains(made.Error, "will be lost when the agent restarts") {
 		t.Errorf("have %+v", made)
 	}
-	wait.Until(t, "attachments are said to be lost", r.showsProblem("after a restart attachments made by command are lost"))
+	wait.Until(t, "attachments are said to be lost", r.showsProblem("after a restart attachments created from the command line are lost"))
 	r.attach(client.AttachmentSpec{Device: "one", TCP: "127.0.0.1:0", Ephemeral: true}) // needs no disk
 
 	for _, name := range []string{"attachments.json", "names.json"} {

@@ -57,7 +57,7 @@ func TestKeptWithNewKeys(t *testing.T) {
 	if text := read(newer); !strings.Contains(text, "password") || !strings.Contains(text, "127.0.0.9") {
 		t.Errorf("lost a key: %s", text)
 	}
-	if problems := strings.Join(r.Status().Problems, "\n"); !strings.Contains(problems, `attachment of "future": it is not started`) {
+	if problems := strings.Join(r.Status().Problems, "\n"); !strings.Contains(problems, `attachment of "future": it was not started`) {
 		t.Errorf("problems: %s", problems)
 	}
 }

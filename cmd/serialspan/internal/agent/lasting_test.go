@@ -71,7 +71,7 @@ func wantRefusedAssist(t *testing.T, assist, radio string) {
 	var conn net.Conn
 	wait.Until(t, "the attachment", func() bool { conn, _ = net.Dial("unix", filepath.Join(r.dir, "sock")); return conn != nil })
 	defer conn.Close()
-	text := "attachment $DIR/sock: it has no " + radio + " assist"
+	text := "attachment $DIR/sock: the " + radio + " assist is inactive"
 	wait.Until(t, "the problem", func() bool { return r.problem(text, "busy: share") != "" })
 	conn.Close()
 	// The close ends the problem. The end of the hold would do so after 15 s.

@@ -47,7 +47,7 @@ type lawFault struct {
 }
 
 const (
-	unreachable = `^host shed: (no answer|offline)`
+	unreachable = `^host shed: (no response|offline)`
 	noRelay     = `^host shed: it is on.*cloud does not relay`
 	narrowPath  = `large datagrams (to|from) host shed get lost`
 )
@@ -104,7 +104,7 @@ var lawFaults = []lawFault{
 		w.shed.stop()
 		return func() { w.start(w.shed) }
 	}},
-	{name: "relay crashes", code: problem.NodeOffline, cause: `^host cloud: (no answer|offline).*host shed`, in: withRelay, inject: func(w *lawWorld) func() {
+	{name: "relay crashes", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *lawWorld) func() {
 		w.cloud.crash()
 		return func() { w.start(w.cloud) }
 	}},
@@ -120,7 +120,7 @@ var lawFaults = []lawFault{
 	}},
 	{name: "no permission", code: problem.DeviceUnusable, inject: badStick(true, errNoPermission), cause: `permission denied`, atShed: `device lock: .*permission denied`},
 	{name: "gpsd has the port", code: problem.DeviceOccupied, inject: badStick(true, occupiedError{}), cause: `in use by gpsd`},
-	{name: "stick takes no bytes", code: problem.DeviceStuck, cause: `takes no bytes`, needsWrites: true, inject: func(w *lawWorld) func() {
+	{name: "stick takes no bytes", code: problem.DeviceStuck, cause: `is not accepting`, needsWrites: true, inject: func(w *lawWorld) func() {
 		w.stick.stopped.Store(true)
 		return func() { w.stick.stopped.Store(false) }
 	}},
@@ -128,14 +128,14 @@ var lawFaults = []lawFault{
 		w.stick.hung.Store(true)
 		return func() { w.stick.hung.Store(false) }
 	}},
-	{name: "another program takes it", code: problem.DeviceBusy, cause: `another program has the device, it is (held|taken) by shed`, inject: func(w *lawWorld) func() {
+	{name: "another program takes it", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, inject: func(w *lawWorld) func() {
 		return w.run(w.shed, 1001, lawStyles[3], session.TakeForce).stop
 	}},
 	{name: "not allowed", code: problem.DeviceRefused, inject: badRule(func(r *configs.Rule) { r.Allow = []string{identity.NodeID{1}.String()} }), cause: `may not be opened by host`},
 	{name: "renamed", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Name = "door" }), cause: `"lock" on host shed was renamed to "door"`},
 	{name: "rule with a typo", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Match.VID = "0685" }), cause: `no device named "lock"`, atShed: `no serial port matches`},
 	{name: "registry refuses it", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Kind = strings.Repeat("k", 40) }), cause: `no device named "lock"`, atShed: `kind has 40 bytes`},
-	{name: "relay's agent stops", code: problem.NodeOffline, cause: `^host cloud: (no answer|offline).*host shed`, in: withRelay, inject: func(w *lawWorld) func() {
+	{name: "relay's agent stops", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *lawWorld) func() {
 		w.cloud.stop()
 		return func() { w.start(w.cloud) }
 	}},
@@ -146,7 +146,7 @@ var lawFaults = []lawFault{
 		w.stepClock(w.desk)
 		return func() { w.stepClock(w.shed); w.start(w.shed) }
 	}},
-	{name: "queued behind another program", code: problem.DeviceBusy, cause: `another program has the device, it is (held|taken) by shed`, style: &impatient, inject: func(w *lawWorld) func() {
+	{name: "queued behind another program", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, style: &impatient, inject: func(w *lawWorld) func() {
 		w.restartShed(func(r *configs.Rule) { r.Busy = "wait" })
 		other := w.run(w.shed, 1001, lawStyles[0], session.TakeForce)
 		return func() { other.stop(); w.restartShed(nil) }

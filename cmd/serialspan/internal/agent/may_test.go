@@ -28,7 +28,7 @@ func TestMembersOfGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
-	if p := r.problem("127.0.0.1:1022", "user 65534 may not have a port below 1024"); p == "" {
+	if p := r.problem("127.0.0.1:1022", "user 65534 may not listen on a port below 1024"); p == "" {
 		t.Errorf("a port that was kept is not refused: %q", r.Status().Problems)
 	}
 	r.attach(client.AttachmentSpec{Device: "roots", PTY: client.File{Link: filepath.Join(r.dir, "roots", "tty")}, Ephemeral: true})
@@ -60,14 +60,14 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 	}
 	for _, request := range []client.AttachmentSpec{{Device: "x", TCP: "127.0.0.1:1021"}, {Device: "x", RFC2217: "localhost:1021"}} {
 		_, err := ctl.Attach(t.Context(), request)
-		refused("a port of root's", err, "below 1024", "1024 on")
+		refused("a port of root's", err, "below 1024", "1024 or higher")
 	}
 	_, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "x", USB: link("theirs/usb")})
 	refused("a virtual USB stick", err, "only root and the agent's user")
 	_, err = ctl.Detach(t.Context(), "filed")
 	refused("detach what the file has", err, "serialspan.yaml:4: attachments[0]")
 	_, err = ctl.Detach(t.Context(), "roots")
-	refused("detach what root made", err, "made by command of user 0")
+	refused("detach what root made", err, "created from the command line by user 0")
 	_, err = ctl.Attach(t.Context(), client.AttachmentSpec{Device: "filed", PTY: link("filed"), Take: client.TakeForce})
 	refused("make another's anew", err)
 	_, err = ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: client.File{Link: link("roots/tty").Link, Mode: 0o666}})

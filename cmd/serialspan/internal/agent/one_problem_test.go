@@ -110,7 +110,7 @@ func TestTwoProgramsAreToldHowToShare(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			w.run(w.desk, 1001, lawStyles[3], session.TakeForce)
 			time.Sleep(2 * lawLimit)
-			p := onlyProblem(t, w.desk, problem.DeviceBusy, "a program of user 1000 has waited", "the pod with claim home/zwave on this host has the device")
+			p := onlyProblem(t, w.desk, problem.DeviceBusy, "a program of user 1000 has waited", "the pod with claim home/zwave on this host is using the device")
 			if strings.Contains(p.Next, "--read-only") != mayShare || strings.Contains(p.Next, "busy: share") != mayShare {
 				t.Errorf("the advice for the kind %s is %q", kind, p.Next)
 			}

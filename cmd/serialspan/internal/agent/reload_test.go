@@ -199,7 +199,7 @@ func TestFileAndCommandWantOnePlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.write(base + "attachments: [{device: two, pty: {link: $DIR/x}}]\n")
-	wait.Until(t, "the conflict is shown", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]: ", `of "one", made by command`))
+	wait.Until(t, "the conflict is shown", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]: ", `for "one", created from the command line`))
 	if _, err := r.ctl.Detach(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ func TestReloadUnlistable(t *testing.T) {
 	wait.Until(t, "the missing file is shown", r.showsProblem("no configuration", "stays in use"))
 	r.write(base + second)
 	wait.Until(t, "the new file is taken over", func() bool { return slices.Equal(r.attachments(), []string{"y y file"}) })
-	if !strings.Contains(r.log.String(), "configuration file cannot be watched, it is read regularly") {
+	if !strings.Contains(r.log.String(), "configuration file cannot be watched, polling it instead") {
 		t.Errorf("not said in the log:\n%s", r.log)
 	}
 	r.write(base + first)

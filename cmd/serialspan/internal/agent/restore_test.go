@@ -168,7 +168,7 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 				shed.stop()
 				h.restart(clone)
 				time.Sleep(15 * time.Second)
-				if stoodIn, err := clone.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() || clone.reports("to be the member")() {
+				if stoodIn, err := clone.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() || clone.reports("to become member")() {
 					t.Errorf("accept: %v, %v; it reports %q", stoodIn, err, clone.Status().Problems)
 				}
 			})

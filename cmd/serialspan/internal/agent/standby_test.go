@@ -66,7 +66,7 @@ func TestStandbyTakesOver(t *testing.T) {
 					}
 				}
 				if !slices.ContainsFunc(h.desk.Events(0), func(e client.Event) bool {
-					return e.Text == second.name+" has taken the gateway of zwave over from "+first.name
+					return e.Text == second.name+" took over the gateway for zwave from "+first.name
 				}) {
 					t.Errorf("the desk has the events %+v", h.desk.Events(0))
 				}
@@ -87,7 +87,7 @@ func TestStandbyAtRest(t *testing.T) {
 		if h.wantConnections(2); h.awaitDialler(30*time.Second, nil) != first {
 			t.Error("another host dials after an idle close")
 		}
-		if _, err := h.desk.use(t.Context(), "zwave@"+other.name); err == nil || !strings.Contains(err.Error(), "it stands by") {
+		if _, err := h.desk.use(t.Context(), "zwave@"+other.name); err == nil || !strings.Contains(err.Error(), "it is on standby") {
 			t.Errorf("open at the host that stands by: %v", err)
 		}
 		first.stop()
@@ -136,7 +136,7 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 			h.start(b)
 			h.poll(h.desk, "zwave").port.Close()
 			time.Sleep(5 * time.Second)
-			if says(b, "gateway-no-takeover", "the rule on host a keeps out") != isWider {
+			if says(b, "gateway-no-takeover", "the rule on host a excludes") != isWider {
 				t.Errorf("wider: %v; b says %s", isWider, describe(statusOf(b)))
 			}
 			a.crash()
@@ -202,7 +202,7 @@ func TestStandbyIsAdded(t *testing.T) {
 		plain = []string{"a"}
 		h.start(b)
 		time.Sleep(8 * time.Second)
-		wantSays(t, b, "gateway-no-takeover", "host a dials it without standby")
+		wantSays(t, b, "gateway-no-takeover", "host a connects to it without standby")
 		h.wantConnections(1)
 
 		a.stop()
@@ -237,7 +237,7 @@ func TestStandbyOtherListStaysBarred(t *testing.T) {
 		h.start(a)
 		time.Sleep(20 * time.Second)
 		h.wantConnections(1)
-		wantSays(t, b, "gateway-no-takeover", "the rule on host a keeps out")
+		wantSays(t, b, "gateway-no-takeover", "the rule on host a excludes")
 	})
 }
 
@@ -274,8 +274,8 @@ func TestStandbyListsDiffer(t *testing.T) {
 					h.start(a)
 					h.awaitDialler(30*time.Second, nil)
 					h.start(b)
-					wantSays(t, a, "gateway-allow", "host b", "write the same allow and allow_read")
-					wantSays(t, b, codeOfB, "host a", "write the same allow and allow_read")
+					wantSays(t, a, "gateway-allow", "host b", "use the same allow and allow_read")
+					wantSays(t, b, codeOfB, "host a", "use the same allow and allow_read")
 
 					differs = false
 					mended := map[string]*node{"a": a, "b": b}[narrower]
@@ -337,7 +337,7 @@ func TestCopyDialsNoGateway(t *testing.T) {
 				program.wantAnswer(time.Second)
 				h.wantConnections(1)
 				if standby == nil {
-					wantSays(t, clone, "gateway-away", "counts as a copy", "see the problem of its identity")
+					wantSays(t, clone, "gateway-away", "treated as a copy", "fix the identity problem first")
 				}
 				original.crash()
 				h.net.WaitFor(time.Minute, "the copy to dial", func() bool { return h.gateway.connections() == 2 })

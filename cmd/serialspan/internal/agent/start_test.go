@@ -173,7 +173,7 @@ func TestUsedDeviceIsNeverMissing(t *testing.T) {
 		program := w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
 		time.Sleep(cluster.StartLimit + time.Second)
 		w.desk.ForgetDevicesOf(w.shed.Status().ID)
-		if _, err := w.desk.Resolve("lock"); err == nil || !strings.Contains(err.Error(), "a session with it runs") {
+		if _, err := w.desk.Resolve("lock"); err == nil || !strings.Contains(err.Error(), "a session is active") {
 			t.Errorf("resolve says %v", err)
 		}
 		if all := blames(w.desk); len(all) > 0 || program.silence() > time.Second {

@@ -55,7 +55,7 @@ func (a *Agent) problems() (all []problem.Problem) {
 		all = append(all, *p)
 	}
 	if err := a.options.ManagerErr; err != nil {
-		all = append(all, problem.Newf(problem.AgentServiceManager, "service manager", "it is not understood, so a restart of the agent hangs up programs: %v; check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment", err))
+		all = append(all, problem.Newf(problem.AgentServiceManager, "service manager", "the agent cannot communicate with it, so restarting the agent will disconnect programs: %v; check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment", err))
 	}
 	return all
 }

@@ -159,10 +159,10 @@ func TestStoryNamesTheCause(t *testing.T) {
 			time.Sleep(40 * time.Second)
 			w.stick.set(true, nil)
 		}, client.DayAway, []string{
-			"03:00:0*shed  lock was unplugged from shed, while desk used it",
+			"03:00:0*shed  lock was unplugged from shed, while desk was using it",
 			"shed  problem: *unplugged",
 			"03:00:3*desk  lock: a program of user 1000 was hung up after an outage of 30 s: the device on shed was unplugged",
-			"03:00:4*shed  lock is plugged in again at shed",
+			"03:00:4*shed  lock was plugged back into shed",
 		}},
 		{"silent stick", func(w *storyWorld) { w.stick.hung.Store(true) }, client.DayOutage, []string{
 			"03:00:*shed  lock on shed is silent: it has not responded to several writes",
@@ -234,7 +234,7 @@ func TestStoryWithoutTheOwner(t *testing.T) {
 		w.desk.clock.(*hostClock).boot()
 		w.start(w.desk)
 		story, _ := w.story(w.desk, 0)
-		wantLines(t, story, "03:00:1*was hung up*shed did not respond", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events of desk")
+		wantLines(t, story, "03:00:1*was hung up*shed did not respond", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events from desk")
 		for name, exists := range map[string]bool{"lokc": false, "lock@shde": false, "lock@shed": true} {
 			if _, err := w.desk.Timeline(t.Context(), name); (err == nil) != exists {
 				t.Errorf("the story of %s: %v", name, err)
@@ -283,7 +283,7 @@ func TestStoryIsForListedMembers(t *testing.T) {
 			t.Errorf("a program on the shed has the port, and the guest sees %+v", d)
 		}
 		story, _ := w.story(guest, 0)
-		wantLines(t, story, "guest is not in allow of the device's rule")
+		wantLines(t, story, "guest is not in the device's allow list")
 		if notes := fmt.Sprint(w.desk.Status().Notes); !strings.Contains(notes, "gaps recently see: serialspan events lock") {
 			t.Errorf("the notes of the desk: %s", notes)
 		}

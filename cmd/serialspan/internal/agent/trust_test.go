@@ -94,7 +94,7 @@ func TestRotateUnderASession(t *testing.T) {
 
 		spare := filepath.Join(locked.dir, "cluster.secret")
 		told := func() bool {
-			return strings.Contains(strings.Join(locked.Status().Problems, "\n"), "copy "+spare+" to where the file comes from")
+			return strings.Contains(strings.Join(locked.Status().Problems, "\n"), "copy "+spare+" to the file's source")
 		}
 		if keyIn(t, lockedFile) != 1 || keyIn(t, spare) != 2 || !told() {
 			t.Errorf("a secret file that cannot be written is not told of: %q", locked.Status().Problems)
@@ -178,7 +178,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 				if shown != 1 {
 					t.Errorf("shown as removed %d times, want once", shown)
 				}
-				if text := strings.Join(cloud.Status().Problems, "\n"); !strings.Contains(text, "cluster.nodes.friend: names the removed host") {
+				if text := strings.Join(cloud.Status().Problems, "\n"); !strings.Contains(text, "cluster.nodes.friend: refers to the removed host") {
 					t.Errorf("status does not name the alias: %q", text)
 				}
 				if text := strings.Join(nodes[who].Status().Problems, "\n"); !strings.Contains(text, "removed from the cluster") {
@@ -249,7 +249,7 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 		wantRefusal := func(members string) {
 			t.Helper()
 			_, err := server.RotateSecret(t.Context(), client.RotateRequest{})
-			if !errors.Is(err, client.Refused) || !strings.Contains(err.Error(), "guest is not removed on "+members+"; run there: "+command) {
+			if !errors.Is(err, client.Refused) || !strings.Contains(err.Error(), "guest has not been removed on "+members+"; run there: "+command) {
 				t.Fatalf("rotate: %v", err)
 			}
 		}

@@ -157,7 +157,7 @@ func TestWrongSecretIsForgotten(t *testing.T) {
 		for _, joins := range []bool{false, true} {
 			stranger := other.start(&node{name: "desk", join: []string{edge.addr.String()}})
 			time.Sleep(5 * time.Minute)
-			if all := problems(edge); !hasProblem(all, "another secret") {
+			if all := problems(edge); !hasProblem(all, "a different secret") {
 				t.Errorf("while it tries: %q", all)
 			}
 			stranger.stop()

@@ -28,20 +28,20 @@ func (c *Cluster) CopyProblems() (all []problem.Problem) {
 		choose   = "if you moved the disk to a replacement board: serialspan accept --board, or if it is a copy: serialspan separate"
 	)
 	if c.separated.Load() {
-		return []problem.Problem{problem.New(problem.IdentitySeparated, "identity", "this host has given it up; restart the agent, which then is a new member")}
+		return []problem.Problem{problem.New(problem.IdentitySeparated, "identity", "this host has discarded its identity; restart the agent to join as a new member")}
 	}
 	all = c.standInProblems()
 	if at, yielded := c.Mesh.YieldedTo(); yielded {
-		all = append(all, problem.Newf(problem.IdentityIsCopy, "identity "+c.Mesh.Self().Short(), "another host%s runs with it, so this one counts as the copy and stays out of the cluster until that one is gone; to make this one a member of its own: serialspan separate", atText(at)).About(problem.Membership))
+		all = append(all, problem.Newf(problem.IdentityIsCopy, "identity "+c.Mesh.Self().Short(), "another host%s is using the same identity, so this host is treated as the copy and stays out of the cluster while the other is online; to make this host a separate member: serialspan separate", atText(at)).About(problem.Membership))
 	} else if c.Board.IsOther() {
 		all = append(all, problem.Problem{Code: problem.IdentityOtherBoard, Object: "this host", Cause: withheld, Next: choose, Actions: []problem.Action{control.AcceptBoardAction()}})
 	}
 	for _, clone := range c.Mesh.Copies() {
-		all = append(all, problem.Newf(problem.IdentityHasCopy, "host "+c.NameOf(clone.Of), "a copy%s runs with its identity %s, and stays out of the cluster while the original answers; switch the copy off, or make it a member of its own by running there: serialspan separate", atText(clone.Addresses), clone.Of.Short()))
+		all = append(all, problem.Newf(problem.IdentityHasCopy, "host "+c.NameOf(clone.Of), "a copy%s is using its identity %s, and stays out of the cluster while the original is online; switch the copy off, or make it a separate member by running this on it: serialspan separate", atText(clone.Addresses), clone.Of.Short()))
 	}
 	for _, m := range c.Mesh.Members() {
 		if m.OtherBoard && m.State == mesh.Alive && !m.Self {
-			all = append(all, problem.Newf(problem.IdentityOtherBoard, "host "+m.Name, "%s; run there, %s", withheld, choose))
+			all = append(all, problem.Newf(problem.IdentityOtherBoard, "host "+m.Name, "%s; on that host, %s", withheld, choose))
 		}
 	}
 	return all
@@ -65,8 +65,8 @@ func (c *Cluster) AdoptBoard() (changed bool, err error) {
 		return false, nil
 	}
 	if at, yielded := c.Mesh.YieldedTo(); yielded {
-		return false, client.Errorf(client.Refused, "switch that one off and wait half a minute, or make this one a member of its own: serialspan separate",
-			"accept board: another host%s runs with this host's identity", atText(at))
+		return false, client.Errorf(client.Refused, "switch the other host off and wait 30 seconds, or make this host a separate member: serialspan separate",
+			"accept board: another host%s is using this host's identity", atText(at))
 	}
 	c.Board.accept()
 	c.Mesh.AcceptBoard()
@@ -79,17 +79,17 @@ func (c *Cluster) GiveUpIdentity(request client.SeparateRequest) (name string, e
 	config := c.settings.Current()
 	name = cmp.Or(request.Name, c.freeName(config.Node.Name))
 	if !naming.Valid(name) {
-		return name, client.Errorf(client.Invalid, "write 1 to 63 letters, digits, '.', '_' or '-'", "separate: %q cannot be a host's name", name)
+		return name, client.Errorf(client.Invalid, "use 1 to 63 letters, digits, '.', '_' or '-'", "separate: %q is not a valid host name", name)
 	}
 	if _, yielded := c.Mesh.YieldedTo(); !yielded && !c.Board.IsOther() && !request.Force {
-		return name, client.Errorf(client.Refused, "run it on the copy; if this host is the copy, add --force",
-			"separate: this host is the member %s, and nothing shows that it is a copy", config.Node.Name)
+		return name, client.Errorf(client.Refused, "run this on the copy, or add --force if this host is the copy",
+			"separate: this host is the member %s, and does not appear to be a copy", config.Node.Name)
 	}
 	if c.isNodeName(name) {
-		return name, client.Errorf(client.Refused, "choose another name, or leave out --name", "separate: a member has the name %s", name)
+		return name, client.Errorf(client.Refused, "choose a different name, or omit --name", "separate: a member is already named %s", name)
 	}
 	if err := os.Rename(filepath.Join(c.Store.Dir(), "identity"), c.standIn.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return name, fmt.Errorf("separate: give up the identity: %w", err)
+		return name, fmt.Errorf("separate: discard the identity: %w", err)
 	}
 	c.separated.Store(true)
 	return name, nil

@@ -56,7 +56,7 @@ func isOffline(n client.Node) bool { return n.State != client.NodeAlive }
 func only(word string, found []client.Node) (client.Node, error) {
 	switch len(found) {
 	case 0:
-		return client.Node{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "find host %q: no such member", word)
+		return client.Node{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists the members", "find host %q: no such member", word)
 	case 1:
 		return found[0], nil
 	}
@@ -68,7 +68,7 @@ func only(word string, found []client.Node) (client.Node, error) {
 		}
 		choices = append(choices, fmt.Sprintf("%s (%s)", n.ID, state))
 	}
-	return client.Node{}, client.Errorf(client.Ambiguous, "write the ID of one in its place: "+strings.Join(choices, " or "), "find host %q: %d members have the name", word, len(found))
+	return client.Node{}, client.Errorf(client.Ambiguous, "use an ID instead: "+strings.Join(choices, " or "), "find host %q: %d members have that name", word, len(found))
 }
 
 // finder returns a Finder of the members, and of all nodes that somebody has removed.

@@ -118,7 +118,7 @@ func (s *SecretFile) problem() string {
 	if s.err == nil {
 		return ""
 	}
-	return fmt.Sprintf("the new secret (key %d) is in use, but not in this file: %v; copy %s to where the file comes from (a Kubernetes secret, a provisioning system), then restart the agent",
+	return fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file: %v; copy %s to the file's source (a Kubernetes secret, a provisioning system), then restart the agent",
 		s.want.KeyNumber, s.err, s.copyPath())
 }
 
@@ -129,6 +129,6 @@ func (s *SecretFile) otherClusterProblem(inUse identity.ClusterID) string {
 	if err != nil || secret.Cluster == inUse {
 		return ""
 	}
-	return fmt.Sprintf("%s has the secret of another cluster now, %s, but the agent is still in the former one; restart the agent",
+	return fmt.Sprintf("%s now contains the secret of a different cluster, %s, but the agent is still in the old cluster; restart the agent",
 		s.path, secret.Fingerprint())
 }

@@ -42,7 +42,7 @@ type standIn struct {
 
 func openStandIn(store *mesh.Store, log *slog.Logger) *standIn {
 	s := &standIn{
-		file: state.Open[savedStandIn](store.Dir(), standInFile, "this host can't take the identity of its backup back", log),
+		file: state.Open[savedStandIn](store.Dir(), standInFile, "this host cannot restore the identity from its backup", log),
 		path: filepath.Join(store.Dir(), setAsideFile),
 	}
 	self, origin := store.Identity()
@@ -77,16 +77,16 @@ func (s *standIn) isOpen(m *mesh.Mesh) bool {
 // standInProblems reports that this node does not have the identity that its state directory came with.
 func (c *Cluster) standInProblems() []problem.Problem {
 	s, self := c.standIn, c.Mesh.Self()
-	p := problem.Problem{Code: problem.IdentityReplaced, Object: "identity", Cause: "the state directory came from another host, so this one made its own, " + self.String()}
+	p := problem.Problem{Code: problem.IdentityReplaced, Object: "identity", Cause: "the state directory came from another host, so this host created a new identity, " + self.String()}
 	switch _, origin := c.Store.Identity(); {
 	case s.isBack.Load():
-		p.Cause, p.Next = "this host has taken "+s.former.ID().Short()+" back", "restart the agent, and then: serialspan nodes remove "+self.String()
+		p.Cause, p.Next = "this host has restored the identity "+s.former.ID().Short(), "restart the agent, and then: serialspan nodes remove "+self.String()
 	case s.isOpen(c.Mesh):
-		p.Next = fmt.Sprintf("to be the member %s again, as after a restore: serialspan accept --board, and then serialspan nodes remove %s, or to stay a member of its own: delete %s",
+		p.Next = fmt.Sprintf("to become member %s again after restoring a backup: serialspan accept --board, and then serialspan nodes remove %s, or to remain a separate member: delete %s",
 			s.former.ID().Short(), self, s.path)
 		p.Actions = []problem.Action{control.AcceptBoardAction()} // no removal: a host cannot remove itself
 	case origin == identity.Replaced:
-		p.Next = "correct allow lists that name the old one"
+		p.Next = "update any allow lists that contain the old NodeID"
 	default:
 		return nil
 	}
@@ -103,7 +103,7 @@ func (c *Cluster) SpareFormer(all []problem.Problem) []problem.Problem {
 	for i, p := range all {
 		if slices.Contains(p.Actions, control.RemoveNodeAction(s.former.ID())) {
 			all[i].Actions = []problem.Action{control.AcceptBoardAction()}
-			all[i].Next = "to be the member " + s.former.ID().Short() + " again, as after a restore: serialspan accept --board"
+			all[i].Next = "to become member " + s.former.ID().Short() + " again after restoring a backup: serialspan accept --board"
 		}
 	}
 	return all
@@ -134,11 +134,11 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 	}
 	former := s.former.ID()
 	if slices.ContainsFunc(c.Mesh.Members(), func(m mesh.Member) bool { return m.ID == former && m.State == mesh.Alive }) {
-		return stoodIn, client.Errorf(client.Refused, "if this host replaces that one, switch that one off and wait half a minute",
-			"accept board: another host runs as the member %s (%s)", c.NameOf(former), former.Short())
+		return stoodIn, client.Errorf(client.Refused, "if this host replaces that one, switch the other host off and wait 30 seconds",
+			"accept board: another host is running as member %s (%s)", c.NameOf(former), former.Short())
 	}
 	if err := c.Store.SetNextIdentity(s.former); err != nil {
-		return stoodIn, fmt.Errorf("accept board: %w; free or repair the disk", err)
+		return stoodIn, fmt.Errorf("accept board: %w; free up space or repair the disk", err)
 	}
 	s.isBack.Store(true)
 	_ = os.Remove(s.path) // if it stays, it does no harm: standInFile does not name the next agent

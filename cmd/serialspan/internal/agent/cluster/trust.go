@@ -30,7 +30,7 @@ func (c *Cluster) Invite() (client.Invitation, error) {
 		out.Public = out.Public || isOwnPublic(addr, c.settings.AtStart().Mesh.Advertise, hostnet.Addresses())
 	}
 	if c.settings.Current().Cluster.Admission == "allowlist" {
-		out.Notes = append(out.Notes, "this cluster has an allow list: add the id of the new host, which \"serialspan status -v\" shows there, to cluster.allow of the members")
+		out.Notes = append(out.Notes, "this cluster has an allow list: add the new host's ID (shown by \"serialspan status -v\" on that host) to cluster.allow on each member")
 	}
 	return out, nil
 }
@@ -73,15 +73,15 @@ func (c *Cluster) checkRemovals() error {
 			continue
 		}
 		if members := c.yetToRemove(r.ID); members != "" {
-			causes = append(causes, fmt.Sprintf("%s is not removed on %s", nameOr(r.Name, r.ID), members))
+			causes = append(causes, fmt.Sprintf("%s has not been removed on %s", nameOr(r.Name, r.ID), members))
 			commands = append(commands, "serialspan nodes remove "+r.ID.String())
 		}
 	}
 	if len(causes) == 0 {
 		return nil
 	}
-	return client.Errorf(client.Refused, "run there: "+strings.Join(commands, " and ")+", or rotate all the same with --force",
-		"rotate cluster secret: a removed host could get the new one, because %s", strings.Join(causes, ", and "))
+	return client.Errorf(client.Refused, "run there: "+strings.Join(commands, " and ")+", or rotate anyway with --force",
+		"rotate cluster secret: a removed host could obtain the new secret, because %s", strings.Join(causes, ", and "))
 }
 
 // yetToRemove names the members that have not signed the removal of a node, "" if there are none.
@@ -147,7 +147,7 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	}
 	elsewhere := c.whereElse(id)
 	if elsewhere != "" {
-		r.Notes = append(r.Notes, fmt.Sprintf("other members do not obey this host, which is not in cluster.admins; run on %s: serialspan nodes remove %s", elsewhere, id))
+		r.Notes = append(r.Notes, fmt.Sprintf("other members will ignore this removal, because this host is not in cluster.admins; run on %s: serialspan nodes remove %s", elsewhere, id))
 	}
 	if r.RotateSecret {
 		note := "the removed host still has the cluster secret, and could join as a new member: run \"serialspan secret rotate\""
@@ -175,7 +175,7 @@ func (c *Cluster) whereElse(node identity.NodeID) string {
 // mentions lists the places at which the configuration names a removed node.
 func mentions(config configs.Config, id identity.NodeID) (all []problem.Problem) {
 	say := func(key string) {
-		all = append(all, problem.Newf(problem.ConfigRemovedNode, config.Place(key), "names the removed host %s; delete it there", id.Short()))
+		all = append(all, problem.Newf(problem.ConfigRemovedNode, config.Place(key), "refers to the removed host %s; delete this entry", id.Short()))
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
 		if parsed, err := identity.ParseNodeID(config.Cluster.Nodes[name]); err == nil && parsed == id {

@@ -222,9 +222,9 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 		switch {
 		case x.State != client.AttachmentConnected || x.Assist != use.AssistRefused.String():
 		case x.AssistReason != "":
-			all = append(all, problem.New(problem.AttachmentNoAssist, "attachment "+x.Where, "it has no Zigbee assist: "+x.AssistReason))
+			all = append(all, problem.New(problem.AttachmentNoAssist, "attachment "+x.Where, "the Zigbee assist is inactive: "+x.AssistReason))
 		default:
-			all = append(all, problem.Newf(problem.AttachmentNoAssist, "attachment "+x.Where, "it has no Z-Wave assist, since %q is shared (busy: share) or its host has an older version; update that host, or remove one of the two settings", x.Device))
+			all = append(all, problem.Newf(problem.AttachmentNoAssist, "attachment "+x.Where, "the Z-Wave assist is inactive, because %q is shared (busy: share) or its host runs an older version; update that host, or remove one of the two settings", x.Device))
 		}
 	}
 	return all

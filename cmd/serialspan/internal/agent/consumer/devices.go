@@ -78,7 +78,7 @@ func (c *Consumer) Accept(name string) (client.Resolution, error) {
 	defer c.cluster.Changes.Notify()
 	status, err := c.Resolver.Accept(name)
 	if ambiguous, ok := errors.AsType[*registry.AmbiguousError](err); ok {
-		next := "accept one of them by NAME@NODE"
+		next := "choose one with NAME@NODE"
 		online := slices.DeleteFunc(slices.Clone(ambiguous.Candidates), func(place string) bool { return slices.Contains(ambiguous.Offline, place) })
 		if len(online) == 1 {
 			next = "only if you reinstalled its host, or moved the stick: serialspan accept " + naming.ShellWord(online[0])
@@ -164,7 +164,7 @@ func (c *Consumer) Signal(ctx context.Context, device string, words []string) (n
 		return note, err
 	}
 	if errors.Is(err, mesh.ErrUnknownProtocol) {
-		return "", client.Errorf(client.Failed, "update it", "signal %q: the agent of %s is too old for this", device, c.cluster.NameOf(target.Owner))
+		return "", client.Errorf(client.Failed, "update SerialSpan on that host", "signal %q: the agent on %s is too old for this command", device, c.cluster.NameOf(target.Owner))
 	}
 	return "", client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "signal %q: %v", device, err)
 }

@@ -208,7 +208,7 @@ func (l *Log) Retry() { l.file.Retry() }
 // Problems says that the file cannot be written, and has a note for each device with recent faults.
 func (l *Log) Problems() (all []problem.Problem) {
 	if err := l.file.Err(); err != nil {
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "after a restart the latest events are gone: %v; free or repair the disk", err))
+		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "the latest events will be lost on restart: %v; free up space or repair the disk", err))
 	}
 	for _, t := range l.Recent(time.Now()) {
 		all = append(all, problem.Problem{

@@ -123,7 +123,7 @@ func (h *Checker) deviceProblems() []problem.Problem {
 		if d.State != client.DeviceFault {
 			continue
 		}
-		p := problem.New(problem.DeviceUnusable, "device "+d.Name, cmp.Or(naming.Printable(d.Detail), "in fault")).OrNext("check the device and its cable, and read the kernel's log")
+		p := problem.New(problem.DeviceUnusable, "device "+d.Name, cmp.Or(naming.Printable(d.Detail), "the device has failed")).OrNext("check the device and its cable, and read the kernel log")
 		if d.NodeID != self {
 			p.Cause, p.Next = "host "+d.Node+" cannot use it: "+p.Cause, "on "+d.Node+": "+p.Next
 		}

@@ -41,7 +41,7 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 		}
 		var p problem.Problem
 		if _, ok := errors.AsType[*waits.LineError](w.Cause); ok {
-			p = problem.Newf(problem.DeviceSpeed, "", "%s uses %q at another speed: %v; set a speed that the device supports, and the same one in all programs that share it", who, w.Device, w.Cause)
+			p = problem.Newf(problem.DeviceSpeed, "", "%s uses %q at a different speed: %v; set a speed that the device supports, and use it in all programs that share it", who, w.Device, w.Cause)
 		} else {
 			p = h.explain(w)
 			p.Cause = fmt.Sprintf("%s has waited %v for %q: %s", who, w.For.Round(time.Second), w.Device, p.Cause)
@@ -107,25 +107,25 @@ func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem 
 	case h.monitor.Narrow.Cause(w.Owner) != "":
 		return problem.New(problem.PathNarrow, "", h.monitor.Narrow.Cause(w.Owner))
 	case errors.Is(w.Cause, waits.ErrTailStuck):
-		return problem.Newf(problem.DeviceStuck, "", "the program has closed, and the device at host %s takes no bytes of the rest; check its flow control and its cable, or drop the rest by taking the device: serialspan console %s --take", node, naming.ShellWord(w.Device))
+		return problem.Newf(problem.DeviceStuck, "", "the program closed the port, but the device on host %s is not accepting the remaining data; check its flow control and its cable, or discard the data by taking the device: serialspan console %s --take", node, naming.ShellWord(w.Device))
 	case errors.Is(w.Cause, waits.ErrStuck):
-		return problem.Newf(problem.DeviceStuck, "", "the device at host %s takes no bytes; check its flow control and its cable, or restart it: serialspan replug %s", node, naming.ShellWord(w.Device))
+		return problem.Newf(problem.DeviceStuck, "", "the device on host %s is not accepting data; check its flow control and its cable, or restart it: serialspan replug %s", node, naming.ShellWord(w.Device))
 	case errors.Is(w.Cause, session.ErrProtocol):
-		return problem.Newf(problem.DeviceSessionFails, "", "the session with host %s fails: %v; update SerialSpan on both hosts", node, w.Cause)
+		return problem.Newf(problem.DeviceSessionFails, "", "the session with host %s is failing: %v; update SerialSpan on both hosts", node, w.Cause)
 	case errors.Is(w.Cause, waits.ErrBroken):
-		return problem.Newf(problem.PathUnsteady, "", "the connection to host %s breaks again and again; check the network between the two hosts: serialspan doctor", node)
+		return problem.Newf(problem.PathUnsteady, "", "the connection to host %s keeps dropping; check the network between the two hosts: serialspan doctor", node)
 	}
-	return problem.Newf(problem.NodeOffline, "", "host %s does not answer; check that it is on, that its agent runs, and that UDP gets through to it", node)
+	return problem.Newf(problem.NodeOffline, "", "host %s is not responding; check that it is on, that its agent is running, and that UDP traffic can reach it", node)
 }
 
 // busyProblem says who has a device, and how both programs can have it. state is the owner's text.
 func (h *Checker) busyProblem(w waits.Wait, device registry.Device, state string) problem.Problem {
-	p := problem.Problem{Code: problem.DeviceBusy, Cause: "another program has the device, it is " + state, Next: "stop that program"}
+	p := problem.Problem{Code: problem.DeviceBusy, Cause: "another program is using the device: it is " + state, Next: "stop that program"}
 	if holder, ok := h.consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
-		p.Cause = programName(holder) + " on this host has the device"
+		p.Cause = programName(holder) + " on this host is using the device"
 	}
 	if !slices.Contains(radios, device.Kind) {
-		p.Next = "if one program only reads, attach it with --read-only; if both write, set busy: share in the device's rule; else " + p.Next
+		p.Next = "attach with --read-only if one program only reads, or set busy: share in the device's rule if both write, or " + p.Next
 	}
 	if strings.HasPrefix(w.Consumer, waits.AttachmentConsumer) {
 		p.Next += ", or run `serialspan attach` for this attachment again with --take"
@@ -144,15 +144,15 @@ func closeProblem(node string, closed *session.CloseError) problem.Problem {
 	case session.CodeGone:
 		return goneProblem(node, closed.Text)
 	case session.CodeRefused:
-		return problem.Newf(problem.DeviceRefused, "", "host %s refuses it: %s", node, closed.Text).OrNext("check allow in the device's rule there")
+		return problem.Newf(problem.DeviceRefused, "", "host %s denied access: %s", node, closed.Text).OrNext("check allow in the device's rule there")
 	case session.CodeFull:
-		return problem.Newf(problem.DeviceBusy, "", "host %s has too many sessions: %s; end some of them, `serialspan sessions` there lists them", node, closed.Text)
+		return problem.Newf(problem.DeviceBusy, "", "host %s has too many sessions: %s; close some of them (`serialspan sessions` on that host lists them)", node, closed.Text)
 	case session.CodeRemoved:
 		return problem.Newf(problem.DeviceRefused, "", "host %s or this one was removed from the cluster; plug the device into a member, or join the cluster with a new identity", node)
 	case session.CodeProtocol:
 		return problem.Newf(problem.DeviceSessionFails, "", "host %s does not understand the session: %s; update SerialSpan on both hosts", node, closed.Text)
 	}
-	return problem.Newf(problem.DeviceSessionFails, "", "host %s ends the session: %s; run `serialspan status` there", node, strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": "))
+	return problem.Newf(problem.DeviceSessionFails, "", "host %s ended the session: %s; run `serialspan status` there", node, strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": "))
 }
 
 // goneProblem explains why the owner has no port for a device. why is the owner's text.

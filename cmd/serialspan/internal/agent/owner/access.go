@@ -78,7 +78,7 @@ func (o *Owner) tellRefused(ctx context.Context) {
 // restrictionsFile has the rules with allow, and the sticks that they have matched.
 const (
 	restrictionsFile = "restrictions.json"
-	restrictionsLoss = "it is not known which sticks the rules with allow have matched"
+	restrictionsLoss = "the agent cannot tell which sticks were matched by rules with allow"
 )
 
 // savedRestrictions is the content of restrictionsFile. Later versions only add keys.
@@ -101,7 +101,7 @@ func (o *Owner) keepRestrictions(all []publish.Restriction) {
 // ttyRulesFile has the rules that match a tty number, and the sticks that this host knows.
 const (
 	ttyRulesFile = "tty-rules.json"
-	ttyRulesLoss = "it is not known which stick a rule with a tty number is meant for"
+	ttyRulesLoss = "the agent cannot tell which stick a rule with a tty number refers to"
 )
 
 // keepTTYRules writes at once, for the same reason as keepRestrictions.

@@ -29,7 +29,7 @@ func (o *Owner) whyNoDial(ctx context.Context) problem.Problem {
 	if !o.isCopy() {
 		return problem.Problem{}
 	}
-	return problem.Problem{Cause: "this host counts as a copy of another, so it dials no gateway", Next: "see the problem of its identity"}
+	return problem.Problem{Cause: "this host is treated as a copy of another host, so it does not connect to gateways", Next: "fix the identity problem first"}
 }
 
 // awaitsMember reports whether this node knows of other members, and has met none. A copy meets none.

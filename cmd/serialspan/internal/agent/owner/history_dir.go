@@ -160,7 +160,7 @@ func (d *HistoryDir) Problems() (all []problem.Problem) {
 	for _, device := range slices.Sorted(maps.Keys(files)) {
 		object := "history of " + device
 		if err := files[device].Err(); err != nil {
-			all = append(all, problem.Newf(problem.StateNotWritten, object, "it will not survive a restart: %v; free or repair the disk", err))
+			all = append(all, problem.Newf(problem.StateNotWritten, object, "it will not survive a restart: %v; free up space or repair the disk", err))
 		} else if err := files[device].readErr; err != nil {
 			all = append(all, problem.Newf(problem.StateDamaged, object, "stored bytes are missing: %v; check the disk, and restart the agent to dismiss this", err))
 		}
@@ -168,7 +168,7 @@ func (d *HistoryDir) Problems() (all []problem.Problem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(d.stale)) {
-		all = append(all, problem.Newf(problem.StateNotWritten, "state file "+historyDirName+"/"+name, "no rule wants it, but it cannot be deleted: %v; repair the disk, or delete it by hand", d.stale[name]))
+		all = append(all, problem.Newf(problem.StateNotWritten, "state file "+historyDirName+"/"+name, "it is no longer needed, but it cannot be deleted: %v; repair the disk, or delete it by hand", d.stale[name]))
 	}
 	return all
 }

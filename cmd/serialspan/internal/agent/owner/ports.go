@@ -92,7 +92,7 @@ func (o *Owner) decided(what string, port client.SerialPort, err error) (client.
 	o.cluster.Changes.Notify()
 	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Code == client.NotFound {
 		if hosts := o.otherOwners(what); len(hosts) > 0 {
-			wrong.Next = "it is a device of host " + strings.Join(hosts, " and of ") + ", so run the command there"
+			wrong.Next = "the device is on host " + strings.Join(hosts, " and on ") + ", so run the command there"
 		}
 	}
 	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Key != "" {
@@ -130,8 +130,8 @@ type choiceFiles struct {
 
 func openChoiceFiles(dir string, log *slog.Logger) choiceFiles {
 	return choiceFiles{
-		plain:   state.Open[[]profile.Choice](dir, choicesFile, "devices published by command are no longer published", log),
-		options: state.Open[savedOptions](dir, optionsFile, "devices published by command keep only their name, kind and line", log),
+		plain:   state.Open[[]profile.Choice](dir, choicesFile, "devices published from the command line are no longer published", log),
+		options: state.Open[savedOptions](dir, optionsFile, "devices published from the command line keep only their name, kind and line", log),
 	}
 }
 

@@ -27,7 +27,7 @@ func (o *Owner) unpublishedProblems() []problem.Problem {
 	all := o.Publisher.Diagnose()
 	if refused := o.cluster.PublishErr(); refused != nil {
 		for line := range strings.SplitSeq(refused.Error(), "\n") {
-			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("shorten or correct that in the device's rule or in node.labels, or publish fewer devices"))
+			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("shorten or correct the value in the device's rule or in node.labels, or publish fewer devices"))
 		}
 		return all // ruleProblems would name the same devices
 	}
@@ -101,12 +101,12 @@ func (o *Owner) portExists(path string) bool {
 
 func pathProblem(path string) string {
 	if runtime.GOOS == "windows" { // where os.Stat would open the port
-		return path + ` is not there; plug the device in, or write another port of "serialspan ports"`
+		return path + ` does not exist; plug the device in, or use a port listed by "serialspan ports"`
 	}
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		text := fmt.Sprintf("%q is not there; plug the device in, or write the path of another tty", path)
+		text := fmt.Sprintf("%q does not exist; plug the device in, or use the path of a different tty", path)
 		if near, _ := filepath.Glob("/dev/serial/by-id/*"); len(near) > 0 {
 			text += ", such as " + near[0]
 		}
@@ -114,9 +114,9 @@ func pathProblem(path string) string {
 	case err != nil:
 		return err.Error()
 	case info.IsDir():
-		return fmt.Sprintf("%q is a directory; write the path of a tty", path)
+		return fmt.Sprintf("%q is a directory; use the path of a tty", path)
 	case info.Mode()&fs.ModeCharDevice == 0:
-		return fmt.Sprintf("%q is a file and no tty; write the path of a tty", path)
+		return fmt.Sprintf("%q is a regular file, not a tty; use the path of a tty", path)
 	}
 	return fmt.Sprintf("%q cannot be used", path)
 }

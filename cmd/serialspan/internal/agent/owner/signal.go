@@ -48,7 +48,7 @@ func (o *Owner) signalHere(ctx context.Context, request SignalRequest, from iden
 		if _, err := o.registry.Resolve(request.Device+"@"+o.mesh.Self().String(), nil); errors.Is(err, registry.ErrNotFound) {
 			return "", err
 		}
-		return "", client.Errorf(client.Refused, "add its NodeID to allow of the device's rule", "signal %q: %s may not open it", request.Device, o.cluster.NameOf(from))
+		return "", client.Errorf(client.Refused, "add its NodeID to allow in the device's rule", "signal %q: %s may not open it", request.Device, o.cluster.NameOf(from))
 	}
 	switch recipe {
 	case "":
@@ -56,7 +56,7 @@ func (o *Owner) signalHere(ctx context.Context, request SignalRequest, from iden
 	case profile.Replug:
 		switched, err := o.Publisher.Replug(request.Device)
 		if err == nil && !switched {
-			note = "its power stayed on, since its USB hub cannot switch it for one port; if that does not help, pull the stick out and plug it in again"
+			note = "its power stayed on, because its USB hub cannot switch individual ports; if the problem persists, unplug the stick and plug it back in"
 		}
 		return note, err
 	}

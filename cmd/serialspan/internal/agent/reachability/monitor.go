@@ -131,7 +131,7 @@ func (mon *Monitor) contactProblems(s mesh.Status) []problem.Problem {
 		all = slices.DeleteFunc(all, func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
 	}
 	if s.BeaconErr != nil && len(peers) == 0 && len(mon.settings.Current().Cluster.Join) == 0 {
-		all = append(all, problem.Newf(problem.JoinNoLAN, "local network", "other hosts are not found on it: %v; write the address of one into cluster.join, or set mesh.lan to false", s.BeaconErr))
+		all = append(all, problem.Newf(problem.JoinNoLAN, "local network", "cannot discover other hosts: %v; add a member's address to cluster.join, or set mesh.lan to false", s.BeaconErr))
 	}
 	return all
 }
@@ -170,13 +170,13 @@ func (mon *Monitor) meteredProblems() []problem.Problem {
 	if len(old) > most {
 		old = append(old[:most], fmt.Sprintf("%d more", len(old)-most))
 	}
-	return []problem.Problem{problem.Newf(problem.VersionMetered, "mesh.metered", "an older version runs on %s, and sends as much as on any line; update SerialSpan there", strings.Join(old, ", "))}
+	return []problem.Problem{problem.Newf(problem.VersionMetered, "mesh.metered", "an older version is running on %s, and does not reduce its traffic on metered links; update SerialSpan there", strings.Join(old, ", "))}
 }
 
 // MemberProblems returns the problems with the names and versions of nodes.
 func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
-		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have another secret (compare `serialspan secret id`)", source.Junk))
+		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have a different secret (compare `serialspan secret id`)", source.Junk))
 	}
 	names := make(map[string]identity.NodeID)
 	for _, m := range mon.mesh.Members() {
@@ -184,7 +184,7 @@ func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 			continue
 		}
 		if other, taken := names[m.Name]; taken {
-			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s have it; set node.name on one of them, in its serialspan.yaml", other.Short(), m.ID.Short()))
+			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s use this name; set node.name on one of them, in its serialspan.yaml", other.Short(), m.ID.Short()))
 		}
 		names[m.Name] = m.ID
 		if m.TooNew {
@@ -206,11 +206,11 @@ func (mon *Monitor) RegistryProblems() []problem.Problem {
 		switch {
 		case slices.ContainsFunc(mon.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && mon.Outdated.Has(m) }): // Outdated.Problems reports it
 		case errors.Is(t.Err, registrysync.ErrNotUnderstood):
-			all = append(all, problem.Newf(problem.RegistryNotUnderstood, "registry", "messages of host %s are not understood, so devices may be missing here: %v; update SerialSpan on both hosts, or remove that host", node, t.Err))
+			all = append(all, problem.Newf(problem.RegistryNotUnderstood, "registry", "messages from host %s cannot be decoded, so devices may be missing here: %v; update SerialSpan on both hosts, or remove that host", node, t.Err))
 		case errors.Is(t.Err, registry.ErrFull):
-			all = append(all, problem.Newf(problem.RegistryFull, "registry", "it has no room for all devices that host %s knows: %v; publish fewer devices, or remove the host that publishes too many", node, t.Err))
+			all = append(all, problem.Newf(problem.RegistryFull, "registry", "it has no room for all the devices known to host %s: %v; publish fewer devices, or remove the host that publishes too many", node, t.Err))
 		case mon.Narrow.Cause(t.Peer) == "":
-			all = append(all, problem.Newf(problem.RegistryDiffers, "registry", "it differs from that of other members, and comparing it with host %s fails: %v; check the network between the two hosts: serialspan doctor", node, t.Err).HiddenBy(problem.OfNode(t.Peer)))
+			all = append(all, problem.Newf(problem.RegistryDiffers, "registry", "it is out of sync with other members, and syncing with host %s failed: %v; check the network between the two hosts: serialspan doctor", node, t.Err).HiddenBy(problem.OfNode(t.Peer)))
 		}
 	}
 	return all

@@ -198,10 +198,10 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) strin
 		update = "update SerialSpan on " + node + ", which then needs an MTU of only 1280, or "
 	}
 	if size.Headers == 0 {
-		return fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls between %s and both hosts, or forward a UDP port for a direct path, which needs less",
+		return fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls between %s and both hosts, or forward a UDP port for a direct path, which uses smaller packets",
 			way, node, size.Path, most, size.Data, update, cmp.Or(client.RelayOf(size.Path), size.Path))
 	}
-	return fmt.Sprintf("large datagrams %s host %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls on the way and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
+	return fmt.Sprintf("large datagrams %s host %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls along the path and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
 		way, node, size.Path, most+size.Headers, size.Data+size.Headers, update)
 }
 

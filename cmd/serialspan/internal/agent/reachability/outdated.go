@@ -116,7 +116,7 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 func (o *OutdatedMembers) Problems() (all []problem.Problem) {
 	for _, m := range o.cluster.Mesh.Members() {
 		if m.State == mesh.Alive && o.Has(m) {
-			all = append(all, problem.Newf(problem.VersionTooOld, "host "+m.Name, "its SerialSpan %s is older than 0.1.0, so it and this host cannot use each other's devices; update SerialSpan on %s", m.Version, m.Name))
+			all = append(all, problem.Newf(problem.VersionTooOld, "host "+m.Name, "its SerialSpan %s is older than 0.1.0, so the two hosts cannot use each other's devices; update SerialSpan on %s", m.Version, m.Name))
 		}
 	}
 	return all

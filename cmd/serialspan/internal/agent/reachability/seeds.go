@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	openUDP    = "; check that the agent there runs, and that the firewalls on the way let UDP through"
+	openUDP    = "; check that the agent there is running, and that firewalls along the path let UDP through"
 	orEditJoin = ", or correct cluster.join"
 	// noWebSocket follows openUDP.
-	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: if only HTTPS gets out, set mesh.websocket on a member and write its URL into cluster.join"
+	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: if only HTTPS gets out, set mesh.websocket on a member and add its URL to cluster.join"
 )
 
 // Joining is the subject of a node that has met no member, while its join addresses fail.
@@ -36,7 +36,7 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 	}
 	if !slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Code == problem.JoinNoAnswer }) {
 		if m, addr := blockedMember(seeds, members, alive); addr.IsValid() {
-			all = append(all, problem.New(problem.JoinNoAnswer, "host "+m.Name, "no answer from "+addr.String()+openUDP+noWebSocket).About(joinSubject(m.ID, false, alive)))
+			all = append(all, problem.New(problem.JoinNoAnswer, "host "+m.Name, "no response from "+addr.String()+openUDP+noWebSocket).About(joinSubject(m.ID, false, alive)))
 		}
 	}
 	for _, m := range members {
@@ -91,13 +91,13 @@ func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.
 		return outdated(problem.JoinNoAnswer, removed)
 	case isUnreached && isDown:
 		// Silence.Problems reports the member itself when it sees this symptom.
-		offline := problem.New(problem.NodeOffline, object, "it does not answer; check that its host is on"+orEditJoin).About(problem.OfNode(s.Member))
+		offline := problem.New(problem.NodeOffline, object, "it is not responding; check that its host is on"+orEditJoin).About(problem.OfNode(s.Member))
 		if s.isSilent() {
 			return []problem.Problem{offline}
 		}
 		return append(seedFault(s, seeds, members, alive), offline)
 	case isUnreached && isOnline && s.IsLocal:
-		return outdated(problem.NoteJoinAddress, "it does not answer, but other members are online")
+		return outdated(problem.NoteJoinAddress, "it is not responding, but other members are online")
 	}
 	return seedFault(s, seeds, members, alive)
 }
@@ -117,7 +117,7 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 	p := problem.Parse(problem.JoinFailed, text).OrNext("check cluster.join, and run `serialspan status` on that host").About(joinSubject(id, !s.Node.IsZero(), alive))
 	switch isURL := mesh.IsURL(s.Address); {
 	case errors.Is(s.Err, mesh.ErrNoAnswer) && !s.Node.IsZero(): // so the secret is right, and nothing blocks the way
-		p = problem.New(problem.NodeOffline, "join address "+s.Address, "it does not answer any more; check that its host is on"+orEditJoin).About(p.Subject)
+		p = problem.New(problem.NodeOffline, "join address "+s.Address, "it has stopped responding; check that its host is on"+orEditJoin).About(p.Subject)
 	case isURL && slices.Contains(alive, id):
 		p.Code, p.Subject, p.Cause = problem.NoteWebSocket, "", p.Cause+", but UDP reaches that member"
 		if errors.Is(s.Err, mesh.ErrNoAnswer) {

@@ -75,7 +75,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 			members = append(members, mesh.Member{ID: alive[0], Endpoint: c.reached})
 		}
 		got := strings.Join(problem.Texts(reachability.JoinProblems(nil, members, alive)), "\n")
-		if (got != "") != c.isBlocked || c.isBlocked && !(strings.HasPrefix(got, "host hub: no answer from "+far) && strings.Contains(got, "UDP may be blocked")) {
+		if (got != "") != c.isBlocked || c.isBlocked && !(strings.HasPrefix(got, "host hub: no response from "+far) && strings.Contains(got, "UDP may be blocked")) {
 			t.Errorf("%s: %q", name, got)
 		}
 		seed := []reachability.Seed{silentSeed("203.0.113.9:51821", identity.NodeID{})}

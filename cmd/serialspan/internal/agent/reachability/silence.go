@@ -292,7 +292,7 @@ func (s *Silence) HeardBy(m mesh.Member) identity.NodeID { return cmp.Or(s.witne
 // Mark marks a device whose node doesn't answer.
 func (s *Silence) Mark(d client.Device) client.Device {
 	if silent := s.Of(d.NodeID); silent > 0 && d.State != registry.StateAway {
-		d.State, d.Detail = registry.StateAway, fmt.Sprintf("its host has not answered for %v", silent.Round(time.Second))
+		d.State, d.Detail = registry.StateAway, fmt.Sprintf("its host has not responded for %v", silent.Round(time.Second))
 	}
 	return d
 }

@@ -68,7 +68,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Object, b.Object) })
 	if len(unexplained) > 1 && !slices.ContainsFunc(members, func(m mesh.Member) bool { return !lost[m.ID] && m.Path != "" }) {
 		all = append(all, problem.Problem{
-			Code: problem.NodeIsolated, Object: "this host", Subject: network, Cause: "no other member answers",
+			Code: problem.NodeIsolated, Object: "this host", Subject: network, Cause: "no other member is responding",
 			Next: "check this host's network first, and then whether the others are on",
 		})
 	}
@@ -105,10 +105,10 @@ func (s *Silence) noteRelays(members []mesh.Member) map[identity.NodeID]identity
 
 // nodeProblem describes a member that cannot be reached. waited is for how long something has waited for it.
 func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []string, waited time.Duration) problem.Problem {
-	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and that its network works"}
+	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and connected to the network"}
 	p.Affects = p.Object
 	lasted := max(waited, m.Heard, s.Of(m.ID))
-	if p.Cause = "no answer"; m.State != mesh.Alive {
+	if p.Cause = "no response"; m.State != mesh.Alive {
 		p.Cause = "offline"
 	}
 	if lasted > 0 {
@@ -123,7 +123,7 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 		p.Cause, p.Next = missingPath(m, slices.DeleteFunc(slices.Clone(members), func(o mesh.Member) bool { return !slices.Contains(heardBy, o.ID) }))
 	case namesake >= 0:
 		p.Next = fmt.Sprintf("another member with its name is online (%s): if you restored its backup, run there: serialspan accept --board, or else, "+
-			"only if you reinstalled it, forget the old member: serialspan nodes remove %s", members[namesake].ID.Short(), m.ID)
+			"only if you reinstalled it, remove the old member: serialspan nodes remove %s", members[namesake].ID.Short(), m.ID)
 		p.Actions = []problem.Action{control.RemoveNodeAction(m.ID)}
 		for _, name := range devices {
 			p = p.HiddenBy(problem.OfName(name))
@@ -139,12 +139,12 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 
 // missingPath returns the cause and the next step for a member that only witnesses hear.
 func missingPath(m mesh.Member, witnesses []mesh.Member) (cause, next string) {
-	const forward = "forward a UDP port to one of the two hosts and name it in mesh.advertise"
+	const forward = "forward a UDP port to one of the two hosts and add it to mesh.advertise"
 	if len(witnesses) == 0 { // they were forgotten since
-		return "it is on, but this host has no path to it", forward
+		return "it is online, but this host has no path to it", forward
 	}
 	w := witnesses[max(0, slices.IndexFunc(witnesses, func(w mesh.Member) bool { return w.Relays }))]
-	cause = fmt.Sprintf("it is on and %s hears it, but this host has no path to it", w.Name)
+	cause = fmt.Sprintf("it is online and %s can reach it, but this host has no path to it", w.Name)
 	switch {
 	case w.Relays:
 		return cause + ", not even through that relay", fmt.Sprintf("run `serialspan doctor` on %s and on %s, or %s", w.Name, m.Name, forward)

@@ -64,7 +64,7 @@ func TestAnswersAreReusedAndForgotten(t *testing.T) {
 		if m.asked != 1 || besides != 1 {
 			t.Errorf("two calls at once asked %d times, and ran the other check %d times", m.asked, besides)
 		}
-		want := []string{"host garage: no answer for 4s, so lock cannot be used; check that it is on and that its network works"}
+		want := []string{"host garage: no response for 4s, so lock cannot be used; check that it is on and connected to the network"}
 		if have := problem.Texts(s.Problems(nil)); !slices.Equal(have, want) {
 			t.Errorf("problems: %q", have)
 		}

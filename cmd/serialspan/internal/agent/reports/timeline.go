@@ -69,15 +69,15 @@ func (rep *Reporter) timeline(ctx context.Context, device string, most int) (cli
 	self := rep.settings.AtStart().Node.Name
 	switch {
 	case owner.IsZero():
-		report.Note = fmt.Sprintf("no host publishes %s now, so these are only the events of %s", subject.Device, self)
+		report.Note = fmt.Sprintf("no host publishes %s now, so these are only the events from %s", subject.Device, self)
 	case err != nil || len(all) != 1:
 		rep.log.Debug("owner does not report on its device", "device", report.Device, "node", owner.Short(), "err", err)
-		report.Note = fmt.Sprintf("%s does not answer, so these are only the events of %s", subject.Node, self)
+		report.Note = fmt.Sprintf("%s is not responding, so these are only the events from %s", subject.Node, self)
 	default:
 		report = all[0]
 		report.Device, report.Note = subject.Device, ""
 		if report.Restricted {
-			report.Note = fmt.Sprintf("%s is not in allow of the device's rule, so %s leaves out programs and its stored events", self, subject.Node)
+			report.Note = fmt.Sprintf("%s is not in the device's allow list, so %s omits program details and stored events", self, subject.Node)
 		}
 	}
 	if owner == rep.mesh.Self() {

@@ -16,7 +16,7 @@ import (
 
 const (
 	accessFile = "access.json"
-	accessLoss = "it is not known whether the last valid configuration restricted access"
+	accessLoss = "the agent cannot tell whether the last valid configuration restricted access"
 	// nextEmpty is the next step for a user whose file is empty.
 	nextEmpty = "restore it, or put {} in it to use the defaults, which let every member open the devices"
 )

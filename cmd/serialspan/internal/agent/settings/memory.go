@@ -46,7 +46,7 @@ func historyWarning(bytes int64, limits []memoryLimit) string {
 	if least.bytes == needed {
 		return ""
 	}
-	return fmt.Sprintf("the agent needs about %d MB of memory once its histories are full, but %s %d MB, so it would be killed; make history smaller%s",
+	return fmt.Sprintf("the agent needs about %d MB of memory once its histories are full, but %s %d MB, so it would be killed; reduce history%s",
 		needed/1e6, least.what, least.bytes/1e6, least.next)
 }
 
@@ -61,7 +61,7 @@ func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 		text, _ := fs.ReadFile(root, name) // other systems have none of these files
 		return string(text)
 	}
-	add(unit, 1, "the service may take", `, or raise MemoryMax by "systemctl edit serialspan"`)
+	add(unit, 1, "the service is limited to", `, or raise MemoryMax with "systemctl edit serialspan"`)
 	// In a container the top of the tree is its own control group. A privileged one sees the host's tree.
 	groups := []string{"memory.max", "memory/memory.limit_in_bytes"}
 	for line := range strings.Lines(read("proc/self/cgroup")) {
@@ -70,7 +70,7 @@ func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 		}
 	}
 	for _, name := range groups {
-		add(read(path.Join("sys/fs/cgroup", name)), 1, "its container may take", ", or raise the container's limit, which is agent.resources in the chart")
+		add(read(path.Join("sys/fs/cgroup", name)), 1, "its container is limited to", ", or raise the container's limit, which is agent.resources in the chart")
 	}
 	if _, rest, ok := strings.Cut(read("proc/meminfo"), "MemTotal:"); ok {
 		kibibytes, _, _ := strings.Cut(rest, "kB")

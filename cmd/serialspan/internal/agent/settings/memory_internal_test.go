@@ -16,9 +16,9 @@ func TestHistoryWarning(t *testing.T) {
 	}{
 		"no limit is known":    {640e6, "", nil, ""},
 		"they fit":             {128e6, "268435456\n", map[string]string{"proc/meminfo": gigabyte, "sys/fs/cgroup/memory.max": "max\n"}, ""},
-		"the service":          {192e6, "268435456\n", map[string]string{"proc/meminfo": gigabyte}, "about 320 MB of memory once its histories are full, but the service may take 268 MB"},
+		"the service":          {192e6, "268435456\n", map[string]string{"proc/meminfo": gigabyte}, "about 320 MB of memory once its histories are full, but the service is limited to 268 MB"},
 		"the host":             {704e6, "infinity\n", map[string]string{"proc/meminfo": gigabyte}, "this host has 1024 MB"},
-		"a container":          {128e6, "", map[string]string{"sys/fs/cgroup/memory.max": "134217728\n"}, "its container may take 134 MB"},
+		"a container":          {128e6, "", map[string]string{"sys/fs/cgroup/memory.max": "134217728\n"}, "its container is limited to 134 MB"},
 		"control groups of v1": {128e6, "", map[string]string{"sys/fs/cgroup/memory/memory.limit_in_bytes": "134217728\n"}, "134 MB"},
 		"a privileged pod":     {128e6, "", map[string]string{"proc/self/cgroup": "0::/pods/a\n", "sys/fs/cgroup/pods/a/memory.max": "134217728\n"}, "134 MB"},
 	} {

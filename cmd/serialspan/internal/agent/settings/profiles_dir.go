@@ -79,7 +79,7 @@ func unreadProfiles(config configs.Config) []problem.Problem {
 	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // loadProfiles reports an error
 	for _, entry := range entries {
 		if name := entry.Name(); hasTwin(config.Devices.ProfilesDir, name) {
-			all = append(all, problem.Newf(problem.ConfigProfileUnread, config.Place("devices.profiles_dir"), "%q is not read, since a file of that name ends in .yaml; remove or rename one", name))
+			all = append(all, problem.Newf(problem.ConfigProfileUnread, config.Place("devices.profiles_dir"), "%q is ignored, because a .yaml file with the same name exists; remove or rename one of them", name))
 		}
 	}
 	return all

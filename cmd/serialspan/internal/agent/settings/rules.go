@@ -83,7 +83,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 			err = fmt.Errorf("%s: longer than %d bytes", file, maxProfileFile)
 		}
 		if err == nil && info.Mode()&fs.ModeNamedPipe != 0 { // to open it would block
-			err = fmt.Errorf("%s: it is a named pipe; remove it, or replace it by a file", file)
+			err = fmt.Errorf("%s: it is a named pipe; remove it, or replace it with a regular file", file)
 		}
 		var data []byte
 		if err == nil {

@@ -156,7 +156,7 @@ func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
 		}
 		if err.Error() != logged {
 			logged = err.Error()
-			s.log.Warn("configuration file cannot be watched, it is read regularly", "path", file, "err", err)
+			s.log.Warn("configuration file cannot be watched, polling it instead", "path", file, "err", err)
 		}
 		tell()
 		select {
@@ -184,7 +184,7 @@ func (s *Settings) Reload() {
 	}
 	if err != nil {
 		if s.wrong == nil || s.wrong.Error() != err.Error() {
-			s.log.Error("configuration is wrong, the last valid one stays in use", "err", err)
+			s.log.Error("configuration is invalid, the last valid one stays in use", "err", err)
 		}
 		s.wrong = err
 		return
@@ -212,7 +212,7 @@ func (s *Settings) Reload() {
 	}
 	if len(changes) == 0 {
 		if wasWrong {
-			s.log.Info("configuration is right again", "path", config.File)
+			s.log.Info("configuration is valid again", "path", config.File)
 		}
 		return
 	}
@@ -259,8 +259,8 @@ func Notes(config configs.Config) []problem.Problem {
 		if config.Devices.DefaultAllow != nil {
 			meaning = "devices.default_allow"
 		}
-		cause := "the list is empty, which means " + meaning + " if it always was, and nobody if it or allow_read has had an item"
-		all = append(all, problem.New(problem.NoteEmptyAllow, config.Place(fmt.Sprintf("devices.rules[%d].allow", i)), cause+"; write allow: all or allow: none"))
+		cause := "the list is empty, which means " + meaning + " if it has always been empty, and nobody if it or allow_read ever had an entry"
+		all = append(all, problem.New(problem.NoteEmptyAllow, config.Place(fmt.Sprintf("devices.rules[%d].allow", i)), cause+"; use allow: all or allow: none"))
 	}
 	return all
 }
@@ -274,16 +274,16 @@ func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Pr
 	for i, rule := range config.Devices.Rules {
 		if g, _ := profile.ParseGateway(rule.Connect); strings.EqualFold(rule.Kind, "modbus") && rule.Protocol == "" && !g.Modbus {
 			all = append(all, problem.New(problem.NoteKindModbus, config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
-				"modbus is only a label here, and makes no Modbus bus; for a bus that programs share, add protocol: modbus"))
+				"modbus is only a label here, and does not create a Modbus bus; for a bus that programs share, add protocol: modbus"))
 		}
 		if meant := profile.MeantKind(known, rule.Kind); meant != "" {
 			all = append(all, problem.Newf(problem.NoteKindSpelling, config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
-				"%q is not %s, so the device gets no profile of that kind; write kind: %[2]s", rule.Kind, meant))
+				"%q is not %s, so the device gets no profile of that kind; use kind: %[2]s", rule.Kind, meant))
 		}
 	}
 	for _, name := range config.Cluster.ShadowedWords() {
 		all = append(all, problem.Newf(problem.NoteAliasIsWord, config.Place("cluster.nodes."+name),
-			"in a rule's allow and allow_read, %q means this one host, and is not the word %[1]s; give the host another name", name))
+			"in a rule's allow and allow_read, %q refers to this host, not to the keyword %[1]s; rename the host", name))
 	}
 	return all
 }

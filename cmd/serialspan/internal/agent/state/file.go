@@ -62,7 +62,7 @@ func Open[T any](dir, name, loss string, log *slog.Logger) *File[T] {
 	}
 	f.wasLost = err != nil && !errors.Is(err, fs.ErrNotExist)
 	if f.wasLost {
-		log.Warn("file of the state directory cannot be read, it is kept as "+name+".broken: "+loss, "err", err)
+		log.Warn("cannot read state file, keeping it as "+name+".broken: "+loss, "err", err)
 	}
 	return f
 }
@@ -138,7 +138,7 @@ func (f *File[T]) write() {
 		f.refilled = f.refilled.Add(writeGap)
 	}
 	if err != nil && f.err == nil {
-		f.log.Warn("state directory takes no writes: "+f.loss, "err", err)
+		f.log.Warn("state directory is not writable: "+f.loss, "err", err)
 	}
 	f.err = err
 }
@@ -173,5 +173,5 @@ func (f *File[T]) Problem() string {
 	if f.err == nil {
 		return ""
 	}
-	return "state directory: after a restart " + f.loss + ": " + f.err.Error() + "; free or repair the disk"
+	return "state directory: after a restart " + f.loss + ": " + f.err.Error() + "; free up space or repair the disk"
 }

@@ -38,7 +38,7 @@ const (
 	exchangeTimeout = 2 * time.Minute
 )
 
-var errIdle = errors.New("the other side is silent")
+var errIdle = errors.New("the peer is not responding")
 
 // frameLimit returns how many payload bytes a frame of a type may have, -1
 // for an unknown type.

@@ -23,7 +23,7 @@ type Trouble struct {
 }
 
 // ErrNotUnderstood is wrapped by a Trouble's error if the member sends what doesn't parse.
-var ErrNotUnderstood = errors.New("the other side breaks the protocol")
+var ErrNotUnderstood = errors.New("the peer violated the protocol")
 
 // troubles has the results of the latest exchanges.
 type troubles struct {

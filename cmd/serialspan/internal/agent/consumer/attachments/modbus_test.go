@@ -25,14 +25,14 @@ func TestModbusProblem(t *testing.T) {
 		{client.AttachmentSpec{Line: line.Default()}, bus, ""},
 		{client.AttachmentSpec{AnswerWithin: 1}, bus, ""},
 		{client.AttachmentSpec{AnswerWithin: 1}, plain, "answer_within has no effect"},
-		{client.AttachmentSpec{Modbus: ":502"}, plain, "Modbus TCP clients get no answers"},
+		{client.AttachmentSpec{Modbus: ":502"}, plain, "Modbus TCP clients get no responses"},
 	} {
 		if got, _, _ := strings.Cut(ModbusProblem(row.spec, row.device, "attic"), ","); got != row.want {
 			t.Errorf("%+v on %+v: %q, want %q", row.spec, row.device, got, row.want)
 		}
 	}
 	plain.Hardware.Path = "tcp://inverter:502"
-	if got := ModbusProblem(client.AttachmentSpec{Modbus: ":502"}, plain, "attic"); !strings.Contains(got, "write modbus://") {
+	if got := ModbusProblem(client.AttachmentSpec{Modbus: ":502"}, plain, "attic"); !strings.Contains(got, "use modbus://") {
 		t.Errorf("a gateway without a protocol: %q", got)
 	}
 }

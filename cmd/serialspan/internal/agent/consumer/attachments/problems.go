@@ -146,19 +146,19 @@ func ModbusProblem(spec client.AttachmentSpec, device registry.Device, owner str
 		if spec.Line.IsZero() || device.RuleLine == "" || spec.Line.String() == device.RuleLine {
 			return ""
 		}
-		return fmt.Sprintf("line %v has no effect, since the Modbus bus %s keeps %s; remove it, or write it in the device's rule on host %s",
+		return fmt.Sprintf("line %v has no effect, since the Modbus bus %s keeps %s; remove it, or set it in the device's rule on host %s",
 			spec.Line, device.Name, naming.Printable(device.RuleLine), owner)
 	case spec.Kind() == client.KindModbus:
-		effect = "Modbus TCP clients get no answers"
+		effect = "Modbus TCP clients get no responses"
 	case spec.AnswerWithin != 0:
 		effect = "answer_within has no effect"
 	default:
 		return ""
 	}
 	command := "serialspan publish " + naming.ShellWord(device.Name) + " --protocol modbus"
-	next := `write "protocol: modbus" in the device's rule there, or run on that host: ` + command
+	next := `set "protocol: modbus" in the device's rule there, or run on that host: ` + command
 	if strings.HasPrefix(device.Hardware.Path, "tcp://") {
-		next = "write modbus:// in place of tcp:// there if the gateway speaks Modbus TCP, or if it passes RTU run on that host: " + command
+		next = "use modbus:// instead of tcp:// there if the gateway speaks Modbus TCP, or, if it forwards RTU, run on that host: " + command
 	}
 	return fmt.Sprintf("%s, since host %s does not run %s as a Modbus bus; %s", effect, owner, device.Name, next)
 }

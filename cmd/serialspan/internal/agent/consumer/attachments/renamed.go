@@ -22,9 +22,9 @@ func (s *Set) newName(w *wanted) string {
 func (s *Set) renameStep(w *wanted, name string) string {
 	where, isUSB := w.spec.Where(), w.spec.Kind() == client.KindUSB
 	if w.origin == client.OriginFile {
-		step := fmt.Sprintf(`write "device: %s" at %s`, name, w.place)
+		step := fmt.Sprintf(`set "device: %s" at %s`, name, w.place)
 		if isUSB && where == s.LinkFor(w.spec.Device) { // "usb: true" would make a link with the new name
-			step += fmt.Sprintf(", and %s as the link of usb", where)
+			step += fmt.Sprintf(", and %s as the usb link", where)
 		}
 		return step
 	}
@@ -39,7 +39,7 @@ func (s *Set) renameStep(w *wanted, name string) string {
 	if w.origin == client.OriginEphemeral {
 		command += " --ephemeral"
 	}
-	return "give the attachment the new name, which keeps its options: " + command
+	return "point the attachment at the new name (its options are kept): " + command
 }
 
 // renameStepAt is renameStep for the attachment of a device at a path or address.

@@ -70,8 +70,8 @@ type Set struct {
 func Open(config Config, file *configs.Config) *Set {
 	s := &Set{
 		made: map[string]*wanted{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
-		kept:   state.Open[keptList](config.Dir, keptFile, "attachments made by command are lost", config.Logger),
-		keptV2: state.Open[keptV2](config.Dir, keptV2File, "attachments made by command are lost", config.Logger),
+		kept:   state.Open[keptList](config.Dir, keptFile, "attachments created from the command line are lost", config.Logger),
+		keptV2: state.Open[keptV2](config.Dir, keptV2File, "attachments created from the command line are lost", config.Logger),
 	}
 	s.SetFile(file)
 	s.load()
@@ -153,7 +153,7 @@ func (s *Set) makeMissing() {
 		}
 		if err := s.make(w); err != nil {
 			if w.err == nil || w.err.Error() != err.Error() {
-				s.log.Warn("attachment cannot be made, retrying", "attachment", w.spec.Where(), "err", err)
+				s.log.Warn("cannot create attachment, retrying", "attachment", w.spec.Where(), "err", err)
 			}
 			w.err = err
 		}
@@ -175,8 +175,8 @@ func (s *Set) make(w *wanted) error {
 		}
 	}
 	if other := s.at(w); other != nil {
-		return client.Errorf(client.Exists, "choose another place, or remove that attachment: serialspan detach "+naming.ShellWord(other.id),
-			"attach %q at %s: %v, of %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
+		return client.Errorf(client.Exists, "choose a different path or address, or remove that attachment: serialspan detach "+naming.ShellWord(other.id),
+			"attach %q at %s: %v, for %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
 	}
 	status, err := s.attacher.Attach(spec, by)
 	if err != nil {
@@ -210,7 +210,7 @@ func (w *wanted) source() string {
 	if w.origin == client.OriginFile {
 		return w.place
 	}
-	return fmt.Sprintf("%q, made by command of user %d", w.spec.Device, w.who.User)
+	return fmt.Sprintf("%q, created from the command line by user %d", w.spec.Device, w.who.User)
 }
 
 // unmake detaches w. mu is held.
@@ -283,7 +283,7 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		s.all = append(s.all, w)
 	}
 	if err := s.save(); err != nil && w.origin == client.OriginCommand {
-		status.Error = "it will not be there after a restart of the agent: " + err.Error()
+		status.Error = "it will be lost when the agent restarts: " + err.Error()
 	}
 	return status, nil
 }
@@ -295,13 +295,13 @@ func (s *Set) change(w *wanted, spec client.AttachmentSpec) error {
 	case next == w.spec:
 		return nil
 	case next.Err() != nil:
-		return fmt.Errorf("%w; to drop the options that it has: serialspan detach %s", next.Err(), naming.ShellWord(w.spec.Where()))
+		return fmt.Errorf("%w; to clear its current options: serialspan detach %s", next.Err(), naming.ShellWord(w.spec.Where()))
 	case w.origin == client.OriginFile && next.Device != w.spec.Device:
-		return client.Errorf(client.Exists, s.renameStep(w, next.Device), "attach %q at %s: the configuration file has that attachment", spec.Device, w.spec.Where())
+		return client.Errorf(client.Exists, s.renameStep(w, next.Device), "attach %q at %s: that attachment is defined in the configuration file", spec.Device, w.spec.Where())
 	case w.origin == client.OriginFile:
-		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s has it with other options", spec.Device, w.spec.Where(), w.place)
+		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s defines it with different options", spec.Device, w.spec.Where(), w.place)
 	case w.id != "" && !s.idle(w) && next.Device == w.spec.Device: // after a rename the application has lost the device already
-		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application uses it, and would lose it with other options", spec.Device, w.spec.Where())
+		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application is using it, and changing its options would disconnect that application", spec.Device, w.spec.Where())
 	}
 	s.unmake(w)
 	before := w.spec
@@ -382,8 +382,8 @@ func (w *wanted) mayListen() error {
 	if err != nil || port == 0 || port >= firstFreePort || w.origin == client.OriginFile || w.who.Governs() {
 		return nil
 	}
-	return client.Errorf(client.Refused, fmt.Sprintf("write a port from %d on, or run it as %s", firstFreePort, system.Admin),
-		"attach %q at %s: user %d may not have a port below %d", w.spec.Device, w.spec.Where(), w.who.User, firstFreePort)
+	return client.Errorf(client.Refused, fmt.Sprintf("use port %d or higher, or run it as %s", firstFreePort, system.Admin),
+		"attach %q at %s: user %d may not listen on a port below %d", w.spec.Device, w.spec.Where(), w.who.User, firstFreePort)
 }
 
 // mayPlug refuses a virtual USB stick by command to a user who does not govern the agent. The whole
@@ -392,8 +392,8 @@ func (w *wanted) mayPlug() error {
 	if w.spec.Kind() != client.KindUSB || !attach.HasPTYs || w.origin == client.OriginFile || w.who.Governs() {
 		return nil
 	}
-	return client.Errorf(client.Refused, `run it as root, or use "serialspan run", which needs no rights`,
-		"attach %q as a virtual USB stick: only root and the agent's user may make one, and you are user %d", w.spec.Device, w.who.User)
+	return client.Errorf(client.Refused, `run it as root, or use "serialspan run", which needs no privileges`,
+		"attach %q as a virtual USB stick: only root and the agent's user may create one, and you are user %d", w.spec.Device, w.who.User)
 }
 
 // mayChange refuses a caller who neither made the attachment nor governs the agent. The owner of

@@ -146,7 +146,7 @@ func parseKeptV1(text []byte) (rows []kept, err error) {
 		return nil, err
 	}
 	if file.Version != 1 {
-		return nil, errors.New("it is neither a list nor of version 1")
+		return nil, errors.New("it is neither a list nor a version 1 file")
 	}
 	for _, a := range file.Attachments {
 		rows = append(rows, kept{
@@ -199,7 +199,7 @@ func (s *Set) droppedProblems() (all []problem.Problem) {
 		all = append(all, problem.Newf(problem.AttachmentDropped, "attachment "+row.Where(), "the update to 0.1.0 dropped it; if you still want it, run%s: %s", as, attachCommand(row.AttachmentSpec)))
 	}
 	if len(all) > 0 {
-		all = append(all, problem.Newf(problem.AttachmentDropped, "state directory", "%s has the attachments that the update to 0.1.0 dropped; to dismiss these notices: rm %s",
+		all = append(all, problem.Newf(problem.AttachmentDropped, "state directory", "%s lists the attachments that the update to 0.1.0 dropped; to dismiss these notices: rm %s",
 			droppedFile, naming.ShellWord(path)))
 	}
 	return all
@@ -268,7 +268,7 @@ func (l *keptV2) UnmarshalJSON(text []byte) error {
 		return err
 	}
 	if file.Version != 2 {
-		return fmt.Errorf("it is of version %d, not 2", file.Version)
+		return fmt.Errorf("its version is %d, not 2", file.Version)
 	}
 	*l = keptV2{}
 	for _, text := range file.Attachments {
@@ -293,7 +293,7 @@ func parseKept(text []byte) (row kept, err error) {
 func (s *Set) foreignProblems() (all []problem.Problem) {
 	for _, text := range s.keptV2.Get().foreign {
 		row, err := parseKept(text)
-		all = append(all, problem.Newf(problem.AttachmentUnreadable, fmt.Sprintf("attachment of %q", row.Device), "it is not started, since this version cannot read it: %s; update SerialSpan, or stop the agent and remove it from %s", naming.Printable(err.Error()), filepath.Join(s.dir, keptV2File)))
+		all = append(all, problem.Newf(problem.AttachmentUnreadable, fmt.Sprintf("attachment of %q", row.Device), "it was not started, because this version cannot read it: %s; update SerialSpan, or stop the agent and remove it from %s", naming.Printable(err.Error()), filepath.Join(s.dir, keptV2File)))
 	}
 	return all
 }

@@ -19,6 +19,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/mdns"
@@ -360,7 +361,7 @@ func (o *Set) lookForHome(entry string) homeassistant.DeviceState {
 		}
 		switch seen.RoundTrip = m.RoundTrip; {
 		case m.Path == "":
-		case strings.HasPrefix(m.Path, "via "):
+		case client.RelayOf(m.Path) != "":
 			seen.Link = homeassistant.Relayed
 		default:
 			seen.Link = homeassistant.Direct

@@ -40,7 +40,7 @@ func (r *Resolver) Conflicts() (all []problem.Problem) {
 
 func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Problem {
 	p := problem.Problem{Code: problem.DeviceNameTwice, Object: fmt.Sprintf("device name %q", name), Device: name, Subject: problem.OfName(name)}
-	p.Cause = fmt.Sprintf("%d sticks have it, so hosts that open it for the first time are refused", len(sticks))
+	p.Cause = fmt.Sprintf("%d sticks share this name, so hosts that have not used it before cannot open it", len(sticks))
 	var online, offline []registry.Status
 	nodes := map[string]int{} // by name
 	for _, s := range sticks {
@@ -85,11 +85,11 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 	case len(accepts) > 0:
 		p.Cause, p.Next = p.Cause+": "+list, fmt.Sprintf("%s: %s, and then %s", ifReinstalled, strings.Join(accepts, " or "), remove)
 	case reinstalled && remove != "":
-		p.Cause, p.Next = p.Cause+": "+list, ifReinstalled+", forget the old member: "+remove
+		p.Cause, p.Next = p.Cause+": "+list, ifReinstalled+", remove the old member: "+remove
 	default:
-		p.Next = fmt.Sprintf("open one of %s, or give one another name on its host: serialspan publish NAME --name OTHER", list)
+		p.Next = fmt.Sprintf("open one of %s, or rename one on its host: serialspan publish NAME --name OTHER", list)
 		if remove != "" {
-			p.Next += "; if a host is gone for good, and you will not restore its backup: " + remove
+			p.Next += ", or if a host is gone for good and you will not restore its backup: " + remove
 		}
 	}
 	return p

@@ -21,7 +21,7 @@ type RenamedError struct {
 func (e *RenamedError) Error() string {
 	text := fmt.Sprintf("device %q on host %s was renamed to %q; use the new name", e.Query, e.Node, e.Now)
 	if errors.Is(e.Err, registry.ErrChanged) {
-		text += ", or accept the other stick that has the old one: serialspan accept " + naming.ShellWord(e.Query)
+		text += ", or accept the other stick that now has the old name: serialspan accept " + naming.ShellWord(e.Query)
 	}
 	return text
 }

@@ -67,7 +67,7 @@ type Resolver struct {
 
 // Open reads the names that this machine has opened.
 func Open(config Config) *Resolver {
-	opened := state.Open[map[string]openedStick](config.Dir, openedFile, "this host may open another stick under a name that it knows", config.Logger)
+	opened := state.Open[map[string]openedStick](config.Dir, openedFile, "this host may open a different stick under a known name", config.Logger)
 	return &Resolver{config: config, opened: opened}
 }
 
@@ -224,7 +224,7 @@ func (r *Resolver) Problems() []problem.Problem {
 	if len(r.opened.Get()) < maxOpened {
 		return nil
 	}
-	return []problem.Problem{problem.Newf(problem.StateNamesFull, openedFile, "it has %d names, so further names may come to mean another stick unnoticed; stop the agent, and remove unused names from that file in %s", maxOpened, r.config.Dir)}
+	return []problem.Problem{problem.Newf(problem.StateNamesFull, openedFile, "it has %d names, which is the limit, so a swapped stick will go unnoticed for any new name; stop the agent, and remove unused names from that file in %s", maxOpened, r.config.Dir)}
 }
 
 // File returns the state file.
@@ -241,9 +241,9 @@ type EarlyError struct {
 // Error leaves out the text of Err.
 func (e *EarlyError) Error() string {
 	if e.IsUsed {
-		return fmt.Sprintf("device %q: a session with it runs, but this agent has no news of its host; try again in a moment", e.Query)
+		return fmt.Sprintf("device %q: a session is active, but this agent has not heard from its host; try again in a moment", e.Query)
 	}
-	return fmt.Sprintf("device %q: the agent has just started, and has not heard all members yet; try again in a few seconds", e.Query)
+	return fmt.Sprintf("device %q: the agent has just started, and has not heard from all members yet; try again in a few seconds", e.Query)
 }
 
 // Unwrap returns Err.

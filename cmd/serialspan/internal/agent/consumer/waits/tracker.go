@@ -40,11 +40,11 @@ const (
 // Causes of a wait, besides the errors of packages use, session and registry.
 var (
 	// ErrBroken: the stream broke, or the owner was silent on it.
-	ErrBroken = errors.New("the connection breaks")
+	ErrBroken = errors.New("the connection keeps dropping")
 	// ErrStuck: the owner answers, but the device takes no bytes.
-	ErrStuck = errors.New("the device takes no bytes")
+	ErrStuck = errors.New("the device is not accepting data")
 	// ErrTailStuck is ErrStuck for the last bytes of a program that has closed.
-	ErrTailStuck = fmt.Errorf("%w of a program that has closed", ErrStuck)
+	ErrTailStuck = fmt.Errorf("%w left by a program that closed the port", ErrStuck)
 )
 
 // errAbandoned: the program closed before the owner could answer. That says nothing new about the
@@ -56,7 +56,7 @@ type LineError struct{ Wanted, InForce string }
 
 // Error names both settings.
 func (e *LineError) Error() string {
-	return fmt.Sprintf("the program has set %s, but the device runs with %s", e.Wanted, e.InForce)
+	return fmt.Sprintf("the program has set %s, but the device is using %s", e.Wanted, e.InForce)
 }
 
 // The consumers in a Key. An attachment's place or a user's ID follows the first two.

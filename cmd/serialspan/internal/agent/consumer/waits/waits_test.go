@@ -86,7 +86,7 @@ func TestOtherSpeed(t *testing.T) {
 			o, _, _ := begin(t, tracker, "115200n81", inForce)
 			o.idle(waits.Limit)
 			all := tracker.Waits()
-			if isWrong != (len(all) == 1 && all[0].IsProblem && all[0].Cause.Error() == "the program has set 115200n81, but the device runs with "+inForce) {
+			if isWrong != (len(all) == 1 && all[0].IsProblem && all[0].Cause.Error() == "the program has set 115200n81, but the device is using "+inForce) {
 				t.Errorf("with %s: %+v", inForce, all)
 			}
 		})

@@ -57,7 +57,7 @@ func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
 		}
 		delete(s.devices, p)
 		if d.OwnerAlive && d.Device.State != registry.StateAway && s.isSettled(d, at) && d.Standby == nil {
-			events = append(events, client.Event{Kind: client.EventWithdrawn, Node: nodeOf(d), Device: p.name, Text: fmt.Sprintf("%s does not publish %s any more", nodeOf(d), p.name)})
+			events = append(events, client.Event{Kind: client.EventWithdrawn, Node: nodeOf(d), Device: p.name, Text: fmt.Sprintf("%s no longer publishes %s", nodeOf(d), p.name)})
 		}
 	}
 	return events
@@ -125,23 +125,23 @@ func change(before, now registry.Status) (kind client.EventKind, text string, wr
 		cause := strings.TrimSuffix(now.Device.Detail, registry.DetailHeld)
 		return client.EventUnplugged, fmt.Sprintf("%s on %s has lost its gateway: %s; check the gateway's power and network", name, node, cause), true
 	case isGateway && was == registry.StateAway && is != registry.StateAway && is != registry.StateFault:
-		return client.EventBack, fmt.Sprintf("%s on %s has its gateway again", name, node), false
+		return client.EventBack, fmt.Sprintf("%s on %s has reconnected to its gateway", name, node), false
 	case is == registry.StateAway && was != registry.StateAway:
 		text = fmt.Sprintf("%s was unplugged from %s", name, node)
 		if before.UserName != "" {
-			text += ", while " + before.UserName + " used it"
+			text += ", while " + before.UserName + " was using it"
 		}
-		return client.EventUnplugged, text + "; plug it in again, there or at another host", true
+		return client.EventUnplugged, text + "; plug it back in, or into another host", true
 	case is == registry.StateFault && was != registry.StateFault:
 		return client.EventFault, fmt.Sprintf("%s on %s cannot be used: %s", name, node, now.Device.Detail), true
 	case now.Device.Silent != "" && before.Device.Silent == "":
 		return client.EventSilent, fmt.Sprintf("%s on %s is silent: %s; check its power and cable, or try: serialspan replug %s", name, node, now.Device.Silent, naming.ShellWord(name)), true
 	case was == registry.StateAway && is != registry.StateAway:
-		return client.EventBack, fmt.Sprintf("%s is plugged in again at %s", name, node), false
+		return client.EventBack, fmt.Sprintf("%s was plugged back into %s", name, node), false
 	case was == registry.StateFault && is != registry.StateFault:
 		return client.EventBack, fmt.Sprintf("%s on %s can be used again", name, node), false
 	case now.Device.Silent == "" && before.Device.Silent != "":
-		return client.EventBack, fmt.Sprintf("%s on %s is not silent any more", name, node), false
+		return client.EventBack, fmt.Sprintf("%s on %s is no longer silent", name, node), false
 	case !now.Device.User.IsZero() && !before.Device.User.IsZero() && now.Device.User != before.Device.User && !strings.HasPrefix(before.Device.Detail, registry.DetailShared):
 		return client.EventTaken, fmt.Sprintf("%s took %s from %s", cmp.Or(now.UserName, now.Device.User.Short()), name, cmp.Or(before.UserName, before.Device.User.Short())), false
 	}
@@ -160,7 +160,7 @@ func (s *seen) compareNames(now View) (events []client.Event) {
 	for _, name := range slices.Sorted(maps.Keys(places)) {
 		if shared[name] = true; !s.shared[name] {
 			events = append(events, client.Event{Kind: client.EventConflict, Device: name, Wrong: true, Text: fmt.Sprintf(
-				"%d devices have the name %s, on %s; give one another name on its host: serialspan publish %s --name OTHER", len(places[name]), name, few(places[name]), naming.ShellWord(name))})
+				"%d devices have the name %s, on %s; rename one on its host: serialspan publish %s --name OTHER", len(places[name]), name, few(places[name]), naming.ShellWord(name))})
 		}
 	}
 	s.shared = shared
@@ -180,7 +180,7 @@ func (s *seen) followGateways(now View) (events []client.Event) {
 			continue
 		}
 		if diallers[key] = d; known && before.Owner != d.Owner {
-			text := fmt.Sprintf("%s has taken the gateway of %s over from %s", nodeOf(d), d.Device.Name, nodeOf(before))
+			text := fmt.Sprintf("%s took over the gateway for %s from %s", nodeOf(d), d.Device.Name, nodeOf(before))
 			events = append(events, client.Event{Kind: client.EventMoved, Node: nodeOf(d), Device: d.Device.Name, Text: text})
 		}
 	}

@@ -107,7 +107,7 @@ func (j *Journal) Stop(failure error, at time.Time) {
 	defer j.mu.Unlock()
 	e := entry{Kind: client.EventStopped, Node: j.host.Name, Text: "the agent on " + j.host.Name + " was stopped", Group: agentGroup}
 	if failure != nil {
-		e.Text, e.Wrong = "the agent on "+j.host.Name+" ended with an error: "+failure.Error(), true
+		e.Text, e.Wrong = "the agent on "+j.host.Name+" exited with an error: "+failure.Error(), true
 	}
 	j.add(e, at)
 	j.runs.present().HasStopped = true

@@ -65,16 +65,16 @@ func TestEvents(t *testing.T) {
 		{"a node vanishes with its stick", func(h *house) {
 			h.view.Nodes[1].State = client.NodeDead
 			h.view.Devices[0].OwnerAlive, h.view.Devices[0].Device.State = false, registry.StateAway
-		}, []string{"lost: garage does not answer any more, so zwave cannot be used; check that it is on and that its network works"}},
+		}, []string{"lost: garage stopped responding, so zwave cannot be used; check that it is on and connected to the network"}},
 		{"a stick falls silent", func(h *house) { h.view.Devices[0].Device.Silent = "it has not responded to several writes" },
 			[]string{"silent: zwave on garage is silent: it has not responded to several writes; check its power and cable, or try: serialspan replug zwave"}},
 		{"a stick sends again", func(h *house) {
 			h.view.Devices[0].Device.Silent = "it has not responded to several writes"
 			h.look(time.Second)
 			h.view.Devices[0].Device.Silent = ""
-		}, []string{"back: zwave on garage is not silent any more"}},
+		}, []string{"back: zwave on garage is no longer silent"}},
 		{"a node says goodbye", func(h *house) { h.view.Nodes[2].State = client.NodeLeft },
-			[]string{"stopped: the agent on attic was stopped; check that it is on and that its network works"}},
+			[]string{"stopped: the agent on attic was stopped; check that it is on and connected to the network"}},
 		{"a node is removed", func(h *house) { h.view.Nodes[2].State, h.view.Nodes[2].RemovedBy = client.NodeRemoved, "server" },
 			[]string{"removed: attic was removed from the cluster by server"}},
 		{"a node comes", func(h *house) { h.view.Nodes = append(h.view.Nodes, h.node("shed", 3)) }, []string{"joined: shed is online"}},
@@ -84,7 +84,7 @@ func TestEvents(t *testing.T) {
 			}
 		}, []string{"joined: 9 hosts are online: n0, n1, n2, n3 and 5 more"}},
 		{"unplugged", func(h *house) { h.view.Devices[0].Device.State = registry.StateAway },
-			[]string{"unplugged: zwave was unplugged from garage; plug it in again, there or at another host"}},
+			[]string{"unplugged: zwave was unplugged from garage; plug it back in, or into another host"}},
 		{"a gateway is away", func(h *house) {
 			d := &h.view.Devices[0].Device
 			d.State, d.Detail, d.Hardware.Path = registry.StateAway, "the gateway refused the connection", "tcp://192.0.2.1:4196"
@@ -92,7 +92,7 @@ func TestEvents(t *testing.T) {
 		{"moved", func(h *house) {
 			h.view.Devices[0].Device.State = registry.StateAway
 			h.view.Devices = append(h.view.Devices, device("attic", 2, "zwave"))
-		}, []string{"unplugged: zwave was unplugged from garage; plug it in again, there or at another host", "moved: zwave was moved from garage to attic"}},
+		}, []string{"unplugged: zwave was unplugged from garage; plug it back in, or into another host", "moved: zwave was moved from garage to attic"}},
 		{"a fault", func(h *house) {
 			h.view.Devices[0].Device.State, h.view.Devices[0].Device.Detail = registry.StateFault, "permission denied"
 		}, []string{"fault: zwave on garage cannot be used: permission denied"}},
@@ -102,7 +102,7 @@ func TestEvents(t *testing.T) {
 				h.look(time.Second)
 			}
 			h.view.Devices[0].Device.State = registry.StateAvailable
-		}, []string{"back: zwave is plugged in again at garage"}},
+		}, []string{"back: zwave was plugged back into garage"}},
 		{"a new stick", func(h *house) {
 			d := device("attic", 2, "meter2")
 			d.Device.Hardware.Serial = "B77"
@@ -123,15 +123,15 @@ func TestEvents(t *testing.T) {
 		}, []string{renamed("zwave", "lock"), "published: garage has a new device, lock"}},
 		{"another stick under another name", func(h *house) {
 			h.view.Devices[0].Device.Name, h.view.Devices[0].Device.Hardware.Serial = "lock", "C99XYZ"
-		}, []string{"published: garage has a new device, lock", "withdrawn: garage does not publish zwave any more"}},
-		{"withdrawn", func(h *house) { h.view.Devices = nil }, []string{"withdrawn: garage does not publish zwave any more"}},
+		}, []string{"published: garage has a new device, lock", "withdrawn: garage no longer publishes zwave"}},
+		{"withdrawn", func(h *house) { h.view.Devices = nil }, []string{"withdrawn: garage no longer publishes zwave"}},
 		{"one name for two", func(h *house) {
 			other := device("attic", 2, "zwave")
 			other.Device.Hardware.Serial = "C99XYZ"
 			h.view.Devices = append(h.view.Devices, other)
 			h.view.Devices[0].Conflict, h.view.Devices[1].Conflict = true, true
 		}, []string{"published: attic has a new device, zwave",
-			"conflict: 2 devices have the name zwave, on garage and attic; give one another name on its host: serialspan publish zwave --name OTHER"}},
+			"conflict: 2 devices have the name zwave, on garage and attic; rename one on its host: serialspan publish zwave --name OTHER"}},
 	} {
 		h := newHouse()
 		test.change(h)
@@ -183,7 +183,7 @@ func TestTaken(t *testing.T) {
 	h.view.Devices[0].Device.State = registry.StateAway
 	h.look(time.Second)
 	h.view.Devices[0].Device.State = registry.StateInUse
-	if have := h.look(time.Second); !slices.Equal(have, []string{"back: zwave is plugged in again at garage"}) {
+	if have := h.look(time.Second); !slices.Equal(have, []string{"back: zwave was plugged back into garage"}) {
 		t.Errorf("%q", have)
 	}
 }

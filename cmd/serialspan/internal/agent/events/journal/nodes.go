@@ -79,7 +79,7 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	case !online && b.online && n.State == client.NodeLeft:
 		e.Kind, e.Text, e.Wrong = client.EventStopped, "the agent on "+n.Name+" was stopped", true
 	case !online && b.online:
-		e.Kind, e.Text, e.Wrong = client.EventLost, n.Name+" does not answer any more", true
+		e.Kind, e.Text, e.Wrong = client.EventLost, n.Name+" stopped responding", true
 	}
 	b.removed = removed
 	if online != b.online {
@@ -100,7 +100,7 @@ func (s *seen) withDevices(text string, id identity.NodeID) string {
 		slices.Sort(names)
 		text += ", so " + few(names) + " cannot be used"
 	}
-	return text + "; check that it is on and that its network works"
+	return text + "; check that it is on and connected to the network"
 }
 
 // comparePath returns the event if a member is reached on another path.
@@ -135,11 +135,11 @@ func together(events []client.Event) []client.Event {
 			e.Node = ""
 			what := map[client.EventKind]string{
 				client.EventJoined: "are online", client.EventBack: "are online again", client.EventRemoved: "were removed from the cluster",
-				client.EventStopped: "were stopped", client.EventLost: "do not answer any more", client.EventPath: "are now reached another way",
+				client.EventStopped: "were stopped", client.EventLost: "stopped responding", client.EventPath: "are now reached by a different path",
 			}[e.Kind]
 			e.Text = fmt.Sprintf("%d hosts %s: %s", len(many), what, few(many))
 			if e.Kind == client.EventLost {
-				e.Text += "; check the network of this host"
+				e.Text += "; check this host's network"
 			}
 			all = append(all, e)
 		}

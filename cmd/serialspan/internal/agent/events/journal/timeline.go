@@ -121,8 +121,8 @@ type Trouble struct{ Device, Text string }
 // in the last hour, with their earlier repeats. Devices that only programs have named come last.
 func (j *Journal) Recent(now time.Time) (all []Trouble) {
 	kinds := []client.EventKind{client.EventHangup, client.EventGap, client.EventReset, client.EventAssist, client.EventModbus}
-	words := []string{"hang-up", "gap", "reset", "fault of its assist", "fault on its bus"}
-	plurals := []string{"hang-ups", "gaps", "resets", "faults of its assist", "faults on its bus"}
+	words := []string{"hang-up", "gap", "reset", "assist fault", "bus fault"}
+	plurals := []string{"hang-ups", "gaps", "resets", "assist faults", "bus faults"}
 	counts, rank := map[string][]int{}, map[string]int{}
 	for _, e := range j.list(now, func(e *entry) bool {
 		if e.Group == deviceGroup(e.Device) {

@@ -28,7 +28,7 @@ type bars struct {
 }
 
 func openBars(config Config) bars {
-	return bars{config, state.Open[savedBars](config.Dir, barsFile, "this host may take over a gateway although another host's rule allows less", config.Logger)}
+	return bars{config, state.Open[savedBars](config.Dir, barsFile, "this host may take over a gateway even if another host's rule is more restrictive", config.Logger)}
 }
 
 // complete adds the remembered host to those of the registry, unless that node has spoken since, or was removed.

@@ -46,19 +46,19 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 		node := nameOf(by)
 		p := problem.Problem{Code: problem.GatewayNoTakeover}
 		if by.Trusts.Has(g.config.Self) {
-			p.Cause = "this host does not take over, since its rule lets members use the device that the rule on host " + node + " keeps out"
-			p.Next = "write the same allow and allow_read on both"
+			p.Cause = "this host will not take over, because its rule allows members that the rule on host " + node + " excludes"
+			p.Next = "use the same allow and allow_read on both hosts"
 		} else {
-			p.Cause = "this host does not take over, since standby on host " + node + " does not list it"
+			p.Cause = "this host will not take over, because standby on host " + node + " does not list it"
 			p.Next = fmt.Sprintf("add %s to that list, or remove the rule here", g.config.Self)
 		}
 		return orRemove(p, by)
 	case o.IsContested:
-		return problem.New(problem.GatewayUnsteady, "", "the gateway has closed the connection while another host does not answer, so that host may dial it too, and this one pauses; check the network between the hosts: serialspan nodes")
+		return problem.New(problem.GatewayUnsteady, "", "the gateway closed the connection, and an unreachable host may be connecting to it too, so this host is backing off; check the network between the hosts: serialspan nodes")
 	}
 	for _, h := range g.config.Registry.StandbyHosts(o.Own.Name) {
 		if h.Node == o.Dialler && h.Role == registry.RolePlain {
-			return problem.Newf(problem.GatewayNoTakeover, "", "host %s dials it without standby, so programs do not follow a takeover; add standby to the rule there, after an update if it has 0.2.0 or older", g.config.Cluster.NameOf(h.Node))
+			return problem.Newf(problem.GatewayNoTakeover, "", "host %s connects to it without standby, so programs will not follow a takeover; add standby to the rule there (update that host first if it runs 0.2.0 or older)", g.config.Cluster.NameOf(h.Node))
 		}
 	}
 	return problem.Problem{}
@@ -72,8 +72,8 @@ func allowProblem(o takeover.Orders) problem.Problem {
 	}
 	return orRemove(problem.Problem{
 		Code:  problem.GatewayAllow,
-		Cause: "the rule on host " + nameOf(other) + " has another allow or allow_read, and only the rule of the host that dials counts",
-		Next:  "write the same allow and allow_read on both",
+		Cause: "the rule on host " + nameOf(other) + " has a different allow or allow_read, and only the connected host's rule applies",
+		Next:  "use the same allow and allow_read on both hosts",
 	}, other)
 }
 
@@ -108,11 +108,11 @@ func dialledTwice(devices []registry.Status) (all []problem.Problem) {
 		for _, s := range some[:min(len(some), maxNamed)] {
 			places = append(places, s.Device.Name+"@"+cmp.Or(s.OwnerName, s.Owner.Short()))
 		}
-		next := "if it is one gateway, give their rules one name and standby: true, so that only one dials"
+		next := "if it is the same gateway, give their rules the same name and standby: true, so that only one host connects"
 		if !slices.ContainsFunc(some, func(s registry.Status) bool { return s.Standby == nil }) {
-			next = "if it is one gateway, give their rules one name, and let standby on each list the others"
+			next = "if it is the same gateway, give their rules the same name, and list the other hosts under standby in each"
 		}
-		all = append(all, problem.Problem{Code: problem.NoteGatewayTwice, Object: "gateway " + address, Cause: "several hosts dial it, as " + strings.Join(places, ", "), Next: next})
+		all = append(all, problem.Problem{Code: problem.NoteGatewayTwice, Object: "gateway " + address, Cause: "several hosts connect to it, as " + strings.Join(places, ", "), Next: next})
 	}
 	return all
 }
