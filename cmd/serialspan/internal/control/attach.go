@@ -25,11 +25,7 @@ func (s *server) attach(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	attachment, err := s.config.Agent.Attach(r.Context(), spec)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment})
+	respond(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment}, err)
 }
 
 func (s *server) detach(w http.ResponseWriter, r *http.Request) {
@@ -37,11 +33,7 @@ func (s *server) detach(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = s.config.Agent.Detach(r.Context(), attachment.ID)
 	}
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment})
+	respond(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment}, err)
 }
 
 // checkAttach refuses a wrong spec. It also refuses a file for another user, or for a group in

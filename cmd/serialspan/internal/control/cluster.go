@@ -22,12 +22,8 @@ func governed(what string, serve http.HandlerFunc) http.HandlerFunc {
 
 func (s *server) invite(w http.ResponseWriter, _ *http.Request) {
 	made, err := s.config.Agent.Invite()
-	if err != nil {
-		refuse(w, err)
-		return
-	}
 	made.Notes = filled(made.Notes)
-	answer(w, client.InvitationAnswer{API: client.Version, Invitation: made})
+	respond(w, client.InvitationAnswer{API: client.Version, Invitation: made}, err)
 }
 
 func (s *server) rotate(w http.ResponseWriter, r *http.Request) {
@@ -37,11 +33,7 @@ func (s *server) rotate(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	number, err := s.config.Agent.RotateSecret(r.Context(), request)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.RotateAnswer{API: client.Version, Number: number})
+	respond(w, client.RotateAnswer{API: client.Version, Number: number}, err)
 }
 
 func (s *server) remove(w http.ResponseWriter, r *http.Request) {
@@ -51,12 +43,8 @@ func (s *server) remove(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	removal, err := s.config.Agent.RemoveNode(r.Context(), node)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
 	removal.Notes = filled(removal.Notes)
-	answer(w, client.RemovalAnswer{API: client.Version, Removal: removal})
+	respond(w, client.RemovalAnswer{API: client.Version, Removal: removal}, err)
 }
 
 func (s *server) restart(w http.ResponseWriter, _ *http.Request) {
@@ -64,11 +52,7 @@ func (s *server) restart(w http.ResponseWriter, _ *http.Request) {
 	if agent, ok := s.config.Agent.(Restarter); ok {
 		err = agent.Restart()
 	}
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.SignalAnswer{API: client.Version})
+	respond(w, client.SignalAnswer{API: client.Version}, err)
 }
 
 func (s *server) acceptBoard(w http.ResponseWriter, r *http.Request) {
@@ -77,11 +61,7 @@ func (s *server) acceptBoard(w http.ResponseWriter, r *http.Request) {
 	if err == nil && !changed {
 		stoodIn, err = s.config.Agent.TakeIdentityBack(r.Context())
 	}
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.BoardAnswer{API: client.Version, Changed: changed || !stoodIn.IsZero(), StoodIn: stoodIn})
+	respond(w, client.BoardAnswer{API: client.Version, Changed: changed || !stoodIn.IsZero(), StoodIn: stoodIn}, err)
 }
 
 func (s *server) separate(w http.ResponseWriter, r *http.Request) {
@@ -91,10 +71,6 @@ func (s *server) separate(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	done, err := s.config.Agent.Separate(request)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
 	done.API, done.Notes = client.Version, filled(done.Notes)
-	answer(w, done)
+	respond(w, done, err)
 }

@@ -8,11 +8,7 @@ import (
 
 func (s *server) gateways(w http.ResponseWriter, r *http.Request) {
 	all, err := s.config.Agent.Gateways(r.Context())
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.GatewaysAnswer{API: client.Version, Gateways: filled(all)})
+	respond(w, client.GatewaysAnswer{API: client.Version, Gateways: filled(all)}, err)
 }
 
 func (s *server) publish(w http.ResponseWriter, r *http.Request) {
@@ -39,9 +35,5 @@ func answerPort(w http.ResponseWriter, wrong error, do func() (client.SerialPort
 	if wrong == nil {
 		port, wrong = do()
 	}
-	if wrong != nil {
-		refuse(w, wrong)
-		return
-	}
-	answer(w, client.PortAnswer{API: client.Version, SerialPort: port})
+	respond(w, client.PortAnswer{API: client.Version, SerialPort: port}, wrong)
 }

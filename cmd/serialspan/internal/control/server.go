@@ -207,22 +207,15 @@ func (s *server) byName(verb string, do func(name string) (client.Resolution, er
 		}
 		s.config.Agent.AwaitDevice(r.Context(), name)
 		resolution, err := do(name)
-		if err != nil {
-			refuse(w, err)
-			return
-		}
-		answer(w, client.ResolveAnswer{API: client.Version, Resolution: resolution})
+		respond(w, client.ResolveAnswer{API: client.Version, Resolution: resolution}, err)
 	}
 }
 
 func (s *server) connect(w http.ResponseWriter, r *http.Request) {
-	if err := s.config.Agent.Connect(r.Context(), r.URL.Query().Get("node")); err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, struct {
+	err := s.config.Agent.Connect(r.Context(), r.URL.Query().Get("node"))
+	respond(w, struct {
 		API string `json:"api"`
-	}{client.Version})
+	}{client.Version}, err)
 }
 
 func (s *server) ping(w http.ResponseWriter, r *http.Request) {
@@ -232,11 +225,7 @@ func (s *server) ping(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	pong, err := s.config.Agent.Ping(r.Context(), node)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.PingAnswer{API: client.Version, Pong: pong})
+	respond(w, client.PingAnswer{API: client.Version, Pong: pong}, err)
 }
 
 // sizesTime bounds how long sizes are tried.
@@ -259,11 +248,7 @@ func (s *server) signal(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	note, err := s.config.Agent.Signal(r.Context(), request.Device, request.Words)
-	if err != nil {
-		refuse(w, err)
-		return
-	}
-	answer(w, client.SignalAnswer{API: client.Version, Note: note})
+	respond(w, client.SignalAnswer{API: client.Version, Note: note}, err)
 }
 
 // ifOlder is the next step for requests of a later command.
@@ -279,6 +264,15 @@ func read(r *http.Request, out any) error {
 		return fmt.Errorf("%w; %s", err, ifOlder)
 	}
 	return err
+}
+
+// respond sends the result of a call to the agent: err if it failed, otherwise value.
+func respond(w http.ResponseWriter, value any, err error) {
+	if err != nil {
+		refuse(w, err)
+		return
+	}
+	answer(w, value)
 }
 
 func answer(w http.ResponseWriter, value any) {
