@@ -35,11 +35,10 @@ func TestConfigDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, v := range []reflect.Value{reflect.ValueOf(full), reflect.ValueOf(full.Intervals)} {
-		for i := range v.NumField() {
-			if name := v.Type().Field(i).Name; v.Field(i).IsZero() {
-				t.Errorf("%s has no default", name)
-			}
+	v := reflect.ValueOf(full)
+	for i := range v.NumField() {
+		if name := v.Type().Field(i).Name; v.Field(i).IsZero() {
+			t.Errorf("%s has no default", name)
 		}
 	}
 	for i := range reflect.TypeFor[Config]().NumField() {

@@ -44,7 +44,7 @@ func TestServedStreams(t *testing.T) {
 		if n := count(); n != maxServed {
 			t.Errorf("%d streams are open, want %d", n, maxServed)
 		}
-		time.Sleep(2 * g.cfg.Intervals.Stream)
+		time.Sleep(2 * streamTimeout)
 		synctest.Wait()
 		if n := count(); n > 0 {
 			t.Errorf("%d streams are open for ever", n)

@@ -123,14 +123,6 @@ func (h *Hub) SetDirection(from, to net.Addr, l Link) {
 	h.links[direction{key(from), key(to)}] = l
 }
 
-// SetDefault sets the link of every direction that SetLink, SetDirection and
-// Cut have not set.
-func (h *Hub) SetDefault(l Link) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.cfg.Link = l
-}
-
 // Cut takes down every link between the two groups. Datagrams that are under way still
 // arrive.
 func (h *Hub) Cut(one, other []net.Addr) { h.setDown(one, other, true) }

@@ -42,7 +42,7 @@
 //
 // A handshake has 4 kB, which take seconds on a thin line. So a connection is kept once it has carried a
 // stream of Config.KeptProtocols or of Connect. At rest it sends nothing, and ends after a day. All other
-// connections end after Config.IdleTimeout of silence, and so does a kept one that has a stream or waits
+// connections end after idleTimeout of silence, and so does a kept one that has a stream or waits
 // for an acknowledgement. QUIC has only one idle timeout, so it gets the day, and Run applies the
 // shorter one. Members up to 0.3.0 offer 30 s, and QUIC takes the smaller offer. The ALPN name shows which
 // kind a peer is.

@@ -29,7 +29,7 @@ const (
 	connRenewed   quic.ApplicationErrorCode = 2 // Renew
 	connForgotten quic.ApplicationErrorCode = 3 // Forget
 	connBadRound  quic.ApplicationErrorCode = 4 // the server name has not the form of roundName
-	connSilent    quic.ApplicationErrorCode = 5 // Config.IdleTimeout
+	connSilent    quic.ApplicationErrorCode = 5 // idleTimeout
 	connLate      quic.ApplicationErrorCode = 6 // see connection.isLate
 )
 

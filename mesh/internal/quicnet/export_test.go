@@ -50,5 +50,5 @@ func (n *Net) Connections() []Connection {
 
 // BeOld makes a node that does not run yet offer what a member of 0.3.0 offers.
 func (n *Net) BeOld() {
-	n.tls.NextProtos, n.quic.MaxIdleTimeout = []string{alpnFirst}, defaultIdleTimeout
+	n.tls.NextProtos, n.quic.MaxIdleTimeout = []string{alpnFirst}, idleTimeout
 }

@@ -13,7 +13,7 @@ import (
 const (
 	// keptFor is the idle timeout that QUIC offers. It ends a kept connection.
 	keptFor = 24 * time.Hour
-	// idleLooks is how often Run looks for silent connections within Config.IdleTimeout.
+	// idleLooks is how often Run looks for silent connections within idleTimeout.
 	idleLooks = 10
 	// keepProtocol is a stream without content, which makes its connection a kept one.
 	keepProtocol = "keep/1"
@@ -24,7 +24,7 @@ const (
 	maxTransit = 15 * time.Second
 )
 
-// keeping is the state of a connection that may outlast Config.IdleTimeout; Net.mu guards it.
+// keeping is the state of a connection that may outlast idleTimeout; Net.mu guards it.
 type keeping struct {
 	isKept bool          // it has carried a stream of keepProtocol or Config.KeptProtocols
 	lag    time.Duration // its age here minus its age at the peer, by the last header
@@ -62,13 +62,13 @@ func (n *Net) mark(c *connection, protocol string) {
 // isDormant reports whether a connection has had no stream for so long that it exists only because it is kept. Its
 // round trip is out of date then. mu is held.
 func (n *Net) isDormant(c *connection) bool {
-	return c.keeping.isKept && c.streams == 0 && time.Since(c.usedAt) >= n.cfg.IdleTimeout
+	return c.keeping.isKept && c.streams == 0 && time.Since(c.usedAt) >= idleTimeout
 }
 
 // isExpiring reports whether the peer may have ended an unused connection by the time that a new stream
 // arrives. The timers of both sides differ. mu is held.
 func (n *Net) isExpiring(c *connection) bool {
-	timeout := n.cfg.IdleTimeout
+	timeout := idleTimeout
 	if c.keeping.isKept {
 		timeout = keptFor
 	}
@@ -76,9 +76,9 @@ func (n *Net) isExpiring(c *connection) bool {
 	return c.streams == 0 && time.Since(c.usedAt) >= max(timeout-margin, timeout/2)
 }
 
-// closeSilent applies Config.IdleTimeout to the connections for which QUIC has keptFor, until ctx ends.
+// closeSilent applies idleTimeout to the connections for which QUIC has keptFor, until ctx ends.
 func (n *Net) closeSilent(ctx context.Context) {
-	looks := time.NewTicker(n.cfg.IdleTimeout / idleLooks)
+	looks := time.NewTicker(idleTimeout / idleLooks)
 	defer looks.Stop()
 	for {
 		select {
@@ -90,7 +90,7 @@ func (n *Net) closeSilent(ctx context.Context) {
 		n.mu.Lock()
 		for _, p := range n.peers {
 			for _, e := range p.pair.connections {
-				if c := e.connection; c.mayRest && c.silence() >= n.cfg.IdleTimeout {
+				if c := e.connection; c.mayRest && c.silence() >= idleTimeout {
 					silent = append(silent, c)
 					p.pair.remove(c)
 				}

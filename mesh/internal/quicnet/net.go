@@ -75,7 +75,7 @@ func New(cfg Config) (*Net, error) {
 	}
 	n.quic = &quic.Config{
 		Versions:                       []quic.Version{quic.Version1},
-		HandshakeIdleTimeout:           cfg.HandshakeTimeout,
+		HandshakeIdleTimeout:           handshakeTimeout,
 		MaxIdleTimeout:                 keptFor,
 		InitialStreamReceiveWindow:     initialStreamWindow,
 		MaxStreamReceiveWindow:         maxStreamWindow,

@@ -21,7 +21,7 @@
 //	initiator → responder   MESSAGE… what the responder lacks, then DIGEST
 //	responder → initiator   MESSAGE… what the initiator lacks, then END
 //
-// After that both registries are equal. If a side sends anything else, or nothing for IdleTimeout,
+// After that both registries are equal. If a side sends anything else, or nothing for idleTimeout,
 // the stream is closed. The messages before that are valid and stay.
 //
 // New starts nothing. Run owns all goroutines: the loop, one that accepts, and at most maxDialed +

@@ -17,8 +17,9 @@ import (
 const Protocol = "registry/1"
 
 const (
-	defaultInterval    = 30 * time.Second
-	defaultIdleTimeout = 10 * time.Second
+	defaultInterval = 30 * time.Second
+	// idleTimeout is how long the other side of an exchange may be silent.
+	idleTimeout = 10 * time.Second
 )
 
 // Config has the arguments of New. Registry, Peers, Dial and Accept are required.
@@ -45,9 +46,6 @@ type Config struct {
 	// IsMetered reports whether this node or the member is on a line that is paid by the byte. Such
 	// a member is not chosen for the comparison of Interval. Default: no line is.
 	IsMetered func(identity.NodeID) bool
-	// IdleTimeout is how long the other side of an exchange may be silent.
-	// Default 10 s.
-	IdleTimeout time.Duration
 	// Logger gets the events. Default: they are discarded.
 	Logger *slog.Logger
 }
@@ -88,9 +86,6 @@ func New(cfg Config) *Engine {
 	}
 	if cfg.Interval <= 0 {
 		cfg.Interval = defaultInterval
-	}
-	if cfg.IdleTimeout <= 0 {
-		cfg.IdleTimeout = defaultIdleTimeout
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)

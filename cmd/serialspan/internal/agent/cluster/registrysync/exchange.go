@@ -68,7 +68,7 @@ type exchange struct {
 	full   error              // why a valid message was not taken
 }
 
-// exchange runs turn on conn and closes conn. It stops after IdleTimeout without a frame, and after
+// exchange runs turn on conn and closes conn. It stops after idleTimeout without a frame, and after
 // exchangeTimeout.
 func (e *Engine) exchange(ctx context.Context, conn net.Conn, peer identity.NodeID, turn func(*exchange) error) error {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
@@ -81,7 +81,7 @@ func (e *Engine) exchange(ctx context.Context, conn net.Conn, peer identity.Node
 	x := &exchange{
 		engine: e, peer: peer,
 		r: bufio.NewReader(conn), w: bufio.NewWriter(conn),
-		idle: time.AfterFunc(e.cfg.IdleTimeout, func() { stop(errIdle) }),
+		idle: time.AfterFunc(idleTimeout, func() { stop(errIdle) }),
 	}
 	defer x.idle.Stop()
 	err := turn(x)
@@ -219,7 +219,7 @@ func (x *exchange) passOn() {
 }
 
 func (x *exchange) write(kind byte, payload []byte) error {
-	x.idle.Reset(x.engine.cfg.IdleTimeout)
+	x.idle.Reset(idleTimeout)
 	var header [frameHeader]byte
 	header[0] = kind
 	binary.BigEndian.PutUint32(header[1:], uint32(len(payload)))
@@ -231,13 +231,13 @@ func (x *exchange) write(kind byte, payload []byte) error {
 }
 
 func (x *exchange) flush() error {
-	x.idle.Reset(x.engine.cfg.IdleTimeout)
+	x.idle.Reset(idleTimeout)
 	return x.w.Flush()
 }
 
 // read returns the next frame; the payload is valid until the next read.
 func (x *exchange) read() (kind byte, payload []byte, err error) {
-	x.idle.Reset(x.engine.cfg.IdleTimeout)
+	x.idle.Reset(idleTimeout)
 	var header [frameHeader]byte
 	if _, err := io.ReadFull(x.r, header[:]); err != nil {
 		return 0, nil, err

@@ -227,7 +227,7 @@ func (l *loop) startQueued(ctx context.Context, exchanges *sync.WaitGroup) {
 
 // compareWith opens a stream to a member and exchanges what differs.
 func (e *Engine) compareWith(ctx context.Context, peer identity.NodeID) error {
-	dialing, cancel := context.WithTimeout(ctx, e.cfg.IdleTimeout)
+	dialing, cancel := context.WithTimeout(ctx, idleTimeout)
 	defer cancel()
 	conn, err := e.cfg.Dial(dialing, peer)
 	if err != nil {
