@@ -18,11 +18,8 @@ func Conn(c net.Conn) net.Conn {
 	if !ok {
 		return c
 	}
-	fd := -1
-	if raw, err := socket.SyscallConn(); err == nil {
-		_ = raw.Control(func(old uintptr) { fd, _ = unix.FcntlInt(old, unix.F_DUPFD_CLOEXEC, 0) })
-	}
-	if fd < 0 {
+	fd, err := Duplicate(socket)
+	if err != nil {
 		return c
 	}
 	file, err := NewFile(fd, "socket")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -46,7 +47,7 @@ type Agent struct {
 	signals     [][]string
 	made        int
 	reported    int
-	watchers    map[chan struct{}]bool
+	changes     cluster.Changes
 }
 
 // ID returns a NodeID that is the same in every run.
@@ -59,28 +60,12 @@ func (a *Agent) AddDevice(device client.Device) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.devices = append(a.devices, device)
-	for c := range a.watchers {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
-	}
+	a.changes.Notify()
 }
 
 // Watch signals what AddDevice adds.
 func (a *Agent) Watch() (changes <-chan struct{}, stop func()) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	c := make(chan struct{}, 1)
-	if a.watchers == nil {
-		a.watchers = map[chan struct{}]bool{}
-	}
-	a.watchers[c] = true
-	return c, func() {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		delete(a.watchers, c)
-	}
+	return a.changes.Watch()
 }
 
 // Requests returns what Attach was asked for so far.
