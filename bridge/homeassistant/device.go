@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/internal/accept"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -210,16 +211,8 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 		d.workers.Go(func() { d.askHomeID(ctx) })
 	}
 	d.flushLocked()
-	signal(d.announcementsChanged)
+	chans.Signal(d.announcementsChanged)
 	return wait
-}
-
-// signal wakes the goroutine that waits for ch. It never blocks.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 // isUsedElsewhereLocked reports whether another program uses the device, not through this package. mu is

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -135,7 +136,7 @@ func (s *Server) Set(offers []Offer) {
 				<-d.stopped
 			}
 			delete(s.devices, name)
-			signal(s.announcementsChanged)
+			chans.Signal(s.announcementsChanged)
 		}
 	}
 	for name, o := range wanted {

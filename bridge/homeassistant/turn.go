@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/esphome"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -333,7 +334,7 @@ func (t *turn) put(p []byte) {
 			d.homeID, d.hasHomeID = home, true
 			d.hideLocked()
 			d.api.SetHome(home)
-			signal(d.announcementsChanged)
+			chans.Signal(d.announcementsChanged)
 		}
 		if d.turn == t {
 			d.api.Data(piece)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/net/ipv4"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // port is the port of multicast DNS.
@@ -56,10 +58,7 @@ func (r *Responder) Set(all []Service) {
 	r.mu.Lock()
 	r.wanted = all
 	r.mu.Unlock()
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
+	chans.Signal(r.changed)
 }
 
 // Err returns why no service is announced; nil: they are, or there is none.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -190,7 +191,7 @@ func (p *Publisher) UpdateOthers(devices []registry.Status) {
 		}
 	}
 	if renames {
-		signal(p.rescan)
+		chans.Signal(p.rescan)
 	}
 }
 
@@ -199,7 +200,7 @@ func (p *Publisher) markElsewhere(stick int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inventory.markElsewhere(stick)
-	signal(p.rescan)
+	chans.Signal(p.rescan)
 }
 
 // updateOthers stores the list of the other nodes' devices. It returns the sticks that were here and are at

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // An unprivileged container keeps the node of an unplugged stick, and gets no uevent when the stick returns.
@@ -34,7 +36,7 @@ func TestStickReturnsWithoutUevent(t *testing.T) {
 		}
 		wantAway(time.Minute, 0)
 		h.must(os.Rename(class, aside))
-		signal(h.p.rescan)
+		chans.Signal(h.p.rescan)
 		wantAway(3*time.Second, 1)
 		h.must(os.Rename(aside, class))
 		wantAway(pollBlind, 0)

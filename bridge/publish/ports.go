@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -205,7 +206,7 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	p.mu.Lock()
 	p.waiting = append(p.waiting, done)
 	p.mu.Unlock()
-	signal(p.rescan)
+	chans.Signal(p.rescan)
 	select {
 	case <-done:
 		return nil

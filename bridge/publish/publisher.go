@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -76,10 +77,10 @@ func newOnHost(host port.Host, config Config) *Publisher {
 		Open:      config.Ports.Open, Dial: p.dial, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
 		Report: config.Report, IsDisplaced: isDisplaced,
 		Changed: func() {
-			signal(p.viewsChanged)
+			chans.Signal(p.viewsChanged)
 			config.OnStandby()
 		},
-		Lost: func() { signal(p.rescan) },
+		Lost: func() { chans.Signal(p.rescan) },
 		Replug: func(name string) error {
 			_, err := p.Replug(name)
 			return err
@@ -109,7 +110,7 @@ func (p *Publisher) Update(policy profile.Policy) {
 	policy.Choices = p.inventory.policy.Choices
 	p.inventory.policy = policy
 	p.mu.Unlock()
-	signal(p.rescan)
+	chans.Signal(p.rescan)
 }
 
 // How often the hardware is checked.
@@ -251,7 +252,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 			d.Withdraw()
 			withdrawn = append(withdrawn, d)
 			delete(p.devices, name)
-			signal(p.viewsChanged)
+			chans.Signal(p.viewsChanged)
 		}
 	}
 	p.histories.follow(wanted, p.inventory)
@@ -380,14 +381,6 @@ func (p *Publisher) device(name string) *device.Device {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.devices[name]
-}
-
-// signal signals ch, unless a signal is waiting there already.
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 // Signal changes the outputs of one of this node's devices step by step, whether or not

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -112,7 +113,7 @@ func (p *Publisher) AcceptAll() {
 	p.mu.Lock()
 	p.inventory.config.OnlyKnown = false
 	p.mu.Unlock()
-	signal(p.rescan)
+	chans.Signal(p.rescan)
 }
 
 // withholds reports whether Config.OnlyKnown keeps a stick from being published. Such a stick keeps

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // errNoWatch is returned by watches that can't report changes.
@@ -31,13 +33,13 @@ func (w *watching) run(ctx context.Context, watch func(context.Context, func()) 
 	for ctx.Err() == nil {
 		err := watch(ctx, func() {
 			w.works.Store(true)
-			signal(w.rescan)
+			chans.Signal(w.rescan)
 		})
 		w.works.Store(false)
 		if ctx.Err() != nil || errors.Is(err, errNoWatch) {
 			return
 		}
-		signal(w.rescan) // changes may have been missed
+		chans.Signal(w.rescan) // changes may have been missed
 		w.log.Warn(w.broken, "err", err)
 		timer := time.NewTimer(watchAgain)
 		select {

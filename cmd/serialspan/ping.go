@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
@@ -74,10 +75,7 @@ func ping(ctx context.Context, agent *client.Client, node string) (client.Pong, 
 func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) error {
 	began, limit := time.Now(), pingTimeout
 	sleepUntil := func(d time.Duration) {
-		select {
-		case <-time.After(d - time.Since(began)):
-		case <-ctx.Done():
-		}
+		chans.Sleep(ctx, d-time.Since(began))
 	}
 	sleepUntil(limit / 2)
 	asking, cancel := context.WithDeadline(ctx, began.Add(limit))

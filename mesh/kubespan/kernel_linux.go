@@ -1,6 +1,10 @@
 package kubespan
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/serialspan/serialspan/mesh/internal/chans"
+)
 
 // kernel is the source of every Reader outside tests.
 type kernel struct {
@@ -23,10 +27,7 @@ func (k *kernel) watch(name string, changed chan<- struct{}) error {
 				return // closed, or broken: the ticker goes on
 			}
 			if ours {
-				select {
-				case changed <- struct{}{}:
-				default:
-				}
+				chans.Signal(changed)
 			}
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/kubespan"
 )
@@ -119,10 +120,7 @@ func (s *spanNode) set(state kubespan.State) {
 	s.mu.Lock()
 	s.state = state
 	s.mu.Unlock()
-	select {
-	case s.changes <- struct{}{}:
-	default:
-	}
+	chans.Signal(s.changes)
 }
 
 // State returns the state that tell has set last.

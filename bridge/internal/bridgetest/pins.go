@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
@@ -106,10 +107,7 @@ func (p *Port) Drive(input line.ModemLines, on bool) {
 	if on {
 		p.pins.on |= input
 	}
-	select {
-	case p.pins.edges <- struct{}{}:
-	default:
-	}
+	chans.Signal(p.pins.edges)
 }
 
 // WatchModem calls changed at once and after each change of an input.

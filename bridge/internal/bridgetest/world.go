@@ -23,6 +23,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -264,10 +265,7 @@ func (w *World) dial(_ context.Context, from identity.NodeID) (net.Conn, error) 
 // Changed signals consumers that it is worth trying again, as the mesh does when a path is
 // back.
 func (w *World) Changed() {
-	select {
-	case w.changes <- struct{}{}:
-	default:
-	}
+	chans.Signal(w.changes)
 }
 
 // Freeze makes all streams accept bytes without delivering them.

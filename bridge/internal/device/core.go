@@ -137,14 +137,6 @@ func clip(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), session.MaxText)], "")
 }
 
-// wake signals ch, unless a signal is waiting there already.
-func wake(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // report passes an incident of the device on to Config.Report. It does not block, and the caller may
 // hold any lock.
 func (c *core) report(i incident.Incident) {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -144,7 +145,7 @@ func (m *modem) noteOutputs(steps []profile.Step) {
 }
 
 // outputsMoved makes the watcher read the lines again.
-func (m *modem) outputsMoved() { wake(m.outputsChanged) }
+func (m *modem) outputsMoved() { chans.Signal(m.outputsChanged) }
 
 func modemControl(on line.ModemLines) session.Control {
 	return session.Control{Kind: session.KindModem, Bits: uint64(on & modemLines), Mask: uint64(modemLines)}
@@ -179,7 +180,7 @@ func (m *modem) watchUsed(ctx context.Context, port modemWatcher) error {
 	go func() {
 		ended <- port.WatchModem(ctx, func(on line.ModemLines) {
 			m.set(on)
-			wake(seen)
+			chans.Signal(seen)
 		})
 	}()
 	again := time.NewTimer(time.Hour)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/port"
@@ -79,10 +80,10 @@ func (m *portManager) follow(w Want, eventful bool) {
 	if !w.Present { // also if the port is not open
 		m.unfinished.portAway(&w)
 	}
-	wake(m.useChanged)
+	chans.Signal(m.useChanged)
 	if old.Rule.Standby != w.Rule.Standby {
 		m.orders = orders{}
-		wake(m.recheck)
+		chans.Signal(m.recheck)
 		m.config.Changed()
 	}
 	if old.Rule.Line != w.Rule.Line {
@@ -90,7 +91,7 @@ func (m *portManager) follow(w Want, eventful bool) {
 	}
 	if old.Openable() == w.Openable() && old.port() == w.port() {
 		if eventful && m.release == nil {
-			wake(m.recheck)
+			chans.Signal(m.recheck)
 		}
 		if m.release != nil && m.slot.IsDead() {
 			m.release(errWritesFail) // its reader does not notice while it waits for a consumer
@@ -101,7 +102,7 @@ func (m *portManager) follow(w Want, eventful bool) {
 		m.release(errUnwanted)
 	}
 	m.noOpenBefore, m.busyUntil = time.Time{}, time.Time{}
-	wake(m.recheck)
+	chans.Signal(m.recheck)
 	m.config.Changed()
 }
 
@@ -376,7 +377,7 @@ func (m *portManager) requestWithin(ctx context.Context, limit time.Duration) er
 	m.isRequested = true
 	m.requests = append(m.requests, outcome)
 	m.mu.Unlock()
-	wake(m.recheck)
+	chans.Signal(m.recheck)
 	patience := time.NewTimer(limit)
 	defer patience.Stop()
 	select {
@@ -505,7 +506,7 @@ func (m *portManager) pin() (unpin func()) {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		m.pins--
-		wake(m.useChanged)
+		chans.Signal(m.useChanged)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -98,7 +99,7 @@ func (d *Device) Obey(o Order) {
 	case s.cancelDial != nil:
 		s.cancelDial()
 	}
-	wake(m.recheck)
+	chans.Signal(m.recheck)
 	m.config.Changed()
 }
 

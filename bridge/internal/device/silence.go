@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
@@ -69,7 +70,7 @@ func (s *silence) follow(w Want) {
 		s.heard, s.closed = time.Now(), time.Now()
 	}
 	s.expect, s.answers, s.replugs = expect, answers, replugs
-	wake(s.changed)
+	chans.Signal(s.changed)
 }
 
 // WhyNoReplug returns why the rule's WhenSilent must not or cannot act; "" if it may.
@@ -95,7 +96,7 @@ func (s *silence) portOpened() {
 		s.writes = 0 // it was unplugged, and may answer now
 	}
 	s.heard = s.heard.Add(s.opened.Sub(s.closed))
-	wake(s.changed)
+	chans.Signal(s.changed)
 }
 
 func (s *silence) portClosed() {
@@ -103,7 +104,7 @@ func (s *silence) portClosed() {
 	defer s.mu.Unlock()
 	s.opened, s.closed = time.Time{}, time.Now()
 	s.hasWritten = false
-	wake(s.changed)
+	chans.Signal(s.changed)
 }
 
 // noteBytes notes that the device has sent bytes. delivered follows when the port is read again.
@@ -112,7 +113,7 @@ func (s *silence) noteBytes() {
 	defer s.mu.Unlock()
 	s.delivering, s.writes, s.replugErr = true, 0, nil
 	if s.why != "" {
-		wake(s.changed)
+		chans.Signal(s.changed)
 	}
 }
 
@@ -132,7 +133,7 @@ func (s *silence) noteWrite(p []byte) {
 		return
 	}
 	if s.writes, s.written = s.writes+1, time.Now(); s.writes == unansweredWrites {
-		wake(s.changed)
+		chans.Signal(s.changed)
 	}
 }
 
@@ -141,7 +142,7 @@ func (s *silence) excuse(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.writes, s.why, s.heard = 0, "", s.heard.Add(min(d, time.Since(s.heard)))
-	wake(s.changed)
+	chans.Signal(s.changed)
 }
 
 // disturb notes a reset, or a change of baud rate or modem lines.
@@ -180,7 +181,7 @@ func (s *silence) noteReplug() {
 	if s.writes = 0; !s.replugging {
 		s.disturbed, s.reset = time.Now(), time.Now()
 	}
-	wake(s.changed)
+	chans.Signal(s.changed)
 }
 
 // judge updates why. It reports whether that has changed, whether to replug the device now, and when

@@ -4,6 +4,8 @@ import (
 	"net"
 	"slices"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 const (
@@ -31,10 +33,7 @@ type command struct {
 
 // noteWriteLocked follows bytes that were added to out. mu is held.
 func (p *Port) noteWriteLocked(b []byte) {
-	select {
-	case p.written <- struct{}{}:
-	default:
-	}
+	chans.Signal(p.written)
 	if p.limitOf == nil {
 		return
 	}

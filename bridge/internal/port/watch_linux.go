@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
@@ -41,10 +42,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 			return unix.IoctlSetInt(fd, unix.TIOCMIWAIT, unix.TIOCM_CTS|unix.TIOCM_DSR|unix.TIOCM_CD|unix.TIOCM_RNG)
 		})
 		if err == nil {
-			select {
-			case edges <- struct{}{}:
-			default:
-			}
+			chans.Signal(edges)
 		}
 		return err
 	})

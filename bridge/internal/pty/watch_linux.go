@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -177,10 +178,7 @@ func (s *shared) passWaiting(fd uintptr) {
 }
 
 func (w *watch) signal() {
-	select {
-	case w.opened <- struct{}{}:
-	default:
-	}
+	chans.Signal(w.opened)
 }
 
 // await blocks until the terminal is opened or closed. An event since the last call, or since the watch began,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 const (
@@ -31,10 +32,7 @@ func NewRecall(c *Contact) *Recall { return &Recall{contact: c, wake: make(chan 
 
 // Wake says that a path is lost, or that a session needs one. It does not block.
 func (r *Recall) Wake() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(r.wake)
 }
 
 // Run looks for silent seeds after each Wake, until ctx ends.

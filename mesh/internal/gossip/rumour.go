@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 // memberlist sends its rumours (who is alive, suspect or dead) to random members,
@@ -115,7 +116,7 @@ func (g *Gossip) divert(to identity.NodeID, packet []byte) (rest []byte) {
 	}
 	g.mu.Unlock()
 	if len(fresh) > 0 {
-		g.wakeFlood()
+		chans.Signal(g.floods)
 	}
 	switch {
 	case keep:

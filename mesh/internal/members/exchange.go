@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 // An exchange that failed is tried again after pauses that grow from exchangePause to exchangeLast.
@@ -38,10 +39,7 @@ func (d *due) add(what func()) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	what()
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(d.wake)
 }
 
 // take returns what is due, and forgets it.
@@ -114,10 +112,7 @@ type exchange struct {
 
 // requestAgain asks for an attempt that begins after this call, since the member may have restarted.
 func (e *exchange) requestAgain() {
-	select {
-	case e.again <- struct{}{}:
-	default:
-	}
+	chans.Signal(e.again)
 }
 
 // run makes attempts until one succeeds, the retries are used up, or ctx ends.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/join"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
@@ -77,10 +78,7 @@ func (m *Members) react(was standing, r reaction) {
 	}
 	if c.standing != was {
 		m.Changed()
-		select {
-		case m.standingChanged <- struct{}{}:
-		default:
-		}
+		chans.Signal(m.standingChanged)
 	}
 }
 

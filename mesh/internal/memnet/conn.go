@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 // Conn is an endpoint of a Hub and satisfies net.PacketConn. It is safe for
@@ -43,10 +44,8 @@ type datagram struct {
 
 // enqueue reports false if the queue is full or the endpoint is closed.
 func (c *Conn) enqueue(d datagram, limit int) bool {
-	select {
-	case <-c.closed:
+	if chans.IsClosed(c.closed) {
 		return false
-	default:
 	}
 	c.mu.Lock()
 	if d.isHeld {
@@ -57,15 +56,8 @@ func (c *Conn) enqueue(d datagram, limit int) bool {
 	}
 	heap.Push(&c.queue, d)
 	c.mu.Unlock()
-	c.signal()
+	chans.Signal(c.wake)
 	return true
-}
-
-func (c *Conn) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
 }
 
 // ReadFrom returns the next datagram that is due, cut to len(p) bytes, and the
@@ -79,10 +71,8 @@ func (c *Conn) ReadFrom(p []byte) (int, net.Addr, error) {
 // receive waits for the next datagram.
 func (c *Conn) receive() (datagram, error) {
 	for {
-		select {
-		case <-c.closed:
+		if chans.IsClosed(c.closed) {
 			return datagram{}, c.opError("read", net.ErrClosed)
-		default:
 		}
 		now, stallEnd := time.Now(), c.hub.stallEnd(c.addr)
 		c.mu.Lock()
@@ -105,7 +95,7 @@ func (c *Conn) receive() (datagram, error) {
 				more := len(c.queue) > 0
 				c.mu.Unlock()
 				if more {
-					c.signal() // for another reader
+					chans.Signal(c.wake) // for another reader
 				}
 				return d, nil
 			}
@@ -146,10 +136,8 @@ func (c *Conn) WriteTo(p []byte, addr net.Addr) (int, error) {
 
 // count counts a datagram that is sent, unless the endpoint is closed.
 func (c *Conn) count(p []byte) error {
-	select {
-	case <-c.closed:
+	if chans.IsClosed(c.closed) {
 		return c.opError("write", net.ErrClosed)
-	default:
 	}
 	c.sent.Add(1)
 	c.sentBytes.Add(uint64(len(p)))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 // base is what Paths and all its parts share.
@@ -111,10 +112,7 @@ func (n *notes) takeKeyBurnt() bool {
 
 // wakeRun makes Run look at the notes and at peering soon. It does not wait.
 func (n *notes) wakeRun() {
-	select {
-	case n.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(n.wake)
 }
 
 // take returns the members noted so far, and forgets them.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/peering"
@@ -61,10 +62,7 @@ func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Pro
 	p.core.tunnel.SetRoundTrip(id, status.Latest)
 	p.core.plane.SetRoundTrip(id, status.Latest)
 	for waiting := range p.waiting {
-		select {
-		case waiting <- struct{}{}:
-		default:
-		}
+		chans.Signal(waiting)
 	}
 	member := p.core.peers[id]
 	if r.IsRelay() {

@@ -9,6 +9,7 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/quota"
 )
 
@@ -233,10 +234,7 @@ func (n *Net) release(c *connection) {
 	free := c.streams == 0
 	n.mu.Unlock()
 	if free {
-		select {
-		case c.freed <- struct{}{}:
-		default:
-		}
+		chans.Signal(c.freed)
 	}
 }
 

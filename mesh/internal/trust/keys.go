@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/join"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -77,7 +78,7 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 		t.cfg.OnSecret(now)
 	}
 	t.cfg.OnChange()
-	wake(t.rotate)
+	chans.Signal(t.rotate)
 	return true
 }
 

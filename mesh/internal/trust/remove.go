@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/trust/admission"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 	"github.com/serialspan/serialspan/mesh/internal/trust/removal"
@@ -68,7 +69,7 @@ func (t *Trust) statements() []removal.Statement {
 }
 
 // AdminsChanged makes Trust look again whose removals count.
-func (t *Trust) AdminsChanged() { wake(t.look) }
+func (t *Trust) AdminsChanged() { chans.Signal(t.look) }
 
 // addRemovals adds removals and saves them. It reports whether any was new.
 func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
@@ -94,7 +95,7 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	}
 	t.saveRemovals()
 	t.cfg.OnChange()
-	wake(t.look)
+	chans.Signal(t.look)
 	return true
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
@@ -131,10 +132,8 @@ func (t *Tunnel) kubeSpanRoute(id identity.NodeID) (*peer, *peering.Route) {
 
 // sendBare sends one bare datagram; its payload is head ‖ payload.
 func (t *Tunnel) sendBare(peer *peer, r *peering.Route, kind byte, head, payload []byte) error {
-	select {
-	case <-t.ep.closed:
+	if chans.IsClosed(t.ep.closed) {
 		return net.ErrClosed
-	default:
 	}
 	if len(head)+len(payload) > MaxPayload {
 		return ErrTooLong

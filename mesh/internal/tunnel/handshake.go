@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 // WireGuard's message types and lengths, as far as the bind needs them: white paper,
@@ -256,10 +257,7 @@ func (t *Tunnel) sendDue() time.Duration {
 
 // wakeUp makes the repeat loop call sendDue; it never blocks.
 func (t *Tunnel) wakeUp() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(t.wake)
 }
 
 // discardAnswered forgets the held initiation whose sender index a response names.

@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 )
 
@@ -39,9 +40,6 @@ func (t *terminal) noteCarrierDrop() {
 		return
 	}
 	if modes, err := t.modes(); err == nil && modes.Cflag&unix.CLOCAL == 0 {
-		select {
-		case t.carrier.lost <- struct{}{}:
-		default:
-		}
+		chans.Signal(t.carrier.lost)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // kernelGroup is the multicast group of the kernel's own messages.
@@ -70,7 +72,7 @@ func (w *Watcher) listen(ctx context.Context, socket *os.File) error {
 	if err != nil {
 		return fmt.Errorf("listen to uevents: %w", err)
 	}
-	w.changed()
+	chans.Signal(w.changes)
 	buf := make([]byte, maxMessage)
 	for {
 		var n int
@@ -91,7 +93,7 @@ func (w *Watcher) listen(ctx context.Context, socket *os.File) error {
 			return fmt.Errorf("listen to uevents: %w", err)
 		case errors.Is(failure, unix.ENOBUFS):
 			w.log.Debug("uevents were lost, ports are listed again")
-			w.changed()
+			chans.Signal(w.changes)
 		case failure != nil:
 			return fmt.Errorf("listen to uevents: %w", failure)
 		default:
@@ -111,13 +113,6 @@ func (w *Watcher) heard(message []byte, from unix.Sockaddr) {
 	}
 	if e.IsTTY() {
 		w.log.Debug("uevent", "action", e.Action, "path", e.Path)
-		w.changed()
-	}
-}
-
-func (w *Watcher) changed() {
-	select {
-	case w.changes <- struct{}{}:
-	default:
+		chans.Signal(w.changes)
 	}
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reports"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
@@ -286,10 +287,7 @@ func (a *Agent) Restart() error {
 		return client.Errorf(client.Unsupported, "restart its service", "restart the agent: it cannot restart itself")
 	}
 	a.log.Info("agent restarts on request")
-	select {
-	case a.options.Restart <- struct{}{}:
-	default: // somebody else has asked already
-	}
+	chans.Signal(a.options.Restart) // somebody else may have asked already
 	return nil
 }
 

@@ -6,8 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -53,10 +53,7 @@ func (a *Agent) serveWeb(ctx context.Context) {
 		if before := a.webProblem.Swap(new(problem.New(problem.AgentHTTP, config.Place("http"), err.Error()))); before == nil {
 			a.log.Warn("web UI and metrics are unavailable, retrying", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryPause):
-		}
+		chans.Sleep(ctx, retryPause)
 	}
 }
 

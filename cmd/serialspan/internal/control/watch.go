@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 const (
@@ -45,10 +46,8 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 			}
 			written = now
 		}
-		select {
-		case <-r.Context().Done():
+		if !chans.Sleep(r.Context(), watchPause) {
 			return
-		case <-time.After(watchPause):
 		}
 		select {
 		case <-r.Context().Done():

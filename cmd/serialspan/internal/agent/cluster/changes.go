@@ -3,6 +3,8 @@ package cluster
 import (
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 // Changes signals watchers that something may have changed. Its zero value works.
@@ -16,10 +18,7 @@ func (c *Changes) Notify() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for watcher := range c.watchers {
-		select {
-		case watcher <- struct{}{}:
-		default: // it has an unread signal
-		}
+		chans.Signal(watcher)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/kubespan"
@@ -40,10 +41,8 @@ func (c *Cluster) followMembers(ctx context.Context) {
 		case <-changes:
 		}
 		// If many nodes start at once, don't look at all members for each of them.
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, max(0, max(followGap, time.Duration(len(c.Peers()))*followEach)-time.Since(looked))) {
 			return
-		case <-time.After(max(0, max(followGap, time.Duration(len(c.Peers()))*followEach)-time.Since(looked))):
 		}
 	}
 }

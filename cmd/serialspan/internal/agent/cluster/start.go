@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -107,10 +108,8 @@ func (s *Start) isEnough(f StartFacts) bool {
 // be nil.
 func (s *Start) Await(ctx context.Context, isFound func() bool) {
 	for !s.IsOver() && (isFound == nil || !isFound()) {
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, pollGap) {
 			return
-		case <-time.After(pollGap):
 		}
 	}
 }

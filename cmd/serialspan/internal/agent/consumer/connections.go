@@ -3,6 +3,8 @@ package consumer
 import (
 	"context"
 	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 const (
@@ -26,10 +28,8 @@ func (c *Consumer) keepConnections(ctx context.Context) {
 	changes, stop := c.cluster.Changes.Watch()
 	defer stop()
 	for {
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, connectPause) {
 			return
-		case <-time.After(connectPause):
 		}
 		for _, x := range c.AttachmentSet.Places() {
 			c.connect(ctx, x.Device)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -56,10 +57,8 @@ func (o *Owner) tellRefused(ctx context.Context) {
 			return
 		case <-o.newRules:
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, rulesSettle) {
 			return
-		case <-time.After(rulesSettle):
 		}
 		var telling sync.WaitGroup
 		for _, member := range o.refused.Take() {

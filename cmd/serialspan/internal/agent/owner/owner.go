@@ -32,6 +32,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -161,10 +162,7 @@ func (o *Owner) Run(ctx context.Context) error {
 // SetPolicy applies new rules and profiles.
 func (o *Owner) SetPolicy(policy profile.Policy) {
 	o.Publisher.Update(policy)
-	select {
-	case o.newRules <- struct{}{}:
-	default:
-	}
+	chans.Signal(o.newRules)
 }
 
 // publishDevices gets this node's devices from the publisher's goroutine, after each change.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -80,10 +81,7 @@ func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
 		p.first, p.due = now, now
 	}
 	if !since.IsZero() && !now.Before(p.due) {
-		select {
-		case n.wake <- struct{}{}:
-		default:
-		}
+		chans.Signal(n.wake)
 	}
 }
 

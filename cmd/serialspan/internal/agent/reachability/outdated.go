@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -43,10 +44,7 @@ const askOutdatedAgain = 5 * time.Second
 
 // MembersChanged makes Run look at the members. It does not block.
 func (o *OutdatedMembers) MembersChanged() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
+	chans.Signal(o.wake)
 }
 
 // Has reports whether the present process of a member is outdated.

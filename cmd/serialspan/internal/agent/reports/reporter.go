@@ -27,6 +27,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -155,10 +156,8 @@ func (rep *Reporter) followEvents(ctx context.Context) {
 	for {
 		began := time.Now()
 		rep.events.Look(rep.look())
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, max(eventGap, throttle.PauseAfter(time.Since(began)))) {
 			return
-		case <-time.After(max(eventGap, throttle.PauseAfter(time.Since(began)))):
 		}
 		select {
 		case <-ctx.Done():

@@ -23,6 +23,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/pathwatch"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -142,12 +143,7 @@ func invalidProblems(err error) (all []problem.Problem) {
 // WatchFile signals when the configuration file may have changed, until ctx is done. If the
 // file cannot be watched, it signals every lookPause.
 func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
-	tell := func() {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
-	}
+	tell := func() { chans.Signal(changed) }
 	file, logged := s.options.Start.File, ""
 	for {
 		err := pathwatch.Watch(ctx, pathwatch.Contents, tell, file)
@@ -159,9 +155,7 @@ func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
 			s.log.Warn("configuration file cannot be watched, polling it instead", "path", file, "err", err)
 		}
 		tell()
-		select {
-		case <-time.After(lookPause):
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, lookPause) {
 			return
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 )
 
@@ -45,10 +46,7 @@ func (b *backlog) add(p []byte) {
 	if isFull && !wasFull {
 		b.tell(fmt.Sprintf("%s still queued; discarding what you type until the queue is empty or you press Ctrl-C", output.Size(maxBacklog)))
 	}
-	select {
-	case b.added <- struct{}{}:
-	default:
-	}
+	chans.Signal(b.added)
 }
 
 // discard empties the backlog, and returns how many bytes it had.

@@ -24,6 +24,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
@@ -338,10 +339,7 @@ func (c *console) receive(ctx context.Context, activity chan<- struct{}) error {
 			} else if err != nil {
 				return fmt.Errorf("write output: %w", err)
 			}
-			select {
-			case activity <- struct{}{}:
-			default:
-			}
+			chans.Signal(activity)
 		}
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 const (
@@ -133,10 +134,8 @@ func (d *device) await(ctx context.Context) error {
 		if _, isLocal := errors.AsType[*use.TargetError](err); isLocal || errors.Is(err, client.ErrNoAgent) {
 			pause = lookPause
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, pause) {
 			return net.ErrClosed
-		case <-time.After(pause):
 		}
 		err = d.attempt(ctx)
 		switch {

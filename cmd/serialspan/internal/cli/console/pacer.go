@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 // pacedPiece is the most bytes that a pacer writes at once. Written bytes cannot be taken back, so it is small.
@@ -66,10 +67,7 @@ func (p *pacer) await(ctx context.Context, next byte) error {
 	p.mu.Lock()
 	due := p.idle.Add(p.pause(p.last, next))
 	p.mu.Unlock()
-	select {
-	case <-ctx.Done():
-	case <-time.After(time.Until(due)):
-	}
+	chans.Sleep(ctx, time.Until(due))
 	return ctx.Err()
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -154,7 +155,7 @@ func (e *Engine) Knows(msg []byte) bool { return e.cfg.Registry.Knows(msg) }
 func (e *Engine) HasCompared() bool { return e.compared.Load() }
 
 // MembersChanged must be called when the result of Peers has changed. It does not block.
-func (e *Engine) MembersChanged() { poke(e.members) }
+func (e *Engine) MembersChanged() { chans.Signal(e.members) }
 
 // Digest returns a short hash of the whole registry. Gossip carries it to other members, which
 // compare it with theirs.
@@ -169,14 +170,14 @@ func (e *Engine) OnDiffer(peer identity.NodeID) {
 	e.differing = peer
 	e.mu.Unlock()
 	e.troubles.noteDiffer()
-	poke(e.differs)
+	chans.Signal(e.differs)
 }
 
 func (e *Engine) hint(owner identity.NodeID) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.hinted[owner] = struct{}{}
-	poke(e.hints)
+	chans.Signal(e.hints)
 }
 
 func (e *Engine) takeHinted() []identity.NodeID {
@@ -188,13 +189,6 @@ func (e *Engine) takeHinted() []identity.NodeID {
 	}
 	clear(e.hinted)
 	return owners
-}
-
-func poke(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 // warnForeign warns once that another process signs with this node's identity.

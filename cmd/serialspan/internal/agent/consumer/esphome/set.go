@@ -27,6 +27,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -144,10 +145,7 @@ func (o *Set) Update() {
 		o.asked = false // followOffers stops asking, so its answers get old
 	}
 	if !o.asked && len(config.Devices) > 0 { // first ask whether another agent offers them
-		select {
-		case o.wanted <- struct{}{}:
-		default:
-		}
+		chans.Signal(o.wanted)
 		return
 	}
 	host, first, err := config.Port()

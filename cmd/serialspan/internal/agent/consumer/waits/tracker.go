@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -182,10 +183,7 @@ func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 		cause = r.cause
 	}
 	r.last, r.cause, r.dismissed = time.Now(), cause, false
-	select {
-	case t.began <- struct{}{}:
-	default:
-	}
+	chans.Signal(t.began)
 }
 
 // answerTime returns how long the owner may take to answer an OPEN. r may be nil.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -57,10 +58,8 @@ type question struct {
 // ask repeats a question until the host answers, or ctx is done.
 func (g *Gateways) ask(ctx context.Context, q question) {
 	for !g.exchange(ctx, q.host, Request{Device: q.name, Doubt: q.doubt, Messages: g.ownMessages(q.name)}) {
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, askPause) {
 			return
-		case <-time.After(askPause):
 		}
 	}
 	g.mu.Lock()

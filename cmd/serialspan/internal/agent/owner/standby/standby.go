@@ -21,6 +21,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby/takeover"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -82,10 +83,7 @@ func Open(config Config) *Gateways {
 
 // Changed must be called when the result of Config.Gateways may have changed. It does not block.
 func (g *Gateways) Changed() {
-	select {
-	case g.changed <- struct{}{}:
-	default:
-	}
+	chans.Signal(g.changed)
 }
 
 // Update applies the present rules at once. Call it before the node publishes its devices. Otherwise its first list

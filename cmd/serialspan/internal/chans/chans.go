@@ -1,0 +1,25 @@
+// Package chans provides channel operations that the agent and the commands share.
+package chans
+
+import (
+	"context"
+	"time"
+)
+
+// Signal wakes the receiver of ch, unless a signal is already pending. It never blocks.
+func Signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
