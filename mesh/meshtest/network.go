@@ -39,7 +39,6 @@ type Link struct {
 type Network struct {
 	t      testing.TB
 	hub    *memnet.Hub
-	link   Link
 	secret identity.Secret
 	nodes  int
 }
@@ -62,7 +61,7 @@ func NewSeeded(t testing.TB, link Link, seed uint64) *Network {
 	// The nodes' last pings end by a time-out within a minute. Virtual time stands
 	// still when the test is over, so the minute must pass here.
 	t.Cleanup(func() { time.Sleep(time.Minute) })
-	return &Network{t: t, link: link, secret: secret, hub: memnet.New(memnet.Config{Link: hubLink(link), Seed: seed})}
+	return &Network{t: t, secret: secret, hub: memnet.New(memnet.Config{Link: hubLink(link), Seed: seed})}
 }
 
 func hubLink(l Link) memnet.Link {
