@@ -99,10 +99,7 @@ func (e *Engine) exchange(ctx context.Context, conn net.Conn, peer identity.Node
 // initiate is the side that opened the stream.
 func (x *exchange) initiate() error {
 	root := x.engine.cfg.Registry.Root()
-	if err := x.write(frameRoot, root[:]); err != nil {
-		return err
-	}
-	if err := x.flush(); err != nil {
+	if err := x.send(frameRoot, root[:]); err != nil {
 		return err
 	}
 	kind, payload, err := x.read()
@@ -119,10 +116,7 @@ func (x *exchange) initiate() error {
 	if err := x.answer(payload); err != nil {
 		return err
 	}
-	if err := x.write(frameDigest, x.engine.cfg.Registry.Digest()); err != nil {
-		return err
-	}
-	if err := x.flush(); err != nil {
+	if err := x.send(frameDigest, x.engine.cfg.Registry.Digest()); err != nil {
 		return err
 	}
 	_, err = x.mergeUntil(frameEnd)
@@ -139,15 +133,9 @@ func (x *exchange) respond() error {
 		return fmt.Errorf("%w: frame type %d of %d bytes, want the root", ErrNotUnderstood, kind, len(payload))
 	}
 	if x.engine.cfg.Registry.Root() == [rootLen]byte(payload) {
-		if err := x.write(frameSame, nil); err != nil {
-			return err
-		}
-		return x.flush()
+		return x.send(frameSame, nil)
 	}
-	if err := x.write(frameDigest, x.engine.cfg.Registry.Digest()); err != nil {
-		return err
-	}
-	if err := x.flush(); err != nil {
+	if err := x.send(frameDigest, x.engine.cfg.Registry.Digest()); err != nil {
 		return err
 	}
 	digest, err := x.mergeUntil(frameDigest)
@@ -157,10 +145,7 @@ func (x *exchange) respond() error {
 	if err := x.answer(digest); err != nil {
 		return err
 	}
-	if err := x.write(frameEnd, nil); err != nil {
-		return err
-	}
-	return x.flush()
+	return x.send(frameEnd, nil)
 }
 
 // answer writes the messages that the sender of a digest lacks.
@@ -230,7 +215,11 @@ func (x *exchange) write(kind byte, payload []byte) error {
 	return err
 }
 
-func (x *exchange) flush() error {
+// send writes the last frame of a turn, and flushes the buffer.
+func (x *exchange) send(kind byte, payload []byte) error {
+	if err := x.write(kind, payload); err != nil {
+		return err
+	}
 	x.idle.Reset(idleTimeout)
 	return x.w.Flush()
 }
