@@ -13,7 +13,7 @@ import (
 const (
 	socketFile = "agent.sock"
 	// nextWithoutAccess is the next step for a user who may not open the socket.
-	nextWithoutAccess = "run it as root, or as a member of the socket's group"
+	nextWithoutAccess = "run it as root, or as a member of the socket's group (usually serialspan)"
 )
 
 // userSocket is DefaultSocket for another user than root.

@@ -56,7 +56,7 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 	if !h.isConfigured() {
 		state = `the service is installed; "sudo serialspan init" or "sudo serialspan join" will offer to start it`
 	}
-	_, err := fmt.Fprintf(o.Out, "%s\nprogram: %s\nlog:     journalctl -u serialspan\nMembers of the group serialspan can use its devices without sudo.\n", state, unitProgram)
+	_, err := fmt.Fprintf(o.Out, "%s\nprogram: %s\nlog:     journalctl -u serialspan\nMembers of the group serialspan can attach devices without sudo. Opening a PTY needs the serial port group, usually dialout.\n", state, unitProgram)
 	return err
 }
 

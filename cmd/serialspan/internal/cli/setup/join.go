@@ -150,7 +150,7 @@ func (j *joining) admission(ctx context.Context, to string) (secret identity.Sec
 		return secret, address, nil
 	}
 	if j.secretFrom == "" && terminal.Is(j.In) {
-		j.Note("%q is a host address, not an invitation. To join through it, run \"sudo serialspan secret show\" on that host and paste the secret here. Or, more simply, run \"serialspan invite\" there and follow its instructions", to)
+		j.Note("%q is a host address, not an invitation. To join through it, run \"sudo serialspan secret show\" on any member and paste the secret here. If this host can reach a member, it is simpler to run \"serialspan invite\" there", to)
 	}
 	secret, err = j.readSecret(ctx)
 	return secret, address, err
