@@ -320,7 +320,7 @@ func controlRoutes(p *gosource.Typed) (lines []string) {
 				lines = append(lines, "route "+route+" ?"+p.Text(args[0]))
 			case name == "read":
 				lines = append(lines, fields("route "+route+" request ", "json", p.Info.TypeOf(args[1]))...)
-			case name == "answer":
+			case name == "answer", name == "respond":
 				answer(route, args[1])
 			case name == "json.MarshalIndent" && route == "/": // an error, which any route may answer
 				answer(route, args[0])
