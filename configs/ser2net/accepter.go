@@ -241,7 +241,7 @@ func (p *port) prefixes(e endpoint) (prefixes []netip.Prefix, err error) {
 		prefix := netip.PrefixFrom(ip, ip.BitLen())
 		if hasLength { // for gensio, /0 is the one address
 			if prefix, err = netip.ParsePrefix(host + "/" + length); err != nil || prefix.Bits() == 0 || prefix.Addr() != ip {
-				return nil, fmt.Errorf("%.80q is not a valid prefix, such as 192.168.1.0/24", whole)
+				return nil, fmt.Errorf("%.80q is not a valid prefix (expected the form 192.168.1.0/24)", whole)
 			}
 		}
 		prefixes = append(prefixes, prefix.Masked())

@@ -117,7 +117,7 @@ func TestDevicePaths(t *testing.T) {
 	r.start()
 	for _, want := range [][]string{
 		{"serialspan.yaml:6: devices.rules[0].match.path: ", `"$DIR/missing" does not exist; plug the device in`},
-		{"serialspan.yaml:7: devices.rules[1].match.path: ", `"$DIR/plain" is a regular file, not a tty`},
+		{"serialspan.yaml:7: devices.rules[1].match.path: ", `"$DIR/plain" is not a tty`},
 		{"serialspan.yaml:9: devices.rules[3].match.path: ", `"$DIR" is a directory`},
 		{"device three: ", "/dev/null"},
 	} {

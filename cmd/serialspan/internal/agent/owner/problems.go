@@ -116,7 +116,7 @@ func pathProblem(path string) string {
 	case info.IsDir():
 		return fmt.Sprintf("%q is a directory; use the path of a tty", path)
 	case info.Mode()&fs.ModeCharDevice == 0:
-		return fmt.Sprintf("%q is a regular file, not a tty; use the path of a tty", path)
+		return fmt.Sprintf("%q is not a tty; use the path of a tty", path)
 	}
 	return fmt.Sprintf("%q cannot be used", path)
 }

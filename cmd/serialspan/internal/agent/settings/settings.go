@@ -277,7 +277,7 @@ func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Pr
 	}
 	for _, name := range config.Cluster.ShadowedWords() {
 		all = append(all, problem.Newf(problem.NoteAliasIsWord, config.Place("cluster.nodes."+name),
-			"in a rule's allow and allow_read, %q refers to this host, not to the keyword %[1]s; rename the host", name))
+			"in a rule's allow and allow_read, %q refers to this alias, not to the keyword %[1]s; rename the alias", name))
 	}
 	return all
 }
