@@ -97,7 +97,7 @@ func TestPortsThatCannotBePublished(t *testing.T) {
 // A command that gets no list of the ports says whether listing fails or is slow, and works when it is repeated.
 func TestPublishWithoutList(t *testing.T) {
 	for want, trouble := range map[string]func() error{
-		"serial ports: no sysfs; check that": func() error { return errors.New("no sysfs") },
+		"serial ports: no sysfs; check that":         func() error { return errors.New("no sysfs") },
 		"listing the serial ports took more than 5s": func() error { time.Sleep(8 * time.Second); return nil },
 	} {
 		synctest.Test(t, func(t *testing.T) {
