@@ -45,8 +45,7 @@ type Event struct {
 	Wrong  bool      `json:"wrong,omitempty"`  // a person should do something about it
 	Times  int       `json:"times,omitempty"`  // how often it happened, with less than a minute in between; 0: once
 
-	Summary string  `json:"summary,omitempty"` // Text without its advice; an agent of 0.4.0 or older omits it
-	Over    Seconds `json:"over_s,omitempty"`  // the time from the first repeat to the last
+	Over Seconds `json:"over_s,omitempty"` // the time from the first repeat to the last
 	// Within says that the time is not known: the event may be this much older than Ago. With Undated it
 	// may be any time older.
 	Within  Seconds `json:"within_s,omitempty"`

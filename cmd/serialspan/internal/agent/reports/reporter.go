@@ -30,7 +30,6 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -126,17 +125,7 @@ func (rep *Reporter) Traffic() map[string]client.Traffic {
 }
 
 // Events implements control.Reporter.
-func (rep *Reporter) Events(after uint64) []client.Event {
-	return summarize(rep.events.Events(after, time.Now()))
-}
-
-// summarize fills in Summary, which is neither stored nor sent between members.
-func summarize(all []client.Event) []client.Event {
-	for i, e := range all {
-		all[i].Summary = problem.New("", "", e.Text).Cause
-	}
-	return all
-}
+func (rep *Reporter) Events(after uint64) []client.Event { return rep.events.Events(after, time.Now()) }
 
 const (
 	// eventGap is the least time between two looks for events.

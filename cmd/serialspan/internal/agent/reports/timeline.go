@@ -84,7 +84,7 @@ func (rep *Reporter) timeline(ctx context.Context, device string, most int) (cli
 		report.Events, report.Day = nil, nil // the merge below adds this host's events, which would then appear twice
 	}
 	now := time.Now()
-	report.Events = summarize(lastOf(journal.Merge(self, rep.events.Timeline(subject, now), subject.Node, report.Events), most))
+	report.Events = lastOf(journal.Merge(self, rep.events.Timeline(subject, now), subject.Node, report.Events), most)
 	report.Day = new(journal.MergeDays(rep.events.Day(subject.Device, subject.Node, now), report.Day))
 	return report, nil
 }
