@@ -119,7 +119,7 @@ func (s standbyScene) play(t *testing.T) {
 	}
 	var out string
 	wait.For(t, "the event of the takeover", func() error {
-		if out = c.MustRun("events", "zwave"); !strings.Contains(out, "over from a") {
+		if out = c.MustRun("events", "zwave"); !strings.Contains(out, "took over the gateway for zwave from a") {
 			return errors.New(out)
 		}
 		return nil
