@@ -68,12 +68,16 @@ type demo struct {
 }
 
 // Run runs the demo until ctx is done, or with Once until the proof is made. It removes its files.
-func Run(ctx context.Context, config Config) (err error) {
+func Run(ctx context.Context, config Config) error {
 	dir, err := os.MkdirTemp("", "serialspan-demo-")
 	if err != nil {
 		return fmt.Errorf("run demo: %w", err)
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	defer func() {
+		if err := os.RemoveAll(dir); err != nil { // not a failure of the demo; it always happens under Wine 8
+			config.Note("could not remove the demo's files: %v; delete %s yourself", err, dir)
+		}
+	}()
 	running, stop := context.WithCancel(ctx)
 	group, running := errgroup.WithContext(running)
 	d := &demo{Config: config, dir: dir, group: group}
@@ -204,9 +208,6 @@ func (d *demo) config(name, through string) configs.Config {
 func (d *demo) run(ctx context.Context, config configs.Config) (Agent, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
-	}
-	if err := os.MkdirAll(config.Node.StateDir, 0o700); err != nil {
-		return nil, fmt.Errorf("run demo: %w", err)
 	}
 	agent, err := d.NewAgent(config, d.Logger.With("node", config.Node.Name))
 	if err != nil {
