@@ -97,7 +97,6 @@ type Node struct {
 	ID       identity.NodeID `json:"id"`
 	State    NodeState       `json:"state"`
 	Path     string          `json:"path,omitempty"`     // "kubespan", "direct", "websocket", "via NAME", "self"; "": no path now
-	Relay    string          `json:"relay,omitempty"`    // RelayOf(Path); an agent of 0.4.0 or older omits it
 	Endpoint string          `json:"endpoint,omitempty"` // UDP address in use, IP:PORT, or the URL of a WebSocket
 	Class    string          `json:"class,omitempty"`    // of that address: kubespan, public, private, shared, link-local, loopback
 	KubeSpan netip.Addr      `json:"kubespan,omitzero"`  // its address in a KubeSpan, as it reports it
@@ -171,7 +170,6 @@ type Device struct {
 	NodeID   identity.NodeID `json:"node_id"`
 	User     string          `json:"user,omitempty"`     // the node that uses it
 	Conflict bool            `json:"conflict,omitempty"` // another device has the same name
-	Reason   string          `json:"reason,omitempty"`   // Detail without registry.DetailHeld; only in lists of devices
 	// Standby has the hosts of a gateway with standby, the owner first; at most 65. Only lists of devices have it.
 	Standby []registry.StandbyHost `json:"standby,omitempty"`
 }

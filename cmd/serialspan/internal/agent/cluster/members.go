@@ -173,7 +173,7 @@ func (c *Cluster) NodeOf(m mesh.Member) client.Node {
 		mesh.Known: client.NodeKnown, mesh.Alive: client.NodeAlive, mesh.Left: client.NodeLeft, mesh.Dead: client.NodeDead,
 	}
 	n := client.Node{
-		Name: m.Name, ID: m.ID, State: states[m.State], Path: m.Path, Relay: client.RelayOf(m.Path), Endpoint: m.Endpoint,
+		Name: m.Name, ID: m.ID, State: states[m.State], Path: m.Path, Endpoint: m.Endpoint,
 		RTT: Milliseconds(m.RoundTrip), Lost: lost(m.Lost), Version: m.Version, Self: m.Self, Class: classOf(m.Endpoint), KubeSpan: m.KubeSpan,
 		Metered: c.IsMetered(m.ID),
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"slices"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -26,7 +25,6 @@ func (c *Consumer) Devices() []client.Device {
 	hosts := map[string][]registry.StandbyHost{}
 	for _, s := range c.registry.Devices() {
 		d := c.monitor.Silence.Mark(device(s))
-		d.Reason = strings.TrimSuffix(d.Detail, registry.DetailHeld)
 		if s.Standby != nil {
 			d = c.withStandby(d, hosts)
 		}
