@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -106,6 +107,7 @@ type household struct {
 	random  *rand.Rand
 	played  map[string]int
 	story   []string
+	diskMu  sync.Mutex // guards disk, which the publisher's timers also write
 	disk    publish.Config
 	publish profile.Publish
 
@@ -123,18 +125,27 @@ func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
 	}
 	h.disk = publish.Config{
 		PollInterval:   time.Hour,
-		OnNames:        func(all []publish.Named) { h.disk.Names = all },
-		OnChoices:      func(all []profile.Choice) { h.disk.Policy.Choices = all },
-		OnRestrictions: func(all []publish.Restriction) { h.disk.Restrictions = all },
-		OnTTYRules:     func(all publish.TTYRules) { h.disk.TTYRules = all },
+		OnNames:        func(all []publish.Named) { store(h, &h.disk.Names, all) },
+		OnChoices:      func(all []profile.Choice) { store(h, &h.disk.Policy.Choices, all) },
+		OnRestrictions: func(all []publish.Restriction) { store(h, &h.disk.Restrictions, all) },
+		OnTTYRules:     func(all publish.TTYRules) { store(h, &h.disk.TTYRules, all) },
 	}
 	h.World = bridgetest.NewWorld(t, h.config())
 	time.Sleep(11 * time.Second) // until no stick waits for its name
 	return h
 }
 
+// store sets a field of h.disk.
+func store[T any](h *household, field *T, value T) {
+	h.diskMu.Lock()
+	defer h.diskMu.Unlock()
+	*field = value
+}
+
 func (h *household) config() publish.Config {
+	h.diskMu.Lock()
 	config := h.disk
+	h.diskMu.Unlock()
 	config.Policy.Publish, config.Policy.DefaultAllow, config.Policy.DefaultAccess = h.publish, h.defaultAllow.hosts.nodes(), h.defaultAllow.access()
 	for _, r := range h.rules {
 		config.Policy.Rules = append(config.Policy.Rules, profile.Rule{
@@ -394,7 +405,7 @@ func (h *household) followNames(mayRename bool) {
 	}
 	for _, s := range h.sticks {
 		s.name, s.lastName = names[s], cmp.Or(names[s], s.lastName)
-		s.isKnown = slices.ContainsFunc(h.disk.Names, func(n publish.Named) bool { return n.Hardware.Serial == s.Hardware.Serial && n.Name != "" })
+		s.isKnown = slices.ContainsFunc(h.config().Names, func(n publish.Named) bool { return n.Hardware.Serial == s.Hardware.Serial && n.Name != "" })
 	}
 }
 
