@@ -62,7 +62,7 @@ func (p *Typed) Text(e ast.Expr) string {
 	return ""
 }
 
-// CallOf returns the name of the function that n calls and the arguments, "" if n is no call with any.
+// CallOf returns the name of the function that n calls and the arguments, or "" if n is not a call with arguments.
 func CallOf(n ast.Node) (name string, args []ast.Expr) {
 	if call, ok := n.(*ast.CallExpr); ok && len(call.Args) > 0 {
 		return types.ExprString(call.Fun), call.Args

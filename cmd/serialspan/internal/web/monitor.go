@@ -195,7 +195,7 @@ func (t *tab) watch(ctx context.Context, s *sender, history bool) (err error) {
 	})
 }
 
-// sendEvent waits until the event fits within maxUnacked. TCP is no limit, since browsers and proxies buffer.
+// sendEvent waits until the event fits within maxUnacked. TCP does not limit it, since browsers and proxies buffer.
 func (t *tab) sendEvent(ctx context.Context, event tabMessage) error {
 	message, _ := json.Marshal(event) // cannot fail
 	for t.unacked.Load()+int64(len(message)) > maxUnacked {
