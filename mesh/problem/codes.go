@@ -141,6 +141,7 @@ const (
 	ModbusAnswerLate  Code = "modbus-answer-late"
 	ModbusNotServed   Code = "modbus-not-served"
 	NoteModbusAsleep  Code = "note-modbus-asleep"
+	NoteModbusIgnored Code = "note-modbus-ignored"
 	NoteModbusWaits   Code = "note-modbus-waits"
 	NoteModbusPlain   Code = "note-modbus-plain"
 
