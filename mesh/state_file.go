@@ -38,7 +38,7 @@ const maxStateFile = 64 << 20
 // Version 0.1.0 writes only the first copy. But each of its starts changes the boot counter. So
 // no second copy counts while the boot counter differs from its own second copy.
 //
-// It is safe for concurrent use.
+// It is safe for concurrent use. Diagnose and Problems never wait for a write.
 type StateFile struct {
 	dir, name string
 	loss      string
@@ -49,9 +49,17 @@ type StateFile struct {
 	isOfCluster  bool // check also fails for a sound file of another cluster
 	ownerReports bool // the caller of Write reports its errors
 
-	mu            sync.Mutex // guards what follows, and is held during writes
-	unsaved       []byte     // the content, while the file or its second copy lacks it
-	fileErr       error      // of the last write
+	writing WriteLock // guards the next two fields; taken before mu
+	unsaved []byte    // the content, while the file or its second copy lacks it
+	fileStatus
+
+	mu       sync.Mutex
+	reported fileStatus // as of the last completed write
+}
+
+// fileStatus is what Diagnose reports about a StateFile.
+type fileStatus struct {
+	fileErr       error // of the last write
 	copyErr       error
 	notice        string // of damage that has left no file to show it, until the next write
 	isBrokenSound bool   // NAME.broken is sound: only an older version could not read it
@@ -71,9 +79,9 @@ func (f *StateFile) path(suffix string) string { return filepath.Join(f.dir, f.n
 // damaged and no second copy can replace it, Read renames it to NAME.broken, and returns what it
 // could read together with the error.
 func (f *StateFile) Read() ([]byte, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
 	f.lookAtBroken()
+	f.writing.Lock()
+	defer f.endWrite()
 	content, second, err := f.inspect()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -124,6 +132,8 @@ func (f *StateFile) checkContent(content []byte) error {
 }
 
 func (f *StateFile) lookAtBroken() {
+	f.writing.Lock()
+	defer f.endWrite()
 	content, err := readRegular(f.path(brokenSuffix))
 	f.isBrokenSound = err == nil && f.checkContent(content) == nil
 }
@@ -144,16 +154,16 @@ func (f *StateFile) setAside(damage error) {
 // Write replaces the content. After a power failure the file has the old or the new content, as a
 // whole. The error says why the file does not have it; then Retry tries again.
 func (f *StateFile) Write(content []byte) error {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.writing.Lock()
+	defer f.endWrite()
 	f.save(content)
 	return f.fileErr
 }
 
 // Retry repeats the last write if the file or its second copy lacks it.
 func (f *StateFile) Retry() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.writing.Lock()
+	defer f.endWrite()
 	if f.unsaved != nil {
 		f.save(f.unsaved)
 	}
@@ -173,11 +183,21 @@ func (f *StateFile) save(content []byte) {
 	}
 }
 
-func (f *StateFile) writeError() error {
+// endWrite shows the result of a write to readers, and unlocks writing.
+func (f *StateFile) endWrite() {
+	defer f.writing.Unlock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.fileErr
+	f.reported = f.fileStatus
 }
+
+func (f *StateFile) status() fileStatus {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.reported
+}
+
+func (f *StateFile) writeError() error { return f.status().fileErr }
 
 // Problems returns those of Diagnose, each as "object: cause; next step".
 func (f *StateFile) Problems() []string { return problem.Texts(f.Diagnose()) }
@@ -185,13 +205,13 @@ func (f *StateFile) Problems() []string { return problem.Texts(f.Diagnose()) }
 // Diagnose returns what a person should know. A notice of damage stays until a person removes the
 // damaged file that it names.
 func (f *StateFile) Diagnose() (all []problem.Problem) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.notice != "" {
-		all = append(all, problem.New(problem.StateDamaged, "state file "+f.name, f.notice))
+	all = f.writing.Diagnose()
+	status := f.status()
+	if status.notice != "" {
+		all = append(all, problem.New(problem.StateDamaged, "state file "+f.name, status.notice))
 	}
 	for _, suffix := range []string{brokenSuffix, brokenSuffix2, healedSuffix} {
-		if !exists(f.path(suffix)) || suffix == brokenSuffix && f.isBrokenSound {
+		if !exists(f.path(suffix)) || suffix == brokenSuffix && status.isBrokenSound {
 			continue
 		}
 		cause := "it was damaged and had no usable second copy, so " + f.loss
@@ -201,10 +221,10 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 		all = append(all, problem.Problem{Code: problem.StateDamaged, Object: "state file " + f.name, Cause: cause, Next: "check the disk, then dismiss this notice by removing " + f.path(suffix)})
 	}
 	switch {
-	case f.fileErr != nil && !f.ownerReports:
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "after a restart %s: %v; free up space or repair the disk", f.loss, f.fileErr))
-	case f.fileErr == nil && f.copyErr != nil:
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "%s has no second copy: %v; free up space or repair the disk", f.name, f.copyErr))
+	case status.fileErr != nil && !f.ownerReports:
+		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "after a restart %s: %v; free up space or repair the disk", f.loss, status.fileErr))
+	case status.fileErr == nil && status.copyErr != nil:
+		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "%s has no second copy: %v; free up space or repair the disk", f.name, status.copyErr))
 	}
 	return all
 }

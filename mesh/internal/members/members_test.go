@@ -33,6 +33,7 @@ type world struct {
 	roster  *roster.Roster
 	answers map[identity.NodeID]bool // the path to a member answers
 
+	delay    time.Duration                                      // of SetEpoch
 	exchange func(context.Context, identity.NodeID, bool) error // nil: only the first exchange fails
 
 	mu        sync.Mutex // guards what follows
@@ -54,7 +55,10 @@ func newWorld(t *testing.T) *world {
 
 func (w *world) Epoch() uint64 { return w.epoch }
 
-func (w *world) SetEpoch(epoch uint64) { w.epoch = epoch }
+func (w *world) SetEpoch(epoch uint64) {
+	time.Sleep(w.delay)
+	w.epoch = epoch
+}
 
 func (w *world) Read(name string) ([]byte, error) {
 	text, ok := w.files[name]

@@ -58,6 +58,7 @@ func (m *Members) react(was standing, r reaction) {
 	case r.epoch > 0 && r.rekey:
 		m.log.Warn("another process has used this host's identity, continuing in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
 	case r.epoch > 0:
+		m.own.isStateOutdated = true
 		m.log.Warn("state directory is older than the mesh remembers, continuing in a later epoch", "epoch", r.epoch, "was", m.own.Epoch)
 	}
 	if r.epoch > 0 {
@@ -131,6 +132,12 @@ func (m *Members) Winner() (addresses []netip.Addr, ok bool) {
 		}
 	})
 	return addresses, ok
+}
+
+// IsStateOutdated reports whether a member knew of a start of this node that the state directory had not recorded.
+func (m *Members) IsStateOutdated() (is bool) {
+	m.do(func() { is = m.own.isStateOutdated })
+	return is
 }
 
 // AcceptBoard makes the board that this process runs on the node's own.

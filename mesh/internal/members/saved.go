@@ -1,6 +1,7 @@
 package members
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"slices"
@@ -19,7 +20,7 @@ const (
 	saveGapPerMember = 50 * time.Millisecond
 )
 
-// savedList is the state of File. Only Recall uses it, and later the goroutine of maintain.
+// savedList is the state of File. Only Recall uses it, and later saveLoop.
 type savedList struct {
 	text      string          // as last read or written; empty: unknown
 	records   []roster.Signed // as last read or passed to the store, by NodeID
@@ -44,6 +45,34 @@ func (m *Members) Recall() {
 			m.cfg.Paths.Verify(r.ID()) // only verified members are saved
 		}
 	})
+}
+
+// saveLoop makes all writes to the store, so that no handshake or timer waits for the disk.
+func (m *Members) saveLoop(ctx context.Context) {
+	second, periodic := time.NewTicker(time.Second), time.NewTicker(saveEvery)
+	defer second.Stop()
+	defer periodic.Stop()
+	for {
+		select {
+		case <-m.epochChanged:
+			m.saveEpoch()
+		case <-second.C:
+			m.saveIfSetChanged()
+		case <-periodic.C:
+			m.save()
+		case <-ctx.Done():
+			m.saveEpoch()
+			m.save()
+			return
+		}
+	}
+}
+
+// saveEpoch stores an epoch that began after the start. If a crash loses it, the next process learns it from a member.
+func (m *Members) saveEpoch() {
+	if epoch := m.Own().Epoch; epoch != m.cfg.Store.Epoch() {
+		m.cfg.Store.SetEpoch(epoch)
+	}
 }
 
 // verified returns the records of the other members that are verified, by NodeID.

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/mesh/internal/join"
 	"github.com/serialspan/serialspan/mesh/internal/members"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
@@ -46,5 +47,26 @@ func TestListIsSavedSoon(t *testing.T) {
 		defer stop()
 		m.Take(w.sign(1, 51, 3))
 		want("a restart", 19, 0)
+	})
+}
+
+// A member knows a later epoch than the state directory does. The handshake does not wait until that is stored.
+func TestEpochIsSavedInTheBackground(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.delay = time.Minute
+		m, stop := w.start()
+		if m.IsStateOutdated() {
+			t.Error("the state is outdated before any handshake")
+		}
+		peer, began := w.reached(1), time.Now()
+		peer.TheirRecordOfUs, peer.TakesUsFor = new(w.sign(0, 7, 9)), join.HeldDead
+		if !m.MayComplete(peer) || time.Since(began) > 0 || !m.IsStateOutdated() {
+			t.Errorf("the handshake took %v; the state is outdated: %t", time.Since(began), m.IsStateOutdated())
+		}
+		stop()
+		if w.epoch != 10 {
+			t.Errorf("the stored epoch is %d, want 10", w.epoch)
+		}
 	})
 }

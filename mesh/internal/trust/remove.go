@@ -3,6 +3,7 @@ package trust
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -71,13 +72,12 @@ func (t *Trust) statements() []removal.Statement {
 // AdminsChanged makes Trust look again whose removals count.
 func (t *Trust) AdminsChanged() { chans.Signal(t.look) }
 
-// addRemovals adds removals and saves them. It reports whether any was new.
+// addRemovals adds removals and saves them. It reports whether any was new. They take effect before the
+// write, so that a stalled disk does not keep a removed host connected.
 func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	if len(statements) == 0 {
 		return false
 	}
-	t.changing.Lock()
-	defer t.changing.Unlock()
 	t.mu.Lock()
 	for _, s := range statements {
 		added, err := t.removals.Add(s, t.honours)
@@ -93,9 +93,11 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 	if !changed {
 		return false
 	}
+	chans.Signal(t.look)
+	t.changing.Lock()
+	defer t.changing.Unlock()
 	t.saveRemovals()
 	t.cfg.OnChange()
-	chans.Signal(t.look)
 	return true
 }
 
@@ -121,8 +123,8 @@ type disconnecting struct {
 }
 
 // disconnectRemoved does the next step with each member that was removed: it ends the sessions,
-// then disconnects, then forgets the member.
-func (t *Trust) disconnectRemoved() {
+// then disconnects, then forgets the member. Its writes run in saving.
+func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 	now := t.now()
 	for _, s := range t.statements() {
 		id := s.Node()
@@ -159,10 +161,12 @@ func (t *Trust) disconnectRemoved() {
 	}
 	for _, id := range forget {
 		t.cfg.Forget(id)
-		t.changeKeys(func(ring *keyring.Ring) bool {
-			known := ring.Knows(id)
-			ring.Forget(id)
-			return known
+		saving.Go(func() {
+			t.changeKeys(func(ring *keyring.Ring) bool {
+				known := ring.Knows(id)
+				ring.Forget(id)
+				return known
+			})
 		})
 	}
 }

@@ -55,6 +55,8 @@ type files struct {
 	mu   sync.Mutex
 	all  map[string]string
 	full bool
+
+	delay time.Duration // of each write
 }
 
 func (f *files) Read(name string) ([]byte, error) {
@@ -68,6 +70,7 @@ func (f *files) Read(name string) ([]byte, error) {
 }
 
 func (f *files) Write(name, text string) error {
+	time.Sleep(f.delay)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.full {
@@ -299,6 +302,27 @@ func TestHints(t *testing.T) {
 		time.Sleep(time.Minute)
 		if k := a.Keys(); k.Number != 2 || k.Oldest != 2 {
 			t.Errorf("keys %+v; want number 2 alone", k)
+		}
+	})
+}
+
+func TestRemovalDoesNotWaitForTheDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		admin := c.start(nil)
+		stalled := c.start(func(n *node) { n.admins, n.files.delay = []identity.NodeID{admin.id}, 400*time.Millisecond })
+		if _, err := admin.Remove(identity.NodeID{9}, "stolen"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(300 * time.Millisecond)
+		synctest.Wait()
+		if want := []string{"end sessions", "disconnect"}; !slices.Equal(stalled.steps, want) {
+			t.Errorf("steps during the write: %q, want %q", stalled.steps, want)
+		}
+		synctest.Wait()
+		time.Sleep(time.Minute)
+		if _, err := stalled.files.Read(trust.RemovalsFile); err != nil {
+			t.Errorf("the removal was not saved: %v", err)
 		}
 	})
 }

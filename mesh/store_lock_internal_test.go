@@ -1,0 +1,60 @@
+package mesh
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/system"
+)
+
+// Version 0.5.0 locks the file, or the directory if the disk is read-only. Either agent may start first.
+func TestLockExcludesOlderAgents(t *testing.T) {
+	dir := t.TempDir()
+	older := map[string]int{filepath.Join(dir, "lock"): os.O_CREATE | os.O_RDWR}
+	if runtime.GOOS != "windows" {
+		older[dir] = os.O_RDONLY
+	}
+	for path, flag := range older {
+		s, err := OpenStore(dir, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := openLocked(path, flag); !errors.Is(err, system.ErrLocked) {
+			t.Errorf("locking %s beside an open store: %v", path, err)
+		}
+		s.Close()
+		held, err := openLocked(path, flag)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := OpenStore(dir, ""); !errors.Is(err, ErrStoreInUse) {
+			t.Errorf("opening the store while %s is locked: %v", path, err)
+		}
+		held.Close()
+	}
+}
+
+func TestStuckWriteIsReported(t *testing.T) {
+	f := NewStateFile(t.TempDir(), "file", "it is lost", nil)
+	synctest.Test(t, func(t *testing.T) {
+		f.writing.Lock()
+		time.Sleep(19 * time.Second)
+		if all := f.Diagnose(); len(all) > 0 {
+			t.Errorf("after 19 s: %v", all)
+		}
+		time.Sleep(time.Second)
+		if all := f.Diagnose(); len(all) != 1 || all[0].Code != problem.StateNotWritten {
+			t.Errorf("after 20 s: %v", all)
+		}
+		f.endWrite()
+		if all := f.Diagnose(); len(all) > 0 {
+			t.Errorf("after the write: %v", all)
+		}
+	})
+}
