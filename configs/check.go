@@ -156,9 +156,7 @@ func (c *Config) checkMesh(p *places) {
 	} else if n == kubeSpanPort {
 		p.report("mesh.listen", "port %d is reserved for KubeSpan", n).advise("use a different port, such as the default \":%d\"", DefaultPort)
 	}
-	if c.Mesh.Metered && c.Mesh.Relay == "on" {
-		p.report("mesh.relay", "a host with mesh.metered cannot be a relay").advise("remove one of the two keys")
-	}
+	c.checkRoles(p)
 	for i, addr := range c.Mesh.Advertise {
 		key := fmt.Sprintf("mesh.advertise[%d]", i)
 		switch {

@@ -93,6 +93,12 @@ type Config struct {
 	// Metered says that this node's line is paid by the byte. Then it relays for nobody, whatever
 	// Relay says, and it and the others send each other less while nothing happens. Default: off.
 	Metered bool
+	// Hub offers this node as the hub of the members that join through it. It implies RelayOn, and
+	// is ignored with Metered or Ephemeral. Default: off.
+	Hub bool
+	// Ephemeral says that this node's identity is short-lived. Other members forget it soon after it has
+	// gone. It relays for nobody, whatever Relay says, and never hands out or rotates the secret. Default: off.
+	Ephemeral bool
 	// WebSocket is the way through networks that pass only HTTPS.
 	WebSocket WebSocket
 	// KubeSpan follows the KubeSpan of this host; Run runs it. Default: none is
@@ -132,8 +138,11 @@ func (c Config) withDefaults() Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	if c.Metered {
-		c.Relay = RelayOff
+	if c.Metered || c.Ephemeral {
+		c.Relay, c.Hub = RelayOff, false
+	}
+	if c.Hub {
+		c.Relay = RelayOn
 	}
 	if c.ForgetAfter <= 0 {
 		c.ForgetAfter = DefaultForgetAfter

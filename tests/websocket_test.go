@@ -117,8 +117,8 @@ func startNginx(t *testing.T, host *lab.Host) {
 	config += strings.ReplaceAll(manual.Blocks(t, "nginx")[0].Text, "/etc/nginx", dir) + "}\n"
 	for name, text := range map[string][]byte{
 		"nginx.conf": []byte(config),
-		"hub.crt":    pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
-		"hub.key":    pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
+		"cloud.crt":  pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
+		"cloud.key":  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
 			t.Fatal(err)

@@ -110,6 +110,10 @@ type Node struct {
 	HeardBy string `json:"heard_by,omitempty"`
 	// Metered: its line or this node's is paid by the byte. It is pinged rarely, so State may be as old as Heard.
 	Metered bool `json:"metered,omitempty"`
+	// Hub: it has mesh.hub set.
+	Hub bool `json:"hub,omitempty"`
+	// Ephemeral: it has node.ephemeral set, and is listed only while it runs.
+	Ephemeral bool `json:"ephemeral,omitempty"`
 	// RemovedBy is the node that removed it; empty: it was not removed.
 	RemovedBy string `json:"removed_by,omitempty"`
 }

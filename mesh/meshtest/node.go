@@ -22,6 +22,8 @@ type Options struct {
 	JoinAddress []string                                            // more addresses to join through
 	Protocols   []string                                            // for Accept
 	Relay       mesh.RelayMode                                      // default: auto
+	Hub         bool                                                // see mesh.Config
+	Ephemeral   bool                                                // see mesh.Config
 	Metered     bool                                                // see mesh.Config
 	Resolve     func(context.Context, string) ([]netip.Addr, error) // see mesh.Config
 	ForgetAfter time.Duration                                       // default: mesh.DefaultForgetAfter
@@ -113,6 +115,7 @@ func (n *Network) Start(name string, o Options) *Node {
 		newDevice = memwg.New
 	}
 	node.Mesh, err = mesh.New(mesh.Config{
+		Hub: o.Hub, Ephemeral: o.Ephemeral,
 		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard, Metered: o.Metered, Resolve: o.Resolve,
 		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer, Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved, ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, WebSocket: o.WebSocket, Logger: o.Logger,
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{o.Addr.Addr()}, nil },

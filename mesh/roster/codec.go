@@ -31,10 +31,12 @@ type body struct {
 	Claim      []byte   `cbor:"14,keyasint,omitempty"`
 	WebSocket  string   `cbor:"15,keyasint,omitempty"`
 	Metered    bool     `cbor:"16,keyasint,omitempty"`
+	Hub        bool     `cbor:"17,keyasint,omitempty"`
+	Ephemeral  bool     `cbor:"18,keyasint,omitempty"`
 }
 
 // lastKnownKey is the largest key of body.
-const lastKnownKey = 16
+const lastKnownKey = 18
 
 var (
 	encoder = canonical.Encoder()
@@ -46,7 +48,7 @@ func encodeBody(r *Record) ([]byte, error) {
 	b := body{
 		Name: r.Name, Key: r.Key, WireGuard: r.WireGuard[:], Start: r.Start[:],
 		Epoch: r.Epoch, Sequence: r.Sequence, Version: r.Version, Relay: r.Relay, Leaving: r.Leaving, Requires: r.Requires,
-		Claim: r.Claim.encode(), WebSocket: r.WebSocket, Metered: r.Metered,
+		Claim: r.Claim.encode(), WebSocket: r.WebSocket, Metered: r.Metered, Hub: r.Hub, Ephemeral: r.Ephemeral,
 	}
 	if r.KubeSpan.IsValid() {
 		b.KubeSpan = r.KubeSpan.AsSlice()
@@ -73,7 +75,7 @@ func decodeBody(data []byte) (Record, error) {
 	if len(b.WireGuard) != len(r.WireGuard) || len(b.Start) != len(r.Start) {
 		return Record{}, fmt.Errorf("%w: a key or start of the wrong length", ErrRecord)
 	}
-	r.WebSocket = b.WebSocket
+	r.WebSocket, r.Hub, r.Ephemeral = b.WebSocket, b.Hub, b.Ephemeral
 	r.WireGuard = identity.WireGuardKey(b.WireGuard)
 	r.Start = Start(b.Start)
 	if b.KubeSpan != nil {

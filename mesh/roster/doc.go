@@ -37,12 +37,14 @@
 //	15   WebSocket: text, the URL at which the node accepts WebSockets, 1 to 56 bytes;
 //	     absent: it announces none
 //	16   metered: true if the node's line is paid by the byte; key 10 is absent then
+//	17   hub: true if the node offers to be the hub of the members that join through it
+//	18   ephemeral: true if the node's identity is short-lived; keys 10 and 17 are absent then
 //
-// The largest record without a URL has 478 bytes: 66 (name) + 2·35 (keys) + 18
+// The largest record without a URL has 480 bytes: 66 (name) + 2·35 (keys) + 18
 // (start) + 2·10 (epoch, sequence) + 18 (KubeSpan) + 154 (endpoints) + 27
-// (version) + 2 (relay) + 8 (home relays) + 2 (leaving) + 28 (claim) + 1 (map) + 64 (signature).
+// (version) + 4 (relay, hub) + 8 (home relays) + 2 (leaving) + 28 (claim) + 1 (map) + 64 (signature).
 // A record must fit into memberlist's 512 bytes of meta, and two records into the 1200
-// bytes of a join datagram. So 34 bytes are left. A URL takes up to 59; if they
+// bytes of a join datagram. So 32 bytes are left. A URL takes up to 59; if they
 // are not there, the last endpoints make room.
 //
 // Other keys, which must be unsigned integers, are allowed and ignored. Members verify the

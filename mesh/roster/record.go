@@ -72,6 +72,8 @@ type Record struct {
 	Requires   uint64                // the lowest Level that a member needs to speak with this one; 0: any
 	WebSocket  string                // URL at which it accepts WebSockets, at most MaxURL bytes; empty: none
 	Metered    bool                  // its line is paid by the byte; it is no Relay then
+	Hub        bool                  // offers to be the hub of the members that join through it; it is a Relay then
+	Ephemeral  bool                  // its identity is short-lived, so members do not remember it; it is no Hub then
 	Claim      Claim                 // against other processes with this identity
 }
 

@@ -53,6 +53,7 @@ func full() roster.Record {
 	for i := range roster.MaxEndpoints {
 		r.Endpoints = append(r.Endpoints, netip.AddrPortFrom(netip.MustParseAddr("2001:db8::1"), uint16(50000+i)))
 	}
+	r.Hub = true
 	return r
 }
 
@@ -84,7 +85,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			if got.Name != want.Name || !got.Key.Equal(want.Key) || got.WireGuard != want.WireGuard || got.Start != want.Start ||
 				got.Epoch != want.Epoch || got.Sequence != want.Sequence || got.KubeSpan != want.KubeSpan ||
 				!slices.Equal(got.Endpoints, want.Endpoints) || got.Version != want.Version ||
-				got.Relay != want.Relay || !slices.Equal(got.HomeRelays, want.HomeRelays) || !reflect.DeepEqual(got.Claim, want.Claim) {
+				got.Hub != want.Hub || got.Relay != want.Relay || !slices.Equal(got.HomeRelays, want.HomeRelays) || !reflect.DeepEqual(got.Claim, want.Claim) {
 				t.Errorf("parsed %+v, want %+v", got, want)
 			}
 			if parsed.ID() != node(1).ID() || parsed.Hash() != sha256.Sum256(signed.Wire()) {
@@ -95,8 +96,8 @@ func TestRecordRoundTrip(t *testing.T) {
 			}
 		})
 	}
-	if n := len(sign(t, node(1), full()).Wire()); n != 478 {
-		t.Errorf("the largest record has %d bytes, doc.go says 478", n)
+	if n := len(sign(t, node(1), full()).Wire()); n != 480 {
+		t.Errorf("the largest record has %d bytes, doc.go says 480", n)
 	}
 }
 
@@ -268,6 +269,8 @@ func TestParseRefuses(t *testing.T) {
 		"empty version":       with(9, ""),
 		"empty URL":           with(15, ""),
 		"not metered":         with(16, false),
+		"no hub":              with(17, false),
+		"not ephemeral":       with(18, false),
 		"text key":            canonical(t, map[any]any{"name": "garage"}),
 		"trailing byte":       append(slices.Clone(sound), 0),
 		"cut short":           sound[:len(sound)-1],

@@ -28,7 +28,7 @@ func TestSeeds(t *testing.T) {
 	var alive []identity.NodeID
 	var log bytes.Buffer
 	c := New(Config{
-		Secret: identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{2}), Roster: roster.New(roster.Signed{}), Paths: &paths.Paths{Hubs: &paths.Hubs{}},
+		Secret: identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{2}), Roster: roster.New(roster.Signed{}), Paths: &paths.Paths{WebSocketHosts: &paths.WebSocketHosts{}},
 		Seeds: []string{"cloud", "shed:7", "[2001:db8::1]:8"}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 		Alive: func() []identity.NodeID { return alive },
 		Resolve: func(_ context.Context, host string) ([]netip.Addr, error) {

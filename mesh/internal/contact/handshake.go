@@ -77,7 +77,7 @@ func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) 
 		_ = c.cfg.Socket.WriteTo(r.Reply, from, local) // else it is lost, as any datagram may be
 	}
 	if r.Guest != "" {
-		c.log.Info("invitation used, the cluster secret was sent", "node", r.Guest, "endpoint", c.cfg.Paths.Hubs.Describe(from))
+		c.log.Info("invitation used, the cluster secret was sent", "node", r.Guest, "endpoint", c.cfg.Paths.WebSocketHosts.Describe(from))
 	}
 	var refused *join.RefusedError
 	if errors.As(r.Refused, &refused) {
@@ -103,7 +103,7 @@ func (c *Contact) handleDone(peer *join.Peer, local netip.Addr) {
 
 func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	tried := []netip.AddrPort{refused.Addr}
-	refused.Where = c.cfg.Paths.Hubs.Describe(refused.Addr)
+	refused.Where = c.cfg.Paths.WebSocketHosts.Describe(refused.Addr)
 	switch {
 	case errors.Is(refused, join.ErrSelf):
 		c.editSeeds(tried, func(s *seed) { s.notBefore, s.Err = c.now()+selfPause, nil })

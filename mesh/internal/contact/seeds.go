@@ -124,7 +124,7 @@ func (c *Contact) noAnswer(addrs []netip.AddrPort) {
 		} else if !slices.Contains(alive, s.Node) {
 			s.Err = fmt.Errorf("no response from %s: %w", s.Address, ErrNoAnswer)
 			if websocket.IsURL(s.Address) {
-				s.Err = cmp.Or(c.cfg.Paths.Hubs.WebSocketErr(s.Address), s.Err)
+				s.Err = cmp.Or(c.cfg.Paths.WebSocketHosts.WebSocketErr(s.Address), s.Err)
 			}
 		}
 	})
@@ -197,7 +197,7 @@ func (c *Contact) resolveSeed(ctx context.Context, address string) []netip.AddrP
 // address that stands for that.
 func (c *Contact) resolve(ctx context.Context, address string) (all []netip.AddrPort, err error) {
 	if websocket.IsURL(address) {
-		return []netip.AddrPort{c.cfg.Paths.Hubs.DialWebSocket(address)}, nil
+		return []netip.AddrPort{c.cfg.Paths.WebSocketHosts.DialWebSocket(address)}, nil
 	}
 	host, port, err := SplitAddress(address)
 	if err != nil {

@@ -17,7 +17,7 @@
 //	kubespan   bare datagrams to its address in the KubeSpan that both are in
 //	direct     WireGuard to an address of the member
 //	relay      WireGuard through a third member, which cannot read it (relays.go)
-//	websocket  WireGuard in a WebSocket (websocket.go); hubs.go says when
+//	websocket  WireGuard in a WebSocket (websocket.go); websocket_hosts.go says when
 //
 // A public address that stays silent gets nothing for a while, so that a bad NAT entry can expire (pauses.go).
 //
@@ -31,13 +31,13 @@
 //
 // Each part is a field of Paths, has one file, and uses only the parts above it:
 //
-//	Self          the addresses and home relays of this node                  (self.go)
-//	HostKubeSpan  the KubeSpan of this host                                   (kubespan.go)
-//	core          members, tunnel and plane; carries out peering's effects    (core.go)
-//	Quality       how slow and how full the line to a member is               (quality.go)
-//	Hubs          opens and closes WebSockets                                 (hubs.go)
-//	relays        relays for others, and chooses our relays                   (relays.go)
-//	sizes         measures how large datagrams may be                         (sizes.go)
+//	Self            the addresses and home relays of this node                  (self.go)
+//	HostKubeSpan    the KubeSpan of this host                                   (kubespan.go)
+//	core            members, tunnel and plane; carries out peering's effects    (core.go)
+//	Quality         how slow and how full the line to a member is               (quality.go)
+//	WebSocketHosts  opens and closes WebSockets                                 (websocket_hosts.go)
+//	relays          relays for others, and chooses our relays                   (relays.go)
+//	sizes           measures how large datagrams may be                         (sizes.go)
 //
 // Paths itself runs the loop, hands records and probes to the parts, and reports the status.
 // It and all parts embed one base, which has the configuration, the clock and the lock.

@@ -115,13 +115,13 @@ type Paths struct {
 	*base
 
 	// The parts. Each uses only those above it.
-	Self     *Self
-	KubeSpan *HostKubeSpan
-	core     *core
-	Quality  *Quality
-	Hubs     *Hubs
-	relays   *relays
-	sizes    *sizes
+	Self           *Self
+	KubeSpan       *HostKubeSpan
+	core           *core
+	Quality        *Quality
+	WebSocketHosts *WebSocketHosts
+	relays         *relays
+	sizes          *sizes
 
 	// Replies have their own queue, so that a handshake in progress does not time out behind new ones.
 	probes, joins, joinReplies chan *datagram
@@ -154,7 +154,7 @@ func New(cfg Config) *Paths {
 		openStreams: make(map[identity.NodeID]int),
 	}
 	p.Quality = &Quality{base: b, core: p.core, gauges: make(map[identity.NodeID]*congestion.Gauge)}
-	p.Hubs = &Hubs{base: b, core: p.core, byID: make(map[identity.NodeID]*hub), seeds: make(map[string]*hub), expected: make(expected)}
+	p.WebSocketHosts = &WebSocketHosts{base: b, core: p.core, byID: make(map[identity.NodeID]*webSocketHost), seeds: make(map[string]*webSocketHost), expected: make(expected)}
 	p.relays = &relays{base: b, self: p.Self, core: p.core}
 	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeAnswer)}
 	p.openWebSockets()
@@ -200,7 +200,7 @@ func (p *Paths) Run(ctx context.Context) error {
 		return nil
 	})
 	running.Go(func() error { p.loop(ctx); return nil })
-	running.Go(func() error { p.Hubs.webSockets.Run(ctx); return nil })
+	running.Go(func() error { p.WebSocketHosts.webSockets.Run(ctx); return nil })
 	if p.cfg.KubeSpan != nil {
 		running.Go(func() error { return p.cfg.KubeSpan.Run(ctx) })
 		running.Go(func() error { p.kubeSpanLoop(ctx); return nil })

@@ -31,7 +31,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		return false
 	}
 	p.core.verify(id)
-	if !p.core.usePeer(id) || !p.Hubs.proveRoute(id, d.route) {
+	if !p.core.usePeer(id) || !p.WebSocketHosts.proveRoute(id, d.route) {
 		return true
 	}
 	p.core.plane.SetNumbered(id, opened.Numbers)
@@ -66,7 +66,7 @@ func (p *Paths) takeAnswer(id identity.NodeID, r peering.Route, answer probe.Pro
 	}
 	member := p.core.peers[id]
 	if r.IsRelay() {
-		p.Hubs.takeRelayedAnswer(id, r.Via, answer.Seen)
+		p.WebSocketHosts.takeRelayedAnswer(id, r.Via, answer.Seen)
 	} else if !r.KubeSpan {
 		p.Self.seenAt(answer.Seen)
 		across := p.Self.isAcrossRouter(answer.Seen)

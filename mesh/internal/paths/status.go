@@ -45,7 +45,7 @@ func (p *Paths) Status(id identity.NodeID) Status {
 // status is Status with mu held.
 func (p *Paths) status(id identity.NodeID) Status {
 	path := p.core.peering.Status(id)
-	s := Status{Route: path.Route, RoundTrip: path.RoundTrip, Latest: p.core.roundTrip(id), Heard: -1, InUse: p.core.openStreams[id] > 0, WebSocketErr: p.Hubs.hubErr(id)}
+	s := Status{Route: path.Route, RoundTrip: path.RoundTrip, Latest: p.core.roundTrip(id), Heard: -1, InUse: p.core.openStreams[id] > 0, WebSocketErr: p.WebSocketHosts.hostErr(id)}
 	switch {
 	case s.Route.IsRelay():
 		s.Path = "via " + p.cfg.Roster.NameOf(s.Route.Via)
@@ -54,7 +54,7 @@ func (p *Paths) status(id identity.NodeID) Status {
 	case s.Route.IsWebSocket():
 		s.Path = "websocket"
 		if websocket.IsDialled(s.Route.Remote) { // the source of an accepted one is mostly a proxy
-			s.Endpoint = p.Hubs.Describe(s.Route.Remote)
+			s.Endpoint = p.WebSocketHosts.Describe(s.Route.Remote)
 		}
 	case !s.Route.IsZero():
 		s.Path, s.Endpoint = "direct", s.Route.String()
@@ -97,7 +97,7 @@ func (p *Paths) Counters() Counters {
 	return Counters{
 		Peers:     len(p.core.tunnel.Peers()),
 		Strangers: p.strangers.Load() + t.Strangers.Load(), Dropped: p.dropped.Load(), PlaneDropped: slow + unknown,
-		NoRoute: t.NoRoute.Load(), SendErrors: t.SendErrors.Load(), WebSocketFull: p.Hubs.webSockets.Dropped(),
+		NoRoute: t.NoRoute.Load(), SendErrors: t.SendErrors.Load(), WebSocketFull: p.WebSocketHosts.webSockets.Dropped(),
 		BareRefused: t.BareRefused.Load(), BareUnknown: t.BareUnknown.Load(), CookiesMet: t.CookiesMet.Load(),
 		RelayPassed: p.relays.relay.passed.Load(), RelayLimited: p.relays.relay.limited.Load(), RelayRefused: p.relays.relay.refused.Load(),
 	}

@@ -37,9 +37,9 @@ func (p *Paths) openWebSockets() {
 	if cfg.DialKeys == nil {
 		cfg.DialKeys = func() [][32]byte { return nil }
 	}
-	p.Hubs.webSockets = websocket.New(websocket.Config{
+	p.WebSocketHosts.webSockets = websocket.New(websocket.Config{
 		Listener: cfg.Listener, Dial: cfg.Dial, DialKeys: cfg.DialKeys, AcceptKeys: cfg.AcceptKeys, Logger: p.log,
-		OnClose: p.Hubs.webSocketClosed,
+		OnClose: p.WebSocketHosts.webSocketClosed,
 		Deliver: func(datagram []byte, from netip.AddrPort, proven bool) {
 			if meter, ok := udp.(streamMeter); ok {
 				meter.CountStream(0, len(datagram)+tcpOverhead)
@@ -54,7 +54,7 @@ func (p *Paths) openWebSockets() {
 			}
 		},
 	})
-	p.cfg.Socket = bothSocket{udp, p.Hubs.webSockets, p.base}
+	p.cfg.Socket = bothSocket{udp, p.WebSocketHosts.webSockets, p.base}
 }
 
 // streamMeter is a Socket that counts bytes.

@@ -12,7 +12,7 @@ wss://{{ .Values.websocket.host }}{{ .Values.websocket.path | default "/serialsp
 {{- end }}
 
 {{- /*
-agent.affinity, narrowed to websocket.node for the hub, and to the other nodes otherwise. A node needs to match only one
+agent.affinity, narrowed to websocket.node for the WebSocket host, and to the other nodes otherwise. A node needs to match only one
 of the terms, so each term gets the condition.
 */ -}}
 {{- define "serialspan.affinity" -}}
@@ -22,7 +22,7 @@ of the terms, so each term gets the condition.
 {{- $affinity = fromYaml "nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: extensions.talos.dev/serialspan, operator: DoesNotExist}]}]}}" }}
 {{- end }}
 {{- with (.Values.websocket).node }}
-{{- $name := dict "key" "metadata.name" "operator" (ternary "In" "NotIn" $.isHub) "values" (list .) }}
+{{- $name := dict "key" "metadata.name" "operator" (ternary "In" "NotIn" $.acceptsWebSockets) "values" (list .) }}
 {{- $nodes := $affinity.nodeAffinity | default dict }}
 {{- $terms := ($nodes.requiredDuringSchedulingIgnoredDuringExecution | default dict).nodeSelectorTerms | default (list dict) }}
 {{- range $terms }}

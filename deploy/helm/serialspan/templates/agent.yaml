@@ -18,19 +18,19 @@ spec:
   ports: [{name: mesh, port: 51821, protocol: UDP}]
 ---
 {{- /* The agent of websocket.node has a DaemonSet of its own: a Service can select pods by label only. */}}
-{{- range $isHub := ternary (list false) (list false true) (empty (.Values.websocket).node) }}
+{{- range $acceptsWebSockets := ternary (list false) (list false true) (empty (.Values.websocket).node) }}
 {{- with $ }}
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {name: agent{{ if $isHub }}-websocket{{ end }}, namespace: {{ .Release.Namespace }}}
+metadata: {name: agent{{ if $acceptsWebSockets }}-websocket{{ end }}, namespace: {{ .Release.Namespace }}}
 spec:
-  selector: {matchLabels: {serialspan.io/part: agent{{ if $isHub }}, serialspan.io/websocket: "true"{{ end }}}}
+  selector: {matchLabels: {serialspan.io/part: agent{{ if $acceptsWebSockets }}, serialspan.io/websocket: "true"{{ end }}}}
   # One node after another. Two agents can't run on a node at the same time: it has one UDP port and one identity.
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   minReadySeconds: 5
   template:
     metadata:
-      labels: {serialspan.io/part: agent{{ if $isHub }}, serialspan.io/websocket: "true"{{ end }}}
+      labels: {serialspan.io/part: agent{{ if $acceptsWebSockets }}, serialspan.io/websocket: "true"{{ end }}}
       annotations:
         # Without the keys that the agent applies without a restart.
         serialspan.io/configuration: {{ omit (fromYaml $config) "devices" "attachments" "log" | toJson | sha256sum | trunc 16 | quote }}
@@ -42,7 +42,7 @@ spec:
       priorityClassName: system-node-critical
       terminationGracePeriodSeconds: 10
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
-      {{- with include "serialspan.affinity" (dict "Values" .Values "isHub" $isHub) | fromYaml }}
+      {{- with include "serialspan.affinity" (dict "Values" .Values "acceptsWebSockets" $acceptsWebSockets) | fromYaml }}
       affinity: {{- toYaml . | nindent 8 }}
       {{- end }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}
@@ -63,7 +63,7 @@ spec:
         {{- if .Values.agent.secretName }}
         - {name: SERIALSPAN_LEAVE, value: "true"} # the node may have the secret of an earlier installation
         {{- end }}
-        {{- if $isHub }}
+        {{- if $acceptsWebSockets }}
         - {name: SERIALSPAN_MESH_WEBSOCKET_LISTEN, value: ":{{ .Values.websocket.port | default 8443 }}"}
         - {name: SERIALSPAN_MESH_WEBSOCKET_URL, value: {{ include "serialspan.url" . | quote }}}
         {{- end }}

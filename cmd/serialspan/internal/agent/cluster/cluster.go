@@ -155,6 +155,8 @@ func (c *Cluster) openMesh(options Config) (err error) {
 		LAN:         config.Mesh.LAN,
 		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
 		Metered:     config.Mesh.Metered,
+		Hub:         config.Mesh.Hub,
+		Ephemeral:   config.Node.Ephemeral,
 		KubeSpan:    span,
 		OnBroadcast: func(message []byte) { c.Sync.OnBroadcast(message) },
 		Known:       func(message []byte) bool { return c.Sync.Knows(message) },

@@ -175,7 +175,7 @@ func (c *Cluster) NodeOf(m mesh.Member) client.Node {
 	n := client.Node{
 		Name: m.Name, ID: m.ID, State: states[m.State], Path: m.Path, Endpoint: m.Endpoint,
 		RTT: Milliseconds(m.RoundTrip), Lost: lost(m.Lost), Version: m.Version, Self: m.Self, Class: classOf(m.Endpoint), KubeSpan: m.KubeSpan,
-		Metered: c.IsMetered(m.ID),
+		Metered: c.IsMetered(m.ID), Hub: m.Hub, Ephemeral: m.Ephemeral,
 	}
 	if m.SkewKnown {
 		n.Skew = new(client.Seconds(m.Skew))

@@ -14,41 +14,41 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// A hub is a member that accepts WebSockets. This file decides when to open a WebSocket to a hub.
+// A WebSocket host ("host" in this file) is a member that accepts WebSockets. This file decides when to open one.
 //
-// Peering prefers an open WebSocket to a relay, because the hub can relay for this node only over a path
+// Peering prefers an open WebSocket to a relay, because the host can relay for this node only over a path
 // without a relay. The WebSocket is still the last resort: it is open only while needsWebSocket holds.
 const (
 	// dialAfter is the head start of UDP, and closeAfter how long UDP must work before the
-	// WebSocket is closed. The hub moves its own path meanwhile, in two round trips.
+	// WebSocket is closed. The host moves its own path meanwhile, in two round trips.
 	dialAfter, closeAfter = time.Second, 5 * time.Second
-	// missedFor is how long we keep dialling a hub after Miss, or after its WebSocket was last the path.
+	// missedFor is how long we keep dialling a host after Miss, or after its WebSocket was last the path.
 	missedFor = time.Minute
 	// probeRelaysEvery is how often a path through a WebSocket looks for a relay that works by UDP.
 	probeRelaysEvery = 30 * time.Second
 	// The gap between join handshakes in one WebSocket doubles from firstJoinGap to maxJoinGap.
 	firstJoinGap, maxJoinGap = 2 * time.Second, 30 * time.Second
-	// maxHubs bounds the hubs to which WebSockets are open.
-	maxHubs = 4
+	// maxWebSocketHosts bounds the hosts to which WebSockets are open.
+	maxWebSocketHosts = 4
 	// Any member can write any URL into its record. So the URLs that have not led to a member yet share one
 	// rate limit: a burst of dialBurst dials, and then dialRate dials a second.
 	dialBurst, dialRate = 8, 0.1
 )
 
-// Hubs knows the hubs, and opens and closes the WebSockets to them.
-type Hubs struct {
+// WebSocketHosts knows the members that accept WebSockets, and opens and closes the WebSockets to them.
+type WebSocketHosts struct {
 	*base
 	core       *core
 	webSockets *websocket.Links
 
 	// base.mu guards what follows.
-	byID     map[identity.NodeID]*hub
-	seeds    map[string]*hub // by the URLs of DialWebSocket
+	byID     map[identity.NodeID]*webSocketHost
+	seeds    map[string]*webSocketHost // by the URLs of DialWebSocket
 	dials    quota.Quota
 	expected expected
 }
 
-type hub struct {
+type webSocketHost struct {
 	announced string // the URL in its record; empty: none
 	used      string // the URL at which it was reached last, perhaps a seed; empty: none
 	isSeed    bool   // it stands for a join address, not for a member
@@ -62,15 +62,15 @@ type hub struct {
 	joinGap      time.Duration
 }
 
-func (hs *Hubs) get(id identity.NodeID) *hub {
+func (hs *WebSocketHosts) get(id identity.NodeID) *webSocketHost {
 	if hs.byID[id] == nil {
-		hs.byID[id] = &hub{}
+		hs.byID[id] = &webSocketHost{}
 	}
 	return hs.byID[id]
 }
 
 // follow takes the URL in a member's newest record.
-func (hs *Hubs) follow(id identity.NodeID, url string) {
+func (hs *WebSocketHosts) follow(id identity.NodeID, url string) {
 	if hs.byID[id] == nil && url == "" {
 		return
 	}
@@ -81,16 +81,16 @@ func (hs *Hubs) follow(id identity.NodeID, url string) {
 	one.announced = url
 }
 
-// urlOf returns the URL to dial for a hub, empty if there is none.
-func (hs *Hubs) urlOf(h *hub) string {
+// urlOf returns the URL to dial for a host, empty if there is none.
+func (hs *WebSocketHosts) urlOf(h *webSocketHost) string {
 	if h.used == "" || h.announced != "" && hs.WebSocketErr(h.used) != nil && hs.WebSocketErr(h.announced) == nil {
 		return h.announced
 	}
 	return h.used
 }
 
-// Miss says that a member is not alive. If it is a hub and UDP does not reach it, its URL is dialled.
-func (hs *Hubs) Miss(id identity.NodeID) {
+// Miss says that a member is not alive. If it accepts WebSockets and UDP does not reach it, its URL is dialled.
+func (hs *WebSocketHosts) Miss(id identity.NodeID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if h := hs.byID[id]; h != nil {
@@ -98,9 +98,9 @@ func (hs *Hubs) Miss(id identity.NodeID) {
 	}
 }
 
-// needsWebSocket reports whether this node needs a WebSocket with a hub: UDP does not reach the hub,
-// or does so only through a relay while the hub is needed as a relay itself. mu is held.
-func (hs *Hubs) needsWebSocket(id identity.NodeID, h *hub) bool {
+// needsWebSocket reports whether this node needs a WebSocket with a host: UDP does not reach the host,
+// or does so only through a relay while the host is needed as a relay itself. mu is held.
+func (hs *WebSocketHosts) needsWebSocket(id identity.NodeID, h *webSocketHost) bool {
 	switch now, r := hs.now(), hs.core.peering.Status(id).Route; {
 	case r.IsZero():
 		return now < h.missedUntil || hs.core.peering.IsWanted(now, id)
@@ -112,9 +112,9 @@ func (hs *Hubs) needsWebSocket(id identity.NodeID, h *hub) bool {
 	return false
 }
 
-// needsAsRelay reports whether this node needs a hub as a relay: peering wants it as one, or it is the
+// needsAsRelay reports whether this node needs a host as a relay: peering wants it as one, or it is the
 // only home relay of a member without a path. mu is held.
-func (hs *Hubs) needsAsRelay(id identity.NodeID) bool {
+func (hs *WebSocketHosts) needsAsRelay(id identity.NodeID) bool {
 	for other, member := range hs.core.peers {
 		if other != hs.cfg.Self && len(member.homeRelays) == 1 && member.homeRelays[0] == roster.HintOf(id) && hs.core.peering.Status(other).Route.IsZero() {
 			return true
@@ -123,8 +123,8 @@ func (hs *Hubs) needsAsRelay(id identity.NodeID) bool {
 	return hs.core.peering.IsWantedAsRelay(hs.now(), id)
 }
 
-// lookAtHubs opens and closes WebSockets. Call it every second; mu is held.
-func (hs *Hubs) lookAtHubs() {
+// lookAtHosts opens and closes WebSockets. Call it every second; mu is held.
+func (hs *WebSocketHosts) lookAtHosts() {
 	now, open := hs.now(), 0
 	var verified, others []identity.NodeID // to dial, in random order
 	waiting := len(hs.byID) > 0 && hs.core.peering.IsWaiting(now)
@@ -135,7 +135,7 @@ func (hs *Hubs) lookAtHubs() {
 		path := hs.core.peering.Status(id)
 		isUrgent := isVerified && path.Route.IsZero() && (waiting || hs.isExpecting(path.Since))
 		if isUrgent && hs.urlOf(h) != "" {
-			hs.notes.wantPath(id) // the hub may be the only way to the session's other end
+			hs.notes.wantPath(id) // the host may be the only way to the session's other end
 		}
 		if needed := hs.needsWebSocket(id, h); needed != h.needed {
 			h.needed, h.since = needed, now
@@ -165,15 +165,15 @@ func (hs *Hubs) lookAtHubs() {
 		}
 	}
 	for _, id := range slices.Concat(verified, others) {
-		if hs.dialHub(hs.byID[id], open < maxHubs) {
+		if hs.dialHost(hs.byID[id], open < maxWebSocketHosts) {
 			open++
 		}
 	}
 }
 
-// dialHub keeps a WebSocket to a hub open, and begins join handshakes in it. It reports whether it
+// dialHost keeps a WebSocket to a host open, and begins join handshakes in it. It reports whether it
 // has dialled; mu is held.
-func (hs *Hubs) dialHub(h *hub, hasRoom bool) (dialled bool) {
+func (hs *WebSocketHosts) dialHost(h *webSocketHost, hasRoom bool) (dialled bool) {
 	now, url := hs.now(), hs.urlOf(h)
 	addr := websocket.AddrOf(url)
 	s := hs.webSockets.State(addr)
@@ -198,8 +198,8 @@ func (hs *Hubs) dialHub(h *hub, hasRoom bool) (dialled bool) {
 	return !s.Open
 }
 
-// hubErr returns why a WebSocket that is needed with a member can't be opened; mu is held.
-func (hs *Hubs) hubErr(id identity.NodeID) error {
+// hostErr returns why a WebSocket that is needed with a member can't be opened; mu is held.
+func (hs *WebSocketHosts) hostErr(id identity.NodeID) error {
 	if h := hs.byID[id]; h != nil && h.needed && !hs.core.peering.Status(id).Route.IsWebSocket() {
 		return hs.WebSocketErr(hs.urlOf(h))
 	}
@@ -207,7 +207,7 @@ func (hs *Hubs) hubErr(id identity.NodeID) error {
 }
 
 const (
-	// expectFor is how long Expect counts for each hub without a path, whenever that path was lost. An Expect for an
+	// expectFor is how long Expect counts for each host without a path, whenever that path was lost. An Expect for an
 	// unknown member ends then.
 	expectFor = 5 * time.Second
 	// noticedWithin is longer than a session at rest needs to notice an outage.
@@ -226,7 +226,7 @@ type expected map[identity.NodeID]time.Duration
 // Expect says that a program needs a member which it does not reach. Until the member is heard again, the
 // WebSockets that may lead there are dialled without long pauses. id is zero if the member is not known;
 // that counts for some seconds.
-func (hs *Hubs) Expect(id identity.NodeID) {
+func (hs *WebSocketHosts) Expect(id identity.NodeID) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if id != hs.cfg.Self && (id.IsZero() || hs.core.peers[id] != nil) {
@@ -235,7 +235,7 @@ func (hs *Hubs) Expect(id identity.NodeID) {
 }
 
 // forgetExpected forgets the members that are back or gone; mu is held.
-func (hs *Hubs) forgetExpected() {
+func (hs *WebSocketHosts) forgetExpected() {
 	maps.DeleteFunc(hs.expected, func(id identity.NodeID, since time.Duration) bool {
 		if id.IsZero() {
 			return hs.now()-since >= expectFor
@@ -245,10 +245,10 @@ func (hs *Hubs) forgetExpected() {
 	})
 }
 
-// isExpecting reports whether a program waits for a member that it may reach through a hub. lost is when
-// the path to that hub was lost. If that was long before the session broke, the hub is not the cause. mu
+// isExpecting reports whether a program waits for a member that it may reach through a host. lost is when
+// the path to that host was lost. If that was long before the session broke, the host is not the cause. mu
 // is held.
-func (hs *Hubs) isExpecting(lost time.Duration) bool {
+func (hs *WebSocketHosts) isExpecting(lost time.Duration) bool {
 	for id, since := range hs.expected {
 		if hs.core.peering.Status(id).Route.IsZero() && (hs.now()-since < expectFor || (since-lost).Abs() < noticedWithin) {
 			return true
@@ -259,19 +259,19 @@ func (hs *Hubs) isExpecting(lost time.Duration) bool {
 
 // dialSeeds dials the URLs among the join addresses, while a program waits and no member
 // has a path. mu is held.
-func (hs *Hubs) dialSeeds() {
+func (hs *WebSocketHosts) dialSeeds() {
 	for url, h := range hs.seeds {
 		if hs.now() >= h.missedUntil {
 			delete(hs.seeds, url)
 		} else if hs.isExpecting(hs.now()) && hs.isAlone() {
 			hs.webSockets.SetNeed(url, websocket.Need{IsUrgent: true})
-			hs.dialHub(h, true)
+			hs.dialHost(h, true)
 		}
 	}
 }
 
 // isAlone reports whether no member has a path; mu is held.
-func (hs *Hubs) isAlone() bool {
+func (hs *WebSocketHosts) isAlone() bool {
 	for _, id := range hs.core.tunnel.Peers() {
 		if !hs.core.peering.Status(id).Route.IsZero() {
 			return false
@@ -282,11 +282,11 @@ func (hs *Hubs) isAlone() bool {
 
 // DialWebSocket asks for a WebSocket to a URL, and returns the address that stands for it. It does
 // not wait. A join handshake must follow.
-func (hs *Hubs) DialWebSocket(url string) netip.AddrPort {
+func (hs *WebSocketHosts) DialWebSocket(url string) netip.AddrPort {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	if hs.seeds[url] == nil {
-		hs.seeds[url] = &hub{used: url, isSeed: true}
+		hs.seeds[url] = &webSocketHost{used: url, isSeed: true}
 	}
 	hs.seeds[url].missedUntil = hs.now() + seedFor
 	hs.webSockets.Dial(url)
@@ -294,10 +294,12 @@ func (hs *Hubs) DialWebSocket(url string) netip.AddrPort {
 }
 
 // WebSocketErr returns why the last dial of a URL has failed, nil if it has not.
-func (hs *Hubs) WebSocketErr(url string) error { return hs.webSockets.State(websocket.AddrOf(url)).Err }
+func (hs *WebSocketHosts) WebSocketErr(url string) error {
+	return hs.webSockets.State(websocket.AddrOf(url)).Err
+}
 
 // Describe names an address for people.
-func (hs *Hubs) Describe(addr netip.AddrPort) string {
+func (hs *WebSocketHosts) Describe(addr netip.AddrPort) string {
 	if IsWebSocket(addr) {
 		return hs.webSockets.Describe(addr)
 	}
@@ -306,7 +308,7 @@ func (hs *Hubs) Describe(addr netip.AddrPort) string {
 
 // proveRoute notes that a member has proved its key on a route. It returns false if the route is a
 // WebSocket that is gone; mu is held.
-func (hs *Hubs) proveRoute(id identity.NodeID, r peering.Route) bool {
+func (hs *WebSocketHosts) proveRoute(id identity.NodeID, r peering.Route) bool {
 	if !r.IsWebSocket() {
 		return true
 	}
@@ -320,17 +322,17 @@ func (hs *Hubs) proveRoute(id identity.NodeID, r peering.Route) bool {
 }
 
 // webSocketClosed takes away the path through a WebSocket, and dials again if that is needed.
-func (hs *Hubs) webSocketClosed(addr netip.AddrPort) {
+func (hs *WebSocketHosts) webSocketClosed(addr netip.AddrPort) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	hs.core.apply(hs.core.peering.RemoveAddress(hs.now(), addr))
-	hs.lookAtHubs()
+	hs.lookAtHosts()
 	hs.notes.wakeRun()
 }
 
 // takeRelayedAnswer takes the answer to a relayed probe. seen is the member's result of seenBy: it shows
 // whether there is a WebSocket between the relay and the member. mu is held.
-func (hs *Hubs) takeRelayedAnswer(id, via identity.NodeID, seen netip.AddrPort) {
+func (hs *WebSocketHosts) takeRelayedAnswer(id, via identity.NodeID, seen netip.AddrPort) {
 	path, toRelay := hs.core.peering.Status(id).Route, hs.core.peering.Status(via).Route
 	switch h := hs.byID[id]; {
 	case path.Via == via && IsWebSocket(seen):

@@ -1,0 +1,20 @@
+package configs
+
+// checkRoles reports keys that give this host roles which exclude each other.
+func (c *Config) checkRoles(p *places) {
+	isRelay := c.Mesh.Relay == "on"
+	for _, conflict := range []struct {
+		exists     bool
+		key, cause string
+	}{
+		{isRelay && c.Mesh.Metered, "mesh.relay", "a host with mesh.metered cannot be a relay"},
+		{isRelay && c.Node.Ephemeral, "mesh.relay", "a host with node.ephemeral cannot be a relay"},
+		{c.Mesh.Hub && c.Mesh.Relay == "off", "mesh.hub", "a hub must be a relay, but mesh.relay is off"},
+		{c.Mesh.Hub && c.Mesh.Metered, "mesh.hub", "a host with mesh.metered cannot be a hub"},
+		{c.Mesh.Hub && c.Node.Ephemeral, "mesh.hub", "a host with node.ephemeral cannot be a hub"},
+	} {
+		if conflict.exists {
+			p.report(conflict.key, "%s", conflict.cause).advise("remove one of the two keys")
+		}
+	}
+}
