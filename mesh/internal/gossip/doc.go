@@ -26,6 +26,11 @@
 // A partition does not heal by itself: the owner of a Gossip must call Join from time
 // to time with members that are not alive.
 //
+// # Hubs
+//
+// On a hub and its followers (package topology), news travels through the hub (hubs.go), a
+// watcher replaces memberlist's pings (watcher.go), and Join exchanges only what differs (delta.go).
+//
 // # Frames
 //
 // What memberlist carries as user messages:

@@ -152,12 +152,13 @@ func suspicion(id identity.NodeID, order uint64, by identity.NodeID) []byte {
 	return fields{text("From", by.String()), number("Incarnation", order), text("Node", id.String())}.append([]byte{typeSuspect})
 }
 
-// departure is the message that a member has left.
-func departure(r Record) []byte {
-	return fields{
-		text("From", r.ID.String()), number("Incarnation", uint64(r.Order)), text("Node", r.ID.String()),
-	}.append([]byte{typeDead})
+// verdict is the message that a member with a record of that order is dead.
+func verdict(id identity.NodeID, order uint64, by identity.NodeID) []byte {
+	return fields{text("From", by.String()), number("Incarnation", order), text("Node", id.String())}.append([]byte{typeDead})
 }
+
+// departure is the message that a member has left.
+func departure(r Record) []byte { return verdict(r.ID, uint64(r.Order), r.ID) }
 
 // isDeparture reports whether a message is one of those.
 func isDeparture(message []byte) bool {

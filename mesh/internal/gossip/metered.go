@@ -21,8 +21,12 @@ const (
 // answerLocally answers the pings in a packet for a member, if the member need not be asked or is
 // slow. It returns the rest of the packet, nil if there is none.
 func (g *Gossip) answerLocally(to identity.NodeID, packet []byte) (rest []byte) {
-	isFresh := g.cfg.IsFresh(to) || g.cfg.IsLeftToRelay(to) && !g.isDoubted(to)
-	if !isFresh && !g.cfg.IsSlow(to) || g.hasOtherKey(to) {
+	view := g.cfg.Hubs.View()
+	isDoubted, isRequested := g.doubts(to)
+	isCovered := isLeftToWatcher(view, to) && !isRequested
+	isFresh := isCovered || g.cfg.IsFresh(to) || g.cfg.IsLeftToRelay(to) && !isDoubted
+	mustFail := g.hasOtherKey(to) && !view.IsDistant(to)
+	if !isFresh && !g.cfg.IsSlow(to) || mustFail {
 		return packet
 	}
 	var answers [][]byte
@@ -53,7 +57,16 @@ func (g *Gossip) answerLocally(to identity.NodeID, packet []byte) (rest []byte) 
 // it. That outlasts a suspicion.
 const doubtedFor = 2 * time.Minute
 
-// noteDoubted notes that another member asks for a ping to a member, or suspects it.
+// notePingRequest notes that another member asks for a ping to a member. That ping must be real.
+func (g *Gossip) notePingRequest(id identity.NodeID) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if m := g.members[id]; m != nil {
+		m.requested, m.doubted = time.Now(), time.Now()
+	}
+}
+
+// noteDoubted notes that another member suspects a member.
 func (g *Gossip) noteDoubted(id identity.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -62,11 +75,15 @@ func (g *Gossip) noteDoubted(id identity.NodeID) {
 	}
 }
 
-func (g *Gossip) isDoubted(id identity.NodeID) bool {
+// doubts reports whether another member has missed a member lately, and whether it is waiting for a ping to it.
+func (g *Gossip) doubts(id identity.NodeID) (isDoubted, isRequested bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.members[id]
-	return m == nil || time.Since(m.doubted) < doubtedFor
+	if m == nil {
+		return true, true
+	}
+	return time.Since(m.doubted) < doubtedFor, time.Since(m.requested) < probeTimeout
 }
 
 // noteOpened notes whether the last packet of a member opened with one of our keys. If it did not,

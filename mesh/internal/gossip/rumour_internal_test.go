@@ -46,7 +46,7 @@ func TestDivert(t *testing.T) {
 		"dead":           {20, Dead, both},
 		"sparse cluster": {sparse - 2, Alive, both},
 	} {
-		g := &Gossip{cfg: Config{Self: id(0)}, members: make(map[identity.NodeID]*member), floods: make(chan struct{}, 1)}
+		g := &Gossip{cfg: Config{Hubs: noHubs{}, Self: id(0)}, members: make(map[identity.NodeID]*member), floods: make(chan struct{}, 1)}
 		for i := range row.members {
 			g.members[id(i)] = &member{state: Alive}
 		}

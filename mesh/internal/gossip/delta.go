@@ -1,0 +1,220 @@
+package gossip
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// memberlist's exchange sends every record both ways, which is about 80 kB among 100 members. Hubs and
+// followers send only what differs:
+//
+//	dialer     typeDelta ‖ listing
+//	accepter   listing ‖ updates
+//	dialer     updates
+//
+//	listing    count (2) ‖ for each living member: NodeID (16) ‖ Record.Order (4) ‖ its part of the digest (8)
+//	updates    count (2) ‖ for each: length (2) ‖ a message of typeAlive or typeDead
+//
+// Numbers are big endian. Each update is vetted like a message in a packet.
+
+// typeDelta is not one of memberlist's types, so versions before 0.6.0 close the stream.
+const typeDelta = 200
+
+// errNoListing means that the other member did not take part in a delta exchange.
+var errNoListing = errors.New("the member did not list its members")
+
+// listed is one entry of a listing, in the layout for encoding/binary.
+type listed struct {
+	ID    identity.NodeID
+	Order uint32
+	Row   [8]byte
+}
+
+type listing map[identity.NodeID]listed
+
+// delta is one side of a delta exchange.
+type delta struct {
+	gossip *Gossip
+	peer   identity.NodeID
+	r      *bufio.Reader
+	w      io.Writer
+}
+
+// dialDelta opens a stream to a member, and runs the dialer's side.
+func dialDelta(ctx context.Context, g *Gossip, peer identity.NodeID) error {
+	conn, err := g.transport.dial(ctx, peer)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	d := delta{gossip: g, peer: peer, r: bufio.NewReader(conn), w: conn}
+	if _, err := conn.Write(d.appendListing([]byte{typeDelta})); err != nil {
+		return fmt.Errorf("%w: %w", errNoListing, err)
+	}
+	theirs, err := readListing(d.r)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNoListing, err)
+	}
+	g.meet(peer)
+	if err := d.takeUpdates(theirs); err != nil {
+		return err
+	}
+	if _, err := conn.Write(d.appendUpdates(nil, theirs)); err != nil {
+		return err
+	}
+	_, _ = d.r.ReadByte() // the accepter closes the stream when it has read everything
+	return ctx.Err()
+}
+
+// serve runs the accepter's side, after typeDelta has been read.
+func (d delta) serve() error {
+	theirs, err := readListing(d.r)
+	if err != nil {
+		return err
+	}
+	if _, err := d.w.Write(d.appendUpdates(d.appendListing(nil), theirs)); err != nil {
+		return err
+	}
+	return d.takeUpdates(theirs)
+}
+
+func (d delta) appendListing(b []byte) []byte {
+	g := d.gossip
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	b = binary.BigEndian.AppendUint16(b, uint16(g.countAlive()))
+	for _, id := range g.livingMembers() {
+		m := g.members[id]
+		b, _ = binary.Append(b, binary.BigEndian, listed{id, m.record.Order, m.row}) // the size is fixed, so it cannot fail
+	}
+	return b
+}
+
+// appendUpdates appends what the peer lacks, according to its listing.
+func (d delta) appendUpdates(b []byte, theirs listing) []byte {
+	g := d.gossip
+	var updates [][]byte
+	g.mu.Lock()
+	meta := g.member(g.cfg.Self).meta // Config.Meta may be one that a clone must not spread
+	g.mu.Unlock()
+	if own, err := g.cfg.Verify(meta); err == nil {
+		updates = append(updates, announcement(own, meta, g.cfg.Address(own.ID)))
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	// A host that was cut off takes everybody for dead. Each member should only hear that about itself.
+	wasCutOff := time.Since(g.alone) < returnTime
+	for id, m := range g.members {
+		if id == g.cfg.Self || m.state == 0 {
+			continue
+		}
+		entry, isListed := theirs[id]
+		lacksRecord := m.record.Order >= entry.Order && m.row != entry.Row
+		if lacksRecord && (m.state == Alive || m.state == Left && isListed) {
+			updates = append(updates, announcement(m.record, m.verified, g.cfg.Address(id)))
+		}
+		switch {
+		case m.state != Dead || !isListed:
+		case id == d.peer: // its listing lacks its own order
+			updates = append(updates, verdict(id, uint64(m.record.Order), g.cfg.Self))
+		case m.record.Order >= entry.Order && !wasCutOff:
+			updates = append(updates, verdict(id, uint64(entry.Order), g.cfg.Self))
+		}
+	}
+	b = binary.BigEndian.AppendUint16(b, uint16(len(updates)))
+	for _, u := range updates {
+		b = append(binary.BigEndian.AppendUint16(b, uint16(len(u))), u...)
+	}
+	return b
+}
+
+// takeUpdates reads the peer's updates, and hands those that pass vetting to memberlist.
+func (d delta) takeUpdates(theirs listing) error {
+	count, err := readCount(d.r, maxExchanged)
+	if err != nil {
+		return err
+	}
+	for range count {
+		update, err := readUpdate(d.r)
+		if err != nil {
+			return err
+		}
+		passed, err := d.gossip.vetMessage(d.peer, update)
+		if errors.Is(err, errTooMuch) {
+			return err
+		}
+		d.gossip.transport.deliver(passed)
+	}
+	if d.gossip.cfg.Hubs.View().Follows(d.peer) {
+		d.gossip.noteListed(func(id identity.NodeID) bool { _, isListed := theirs[id]; return isListed })
+	}
+	return nil
+}
+
+// noteListed records which members a followed hub lists. If the hub keeps omitting a living member, it does
+// not admit that member and will never report its failure. The watcher then takes over.
+func (g *Gossip) noteListed(isListed func(identity.NodeID) bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for id, m := range g.members {
+		switch {
+		case m.state != Alive || isListed(id):
+			m.omitted, m.isUnlisted = time.Time{}, false
+		case m.omitted.IsZero():
+			m.omitted = time.Now()
+		default:
+			m.isUnlisted = time.Since(m.omitted) >= returnTime
+		}
+	}
+}
+
+func readListing(r io.Reader) (listing, error) {
+	count, err := readCount(r, maxExchanged)
+	if err != nil {
+		return nil, err
+	}
+	all := make(listing)
+	for range count {
+		var entry listed
+		if err := binary.Read(r, binary.BigEndian, &entry); err != nil {
+			return nil, err
+		}
+		all[entry.ID] = entry
+	}
+	return all, nil
+}
+
+func readUpdate(r io.Reader) ([]byte, error) {
+	size, err := readCount(r, MaxPacket)
+	if err != nil {
+		return nil, err
+	}
+	update := make([]byte, size)
+	if _, err := io.ReadFull(r, update); err != nil {
+		return nil, err
+	}
+	if size == 0 || !isRumour(update) {
+		return nil, fmt.Errorf("%w: an update that is not about a member", errMessage)
+	}
+	return update, nil
+}
+
+// readCount reads a count or a length, and checks it against a limit.
+func readCount(r io.Reader, limit int) (int, error) {
+	var n uint16
+	if err := binary.Read(r, binary.BigEndian, &n); err != nil {
+		return 0, err
+	}
+	if int(n) > limit {
+		return 0, fmt.Errorf("%w: %d exceeds the limit of %d", errMessage, n, limit)
+	}
+	return int(n), nil
+}

@@ -1,0 +1,75 @@
+package gossip
+
+import (
+	"slices"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
+)
+
+// With a hub, the overlay is a star: a follower sends news to its hubs, and a hub sends it to
+// everybody. The hosts of one site also keep their own small overlay.
+
+// Hubs tells gossip about hubs and followers.
+type Hubs interface {
+	// View takes no lock, so it may be called with Gossip.mu held.
+	View() *topology.View
+	// Probe probes a member that has been silent for a while, and reports whether it is unreachable.
+	Probe(identity.NodeID) (isLost bool)
+	// WantDirect looks for a path without a relay.
+	WantDirect(identity.NodeID)
+}
+
+// noHubs is the default of Config.Hubs. Its view is empty, so its other methods are never called.
+type noHubs struct{ Hubs }
+
+// View implements Hubs.
+func (noHubs) View() *topology.View { return &topology.View{} }
+
+// audience returns the members that get floods and digests. The caller holds mu and does not change
+// the slice.
+func (g *Gossip) audience(view *topology.View) []identity.NodeID {
+	switch {
+	case view.IsHub:
+		// A member without a path may be invented. If it is real, it catches up when it connects.
+		overlay := g.neighbourhood()
+		return livingThat(g, func(id identity.NodeID) bool { return view.Members[id].HasPath || slices.Contains(overlay, id) })
+	case view.IsFollower():
+		return append(livingThat(g, view.Follows), neighbours(g.cfg.Self, livingThat(g, view.SharesNews))...)
+	}
+	return g.neighbourhood()
+}
+
+// livingThat returns the other living members that match. The caller holds g.mu.
+func livingThat(g *Gossip, match func(identity.NodeID) bool) (ids []identity.NodeID) {
+	for _, id := range g.livingMembers() {
+		if id != g.cfg.Self && match(id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// withoutNews returns the pings and answers in a packet, which are all that a distant member gets. It
+// returns nil if there are none.
+func withoutNews(packet []byte) []byte {
+	rest := slices.DeleteFunc(messagesIn(packet), func(m []byte) bool { return m[0] != typePing && m[0] != typeAck && m[0] != typeNack })
+	if len(rest) == 0 {
+		return nil
+	}
+	return packets(rest)[0]
+}
+
+// vetAccusation returns what memberlist gets of a statement that a member is suspect or dead, or nil.
+func (g *Gossip) vetAccusation(from identity.NodeID, s statement) []byte {
+	if !g.vetSuspicion(s.member, s.order) {
+		return nil
+	}
+	g.noteDoubted(s.member)
+	// A follower does not probe distant members, so it takes its hub's word. The hub has already
+	// waited for a newer record.
+	if view := g.cfg.Hubs.View(); s.kind == typeDead && view.Follows(from) && view.IsDistant(s.member) {
+		return verdict(s.member, s.order, from)
+	}
+	return suspicion(s.member, s.order, s.by)
+}

@@ -1,0 +1,124 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
+)
+
+// The watcher counts rounds of repairInterval instead of time, so a host that was stalled accuses nobody.
+const (
+	// suspectRounds is how long a member must be unreachable to become suspect. That leaves time to find a relay.
+	suspectRounds = 2
+	// deadRounds adds the time in which a suspect can publish a newer record.
+	deadRounds = suspectRounds + int(suspicionFactor*probeInterval/repairInterval)
+)
+
+// returnTime is how long sites need to find a hub again after its restart or outage.
+const returnTime = time.Minute
+
+// watcher detects failures on hubs and followers. memberlist cannot: it pings one member every 5 s, and
+// relies on all other members to cover the rest and to confirm its suspicions.
+//
+// A hub watches every member that it has verified. A follower watches its audience. Both also watch members
+// that are in doubt. Only the goroutine of Gossip.repair uses a watcher.
+type watcher struct {
+	gossip *Gossip
+	lost   map[watched]int // for how many rounds each member has been unreachable
+}
+
+// watched is a member with one particular record. A newer record proves that it lives.
+type watched struct {
+	id    identity.NodeID
+	order uint32
+}
+
+// isLeftToWatcher reports whether memberlist need not ping a member, because a watcher covers it: either
+// this host's, or a hub's.
+func isLeftToWatcher(view *topology.View, id identity.NodeID) bool {
+	return view.IsFollower() || view.IsHub && view.Members[id].IsVerified
+}
+
+// round probes the silent members, and accuses those that stay unreachable.
+func (w *watcher) round(view *topology.View) {
+	g, before := w.gossip, w.lost
+	if w.lost = nil; !view.HasHub() {
+		return
+	}
+	w.lost = make(map[watched]int)
+	w.reconnect(view)
+	var accusations [][]byte
+	for m, isSuspect := range w.targets(view) {
+		// Searching for thousands of invented members would overload a hub. A real one refutes the suspicion.
+		isStranger := view.IsHub && !view.Members[m.id].IsVerified
+		if !isStranger && !g.cfg.Hubs.Probe(m.id) {
+			if isSuspect { // it may have been cut off when the suspicion was flooded
+				g.transport.write(m.id, suspicion(m.id, uint64(m.order), g.cfg.Self))
+			}
+			continue
+		}
+		w.lost[m] = before[m] + 1
+		if w.lost[m] >= deadRounds {
+			accusations = append(accusations, verdict(m.id, uint64(m.order), g.cfg.Self))
+		} else if w.lost[m] >= suspectRounds && !isSuspect {
+			accusations = append(accusations, suspicion(m.id, uint64(m.order), g.cfg.Self))
+		}
+	}
+	g.transport.deliver(accusations)
+}
+
+// targets returns the members to watch, and whether each is suspect.
+func (w *watcher) targets(view *topology.View) map[watched]bool {
+	g := w.gossip
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	all, audience := make(map[watched]bool), g.audience(view)
+	for id, m := range g.members {
+		if m.state != Alive || id == g.cfg.Self {
+			continue
+		}
+		facts, isSuspect := view.Members[id], m.suspected == m.record.Order
+		var isWatched bool
+		switch {
+		case view.IsDistant(id):
+			isWatched = m.isUnlisted && !view.IsUncertain(id)
+		case isSuspect:
+			isWatched = true
+		case facts.IsSpared:
+		case view.IsHub:
+			// A restarted hub hears of all sites from the first one, before the others are back.
+			isWatched = facts.IsVerified && (m.met || time.Since(g.start) >= returnTime)
+		default:
+			isWatched = slices.Contains(audience, id)
+		}
+		if isWatched {
+			all[watched{id, m.record.Order}] = isSuspect
+		}
+	}
+	return all
+}
+
+// reconnect makes a follower look for its lost hubs, and for other sites while it is stranded. Ring
+// neighbours probe each other at the same time, which opens cone NATs. Members without a home relay
+// may be reachable from anywhere, and can then relay.
+func (w *watcher) reconnect(view *topology.View) {
+	g := w.gossip
+	if view.Uplink == topology.Connected {
+		return
+	}
+	for _, hub := range view.Hubs {
+		g.cfg.Hubs.Probe(hub)
+	}
+	if view.Uplink != topology.Stranded {
+		return
+	}
+	g.mu.Lock()
+	public := livingThat(g, func(id identity.NodeID) bool { return !view.Members[id].HasHomeRelay })
+	sites := slices.Concat(neighbours(g.cfg.Self, g.livingMembers()), neighbours(g.cfg.Self, public))
+	g.mu.Unlock()
+	for _, id := range sites {
+		g.cfg.Hubs.WantDirect(id)
+	}
+}

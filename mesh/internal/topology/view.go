@@ -1,0 +1,82 @@
+// Package topology decides which members a host's background work involves.
+//
+// Without a hub, that is every member. A hub is a member whose record has the flag. A host follows
+// it once the hub has completed a handshake at one of the host's own join addresses. A follower
+// leaves distant members to its hubs: it does not gossip with them, probe them or search for them.
+// It still responds to them, and programs and commands can reach them.
+//
+// Package paths collects the facts. Gossip, paths, contact, trust and the agent consult the result.
+package topology
+
+import (
+	"slices"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// View is a snapshot of one host's place in the cluster. The zero value is a host that neither is a
+// hub nor follows one. A View does not change once it is shared.
+type View struct {
+	IsHub   bool
+	Hubs    []identity.NodeID // the hubs that this host follows; a hub follows none
+	Uplink  Uplink
+	Members map[identity.NodeID]Member // nil unless HasHub
+}
+
+// Uplink is the state of a follower's connection to its hubs.
+type Uplink int
+
+const (
+	// Connected means that a hub responds, or that the host follows none.
+	Connected Uplink = iota
+	// Interrupted means that no hub responds, but one may only be restarting.
+	Interrupted
+	// Stranded means that no hub has responded for a while, so sites try to reach each other directly.
+	Stranded
+)
+
+// Member has the facts about another member.
+type Member struct {
+	IsVerified   bool // it has proved to this host that it holds its key
+	HasPath      bool
+	IsDirect     bool // it has a path without a relay
+	IsLocal      bool // its latest path was on a local network or in this host's KubeSpan
+	IsPartner    bool // it has a session with this host, or shares a standby gateway
+	HasHomeRelay bool // its record says that it is behind NAT
+	IsSpared     bool // a metered link leads to it, and a different host watches it
+}
+
+// IsFollower reports whether this host follows a hub.
+func (v *View) IsFollower() bool { return len(v.Hubs) > 0 }
+
+// HasHub reports whether this host is a hub or follows one.
+func (v *View) HasHub() bool { return v.IsHub || v.IsFollower() }
+
+// Follows reports whether a member is one of this host's hubs.
+func (v *View) Follows(id identity.NodeID) bool { return slices.Contains(v.Hubs, id) }
+
+// IsDistant reports whether background work skips a member.
+func (v *View) IsDistant(id identity.NodeID) bool {
+	m := v.Members[id]
+	switch {
+	case !v.IsFollower(), v.Follows(id), m.IsLocal:
+		return false
+	case v.Uplink == Stranded && m.IsDirect:
+		return false
+	case m.IsPartner:
+		// The partner may be unreachable only because the hub was its relay.
+		return v.Uplink != Connected && !m.HasPath
+	}
+	return true
+}
+
+// IsUncertain reports whether this host cannot tell if a member is online, because it relies on a hub
+// that does not respond.
+func (v *View) IsUncertain(id identity.NodeID) bool { return v.Uplink != Connected && v.IsDistant(id) }
+
+// SharesNews reports whether a follower passes news on to a member that is not its hub. A local host may
+// have no other source. A partner needs it only while no hub responds; otherwise a worker that uses all
+// sites would get each message from each of them.
+func (v *View) SharesNews(id identity.NodeID) bool {
+	return !v.Follows(id) && !v.IsDistant(id) && (v.Members[id].IsLocal || v.Uplink != Connected)
+}
