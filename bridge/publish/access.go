@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -107,6 +108,8 @@ type access struct {
 	rule  int          // index of the stick's rule in restrictions.rules; -1: it has none
 
 	isCapped bool // the rule admits more hosts than lists, but has caught the stick by a tty number
+
+	limit device.Limit // explains a refusal that the stick's own rule does not
 }
 
 // hasDefaultAllow reports whether the policy says who may open the devices that have no allow.
@@ -127,6 +130,7 @@ func (v *inventory) accessOf(s *stick) access {
 	capped, sorted := a.lists.Within(limit.lists), a.lists.Within(a.lists)
 	if limit.lists.IsRestricted() && !capped.HasSameAccess(sorted) {
 		a.lists, a.isCapped = capped, true
+		a.limit.Cause = "its rule matches a tty number and may be meant for a different stick"
 		a.by = append(a.by, slices.DeleteFunc(limit.by, func(key string) bool { return slices.Contains(a.by, key) })...)
 	}
 	return a
@@ -147,11 +151,16 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 			a.lists.Access = profile.AccessOnly
 		}
 	}
+	a.limit.Listed = a.lists
 	for _, at := range v.restrictions.holders(s.Candidate) {
 		a.lists = a.lists.Within(v.restrictions.rule(at))
 		if at != own {
 			a.by = append(a.by, ruleKey(at)+".allow")
+			a.limit.Cause = "a rule that matched the stick before still restricts it"
 		}
+	}
+	if v.policy.RulesLost {
+		a.limit = device.Limit{Cause: "its agent started with an empty configuration file"}
 	}
 	return a
 }

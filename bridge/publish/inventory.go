@@ -217,6 +217,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 	for k, s := range v.sticks {
 		w, by := v.choose(s.forRules())
 		s.access = v.accessOf(s)
+		w.Limit = s.access.limit
 		w.Rule, s.isAutomatic = s.access.over(w.Rule), v.config.OnlyAsked && !isNamedBy(by)
 		if s.isPublished = by != "" && !s.isAliasOf(v.here); s.isPublished && !v.withholds(s) {
 			chosen[k] = w

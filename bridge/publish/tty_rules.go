@@ -28,7 +28,7 @@ type ttyRule struct {
 type knownStick struct {
 	ID profile.Match `json:"id"`
 	// OnlyAt is the path of its rule, if the stick has never been seen without that. It may be a replacement
-	// for the rule's first stick, so it does not count as caught there.
+	// for the rule's first stick, so it does not count as caught there. missedRule describes an exception.
 	OnlyAt string `json:"only_at,omitempty"`
 }
 
@@ -142,6 +142,9 @@ func (g *ttyGuard) update(v *inventory) {
 			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: asFirst(v, now.Match, s)}
 		}
 		rule := g.rules[at] // zero for any other kind of rule
+		if at < 0 {
+			rule = g.missedRule(id, sticks, here)
+		}
 		// Without a unique serial number, a new stick may be a missing one that was moved to a different USB port.
 		mayHaveMoved := func(k knownStick) bool {
 			isSameModel := k.ID.VID == id.VID && k.ID.PID == id.PID && (k.ID.Serial == "" || k.ID.Serial == s.Hardware.Serial)
@@ -157,6 +160,29 @@ func (g *ttyGuard) update(v *inventory) {
 		}
 	}
 	g.dropOldest(v)
+}
+
+// missedRule returns the rule that a stick has missed only because it came up with a different tty number, as after a
+// USB glitch; zero if there is none. The rule's tty must be unused, and the stick must look like the rule's first
+// stick in a different USB port, with no sign of a twin. sticks and here are the sticks that are plugged in.
+func (g *ttyGuard) missedRule(id profile.Match, sticks []*stick, here map[profile.Match]bool) ttyRule {
+	differsOnlyInPort := func(other profile.Match) bool {
+		moved := id
+		moved.Port = other.Port
+		return other != id && other == moved
+	}
+	if slices.ContainsFunc(slices.Collect(maps.Keys(here)), differsOnlyInPort) {
+		return ttyRule{}
+	}
+	for _, at := range slices.Sorted(maps.Keys(g.rules)) {
+		rule := g.rules[at]
+		isTTYUsed := slices.ContainsFunc(sticks, func(s *stick) bool { return s.Path == rule.Match.Path })
+		isTwin := func(k knownStick) bool { return differsOnlyInPort(k.ID) && !rule.isMeantFor(k) }
+		if differsOnlyInPort(rule.First) && !isTTYUsed && !slices.ContainsFunc(g.sticks, isTwin) {
+			return rule
+		}
+	}
+	return ttyRule{}
 }
 
 // dropOldest bounds the known sticks, for benches that test many boards. It keeps those that the inventory has.
@@ -208,7 +234,7 @@ func (g *ttyGuard) caughtProblem(v *inventory, s *stick) problem.Problem {
 	}
 	return problem.Problem{
 		Code: problem.RuleCaughtStick, Object: ruleKey(s.access.rule),
-		Cause: rule.Match.Path + " has pointed to different sticks, so the rule cannot give more hosts access to the current one",
+		Cause: rule.Match.Path + " has pointed to different sticks or USB ports, so the rule cannot give more hosts access to the current one",
 		Next:  next + idOf(v, s).YAML() + " if it is meant for the current stick",
 	}
 }

@@ -136,3 +136,32 @@ func TestGuestGetsOnlyItsCable(t *testing.T) {
 		}
 	}
 }
+
+// TestMovedCableSurvivesAGlitch: a cable without a serial number changes its USB port, and once gets a different tty.
+func TestMovedCableSurvivesAGlitch(t *testing.T) {
+	moved := func(tty int) profile.Candidate { return stickAt("", tty, "1-6") }
+	type listings [][]profile.Candidate
+	for name, row := range map[string]struct {
+		seen   listings
+		access string
+	}{
+		"glitch after the move":       {listings{{moved(0)}, {moved(1)}}, "13"},
+		"glitch during the move":      {listings{{moved(1)}}, "13"},
+		"moved twice":                 {listings{{stickAt("", 0, "1-5")}, {moved(1)}}, "13"},
+		"next to a different model":   {listings{{moved(0), lockAt(1)}, {moved(2), lockAt(1)}}, "13"},
+		"next to the first cable":     {listings{{moved(0)}, {moved(1), cableAt(2)}, {moved(1)}}, "1"},
+		"next to a new twin":          {listings{{moved(1), stickAt("", 2, "1-7")}}, "1"},
+		"the host has seen a twin":    {listings{{cableAt(0), stickAt("", 1, "1-5")}, {moved(1)}}, "1"},
+		"another stick takes the tty": {listings{{moved(0)}, {lockAt(0), moved(1)}}, "1"},
+	} {
+		g := withGuest(t, allowing(byTTY(0), "switch", 1, 3))
+		g.plug(cableAt(0)).access()
+		for _, here := range row.seen {
+			g.plug(here...).access()
+			g.restart()
+		}
+		if have := g.plug(moved(0)).access()[0]; have != row.access {
+			t.Errorf("%s: %q may open the cable, want %q", name, have, row.access)
+		}
+	}
+}

@@ -83,11 +83,12 @@ func (a *arbiter) verifyConsumers() {
 // arbitrate decides whether an OPEN gets the device. It returns the lease that serves
 // the OPEN, and whether that lease existed before. The gate is held.
 func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identity.NodeID) (*lease, bool, error) {
-	leases, under := a.leases.all(), a.want().Rule
+	w := a.want()
+	leases, under := a.leases.all(), w.Rule
 	if closed := a.leases.closeReason(); closed != nil {
 		return nil, false, closed
 	}
-	if why := a.refusal(under, peer, open.ReadOnly); why != nil {
+	if why := a.refusal(w, peer, open.ReadOnly); why != nil {
 		return nil, false, why
 	}
 	if open.Kind == session.ModbusKind && under.Protocol != profile.ProtocolModbus {
@@ -140,8 +141,9 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 }
 
 // refusal returns why the rule does not let the peer open the device; nil if it does.
-func (a *arbiter) refusal(under profile.Rule, peer identity.NodeID, readOnly bool) *session.CloseError {
-	if under.Allows(peer) || readOnly && under.AllowsRead(peer) {
+func (a *arbiter) refusal(w *Want, peer identity.NodeID, readOnly bool) *session.CloseError {
+	admits := func(r profile.Rule) bool { return r.Allows(peer) || readOnly && r.AllowsRead(peer) }
+	if admits(w.Rule) {
 		return nil
 	}
 	verb, key := "opened", "allow"
@@ -149,6 +151,9 @@ func (a *arbiter) refusal(under profile.Rule, peer identity.NodeID, readOnly boo
 		verb, key = "read", "allow_read"
 	}
 	text := fmt.Sprintf("%q may not be %s by host %s; add it to %s in the device's rule", a.name, verb, peer, key)
+	if w.Limit.Cause != "" && admits(w.Limit.Listed) {
+		text = fmt.Sprintf("%q may not be %s by host %s, because %s; run `serialspan status` on the device's host", a.name, verb, peer.Short(), w.Limit.Cause)
+	}
 	return &session.CloseError{Code: session.CodeRefused, Text: text}
 }
 
@@ -171,7 +176,7 @@ func (a *arbiter) review() {
 	defer func() { <-a.leases.gate }()
 	w := a.want()
 	for _, l := range a.leases.all() {
-		if why := a.refusal(w.Rule, l.peer, l.readOnly); why != nil {
+		if why := a.refusal(w, l.peer, l.readOnly); why != nil {
 			a.end(l, *why)
 		} else if text := l.role.whyUnfit(w); text != "" {
 			a.end(l, session.CloseError{Code: session.CodeCannotResume, Text: text})

@@ -20,6 +20,13 @@ type Want struct {
 	Present   bool // the hardware is plugged in
 	// Bootloader is the tty as the kernel lists it, while a bootloader stands in for Candidate; else zero.
 	Bootloader profile.Candidate
+	Limit      Limit
+}
+
+// Limit explains why Want.Rule admits fewer hosts than the configuration lists. It affects only the text of a refusal.
+type Limit struct {
+	Listed profile.Rule // has the configured allow and allow_read; zero: all hosts
+	Cause  string       // empty: there is no such limit
 }
 
 // Openable reports whether there is a port that may be opened.

@@ -48,7 +48,8 @@ func (o *Owner) signalHere(ctx context.Context, request SignalRequest, from iden
 		if _, err := o.registry.Resolve(request.Device+"@"+o.mesh.Self().String(), nil); errors.Is(err, registry.ErrNotFound) {
 			return "", err
 		}
-		return "", client.Errorf(client.Refused, "add its NodeID to allow in the device's rule", "signal %q: %s may not open it", request.Device, o.cluster.NameOf(from))
+		const next = "add its NodeID to allow in the device's rule, or if it is already listed, run `serialspan status` on the device's host"
+		return "", client.Errorf(client.Refused, next, "signal %q: %s may not open it", request.Device, o.cluster.NameOf(from))
 	}
 	switch recipe {
 	case "":
