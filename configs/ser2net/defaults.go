@@ -59,7 +59,7 @@ func (d *defaults) set(class, name, value string) {
 			value = "false"
 		case err == nil:
 			value = strconv.FormatBool(n != 0)
-		case slices.Contains([]string{"true", "TRUE", "false", "FALSE"}, value):
+		case strings.EqualFold(value, "true"), strings.EqualFold(value, "false"):
 			value = strings.ToLower(value)
 		default:
 			d.refuse(fmt.Errorf("the default %s is %.40q; use true or false", name, value))

@@ -27,6 +27,10 @@ func portWith(options ...string) string { return one("tcp,1", "/dev/x", options.
 
 func TestMeaning(t *testing.T) {
 	for _, row := range []struct{ file, want string }{
+		{ttyWith("19200e71,rtscts,rtscts=False"), "line: 19200e71\n"},
+		{ttyWith("19200e71,rtscts=Yes"), "line: 19200e71/rtscts\n"},
+		{portWith("kickolduser: TRUE", "no-acc-to-con: On"), "read_only: true"},
+		{"default: {name: rtscts, value: True}\n" + ttyWith("19200e71"), "line: 19200e71/rtscts\n"},
 		{ttyWith("19200e71,xonxoff,rtscts,xonxoff=false,-RTSCTS"), "line: 19200e71\n"},
 		{ttyWith("\n    38400n81\n    xonxoff local"), "line: 38400n81/xonxoff\n"},
 		{ttyWith("EVEN,7DATABITS,115200"), "line: 115200e71\n"},
@@ -80,7 +84,7 @@ func TestMeaning(t *testing.T) {
 func TestLeftOut(t *testing.T) {
 	for _, row := range []struct{ file, reason string }{
 		{ttyWith("9600 8N1"), `"8N1" is not a ser2net line setting`},
-		{ttyWith("rtscts=False"), "use true or false"},
+		{ttyWith("rtscts=maybe"), "use true or false"},
 		{ttyWith("rs485=1:0:1:0"), "rs485=1:0:1:0 is not valid"},
 		{ttyWith("*(rate)"), `"rate" is not defined`},
 		{ttyWith("*{/etc/rate}"), "another file"},

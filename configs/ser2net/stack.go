@@ -98,12 +98,12 @@ func settingOf(word string) setting {
 	return setting{word, strings.ToLower(name), value, hasValue}
 }
 
-// bool reads a boolean as gensio does. The name alone means true.
+// bool reads a boolean in any letter case. The name alone means true.
 func (s setting) bool() (bool, error) {
 	switch {
-	case !s.hasValue, slices.Contains([]string{"true", "1", "yes", "on"}, s.value):
+	case !s.hasValue, slices.Contains([]string{"true", "1", "yes", "on"}, strings.ToLower(s.value)):
 		return true, nil
-	case slices.Contains([]string{"false", "0", "no", "off"}, s.value):
+	case slices.Contains([]string{"false", "0", "no", "off"}, strings.ToLower(s.value)):
 		return false, nil
 	}
 	return false, fmt.Errorf("%s is %.40q; use true or false", s.name, s.value)
