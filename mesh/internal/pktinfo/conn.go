@@ -16,13 +16,15 @@ const controlSize = 128
 // call Receive. The caller of New closes it.
 type Conn struct {
 	*net.UDPConn
+	bound   netip.Addr // without a zone; unspecified for a wildcard socket
 	control [controlSize]byte
 }
 
 // New asks the system to report the local address of each datagram of conn. If it fails, it closes conn.
 func New(conn *net.UDPConn) (*Conn, error) {
 	var err error
-	if conn.LocalAddr().(*net.UDPAddr).IP.To4() != nil {
+	bound := conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap().WithZone("")
+	if bound.Is4() {
 		err = report4(conn)
 	} else {
 		// The socket may carry IPv4 too. Windows needs the option of IPv4 for that. macOS refuses
@@ -34,7 +36,7 @@ func New(conn *net.UDPConn) (*Conn, error) {
 		_ = conn.Close()
 		return nil, fmt.Errorf("ask for the local address of datagrams: %w", err)
 	}
-	return &Conn{UDPConn: conn}, nil
+	return &Conn{UDPConn: conn, bound: bound}, nil
 }
 
 // Receive waits for one datagram. It returns its length, its source, the address to which it was
@@ -51,10 +53,21 @@ func (c *Conn) Receive(b []byte) (n int, from netip.AddrPort, local netip.Addr, 
 
 // Send sends one datagram from a local address. If that is invalid, the system chooses one.
 func (c *Conn) Send(b []byte, to netip.AddrPort, local netip.Addr) error {
-	var control []byte
-	if local.IsValid() {
-		control = source(local.Unmap())
+	control, err := c.controlFor(local.Unmap())
+	if err == nil {
+		_, _, err = c.WriteMsgUDPAddrPort(b, control, to)
 	}
-	_, _, err := c.WriteMsgUDPAddrPort(b, control, to)
 	return err
+}
+
+// controlFor returns the control message for sending from local. A socket that is bound to one address never gets
+// one, because macOS would unbind it, and it would then listen on all addresses (udp_output in xnu's udp_usrreq.c).
+func (c *Conn) controlFor(local netip.Addr) ([]byte, error) {
+	switch {
+	case !local.IsValid(), local.WithZone("") == c.bound:
+		return nil, nil
+	case c.bound.IsUnspecified():
+		return source(local), nil
+	}
+	return nil, fmt.Errorf("send from %s: the socket is bound to %s", local, c.bound)
 }
