@@ -56,6 +56,10 @@ func insert(data []byte, items Items) ([]byte, error) {
 	lines := strings.SplitAfter(strings.TrimSuffix(string(data), "\n")+"\n", "\n")
 	lines = lines[:len(lines)-1]
 	at, indent := len(lines), 0 // where the next key would go
+	isEmptyMapping := node != nil && node.Kind == yaml.MappingNode && len(node.Content) == 0
+	if isEmptyMapping && node.Line <= len(lines) {
+		lines[node.Line-1] = strings.Replace(lines[node.Line-1], "{}", "", 1) // no key may follow it
+	}
 	words := strings.Split(items.Key, ".")
 	for node != nil && len(words) > 0 {
 		if node.Kind != yaml.MappingNode || node.Style&yaml.FlowStyle != 0 && len(node.Content) > 0 {

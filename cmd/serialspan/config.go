@@ -53,6 +53,9 @@ func (a *app) configCheckCommand() *cobra.Command {
 			}
 			return errors.Join(lines...)
 		}
+		if config.IsFileEmpty() {
+			a.note("%s is empty, which locks the devices if the last valid file restricted access; restore it, or put {} in it to use the defaults", config.File)
+		}
 		for _, note := range settings.Notes(config) {
 			a.note("%s", note)
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/ser2net"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -47,6 +48,9 @@ func (a *app) importCommand() *cobra.Command {
 			return err
 		}
 		config, err := configs.Load(a.configPath)
+		if err == nil && *write {
+			err = setup.RefuseEmptied(c.Context(), "import", config)
+		}
 		if err != nil && *write {
 			return err
 		} else if err != nil {

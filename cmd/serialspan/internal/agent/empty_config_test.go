@@ -5,6 +5,9 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -33,6 +36,10 @@ func (r *real) restartEmpty(wantLocked bool) {
 	r.t.Helper()
 	r.stop()
 	r.write("")
+	config, err := configs.Load(r.expand("$DIR/serialspan.yaml"))
+	if err != nil || settings.WouldLock(config, owner.HadRestrictingRule(config.Node.StateDir)) != wantLocked {
+		r.t.Fatalf("WouldLock does not predict %v: %v", wantLocked, err)
+	}
 	r.start()
 	if p := r.problem("the file is empty", "nobody may open"); (p != "") != wantLocked {
 		r.t.Fatalf("problem %q, want locked: %v", p, wantLocked)

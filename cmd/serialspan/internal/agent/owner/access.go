@@ -3,12 +3,14 @@ package owner
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -89,6 +91,12 @@ type savedRestrictions struct {
 // hasRestrictingRule reports whether a rule of the last run listed hosts, or had restricted a stick.
 func (s savedRestrictions) hasRestrictingRule() bool {
 	return slices.ContainsFunc(s.Rules, func(r publish.Restriction) bool { return !r.Removed && len(r.Allow)+len(r.Sticks) > 0 })
+}
+
+// HadRestrictingRule is hasRestrictingRule for the state directory of another process. A damaged file counts as true.
+func HadRestrictingRule(dir string) bool {
+	saved, isDamaged := state.Peek[savedRestrictions](filepath.Join(dir, restrictionsFile))
+	return isDamaged || saved.hasRestrictingRule()
 }
 
 // keepRestrictions writes at once: if a power cut lost the file, a restricted device could become open to all

@@ -76,6 +76,12 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 	if err := j.setVia(config.Via); err != nil {
 		return err
 	}
+	// Refuse before the invitation is spent. If the file is invalid, change reports that.
+	if existing, err := configs.Load(j.configFile()); err == nil {
+		if err := RefuseEmptied(ctx, "join", existing); err != nil {
+			return err
+		}
+	}
 	secret, address, err := j.admission(ctx, to)
 	if err != nil {
 		return err
