@@ -18,6 +18,7 @@ agent:
   enabled: true
   # Further configuration of all agents, with the keys of configs/REFERENCE.md. For example a member outside of this
   # cluster: {cluster: {join: [cloud.example.net]}}
+  # Quote each serial, vid, pid and mode, because Helm turns an unquoted 0001 into 1.
   config: {}
   # Checks config in a Job before each install and upgrade. To see its errors: kubectl logs job/config-check
   checkConfig: true

@@ -36,6 +36,7 @@ of the terms, so each term gets the condition.
 {{- /* The text of the agents' configuration file. */ -}}
 {{- define "serialspan.config" -}}
 {{- $config := deepCopy (.Values.agent.config | default dict) }}
+{{- include "serialspan.restoreModes" (list $config.control $config.attachments) }}
 {{- $cluster := $config.cluster | default dict }}
 {{- $agents := printf "serialspan-agents.%s.svc" .Release.Namespace }}
 {{- $_ := set $config "cluster" (set $cluster "join" (prepend ($cluster.join | default list) $agents)) }}
