@@ -12,6 +12,8 @@ func (c *Config) checkRoles(p *places) {
 		{c.Mesh.Hub && c.Mesh.Relay == "off", "mesh.hub", "a hub must be a relay, but mesh.relay is off"},
 		{c.Mesh.Hub && c.Mesh.Metered, "mesh.hub", "a host with mesh.metered cannot be a hub"},
 		{c.Mesh.Hub && c.Node.Ephemeral, "mesh.hub", "a host with node.ephemeral cannot be a hub"},
+		{c.Node.Ephemeral && len(c.Devices.Rules) > 0, "devices.rules", "a host with node.ephemeral cannot publish devices"},
+		{c.Node.Ephemeral && c.Devices.Publish == "all", "devices.publish", "a host with node.ephemeral cannot publish devices"},
 	} {
 		if conflict.exists {
 			p.report(conflict.key, "%s", conflict.cause).advise("remove one of the two keys")

@@ -174,6 +174,7 @@ func TestRefused(t *testing.T) {
 		{"metered relay", "mesh: {metered: true, relay: \"on\"}", []string{"1: mesh.relay: a host with mesh.metered cannot be a relay; remove one of the two keys"}},
 		{"ephemeral relay", "mesh: {relay: \"on\"}\nnode: {ephemeral: true}", []string{"1: mesh.relay: a host with node.ephemeral cannot be a relay; remove one of the two keys"}},
 		{"hub without relay", "mesh: {hub: true, relay: \"off\"}", []string{"1: mesh.hub: a hub must be a relay, but mesh.relay is off; remove one of the two keys"}},
+		{"ephemeral owner", "devices: {rules: [{match: {path: /dev/a}}]}\nnode: {ephemeral: true}", []string{"1: devices.rules: a host with node.ephemeral cannot publish devices; remove one of the two keys"}},
 		{"metered hub", "mesh: {hub: true, metered: true}", []string{"1: mesh.hub: a host with mesh.metered cannot be a hub; remove one of the two keys"}},
 		{"ephemeral hub", "mesh: {hub: true}\nnode: {ephemeral: true}", []string{"1: mesh.hub: a host with node.ephemeral cannot be a hub; remove one of the two keys"}},
 		{"budget without a unit", "mesh: {metered_budget: 10}", []string{`1: mesh.metered_budget: "10" is not a size between 100kB and 1000MB; set the daily traffic budget, such as 10MB`}},

@@ -98,6 +98,9 @@ func (s Signed) Record() Record {
 	return s.v.record.clone()
 }
 
+// IsEphemeral returns Record().Ephemeral without copying the record. It is false for the zero value.
+func (s Signed) IsEphemeral() bool { return s.v != nil && s.v.record.Ephemeral }
+
 // ID returns the NodeID of the record's identity key.
 func (s Signed) ID() identity.NodeID {
 	if s.v == nil {

@@ -177,7 +177,7 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	if refused := m.checkProof(out.handshake, from, record); refused != nil {
 		return nil, refused
 	}
-	if _, cause := m.checkNode(record.ID(), out.key); cause != nil {
+	if _, cause := m.checkNode(record, out.key); cause != nil {
 		return nil, &RefusedError{Addr: from, Node: record.ID(), Err: cause, Key: out.key.Number, Newest: m.keys[0].Number}
 	}
 	peer := &Peer{Record: record, Addr: from, SeenAs: decodeAddr(p.SeenAs), Initiator: true, Old: out.key.Use != UseCurrent}
@@ -189,15 +189,15 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 }
 
 // checkNode decides whether a node with this join key may be a member; nil: it may.
-func (m *Machine) checkNode(id identity.NodeID, key Key) (refusal, error) {
-	switch {
+func (m *Machine) checkNode(record roster.Signed, key Key) (refusal, error) {
+	switch id := record.ID(); {
 	case m.config.Removed(id):
 		return refusalRemoved, ErrRemoved
 	case !m.config.Admit(id):
 		return refusalNotAllowed, ErrNotAdmitted
 	case key.Use == UseTooOld:
 		return refusalOldSecret, ErrOldSecret
-	case key.Use == UseOld && !m.config.Former(id):
+	case key.Use == UseOld && (record.IsEphemeral() || !m.config.Former(id)):
 		return refusalNewcomer, ErrNewcomer
 	}
 	return refusalNone, nil

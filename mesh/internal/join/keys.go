@@ -13,7 +13,7 @@ const (
 	// UseCurrent: everybody. The key is in use, or will be soon.
 	UseCurrent Use = iota
 	// UseOld: only nodes that were members while the key was in use
-	// (Config.Former).
+	// (Config.Former), and are not ephemeral.
 	UseOld
 	// UseTooOld: nobody. The key is known only to tell joiners that their secret
 	// is too old.

@@ -6,6 +6,9 @@
 // come by join handshakes, by gossip (records.go) and from the last run (saved.go). One that came by a handshake
 // is verified: the member has shown that it holds the WireGuard key in it.
 //
+// A member that is gone for Config.ForgetAfter is forgotten, and an ephemeral one much sooner. The
+// addresses of a few forgotten members are kept, in case it was this node that was cut off (forgotten.go).
+//
 // # Two processes with one identity
 //
 // A cloned disk gives two machines one identity. To members the second looks like a restart, so the

@@ -17,6 +17,9 @@ const (
 	forgetUnverified = 10 * time.Minute
 )
 
+// forgetEphemeral is how long an ephemeral member may be gone before it is forgotten.
+const forgetEphemeral = 10 * time.Minute
+
 // TakeJoined takes over the record that a completed join handshake has brought.
 func (m *Members) TakeJoined(peer *join.Peer) {
 	m.do(func() {
@@ -178,7 +181,16 @@ func (m *Members) forgetGone() {
 		for _, s := range gone {
 			id := s.ID()
 			path, since := m.cfg.Paths.Status(id), m.now()-m.liveness[id].goneSince
-			if !path.InUse && (since >= m.cfg.ForgetAfter || len(gone) > manyGone && !path.Verified && since >= forgetUnverified) {
+			mayBeInvented := len(gone) > manyGone && !path.Verified
+			switch {
+			case path.InUse:
+			case s.IsEphemeral() && since >= forgetEphemeral:
+				m.log.Debug("ephemeral member forgotten", "node", id.Short())
+				m.forget(id)
+			case since >= m.cfg.ForgetAfter, mayBeInvented && since >= forgetUnverified:
+				if path.Verified {
+					m.forgotten.add(m.now(), s)
+				}
 				m.log.Info("member forgotten after being offline for too long", "node", s.Record().Name, "id", id.Short())
 				m.forget(id)
 			}

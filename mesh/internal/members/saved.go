@@ -20,31 +20,43 @@ const (
 	saveGapPerMember = 50 * time.Millisecond
 )
 
-// savedList is the state of File. Only Recall uses it, and later saveLoop.
+// savedList is the state of File and ForgottenFile. Only Recall uses it, and later saveLoop.
 type savedList struct {
-	text      string          // as last read or written; empty: unknown
-	records   []roster.Signed // as last read or passed to the store, by NodeID
-	changes   uint64          // Members.Changes at the last check
-	notBefore time.Duration   // the earliest time for the next check
+	texts     map[string]string // of each file, as last read or written; empty: unknown
+	records   []roster.Signed   // of File, as last read or passed to the store, by NodeID
+	changes   uint64            // Members.Changes at the last check
+	notBefore time.Duration     // the earliest time for the next check
 }
 
 // Recall takes the members that were known at the last stop.
 func (m *Members) Recall() {
-	text, err := m.cfg.Store.Read(File)
-	var records []roster.Signed
-	if err == nil {
-		records, err = roster.Unmarshal(m.cfg.Cluster, text)
-		m.saved.text, m.saved.records = string(text), records
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.log.Warn("list of known members damaged", "err", err, "kept", len(records))
-	}
+	records, forgotten := m.readList(File), m.readList(ForgottenFile)
+	m.saved.records = records
 	m.do(func() {
 		for _, r := range records {
 			m.merge(r, false)
 			m.cfg.Paths.Verify(r.ID()) // only verified members are saved
 		}
+		for _, r := range forgotten {
+			m.forgotten.add(0, r)
+		}
 	})
+}
+
+// readList returns the valid records in a file.
+func (m *Members) readList(file string) (records []roster.Signed) {
+	text, err := m.cfg.Store.Read(file)
+	if err == nil {
+		records, err = roster.Unmarshal(m.cfg.Cluster, text)
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		m.log.Warn("list of known members damaged", "err", err, "kept", len(records))
+	}
+	m.saved.texts[file] = string(text)
+	return records
 }
 
 // saveLoop makes all writes to the store, so that no handshake or timer waits for the disk.
@@ -75,9 +87,9 @@ func (m *Members) saveEpoch() {
 	}
 }
 
-// verified returns the records of the other members that are verified, by NodeID.
+// verified returns the records of the other members that are verified and not ephemeral, by NodeID.
 func (m *Members) verified() []roster.Signed {
-	return slices.DeleteFunc(m.cfg.Roster.All(), func(s roster.Signed) bool { return !m.cfg.Paths.Status(s.ID()).Verified })
+	return slices.DeleteFunc(m.cfg.Roster.All(), func(s roster.Signed) bool { return s.IsEphemeral() || !m.cfg.Paths.Status(s.ID()).Verified })
 }
 
 // saveIfSetChanged saves the list if a verified member was added or removed. A newer record of a saved
@@ -95,21 +107,29 @@ func (m *Members) saveIfSetChanged() {
 	}
 }
 
-// save writes down the members that are verified, if they have changed: the disk may be an eMMC that
-// wears out.
+// save writes both lists. ForgottenFile comes first, so that a crash cannot lose a member that has just moved there.
 func (m *Members) save() {
 	m.saved.records = m.verified()
-	verified := roster.New(m.cfg.Roster.Self())
-	for _, s := range m.saved.records {
-		verified.Merge(s)
+	_, exists := m.saved.texts[ForgottenFile]
+	if forgotten := m.Forgotten(); exists || len(forgotten) > 0 {
+		m.writeList(ForgottenFile, forgotten)
 	}
-	list := string(verified.Marshal())
-	if list == m.saved.text {
+	m.writeList(File, m.saved.records)
+}
+
+// writeList writes records to a file, if they have changed: the disk may be an eMMC that wears out.
+func (m *Members) writeList(file string, records []roster.Signed) {
+	all := roster.New(m.cfg.Roster.Self())
+	for _, s := range records {
+		all.Merge(s)
+	}
+	list := string(all.Marshal())
+	if list == m.saved.texts[file] {
 		return
 	}
-	m.saved.text = list
-	if err := m.cfg.Store.Write(File, list); err != nil {
+	m.saved.texts[file] = list
+	if err := m.cfg.Store.Write(file, list); err != nil {
 		m.log.Warn("list of known members not saved", "err", err)
-		m.saved.text = "" // the store's own retries may or may not succeed
+		m.saved.texts[file] = "" // the store's own retries may or may not succeed
 	}
 }

@@ -200,7 +200,10 @@ func (t *Trust) giftFor(id identity.NodeID, ours holdings, theirs admission.Hell
 	if !t.Admits(id) {
 		return admission.Gift{}
 	}
-	gift := admission.Gift{Keys: admission.Missing(ours.keys, theirs)}
+	var gift admission.Gift
+	if !t.cfg.Ephemeral {
+		gift.Keys = admission.Missing(ours.keys, theirs)
+	}
 	if ours.hello.Removals != theirs.Removals {
 		for _, s := range ours.removals {
 			gift.Removals = append(gift.Removals, s.Wire())
@@ -251,7 +254,7 @@ func (t *Trust) takeGift(from identity.NodeID, gift admission.Gift) {
 	if len(keys) > 0 && t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, keys) }) {
 		changed = true
 	}
-	if t.Secret() != before {
+	if t.Secret() != before && !t.cfg.Ephemeral {
 		t.planToPassOn()
 	}
 	if changed {

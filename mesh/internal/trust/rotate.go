@@ -28,6 +28,10 @@ const (
 // ErrNotAdmin means that there are administrators, and this node is none.
 var ErrNotAdmin = errors.New("this host is not in cluster.admins")
 
+// ErrEphemeral means that an ephemeral node was asked to hand out a secret. Nobody waits for such a node to
+// learn of a removal while it is offline, so it might give the secret to a removed one.
+var ErrEphemeral = errors.New("a host with node.ephemeral does not hand out the cluster secret; run the command on a permanent member")
+
 // Phase is how far a rotation is.
 type Phase int
 
@@ -70,8 +74,11 @@ type RotateOptions struct {
 
 // Rotate makes a new cluster secret and returns its key number. Run gives it to the
 // members, also after a restart; Keys says how far that is. The error wraps ErrNotAdmin
-// if the others would refuse this node's secret.
+// if the others would refuse this node's secret, or ErrEphemeral.
 func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
+	if t.cfg.Ephemeral {
+		return 0, fmt.Errorf("rotate cluster secret: %w", ErrEphemeral)
+	}
 	if !t.mayRotate(t.self) {
 		return 0, fmt.Errorf("rotate cluster secret: %w; other members would refuse the new secret, so run the command on an admin host", ErrNotAdmin)
 	}
@@ -139,7 +146,7 @@ func (t *Trust) rotationLocked() Rotation {
 // rotateLoop carries on what Rotate began, in this run or in an earlier one.
 func (t *Trust) rotateLoop(ctx context.Context) {
 	for {
-		if next, ok := t.keys().Next(); ok && next.Statement.Issuer() == t.self {
+		if next, ok := t.keys().Next(); ok && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral {
 			t.carryOut(ctx, next)
 		}
 		select {

@@ -282,7 +282,14 @@ func (c *Cluster) ID() identity.ClusterID { return c.secret.Cluster }
 func (c *Cluster) PublishDevices(devices []registry.Device) { c.useNews.set(devices) }
 
 func (c *Cluster) publish(devices []registry.Device) {
-	err := c.Sync.Publish(devices)
+	var err error
+	// The registry never expires an owner, so a new ephemeral identity does not even publish an empty list.
+	switch {
+	case !c.settings.AtStart().Node.Ephemeral:
+		err = c.Sync.Publish(devices)
+	case c.Store.Epoch() > 1: // it may have had devices before it became ephemeral
+		err = c.Sync.Publish(nil)
+	}
 	c.noteRefused(err)
 	if err != nil {
 		c.log.Warn("not all devices could be published", "err", err)

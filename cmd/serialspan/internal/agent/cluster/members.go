@@ -95,7 +95,7 @@ func (c *Cluster) NameOf(id identity.NodeID) string {
 	if id.IsZero() {
 		return ""
 	}
-	return id.Short()
+	return c.Mesh.NameOf(id)
 }
 
 // IsMetered reports whether it costs money to reach a member.

@@ -37,7 +37,8 @@ type StartFacts struct {
 // isListening reports whether a member is alive whose devices have not arrived yet.
 func (f StartFacts) isListening() bool {
 	return slices.ContainsFunc(f.Members, func(m mesh.Member) bool {
-		return !m.Self && m.State == mesh.Alive && !(f.HasCompared && f.IsHeard(m.ID))
+		hasArrived := f.HasCompared && (m.Ephemeral || f.IsHeard(m.ID)) // an ephemeral member sends no list
+		return !m.Self && m.State == mesh.Alive && !hasArrived
 	})
 }
 

@@ -21,6 +21,9 @@ import (
 // Invite implements control.Cluster.
 func (c *Cluster) Invite() (client.Invitation, error) {
 	made, err := c.Mesh.Invite()
+	if errors.Is(err, mesh.ErrEphemeral) {
+		return client.Invitation{}, client.Errorf(client.Refused, "", "%v", err)
+	}
 	if err != nil {
 		return client.Invitation{}, control.APIError(err)
 	}
@@ -52,7 +55,7 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 	}
 	number, err := c.Mesh.Rotate(mesh.RotateOptions{DropOld: request.DropOld})
 	switch {
-	case errors.Is(err, mesh.ErrNotAdmin):
+	case errors.Is(err, mesh.ErrNotAdmin), errors.Is(err, mesh.ErrEphemeral):
 		return 0, client.Errorf(client.Refused, "", "%v", err)
 	case err != nil:
 		return 0, control.APIError(err)

@@ -102,7 +102,9 @@ func Open(config Config) *Owner {
 	o.busMark = mark
 	o.zigbee = openZigbeeState(c.Store, config.Clock, log)
 	policy := o.settings.Policy()
-	policy.Choices = o.choices.get()
+	if !o.settings.AtStart().Node.Ephemeral {
+		policy.Choices = o.choices.get()
+	}
 	o.Publisher = publish.New(publish.Config{
 		NodeName:     o.settings.AtStart().Node.Name,
 		Policy:       policy,

@@ -66,14 +66,28 @@ func (o *Owner) Gateways(ctx context.Context) ([]client.Gateway, error) {
 
 // Publish implements control.Owner.
 func (o *Owner) Publish(ctx context.Context, request client.PublishRequest) (client.SerialPort, error) {
+	if err := o.checkPermanent(request.Port); err != nil {
+		return client.SerialPort{}, err
+	}
 	port, err := o.Publisher.Publish(ctx, request.Port, request.Choice())
 	return o.decided(request.Port, port, err)
 }
 
 // Unpublish implements control.Owner.
 func (o *Owner) Unpublish(ctx context.Context, what string) (client.SerialPort, error) {
+	if err := o.checkPermanent(what); err != nil {
+		return client.SerialPort{}, err
+	}
 	port, err := o.Publisher.Unpublish(ctx, what)
 	return o.decided(what, port, err)
+}
+
+// checkPermanent refuses a command about a port if this host is ephemeral.
+func (o *Owner) checkPermanent(port string) error {
+	if !o.settings.AtStart().Node.Ephemeral {
+		return nil
+	}
+	return client.Errorf(client.Refused, "remove that key and restart the agent", "port %q: a host with node.ephemeral does not publish devices", port)
 }
 
 // otherOwners returns the other hosts that have the device NAME or NAME@NODE, for people.

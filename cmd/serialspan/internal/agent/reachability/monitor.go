@@ -116,6 +116,7 @@ func (mon *Monitor) IsNarrow(ctx context.Context, owner identity.NodeID) bool {
 func (mon *Monitor) NetworkProblems(s mesh.Status) []problem.Problem {
 	return slices.Concat(
 		mon.contactProblems(s),
+		mon.forgottenProblems(),
 		mon.Outdated.Problems(),
 		mon.meteredProblems(),
 		metered.BudgetProblems(s.Traffic, uint64(mon.settings.Current().Mesh.MeteredBudget)),
@@ -178,15 +179,16 @@ func (mon *Monitor) MemberProblems(s mesh.Status) (all []problem.Problem) {
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
 		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have a different secret (compare `serialspan secret id`)", source.Junk))
 	}
-	names := make(map[string]identity.NodeID)
+	names := make(map[string]mesh.Member)
 	for _, m := range mon.mesh.Members() {
 		if m.State != mesh.Alive || mon.Silence.Of(m.ID) > 0 {
 			continue
 		}
-		if other, taken := names[m.Name]; taken {
-			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s use this name; set node.name on one of them, in its serialspan.yaml", other.Short(), m.ID.Short()))
+		// Replicas of one job may share a name, since they have no devices to tell apart.
+		if other, taken := names[m.Name]; taken && !(m.Ephemeral && other.Ephemeral) {
+			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s use this name; set node.name on one of them, in its serialspan.yaml", other.ID.Short(), m.ID.Short()))
 		}
-		names[m.Name] = m.ID
+		names[m.Name] = m
 		if m.TooNew {
 			all = append(all, problem.Newf(problem.VersionTooNew, "host "+m.Name, "its SerialSpan %s cannot speak with this host's %s any more; update this host", m.Version, mon.cluster.Version))
 		}

@@ -148,6 +148,8 @@ func missingPath(m mesh.Member, witnesses []mesh.Member) (cause, next string) {
 	switch {
 	case w.Relays:
 		return cause + ", not even through that relay", fmt.Sprintf("run `serialspan doctor` on %s and on %s, or %s", w.Name, m.Name, forward)
+	case w.Ephemeral:
+		next = "set mesh.relay: on for a permanent member that both hosts can reach"
 	case w.Metered:
 		next = fmt.Sprintf("on %s remove mesh.metered and set mesh.relay: on", w.Name)
 	default:

@@ -38,6 +38,9 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 	if err != nil {
 		return profile.Policy{}, fmt.Errorf("%s: %w", config.Place("devices.default_allow"), err)
 	}
+	if config.Node.Ephemeral {
+		config.Devices.Publish = "listed" // and it has no rules
+	}
 	return profile.Policy{
 		DefaultAllow: allowed, DefaultAccess: access,
 		Rules: rules, Profiles: known, Labels: config.Node.Labels,

@@ -1,0 +1,60 @@
+package contact
+
+import (
+	"context"
+	"net/netip"
+	"time"
+)
+
+// The pauses between tries of forgotten members. Most of them are retired for good, and the tries never end.
+const (
+	forgottenAlonePause = time.Minute
+	// forgottenPause applies while another member is alive, which may be cut off together with this node.
+	forgottenPause = 10 * time.Minute
+	// forgottenRelayedPause applies while Paths.Self.LeavesSearchToRelay holds.
+	forgottenRelayedPause = 6 * time.Hour
+)
+
+// forgottenLoop tries the addresses of Config.Forgotten at the start, and then slowly until ctx ends.
+func (c *Contact) forgottenLoop(ctx context.Context) {
+	for {
+		c.try(c.forgottenAddresses())
+		for tried := c.now(); c.now()-tried < c.pauseForForgotten(); {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(forgottenAlonePause):
+			}
+		}
+	}
+}
+
+func (c *Contact) pauseForForgotten() time.Duration {
+	switch {
+	case len(c.cfg.Alive()) == 0:
+		return forgottenAlonePause
+	case c.cfg.Paths.Self.LeavesSearchToRelay():
+		return forgottenRelayedPause
+	}
+	return forgottenPause
+}
+
+// forgottenAddresses returns the addresses to try, and asks for the WebSockets among them. Each member gets
+// an equal share of maxTries.
+func (c *Contact) forgottenAddresses() (targets []netip.AddrPort) {
+	forgotten, alive := c.cfg.Forgotten(), c.cfg.Alive()
+	for _, s := range forgotten {
+		record := s.Record()
+		var addrs []netip.AddrPort
+		if record.WebSocket != "" {
+			addrs = append(addrs, c.cfg.Paths.WebSocketHosts.DialWebSocket(record.WebSocket))
+		}
+		for _, addr := range guestAddrs(record.Endpoints) {
+			if !c.cfg.Paths.IsAt(addr, alive) { // else a new member has taken over the address
+				addrs = append(addrs, addr)
+			}
+		}
+		targets = append(targets, addrs[:min(len(addrs), maxTries/len(forgotten))]...)
+	}
+	return targets
+}
