@@ -1,0 +1,204 @@
+package agent_test
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+var (
+	fleetSitesFlag = flag.Int("fleet-sites", 0, "make TestFleetFigures measure this many sites, at least 5")
+	fleetHubFlag   = flag.Bool("fleet-hub", true, "set mesh.hub on their server")
+	fleetMetFlag   = flag.Bool("fleet-met", false, "connect each pair of those sites first")
+)
+
+const (
+	fleetSettleTime = 90 * time.Second // members change their records for a minute after a start
+	fleetWatchTime  = 4 * time.Minute  // two of WireGuard's key lifetimes
+	fleetDownTime   = 20 * time.Second // of a server that restarts
+	fleetSlowRate   = 500_000          // bit/s
+)
+
+// measuredFleet has one server with an idle session to each site. All sites are behind symmetric NAT.
+// Each measurement expects a settled fleet, and leaves all hosts running.
+type measuredFleet struct {
+	*fleet
+	server   *fleetHost
+	metered  *fleetHost
+	ordinary []*fleetHost // figures per site are their mean
+	failing  []*fleetHost // three sites that flap or die
+}
+
+// newMeasuredFleet returns a settled fleet.
+func newMeasuredFleet(t *testing.T, seed uint64, sites int, server hostSpec) *measuredFleet {
+	if sites < 5 {
+		t.Fatalf("cannot measure %d sites; use at least 5", sites)
+	}
+	f := &measuredFleet{fleet: newFleet(t, seed)}
+	f.server = f.addServer(server)
+	f.metered = f.addSite(hostSpec{nat: meshtest.Symmetric, isMetered: true})
+	f.ordinary = f.addSites(sites-4, hostSpec{nat: meshtest.Symmetric})
+	f.failing = f.addSites(3, hostSpec{nat: meshtest.Symmetric})
+	f.server.openDevices(f.sites...)
+	f.settle()
+	return f
+}
+
+// settle waits until all devices respond, and then for the traffic of the last disturbance to end.
+func (f *measuredFleet) settle() {
+	f.t.Helper()
+	f.await(fleetPatience, "all devices to respond", askDevices(f.server.programs...))
+	time.Sleep(fleetSettleTime)
+}
+
+// measureIdle returns a site's bytes per second.
+func (f *measuredFleet) measureIdle() float64 {
+	return meanTraffic(f.ordinary, func() { time.Sleep(fleetWatchTime) }) / fleetWatchTime.Seconds()
+}
+
+// measureFlapping returns a site's bytes in four minutes, in which three others lose their links for every
+// second minute, 20 s apart.
+func (f *measuredFleet) measureFlapping() float64 {
+	return meanTraffic(f.ordinary, func() {
+		for _, loss := range []float64{1, 0, 1, 0} {
+			for _, site := range f.failing {
+				site.setLoss(loss)
+				time.Sleep(20 * time.Second)
+			}
+		}
+	})
+}
+
+// measureMetered returns the metered site's bytes per day, from the first minutes after three others lose power.
+func (f *measuredFleet) measureMetered() float64 {
+	for _, site := range f.failing {
+		site.cutPower()
+		defer site.powerOn()
+	}
+	return meanTraffic([]*fleetHost{f.metered}, func() { time.Sleep(fleetWatchTime) }) * 24 / fleetWatchTime.Hours()
+}
+
+// measureOffline returns how long the server takes to list a site without power as dead, at most fleetPatience.
+func (f *measuredFleet) measureOffline() time.Duration {
+	site, began := f.failing[0], time.Now()
+	site.cutPower()
+	defer site.powerOn()
+	timeUntil(fleetPatience-time.Since(began), func() bool { return f.server.stateOf(site) == client.NodeDead })
+	return time.Since(began)
+}
+
+// measureRestart restarts the server. It returns the time from the start until all devices respond, at most
+// fleetPatience. A site's bytes count from the stop until then, but at least until a minute after the start.
+func (f *measuredFleet) measureRestart() (bytes float64, back time.Duration) {
+	bytes = meanTraffic(f.ordinary, func() {
+		f.server.shutDown()
+		time.Sleep(fleetDownTime)
+		f.server.powerOn()
+		began := time.Now()
+		back, _ = timeUntil(fleetPatience, askDevices(f.server.programs...))
+		time.Sleep(time.Minute - back)
+		// An overloaded link can let each device respond once, and then collapse.
+		haveResponded := askDevices(f.server.programs...)
+		if _, ok := timeUntil(10*time.Second, haveResponded); !ok {
+			timeUntil(fleetPatience-time.Since(began), haveResponded)
+			back = min(time.Since(began), fleetPatience)
+		}
+	})
+	return bytes, back
+}
+
+// measureSlowRestart is measureRestart with the server on a slow link.
+func (f *measuredFleet) measureSlowRestart() (bytes float64, back time.Duration) {
+	f.server.limitRate(fleetSlowRate)
+	defer f.server.limitRate(0)
+	return f.measureRestart()
+}
+
+// fleetFigure is a result, with the JSON keys of a sample in tests/bench.
+type fleetFigure struct {
+	Measure string  `json:"measure"`
+	Value   float64 `json:"value"`
+	Unit    string  `json:"unit"`
+}
+
+// measureAll reports each figure as soon as it is known. The restarts come last, because they end the paths
+// between sites that have met.
+func (f *measuredFleet) measureAll(report func(fleetFigure)) {
+	report(fleetFigure{"idle", f.measureIdle(), "B/s"})
+	report(fleetFigure{"metered_per_day", f.measureMetered(), "B"})
+	f.settle()
+	report(fleetFigure{"flapping", f.measureFlapping(), "B"})
+	f.settle()
+	report(fleetFigure{"offline", f.measureOffline().Seconds(), "s"})
+	f.settle()
+	bytes, back := f.measureRestart()
+	report(fleetFigure{"restart", bytes, "B"})
+	report(fleetFigure{"restart_back", back.Seconds(), "s"})
+	bytes, back = f.measureSlowRestart()
+	report(fleetFigure{"slow_restart", bytes, "B"})
+	report(fleetFigure{"slow_restart_back", back.Seconds(), "s"})
+}
+
+// TestFleetFigures prints the figures for the benchmark's part Fleet, as JSON lines. Without -fleet-sites it
+// checks the instruments that they rely on.
+func TestFleetFigures(t *testing.T) {
+	if *fleetSitesFlag == 0 {
+		synctest.Test(t, checkFleetInstruments)
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		f := newMeasuredFleet(t, seeds.One(t), *fleetSitesFlag, hostSpec{isHub: *fleetHubFlag})
+		if *fleetMetFlag {
+			f.meet()
+			f.settle()
+		}
+		f.measureAll(func(figure fleetFigure) {
+			line, err := json.Marshal(figure)
+			if err != nil {
+				t.Fatal(err)
+			}
+			fmt.Printf("%s\n", line)
+		})
+	})
+}
+
+func checkFleetInstruments(t *testing.T) {
+	f := newFleet(t, seeds.One(t))
+	server, site := f.addServer(hostSpec{}), f.addSite(hostSpec{nat: meshtest.Cone})
+	programs := server.openDevices(site)
+	f.await(10*time.Second, "the device to respond", askDevices(programs...))
+	for _, fault := range []struct {
+		name       string
+		begin, end func()
+	}{
+		{"a lost link", func() { site.setLoss(1) }, func() { site.setLoss(0) }},
+		{"a power cut", site.cutPower, site.powerOn},
+		{"a stop of the server", server.shutDown, server.powerOn},
+	} {
+		fault.begin()
+		haveResponded := askDevices(programs...)
+		if _, ok := timeUntil(5*time.Second, haveResponded); ok {
+			t.Errorf("the device responds during %s", fault.name)
+		}
+		fault.end()
+		f.await(time.Minute, "a response after "+fault.name, haveResponded)
+	}
+
+	server.closeDevices()
+	server.limitRate(fleetSlowRate)
+	const echoed = 64 << 10 // by roundTrip
+	began := time.Now()
+	if bytes := meanTraffic(f.sites, func() { server.roundTrip(t, site.device) }); bytes < 2*echoed || bytes > 4*echoed {
+		t.Errorf("an echo of %d bytes counts as %.0f", echoed, bytes)
+	}
+	if took := time.Since(began); took < 8*echoed*time.Second/fleetSlowRate {
+		t.Errorf("an echo of %d bytes at %d bit/s took only %v", echoed, fleetSlowRate, took)
+	}
+}
