@@ -103,6 +103,8 @@ func (w *world) Verify(id identity.NodeID) {
 	w.verified[id] = true
 }
 
+func (w *world) SetDead(identity.NodeID, bool) {}
+
 func (w *world) Check(id identity.NodeID) bool { return w.answers[id] }
 
 func (w *world) Forget(id identity.NodeID) {

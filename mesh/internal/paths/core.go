@@ -57,6 +57,9 @@ type peer struct {
 	skewKnown    bool
 	fullUntil    time.Duration // until then its line counts as full; see Quality.Observe
 
+	isLeaving       bool // its record says that it has stopped
+	isDeadEphemeral bool // see Paths.SetDead
+
 	homeRelays []roster.RelayHint // in its record
 	// beyondWebSocket is a relay that reaches the member through a WebSocket; zero: none is known.
 	beyondWebSocket identity.NodeID
@@ -156,6 +159,7 @@ func (c *core) releaseKey(id identity.NodeID, key identity.WireGuardKey) {
 func (c *core) setAddresses(id identity.NodeID, record roster.Record) {
 	c.peering.SetCandidates(id, record.Endpoints)
 	c.setPace(id)
+	c.setDeparted(id)
 	c.peering.SetHomeRelays(id, c.homeRelaysOf(record))
 	c.apply(c.peering.SetKubeSpan(c.now(), id, c.kubeSpan.addrsOf(record)))
 }

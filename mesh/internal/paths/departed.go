@@ -1,0 +1,20 @@
+package paths
+
+import "github.com/serialspan/serialspan/mesh/identity"
+
+// SetDead notes whether gossip takes a member for dead. Nobody searches for a dead ephemeral member.
+func (p *Paths) SetDead(id identity.NodeID, isDead bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	signed, _ := p.cfg.Roster.Get(id)
+	if member := p.core.peers[id]; member != nil {
+		member.isDeadEphemeral = isDead && signed.IsEphemeral()
+		p.core.setDeparted(id)
+	}
+}
+
+// setDeparted tells peering whether a search for a member is pointless; mu is held.
+func (c *core) setDeparted(id identity.NodeID) {
+	member := c.peers[id]
+	c.peering.SetDeparted(id, member.isLeaving || member.isDeadEphemeral)
+}
