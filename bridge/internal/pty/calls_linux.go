@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/kernellimit"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -116,13 +117,17 @@ func newRecorder(master int, path string) (*recorder, error) {
 	r.forgetWrites() // of the terminal before
 	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err == nil {
 		r.watch, err = unix.InotifyAddWatch(inotify, path, unix.IN_MODIFY)
+		if errors.Is(err, unix.ENOSPC) {
+			r.close()
+			return nil, fmt.Errorf("watch %s: %w", path, kernellimit.Watches(err))
+		}
 	}
 	if err == nil {
 		err = errors.Join(r.add(inotify, unix.EPOLLIN, callWrite), r.add(master, unix.EPOLLWRNORM, callReport))
 	}
 	if err != nil {
 		r.close()
-		return nil, fmt.Errorf("watch %s: %w; raise the agent's open file limit, or sysctl fs.inotify.max_user_watches", path, err)
+		return nil, fmt.Errorf("watch %s: %w; raise the agent's open file limit, or sysctl fs.epoll.max_user_watches", path, err)
 	}
 	return r, nil
 }

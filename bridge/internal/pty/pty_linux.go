@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/kernellimit"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
@@ -123,7 +124,7 @@ func (p *PTY) openMaster() error {
 		fd, err = openPtmx(ptmx)
 	}
 	if err != nil {
-		return fmt.Errorf("open %s: %w", ptmx, err)
+		return fmt.Errorf("open %s: %w", ptmx, kernellimit.PTYs(err))
 	}
 	p.path, err = p.link.nodeOf(fd)
 	if err == nil {

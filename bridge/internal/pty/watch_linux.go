@@ -1,7 +1,6 @@
 package pty
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/kernellimit"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -58,11 +58,8 @@ func (s *shared) add(w *watch) error {
 	defer s.change.Unlock()
 	if s.file == nil {
 		fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
-		if errors.Is(err, unix.EMFILE) {
-			return fmt.Errorf("%w: raise sysctl fs.inotify.max_user_instances", err)
-		}
 		if err != nil {
-			return err
+			return kernellimit.Instances(err)
 		}
 		s.file, s.ended, s.watches = os.NewFile(uintptr(fd), "inotify"), make(chan struct{}), map[int32]*watch{}
 		go s.read(s.file, s.ended)
@@ -81,7 +78,7 @@ func (s *shared) add(w *watch) error {
 			// none is equal, unless two processors report at the same moment. Without this watch, PTY.Opens often miscounts.
 			_, _ = unix.InotifyAddWatch(fd, filepath.Dir(w.path), unix.IN_OPEN|unix.IN_CLOSE)
 		}
-		return err
+		return kernellimit.Watches(err)
 	})
 	if err != nil {
 		s.endIfUnused()

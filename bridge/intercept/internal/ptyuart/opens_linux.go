@@ -1,13 +1,12 @@
 package ptyuart
 
 import (
-	"errors"
-	"fmt"
 	"path/filepath"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/kernellimit"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -24,11 +23,8 @@ type opens struct {
 
 func watchOpens(node string) (*opens, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC)
-	if errors.Is(err, unix.EMFILE) {
-		return nil, fmt.Errorf("%w: raise sysctl fs.inotify.max_user_instances", err)
-	}
 	if err != nil {
-		return nil, err
+		return nil, kernellimit.Instances(err)
 	}
 	const events = unix.IN_OPEN | unix.IN_CLOSE
 	watch, err := unix.InotifyAddWatch(fd, node, events)
@@ -37,7 +33,7 @@ func watchOpens(node string) (*opens, error) {
 	}
 	if err != nil {
 		_ = unix.Close(fd)
-		return nil, err
+		return nil, kernellimit.Watches(err)
 	}
 	file, err := rawio.NewFile(fd, "inotify")
 	return &opens{file: file, watch: int32(watch)}, err
