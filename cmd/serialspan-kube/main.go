@@ -25,6 +25,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/internal/logqueue"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/controller"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/plugin"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/service"
@@ -45,11 +46,15 @@ $SERIALSPAN_CONTROL_SOCKET.
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
+	queue := logqueue.New(os.Stderr)
+	defer queue.Flush()
+	log := slog.New(slog.NewTextHandler(queue, nil))
+	queue.ReportTo(log)
 	klog.SetSlogLogger(log)
 	err := run(ctx, log, os.Args[1:])
 	if err != nil && !errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(os.Stderr, "serialspan-kube:", err)
+		fmt.Fprintln(queue, "serialspan-kube:", err)
+		queue.Flush()
 		os.Exit(1)
 	}
 }

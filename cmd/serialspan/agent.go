@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/internal/logqueue"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/doctor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
@@ -40,6 +41,7 @@ func (a *app) agentCommand() *cobra.Command {
 	}
 	set := setFlag(c)
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		queueLog(a)
 		if err := setup.ReadAppOptions(); err != nil {
 			return err
 		}
@@ -59,6 +61,7 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		a.logQueue.ReportTo(logger)
 		manager, managerErr := servicemanager.FromEnvironment()
 		if managerErr != nil {
 			logger.Warn("cannot use the service manager", "err", managerErr)
@@ -69,7 +72,7 @@ func (a *app) agentCommand() *cobra.Command {
 		setup.AnnounceAdminToken(config.HTTP, a.err)
 		file := config.File
 		made, err := a.newAgent(agentOptions{
-			Config: config, Logger: logger, Level: level, Version: version(), Manager: manager, ManagerErr: managerErr,
+			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager, ManagerErr: managerErr,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: hangups(a.in),
 		})
@@ -151,19 +154,20 @@ func newAgent(options agentOptions) (runner, error) {
 		restart = make(chan struct{}, 1)
 	}
 	a, err := agent.New(agent.Options{
-		Config: options.Config, Logger: options.Logger, Level: options.Level, Version: options.Version, Reload: options.Reload,
+		Config: options.Config, Logger: options.Logger, Level: options.Level, LogQueue: options.LogQueue, Version: options.Version, Reload: options.Reload,
 		Hangups: options.Hangups, Manager: options.Manager, Restart: restart, ManagerErr: options.ManagerErr, IsApp: setup.IsHomeAssistantApp(),
 	})
 	if err != nil {
 		return nil, err
 	}
-	return restartable{a, restart}, nil
+	return restartable{a, restart, options.LogQueue}, nil
 }
 
 // restartable is an agent whose process restarts when the agent asks for it.
 type restartable struct {
 	runner
-	asked <-chan struct{}
+	asked    <-chan struct{}
+	logQueue *logqueue.Queue
 }
 
 // Run runs the agent. For a restart it stops the agent and calls startAgain.
@@ -181,5 +185,6 @@ func (r restartable) Run(ctx context.Context) error {
 	if err := <-ended; err != nil || ctx.Err() != nil {
 		return err
 	}
+	r.logQueue.Flush()
 	return startAgain()
 }

@@ -26,7 +26,10 @@ func (a *app) keepCommand() *cobra.Command {
 			if socket == "" {
 				return wrongUsage("keep: set $%s to the path of a socket that both containers can reach", servicemanager.KeeperVariable)
 			}
-			return servicemanager.Keep(c.Context(), socket, keepTime, slog.New(slog.NewTextHandler(a.err, nil)))
+			queueLog(a)
+			logger := slog.New(slog.NewTextHandler(a.err, nil))
+			a.logQueue.ReportTo(logger)
+			return servicemanager.Keep(c.Context(), socket, keepTime, logger)
 		},
 	}
 }

@@ -39,6 +39,8 @@ func (a *app) adaptAgent(c *cobra.Command) {
 				return err
 			}
 			a.err = log // also for the error with which the command ends
+			queueLog(a)
+			defer a.logQueue.Flush() // Windows may end the process once the service has stopped
 			if err = run(ctx); errors.Is(err, configs.ErrNoConfig) {
 				a.note("%v", err)
 				return nil // another start would not help

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/internal/logqueue"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/run"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
@@ -30,6 +31,7 @@ import (
 type app struct {
 	in       io.Reader
 	out, err io.Writer
+	logQueue *logqueue.Queue // the same as err after queueLog, otherwise nil
 
 	newAgent  func(agentOptions) (runner, error)
 	openStick func() (master io.ReadWriteCloser, slave string, err error)
@@ -52,13 +54,14 @@ type runner interface {
 
 // agentOptions are the arguments of newAgent.
 type agentOptions struct {
-	Config  configs.Config
-	Logger  *slog.Logger
-	Level   *slog.LevelVar // of Logger; nil: fixed
-	Version string
-	Reload  func() (configs.Config, error) // nil: the file is not watched
-	Hangups <-chan os.Signal               // ask for a reload
-	Manager *servicemanager.Manager        // nil: none started this process
+	Config   configs.Config
+	Logger   *slog.Logger
+	Level    *slog.LevelVar  // of Logger; nil: fixed
+	LogQueue *logqueue.Queue // behind Logger; nil: it writes directly
+	Version  string
+	Reload   func() (configs.Config, error) // nil: the file is not watched
+	Hangups  <-chan os.Signal               // ask for a reload
+	Manager  *servicemanager.Manager        // nil: none started this process
 	// ManagerErr says why there is no Manager, although the environment names one.
 	ManagerErr error
 }
@@ -73,6 +76,7 @@ const (
 
 // run executes the command line and returns the exit code.
 func (a *app) run(ctx context.Context, args []string) int {
+	defer func() { a.logQueue.Flush() }()
 	root := a.root()
 	acceptSpellings(root)
 	root.SetArgs(args)
@@ -97,6 +101,14 @@ func (a *app) run(ctx context.Context, args []string) int {
 		return exitUsage
 	}
 	return exitCode(err)
+}
+
+// queueLog makes a daemon independent of the reader of its standard error. The final error is queued too.
+func queueLog(a *app) {
+	if a.logQueue == nil { // on Windows, the agent restarts within its process
+		a.logQueue = logqueue.New(a.err)
+		a.err = a.logQueue
+	}
 }
 
 func exitCode(err error) int {

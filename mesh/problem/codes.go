@@ -166,4 +166,6 @@ const (
 	NoteAliasIsWord     Code = "note-alias-is-word"
 	NoteMisplacedSecret Code = "note-misplaced-secret"
 	NoteRecentEvents    Code = "note-recent-events"
+	NoteStateOutdated   Code = "note-state-outdated"
+	NoteLogDropped      Code = "note-log-dropped"
 )

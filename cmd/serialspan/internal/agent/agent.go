@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/internal/logqueue"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/esphome"
@@ -55,6 +56,8 @@ type Options struct {
 	// Level is the level of Logger. The agent sets it when log.level changes. Default: that needs
 	// a restart.
 	Level *slog.LevelVar
+	// LogQueue is the queue that Logger writes to. The status reports when it drops lines. Default: there is none.
+	LogQueue *logqueue.Queue
 	// MachineID tells this machine from one whose state directory was copied.
 	// Default: what machine-id(5) says.
 	MachineID string
@@ -130,6 +133,12 @@ func New(options Options) (agent *Agent, err error) {
 	a := &Agent{options: options, log: options.Logger}
 	if err := a.readSettings(); err != nil {
 		return nil, err
+	}
+	// Check this before the first write: a service manager repeats a failed start, which would wear out the disk.
+	if c := options.Config.Control; c.Socket != "" && c.Group != "" {
+		if err := control.CheckGroup(c.Socket, c.Group); err != nil {
+			return nil, fmt.Errorf("create control socket %q: %w", c.Socket, err)
+		}
 	}
 	a.cluster, err = cluster.Open(cluster.Config{
 		Settings: a.settings, Version: options.Version, MachineID: options.MachineID, Root: options.Root,
@@ -210,6 +219,8 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	users.Go(func() error { a.serveAppLoopback(usersCtx); return nil })
 	users.Go(func() error { a.tellManager(ctx, usersCtx); return nil })
 	users.Go(func() error { a.maintain(usersCtx); return nil })
+	users.Go(func() error { a.followCluster(usersCtx); return nil })
+	users.Go(func() error { a.retryWrites(usersCtx); return nil })
 	if path := a.options.Config.Control.Socket; path != "" {
 		users.Go(func() error {
 			select { // commands that attach a device need the attacher

@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/configs"
 )
 
@@ -36,8 +37,8 @@ func (a *Agent) readSettings() (err error) {
 	return err
 }
 
-// maintain applies changes of the configuration file, of members and of devices, and repeats
-// what failed, until ctx is done. It owns the goroutine that watches the file.
+// maintain applies changes of the configuration file, and retries attachments, until ctx is done. A reload can
+// wait for the disk. maintain owns the goroutine that watches the file.
 func (a *Agent) maintain(ctx context.Context) {
 	changed := make(chan struct{}, 1)
 	watched := a.settings.HasFile()
@@ -50,6 +51,31 @@ func (a *Agent) maintain(ctx context.Context) {
 	defer quiet.Stop()
 	retry := time.NewTicker(retryPause)
 	defer retry.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+			quiet.Reset(settle)
+		case <-a.options.Hangups:
+			quiet.Reset(0)
+		case <-quiet.C:
+			if watched {
+				a.settings.Reload()
+				a.consumer.Offers.Update()
+				a.cluster.Changes.Notify()
+			}
+		case <-retry.C:
+			a.consumer.AttachmentSet.Retry()
+			if watched {
+				a.followProfiles()
+			}
+		}
+	}
+}
+
+// followCluster applies changes of members and of devices until ctx is done. It never waits for the disk.
+func (a *Agent) followCluster(ctx context.Context) {
 	members, stopMembers := a.cluster.Mesh.Watch()
 	defer stopMembers()
 	devices, stopDevices := a.cluster.Registry.Watch()
@@ -70,33 +96,19 @@ func (a *Agent) maintain(ctx context.Context) {
 			look, resume = nil, time.After(throttle.PauseAfter(time.Since(began)))
 		case <-resume:
 			look, resume = devices, nil
-		case <-changed:
-			quiet.Reset(settle)
-		case <-a.options.Hangups:
-			quiet.Reset(0)
-		case <-quiet.C:
-			if watched {
-				a.settings.Reload()
-				a.consumer.Offers.Update()
-				a.cluster.Changes.Notify()
-			}
-		case <-retry.C:
-			a.retry()
-			if watched {
-				a.followProfiles()
-			}
 		}
 	}
 }
 
-// retry repeats what failed before.
-func (a *Agent) retry() {
-	for _, f := range a.stateFiles() {
-		f.Retry()
+// retryWrites repeats failed and deferred writes until ctx is done.
+func (a *Agent) retryWrites(ctx context.Context) {
+	for chans.Sleep(ctx, retryPause) {
+		for _, f := range a.stateFiles() {
+			f.Retry()
+		}
+		a.cluster.SecretFile.Retry()
+		a.events.Retry()
 	}
-	a.cluster.SecretFile.Retry()
-	a.events.Retry()
-	a.consumer.AttachmentSet.Retry()
 }
 
 // followProfiles applies changes in devices.profiles_dir.

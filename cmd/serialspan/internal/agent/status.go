@@ -46,10 +46,20 @@ func (a *Agent) Status() client.Status {
 // Watch implements control.Agent.
 func (a *Agent) Watch() (signals <-chan struct{}, stop func()) { return a.cluster.Changes.Watch() }
 
-// problems returns the problems of the state files, the web UI and the service manager.
+// problems returns the problems of the state files, the log, the web UI and the service manager.
 func (a *Agent) problems() (all []problem.Problem) {
 	for _, f := range a.stateFiles() {
 		all = append(all, f.Problems()...)
+	}
+	if a.cluster.Mesh.Status().IsStateOutdated {
+		all = append(all, problem.Problem{
+			Code: problem.NoteStateOutdated, Object: "state directory",
+			Cause: "it is older than other members remember, so it was restored from a backup, or it loses its changes at every boot (as on an overlay root)",
+			Next:  "after a restore, restart the agent to dismiss this, otherwise move node.state_dir and cluster.secret_file to persistent storage, or a secret rotation can lock this host out",
+		})
+	}
+	if q := a.options.LogQueue; q != nil && q.Dropped() > 0 {
+		all = append(all, problem.Newf(problem.NoteLogDropped, "log", "it cannot be written, so lines are being dropped (%d so far); check the program or disk that receives the agent's standard error, such as Docker's log driver", q.Dropped()))
 	}
 	if p := a.webProblem.Load(); p != nil {
 		all = append(all, *p)

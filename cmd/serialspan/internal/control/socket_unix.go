@@ -110,6 +110,29 @@ func callerOn(conn net.Conn) Caller {
 	return who
 }
 
+// CheckGroup returns an error if the control socket at path could not be given to the group. It writes nothing to a disk.
+func CheckGroup(path, group string) error {
+	gid, err := groupID(group)
+	if err != nil {
+		return err
+	}
+	var dir syscall.Stat_t
+	if syscall.Stat(filepath.Dir(path), &dir) == nil && int(dir.Gid) == gid {
+		return nil // the socket may inherit the group, which needs no permission
+	}
+	// Linux applies the same rules to a pipe as to a file, including capabilities.
+	r, w, err := os.Pipe()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	defer w.Close()
+	if errors.Is(r.Chown(-1, gid), syscall.EPERM) {
+		return fmt.Errorf("give it to group %q: %w; set control.group to a group that the agent's user belongs to", group, syscall.EPERM)
+	}
+	return nil
+}
+
 // groupID returns the number of control.group, -1 for none.
 func groupID(group string) (int, error) {
 	if group == "" {

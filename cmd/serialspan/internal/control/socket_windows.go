@@ -29,6 +29,15 @@ func listen(path string, _ fs.FileMode, group string) (*socketListener, error) {
 	return &socketListener{listener}, nil
 }
 
+// CheckGroup returns an error if the control pipe at path could not be given to the user or group.
+func CheckGroup(path, group string) error {
+	trial, err := system.ListenPipe(path+".check", group)
+	if err != nil {
+		return err
+	}
+	return trial.Close()
+}
+
 // remove closes the listener. The pipe ends with its last connection.
 func (l *socketListener) remove() { l.Close() }
 

@@ -137,6 +137,7 @@ func openBoardRecord(dir string, node identity.NodeID, numbers board, log *slog.
 		r.isOther.Store(known && !same)
 		return recorded, false
 	})
+	r.file.Flush() // a start that fails closes no files
 	if r.isOther.Load() {
 		log.Warn("state directory comes from another board, so only known sticks with unique serial numbers are published", "path", dir)
 	}

@@ -7,9 +7,10 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync"
+	"sync/atomic"
 
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -25,9 +26,11 @@ type SecretFile struct {
 	dir  string // the state directory
 	log  *slog.Logger
 
-	mu   sync.Mutex
-	want identity.Secret
-	err  error // why the file does not have the secret; nil: it does
+	unsaved atomic.Pointer[problem.Problem] // as of the last completed write
+
+	writing mesh.WriteLock // guards what follows
+	want    identity.Secret
+	err     error // why the file does not have the secret; nil: it does
 }
 
 // newSecretFile returns the SecretFile at path. dir is the state directory. newSecretFile reads and writes nothing.
@@ -50,16 +53,16 @@ func NewestSecret(path, dir string) (identity.Secret, error) {
 
 // Keep writes a secret to the file. It is mesh.Config.OnSecret.
 func (s *SecretFile) Keep(secret identity.Secret) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.writing.Lock()
+	defer s.endWrite()
 	s.want = secret
 	s.writeLocked()
 }
 
 // Retry writes the secret if that failed before.
 func (s *SecretFile) Retry() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.writing.Lock()
+	defer s.endWrite()
 	if s.err != nil {
 		s.writeLocked()
 	}
@@ -107,14 +110,23 @@ func (s *SecretFile) written() {
 // Problems returns the problems of the secret file. The result may contain zero values, which the list of problems
 // ignores. inUse is the agent's present cluster.
 func (s *SecretFile) Problems(inUse identity.ClusterID) []problem.Problem {
-	const key = "cluster.secret_file"
-	return []problem.Problem{problem.New(problem.SecretOtherCluster, key, s.otherClusterProblem(inUse)), problem.New(problem.SecretNotWritten, key, s.problem())}
+	all := append(s.writing.Diagnose(), problem.New(problem.SecretOtherCluster, secretFileKey, s.otherClusterProblem(inUse)))
+	if p := s.unsaved.Load(); p != nil {
+		all = append(all, *p)
+	}
+	return all
 }
 
-// problem describes the problem for the status, "" if there is none.
+const secretFileKey = "cluster.secret_file"
+
+// endWrite shows the result of a write to Problems, and unlocks writing.
+func (s *SecretFile) endWrite() {
+	s.unsaved.Store(new(problem.New(problem.SecretNotWritten, secretFileKey, s.problem())))
+	s.writing.Unlock()
+}
+
+// problem describes the problem for the status, "" if there is none. writing is held.
 func (s *SecretFile) problem() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
 	if s.err == nil {
 		return ""
 	}

@@ -207,6 +207,7 @@ func (l *Log) Retry() { l.file.Retry() }
 
 // Problems says that the file cannot be written, and has a note for each device with recent faults.
 func (l *Log) Problems() (all []problem.Problem) {
+	all = l.file.Stuck()
 	if err := l.file.Err(); err != nil {
 		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "the latest events will be lost on restart: %v; free up space or repair the disk", err))
 	}

@@ -102,6 +102,7 @@ func HadRestrictingRule(dir string) bool {
 // keepRestrictions writes at once: if a power cut lost the file, a restricted device could become open to all
 // members. The status reports a failed write.
 func (o *Owner) keepRestrictions(all []publish.Restriction) {
+	o.usbBuses.Flush() // first, because the sticks' port paths use these numbers
 	_ = o.restrictions.Put(savedRestrictions{Version: 1, Rules: all})
 }
 
@@ -112,4 +113,7 @@ const (
 )
 
 // keepTTYRules writes at once, for the same reason as keepRestrictions.
-func (o *Owner) keepTTYRules(all publish.TTYRules) { _ = o.ttyRules.Put(all) }
+func (o *Owner) keepTTYRules(all publish.TTYRules) {
+	o.usbBuses.Flush()
+	_ = o.ttyRules.Put(all)
+}

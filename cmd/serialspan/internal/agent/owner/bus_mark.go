@@ -6,16 +6,18 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry"
 )
 
 // busMark is an empty file that exists from the first Modbus bus of an agent until a clean stop that leaves no
 // answer owed. If the next agent finds it, answers to requests of the last one may still come. It needs no sync: after
-// a loss of power they have come long ago. Only the publisher's goroutine uses it.
+// a loss of power they have come long ago. Only the publisher's goroutine changes it.
 type busMark struct {
-	path  string
-	isSet bool
+	path    string
+	isSet   bool
+	writing mesh.WriteLock // tells the status of a stuck write
 }
 
 // openBusMark also reports whether the last agent may have crashed. That is always so on a read-only disk, where
@@ -30,6 +32,8 @@ func openBusMark(dir string) (m *busMark, mayHaveCrashed bool) {
 // follow makes the file if one of the devices is a Modbus bus. After a failure the next call tries again.
 func (m *busMark) follow(devices []registry.Device) {
 	if !m.isSet && slices.ContainsFunc(devices, func(d registry.Device) bool { return slices.Contains(d.Capabilities, session.CapabilityModbus) }) {
+		m.writing.Lock()
+		defer m.writing.Unlock()
 		m.isSet = os.WriteFile(m.path, nil, 0o600) == nil
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
@@ -26,10 +27,14 @@ const (
 type HistoryDir struct {
 	path string
 
-	mu       sync.Mutex
+	writing  mesh.WriteLock          // guards the next three fields; taken before mu
 	files    map[string]*historyFile // by device
 	isListed bool                    // the files of the last process are known
 	stale    map[string]error        // files to delete, by their names, with the last error
+
+	mu         sync.Mutex // guards the copies for readers, as of the last completed write
+	shownFiles map[string]*historyFile
+	shownStale map[string]error
 }
 
 // historyFile is the file of a device.
@@ -45,8 +50,8 @@ func NewHistoryDir(stateDir string) *HistoryDir {
 
 // Open implements publish.HistoryFiles.
 func (d *HistoryDir) Open(device string, source publish.HistorySource, each func(batch []byte)) publish.HistoryFile {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writing.Lock()
+	defer d.endWrite()
 	if old := d.files[device]; old != nil && old.AppendFile != nil {
 		old.Close()
 	}
@@ -65,8 +70,8 @@ func (d *HistoryDir) Open(device string, source publish.HistorySource, each func
 
 // Retain implements publish.HistoryFiles. It touches the disk only when a file has to go or move.
 func (d *HistoryDir) Retain(devices map[string]string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.writing.Lock()
+	defer d.endWrite()
 	if !d.isListed {
 		entries, err := os.ReadDir(d.path)
 		d.isListed = err == nil || errors.Is(err, fs.ErrNotExist)
@@ -128,11 +133,19 @@ func (d *HistoryDir) deleteLocked() {
 	}
 }
 
+// endWrite shows the changes to readers, and unlocks writing.
+func (d *HistoryDir) endWrite() {
+	defer d.writing.Unlock()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.shownFiles, d.shownStale = maps.Clone(d.files), maps.Clone(d.stale)
+}
+
 // open returns the open files, by device.
 func (d *HistoryDir) open() map[string]*historyFile {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	files := maps.Clone(d.files)
+	files := maps.Clone(d.shownFiles)
 	maps.DeleteFunc(files, func(_ string, f *historyFile) bool { return f.AppendFile == nil })
 	return files
 }
@@ -156,8 +169,10 @@ func (d *HistoryDir) Close() {
 
 // Problems returns the files that cannot be read, written or deleted.
 func (d *HistoryDir) Problems() (all []problem.Problem) {
+	all = d.writing.Diagnose()
 	files := d.open()
 	for _, device := range slices.Sorted(maps.Keys(files)) {
+		all = append(all, files[device].Stuck()...)
 		object := "history of " + device
 		if err := files[device].Err(); err != nil {
 			all = append(all, problem.Newf(problem.StateNotWritten, object, "it will not survive a restart: %v; free up space or repair the disk", err))
@@ -167,8 +182,8 @@ func (d *HistoryDir) Problems() (all []problem.Problem) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(d.stale)) {
-		all = append(all, problem.Newf(problem.StateNotWritten, "state file "+historyDirName+"/"+name, "it is no longer needed, but it cannot be deleted: %v; repair the disk, or delete it by hand", d.stale[name]))
+	for _, name := range slices.Sorted(maps.Keys(d.shownStale)) {
+		all = append(all, problem.Newf(problem.StateNotWritten, "state file "+historyDirName+"/"+name, "it is no longer needed, but it cannot be deleted: %v; repair the disk, or delete it by hand", d.shownStale[name]))
 	}
 	return all
 }

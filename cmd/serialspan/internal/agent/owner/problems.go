@@ -19,7 +19,7 @@ import (
 
 // Problems returns the devices that this node should publish and does not, and the rules that have no effect.
 func (o *Owner) Problems() []problem.Problem {
-	return append(o.unpublishedProblems(), o.missingPathProblems()...)
+	return slices.Concat(o.unpublishedProblems(), o.missingPathProblems(), o.busMark.writing.Diagnose())
 }
 
 // unpublishedProblems lists the devices that this node should publish and does not.

@@ -56,7 +56,7 @@ func isRestrictedBeside(configFile string) bool {
 	return isDamaged || saved.Restricted
 }
 
-// recordAccess stores whether a valid configuration, whose file is not empty, restricts access. mu is held.
+// recordAccess stores whether a valid configuration, whose file is not empty, restricts access. It waits for the disk.
 func (s *Settings) recordAccess(config configs.Config, policy profile.Policy) {
 	if config.File == "" {
 		return

@@ -56,6 +56,8 @@ type Settings struct {
 	log       *slog.Logger
 	admission admission // without mu, since the mesh asks it while Reload calls the mesh
 
+	reloading sync.Mutex // held by Reload, also while it waits for the disk; taken before mu
+
 	mu       sync.Mutex
 	config   configs.Config    // in use
 	policy   profile.Policy    // from config and devices.profiles_dir
@@ -163,6 +165,8 @@ func (s *Settings) WatchFile(ctx context.Context, changed chan<- struct{}) {
 
 // Reload reads the configuration again and applies the changes that need no restart.
 func (s *Settings) Reload() {
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
 	config, err := s.options.Reload()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -185,10 +189,12 @@ func (s *Settings) Reload() {
 	}
 	wasLocked := s.isLocked
 	if !config.IsFileEmpty() {
+		s.mu.Unlock() // readers get the old configuration during the write
+		s.recordAccess(config, policy)
+		s.mu.Lock()
 		// Hosts that have joined without the allowlist stay members until a restart.
 		needsRestart := config.Cluster.Admission == "allowlist" && s.options.Start.Cluster.Admission != "allowlist"
 		s.isLocked = s.isLocked && needsRestart
-		s.recordAccess(config, policy)
 	}
 	if s.isLocked {
 		policy = locked(policy)

@@ -18,6 +18,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
@@ -57,7 +59,7 @@ type AppendFile struct {
 	config     AppendConfig
 	isOutdated atomic.Bool // Rewrite was called since the last write
 
-	writing  sync.Mutex // held during a write; guards the next two fields; taken before mu
+	writing  mesh.WriteLock // held during a write; guards the next two fields; taken before mu
 	size     int64
 	replaces bool // the next write replaces the file, which does not end with a whole record
 
@@ -249,6 +251,9 @@ func (f *AppendFile) Err() error {
 	defer f.mu.Unlock()
 	return f.err
 }
+
+// Stuck returns a problem while a write is stuck.
+func (f *AppendFile) Stuck() []problem.Problem { return f.writing.Diagnose() }
 
 // Retry repeats a failed write at once, if there were few writes lately.
 func (f *AppendFile) Retry() {

@@ -1,7 +1,8 @@
 // Package state writes the agent's files in the state directory, and spares the flash below them. A File
 // holds one value as JSON. An AppendFile holds a bounded sequence of records.
 //
-// The agent calls Retry of each file regularly, and Close when it stops. Only an AppendFile has a goroutine.
+// The agent calls Retry of each file regularly, and Close when it stops. Both kinds write in the
+// background, and Close waits for that. Reading a value or its problems never waits for a write.
 package state
 
 import (
@@ -36,9 +37,13 @@ type File[T any] struct {
 	file      *mesh.StateFile
 	wasLost   bool
 
+	writing sync.Mutex // held during a write; taken before mu
+
 	mu       sync.Mutex // guards the fields below
 	value    T
-	dirty    bool      // value is not on disk
+	dirty    bool // value is neither on disk nor being written
+	isQueued bool // a goroutine is waiting to write value
+	isClosed bool
 	err      error     // of the last write
 	refilled time.Time // when writeBurst changes may be written at once again
 }
@@ -97,41 +102,67 @@ func (f *File[T]) Get() T {
 	return f.value
 }
 
-// Set replaces the value by the one that change returns, if changed is true.
+// Set replaces the value by the one that change returns, if changed is true. It never waits for the disk.
 func (f *File[T]) Set(change func(T) (value T, changed bool)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if value, changed := change(f.value); changed {
-		f.value, f.dirty = value, true
-		f.flush()
+	value, changed := change(f.value)
+	if !changed {
+		return
+	}
+	f.value, f.dirty = value, true
+	if !f.isQueued && f.isDue() {
+		f.isQueued = true
+		go f.writeIf(f.isDue)
 	}
 }
 
-// Put replaces the value and writes it at once, since a person asked for it. The error says
-// why it isn't on disk.
+// Put replaces the value and writes it at once, since a person asked for it. It waits for the disk, but Get returns
+// the new value meanwhile, and after a failure. The error says why the value isn't on disk.
 func (f *File[T]) Put(value T) error {
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	if !reflect.DeepEqual(value, f.value) || f.dirty {
-		f.value = value
-		f.write()
+	if !reflect.DeepEqual(value, f.value) {
+		f.value, f.dirty = value, true
 	}
-	return f.err
+	f.mu.Unlock()
+	f.writeIf(f.isDirty)
+	return f.lastError()
 }
 
-// flush writes the value if it is dirty and there were not too many writes lately.
-func (f *File[T]) flush() {
-	if f.dirty && time.Until(f.refilled) <= (writeBurst-1)*writeGap {
-		f.write()
-	}
+// isDirty reports whether the value needs a write. mu is held.
+func (f *File[T]) isDirty() bool { return f.dirty }
+
+// isDue is isDirty for an open file that has not had too many writes lately.
+func (f *File[T]) isDue() bool {
+	return f.dirty && !f.isClosed && time.Until(f.refilled) <= (writeBurst-1)*writeGap
 }
 
-func (f *File[T]) write() {
+// writeIf waits for the current write. Then it writes the newest value if isNeeded, which it calls with mu held.
+func (f *File[T]) writeIf(isNeeded func() bool) {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	f.mu.Lock()
+	f.isQueued = false
+	if !isNeeded() {
+		f.mu.Unlock()
+		return
+	}
+	f.dirty = false
 	content, err := json.MarshalIndent(f.value, "", "  ")
+	f.mu.Unlock()
 	if err == nil {
 		err = f.file.Write(append(content, '\n'))
 	}
-	if f.dirty = err != nil; err == nil {
+	f.endWrite(err)
+}
+
+// endWrite records the result of a write.
+func (f *File[T]) endWrite(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if err != nil {
+		f.dirty = true
+	} else {
 		if now := time.Now(); f.refilled.Before(now) {
 			f.refilled = now
 		}
@@ -143,24 +174,29 @@ func (f *File[T]) write() {
 	f.err = err
 }
 
-// Retry writes what could not be written before.
-func (f *File[T]) Retry() {
+func (f *File[T]) lastError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.dirty {
-		f.flush()
-	} else {
+	return f.err
+}
+
+// Flush waits until the result of Set is written, unless there were too many writes lately.
+func (f *File[T]) Flush() { f.writeIf(f.isDue) }
+
+// Retry writes what could not be written before. It waits for the disk.
+func (f *File[T]) Retry() {
+	f.Flush()
+	if f.lastError() == nil {
 		f.file.Retry() // the second copy, or a file that is restored from it
 	}
 }
 
-// Close writes the value if it is not on disk yet.
+// Close writes the value if it is not on disk yet, and waits for the disk. After that, Set writes nothing.
 func (f *File[T]) Close() {
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.dirty {
-		f.write()
-	}
+	f.isClosed = true
+	f.mu.Unlock()
+	f.writeIf(f.isDirty)
 }
 
 // Problems returns those for the status.

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,6 +31,7 @@ func TestStateSparesTheDisk(t *testing.T) {
 		const minutes = 10
 		for i := range minutes * 600 {
 			f.Set(func(int) (int, bool) { return i + 1, true })
+			synctest.Wait()
 			look()
 			time.Sleep(100 * time.Millisecond)
 		}
@@ -41,4 +43,27 @@ func TestStateSparesTheDisk(t *testing.T) {
 			t.Errorf("kept %d", have)
 		}
 	})
+}
+
+// While a write is in progress, Set and all readers return. Close then stores the newest value.
+func TestOnlyPutWaitsForAWrite(t *testing.T) {
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	f := Open[int](dir, "value.json", "it is lost", log)
+	f.writing.Lock()
+	put := make(chan error, 1)
+	go func() { put <- f.Put(1) }()
+	for f.Get() != 1 {
+		runtime.Gosched()
+	}
+	for range 1000 {
+		f.Set(func(n int) (int, bool) { return n + 1, true })
+	}
+	if len(put) > 0 || f.Problem() != "" || runtime.NumGoroutine() > 100 {
+		t.Errorf("%d calls of Put have returned; problem %q; %d goroutines", len(put), f.Problem(), runtime.NumGoroutine())
+	}
+	f.writing.Unlock()
+	f.Close()
+	if have, err := Open[int](dir, "value.json", "", log).Get(), <-put; have != 1001 || err != nil {
+		t.Errorf("kept %d, %v", have, err)
+	}
 }

@@ -33,6 +33,8 @@ type facts struct {
 	configErr error
 	agentErr  error // why the agent does not answer
 
+	volatileDir string // the state directory, if it is on tmpfs
+
 	// These are only checked while no agent runs, since a running one uses all three.
 	listenErr    error  // why its UDP port cannot be opened
 	listenHolder string // who uses that port, if known
@@ -76,7 +78,7 @@ const (
 func diagnose(p facts) []Finding {
 	all := []Finding{}
 	for _, check := range []func(facts) []Finding{
-		checkConfig, checkAgent, checkProblems, checkKey, checkNodes, checkMeasuredPaths, checkPort, checkNAT, checkDevices, checkDrops, checkSessions, checkClock, checkHardwareClock, checkContainer, checkKubeSpan, checkLocalNetwork,
+		checkConfig, checkAgent, checkProblems, checkKey, checkNodes, checkMeasuredPaths, checkPort, checkNAT, checkDevices, checkDrops, checkSessions, checkClock, checkHardwareClock, checkContainer, checkStateDir, checkKubeSpan, checkLocalNetwork,
 	} {
 		all = append(all, check(p)...)
 	}

@@ -84,6 +84,9 @@ func examine(ctx context.Context, c Config) facts {
 	p := facts{machine: look(c.Built)}
 	config, err := configs.Load(c.File)
 	p.configErr = err
+	if err == nil && isOnTmpfs(config.Node.StateDir) {
+		p.volatileDir = config.Node.StateDir
+	}
 	if errors.Is(err, configs.ErrNoConfig) && c.HasSocket {
 		p.configErr = nil // the socket is enough to find the agent
 	}

@@ -59,6 +59,8 @@ type Set struct {
 	log      *slog.Logger
 	missing  missing
 
+	saving sync.Mutex // held by save; taken before mu
+
 	mu  sync.Mutex
 	all []*wanted // in the order of their making
 	// made has those that are made, by path or address. Those with a free port are not in it.
@@ -74,7 +76,9 @@ func Open(config Config, file *configs.Config) *Set {
 		keptV2: state.Open[keptV2](config.Dir, keptV2File, "attachments created from the command line are lost", config.Logger),
 	}
 	s.SetFile(file)
-	s.load()
+	if isStale := s.load(); isStale {
+		_ = s.save() // so that 0.1.0 can read it too; the status reports the error
+	}
 	return s
 }
 
@@ -228,6 +232,18 @@ func (s *Set) unmake(w *wanted) {
 // Attach makes an attachment by command, or changes its options. An attachment whose device was renamed takes
 // the new name. Attach returns an error if the attachment cannot be made now.
 func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
+	status, err := s.attach(spec, who)
+	if err != nil || status.Origin != client.OriginCommand {
+		return status, err
+	}
+	if err := s.save(); err != nil {
+		status.Error = "it will be lost when the agent restarts: " + err.Error()
+	}
+	return status, nil
+}
+
+// attach is Attach without the write.
+func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	spec = s.withLink(spec)
@@ -281,9 +297,6 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 			s.place(w)
 		}
 		s.all = append(s.all, w)
-	}
-	if err := s.save(); err != nil && w.origin == client.OriginCommand {
-		status.Error = "it will be lost when the agent restarts: " + err.Error()
 	}
 	return status, nil
 }
@@ -342,6 +355,15 @@ func (s *Set) idle(w *wanted) bool {
 // Detach removes an attachment by the ID that List returns. One that is in the file stays away
 // until its entry there changes or the agent restarts.
 func (s *Set) Detach(id string, who control.Caller) error {
+	err := s.detach(id, who)
+	if err == nil {
+		_ = s.save() // the status reports the error
+	}
+	return err
+}
+
+// detach is Detach without the write.
+func (s *Set) detach(id string, who control.Caller) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.IndexFunc(s.all, func(w *wanted) bool { return w.listedID() == id })
@@ -359,7 +381,6 @@ func (s *Set) Detach(id string, who control.Caller) error {
 	} else {
 		s.all = slices.Delete(s.all, i, i+1)
 	}
-	_ = s.save()    // the status reports the error
 	s.makeMissing() // another may have waited for the place
 	return nil
 }

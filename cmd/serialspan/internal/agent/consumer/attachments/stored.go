@@ -34,7 +34,8 @@ type kept struct {
 }
 
 // load makes the attachments from both files, with the rights of the users who asked for them.
-func (s *Set) load() {
+// It reports whether the files need to be written again.
+func (s *Set) load() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	newer, isStale := s.keptV2.Get().rows, s.kept.Get().isV1
@@ -49,13 +50,14 @@ func (s *Set) load() {
 		s.all = append(s.all, w)
 	}
 	s.makeMissing()
-	if isStale {
-		_ = s.save() // so that 0.1.0 can read it too; the status reports the error
-	}
+	return isStale
 }
 
-// save writes the attachments made by command, if they have changed. mu is held.
+// save writes the attachments made by command, if they have changed. It waits for the disk, so mu must not be held.
 func (s *Set) save() error {
+	s.saving.Lock()
+	defer s.saving.Unlock()
+	s.mu.Lock()
 	var older, newer []kept
 	for _, w := range s.all {
 		if w.origin == client.OriginCommand {
@@ -71,6 +73,7 @@ func (s *Set) save() error {
 			}
 		}
 	}
+	s.mu.Unlock()
 	err := s.keptV2.Put(keptV2{rows: newer, foreign: s.keptV2.Get().foreign})
 	return cmp.Or(err, s.kept.Put(keptList{rows: older}))
 }

@@ -194,6 +194,7 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 		r.Remember(bare, targetOf(status))
 	}
 	r.acceptElsewhere(status)
+	r.opened.Flush()
 	return status, nil
 }
 

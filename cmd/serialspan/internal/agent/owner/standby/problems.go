@@ -20,14 +20,14 @@ const maxNamed = 8
 // Problems says why this host would not take a gateway over, and where the hosts' rules differ. Its notes recommend
 // standby where several hosts dial one address.
 func (g *Gateways) Problems() (all []problem.Problem) {
-	g.mu.Lock()
-	if g.refused != nil {
-		for line := range strings.SplitSeq(g.refused.Error(), "\n") {
+	last := cmp.Or(g.outcome.Load(), &outcome{})
+	if last.refused != nil {
+		for line := range strings.SplitSeq(last.refused.Error(), "\n") {
 			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("use standby for fewer gateways, or list fewer members"))
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(g.all)) {
-		o := g.all[name].orders
+	for _, name := range slices.Sorted(maps.Keys(last.orders)) {
+		o := last.orders[name]
 		for _, p := range []problem.Problem{g.problemOf(o), allowProblem(o)} {
 			if !p.IsZero() {
 				p.Object = "device " + name + " at " + o.Own.Address
@@ -35,7 +35,6 @@ func (g *Gateways) Problems() (all []problem.Problem) {
 			}
 		}
 	}
-	g.mu.Unlock()
 	return append(all, dialledTwice(g.config.Registry.Devices())...)
 }
 

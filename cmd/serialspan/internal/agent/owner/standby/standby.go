@@ -17,6 +17,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/publish"
@@ -64,9 +65,16 @@ type Gateways struct {
 	bars    bars
 	doubts  doubts
 
-	mu      sync.Mutex
-	all     map[string]*gateway // by name
-	refused error               // why the registry lacks some of them
+	outcome atomic.Pointer[outcome] // of the last step, for Problems; nil: there was none
+
+	mu  sync.Mutex          // held while bars are written, so the status must not take it
+	all map[string]*gateway // by name
+}
+
+// outcome is what a step has decided.
+type outcome struct {
+	orders  map[string]takeover.Orders // by name
+	refused error                      // why the registry lacks some of the gateways
 }
 
 // gateway is a gateway of this node's rules.
@@ -124,11 +132,14 @@ func (g *Gateways) step() (again time.Duration) {
 			again = left
 		}
 	}
-	g.all, g.refused = all, g.config.Publish(records)
+	g.all = all
+	result := &outcome{orders: map[string]takeover.Orders{}, refused: g.config.Publish(records)}
 	for name, one := range all {
 		o := one.orders
+		result.orders[name] = o
 		g.config.Obey(name, publish.Order{Dial: o.Dial, Publishes: o.Publishes, Dialler: o.Dialler, Silent: o.Silent})
 	}
+	g.outcome.Store(result)
 	if isStarting {
 		return min(again, startPoll)
 	}

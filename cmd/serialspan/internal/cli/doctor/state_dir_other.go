@@ -1,0 +1,6 @@
+//go:build !linux
+
+package doctor
+
+// isOnTmpfs can tell only on Linux.
+func isOnTmpfs(string) bool { return false }
