@@ -23,6 +23,8 @@
 //	GET    /v1/sessions                        {"sessions": [Session…]}
 //	GET    /v1/events[?device=NAME[@NODE]]     {"events": [Event…]}
 //	GET    /v1/resolve?name=NAME[@NODE]        Resolution
+//	GET    /v1/esphome                         ESPHomeAnswer
+//	POST   /v1/accept?name=NAME[@NODE]         Resolution; accepts the stick that now has the name
 //	POST   /v1/connect?node=NAME               {}; connects to a member ahead of an open
 //	POST   /v1/events                          use.Incident → {}; see "Sessions of programs"
 //	POST   /v1/ping?node=NAME                  Pong
@@ -41,7 +43,8 @@
 //	POST   /v1/sessions?device=NAME            Upgrade: serialspan-session → 103, 101, then frames of bridge/session
 //	                                           with &history=1 it also finds an unplugged device
 //
-// The first seven accept ?watch=1. The response is then one JSON object per line
+// The lists from status to events, except gateways, accept ?watch=1.
+// The response is then one JSON object per line
 // (application/x-ndjson): the first immediately, and another after each change, until the client closes
 // the connection or the agent exits. These do not count as changes on their own: ages (uptime_s, since_s,
 // heard_s), round trips in sessions and status, and small differences of skew_s. For events, each
