@@ -164,11 +164,12 @@ const optionsOf040 = `{"cluster_join": [], "node_name": "ha", "devices_publish":
 type labApp struct {
 	t            *testing.T
 	host         *lab.Host
+	program      string
 	data, secret string
 }
 
 func newLabApp(t *testing.T) labApp {
-	a := labApp{t: t, host: lab.NewNetwork(t, "ha").Host("ha"), data: t.TempDir(), secret: newSecretText(t)}
+	a := labApp{t: t, program: lab.Program(t), host: lab.NewNetwork(t, "ha").Host("ha"), data: t.TempDir(), secret: newSecretText(t)}
 	for _, address := range []string{"172.30.32.1", "172.30.32.2", "172.30.33.3"} {
 		if out, err := a.host.Command(t.Context(), "ip", "address", "add", address, "dev", "lo").CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -196,7 +197,7 @@ func (a labApp) command(changes lab.Settings, args ...string) *exec.Cmd {
 	if err := errors.Join(savedErr, err, os.WriteFile(filepath.Join(a.data, "options.json"), text, 0o600)); err != nil {
 		a.t.Fatal(err)
 	}
-	cmd := a.host.Command(a.t.Context(), lab.Program(a.t), args...)
+	cmd := a.host.Command(a.t.Context(), a.program, args...)
 	cmd.Env = append(os.Environ(), "SERIALSPAN_CONFIG=", "SERIALSPAN_CONTROL_SOCKET="+filepath.Join(a.data, "s"))
 	for name, value := range app.Environment {
 		cmd.Env = append(cmd.Env, name+"="+strings.Replace(value, "/data", a.data, 1))

@@ -36,6 +36,10 @@ func TestPromiseMembers(t *testing.T) {
 			play("as the user of a board", testMembers040, before, now)
 			play("as the owner of a board", testMembers040, now, before)
 		}
+		if r.isAtLeast("0.5.0") {
+			play("as the user of a Modbus server", testMembers050, before, now)
+			play("as the owner of a Modbus server", testMembers050, now, before)
+		}
 	})
 }
 

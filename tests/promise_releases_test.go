@@ -18,6 +18,7 @@ const (
 	release020   = "f50d576c45dce78632134a4606844cffbd450eed"
 	release030   = "b87831bdfb439cb18a3785ff667640dec4c05853"
 	release040   = "40c82635ecc8b20aab48cd223af6154138664f8b"
+	release050   = "903c05b5066098435a675d6376e92fa812f63ea4"
 )
 
 // promisedRelease is a release whose programs, state and members work with this tree.
@@ -37,6 +38,7 @@ var promisedReleases = []promisedRelease{
 		"events-v1", "history/NAME.history", "published-options.json", "restrictions.json", "standby.json", "zigbee.json",
 	}},
 	{"0.4.0", release040, []string{"identity.from-another-machine", "modbus.running", "stand-in.json"}},
+	{"0.5.0", release050, []string{"access.json", "join-addresses.json", "tty-rules.json", "usb-buses.json", "web-admin.token"}},
 }
 
 func newestRelease() promisedRelease { return promisedReleases[len(promisedReleases)-1] }

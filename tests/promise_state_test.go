@@ -36,9 +36,9 @@ func TestPromiseStoredData(t *testing.T) {
 	}
 	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
 		old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
-		var released, present [3]fileShapes // of makeState, makeState030 and makeState040
+		var released, present [4]fileShapes // of makeState, makeState030, makeState040 and makeState050
 		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
-		play := func(maker, reader release, name string, shapes *[3]fileShapes) {
+		play := func(maker, reader release, name string, shapes *[4]fileShapes) {
 			t.Run("made by "+name, func(t *testing.T) {
 				t.Parallel()
 				h := makeState(t, maker, r)
@@ -50,7 +50,7 @@ func TestPromiseStoredData(t *testing.T) {
 				}
 			})
 			if !r.isAtLeast("0.3.0") {
-				shapes[1], shapes[2] = fileShapes{}, fileShapes{}
+				shapes[1], shapes[2], shapes[3] = fileShapes{}, fileShapes{}, fileShapes{}
 				return
 			}
 			t.Run("restrictions, standby and Zigbee made by "+name, func(t *testing.T) {
@@ -60,13 +60,23 @@ func TestPromiseStoredData(t *testing.T) {
 				s.wantOpenedBy(reader)
 			})
 			if !r.isAtLeast("0.4.0") {
-				shapes[2] = fileShapes{}
+				shapes[2], shapes[3] = fileShapes{}, fileShapes{}
 				return
 			}
 			t.Run("repairs and default_allow made by "+name, func(t *testing.T) {
 				t.Parallel()
 				s := makeState040(t, maker)
 				shapes[2] = s.shapes()
+				s.wantOpenedBy(reader)
+			})
+			if !r.isAtLeast("0.5.0") {
+				shapes[3] = fileShapes{}
+				return
+			}
+			t.Run("safeguards and admin token made by "+name, func(t *testing.T) {
+				t.Parallel()
+				s := makeState050(t, maker)
+				shapes[3] = s.shapes()
 				s.wantOpenedBy(reader)
 			})
 		}
@@ -76,7 +86,7 @@ func TestPromiseStoredData(t *testing.T) {
 }
 
 // wantShapesKept checks that a release has made all its files, and that this tree's have the same shapes.
-func wantShapesKept(t *testing.T, r promisedRelease, released, present [3]fileShapes) {
+func wantShapesKept(t *testing.T, r promisedRelease, released, present [4]fileShapes) {
 	t.Helper()
 	var have []string
 	for i := range released {

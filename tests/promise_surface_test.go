@@ -34,6 +34,7 @@ import (
 //	config .devices.rules[].busy = kick
 //	json status .nodes[].rtt_ms number optional
 //	route POST /v1/ping answer .rtt_ms number
+//	web POST /admin/replug
 //	metric serialspan_device_up gauge {device}
 //	object serialspan.io/v1alpha1 SerialDevice .spec.evict boolean
 
@@ -149,7 +150,7 @@ func (s *sourceTree) declared(t *testing.T) (lines []string) {
 		fields("profile ", "yaml", s.typed(t, "configs/profiles").Types.Scope().Lookup("file").Type()),
 		jsonOfCommands(s.typed(t, "cmd/serialspan")),
 		controlRoutes(s.typed(t, "cmd/serialspan/internal/control")),
-		s.kubeCommands(t), s.chartValues(t), s.objectFields(t))
+		s.webRoutes(t), s.kubeCommands(t), s.chartValues(t), s.objectFields(t))
 }
 
 // typed reads a package from its source.

@@ -37,6 +37,7 @@ var quickTests = []string{
 	"TestRunStandsInForItsProgram", "TestSameLink", "TestSameNameElsewhere", "TestSilenceIsCheap", "TestSmallMTU", "TestSpeed",
 	"TestStaleLinks", "TestStandby", "TestTalosFirewall", "TestUpdateUnderTraffic", "TestVersions", "TestWrongSecret", "TestZWave",
 	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZigbeeCost",
+	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote",
 }
 
