@@ -26,7 +26,10 @@ func (a *Agent) LookupProblem(query string) problem.Problem {
 }
 
 // RetryNow does what the agent does every ten seconds.
-func (a *Agent) RetryNow() { a.retry() }
+func (a *Agent) RetryNow() {
+	a.retryFiles()
+	a.consumer.AttachmentSet.Retry()
+}
 
 // FollowProfilesNow does what the agent does every ten seconds.
 func (a *Agent) FollowProfilesNow() { a.followProfiles() }

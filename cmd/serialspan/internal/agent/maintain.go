@@ -103,12 +103,16 @@ func (a *Agent) followCluster(ctx context.Context) {
 // retryWrites repeats failed and deferred writes until ctx is done.
 func (a *Agent) retryWrites(ctx context.Context) {
 	for chans.Sleep(ctx, retryPause) {
-		for _, f := range a.stateFiles() {
-			f.Retry()
-		}
-		a.cluster.SecretFile.Retry()
-		a.events.Retry()
+		a.retryFiles()
 	}
+}
+
+func (a *Agent) retryFiles() {
+	for _, f := range a.stateFiles() {
+		f.Retry()
+	}
+	a.cluster.SecretFile.Retry()
+	a.events.Retry()
 }
 
 // followProfiles applies changes in devices.profiles_dir.
