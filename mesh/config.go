@@ -96,6 +96,9 @@ type Config struct {
 	// Hub offers this node as the hub of the members that join through it. It implies RelayOn, and
 	// is ignored with Metered or Ephemeral. Default: off.
 	Hub bool
+	// KnownHubs has JoinStatus.Proven of an earlier run, by join address. With it, a node follows its hubs
+	// even if they are down when it starts. Default: none.
+	KnownHubs map[string]identity.NodeID
 	// Ephemeral says that this node's identity is short-lived. Other members forget it soon after it has
 	// gone. It relays for nobody, whatever Relay says, and never hands out or rotates the secret. Default: off.
 	Ephemeral bool

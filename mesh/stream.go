@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -40,7 +42,7 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 	if _, known := m.roster.Get(id); !known {
 		return nil, fmt.Errorf("connect to host %s: not a known member", id)
 	}
-	done := m.paths.InUse(id)
+	done := m.use(id, protocol)
 	if m.paths.Status(id).Route.IsZero() {
 		m.recall.Wake()
 	}
@@ -52,6 +54,19 @@ func (m *Mesh) Dial(ctx context.Context, id identity.NodeID, protocol string) (n
 	return &session{Stream: conn.(*quicnet.Stream), mesh: m, with: id, done: done}, nil
 }
 
+// use notes that a stream with a member is open, until done is first called. Only the streams of programs
+// make partners, and those of background work don't.
+func (m *Mesh) use(id identity.NodeID, protocol string) (done func()) {
+	if !slices.Contains(m.cfg.KeptProtocols, protocol) {
+		return m.paths.InUse(id)
+	}
+	endPartner, endUse := m.paths.Hubs.AddPartner(id), m.paths.InUse(id)
+	return sync.OnceFunc(func() {
+		endUse()
+		endPartner()
+	})
+}
+
 // Connect makes a connection to a member and keeps it, as a stream of Config.KeptProtocols does. It blocks
 // as Dial does. It does nothing if the line is metered, if a kept connection exists, or if the member's
 // version keeps none. A failed attempt is repeated only after the path or the member has come back.
@@ -61,6 +76,7 @@ func (m *Mesh) Connect(ctx context.Context, id identity.NodeID) error {
 	if _, known := m.roster.Get(id); !known || id == m.self || m.trust.IsRemoved(id) || m.IsMetered(id) {
 		return nil
 	}
+	m.KeepNear(id)
 	return m.quic.Connect(ctx, id)
 }
 
@@ -93,7 +109,7 @@ func (m *Mesh) acceptLoop(ctx context.Context, protocol string, to chan<- accept
 			continue
 		}
 		select {
-		case to <- accepted{&session{Stream: conn.(*quicnet.Stream), mesh: m, with: from, done: m.paths.InUse(from)}, from}:
+		case to <- accepted{&session{Stream: conn.(*quicnet.Stream), mesh: m, with: from, done: m.use(from, protocol)}, from}:
 		case <-ctx.Done():
 			conn.Close()
 			return

@@ -112,6 +112,10 @@ type Node struct {
 	Metered bool `json:"metered,omitempty"`
 	// Hub: it has mesh.hub set.
 	Hub bool `json:"hub,omitempty"`
+	// Distant: the agent learns its state from a hub, and connects to it only on demand.
+	Distant bool `json:"distant,omitempty"`
+	// Uncertain: no hub responds, so it may be online or offline. State is NodeKnown.
+	Uncertain bool `json:"uncertain,omitempty"`
 	// Ephemeral: it has node.ephemeral set, and is listed only while it runs.
 	Ephemeral bool `json:"ephemeral,omitempty"`
 	// RemovedBy is the node that removed it; empty: it was not removed.

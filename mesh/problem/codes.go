@@ -52,6 +52,7 @@ const (
 	JoinWebSocket   Code = "join-websocket"
 	JoinNoLAN       Code = "join-no-lan"
 	NoteWebSocket   Code = "note-websocket"
+	NoteHub         Code = "note-hub"
 	NoteJoinAddress Code = "note-join-address"
 
 	StateDamaged    Code = "state-damaged"

@@ -90,6 +90,7 @@ func (c *Contact) Handle(message []byte, from netip.AddrPort, local netip.Addr) 
 
 func (c *Contact) handleDone(peer *join.Peer, local netip.Addr) {
 	id := peer.Record.ID()
+	c.prove(id, peer.Addr) // first, because the exchange that OnMember starts depends on it
 	c.cfg.OnMember(peer)
 	c.cfg.Paths.Verify(id)
 	c.cfg.Paths.Self.SeenAt(peer.SeenAs)

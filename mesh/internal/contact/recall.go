@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
 const (
@@ -73,13 +74,14 @@ func (r *Recall) Run(ctx context.Context) error {
 }
 
 // trySilent looks up the seeds whose members have no path, all at once, and begins handshakes with
-// their new addresses. While a session waits, it tries their known addresses too. It reports
+// their new addresses. While a session waits or no hub responds, it tries their known addresses too. It reports
 // whether a seed is silent, and the longest round trip that such a seed had: its line may only be full.
 func (r *Recall) trySilent(ctx context.Context, waiting bool) (silent bool, roundTrip time.Duration) {
 	c := r.contact
 	c.mu.Lock()
 	seeds := slices.Clone(c.seeds)
 	c.mu.Unlock()
+	view := c.cfg.Paths.Hubs.View()
 	var trying sync.WaitGroup
 	defer trying.Wait()
 	for _, s := range seeds {
@@ -87,9 +89,10 @@ func (r *Recall) trySilent(ctx context.Context, waiting bool) (silent bool, roun
 			continue
 		}
 		silent, roundTrip = true, max(roundTrip, c.cfg.Paths.Quality.RoundTrip(s.Node))
+		isOnlyHub := view.Follows(s.Node) && view.Uplink != topology.Connected
 		trying.Go(func() {
 			c.try(slices.DeleteFunc(slices.Clone(c.resolveSeed(ctx, s.Address)), func(addr netip.AddrPort) bool {
-				return !waiting && c.cfg.Paths.IsAt(addr, []identity.NodeID{s.Node})
+				return !waiting && !isOnlyHub && c.cfg.Paths.IsAt(addr, []identity.NodeID{s.Node})
 			}))
 		})
 	}

@@ -31,6 +31,9 @@ type SeedStatus struct {
 	Address string          // as configured
 	Node    identity.NodeID // the member that answered last; zero: none yet
 	Err     error           // why the last try failed; nil: it did not, or has not ended
+	// Proven is the member that last completed a handshake at this very address; zero: none has. Unlike
+	// Node, it never rests on what a member advertises.
+	Proven identity.NodeID
 }
 
 // seed is an address in the configuration to join through.
@@ -75,10 +78,37 @@ func (c *Contact) SetSeeds(addresses []string) {
 			seeds = append(seeds, c.seeds[i])
 			continue
 		}
-		seeds = append(seeds, seed{SeedStatus: SeedStatus{Address: a}})
+		seeds = append(seeds, seed{SeedStatus: SeedStatus{Address: a, Proven: c.cfg.Proven[a]}})
 		c.Again()
 	}
 	c.seeds = seeds
+	c.reportProven()
+}
+
+// prove notes that a member has completed a handshake at an address.
+func (c *Contact) prove(id identity.NodeID, addr netip.AddrPort) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range c.seeds {
+		if slices.Contains(c.seeds[i].addrs, addr) {
+			c.seeds[i].Proven = id
+		}
+	}
+	c.reportProven()
+}
+
+// reportProven tells paths which members it may follow as hubs; mu is held.
+func (c *Contact) reportProven() {
+	var ids []identity.NodeID
+	for _, s := range c.seeds {
+		if !s.Proven.IsZero() && !slices.Contains(ids, s.Proven) {
+			ids = append(ids, s.Proven)
+		}
+	}
+	if !slices.Equal(ids, c.proven) {
+		c.proven = ids
+		c.cfg.Paths.Hubs.SetSeeds(ids)
+	}
 }
 
 // findSeed returns the index of a seed, -1 if there is none; mu is held.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
 // base is what Paths and all its parts share.
@@ -17,7 +18,8 @@ type base struct {
 	start     time.Time
 	notes     notes
 	pauses    pauses
-	strangers atomic.Uint64 // datagrams of no known kind or member
+	view      atomic.Pointer[topology.View] // only Hubs replaces it
+	strangers atomic.Uint64                 // datagrams of no known kind or member
 
 	mu sync.Mutex // guards what follows, and the state of Paths and of all its parts
 	// relaysChanged is set when a path or a record has changed, so that Run chooses the relays again.

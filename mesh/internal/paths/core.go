@@ -46,6 +46,8 @@ type peer struct {
 	verified     bool
 	acrossRouter bool             // it sees us at an address that this host does not have
 	isRelay      bool             // its record says that it passes messages on
+	isHub        bool             // its record says so
+	isLocal      bool             // see topology.Member
 	metered      bool             // its record says that its line is paid by the byte
 	probed       time.Duration    // when its last probe came; 0: none with this key
 	joinsHalves  bool             // its probes have the flag Halves
@@ -159,6 +161,7 @@ func (c *core) releaseKey(id identity.NodeID, key identity.WireGuardKey) {
 func (c *core) setAddresses(id identity.NodeID, record roster.Record) {
 	c.peering.SetCandidates(id, record.Endpoints)
 	c.setPace(id)
+	c.peering.SetDistant(c.now(), id, c.view.Load().IsDistant(id))
 	c.setDeparted(id)
 	c.peering.SetHomeRelays(id, c.homeRelaysOf(record))
 	c.apply(c.peering.SetKubeSpan(c.now(), id, c.kubeSpan.addrsOf(record)))
@@ -232,6 +235,9 @@ func (c *core) changePath(e peering.Effect, event Event) {
 	c.log.Debug("path changed", "node", e.Peer.Short(), "path", e.Route.String(), "down", e.Down)
 	c.tunnel.SetRoundTrip(e.Peer, c.peering.Status(e.Peer).Latest)
 	c.setRoute(e.Peer, e.Route)
+	if member := c.peers[e.Peer]; member != nil && event != Lost {
+		member.isLocal = c.isLocal(e.Route)
+	}
 	if c.crossesWebSocket(e.Peer) {
 		c.plane.SetLoss(e.Peer, 0) // ends the repeats
 	}
@@ -409,17 +415,21 @@ func LocalNetworks() (all []netip.Prefix) {
 	return all
 }
 
-// isNear reports whether a route leads to an address on one of Config.LocalNetworks, and has no smaller MTU
-// of its own; mu is held.
-func (c *core) isNear(r peering.Route) bool {
-	if !r.Remote.IsValid() || c.cfg.LocalNetworks == nil {
+// isOnLink reports whether an address is on one of Config.LocalNetworks; mu is held.
+func (c *core) isOnLink(addr netip.Addr) bool {
+	if !addr.IsValid() || c.cfg.LocalNetworks == nil {
 		return false
 	}
 	if now := c.now(); now >= c.localNetworks.until {
 		c.localNetworks = localNetworks{c.cfg.LocalNetworks(), now + localNetworksLife}
 	}
-	addr := r.Remote.Addr().WithZone("")
-	if !slices.ContainsFunc(c.localNetworks.prefixes, func(network netip.Prefix) bool { return network.Contains(addr) }) {
+	return slices.ContainsFunc(c.localNetworks.prefixes, func(network netip.Prefix) bool { return network.Contains(addr.WithZone("")) })
+}
+
+// isNear reports whether a route leads to an address on one of Config.LocalNetworks, and has no smaller MTU
+// of its own; mu is held.
+func (c *core) isNear(r peering.Route) bool {
+	if !c.isOnLink(r.Remote.Addr()) {
 		return false
 	}
 	if socket, ok := c.cfg.Socket.(mtuSocket); ok {

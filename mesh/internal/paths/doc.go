@@ -36,6 +36,7 @@
 //	core            members, tunnel and plane; carries out peering's effects    (core.go)
 //	Quality         how slow and how full the line to a member is               (quality.go)
 //	WebSocketHosts  opens and closes WebSockets                                 (websocket_hosts.go)
+//	Hubs            chooses the hubs to follow, and finds the distant members   (hubs.go)
 //	relays          relays for others, and chooses our relays                   (relays.go)
 //	sizes           measures how large datagrams may be                         (sizes.go)
 //

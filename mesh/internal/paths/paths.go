@@ -17,13 +17,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/congestion"
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
 	"github.com/serialspan/serialspan/mesh/kubespan"
 	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// Config is what Paths needs. All fields but KubeSpan, WebSockets, NewDevice, Metered, LocalNetworks and StreamRoundTrip must be set.
+// Config is what Paths needs. All fields but KubeSpan, WebSockets, NewDevice, Metered, Hub, LocalNetworks and StreamRoundTrip must be set.
 type Config struct {
 	Self      identity.NodeID           // this node
 	Cluster   identity.ClusterID        // whose mesh addresses the members have
@@ -35,6 +36,8 @@ type Config struct {
 	Relay     RelayMode                 // whether to pass messages on for others
 	// Metered: this node's line is paid by the byte. It has one home relay and no repeats.
 	Metered bool
+	// Hub: this node is a hub. It follows none, and has no home relays.
+	Hub bool
 	// LocalNetworks returns the networks on which members get long datagrams whole; nil: there are none.
 	LocalNetworks func() []netip.Prefix
 	WebSockets    WebSockets // the last resort
@@ -58,6 +61,8 @@ type Config struct {
 	// OnVerified is called when a member has shown for the first time that it holds the
 	// WireGuard key in its record.
 	OnVerified func(identity.NodeID)
+	// OnView is called when this node's hubs or its distant members have changed.
+	OnView func()
 	// OnPath is called when the path to a member has changed.
 	OnPath func(Change)
 	// OnKubeSpanPeers is called when the KubeSpan of this host has new nodes: some of them
@@ -120,6 +125,7 @@ type Paths struct {
 	core           *core
 	Quality        *Quality
 	WebSocketHosts *WebSocketHosts
+	Hubs           *Hubs
 	relays         *relays
 	sizes          *sizes
 
@@ -155,6 +161,8 @@ func New(cfg Config) *Paths {
 	}
 	p.Quality = &Quality{base: b, core: p.core, gauges: make(map[identity.NodeID]*congestion.Gauge)}
 	p.WebSocketHosts = &WebSocketHosts{base: b, core: p.core, byID: make(map[identity.NodeID]*webSocketHost), seeds: make(map[string]*webSocketHost), expected: make(expected)}
+	p.Hubs = &Hubs{base: b, core: p.core, partners: make(map[identity.NodeID]partnership)}
+	b.view.Store(&topology.View{IsHub: cfg.Hub})
 	p.relays = &relays{base: b, self: p.Self, core: p.core}
 	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeAnswer)}
 	p.openWebSockets()

@@ -110,10 +110,11 @@ func (rs *relays) passOn(from, to identity.NodeID, message []byte) {
 type reachable struct {
 	id        identity.NodeID
 	roundTrip time.Duration
+	isHub     bool // this node follows it
 	limited   bool // it is behind a NAT too, so it is a worse home relay
 }
 
-// chooseRelays tells peering which members may pass messages on for us, the fastest first.
+// chooseRelays tells peering which members may pass messages on for us: our hubs, and then the fastest.
 // With RelayAuto it decides whether we do so for others. mu is held.
 func (rs *relays) chooseRelays() {
 	var candidates []reachable
@@ -125,7 +126,7 @@ func (rs *relays) chooseRelays() {
 		}
 		direct++
 		if member := rs.core.peers[id]; member != nil && member.isRelay {
-			candidates = append(candidates, reachable{id: id, roundTrip: s.RoundTrip})
+			candidates = append(candidates, reachable{id: id, roundTrip: s.RoundTrip, isHub: rs.view.Load().Follows(id)})
 		}
 	}
 	slices.SortFunc(candidates, faster)
@@ -139,6 +140,12 @@ func (rs *relays) chooseRelays() {
 }
 
 func faster(a, b reachable) int {
+	if a.isHub != b.isHub {
+		if a.isHub {
+			return -1
+		}
+		return 1
+	}
 	if a.limited != b.limited {
 		if a.limited {
 			return 1
@@ -159,8 +166,15 @@ func idsOf(all []reachable) []identity.NodeID {
 // chooseHomeRelays chooses the best relays outside our NAT, and keeps the paths to them open. Members that
 // the NAT does not let in reach us through these relays. mu is held.
 func (rs *relays) chooseHomeRelays(candidates []reachable) {
+	if rs.cfg.Hub {
+		return // a hub is reachable, even behind the 1:1 NAT of a cloud
+	}
+	hasHub := slices.ContainsFunc(candidates, func(r reachable) bool { return r.isHub })
 	var all []reachable
 	for _, r := range candidates {
+		if hasHub && !r.isHub {
+			continue
+		}
 		// We can't see whether a member in our KubeSpan is outside our NAT. It counts if there is a NAT at all.
 		if !rs.core.peers[r.id].acrossRouter && !(rs.core.peering.Status(r.id).Route.KubeSpan && len(rs.self.seen) > 0) {
 			continue
@@ -179,5 +193,6 @@ func (rs *relays) chooseHomeRelays(candidates []reachable) {
 		most = 1
 	}
 	rs.self.homeRelays = idsOf(all[:min(len(all), most)])
-	rs.core.peering.SetKeepalive(rs.self.homeRelays)
+	// A hub needs keepalives even without NAT: they pass firewalls, and show that this node is alive.
+	rs.core.peering.SetKeepalive(slices.Concat(rs.self.homeRelays, rs.view.Load().Hubs))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
 	"github.com/serialspan/serialspan/mesh/kubespan"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
@@ -144,6 +145,9 @@ const homeRelaysEvery = time.Minute
 // lookAtHomeRelays puts the chosen home relays into our record, if they have changed; mu
 // is held.
 func (s *Self) lookAtHomeRelays() {
+	if len(s.homeRelays) == 0 && s.view.Load().Uplink != topology.Connected {
+		return // otherwise each restart of the hub would flood two new records from every site
+	}
 	hints := make([]roster.RelayHint, 0, roster.MaxHomeRelays)
 	added := false
 	for _, id := range s.homeRelays {

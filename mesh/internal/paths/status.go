@@ -24,6 +24,7 @@ type Status struct {
 	SkewKnown bool
 	// Verified: the member has shown to this node that it holds the key in its record.
 	Verified bool
+	Distant  bool // see topology.View.IsDistant
 	InUse    bool // a stream with it is open
 	// WebSocketErr says why a WebSocket that is needed with it can't be opened.
 	WebSocketErr error
@@ -59,6 +60,7 @@ func (p *Paths) status(id identity.NodeID) Status {
 	case !s.Route.IsZero():
 		s.Path, s.Endpoint = "direct", s.Route.String()
 	}
+	s.Distant = p.Hubs.View().IsDistant(id)
 	s.Lost.From, s.Lost.To = p.core.plane.Loss(id)
 	if _, heard := p.core.tunnel.Activity(id); heard > 0 {
 		s.Heard = p.now() - heard

@@ -120,6 +120,8 @@ func (t *Trust) saveRemovals() {
 type disconnecting struct {
 	nextStep     time.Duration
 	disconnected bool
+	// relayUntil is how long a removed hub may still relay this node's deliveries.
+	relayUntil time.Duration
 }
 
 // disconnectRemoved does the next step with each member that was removed: it ends the sessions,
@@ -131,10 +133,19 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 		if id == t.self || !t.cfg.IsMember(id) || !t.IsRemoved(id) {
 			continue
 		}
+		step := disconnecting{nextStep: now + stepTime}
+		var toTell []identity.NodeID
+		if s.Issuer() == t.self && t.cfg.IsHub(id) { // a hub cannot be trusted to flood its own removal
+			toTell, step.relayUntil = t.cfg.Alive(), now+handOutTime
+		}
 		t.mu.Lock()
 		_, begun := t.disconnecting[id]
 		if !begun {
-			t.disconnecting[id] = disconnecting{nextStep: now + stepTime}
+			t.disconnecting[id] = step
+			for _, member := range toTell {
+				t.deliveries.owe(member, now)
+				t.planComparison(member, 0)
+			}
 		}
 		t.mu.Unlock()
 		if !begun {
@@ -147,12 +158,15 @@ func (t *Trust) disconnectRemoved(saving *sync.WaitGroup) {
 	for id, p := range t.disconnecting {
 		switch {
 		case now < p.nextStep:
+		case p.disconnected && now < p.relayUntil && t.deliveries.isPending():
+			p.nextStep = now + stepTime
+			t.disconnecting[id] = p
 		case p.disconnected:
 			forget = append(forget, id)
 			delete(t.disconnecting, id)
 		default:
 			disconnect = append(disconnect, id)
-			t.disconnecting[id] = disconnecting{nextStep: now + stepTime, disconnected: true}
+			t.disconnecting[id] = disconnecting{nextStep: now + stepTime, disconnected: true, relayUntil: p.relayUntil}
 		}
 	}
 	t.mu.Unlock()

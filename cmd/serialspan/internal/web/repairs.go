@@ -124,7 +124,7 @@ func removable(agent Agent, nodes []client.Node) (all []identity.NodeID) {
 	}
 	former := agent.FormerIdentity()
 	for _, n := range nodes {
-		isOffline := n.State == client.NodeDead || n.State == client.NodeLeft || n.State == client.NodeKnown
+		isOffline := n.State == client.NodeDead || n.State == client.NodeLeft || n.State == client.NodeKnown && !n.Uncertain
 		if isOffline && n.HeardBy == "" && n.ID != former {
 			all = append(all, n.ID)
 		}

@@ -3,6 +3,7 @@
 //
 //	cluster.go    the mesh and the registry
 //	members.go    the other members: names, pings, and their form in the control API
+//	hubs.go       the hubs that this host follows
 //	finder.go     which member a word in a command means
 //	ask.go        requests to members and their answers
 //	start.go      whether a new agent has heard enough to call something missing
@@ -87,6 +88,7 @@ type Cluster struct {
 	onMembersChanged func()
 	webSocket        mesh.WebSocket
 	secret           identity.Secret
+	hubs             knownHubs
 	standIn          *standIn
 	useNews          useNews
 
@@ -95,6 +97,7 @@ type Cluster struct {
 	refused   atomic.Pointer[error] // why the registry lacks devices of this node
 
 	peers atomic.Pointer[[]identity.NodeID]          // alive, without this node
+	near  atomic.Pointer[[]identity.NodeID]          // those peers that are not distant
 	names atomic.Pointer[map[identity.NodeID]string] // of all known members
 }
 
@@ -105,6 +108,7 @@ func Open(options Config) (*Cluster, error) {
 		settings: options.Settings, log: options.Logger, began: time.Now(), onMembersChanged: options.OnMembersChanged, listed: make(chan struct{}),
 	}
 	c.peers.Store(new([]identity.NodeID))
+	c.near.Store(new([]identity.NodeID))
 	c.names.Store(new(map[identity.NodeID]string))
 	err := c.openMesh(options)
 	if err == nil {
@@ -139,6 +143,7 @@ func (c *Cluster) openMesh(options Config) (err error) {
 		return err
 	}
 	c.SecretFile = newSecretFile(config.Cluster.SecretFile, c.Store.Dir(), c.log)
+	c.hubs = openKnownHubs(c.Store.Dir(), c.log)
 	var span mesh.KubeSpan
 	if config.Mesh.KubeSpan != "off" {
 		span = kubespan.New(kubespan.Config{Logger: c.log})
@@ -155,6 +160,7 @@ func (c *Cluster) openMesh(options Config) (err error) {
 		LAN:         config.Mesh.LAN,
 		Relay:       map[string]mesh.RelayMode{"on": mesh.RelayOn, "off": mesh.RelayOff}[config.Mesh.Relay],
 		Metered:     config.Mesh.Metered,
+		KnownHubs:   c.hubs.file.Get(),
 		Hub:         config.Mesh.Hub,
 		Ephemeral:   config.Node.Ephemeral,
 		KubeSpan:    span,
@@ -223,7 +229,7 @@ func (c *Cluster) openRegistry(options Config) error {
 	c.Sync = registrysync.New(registrysync.Config{
 		Registry: c.Registry,
 		Self:     id.ID(),
-		Peers:    c.Peers,
+		Peers:    c.NearPeers,
 		Dial: func(ctx context.Context, to identity.NodeID) (net.Conn, error) {
 			conn, err := c.Mesh.Dial(ctx, to, registrysync.Protocol)
 			if err != nil {
@@ -357,5 +363,5 @@ func (f meshFiles) Problems() []problem.Problem { return f.store.Diagnose() }
 
 // Files returns the state files of this part.
 func (c *Cluster) Files() []state.AnyFile {
-	return []state.AnyFile{meshFiles{c.Mesh, c.Store}, c.Board.file, c.standIn.file}
+	return []state.AnyFile{meshFiles{c.Mesh, c.Store}, c.Board.file, c.standIn.file, c.hubs.file}
 }

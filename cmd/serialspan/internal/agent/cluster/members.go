@@ -57,17 +57,23 @@ const (
 func (c *Cluster) takeMembers(members []mesh.Member) {
 	views := make(map[identity.NodeID]registry.MemberView)
 	names := make(map[identity.NodeID]string)
-	var peers []identity.NodeID
+	var peers, near []identity.NodeID
 	for _, m := range members {
 		views[m.ID] = registry.MemberView{Name: m.Name, Alive: m.State == mesh.Alive}
 		names[m.ID] = m.Name
-		if m.State == mesh.Alive && m.Verified && !m.Self { // gossip may tell of members that don't exist
+		switch {
+		case m.State != mesh.Alive || m.Self || m.Uncertain:
+		case m.Distant: // the hub checks that it exists
 			peers = append(peers, m.ID)
+		case m.Verified: // gossip may tell of members that don't exist
+			peers, near = append(peers, m.ID), append(near, m.ID)
 		}
 	}
 	c.names.Store(&names)
 	c.peers.Store(&peers)
-	c.standIn.seePeers(peers)
+	c.near.Store(&near)
+	c.hubs.update(c.Mesh.Joins(), members)
+	c.standIn.seePeers(near)
 	c.Registry.SetMembers(views)
 	c.Sync.MembersChanged()
 	c.onMembersChanged()
@@ -176,6 +182,10 @@ func (c *Cluster) NodeOf(m mesh.Member) client.Node {
 		Name: m.Name, ID: m.ID, State: states[m.State], Path: m.Path, Endpoint: m.Endpoint,
 		RTT: Milliseconds(m.RoundTrip), Lost: lost(m.Lost), Version: m.Version, Self: m.Self, Class: classOf(m.Endpoint), KubeSpan: m.KubeSpan,
 		Metered: c.IsMetered(m.ID), Hub: m.Hub, Ephemeral: m.Ephemeral,
+	}
+	n.Distant = m.Distant
+	if m.Uncertain && (m.State == mesh.Alive || m.State == mesh.Known) {
+		n.State, n.Uncertain = client.NodeKnown, true
 	}
 	if m.SkewKnown {
 		n.Skew = new(client.Seconds(m.Skew))

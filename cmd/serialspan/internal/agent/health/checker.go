@@ -163,7 +163,8 @@ func (h *Checker) askDead(ctx context.Context) {
 	}
 	var dead []identity.NodeID
 	for _, m := range h.mesh.Members() {
-		if named[m.ID] && m.State == mesh.Dead && !h.monitor.Silence.IsSpared(m.ID) && len(dead) < reachability.MostAsked {
+		isSpared := m.Distant || h.monitor.Silence.IsSpared(m.ID)
+		if named[m.ID] && m.State == mesh.Dead && !isSpared && len(dead) < reachability.MostAsked {
 			dead = append(dead, m.ID)
 		}
 	}

@@ -21,6 +21,7 @@ func (o *Owner) openStandby() {
 		Obey:     func(name string, order publish.Order) { o.Publisher.Obey(name, order) },
 		Publish:  c.Sync.SetStandby, Merge: c.Sync.OnBroadcast, Ask: o.askStandby,
 		Ping: func(ctx context.Context, node identity.NodeID) bool {
+			c.Mesh.KeepNear(node)
 			// Don't ping over a metered line. There, gossip or a waiting program notices a dead host.
 			return c.IsMetered(node) || len(c.Mesh.Ask(ctx, []identity.NodeID{node})) == 0
 		},
@@ -35,6 +36,7 @@ func (o *Owner) isRemoved() bool {
 }
 
 func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (answer standby.Answer, err error) {
+	o.mesh.KeepNear(host)
 	if err = o.cluster.Ask(ctx, host, standby.Protocol, request, &answer); errors.Is(err, mesh.ErrUnknownProtocol) {
 		return standby.Answer{}, nil // the host is alive, but too old for this protocol
 	}

@@ -3,6 +3,7 @@
 //	silence.go             members that do not answer now; silence_problems.go has their problems
 //	witness.go             asks other members whether they hear a silent one
 //	seeds.go               why a join fails; seed_book.go knows the member at each join address
+//	hubs.go                when to recommend a hub
 //	narrow.go              paths that drop large datagrams
 //	outdated.go            members that are too old to share devices
 //	monitor.go             all of them together, and the other problems of members
@@ -117,6 +118,7 @@ func (mon *Monitor) NetworkProblems(s mesh.Status) []problem.Problem {
 	return slices.Concat(
 		mon.contactProblems(s),
 		mon.forgottenProblems(),
+		hubNotes(mon.mesh.Members()),
 		mon.Outdated.Problems(),
 		mon.meteredProblems(),
 		metered.BudgetProblems(s.Traffic, uint64(mon.settings.Current().Mesh.MeteredBudget)),

@@ -163,7 +163,7 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 		}
 		paths := map[identity.NodeID]string{}
 		for _, m := range n.config.Mesh.Members() {
-			if m.Self || m.Path == "" || m.LineIsFull { // a measurement would fill that line for seconds
+			if m.Self || m.Distant || m.Path == "" || m.LineIsFull { // a measurement would fill that line for seconds
 				continue
 			}
 			if paths[m.ID] = m.Path; m.State == mesh.Known || m.State == mesh.Dead {

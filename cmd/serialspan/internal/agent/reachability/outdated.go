@@ -91,7 +91,8 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 		inUse := map[build]bool{{version: o.cluster.Version}: true}
 		for _, m := range o.cluster.Mesh.Members() {
 			b := buildOf(m)
-			if !current[b] && m.State == mesh.Alive && m.Verified && !m.Self && !o.Has(m) {
+			isNearPeer := m.State == mesh.Alive && m.Verified && !m.Distant
+			if !current[b] && isNearPeer && !m.Self && !o.Has(m) {
 				switch err := o.ask(ctx, m.ID); {
 				case err == nil:
 					current[b] = true

@@ -74,8 +74,9 @@ type Silence struct {
 	nodes map[identity.NodeID]time.Duration // nodes that did not answer, and how long they had been silent
 	found time.Time                         // when nodes was set
 	// spared are the members that the present look leaves out. whole is when one last left out none.
-	spared map[identity.NodeID]bool
-	whole  time.Time
+	spared    map[identity.NodeID]bool
+	whole     time.Time
+	confirmed time.Time // when Confirm last asked
 	// missed has the nodes that Problems has named last, and since when it does.
 	missed map[identity.NodeID]time.Time
 	relays map[identity.NodeID]identity.NodeID // the relay of each member's last path; see noteRelays
@@ -241,7 +242,8 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 	all := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool {
 		_, isMissed := missed[m.ID]
 		isGone := m.State == mesh.Left || m.State != mesh.Alive && !isMissed
-		return m.Self || isGone || spared[m.ID] || !needed[m.ID] && m.Path == "" || m.Heard >= 0 && m.Heard < heardLately
+		isLeftOut := m.Self || m.Distant || spared[m.ID]
+		return isLeftOut || isGone || !needed[m.ID] && m.Path == "" || m.Heard >= 0 && m.Heard < heardLately
 	})
 	slices.SortFunc(all, func(x, y mesh.Member) int {
 		switch {
@@ -268,22 +270,43 @@ func (s *Silence) noteMissed(now map[identity.NodeID]bool) {
 	s.missed = missed
 }
 
-// Confirm is Ask for a caller that looks regularly. It asks only while a node is missed, and the
-// longer that lasts, the more rarely. It reports whether it has asked.
+// Confirm is Ask for a caller that looks regularly. It asks only missed nodes and their relays, and the
+// longer they are missed, the more rarely. It reports whether it has asked.
 func (s *Silence) Confirm(ctx context.Context) bool {
 	s.mu.Lock()
 	isDue := false
 	for _, since := range s.missed {
-		isDue = isDue || time.Since(s.whole) >= min(time.Since(since)/2, maxConfirmPause)
+		isDue = isDue || min(time.Since(s.whole), time.Since(s.confirmed)) >= min(time.Since(since)/2, maxConfirmPause)
 	}
 	s.mu.Unlock()
 	if isDue {
 		s.asking <- struct{}{}
 		defer func() { <-s.asking }()
-		s.spare(nil)
-		s.ask(ctx)
+		s.spare(s.unconcerned())
+		if s.ask(ctx) {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.confirmed = s.found
+		}
 	}
 	return isDue
+}
+
+// unconcerned returns the members that Confirm leaves out. They include this node's hubs: the mesh looks
+// for those anyway, and urgent probes from all sites would congest the link of a returning hub.
+func (s *Silence) unconcerned() map[identity.NodeID]bool {
+	concerned, found := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
+	s.mu.Lock()
+	for id := range s.missed {
+		concerned[id], concerned[s.relays[id]] = true, true
+	}
+	s.mu.Unlock()
+	for _, m := range s.config.Mesh.Members() {
+		if !m.Self && (!concerned[m.ID] || m.Followed) {
+			found[m.ID] = true
+		}
+	}
+	return found
 }
 
 // HeardBy returns a member that hears m, although this node does not; zero: none is known to.

@@ -17,7 +17,7 @@ import (
 const maxNamed = 8
 
 // Problems returns one problem for each node that cannot be reached and is missed. A node is missed if it
-// has devices, if one of the other problems says that it is offline, or if it was the relay to such a node.
+// has devices, if it is this node's hub, if one of the other problems says that it is offline, or if it was the relay to such a node.
 func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	members := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool { return m.Self })
 	devices := map[identity.NodeID][]string{}
@@ -35,6 +35,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			symptoms[p.Subject] = max(symptoms[p.Subject], time.Since(p.Since))
 		}
 	}
+	isStarting := s.config.IsStarting != nil && s.config.IsStarting()
 	relayOf := s.noteRelays(members)
 	missed, lost := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
 	for _, m := range members {
@@ -42,7 +43,12 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		isFailed := m.State == mesh.Dead || s.Of(m.ID) > 0 || len(s.witnesses.of(m)) > 0
 		lost[m.ID] = isFailed || hasSymptom || m.State != mesh.Alive
 		missed[m.ID] = hasSymptom || isFailed && len(devices[m.ID]) > 0
+		if m.Followed && !isStarting {
+			lost[m.ID] = lost[m.ID] || m.Path == ""
+			missed[m.ID] = lost[m.ID]
+		}
 	}
+	hub := lostHub(members, lost)
 	for id, relay := range relayOf {
 		missed[relay] = missed[relay] || missed[id] && lost[relay]
 	}
@@ -53,6 +59,12 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		}
 		p := s.nodeProblem(m, members, devices[m.ID], symptoms[problem.OfNode(m.ID)])
 		relay, isRelayed := relayOf[m.ID]
+		if m.Uncertain && !hub.IsZero() {
+			relay, isRelayed = hub, true
+		}
+		if m.ID == hub {
+			p.Cause += ", and without this hub, hosts at other sites may be unreachable"
+		}
 		if isRelayed {
 			p = p.HiddenBy(problem.OfNode(relay))
 		}

@@ -78,7 +78,11 @@ func (w *witnesses) keep(isKept func(identity.NodeID) bool) {
 // Later answers count too.
 func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isDoubted func(mesh.Member) bool) {
 	members := c.Mesh.Members()
+	isHub := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Hub })
 	asked := slices.DeleteFunc(slices.Clone(members), func(m mesh.Member) bool {
+		if m.Distant || isHub && !m.Relays { // a site that reaches only its hub knows no more than the hub
+			return true
+		}
 		return m.Self || m.State != mesh.Alive || m.Path == "" || isDoubted(m)
 	})
 	slices.SortStableFunc(asked, func(a, b mesh.Member) int { return cmp.Compare(reach(b), reach(a)) })

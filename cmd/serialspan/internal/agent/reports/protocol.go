@@ -50,6 +50,11 @@ func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.D
 			owners[d.Owner] = true
 		}
 	}
+	for _, m := range rep.mesh.Members() {
+		if m.Distant { // an open page would otherwise keep paths to all sites
+			delete(owners, m.ID)
+		}
+	}
 	var mu sync.Mutex
 	var asking sync.WaitGroup
 	all := map[identity.NodeID][]client.DeviceReport{}

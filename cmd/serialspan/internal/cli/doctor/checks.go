@@ -179,7 +179,7 @@ func checkNodes(p facts) []Finding {
 		what := "host " + cmp.Or(n.Name, n.ID.Short())
 		isUnused := !slices.ContainsFunc(p.devices, func(d client.Device) bool { return d.NodeID == n.ID })
 		switch {
-		case n.Self:
+		case n.Self, n.Distant && n.State == client.NodeAlive: // its path is found on demand
 			continue
 		case n.Path == "" && isReported(p, what), n.State == client.NodeSilent && isReported(p, what):
 		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):

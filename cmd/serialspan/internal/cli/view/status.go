@@ -105,6 +105,12 @@ func nodeText(n client.Node, up time.Duration) string {
 	switch {
 	case n.Self:
 		return "this host"
+	case n.Uncertain:
+		return "unknown while the hub is unreachable"
+	case n.Distant && n.State == client.NodeAlive:
+		return "online, according to the hub"
+	case n.Distant:
+		return "offline, according to the hub"
 	case n.HeardBy != "":
 		return "online, but this host has no path to it"
 	case n.State == client.NodeAlive && n.Path == "" && n.Heard == nil:
@@ -131,7 +137,7 @@ func nodeText(n client.Node, up time.Duration) string {
 
 // meteredText says how old the state of an online machine may be that is pinged rarely.
 func meteredText(n client.Node) string {
-	if !n.Metered || n.State != client.NodeAlive || n.Path == "" {
+	if !n.Metered || n.Distant || n.State != client.NodeAlive || n.Path == "" {
 		return ""
 	}
 	if n.Heard == nil {

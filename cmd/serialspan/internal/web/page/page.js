@@ -57,6 +57,8 @@ function way(path, rtt, lost) {
 }
 
 function hostState(m) {
+	if (m.uncertain) return 'unknown while the hub is unreachable';
+	if (m.distant && m.state === 'alive') return 'online, according to the hub';
 	if (m.heard_by) return 'not reachable from here';
 	return {alive: way(m.path, m.rtt_ms, m.lost), left: 'stopped', known: 'not seen yet'}[m.state] || 'not responding';
 }
@@ -313,7 +315,7 @@ function overview() {
 
 function machine(m, devices, all) {
 	const hasNamesake = value('nodes').some(n => n !== m && n.name === m.name && n.state !== 'removed');
-	const heard = m.metered && isThere(m) && ` · metered, ${m.heard_s === undefined ? 'no recent contact' : m.heard_s < 60 ? 'last contact under a minute ago' : `last contact ${span(m.heard_s)} ago`}`;
+	const heard = m.metered && !m.distant && isThere(m) && ` · metered, ${m.heard_s === undefined ? 'no recent contact' : m.heard_s < 60 ? 'last contact under a minute ago' : `last contact ${span(m.heard_s)} ago`}`;
 	const own = devices.filter(d => d.node_id === m.id);
 	// Only this machine's programs are known to wait. Those of others show once they have a session.
 	const waiting = (m.self && value('attachments') || []).filter(a => ['waiting', 'holding', 'kicked'].includes(a.state));

@@ -74,7 +74,7 @@ func (o *Set) followOffers(ctx context.Context) {
 		switch {
 		case len(o.config.Settings().ESPHome.Devices) == 0:
 			pause, o.metered = time.Hour, meteredAnswers{}
-		case len(o.config.Members.Peers()) == 0 && time.Since(o.start) < aloneAfter:
+		case len(o.config.Members.NearPeers()) == 0 && time.Since(o.start) < aloneAfter:
 			pause = aloneAfter - time.Since(o.start)
 		default:
 			others := o.askOffers(ctx)
@@ -98,7 +98,7 @@ func (o *Set) followOffers(ctx context.Context) {
 	}
 }
 
-// askOffers asks all members that are alive. If several offer a device, it returns the one to
+// askOffers asks all living members that are not distant. If several offer a device, it returns the one to
 // which the others yield.
 func (o *Set) askOffers(ctx context.Context) map[[6]byte]otherOffer {
 	members, timeouts := o.config.Mesh.Members(), map[identity.NodeID]time.Duration{}
@@ -109,7 +109,7 @@ func (o *Set) askOffers(ctx context.Context) map[[6]byte]otherOffer {
 	var asking sync.WaitGroup
 	all := map[[6]byte]otherOffer{}
 	o.metered.follow(members, o.ownOffers())
-	for _, node := range o.config.Members.Peers() {
+	for _, node := range o.config.Members.NearPeers() {
 		asking.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, askTimeout+timeouts[node])
 			defer cancel()

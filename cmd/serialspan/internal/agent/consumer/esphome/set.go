@@ -65,7 +65,7 @@ type Mesh interface {
 
 // Members is what a Set needs of cluster.Cluster.
 type Members interface {
-	Peers() []identity.NodeID
+	NearPeers() []identity.NodeID
 	NameOf(identity.NodeID) string
 }
 

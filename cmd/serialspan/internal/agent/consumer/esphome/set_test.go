@@ -49,7 +49,7 @@ func (n *neighbour) Dial(context.Context, identity.NodeID, string) (net.Conn, er
 	return here, nil
 }
 
-func (*neighbour) Peers() []identity.NodeID         { return []identity.NodeID{{2}} }
+func (*neighbour) NearPeers() []identity.NodeID     { return []identity.NodeID{{2}} }
 func (*neighbour) NameOf(id identity.NodeID) string { return id.Short() }
 
 // open returns a Set that finds each device, and whose neighbour offers none. Its server does not run.

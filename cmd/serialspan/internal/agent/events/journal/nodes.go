@@ -64,6 +64,9 @@ func (s *seen) compareNodes(now View, at time.Time) (events []client.Event) {
 // compare returns the event if a member came, went or was removed.
 func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	online := n.State == client.NodeAlive || n.State == client.NodeSilent
+	if n.Uncertain { // only the hub is known to have failed
+		online = b.online
+	}
 	removed := n.State == client.NodeRemoved
 	e.Node = n.Name
 	switch {

@@ -1,0 +1,174 @@
+package paths
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
+	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/roster"
+)
+
+const (
+	// silentAfter is longer than a follower's keepalive interval, so a hub never probes a healthy follower.
+	silentAfter = 30 * time.Second
+	// strandedAfter is how long a follower waits for a hub to restart before it looks for other sites.
+	strandedAfter = 30 * time.Second
+	// partnerFor is how long a member stays a partner after its last use.
+	partnerFor = time.Minute
+)
+
+// Hubs chooses the hubs that this node follows, and keeps its topology.View up to date.
+type Hubs struct {
+	*base
+	core *core
+
+	// base.mu guards what follows.
+	seeds    []identity.NodeID // see SetSeeds
+	partners map[identity.NodeID]partnership
+	lostAt   time.Duration // when the last hub stopped responding
+}
+
+type partnership struct {
+	uses  int
+	ended time.Duration // when a use last ended
+}
+
+// View returns the current view. It takes no lock.
+func (h *Hubs) View() *topology.View { return h.view.Load() }
+
+// SetSeeds sets the members that have completed a handshake at one of this node's join addresses, in the
+// order of those addresses. Only they can be followed, so a member cannot appoint itself.
+func (h *Hubs) SetSeeds(ids []identity.NodeID) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.seeds = ids
+	h.update()
+}
+
+// AddPartner keeps a member from being distant until a minute after done is called. Call done once.
+func (h *Hubs) AddPartner(id identity.NodeID) (done func()) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	before, isKnown := h.partners[id]
+	h.partners[id] = partnership{uses: before.uses + 1}
+	if !isKnown {
+		h.update()
+	}
+	return func() {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.partners[id] = partnership{uses: h.partners[id].uses - 1, ended: h.now()}
+	}
+}
+
+// Probe probes a member that has been silent for a while. It reports whether the member has no path,
+// and then searches for one.
+func (h *Hubs) Probe(id identity.NodeID) (isLost bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.core.isHeard(id, silentAfter) && !h.hasLeft(id) {
+		return false
+	}
+	effects, hasPath := h.core.peering.Check(h.now(), id)
+	h.core.apply(effects)
+	if !hasPath {
+		h.notes.wantPath(id)
+	}
+	h.notes.wakeRun()
+	return !hasPath
+}
+
+// WantDirect searches for a path to a member, without relays.
+func (h *Hubs) WantDirect(id identity.NodeID) { h.notes.wantDirect(id) }
+
+// update replaces the view; mu is held.
+func (h *Hubs) update() {
+	maps.DeleteFunc(h.partners, func(_ identity.NodeID, p partnership) bool { return p.uses == 0 && h.now()-p.ended >= partnerFor })
+	old, view := h.View(), &topology.View{IsHub: h.cfg.Hub, Hubs: h.choose()}
+	if view.IsFollower() && !slices.ContainsFunc(view.Hubs, h.responds) {
+		if old.Uplink == topology.Connected {
+			h.lostAt = h.now()
+		}
+		view.Uplink = topology.Interrupted
+		if h.now()-h.lostAt >= strandedAfter {
+			view.Uplink = topology.Stranded
+		}
+	}
+	if view.HasHub() {
+		view.Members = make(map[identity.NodeID]topology.Member, len(h.core.peers))
+		for id, member := range h.core.peers {
+			view.Members[id] = h.factsOf(view, id, member)
+		}
+	}
+	h.view.Store(view)
+
+	hasChanged := old.Uplink != view.Uplink || !slices.Equal(old.Hubs, view.Hubs)
+	h.relaysChanged = h.relaysChanged || hasChanged
+	for id := range h.core.peers {
+		hasChanged = hasChanged || old.IsDistant(id) != view.IsDistant(id)
+		h.core.peering.SetDistant(h.now(), id, view.IsDistant(id))
+	}
+	if hasChanged {
+		h.callLater(h.cfg.OnView)
+	}
+}
+
+// choose returns the hubs to follow, those that respond first; mu is held.
+func (h *Hubs) choose() []identity.NodeID {
+	var responding, silent []identity.NodeID
+	for _, id := range h.seeds {
+		switch member := h.core.peers[id]; {
+		case h.cfg.Hub || member == nil || !member.isHub:
+		case h.responds(id):
+			responding = append(responding, id)
+		default:
+			silent = append(silent, id)
+		}
+	}
+	if h.cfg.Metered && len(responding) > 0 {
+		return responding[:1]
+	}
+	all := append(responding, silent...)
+	return all[:min(len(all), roster.MaxHomeRelays)]
+}
+
+// responds reports whether a hub can be used; mu is held.
+func (h *Hubs) responds(id identity.NodeID) bool {
+	return !h.core.peering.Status(id).Route.IsZero() && !h.hasLeft(id)
+}
+
+func (h *Hubs) hasLeft(id identity.NodeID) bool {
+	return h.core.peers[id] != nil && h.core.peers[id].isLeaving
+}
+
+// factsOf describes a member for a view whose Hubs are already set; mu is held.
+func (h *Hubs) factsOf(view *topology.View, id identity.NodeID, member *peer) topology.Member {
+	route := h.core.peering.Status(id).Route
+	_, isPartner := h.partners[id]
+	// A false hint only changes who probes the member, so it need not be proved.
+	mayFollowUs := view.IsHub && (len(member.homeRelays) == 0 || slices.Contains(member.homeRelays, roster.HintOf(h.cfg.Self)))
+	return topology.Member{
+		IsVerified:   member.verified,
+		HasPath:      !route.IsZero(),
+		IsDirect:     !route.IsZero() && !route.IsRelay(),
+		IsLocal:      member.isLocal,
+		IsPartner:    isPartner,
+		HasHomeRelay: len(member.homeRelays) > 0,
+		IsSpared:     h.core.isMetered(id) && !view.Follows(id) && !mayFollowUs,
+	}
+}
+
+// isLocal reports whether a route stays within this host's site or KubeSpan. NAT says nothing about that:
+// a container reaches its LAN through NAT, and IPv6 reaches other sites without it. mu is held.
+func (c *core) isLocal(r peering.Route) bool {
+	addr := r.Remote.Addr()
+	return r.KubeSpan || isSiteAddress(addr) || c.isOnLink(addr)
+}
+
+func isSiteAddress(a netip.Addr) bool {
+	return a.IsPrivate() || a.IsLoopback() || a.IsLinkLocalUnicast()
+}

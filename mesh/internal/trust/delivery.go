@@ -1,0 +1,67 @@
+package trust
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
+)
+
+// deliveries tracks the members that must hear of a new secret or removal. A flood through a hub reaches
+// each site only once, so a single lost packet would leave a site without it. Hubs and followers therefore
+// compare with each other after a change, and retry while the other is alive.
+//
+// The zero value is ready, and safe for concurrent use. Its lock is a leaf.
+type deliveries struct {
+	mu   sync.Mutex
+	owed map[identity.NodeID]delivery
+}
+
+type delivery struct {
+	since time.Duration // when the latest change happened
+	pause time.Duration // before the next retry
+}
+
+// recipients returns those of the living members that depend on this host for changes.
+func recipients(view *topology.View, alive []identity.NodeID) []identity.NodeID {
+	return slices.DeleteFunc(alive, func(id identity.NodeID) bool {
+		return !view.Follows(id) && !(view.IsHub && view.Members[id].IsVerified)
+	})
+}
+
+// owe notes that a member lacks a change that happened at now.
+func (d *deliveries) owe(id identity.NodeID, now time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.owed == nil {
+		d.owed = make(map[identity.NodeID]delivery)
+	}
+	d.owed[id] = delivery{since: now, pause: retryPause}
+}
+
+// settle takes the result of a comparison that started at began. It returns the pause before the next
+// attempt, or 0 if none is needed. Members that are not alive compare by themselves when they return.
+func (d *deliveries) settle(id identity.NodeID, began time.Duration, err error, alive []identity.NodeID) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.owed, func(id identity.NodeID, _ delivery) bool { return !slices.Contains(alive, id) })
+	owed, isOwed := d.owed[id]
+	isHopeless := errors.Is(err, ErrTooOld) || errors.Is(err, quicnet.ErrUnknownProtocol)
+	if !isOwed || isHopeless || err == nil && began >= owed.since {
+		delete(d.owed, id)
+		return 0
+	}
+	d.owed[id] = delivery{since: owed.since, pause: min(2*owed.pause, compareEvery)}
+	return owed.pause
+}
+
+func (d *deliveries) isPending() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return len(d.owed) > 0
+}

@@ -1,0 +1,24 @@
+package peering
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// SetDistant says whether this node needs a member only now and then. While such a member is not in use,
+// the machine does not look for a better path to it, and sends no join handshakes to its NAT.
+func (m *Machine) SetDistant(now time.Duration, id identity.NodeID, distant bool) {
+	p, ok := m.peers[id]
+	if !ok || p.distant == distant {
+		return
+	}
+	p.distant = distant
+	if !distant && !p.path.IsZero() && p.mayHaveBetter() {
+		p.upgradeGap, p.nextUpgrade = firstUpgradeGap, now
+		m.touched[id] = struct{}{}
+	}
+}
+
+// isLeftAlone reports whether a member is distant and not in use.
+func (p *peer) isLeftAlone() bool { return p.distant && !p.inUse }
