@@ -1,13 +1,13 @@
-// Package bench measures SerialSpan next to ser2net, socat and wireguard-go. All its code is in
+// Package bench measures SerialSpan next to ser2net, socat, wireguard-go and Nebula. All its code is in
 // tests. docs/performance.md has the commands, the budgets and the current figures.
 //
 // It runs as root on Debian; tests/with-tools provides missing programs. After Ctrl-C it removes its
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Configuration, Import, Site, Scale, Agent, Kubernetes, Micro, Profile
+//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Configuration, Import, Site, Fleet, Scale, Agent, Kubernetes, Micro, Profile
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
-//	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Wire, Thin, Site, Micro
+//	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Wire, Thin, Site, Fleet, Micro
 //
 // # Chains
 //
@@ -99,6 +99,41 @@
 // Micro runs the Go benchmarks of sessions, ttys, PTYs, tunnel and registry through benchstat. Tests
 // check that sessions, ttys, PTYs, the Bind and the endpoint's receiving half allocate nothing. For each
 // message the endpoint's sending half allocates once, and quic-go four times.
+//
+// # Fleet
+//
+// A server has an idle session to a device at each site. The sites are behind symmetric NAT, and join
+// through the server, which is a hub. MEMBERS sets the numbers of sites, and CHAINS selects from these fleets:
+//
+//	virtual  whole agents in virtual time, with a round trip of 30 ms: 30, 100 and 300 sites
+//	met      the same after each pair of sites has exchanged a ping: 30 and 100
+//	nohub    virtual without mesh.hub: 30; only if selected
+//	real     the program in network namespaces, without added delay: 30 and 100
+//	base     real with the program of BASE, and with mesh.hub if it has that key: 30
+//	nebula   Debian's Nebula, with the server as lighthouse and relay, and a UDP echo as device: 30
+//
+//	make bench PARTS=Fleet CHAINS=virtual,met
+//	make bench PARTS=Fleet CHAINS=real MEMBERS=100 MINUTES=10
+//	make bench-compare BASE=main PARTS=Fleet MEMBERS=30        base and real
+//
+// The fleets run once each, one after the other. A real one takes about seven minutes. A virtual one is
+// TestFleetFigures of cmd/serialspan/internal/agent; it is stopped after 20 minutes, and keeps the figures that
+// it has by then. Traffic is the mean per site, in both directions. Virtual fleets count IP packets. Real ones
+// count Ethernet frames at the site's host, which include ARP and LAN discovery.
+//
+//	idle             virtual: four minutes, from 90 s after all devices have responded
+//	idle_minute_N    real: each of three minutes (MINUTES) after all devices have responded
+//	metered_per_day  virtual: a metered site, extrapolated from the four minutes after three others lose power
+//	flapping         virtual: four minutes, in which three other sites lose their links for every second minute
+//	offline          from a site's power cut until the server lists it as dead
+//	restart          the server stops for 20 s; from the stop until restart_back, but at least 80 s
+//	restart_back     from the server's start until all devices respond
+//	slow_restart…    the same with the server's link at 500 kbit/s each way, and a queue of 0.2 s
+//	…_responding     real: the devices that respond at the end of a restart
+//	…_cpu, …_anon    real: the server's CPU time, and its highest RssAnon in four samples a second
+//
+// A minute after the start, all devices must respond again within 10 s. Otherwise restart_back lasts until they
+// do. A time of five minutes in a virtual fleet, or of two in a real one, means that the benchmark gave up.
 //
 // # Results
 //

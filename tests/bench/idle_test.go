@@ -109,9 +109,9 @@ func meteredEdge() lab.Settings {
 	return lab.Settings{"mesh": lab.Settings{"listen": ":51821", "lan": false, "metered": true}}
 }
 
-// baseKnowsMetered reports whether the revision -base has the key mesh.metered.
-func baseKnowsMetered() bool {
-	return exec.Command("git", "grep", "--quiet", `mapstructure:"metered"`, *baseFlag, "--", ":/configs").Run() == nil
+// baseHasKey reports whether the revision -base has a configuration key, given without its section.
+func baseHasKey(key string) bool {
+	return exec.Command("git", "grep", "--quiet", `mapstructure:"`+key+`"`, *baseFlag, "--", ":/configs").Run() == nil
 }
 
 func openIdleWireGuard(tb testing.TB) idleChain {
@@ -172,7 +172,7 @@ func idleBeside(tb testing.TB, base, head string) []idleChain {
 		switch {
 		case base == "":
 			chains = append(chains, k.open(tb, "", head))
-		case k.metered && !baseKnowsMetered():
+		case k.metered && !baseHasKey("metered"):
 			chains = append(chains, k.open(tb, atHead, head))
 		default:
 			chains = append(chains, k.open(tb, atBase, base), k.open(tb, atHead, head))

@@ -66,7 +66,7 @@ func openLines(tb testing.TB) (all []lineChain) {
 		for _, p := range programs {
 			var more lab.Settings
 			if name == "relay_metered" {
-				if more = meteredEdge(); p.name == atBase && !baseKnowsMetered() {
+				if more = meteredEdge(); p.name == atBase && !baseHasKey("metered") {
 					continue
 				}
 			}

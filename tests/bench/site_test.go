@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -20,7 +21,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-var membersFlag = flag.String("members", "10,20,30", "numbers of hosts that start together, separated by commas")
+var membersFlag = flag.String("members", "", "numbers of hosts for Site and Fleet, separated by commas")
 
 // siteTail is how long counting continues after every host lists all members, so that work which
 // an agent has only postponed shows too.
@@ -151,7 +152,7 @@ func BenchmarkSite(b *testing.B) {
 	if *baseFlag != "" {
 		programs = []revised{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
 	}
-	for text := range strings.SplitSeq(*membersFlag, ",") {
+	for text := range strings.SplitSeq(cmp.Or(*membersFlag, "10,20,30"), ",") {
 		size, err := strconv.Atoi(text)
 		if err != nil || size < 2 || size > 250 {
 			b.Fatalf("MEMBERS contains %q; use numbers from 2 to 250", text)

@@ -63,24 +63,26 @@ func NewNetwork(tb testing.TB, names ...string) *Network {
 	addNamespace(tb, router)
 	ip(tb, "netns", "exec", router, "sysctl", "-qw", "net.ipv4.ip_forward=1")
 	for i, name := range names {
-		h := &Host{
-			Name:      name,
-			Addr:      netip.AddrFrom4([4]byte{10, 91, byte(i + 1), 2}),
-			tb:        tb,
-			namespace: prefix + name,
-		}
-		gateway := netip.AddrFrom4([4]byte{10, 91, byte(i + 1), 1})
-		port := "to-" + name
-		addNamespace(tb, h.namespace)
-		ip(tb, "-n", h.namespace, "link", "add", "eth0", "type", "veth", "peer", "name", port, "netns", router)
-		ip(tb, "-n", router, "address", "add", gateway.String()+"/24", "dev", port)
-		ip(tb, "-n", router, "link", "set", port, "up")
-		ip(tb, "-n", h.namespace, "address", "add", h.Addr.String()+"/24", "dev", "eth0")
-		ip(tb, "-n", h.namespace, "link", "set", "eth0", "up")
-		ip(tb, "-n", h.namespace, "route", "add", "default", "via", gateway.String())
-		n.hosts[name] = h
+		n.AddHostAt(tb, name, netip.AddrFrom4([4]byte{10, 91, byte(i + 1), 2}))
 	}
 	return n
+}
+
+// AddHostAt adds a host without NAT. It needs its own /24, whose first address is the router's.
+func (n *Network) AddHostAt(tb testing.TB, name string, addr netip.Addr) *Host {
+	tb.Helper()
+	h := &Host{Name: name, Addr: addr, tb: tb, namespace: n.prefix + name}
+	gateway := netip.PrefixFrom(addr, 24).Masked().Addr().Next()
+	port := "to-" + name
+	addNamespace(tb, h.namespace)
+	ip(tb, "-n", h.namespace, "link", "add", "eth0", "type", "veth", "peer", "name", port, "netns", n.router)
+	ip(tb, "-n", n.router, "address", "add", gateway.String()+"/24", "dev", port)
+	ip(tb, "-n", n.router, "link", "set", port, "up")
+	ip(tb, "-n", h.namespace, "address", "add", h.Addr.String()+"/24", "dev", "eth0")
+	ip(tb, "-n", h.namespace, "link", "set", "eth0", "up")
+	ip(tb, "-n", h.namespace, "route", "add", "default", "via", gateway.String())
+	n.hosts[name] = h
+	return h
 }
 
 // Host returns the host of that name, which has to exist.

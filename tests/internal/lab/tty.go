@@ -58,11 +58,20 @@ func (t *TTY) SetDeadline(when time.Time) error { return t.master.SetDeadline(wh
 // echo and closes it when the test ends, if the test has not. Deadlines work.
 func OpenTTY(tb testing.TB, path string) *os.File {
 	tb.Helper()
-	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
+	f, err := TryTTY(path)
 	if err != nil {
 		tb.Fatalf("open tty: %v", err)
 	}
 	tb.Cleanup(func() { _ = f.Close() })
+	return f
+}
+
+// TryTTY is OpenTTY for a tty that may be missing. The caller closes it.
+func TryTTY(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
 	err = control(f, func(fd int) error {
 		t, err := unix.IoctlGetTermios(fd, unix.TCGETS)
 		if err != nil {
@@ -77,9 +86,10 @@ func OpenTTY(tb testing.TB, path string) *os.File {
 		return unix.IoctlSetTermios(fd, unix.TCSETS, t)
 	})
 	if err != nil {
-		tb.Fatalf("make %s raw: %v", path, err)
+		_ = f.Close()
+		return nil, fmt.Errorf("make %s raw: %w", path, err)
 	}
-	return f
+	return f, nil
 }
 
 func control(f *os.File, call func(fd int) error) error {
