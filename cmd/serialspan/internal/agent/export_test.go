@@ -40,6 +40,9 @@ func (a *Agent) ReloadNow() { a.settings.Reload() }
 // ForgetDevicesOf takes the devices of a node out of the registry.
 func (a *Agent) ForgetDevicesOf(node identity.NodeID) { a.cluster.Registry.Forget(node) }
 
+// HasListOf reports whether the registry has a living node's list of devices, even an empty one.
+func (a *Agent) HasListOf(node identity.NodeID) bool { return a.cluster.Registry.IsHeard(node) }
+
 // Close closes an agent that was made and not run.
 func (a *Agent) Close() { a.cluster.Close() }
 

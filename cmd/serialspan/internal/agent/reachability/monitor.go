@@ -4,6 +4,7 @@
 //	witness.go             asks other members whether they hear a silent one
 //	seeds.go               why a join fails; seed_book.go knows the member at each join address
 //	hubs.go                when to recommend a hub
+//	forgotten.go           this node has been cut off for so long that it lists nobody
 //	narrow.go              paths that drop large datagrams
 //	outdated.go            members that are too old to share devices
 //	monitor.go             all of them together, and the other problems of members

@@ -351,10 +351,11 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 // dropExchanged removes the stored answer, which contains the cluster secret.
 func (j *joining) dropExchanged() { os.Remove(j.exchangedFile()) }
 
-// These files of the state directory list the members of a cluster, and its removed members.
+// These files of the state directory list the members of a cluster, and its forgotten and removed members.
 const (
-	membersFile = "members"
-	removedFile = "removed"
+	membersFile   = "members"
+	forgottenFile = "forgotten"
+	removedFile   = "removed"
 )
 
 // change carries out "join" on a host that already has a configuration. The host moves to another
@@ -447,7 +448,15 @@ func previousSecret(config configs.Config) identity.Secret {
 // knownMembers returns how many other members of the secret's cluster the state directory lists.
 // It returns -1 if the list belongs to another cluster or cannot be read.
 func knownMembers(config configs.Config, secret identity.Secret) int {
-	data, err := os.ReadFile(filepath.Join(config.Node.StateDir, membersFile))
+	if n := countRecords(filepath.Join(config.Node.StateDir, membersFile), secret); n != 0 {
+		return n
+	}
+	return countRecords(filepath.Join(config.Node.StateDir, forgottenFile), secret)
+}
+
+// countRecords is knownMembers for one file.
+func countRecords(path string, secret identity.Secret) int {
+	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0
 	}
@@ -468,5 +477,6 @@ func ForgetLeftCluster(config configs.Config) {
 	if left := previousSecret(config); err == nil && left.Cluster != now.Cluster && knownMembers(config, left) > 0 {
 		os.Remove(filepath.Join(config.Node.StateDir, removedFile))
 		os.Remove(filepath.Join(config.Node.StateDir, membersFile))
+		os.Remove(filepath.Join(config.Node.StateDir, forgottenFile))
 	}
 }

@@ -1,0 +1,33 @@
+package agent_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: time.Millisecond})
+		shed := h.start(&node{name: "shed"})
+		cloud := h.start(&node{name: "cloud", join: []string{shed.addr.String()}})
+		id := cloud.Status().ID.String()
+		time.Sleep(5 * time.Second)
+		cloud.crash()
+		shed.stop()
+		// A week offline has the same effect.
+		if err := os.Rename(filepath.Join(shed.dir, "members"), filepath.Join(shed.dir, "forgotten")); err != nil {
+			t.Fatal(err)
+		}
+		h.start(shed)
+		h.net.WaitFor(time.Minute, "the advice", shed.reports("serialspan nodes remove "+id))
+		if _, err := shed.RemoveNode(t.Context(), id); err != nil {
+			t.Fatal(err)
+		}
+		h.net.WaitFor(time.Minute, "the problem to end", func() bool { return len(shed.Status().Problems) == 0 })
+	})
+}

@@ -1,0 +1,101 @@
+package mesh_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+func startJob(net *meshtest.Network, members ...*meshtest.Node) *meshtest.Node {
+	job := net.Start("job", meshtest.Options{Ephemeral: true, Join: members})
+	net.WaitFor(10*time.Second, "the job to join", allAlive(append(members, job)...))
+	return job
+}
+
+// The job does not honour the removal, because there are no administrators. So it stays in touch with both sides.
+func TestEphemeralMemberPassesNoSecretOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newNetwork(t, lan)
+		nodes := start(net, meshtest.Options{}, "cloud", "retired")
+		cloud, retired := nodes[0], nodes[1]
+		job := startJob(net, cloud, retired)
+		job.Crash()
+		if _, err := cloud.Remove(retired.Self(), "retired"); err != nil {
+			t.Fatal(err)
+		}
+		net.WaitFor(2*time.Minute, "the job to be unlisted", out(job, cloud))
+		rotate(t, net, cloud, mesh.RotateOptions{})
+		job = net.Start("job", meshtest.Options{Ephemeral: true, StateDir: job.Dir, Secret: cloud.Secret(), Join: nodes})
+		time.Sleep(5 * time.Minute)
+		if m, _ := job.Member(retired); m.Heard < 0 || cloud.State(job) != mesh.Alive {
+			t.Fatalf("the job is not in touch with both: %+v", job.Members())
+		}
+		if retired.Secret() == cloud.Secret() {
+			t.Error("the removed host has the new secret")
+		}
+	})
+}
+
+func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
+	for name, row := range map[string]struct{ isForgotten, isReplayed, keepsFlag bool }{
+		"unlisted":                  {keepsFlag: true},
+		"unlisted, drops the flag":  {},
+		"forgotten, drops the flag": {isForgotten: true},
+		"replayed":                  {isForgotten: true, isReplayed: true, keepsFlag: true},
+		"replayed, drops the flag":  {isForgotten: true, isReplayed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net := newNetwork(t, lan)
+				cloud := net.Start("cloud", meshtest.Options{})
+				job := startJob(net, cloud)
+				record := cloud.RecordOf(job.Self())
+				job.Stop()
+				rotate(t, net, cloud, mesh.RotateOptions{})
+				if row.isForgotten {
+					net.WaitFor(11*time.Minute, "the job to be forgotten", func() bool { return cloud.RecordOf(job.Self()).IsZero() })
+				}
+				if row.isReplayed {
+					cloud.Hear(record)
+				}
+				job = net.Start("job", meshtest.Options{Ephemeral: row.keepsFlag, StateDir: job.Dir, Addr: job.Addr, Join: []*meshtest.Node{cloud}})
+				time.Sleep(time.Minute)
+				if told := problems(job); job.Secret() == cloud.Secret() || !strings.Contains(told, "copy the secret file") {
+					t.Errorf("the job has key %d, and reports %q", job.Secret().KeyNumber, told)
+				}
+				if !out(job, cloud)() || len(cloud.Forgotten()) > 0 {
+					t.Errorf("members: %+v; forgotten: %+v", cloud.Members(), cloud.Forgotten())
+				}
+			})
+		})
+	}
+}
+
+// Nobody saves a job or looks for it, so it has to come back by itself.
+func TestRunningJobOutlivesOutages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newNetwork(t, lan)
+		nodes := start(net, meshtest.Options{}, "cloud", "shed")
+		job := startJob(net, nodes[0])
+		net.WaitFor(time.Second, "the job to get a new secret", onKey(rotate(t, net, nodes[0], mesh.RotateOptions{}), job))
+		for _, outage := range []time.Duration{2 * time.Minute, 12 * time.Minute} {
+			net.Cut([]*meshtest.Node{job}, nodes)
+			time.Sleep(outage)
+			if !out(job, nodes...)() {
+				t.Errorf("the job is still listed after %v", outage)
+			}
+			net.Heal([]*meshtest.Node{job}, nodes)
+			net.WaitFor(time.Minute, "the job to be back", allAlive(append(nodes, job)...))
+		}
+		nodes[0].Stop()
+		cloud := nodes[0].Restart()
+		if !cloud.RecordOf(job.Self()).IsZero() {
+			t.Error("the job was saved")
+		}
+		net.WaitFor(time.Minute, "the job to find the restarted host", allAlive(cloud, job))
+	})
+}

@@ -1,0 +1,123 @@
+package mesh_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// day stands for a day in these tests, since a real week takes minutes even in virtual time.
+const day = 15 * time.Second
+
+// cutOffSite starts a cloud server and a site without join addresses, and cuts them apart until each has
+// forgotten the other. meanwhile is called on the second day.
+func cutOffSite(t *testing.T, hosts int, meanwhile func(*meshtest.Network, *meshtest.Node)) (net *meshtest.Network, cloud *meshtest.Node, site []*meshtest.Node) {
+	net = newNetwork(t, lan)
+	o := meshtest.Options{ForgetAfter: 7 * day, PassThrough: true}
+	cloud = net.Start("cloud", o)
+	o.NAT.Kind = meshtest.Cone
+	for _, name := range []string{"shed", "cabin"}[:hosts] {
+		n := net.Start(name, o)
+		n.SetJoin([]string{cloud.Addr.String()})
+		site = append(site, n)
+	}
+	net.WaitFor(30*time.Second, "the site to join", allAlive(append(site, cloud)...))
+	time.Sleep(time.Minute)
+	for _, n := range site {
+		n.SetJoin(nil)
+	}
+	net.Cut(site, []*meshtest.Node{cloud})
+	time.Sleep(2 * day)
+	if meanwhile != nil {
+		meanwhile(net, cloud)
+	}
+	net.WaitFor(8*day+time.Minute, "both sides to forget", func() bool { return out(cloud, site...)() && len(cloud.Members()) == 1 })
+	if !allAlive(site...)() {
+		t.Fatal("the hosts of the site have lost each other")
+	}
+	time.Sleep(day)
+	return net, cloud, site
+}
+
+func TestSiteFindsItsWayBack(t *testing.T) {
+	for name, row := range map[string]struct {
+		hosts                  int
+		restarts, rotatesEarly bool
+		within                 time.Duration
+	}{
+		"one host":                {hosts: 1, within: 70 * time.Second},
+		"after a power cut":       {hosts: 1, restarts: true, within: 70 * time.Second},
+		"after an early rotation": {hosts: 1, rotatesEarly: true, within: 70 * time.Second},
+		"two hosts":               {hosts: 2, within: 11 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				net, cloud, site := cutOffSite(t, row.hosts, func(net *meshtest.Network, cloud *meshtest.Node) {
+					if row.rotatesEarly {
+						rotate(t, net, cloud, mesh.RotateOptions{})
+					}
+				})
+				if row.restarts {
+					site[0].Crash()
+					site[0] = site[0].Restart()
+					time.Sleep(10 * time.Second)
+				}
+				net.Heal(site, []*meshtest.Node{cloud})
+				net.WaitFor(row.within, "the site to be back", allAlive(append(site, cloud)...))
+				net.WaitFor(time.Minute, "the site to be up to date", func() bool {
+					return len(site[0].Forgotten()) == 0 && site[0].Secret() == cloud.Secret()
+				})
+			})
+		})
+	}
+}
+
+func TestForgottenSiteIsToldOfRotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net, cloud, site := cutOffSite(t, 1, nil)
+		shed := site[0]
+		rotate(t, net, cloud, mesh.RotateOptions{})
+		net.Heal(site, []*meshtest.Node{cloud})
+		time.Sleep(2 * time.Minute)
+		if told := problems(shed); !strings.Contains(told, "copy the secret file") || shed.Secret() == cloud.Secret() {
+			t.Fatalf("the site has key %d, and reports %q", shed.Secret().KeyNumber, told)
+		}
+		shed.Stop()
+		shed = net.Start("shed", meshtest.Options{StateDir: shed.Dir, Secret: cloud.Secret(), PassThrough: true})
+		net.WaitFor(10*time.Second, "the site to be back with the copied secret", allAlive(shed, cloud))
+	})
+}
+
+func TestRemovedMemberIsNotTried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, cloud, site := cutOffSite(t, 1, nil)
+		if _, err := site[0].Remove(cloud.Self(), "cloud"); err != nil {
+			t.Fatal(err)
+		}
+		before, _ := site[0].Traffic()
+		time.Sleep(3 * time.Minute)
+		if after, _ := site[0].Traffic(); after != before {
+			t.Errorf("%d datagrams after the removal", after-before)
+		}
+	})
+}
+
+func TestWayBackThroughWebSocket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWebWorld(t)
+		w.server.Stop()
+		shed := w.start("shed", meshtest.Options{ForgetAfter: 7 * day}, w.hub, w.server)
+		shed.SetJoin([]string{hubURL})
+		w.WaitFor(30*time.Second, "the site to join", allAlive(w.hub, shed))
+		shed.SetJoin(nil)
+		w.hub.Crash()
+		w.WaitFor(8*day+time.Minute, "the site to forget", out(w.hub, shed))
+		time.Sleep(time.Minute)
+		back := w.start("hub", meshtest.Options{StateDir: w.hub.Dir, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
+		w.WaitFor(3*time.Minute, "the site to be back", allAlive(back, shed))
+	})
+}
