@@ -56,14 +56,18 @@ func (*neighbour) NameOf(id identity.NodeID) string { return id.Short() }
 func open(t *testing.T, settings func() configs.Config) (*Set, *neighbour) {
 	n := new(neighbour)
 	n.answer.Store(new("{}"))
-	return Open(Config{
+	set := Open(Config{
 		Dir: t.TempDir(), Mesh: n, Logger: slog.New(slog.DiscardHandler),
 		Settings: settings, Policy: func() profile.Policy { return profile.Policy{} },
 		Resolve: func(query string) (registry.Status, error) {
 			return registry.Status{Device: registry.Device{Name: query}}, nil
 		},
 		Members: n, OnChange: func() {},
-	}), n
+	})
+	for _, f := range set.Files() {
+		t.Cleanup(f.Close)
+	}
+	return set, n
 }
 
 // listing returns a configuration with entries in esphome.devices.
