@@ -1,0 +1,125 @@
+package agent_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+func ephemeral(c *configs.Config) { c.Node.Ephemeral = true }
+
+// jobWorld has a cloud server, and a metered site behind NAT whose stick is used by jobs.
+type jobWorld struct {
+	*house
+	cloud, edge *node
+}
+
+func newJobWorld(t *testing.T) jobWorld {
+	w := jobWorld{house: newHouse(t, meshtest.Link{Delay: 20 * time.Millisecond})}
+	w.cloud = w.start(&node{name: "cloud", change: func(c *configs.Config) { c.Mesh.Relay = "on" }})
+	w.edge = w.join("edge", func(c *configs.Config) { c.Mesh.Metered = true })
+	return w
+}
+
+func (w jobWorld) join(name string, change func(*configs.Config)) *node {
+	n := w.start(&node{name: name, dir: w.t.TempDir(), addr: w.net.Addr(), nat: meshtest.NAT{Kind: meshtest.Symmetric}, join: []string{w.cloud.addr.String()}, change: change})
+	w.net.WaitFor(30*time.Second, name+" to see the stick", n.resolves("edge-stick"))
+	return n
+}
+
+// spentAfterJobs returns the bytes on the site's link in the three minutes after five jobs have ended.
+func (w jobWorld) spentAfterJobs(change func(*configs.Config)) uint64 {
+	line := w.net.Line(w.edge.addr)
+	time.Sleep(time.Minute)
+	for range 5 {
+		job := w.join("worker", change)
+		port, err := job.use(w.t.Context(), "edge-stick")
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		port.Close()
+		job.stop()
+	}
+	sent, received := line.Bytes()
+	time.Sleep(3 * time.Minute)
+	sentAfter, receivedAfter := line.Bytes()
+	return sentAfter - sent + receivedAfter - received
+}
+
+// Searching for the five would cost about 170 kB.
+func TestMeteredTrafficAfterJobs(t *testing.T) {
+	for name, change := range map[string]func(*configs.Config){"ephemeral": ephemeral, "permanent": nil} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				spent := newJobWorld(t).spentAfterJobs(change)
+				t.Logf("%d bytes", spent)
+				if spent > 30_000 {
+					t.Error("want at most 30 kB")
+				}
+			})
+		})
+	}
+}
+
+func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newJobWorld(t)
+		retired, finished, killed := w.join("retired", nil), w.join("worker", ephemeral), w.join("worker", ephemeral)
+		time.Sleep(10 * time.Second)
+		for _, n := range []*node{w.cloud, finished} {
+			if problems := n.Status().Problems; len(problems) > 0 {
+				t.Errorf("with two jobs of one name, %s reports %v", n.name, problems)
+			}
+		}
+		retired.stop()
+		for _, n := range []*node{w.cloud, w.edge} {
+			if _, err := n.RemoveNode(t.Context(), "retired"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		time.Sleep(10 * time.Second)
+		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err == nil || !strings.Contains(err.Error(), "on worker, worker") {
+			t.Fatalf("a rotation while the jobs are running: %v", err)
+		}
+		finished.stop()
+		killed.crash() // the metered host vouches for it for a while
+		w.net.WaitFor(4*time.Minute, "only cloud, edge and the removed host to be listed", func() bool { return len(w.cloud.Nodes()) == 3 })
+		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		if r := w.cloud.Status().Key.Rotation; r.Phase != "done" || len(r.Missing) > 0 {
+			t.Errorf("the rotation is %+v", r)
+		}
+	})
+}
+
+func TestEphemeralHostPublishesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newJobWorld(t)
+		job := w.join("worker", ephemeral)
+		time.Sleep(5 * time.Second)
+		if w.cloud.HasListOf(job.Status().ID) || !w.cloud.HasListOf(w.edge.Status().ID) {
+			t.Error("want a list of devices from edge, and none from the job")
+		}
+		_, publishErr := job.Publish(t.Context(), client.PublishRequest{Port: stickPath})
+		_, rotateErr := job.RotateSecret(t.Context(), client.RotateRequest{Force: true})
+		_, inviteErr := job.Invite()
+		for command, err := range map[string]error{"publish": publishErr, "rotate": rotateErr, "invite": inviteErr} {
+			if err == nil || !strings.Contains(err.Error(), "node.ephemeral") {
+				t.Errorf("%s: %v", command, err)
+			}
+		}
+
+		w.edge.stop()
+		w.edge.change = func(c *configs.Config) { c.Node.Ephemeral, c.Devices.Rules = true, nil }
+		w.start(w.edge)
+		w.net.WaitFor(time.Minute, "a host that became ephemeral to withdraw its stick", func() bool { return len(w.cloud.Devices()) == 0 })
+	})
+}
