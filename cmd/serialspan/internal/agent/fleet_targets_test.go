@@ -1,0 +1,47 @@
+package agent_test
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// fleetTargets are the upper limits for the figures of measureAll in a fleet with a hub, in their units.
+var fleetTargets = map[string]float64{
+	"idle":              150,
+	"metered_per_day":   6e6,
+	"flapping":          150e3,
+	"offline":           60,
+	"restart":           120e3,
+	"restart_back":      60,
+	"slow_restart_back": 60,
+}
+
+// With a hub, a site pays only for what it uses. With even seeds, all sites have met before.
+func TestFleetTargets(t *testing.T) {
+	for seed := range seeds.Few(t, 2) {
+		synctest.Test(t, func(t *testing.T) {
+			f := newMeasuredFleet(t, seed, 12, hostSpec{isHub: true})
+			if seed%2 == 0 {
+				f.meet()
+				f.settle()
+			}
+			checked := 0
+			f.measureAll(func(figure fleetFigure) {
+				t.Logf("seed %d: %s is %.0f %s", seed, figure.Measure, figure.Value, figure.Unit)
+				target, hasTarget := fleetTargets[figure.Measure]
+				if !hasTarget {
+					return
+				}
+				checked++
+				if figure.Value > target {
+					t.Errorf("%s exceeds its target of %.0f %s", figure.Measure, target, figure.Unit)
+				}
+			})
+			if checked != len(fleetTargets) {
+				t.Errorf("only %d of %d targets were measured", checked, len(fleetTargets))
+			}
+		})
+	}
+}
