@@ -76,6 +76,20 @@ func TestSiteFindsItsWayBack(t *testing.T) {
 	}
 }
 
+func TestFollowerFindsItsWayBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newNetwork(t, lan)
+		hub := net.Start("hub", meshtest.Options{Hub: true, ForgetAfter: 7 * day, PassThrough: true})
+		o := meshtest.Options{Join: []*meshtest.Node{hub}, NAT: meshtest.NAT{Kind: meshtest.Symmetric}, ForgetAfter: 7 * day, PassThrough: true}
+		shed, other := net.Start("shed", o), net.Start("other", o)
+		net.WaitFor(30*time.Second, "the sites to join", allAlive(hub, shed, other))
+		net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
+		net.WaitFor(8*day+2*time.Minute, "both sides to forget", func() bool { return out(hub, shed)() && out(shed, hub, other)() })
+		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
+		net.WaitFor(2*time.Minute, "the site to be back", allAlive(hub, shed, other))
+	})
+}
+
 func TestForgottenSiteIsToldOfRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net, cloud, site := cutOffSite(t, 1, nil)

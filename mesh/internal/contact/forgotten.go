@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/netip"
 	"time"
+
+	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
 // The pauses between tries of forgotten members. Most of them are retired for good, and the tries never end.
@@ -11,7 +13,7 @@ const (
 	forgottenAlonePause = time.Minute
 	// forgottenPause applies while another member is alive, which may be cut off together with this node.
 	forgottenPause = 10 * time.Minute
-	// forgottenRelayedPause applies while Paths.Self.LeavesSearchToRelay holds.
+	// forgottenRelayedPause applies while a hub responds, or Paths.Self.LeavesSearchToRelay holds.
 	forgottenRelayedPause = 6 * time.Hour
 )
 
@@ -30,10 +32,10 @@ func (c *Contact) forgottenLoop(ctx context.Context) {
 }
 
 func (c *Contact) pauseForForgotten() time.Duration {
-	switch {
+	switch view := c.cfg.Paths.Hubs.View(); {
 	case len(c.cfg.Alive()) == 0:
 		return forgottenAlonePause
-	case c.cfg.Paths.Self.LeavesSearchToRelay():
+	case view.IsFollower() && view.Uplink == topology.Connected, c.cfg.Paths.Self.LeavesSearchToRelay():
 		return forgottenRelayedPause
 	}
 	return forgottenPause

@@ -20,8 +20,12 @@ type jobWorld struct {
 }
 
 func newJobWorld(t *testing.T) jobWorld {
+	return newJobWorldWith(t, func(c *configs.Config) { c.Mesh.Relay = "on" })
+}
+
+func newJobWorldWith(t *testing.T, cloud func(*configs.Config)) jobWorld {
 	w := jobWorld{house: newHouse(t, meshtest.Link{Delay: 20 * time.Millisecond})}
-	w.cloud = w.start(&node{name: "cloud", change: func(c *configs.Config) { c.Mesh.Relay = "on" }})
+	w.cloud = w.start(&node{name: "cloud", change: cloud})
 	w.edge = w.join("edge", func(c *configs.Config) { c.Mesh.Metered = true })
 	return w
 }
@@ -65,6 +69,22 @@ func TestMeteredTrafficAfterJobs(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestJobsBehindHub(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newJobWorldWith(t, func(c *configs.Config) { c.Mesh.Hub = true })
+		if spent := w.spentAfterJobs(ephemeral); spent > 30_000 {
+			t.Errorf("%d bytes after five jobs, want at most 30 kB", spent)
+		}
+		for range 6 {
+			job := w.join("worker", ephemeral)
+			job.roundTrip(t, "edge-stick")
+			time.Sleep(time.Second) // until the owner has released the stick
+			job.crash()
+		}
+		t.Log(w.net.WaitFor(3*time.Minute, "the killed jobs to be unlisted", func() bool { return len(w.cloud.Nodes()) == 2 && len(w.edge.Nodes()) == 2 }))
+	})
 }
 
 func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
