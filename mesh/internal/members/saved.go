@@ -30,7 +30,7 @@ type savedList struct {
 
 // Recall takes the members that were known at the last stop.
 func (m *Members) Recall() {
-	records, forgotten := m.readList(File), m.readList(ForgottenFile)
+	records, forgotten := m.saved.read(&m.cfg, File), m.saved.read(&m.cfg, ForgottenFile)
 	m.saved.records = records
 	m.do(func() {
 		for _, r := range records {
@@ -43,19 +43,19 @@ func (m *Members) Recall() {
 	})
 }
 
-// readList returns the valid records in a file.
-func (m *Members) readList(file string) (records []roster.Signed) {
-	text, err := m.cfg.Store.Read(file)
+// read returns the valid records in a file.
+func (l *savedList) read(cfg *Config, file string) (records []roster.Signed) {
+	text, err := cfg.Store.Read(file)
 	if err == nil {
-		records, err = roster.Unmarshal(m.cfg.Cluster, text)
+		records, err = roster.Unmarshal(cfg.Cluster, text)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
-		m.log.Warn("list of known members damaged", "err", err, "kept", len(records))
+		cfg.Logger.Warn("list of known members damaged", "err", err, "kept", len(records))
 	}
-	m.saved.texts[file] = string(text)
+	l.texts[file] = string(text)
 	return records
 }
 
@@ -112,24 +112,24 @@ func (m *Members) save() {
 	m.saved.records = m.verified()
 	_, exists := m.saved.texts[ForgottenFile]
 	if forgotten := m.Forgotten(); exists || len(forgotten) > 0 {
-		m.writeList(ForgottenFile, forgotten)
+		m.saved.write(&m.cfg, ForgottenFile, forgotten)
 	}
-	m.writeList(File, m.saved.records)
+	m.saved.write(&m.cfg, File, m.saved.records)
 }
 
-// writeList writes records to a file, if they have changed: the disk may be an eMMC that wears out.
-func (m *Members) writeList(file string, records []roster.Signed) {
-	all := roster.New(m.cfg.Roster.Self())
+// write writes records to a file, if they have changed: the disk may be an eMMC that wears out.
+func (l *savedList) write(cfg *Config, file string, records []roster.Signed) {
+	all := roster.New(cfg.Roster.Self())
 	for _, s := range records {
 		all.Merge(s)
 	}
 	list := string(all.Marshal())
-	if list == m.saved.texts[file] {
+	if list == l.texts[file] {
 		return
 	}
-	m.saved.texts[file] = list
-	if err := m.cfg.Store.Write(file, list); err != nil {
-		m.log.Warn("list of known members not saved", "err", err)
-		m.saved.texts[file] = "" // the store's own retries may or may not succeed
+	l.texts[file] = list
+	if err := cfg.Store.Write(file, list); err != nil {
+		cfg.Logger.Warn("list of known members not saved", "err", err)
+		l.texts[file] = "" // the store's own retries may or may not succeed
 	}
 }
