@@ -204,7 +204,11 @@ func (h *household) someMatch() profile.Match {
 // and a rule has its last tty, of which the manual says nothing.
 func (h *household) ruleOf(s *ownedStick) (r *writtenRule, isSure bool) {
 	isSure = s.isPlugged || !slices.ContainsFunc(h.rules, func(r *writtenRule) bool { return r.match.Path == s.Path })
-	if at := slices.IndexFunc(h.rules, func(r *writtenRule) bool { return r.match.Matches(s.Candidate) }); at >= 0 {
+	seen := s.Candidate
+	if !s.isPlugged && !s.hadPathRule { // a rule for its last tty came after it had left
+		seen.Path = "/dev/tty-without-rule"
+	}
+	if at := slices.IndexFunc(h.rules, func(r *writtenRule) bool { return r.match.Matches(seen) }); at >= 0 {
 		return h.rules[at], isSure
 	}
 	return &writtenRule{}, isSure
