@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -219,13 +220,47 @@ func TestModbusServerLosesItsConnection(t *testing.T) {
 		wantDials(3)
 		g.ask(program, readRegister(1, 3), 11*time.Second)
 		g.wantValue(program, 1, 4, 5*soon)
-		wantDials(4)
+		wantDials(5)   // once for the silence, and once for a response with two rivals
 		for range 20 { // a server that stays silent gets a new connection after each 20 s
 			g.ask(program, readRegister(1, 101), 11*time.Second)
 		}
-		wantDials(14)
+		wantDials(15)
 		g.pass(time.Hour) // but only while it is asked
-		wantDials(14)
+		wantDials(15)
+	})
+}
+
+// TestModbusServerRefusesTheRedial: after two unanswered reads the agent reconnects, and the server refuses that
+// for 5 s. The program keeps its session, and a write from that time is never sent.
+func TestModbusServerRefusesTheRedial(t *testing.T) {
+	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, p []byte) {
+		if p[7] != 3 {
+			t.Errorf("the server gets % x", p)
+		}
+		if p[9] < 100 {
+			answerTCP(conn, p, 0)
+		}
+	}}
+	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
+		program := g.program()
+		g.wantValue(program, 1, 1, soon)
+		before := g.Publisher.Sessions()[0].ID
+		g.ask(program, readRegister(1, 100), time.Second)
+		g.ask(program, readRegister(1, 101), 11*time.Second)
+		g.setAnswer(func(context.Context, net.Conn) error { return syscall.ECONNREFUSED })
+		if got := g.ask(program, readRegister(1, 2), time.Second); len(got) > 0 {
+			t.Fatalf("the old connection still delivers % x", got)
+		}
+		g.ask(program, modbus.Seal([]byte{1, 6, 0, 1, 0, 2}), 4*time.Second)
+		g.setAnswer(server.accept)
+		g.pass(6 * time.Second)
+		_, dials := g.latest()
+		for address := range byte(50) {
+			g.wantValue(program, 1, address, time.Second)
+		}
+		if _, now := g.latest(); now != dials || g.Publisher.Sessions()[0].ID != before || g.problems() != "" {
+			t.Errorf("%d more dials, sessions %+v, problems %q", now-dials, g.Publisher.Sessions(), g.problems())
+		}
 	})
 }
 

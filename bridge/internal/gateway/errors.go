@@ -18,7 +18,7 @@ import (
 var ErrLoop = errors.New("this agent is listening on that address, which would create a loop")
 
 // errReset ends a connection by Port.Reset.
-var errReset = &AwayError{Cause: "a write to the gateway timed out", Next: "check its power and the network"}
+var errReset = &AwayError{Cause: "a request to the gateway timed out", Next: "check its power and the network"}
 
 // AwayError says why there is no connection to a gateway. It unwraps to port.ErrGone. Its texts
 // do not change between attempts that fail in the same way.

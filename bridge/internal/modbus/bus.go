@@ -14,7 +14,7 @@ const (
 	Broadcast                // it was sent, and no unit answers it
 	TimedOut
 	Damaged   // bytes came, but with a wrong CRC; or another master spoke at the same time
-	Unsent    // it has expired, the queue was full, or it came during a server's wait
+	Unsent    // it has expired, the queue was full, it was skipped, or it came during a server's wait
 	Cancelled // it was not sent, because its program has replaced it or has left
 )
 
@@ -26,6 +26,8 @@ type Result[C comparable] struct {
 	Took    time.Duration // since the request was written
 	IsDown  bool          // its unit is down
 	Wait    time.Duration // if it came during a server's wait: the rest of that; see Suspect
+	// IsSkipped: it is Unsent because the server ignores this read.
+	IsSkipped bool
 }
 
 // UnitChange says that a unit that has answered before is down now, or that it answers again.
@@ -52,6 +54,7 @@ type Bus[C comparable] struct {
 	rtu      rtu
 	schedule schedule[C]
 	evidence evidence
+	ignored  ignoredReads
 	report   Report[C]
 
 	current    *entry[C]     // under way; nil: none
@@ -105,6 +108,16 @@ func (b *Bus[C]) Cancel(now time.Duration, is func(Request[C]) bool) {
 // Expire ends the requests that were queued before this time, as Unsent.
 func (b *Bus[C]) Expire(now, before time.Duration) {
 	b.drop(now, Unsent, func(e *entry[C]) bool { return e.queued < before })
+}
+
+// AddSleep adds a time in which the caller's clock has stood still to the age of the waiting writes. Doubts do
+// not age: a response may have waited in a buffer meanwhile.
+func (b *Bus[C]) AddSleep(slept time.Duration) {
+	for _, e := range b.schedule.waiting {
+		if !e.isRead && e.Until != Never {
+			e.Until -= slept
+		}
+	}
 }
 
 // Bequeath gives the waiting requests of a consumer to another one, as those of one client.
@@ -186,6 +199,9 @@ func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C],
 		b.giveUp(now)
 	}
 	b.drop(now, Unsent, func(e *entry[C]) bool { return b.schedule.expiresAt(e) <= now })
+	if b.current == nil {
+		b.skipIgnored(now)
+	}
 	wake = Never
 	if b.current == nil && len(b.schedule.waiting) > 0 {
 		wake = b.sendNext(now, send)
@@ -206,6 +222,9 @@ func (b *Bus[C]) giveUpAt() time.Duration {
 }
 
 func (b *Bus[C]) giveUp(now time.Duration) {
+	if b.Config.Server && b.current.isRead {
+		b.ignored.missed(now, b.sent, b.current.Frame)
+	}
 	outcome := b.wire().GiveUp(now)
 	if b.Wire != nil {
 		b.listen(now) // a partial frame is the request's misfit
@@ -309,6 +328,7 @@ func (b *Bus[C]) end(now time.Duration, outcome Outcome, answer []byte) {
 		case outcome == Answered:
 			s.units.answered(address, took)
 			s.noteServed(now, e.client())
+			b.ignored.answered(e.Frame)
 		case outcome == Damaged:
 			s.units.noise(now)
 		}

@@ -106,8 +106,47 @@ func TestBusToAServer(t *testing.T) {
 			b.add("b", 1, two)
 			b.reopen(20 * time.Second)
 			b.says(10*ms, valueOf(1, 1))
-			b.says(2*time.Second, valueOf(1, 2))
+			b.reopen(100 * ms)
+			b.says(1900*ms, valueOf(1, 2))
 		}, events: "0s send a1, 10s timeout a1, 10s send b1, 20s timeout b1, 20s send a2, 20.21s send a2, 22.01s timeout a2"},
+		"two rivals cost one connection, and a waiting write is sent once, after connect_pause": {play: func(b serverBus) {
+			b.meet(b.says)
+			b.wire.ConnectPause = 2 * time.Second
+			b.add("a", 1, one)
+			b.leaves(time.Second, "a")
+			b.add("b", 1, one)
+			b.add("c", 1, two)
+			b.says(10010*ms, valueOf(1, 1))
+			b.add("d", 1, writeOf(1, 1))
+			b.reopen(990 * ms)
+			b.says(2010*ms, writeOf(1, 1))
+			b.says(10*ms, valueOf(1, 2))
+		}, events: "10s send a1, 11s timeout a1, 11s send b1, 21s timeout b1, 21s send c1, 24s send d1, 24.01s answered d1, 24.01s send c1, 24.02s answered c1", answer: valueOf(1, 2)},
+		"a gateway stalls again before it has caught up": {play: func(b serverBus) {
+			b.meet(b.says)
+			b.add("a", 1, one)
+			b.leaves(time.Second, "a")
+			b.add("b", 1, one)
+			b.add("c", 1, one)
+			b.says(10010*ms, valueOf(1, 1))
+			b.reopen(990 * ms)
+			b.add("d", 1, two)
+			b.says(2*time.Second, valueOf(1, 1))
+			b.says(10*ms, valueOf(1, 1))
+			b.says(10*ms, valueOf(1, 2))
+			b.says(8*time.Second, valueOf(1, 2))
+		}, events: "10s send a1, 11s timeout a1, 11s send b1, 21s timeout b1, 21s send c1, 21.01s answered c1, 22s send d1, 32s send d1, 32.02s answered d1", answer: valueOf(1, 2)},
+		"the older of two rivals still counts after three timeouts": {play: func(b serverBus) {
+			b.meet(b.says)
+			b.add("a", 1, one)
+			b.leaves(3*time.Second, "a")
+			b.add("b", 1, two)
+			b.pass(28 * time.Second)
+			b.add("c", 1, two)
+			b.says(10*ms, valueOf(1, 1))
+			b.reopen(990 * ms)
+			b.says(10*ms, valueOf(1, 2))
+		}, events: "10s send a1, 13s timeout a1, 13s send b1, 23s timeout b1, 41s send c1, 42s send c1, 42.01s answered c1", answer: valueOf(1, 2)},
 		"a slow answer to a repeat leaves the other one owed": {play: func(b serverBus) {
 			b.meet(b.says)
 			b.next("a", 1, one)
@@ -172,6 +211,17 @@ func TestBusToAServer(t *testing.T) {
 			b.reopen(100 * ms)
 			b.reopen(100 * ms)
 		}, events: "0s send a1, 100ms send a1, 200ms timeout a1"},
+		"the reads before a write take turns with another client's": {play: func(b serverBus) {
+			for n := range uint64(3) {
+				b.add("a", n+1, one)
+			}
+			b.add("a", 4, writeOf(1, 1))
+			b.add("b", 1, one)
+			for range 4 {
+				b.says(time.Second, valueOf(1, 1))
+			}
+			b.says(time.Second, writeOf(1, 1))
+		}, events: "0s send a1, 1s answered a1, 1s send b1, 2s answered b1, 2s send a2, 3s answered a2, 3s send a3, 4s answered a3, 4s send a4, 5s answered a4"},
 		"a write meets a close": {play: func(b serverBus) {
 			b.add("a", 1, writeOf(1, 1))
 			b.reopen(100 * ms)

@@ -17,6 +17,7 @@
 //	units      which units are down, and their share of the bus
 //	schedule   which request is next, and how long its answer is awaited
 //	evidence   what speaks for a fault
+//	ignored    the reads that a server never responds to
 //	Wire       the framing; rtu is that of a serial bus, and has:
 //	  input    the bytes that are no frame so far
 //	  doubts   the requests whose answers may still come
@@ -50,6 +51,7 @@
 // A simple gateway gives a late answer the latest number, and may stay one answer behind from then on. So after a read
 // was given up, each read of its unit and function is sent twice, unless it equals the one before. That ends with a
 // surplus answer, with one that can be no earlier read's, after a pause of three timeouts, or as type lag describes.
+// If the gateway may be two or more answers behind, the wire asks for a new connection.
 //
 // The first answer with a foreign number may be another client's, or one for the previous process. It is dropped,
 // and the read is sent again. If that answer has the same number, the server counts as unnumbered until it repeats a

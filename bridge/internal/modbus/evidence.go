@@ -26,6 +26,7 @@ const (
 	Garbled                        // its answers are damaged
 	Starved                        // its requests are not sent
 	Asleep                         // it has answered before, and is down now; nothing is wrong with that
+	Ignores                        // it does not respond to one read, which is skipped
 )
 
 // Fault is something that keeps requests from being answered.
@@ -37,7 +38,7 @@ type Fault struct {
 	Left  time.Duration // for Waits
 	Noise bool          // for NeverAnswered: bytes came that were no answer
 
-	Request []byte // for Misfit
+	Request []byte // for Misfit and Ignores
 	Answer  Heard  // for Misfit
 }
 
@@ -53,6 +54,8 @@ type unitEvidence struct {
 	lateTook     time.Duration
 	misfit       sign
 	lastMisfit   *Fault
+	skipped      sign
+	lastSkipped  []byte
 
 	isFailing    bool          // no request was answered since failingSince
 	failingSince time.Duration // the end of the first of them
@@ -101,6 +104,13 @@ func (e *evidence) misfit(now time.Duration, request []byte, h Heard) {
 	e.anyMisfit.note(now)
 }
 
+// skipped notes a read that was not sent because the server ignores it.
+func (e *evidence) skipped(now time.Duration, request []byte) {
+	u := &e.units[request[0]]
+	u.lastSkipped = request
+	u.skipped.note(now)
+}
+
 // ended notes the end of a request to one unit.
 func (e *evidence) ended(now time.Duration, address byte, outcome Outcome, isDown bool) {
 	u := &e.units[address]
@@ -142,6 +152,8 @@ func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 			all = append(all, Fault{Kind: AnswersLate, Unit: address, Took: u.lateTook})
 		case u.misfit.isRecent(now):
 			all = append(all, *u.lastMisfit)
+		case u.skipped.isRecent(now) && !units.all[i].isDown():
+			all = append(all, Fault{Kind: Ignores, Unit: address, Request: u.lastSkipped})
 		case !u.isFailing || !u.failed.isRecent(now):
 		case u.cause == Silent && units.all[i].hasAnswered:
 			if units.all[i].isAsleep() {

@@ -1,6 +1,7 @@
 package modbus_test
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math/bits"
 	"math/rand/v2"
@@ -46,6 +47,12 @@ type quirks struct {
 	ClosesAfter int  // so many answers
 	ClosesIdle  bool
 	ClosesEarly bool // after it has carried out some requests, and before their answers
+
+	// Buffers: each connection keeps its responses in order, and a request fetches the oldest one within half a second.
+	Buffers        bool
+	Stalls         bool // once, for up to three timeouts
+	IgnoresAddress bool // all reads of ignoredAddress
+	Refuses        bool // connections, for 5 s after the agent has closed one
 
 	Doubles     int  // one of so many answers
 	ToNewest    bool // answers go to the newest connection
@@ -104,6 +111,18 @@ var servers = []quirks{
 	{Name: "gapless: behind, and late again", Gapless: true, Number: latest, DelaysOne: true, DelaysAgain: true, ToNewest: true},
 }
 
+// ailingServers are played in addition to servers, whose length decides which worlds a seed gets.
+var ailingServers = []quirks{
+	{Name: "gapless: buffers, and stalls", Gapless: true, Number: latest, Buffers: true, Stalls: true},
+	{Name: "gapless: buffers, stalls, and refuses connections", Gapless: true, Number: latest, Buffers: true, Stalls: true, Refuses: true},
+	{Name: "gapless: stalls, with the latest number", Gapless: true, Number: latest, Stalls: true, ToNewest: true},
+	{Name: "stalls, and refuses connections", Stalls: true, Refuses: true},
+	{Name: "gapless: ignores an address", Gapless: true, IgnoresAddress: true},
+	{Name: "gapless: ignores an address, buffers, and stalls", Gapless: true, IgnoresAddress: true, Number: latest, Buffers: true, Stalls: true},
+}
+
+const ignoredAddress = 4
+
 // newServerPlan returns a world whose device is a server with two units.
 func newServerPlan(seed uint64, q quirks) *plan {
 	r := rand.New(rand.NewPCG(seed, 3))
@@ -150,6 +169,9 @@ type server struct {
 	received        []try     // all requests, without answers
 	hasFailed       bool      // see IgnoresOne and DelaysOne
 	delayAt         time.Time // see DelaysAgain; zero: no delay is due
+	firstClosed     *serverConn
+	metFirstClose   []byte // the write that was lost with firstClosed; nil: none
+	refusesUntil    time.Time
 }
 
 type serverConn struct {
@@ -157,6 +179,8 @@ type serverConn struct {
 	began, active    time.Time
 	answers          int
 	isDeaf, isClosed bool
+	buffer           [][]byte // see Buffers
+	fetchUntil       time.Time
 }
 
 func newServer(w *wire) *server {
@@ -182,6 +206,9 @@ func (s *server) accept() (*bridgetest.Stream, *serverConn) {
 		for {
 			head, err := bridgetest.ReadExactly(far, 6)
 			if err != nil {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.refusesUntil = time.Now().Add(5 * time.Second)
 				return
 			}
 			body, _ := bridgetest.ReadExactly(far, int(head[5]))
@@ -191,9 +218,23 @@ func (s *server) accept() (*bridgetest.Stream, *serverConn) {
 	return near, c
 }
 
+func (s *server) isRefusing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.Refuses && time.Now().Before(s.refusesUntil)
+}
+
+// fetch sends the oldest buffered response, if a request waits for one. mu is held.
+func (s *server) fetch(c *serverConn) {
+	if len(c.buffer) > 0 && time.Now().Before(c.fetchUntil) {
+		s.send(c, s.frame(s.latest, c.buffer[0]))
+		c.buffer, c.fetchUntil = c.buffer[1:], time.Time{}
+	}
+}
+
 // close lets a connection take no more requests, and closes it a moment later. mu is held.
 func (s *server) close(c *serverConn, within time.Duration) {
-	c.isDeaf = true
+	c.isDeaf, s.firstClosed = true, cmp.Or(s.firstClosed, c)
 	s.after(s.upTo(within), func() { c.isClosed = c.Close() == nil })
 }
 
@@ -202,6 +243,9 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	defer s.mu.Unlock()
 	now, wakes := time.Now(), s.began.Add(stormEnd+10*time.Second)
 	if c.isDeaf {
+		if c == s.firstClosed && !modbus.IsRead(request) {
+			s.metFirstClose = request
+		}
 		return
 	}
 	if s.latest, c.active = number, now; !modbus.IsRead(request) {
@@ -211,6 +255,16 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	address := s.plan.addressOf(request)
 	u := &s.units[address-1]
 	think := u.Think + s.upTo(u.Think/4)
+	if s.Buffers {
+		c.fetchUntil = now.Add(500 * ms)
+		s.after(ms, func() { s.fetch(c) })
+	}
+	if s.IgnoresAddress && request[3] == ignoredAddress {
+		return
+	}
+	if s.Stalls && !s.hasFailed && modbus.IsRead(request) && now.Sub(s.began) > 3*time.Second {
+		s.hasFailed, think = true, s.upTo(30*time.Second)
+	}
 	if s.Hiccups && modbus.IsRead(request) && s.chance(25) {
 		think = 500*ms + s.upTo(oneOf(s.random, 3*time.Second, 24*time.Second))
 	}
@@ -248,6 +302,11 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 
 // answer sends an answer. mu is held.
 func (s *server) answer(c *serverConn, number uint16, answer []byte) {
+	if s.Buffers {
+		c.buffer = append(c.buffer, answer)
+		s.fetch(c)
+		return
+	}
 	frame := s.frame(number, answer)
 	if s.CutsByte && s.chance(25) {
 		frame = frame[:len(frame)-1]

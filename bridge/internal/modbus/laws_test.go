@@ -32,6 +32,7 @@ func TestLaws(t *testing.T) {
 		for i := range uint64(3) {
 			plans = append(plans, newServerPlan(3*seed+i, servers[(3*seed+i)%uint64(len(servers))]))
 		}
+		plans = append(plans, newServerPlan(seed, ailingServers[seed%uint64(len(ailingServers))]))
 		for _, pl := range plans {
 			if scores[pl.Name] == nil {
 				scores[pl.Name] = new(score)
@@ -191,14 +192,18 @@ func (w *world) checkService(t *testing.T) {
 }
 
 // checkServer is checkService for a server. A patient program gets each answer of one that is served, and
-// values again from one that has slept.
+// values again from one that has slept or stalled.
 func (w *world) checkServer(t *testing.T) {
 	for _, p := range w.programs {
 		if p.Timeout < 5*time.Second || p.Way == consumer.Stream || !w.plan.IsCalm {
 			continue
 		}
 		for _, try := range p.tries {
-			isAwake := w.server.Sleeps && try.at.Sub(w.wire.began) > stormEnd+time.Minute
+			if bytes.Equal(try.request, w.server.metFirstClose) {
+				continue // the agent cannot foresee that close, and never repeats a write
+			}
+			recovers := w.server.Sleeps || w.server.Stalls && !w.server.IgnoresAddress
+			isAwake := recovers && try.at.Sub(w.wire.began) > stormEnd+time.Minute
 			if (w.server.IsServed || isAwake) && w.wire.judge(try).failed > 0 {
 				t.Errorf("a server's answer is lost: %s%s", w.describe(p, try), w.wire.before(try.at.Add(time.Second)))
 				break
@@ -232,10 +237,10 @@ func (w *world) checkWaits(t *testing.T) {
 // checkSingleReads: after the faults have stopped, each read reaches the server once.
 func (w *world) checkSingleReads(t *testing.T) {
 	s := w.server
-	keepsLosing := s.Ignores || s.Hiccups || s.CutsByte || s.OtherClient
+	keepsLosing := s.Ignores || s.Hiccups || s.CutsByte || s.OtherClient || s.IgnoresAddress
 	keepsClosing := s.ClosesAfter > 0 || s.ClosesIdle || s.ClosesEarly
-	keepsMisleading := s.Neighbour && s.Number == constant
-	recoversLate := s.Sleeps || s.Number == ownCounter
+	keepsMisleading := s.Neighbour && s.Number == constant || s.Buffers
+	recoversLate := s.Sleeps || s.Stalls || s.Number == ownCounter
 	if keepsLosing || keepsClosing || keepsMisleading || recoversLate {
 		return
 	}

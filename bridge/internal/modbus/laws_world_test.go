@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -195,6 +196,9 @@ func (w *world) config() publish.Config {
 // dialGateway connects to a gateway in memory. A write to it lasts until it is acknowledged.
 func (w *world) dialGateway(context.Context, string, string) (net.Conn, error) {
 	if w.server != nil {
+		if w.server.isRefusing() {
+			return nil, syscall.ECONNREFUSED
+		}
 		near, far := w.server.accept()
 		w.Set(func() { w.far = far })
 		return near, nil

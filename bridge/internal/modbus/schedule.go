@@ -65,6 +65,11 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 		own := slices.IndexFunc(ready[:i], func(e *entry[C]) bool { return e.client() == write.client() })
 		switch {
 		case own >= 0 && s.hasTimeFor(now, c, write, ready[own]):
+			// A write to a server may wait for seconds. Its client's backlog of reads must not block all others that long.
+			isOverdue := c.Server && now >= read.queued+overtakenFor
+			if isOverdue && s.hasTimeFor(now+s.expectedIn(c, ready[own]), c, write, read) {
+				continue
+			}
 			return ready[own], wake
 		case read == nil || !s.hasTimeFor(now, c, write, read):
 			return write, wake

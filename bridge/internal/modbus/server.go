@@ -165,6 +165,15 @@ func (w *ServerWire) rivals(now time.Duration, t *transaction, answer []byte, le
 	})
 }
 
+// overdue returns the requests on this connection that an answer fits, and whose doubts only time has ended.
+// If a gateway still buffers the response to a later request, it buffers theirs too.
+func (w *ServerWire) overdue(now time.Duration, answer []byte) []*transaction {
+	return slices.DeleteFunc(slices.Clone(w.sent), func(old *transaction) bool {
+		hasExpired := old.owedUntil <= now && old.owedUntil >= old.began+w.config.LateLimit()
+		return !hasExpired || old.began < w.connection.opened || fitOf(old.request, answer) != exactFit
+	})
+}
+
 // confirmsAnother reports whether the answer to a write fits one that was given up better.
 func (w *ServerWire) confirmsAnother(now time.Duration, t *transaction, answer []byte) bool {
 	return !IsRead(t.request) && fitOf(t.request, answer) != exactFit && len(w.rivals(now, t, answer, exactFit)) > 0
@@ -204,15 +213,27 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 // stays, and the next such reads wait for the others: a moment for each if the answer has come in the usual time,
 // else for the timeout. A close is no sign of a slow server, so after one that moment ends the doubt.
 // Any other doubt ends as type lag describes.
+//
+// A gateway may also keep the other responses in a buffer, where no wait removes them. So several rivals end the
+// connection too. They are no rivals after the wait, so each unanswered request causes that at most once.
 func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transaction, answer []byte) (isRight bool) {
+	rivals = append(w.overdue(now, answer), rivals...)
 	usual := w.usualTime(t)
 	isPrompt := now <= t.began+usual
-	t.mayHideOthers = len(rivals) > 1
 	t.metClose = !slices.ContainsFunc(rivals, func(old *transaction) bool { return !old.metClose })
+	if len(rivals) > 1 && !t.metClose {
+		w.connection.isSpent = true
+	}
+	// A slow answer after the wait may mean that the gateway has stalled again before it caught up.
+	isStillBehind := rivals[0].mayHideOthers && !isPrompt && !t.metClose
+	t.mayHideOthers = len(rivals) > 1 || isStillBehind
 	if t.mayHideOthers || t.metClose && isPrompt {
 		if t.holdUntil = t.began + w.config.AnswerTimeout(); isPrompt {
 			t.holdUntil = min(t.holdUntil, now+usual*time.Duration(len(rivals)))
 		}
+	}
+	if isStillBehind { // nobody knows how many answers follow, so none of them ends the wait
+		rivals[0].holdUntil = t.holdUntil
 	}
 	isRight = true
 	for _, old := range rivals {
