@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -89,6 +90,9 @@ type Config struct {
 	// AfterCrash says that the last process has ended without a clean stop, or with Publisher.LeavesAnswers. Modbus
 	// buses and servers then wait for the answers that it may have left behind.
 	AfterCrash bool
+	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count.
+	// Waiting commands age by it. Default: measured on Linux, and 0 on other systems.
+	Slept func() time.Duration
 	// Logger. Default: discard.
 	Logger *slog.Logger
 }
@@ -96,6 +100,9 @@ type Config struct {
 func (c Config) withDefaults(system *discovery) Config {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Slept == nil {
+		c.Slept = standstill.SleepClock()
 	}
 	if c.NodeName == "" {
 		c.NodeName = "node"

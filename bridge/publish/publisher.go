@@ -73,6 +73,7 @@ func newOnHost(host port.Host, config Config) *Publisher {
 	}
 	p.histories = newHistoryOwners(config.Histories, p.inventory)
 	p.deviceConfig = device.Config{
+		Slept:     config.Slept,
 		Histories: config.Histories,
 		Open:      config.Ports.Open, Dial: p.dial, Look: config.Ports.Look, NameOf: config.NameOf, Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
 		Report: config.Report, IsDisplaced: isDisplaced,

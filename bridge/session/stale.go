@@ -195,6 +195,16 @@ func (s *sender) forget() {
 	}
 }
 
+// AddSleep adds a time in which the caller's clock has stood still to the age of the waiting bytes, and of
+// those that the network holds for this side. The timers that watch the stream are unchanged.
+func AddSleep(e *End, slept time.Duration) {
+	for i := range e.out.bursts {
+		e.out.bursts[i].First -= slept
+		e.out.bursts[i].Last -= slept
+	}
+	e.transit.addSleep(slept)
+}
+
 // GiveUp ends the patience of all bytes that WriteWithin has accepted so far.
 func (e *End) GiveUp() {
 	for i, b := range e.out.bursts {

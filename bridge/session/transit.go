@@ -66,4 +66,16 @@ func (e *End) takeStamp(now time.Duration, payload []byte) {
 	t.deadline = max(1, now+limit-(delay-t.least))
 }
 
+// addSleep advances the clock of the side that checks STAMPs. The sender's clock stays behind, so that its
+// peer refuses the stream, and the resume drops what is stale.
+func (t *transit) addSleep(slept time.Duration) {
+	if t.isStamping {
+		return
+	}
+	t.began -= slept
+	if t.deadline != 0 {
+		t.deadline = max(1, t.deadline-slept)
+	}
+}
+
 func (t *transit) isLate(now time.Duration) bool { return t.deadline != 0 && now > t.deadline }

@@ -35,8 +35,9 @@ func clientNumber() uint64 { return uint64(rand.Uint32()) + 1 }
 // there is a stream, and at most once unless the owner returns it unsent.
 type requests struct {
 	record *consumer.Record
-	isCut  func() bool  // reports whether the use has no stream, or its device is away; it takes Use.mu
-	grant  atomic.Int32 // from the latest ACCEPT; changed under mu
+	isCut  func() bool          // reports whether the use has no stream, or its device is away; it takes Use.mu
+	slept  func() time.Duration // see Config.Slept
+	grant  atomic.Int32         // from the latest ACCEPT; changed under mu
 
 	mu          sync.Mutex
 	first, last uint64 // the numbers of this process's requests
@@ -61,6 +62,7 @@ type request struct {
 	done     func(result) // is called once; no lock is held
 
 	number     uint64
+	slept      time.Duration // for a write: requests.slept when it was asked
 	timer      *time.Timer
 	link       *link.Link // that has it; nil: none yet
 	ownerStart time.Time  // as it was when the request went into link
@@ -76,9 +78,9 @@ type result struct {
 	bus       consumer.Bus
 }
 
-func newRequests(o Options, isCut func() bool) *requests {
+func newRequests(o Options, slept func() time.Duration, isCut func() bool) *requests {
 	first := rand.Uint64()>>33 + 1 // a resumed session may bring answers for the previous process
-	q := &requests{record: o.ModbusRecord, isCut: isCut, first: first, last: first - 1, bus: consumer.Bus{AnswerWithin: o.AnswerWithin}}
+	q := &requests{record: o.ModbusRecord, isCut: isCut, slept: slept, first: first, last: first - 1, bus: consumer.Bus{AnswerWithin: o.AnswerWithin}}
 	if q.record == nil {
 		q.record = new(consumer.Record)
 	}
@@ -108,6 +110,9 @@ func (q *requests) ask(r *request) {
 	defer q.mu.Unlock()
 	q.last++
 	r.number, r.mayReturn = q.last, true
+	if !modbus.IsRead(r.frame) {
+		r.slept = q.slept()
+	}
 	if old := q.findLocked(r.replaces); old != nil && (modbus.IsRead(old.frame) || bytes.Equal(old.frame, r.frame) && !q.bus.IsBroadcast(r.frame)) {
 		old.isGivenUp, old.mayReturn = true, false
 		if old.link == nil {
@@ -229,6 +234,15 @@ func (q *requests) sendIfConnectedLocked() {
 	}
 }
 
+// arriveByLocked returns when a request must have reached the owner. A write also ages while this host is suspended.
+func (q *requests) arriveByLocked(r *request) time.Time {
+	within := q.bus.Arrival(r.way, r.frame)
+	if !modbus.IsRead(r.frame) {
+		within -= q.slept() - r.slept
+	}
+	return r.asked.Add(within)
+}
+
 // sendLocked puts the requests into the link that it does not have yet, in their order.
 func (q *requests) sendLocked() {
 	for _, r := range q.waiting {
@@ -237,7 +251,7 @@ func (q *requests) sendLocked() {
 		}
 		send, _ := q.bus.Deadlines(r.way, r.frame)
 		arrival := q.bus.Arrival(r.way, r.frame)
-		until := r.asked.Add(arrival)
+		until := q.arriveByLocked(r)
 		left := time.Until(until).Milliseconds()
 		if left <= 0 {
 			continue
@@ -304,7 +318,7 @@ func (q *requests) noteWait(millis uint64) {
 // mayResendLocked reports whether a request that the owner has returned is sent again. Its deadline may
 // have come from an old reading of the owner's clock. A later write with a better one must not be passed.
 func (q *requests) mayResendLocked(r *request) bool {
-	return r.mayReturn && q.bus.Arrival(r.way, r.frame)-time.Since(r.asked) > time.Millisecond && !slices.ContainsFunc(q.waiting, func(later *request) bool {
+	return r.mayReturn && time.Until(q.arriveByLocked(r)) > time.Millisecond && !slices.ContainsFunc(q.waiting, func(later *request) bool {
 		return later.number > r.number && later.client == r.client && later.link != nil && !modbus.IsRead(later.frame) && !later.ownerStart.Equal(r.ownerStart)
 	})
 }

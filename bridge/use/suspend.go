@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -118,6 +119,7 @@ func (u *Use) Resume(from *Saved) error {
 	if err != nil {
 		return err
 	}
+	link.WatchSleep(l, standstill.SleepSteps(u.slept))
 	u.link, u.target = l, Target{Owner: from.Owner, Device: from.Device}
 	u.open = from.Owner != identity.NodeID{}
 	u.hadSession, u.attempts = from.Begun, from.Attempts

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -43,7 +44,7 @@ var (
 	ErrLocalClosed = errors.New("application closed")
 )
 
-// Config is the same for all uses of a node. All fields but Look and Report are required.
+// Config is the same for all uses of a node. All fields but Look, Report and Slept are required.
 type Config struct {
 	// Resolve finds a device by name or name@node. It may ask nodes whether they are alive.
 	Resolve func(ctx context.Context, query string) (Target, error)
@@ -64,6 +65,9 @@ type Config struct {
 	Window int
 	// Report is called with each outage, hang-up and gap. It must not block. Default: nothing is called.
 	Report func(Incident)
+	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count.
+	// Waiting commands age by it. Default: measured on Linux, and 0 on other systems.
+	Slept func() time.Duration
 }
 
 // Options are those of one use.
@@ -137,6 +141,7 @@ type Use struct {
 	gather    *gatherer // nil: bytes pass at once
 	power     *zigbeePower
 	locator   locator
+	slept     func() time.Duration // Config.Slept or its default
 
 	listening atomic.Bool   // see SetListening
 	roundTrip time.Duration // to the owner, as the last attempt knew it; only run uses it
@@ -175,10 +180,14 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	}
 	u := &Use{Options: o, config: config, log: log, to: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
 	u.Previous = nil // or a long outage would keep a chain of ended uses in memory
+	u.slept = config.Slept
+	if u.slept == nil {
+		u.slept = standstill.SleepClock()
+	}
 	u.changed, u.reporter = sync.NewCond(&u.mu), newReporter(config, o)
 	settings, _ := line.Parse(o.Line) // zero if it is empty
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
-	u.requests = newRequests(o, func() bool { return u.View().Failure != nil })
+	u.requests = newRequests(o, u.slept, func() bool { return u.View().Failure != nil })
 	u.program, u.plain.use = u.newOwnProgram(), u
 	u.assist, u.power, u.locator = u.newAssist(), &zigbeePower{use: u}, locator{use: u}
 	u.power.isSuccessor = o.Previous != nil && o.Previous.power.hadDevice()
@@ -186,6 +195,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		u.gather = newGatherer(to, o.Gather)
 	}
 	u.link = link.New(newID(), config.Window, u.sink(), log)
+	link.WatchSleep(u.link, standstill.SleepSteps(u.slept))
 	return u
 }
 
@@ -420,6 +430,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	if next != (session.ID{}) {
 		u.ledger.totals.Add(totalsOf(stats))
 		u.link, u.open, u.target = link.New(next, u.config.Window, u.sink(), u.log), false, Target{}
+		link.WatchSleep(u.link, standstill.SleepSteps(u.slept))
 		u.changed.Broadcast()
 	}
 	u.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -17,15 +18,16 @@ import (
 type zigbeeHost struct {
 	use *Use
 
-	mu      sync.Mutex // taken before Use.mu
-	began   time.Time
-	near    *ash.Near
-	refused string // "cause; next step" if the owner has refused the present session
-	timer   *time.Timer
-	retry   backoff.Backoff // while the application or the session has no room
-	flushed sync.Cond       // signals that near is not blocked any more, or stopped
-	writing bool            // the outlet writes to the application
-	stopped bool
+	mu        sync.Mutex // taken before Use.mu
+	began     time.Time
+	sleepStep func() time.Duration // see standstill.SleepSteps
+	near      *ash.Near
+	refused   string // "cause; next step" if the owner has refused the present session
+	timer     *time.Timer
+	retry     backoff.Backoff // while the application or the session has no room
+	flushed   sync.Cond       // signals that near is not blocked any more, or stopped
+	writing   bool            // the outlet writes to the application
+	stopped   bool
 	// gapUntil: a run that ends before that time has lost reports between two sessions. 0: none could have.
 	gapUntil time.Duration
 }
@@ -42,6 +44,7 @@ type SavedZigbee struct {
 
 func newZigbeeHost(u *Use) *zigbeeHost {
 	h := &zigbeeHost{use: u, began: time.Now(), near: new(ash.Near), retry: backoff.Backoff{First: time.Millisecond, Most: 100 * time.Millisecond}}
+	h.sleepStep = standstill.SleepSteps(u.slept)
 	h.flushed.L = &h.mu
 	h.timer = time.AfterFunc(time.Hour, func() { h.step(func(time.Duration) {}) })
 	h.timer.Stop()
@@ -59,6 +62,7 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	now := time.Since(h.began)
 	seen := h.use.View()
 	h.near.IsConnected = seen.Connected && seen.Failure == nil
+	h.near.AddSleep(now, h.sleepStep())
 	f(now)
 	h.near.Flush(now, l)
 	h.settleGap(now)

@@ -69,6 +69,7 @@ type zigbeeScene struct {
 	isQuiet bool // the stick makes no reports
 	isIdle  bool // the program has no wishes
 	ticks   int
+	sleep   hostSleep      // of the consumer
 	gateway *zigbeeGateway // nil: the stick is on USB
 
 	mu        sync.Mutex
@@ -110,7 +111,7 @@ func (z *zigbeeScene) eventsWith(text string) int {
 
 func (z *zigbeeScene) startConsumer(prepare func(*use.Use)) {
 	config := z.w.Uses(1, session.DefaultHold)
-	config.Report = z.note
+	config.Report, config.Slept = z.note, z.sleep.total
 	z.use = use.New(&config, z.w.Logger("consumer"), &z.inbox, use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", Assist: z.assist, SurvivesRestart: true})
 	prepare(z.use)
 	ctx, stop := context.WithCancelCause(z.w.Ctx)

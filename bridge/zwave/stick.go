@@ -159,6 +159,15 @@ func (s *Stick) Tick(now time.Duration) (forward []byte) {
 	return s.handleAnswer(now, can)
 }
 
+// AddSleep says that the caller's clock has stood still for this time. If that is longer than the stick may take
+// for a frame, the waiting frames are dropped, and count as Lost.
+func (s *Stick) AddSleep(slept time.Duration) {
+	if slept > ackTime {
+		s.lost += s.Waiting()
+		s.queue, s.tries = nil, 0
+	}
+}
+
 func (s *Stick) hasSend() bool {
 	for _, frame := range s.queue {
 		if isSend(frame) {

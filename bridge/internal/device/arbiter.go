@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -258,7 +259,7 @@ func (a *arbiter) resume(l *lease, open session.Open) (*lease, bool, error) {
 // fails only if the device has ended. The gate is held.
 func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error) {
 	log := a.log.With("node", peer)
-	l := &lease{peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt}
+	l := &lease{peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(), slept: a.config.Slept(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt}
 	l.report = a.reporterFor(peer, open)
 	l.dropped.Store(open.Unopened)
 	if l.claimed {
@@ -266,6 +267,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	}
 	l.role = a.roleFor(l, open)
 	l.link = link.New(open.ID, a.config.Window, l.role, log)
+	link.WatchSleep(l.link, standstill.SleepSteps(a.config.Slept))
 	if w := a.want(); w.Rule.StaleLimitToDevice() == 0 && !w.isModbus() {
 		l.link.SetPatient()
 		if open.Assist == session.AssistNone && !open.Zigbee {

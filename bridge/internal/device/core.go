@@ -40,6 +40,9 @@ type core struct {
 }
 
 func newCore(config Config, w Want) *core {
+	if config.Slept == nil {
+		config.Slept = standstill.SleepClock()
+	}
 	c := &core{config: config, log: config.Logger.With("device", w.Name), name: w.Name, id: rand.Uint64() | 1, slot: slot.New(), leases: newLeaseSet()}
 	c.current.Store(&w)
 	c.silence.changed = make(chan struct{}, 1)

@@ -40,6 +40,8 @@ type Config struct {
 	// CrashedAt is a time until which an agent or a device may have sent Modbus requests, whose
 	// answers it did not await. It may be zero.
 	CrashedAt time.Time
+	// Slept returns how long this host has been suspended so far. Default: a standstill.SleepClock.
+	Slept func() time.Duration
 	// Changed is called when the results of View or Sessions may have changed. It must
 	// not block.
 	Changed func()

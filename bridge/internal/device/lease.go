@@ -23,6 +23,7 @@ type lease struct {
 	// claimed: the OPEN had a Claim.
 	claimed bool
 	began   time.Time
+	slept   time.Duration // Config.Slept when it began
 	// readOnly: nothing that the consumer sends reaches the device.
 	readOnly bool
 	// frameless: the consumer can't change data bits and parity.
@@ -39,6 +40,12 @@ type lease struct {
 	attempt   uint64 // of its newest OPEN; guarded by leaseSet.gate
 	toldUsers string // the other users, as the consumer was last told; only tellUsers uses it
 	toldModem int    // modem lines as the consumer was last told, plus 1; guarded by modem.telling
+}
+
+// sessionClock returns the clock on which the consumer of l sets the deadlines of its commands. It runs on
+// while this host is suspended.
+func (c *core) sessionClock(l *lease) time.Duration {
+	return time.Since(l.began) + c.config.Slept() - l.slept
 }
 
 // predecessor is an ended session whose ID a new one has taken over.

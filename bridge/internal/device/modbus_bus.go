@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -50,12 +51,13 @@ type bus struct {
 	hadPort time.Duration // the last step at which there was a port
 	// withdrawAt is when these bytes are taken back, because they are a write that would be late.
 	withdrawAt time.Duration
-	settling   bool // no more requests are sent
+	sleepStep  func() time.Duration // see standstill.SleepSteps
+	settling   bool                 // no more requests are sent
 	stopped    bool
 }
 
 func newBus(c *core) *bus {
-	b := &bus{core: c, began: time.Now(), writer: c.slot.NewWriter(), counts: unitCounts{}}
+	b := &bus{core: c, began: time.Now(), writer: c.slot.NewWriter(), counts: unitCounts{}, sleepStep: standstill.SleepSteps(c.config.Slept)}
 	b.timer = time.AfterFunc(time.Hour, func() { b.step(func(time.Duration) {}) })
 	b.timer.Stop()
 	return b
@@ -106,6 +108,7 @@ func (b *bus) step(change func(now time.Duration)) {
 	now := time.Since(b.began)
 	b.configure(b.want())
 	opened := b.opened
+	b.addSleep()
 	b.followPort(now)
 	change(now)
 	switch {
@@ -144,6 +147,15 @@ func (b *bus) step(change func(now time.Duration)) {
 		b.timer.Reset(portPoll)
 	default:
 		b.timer.Reset(wake - time.Since(b.began))
+	}
+}
+
+// addSleep ages the writes that have waited while this host was suspended. mu is held.
+func (b *bus) addSleep() {
+	slept := b.sleepStep()
+	b.queue.AddSleep(slept)
+	if b.withdrawAt != modbus.Never {
+		b.withdrawAt -= slept
 	}
 }
 
@@ -228,7 +240,7 @@ func (b *bus) chooseWire(w *Want) {
 	b.queue.Wire = wire
 }
 
-// redialIfStuck ends the connection to a server that has stopped answering on it. mu is held.
+// redialIfStuck ends the connection to a server that has stopped answering on it, or may be out of step. mu is held.
 func (b *bus) redialIfStuck() {
 	wire, isServer := b.queue.Wire.(*modbus.ServerWire)
 	if port, ok := b.slot.Current().(*gateway.Port); ok && isServer && wire.NeedsRedial() && b.opens.Load() == b.opened {
@@ -378,6 +390,9 @@ func describeEnd(r modbus.Result[*master]) string {
 	case modbus.Damaged:
 		return fmt.Sprintf("unit %d responded with a bad CRC, or another master transmitted at the same time", unit)
 	case modbus.Unsent:
+		if r.IsSkipped {
+			return "skipped because the server ignores it: " + modbus.DescribeRequest(r.Frame)
+		}
 		if r.Wait > 0 {
 			return "rejected while responses to earlier requests may still arrive: " + modbus.DescribeRequest(r.Frame)
 		}
@@ -431,6 +446,8 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 		return problem.Newf(problem.ModbusDamaged, unit, "its responses have been corrupted for more than %v; check the line settings, the cable and its terminators, and that no other unit has the same address", modbus.FailingLimit)
 	case modbus.Starved:
 		return problem.Newf(problem.ModbusUnsent, unit, "the bus has been too busy for its requests for more than %v; poll less often, and look for noise or another master with: serialspan monitor %s", modbus.FailingLimit, naming.ShellWord(b.name))
+	case modbus.Ignores:
+		return problem.Newf(problem.NoteModbusIgnored, unit, "it ignores a request (%s), which is sent less often so that it does not block the others; remove that read from the program", modbus.DescribeRequest(f.Request))
 	case modbus.Asleep:
 		return problem.New(problem.NoteModbusAsleep, unit, "it has stopped responding, so it is polled less often while other requests are waiting")
 	}

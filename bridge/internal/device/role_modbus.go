@@ -78,7 +78,7 @@ func (m *master) whyUnfit(w *Want) string {
 	return ""
 }
 
-func (m *master) clock() uint64 { return uint64(time.Since(m.lease.began).Milliseconds()) }
+func (m *master) clock() uint64 { return uint64(m.sessionClock(m.lease).Milliseconds()) }
 
 func (m *master) TryWrite(p []byte) (int, error) { return m.Write(p) }
 
@@ -129,7 +129,7 @@ func (m *master) ControlArrived(c session.Control) {
 		case len(frame) == 0:
 			m.bus.queue.Cancel(now, func(r modbus.Request[*master]) bool { return r.From == m && r.Number == c.Replaces })
 		case modbus.IsFrame(frame):
-			until := min(now+millis(c.Millis, session.MaxAnswerWithin), m.lease.began.Sub(m.bus.began)+millis(c.ClockMillis, session.MaxSince))
+			until := now + min(millis(c.Millis, session.MaxAnswerWithin), millis(c.ClockMillis, session.MaxSince)-m.sessionClock(m.lease))
 			if until > now {
 				until = min(until+millis(c.Mask, session.MaxAnswerWithin), now+session.MaxAnswerWithin)
 			}

@@ -24,7 +24,11 @@ type writer struct {
 	inTheWay  atomic.Bool // its application has closed, and others wait for the device
 }
 
-func newWriter(r reader) *writer { return &writer{reader: r, to: r.slot.NewWriter()} }
+func newWriter(r reader) *writer {
+	to := r.slot.NewWriter()
+	to.Slept = r.config.Slept
+	return &writer{reader: r, to: to}
+}
 
 // start makes the port ready for its only writer: an earlier session may have changed everything.
 // The line settings become those that the consumer wants, or else the device's own. DTR and RTS

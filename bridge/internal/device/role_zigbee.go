@@ -57,7 +57,7 @@ func newZigbeeAssistant(w *writer) *zigbeeAssistant {
 	return a
 }
 
-func (a *zigbeeAssistant) now() time.Duration { return time.Since(a.lease.began) }
+func (a *zigbeeAssistant) now() time.Duration { return a.sessionClock(a.lease) }
 
 func (a *zigbeeAssistant) accept(_ session.Open, accept *session.Accept) {
 	accept.Zigbee, accept.ClockMillis = true, uint64(a.now().Milliseconds())

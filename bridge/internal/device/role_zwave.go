@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/zwave"
 )
@@ -22,17 +23,18 @@ type assistant struct {
 	kind     session.Assist
 	answerTo *slot.Writer
 
-	mu      sync.Mutex
-	stick   zwave.Stick
-	timer   *time.Timer    // for zwave.Stick.Tick
-	answers []byte         // which the driver did not take at once
-	writing bool           // flush is under way
-	stopped bool           // stop was called
-	flushes sync.WaitGroup // Add under mu, unless stopped
+	mu        sync.Mutex
+	stick     zwave.Stick
+	sleepStep func() time.Duration // see standstill.SleepSteps
+	timer     *time.Timer          // for zwave.Stick.Tick
+	answers   []byte               // which the driver did not take at once
+	writing   bool                 // flush is under way
+	stopped   bool                 // stop was called
+	flushes   sync.WaitGroup       // Add under mu, unless stopped
 }
 
 func newAssistant(w *writer, kind session.Assist) *assistant {
-	a := &assistant{writer: w, kind: kind, answerTo: w.slot.NewWriter()}
+	a := &assistant{writer: w, kind: kind, answerTo: w.slot.NewWriter(), sleepStep: standstill.SleepSteps(w.config.Slept)}
 	a.stick.Repeats = kind == session.AssistBoth
 	a.timer = time.AfterFunc(time.Hour, a.tick)
 	a.timer.Stop()
@@ -79,6 +81,7 @@ func (a *assistant) fromStick(p []byte) []byte {
 	if a.stopped {
 		return p
 	}
+	a.addSleepLocked()
 	answer, forward := a.stick.FromStick(a.now(), p)
 	a.sendLocked(answer)
 	return forward
@@ -89,6 +92,7 @@ func (a *assistant) fromStick(p []byte) []byte {
 func (a *assistant) fromConsumer(p []byte) []byte {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.addSleepLocked()
 	forward := a.stick.FromNode(a.now(), p)
 	a.setTimerLocked()
 	if a.stick.IsOff() || a.slot.Current() != nil {
@@ -120,9 +124,13 @@ func (a *assistant) tick() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if !a.stopped {
+		a.addSleepLocked()
 		a.sendLocked(a.stick.Tick(a.now()))
 	}
 }
+
+// addSleepLocked drops the frames that have become too old while this host was suspended. mu is held.
+func (a *assistant) addSleepLocked() { a.stick.AddSleep(a.sleepStep()) }
 
 // sendLocked writes to the stick. mu is held.
 func (a *assistant) sendLocked(p []byte) {

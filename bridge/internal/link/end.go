@@ -284,6 +284,7 @@ func (l *Link) Save() (end []byte, born time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
+	l.sleep.addTo(l.end)
 	return l.end.Save(), system.SinceBoot() - l.now()
 }
 

@@ -44,6 +44,9 @@ type Slot struct {
 
 // Writer writes to a slot.
 type Writer struct {
+	// Slept returns how long the host has been suspended so far, for WriteWithin. It may be nil. Set it before the first write.
+	Slept func() time.Duration
+
 	slot  *Slot
 	until expiry
 
@@ -195,11 +198,21 @@ func (w *Writer) TryWrite(p []byte) int {
 // over.
 func (w *Writer) Write(p []byte) (int, error) { return w.WriteWithin(p, 0) }
 
+// stopwatch returns a function that tells the time since the call, including any suspend.
+func (w *Writer) stopwatch() func() time.Duration {
+	began := time.Now()
+	if w.Slept == nil {
+		return func() time.Duration { return time.Since(began) }
+	}
+	before := w.Slept()
+	return func() time.Duration { return time.Since(began) + w.Slept() - before }
+}
+
 // WriteWithin is Write for bytes that must not wait for a lost port for longer than limit; 0: they may. It
 // returns ErrStale then. A port that is only slow still gets them.
 func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 	s, over := w.slot, w.until.passed()
-	first, began := s.Current(), time.Now()
+	first, age := s.Current(), w.stopwatch()
 	for done := 0; ; {
 		port, changed, look := s.begin(w)
 		if isClosed(over) {
@@ -212,11 +225,11 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 		}
 		var stale <-chan time.Time
 		if now := s.Current(); limit > 0 && (now == nil || now != first) {
-			if time.Since(began) >= limit {
+			if age() >= limit {
 				s.finish(w, port, 0, over, nil)
 				return done, ErrStale
 			}
-			stale = time.After(limit - time.Since(began))
+			stale = time.After(limit - age())
 		}
 		if port == nil {
 			select {

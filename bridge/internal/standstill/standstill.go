@@ -3,6 +3,8 @@
 //
 // A Watch wakes once a second, and compares the monotonic clock. It misses a pause in which that clock stands
 // still too, but no deadline passes in such a pause. Watch.Run uses its caller's goroutine.
+//
+// A suspend is such a pause. Waiting commands still grow older in it, so SleepClock measures it.
 package standstill
 
 import (

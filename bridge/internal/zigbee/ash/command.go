@@ -74,6 +74,14 @@ func (h *Near) IsOverdue(now time.Duration) bool {
 	return c != nil && now >= c.Taken+overdueAfter
 }
 
+// AddSleep adds a time in which the caller's clock has stood still to the age of the waiting command. The host
+// has slept too and still waits, so the command becomes old enough to be refused, but not to be forgotten.
+func (h *Near) AddSleep(now, slept time.Duration) {
+	if c := h.s.Commands.Waiting; c != nil {
+		c.Taken -= min(slept, max(c.deadline()-now, 0))
+	}
+}
+
 func (h *Near) takeCommand(now time.Duration, p []byte) {
 	c := &h.s.Commands
 	c.Last++
