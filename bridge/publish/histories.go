@@ -47,10 +47,10 @@ func newHistoryOwners(files HistoryFiles, v *inventory) *historyOwners {
 	return o
 }
 
-// follow renames and deletes files, so that each wanted device loads only its own.
-func (o *historyOwners) follow(wanted map[string]device.Want, v *inventory) {
+// follow returns the argument for HistoryFiles.Retain with which each wanted device loads only its own file.
+func (o *historyOwners) follow(wanted map[string]device.Want, v *inventory) map[string]string {
 	if o.files == nil {
-		return
+		return nil
 	}
 	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping: the names of sticks that have keep_history
 	for _, s := range v.sticks {
@@ -81,5 +81,5 @@ func (o *historyOwners) follow(wanted map[string]device.Want, v *inventory) {
 	for id, name := range keeping {
 		o.owners[name] = ownerOf(sticks[id])
 	}
-	o.files.Retain(kept)
+	return kept
 }

@@ -219,7 +219,7 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	if err := p.inventory.listErr; err != nil {
 		return fmt.Errorf("cannot list this host's serial ports: %v; %s", err, nextNotListed)
 	}
-	return fmt.Errorf("listing the serial ports took more than %v, because this host is busy or a stick is not responding; try again", rescanTimeout)
+	return fmt.Errorf("listing the serial ports took more than %v, because this host is busy, or its disk or a stick is not responding; try again", rescanTimeout)
 }
 
 // ports returns the ports that are plugged in, and those that are unplugged.

@@ -43,7 +43,7 @@ type Publisher struct {
 	histories *historyOwners
 	waiting   []chan struct{}           // closed when the next reconcile is done
 	nextName  time.Time                 // when a stick that waits for its name can have it; zero: none waits
-	devices   map[string]*device.Device // by name
+	devices   map[string]*device.Device // by name; only Run changes it
 
 	absent        map[string]absence // devices that are away, by name
 	leavesAnswers bool               // see LeavesAnswers
@@ -246,32 +246,18 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	if p.nextName = (time.Time{}); again > 0 {
 		p.nextName = time.Now().Add(again)
 	}
-	var withdrawn []*device.Device
-	for name, d := range p.devices {
-		if w, ok := wanted[name]; !ok || !d.HasStick(w.Stick) {
-			p.log.Info("device withdrawn", "device", name)
-			d.Withdraw()
-			withdrawn = append(withdrawn, d)
-			delete(p.devices, name)
-			chans.Signal(p.viewsChanged)
-		}
+	change := deviceChange{config: p.deviceConfig, wanted: wanted, histories: p.histories.follow(wanted, p.inventory), isEventful: eventful}
+	devices := maps.Clone(p.devices)
+	p.mu.Unlock() // history files can wait for the disk, and every open needs mu
+	added, hasWithdrawn := change.apply(ctx, devices)
+	p.mu.Lock()
+	p.devices = devices
+	if hasWithdrawn {
+		chans.Signal(p.viewsChanged)
 	}
-	p.histories.follow(wanted, p.inventory)
-	for name, w := range wanted {
-		if d, ok := p.devices[name]; ok {
-			d.Update(w, eventful)
-			continue
-		}
-		p.log.Info("device published", "device", name, "path", w.Candidate.Path)
-		deviceCtx, cancel := context.WithCancelCause(ctx)
-		var d *device.Device
-		if at := slices.IndexFunc(withdrawn, func(old *device.Device) bool { return old.HasStick(w.Stick) }); at >= 0 {
-			d = withdrawn[at].Renamed(w, cancel)
-		} else {
-			d = device.New(p.deviceConfig, w, cancel)
-		}
+	for name, deviceCtx := range added {
+		d := devices[name]
 		p.takeOverLocked(name, d)
-		p.devices[name] = d
 		running.Go(func() {
 			if d.Run(deviceCtx); d.AwaitsAnswers() {
 				p.mu.Lock()
