@@ -2,7 +2,6 @@ package mesh
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -14,31 +13,39 @@ const stuckAfter = 20 * time.Second
 // WriteLock is a mutex that is held across a write to the state directory, and notices when that write is stuck.
 // A disk can stall for minutes, so readers must never take it. The zero value is unlocked.
 type WriteLock struct {
-	mu    sync.Mutex
-	since atomic.Pointer[time.Time] // nil while unlocked
+	writing sync.Mutex
+
+	mu     sync.Mutex // guards what follows
+	isHeld bool
+	since  time.Time
 }
 
 // Lock waits for the current write, and begins the next one.
 func (l *WriteLock) Lock() {
+	l.writing.Lock()
 	l.mu.Lock()
-	l.since.Store(new(time.Now()))
+	defer l.mu.Unlock()
+	l.isHeld, l.since = true, time.Now()
 }
 
 // Unlock ends a write.
 func (l *WriteLock) Unlock() {
-	l.since.Store(nil)
-	l.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isHeld = false
+	l.writing.Unlock()
 }
 
-// Diagnose returns a problem if the current write began at least 20 seconds ago. It never blocks.
+// Diagnose returns a problem if the current write began at least 20 seconds ago. It never waits for that write.
 // The problems of all locks have the same subject, so a stalled disk is shown once.
 func (l *WriteLock) Diagnose() []problem.Problem {
-	since := l.since.Load()
-	if since == nil || time.Since(*since) < stuckAfter {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.isHeld || time.Since(l.since) < stuckAfter {
 		return nil
 	}
 	return []problem.Problem{{
-		Code: problem.StateNotWritten, Object: "state directory", Subject: "disk", Since: *since,
+		Code: problem.StateNotWritten, Object: "state directory", Subject: "disk", Since: l.since,
 		Cause: "a write has been stuck for at least " + stuckAfter.String() + ", so recent changes are not saved and new ones may be delayed",
 		Next:  "check the kernel log for disk errors, and repair or replace the disk",
 	}}
