@@ -76,6 +76,21 @@ func TestDeltaUpdates(t *testing.T) {
 	}
 }
 
+// A follower starts no timeout for a distant member, neither for its hub's suspicion nor for a ping of its own.
+func TestFollowerSuspectsNoDistantMember(t *testing.T) {
+	g := newVetted(t)
+	g.cfg.Hubs = &fixedHubs{view: topology.View{Hubs: []identity.NodeID{vetSender}}}
+	if got := g.vetPacket(vetSender, suspicion(vetAlive, 5, vetSender)); len(got) > 0 {
+		t.Errorf("memberlist gets %q", got)
+	}
+	g.notePingRequest(vetAlive)
+	for i, want := range []bool{true, false} {
+		if isSent := g.answerLocally(vetAlive, said(typePing, number("SeqNo", 1))) != nil; isSent != want {
+			t.Errorf("after one request, ping %d is sent: %v", i+1, isSent)
+		}
+	}
+}
+
 // Only a followed hub can declare a member dead without a suspicion here, and only a distant one.
 func TestVerdictOfAHub(t *testing.T) {
 	hub, other := []identity.NodeID{vetSender}, []identity.NodeID{vetUnknown}
@@ -85,7 +100,7 @@ func TestVerdictOfAHub(t *testing.T) {
 	}{
 		"distant member":  {topology.View{Hubs: hub}, [][]byte{verdict(vetAlive, 5, vetSender)}},
 		"local member":    {topology.View{Hubs: hub, Members: map[identity.NodeID]topology.Member{vetAlive: {IsLocal: true}}}, [][]byte{suspicion(vetAlive, 5, vetSender)}},
-		"not our hub":     {topology.View{Hubs: other}, [][]byte{suspicion(vetAlive, 5, vetSender)}},
+		"not our hub":     {topology.View{Hubs: other}, nil}, // it goes to our hub instead
 		"our hub is down": {topology.View{Hubs: other, Uplink: topology.Interrupted}, nil},
 	} {
 		g := newVetted(t)

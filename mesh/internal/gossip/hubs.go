@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -71,5 +72,25 @@ func (g *Gossip) vetAccusation(from identity.NodeID, s statement) []byte {
 	if view := g.cfg.Hubs.View(); s.kind == typeDead && view.Follows(from) && view.IsDistant(s.member) {
 		return verdict(s.member, s.order, from)
 	}
+	if g.leaveToHubs(from, s) {
+		return nil
+	}
 	return suspicion(s.member, s.order, s.by)
+}
+
+// leaveToHubs reports whether a suspicion concerns a distant member, and then makes sure that a hub knows of it.
+// memberlist must not start its timeout for that member: if the hub fails meanwhile, no refutation can arrive.
+func (g *Gossip) leaveToHubs(from identity.NodeID, s statement) bool {
+	view := g.cfg.Hubs.View()
+	if !view.IsDistant(s.member) {
+		return false
+	}
+	if !view.Follows(from) {
+		// Keep the accuser, so that copies don't count as confirmations. An exchange names none.
+		message := suspicion(s.member, s.order, cmp.Or(s.by, from))
+		for _, hub := range view.Hubs {
+			g.transport.write(hub, message)
+		}
+	}
+	return true
 }

@@ -22,7 +22,7 @@ const (
 // slow. It returns the rest of the packet, nil if there is none.
 func (g *Gossip) answerLocally(to identity.NodeID, packet []byte) (rest []byte) {
 	view := g.cfg.Hubs.View()
-	isDoubted, isRequested := g.doubts(to)
+	isDoubted, isRequested := g.doubts(to, packet)
 	isCovered := isLeftToWatcher(view, to) && !isRequested
 	isFresh := isCovered || g.cfg.IsFresh(to) || g.cfg.IsLeftToRelay(to) && !isDoubted
 	mustFail := g.hasOtherKey(to) && !view.IsDistant(to)
@@ -62,6 +62,10 @@ func (g *Gossip) notePingRequest(id identity.NodeID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if m := g.members[id]; m != nil {
+		if time.Since(m.requested) >= probeTimeout {
+			m.requests = 0 // memberlist has dropped them
+		}
+		m.requests++
 		m.requested, m.doubted = time.Now(), time.Now()
 	}
 }
@@ -75,15 +79,21 @@ func (g *Gossip) noteDoubted(id identity.NodeID) {
 	}
 }
 
-// doubts reports whether another member has missed a member lately, and whether it is waiting for a ping to it.
-func (g *Gossip) doubts(id identity.NodeID) (isDoubted, isRequested bool) {
+// doubts reports whether another member has missed a member lately, and whether it has asked for the ping in
+// a packet. Each request counts once, or this host's own next ping could fail and accuse a distant member.
+func (g *Gossip) doubts(id identity.NodeID, packet []byte) (isDoubted, isRequested bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	m := g.members[id]
 	if m == nil {
 		return true, true
 	}
-	return time.Since(m.doubted) < doubtedFor, time.Since(m.requested) < probeTimeout
+	isAwaited := m.requests > 0 && time.Since(m.requested) < probeTimeout
+	isRequested = isAwaited && slices.ContainsFunc(messagesIn(packet), func(message []byte) bool { return message[0] == typePing })
+	if isRequested {
+		m.requests--
+	}
+	return time.Since(m.doubted) < doubtedFor, isRequested
 }
 
 // noteOpened notes whether the last packet of a member opened with one of our keys. If it did not,
