@@ -53,6 +53,7 @@ type Options struct {
 type NAT struct {
 	Kind    NATKind
 	Timeout time.Duration // how long an unused mapping stays; default 30 s
+	LAN     string        // nodes with the same name here reach each other at their own addresses; default none
 }
 
 // NATKind says how a router translates addresses. Both kinds let in datagrams only from
@@ -158,7 +159,7 @@ func (n *Network) socket(o Options) *memnet.UDP {
 	outside := o.Addr.Addr().As4()
 	outside[0], outside[1] = 198, 18 // RFC 2544: for tests
 	return n.hub.UDPBehind(o.Addr, memnet.NAT{
-		Public: netip.AddrFrom4(outside), Symmetric: o.NAT.Kind == Symmetric, Timeout: o.NAT.Timeout,
+		Public: netip.AddrFrom4(outside), Symmetric: o.NAT.Kind == Symmetric, Timeout: o.NAT.Timeout, LAN: o.NAT.LAN,
 	})
 }
 

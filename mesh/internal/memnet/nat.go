@@ -18,6 +18,8 @@ type NAT struct {
 	Symmetric bool
 	// Timeout is how long the router remembers a mapping that is not used; default 30 s.
 	Timeout time.Duration
+	// LAN names a local network, whose endpoints reach each other at their private addresses; default none.
+	LAN string
 }
 
 // firstPort is the first outside port that a router assigns.
@@ -42,7 +44,7 @@ type flow struct {
 }
 
 // UDPBehind makes the endpoint with the given private address behind a router of its
-// own. Nobody can send to the private address. SetLink and SetDirection still take it
+// own. Only its LAN can send to the private address. SetLink and SetDirection still take it
 // for this endpoint.
 func (h *Hub) UDPBehind(addr netip.AddrPort, nat NAT) *UDP {
 	if nat.Timeout == 0 {
@@ -120,8 +122,21 @@ func (r *router) in(from, to netip.AddrPort, now time.Time) *Conn {
 	return r.inside.Conn
 }
 
+// lanOf returns NAT.LAN of an endpoint; mu is held.
+func (h *Hub) lanOf(c *Conn) string {
+	for _, r := range h.routers {
+		if r.inside.Conn == c {
+			return r.LAN
+		}
+	}
+	return ""
+}
+
 // route returns how a datagram travels when there are routers; mu is held.
 func (h *Hub) route(from *Conn, to UDPAddr, now time.Time) delivery {
+	if lan := h.lanOf(from); lan != "" && lan == h.lanOf(h.conns[key(to)]) {
+		return delivery{receiver: h.conns[key(to)], source: from.addr.(UDPAddr), direction: direction{key(from.addr), key(to)}}
+	}
 	seen := h.translate(from, netip.AddrPort(to), now)
 	w := delivery{receiver: h.conns[key(to)], source: UDPAddr(seen), direction: direction{key(from.addr), key(to)}}
 	for outside, r := range h.routers {
