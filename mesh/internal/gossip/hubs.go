@@ -72,7 +72,7 @@ func (g *Gossip) vetAccusation(from identity.NodeID, s statement) []byte {
 	if view := g.cfg.Hubs.View(); s.kind == typeDead && view.Follows(from) && view.IsDistant(s.member) {
 		return verdict(s.member, s.order, from)
 	}
-	if g.leaveToHubs(from, s) {
+	if leaveToHubs(g, from, s) {
 		return nil
 	}
 	return suspicion(s.member, s.order, s.by)
@@ -80,7 +80,7 @@ func (g *Gossip) vetAccusation(from identity.NodeID, s statement) []byte {
 
 // leaveToHubs reports whether a suspicion concerns a distant member, and then makes sure that a hub knows of it.
 // memberlist must not start its timeout for that member: if the hub fails meanwhile, no refutation can arrive.
-func (g *Gossip) leaveToHubs(from identity.NodeID, s statement) bool {
+func leaveToHubs(g *Gossip, from identity.NodeID, s statement) bool {
 	view := g.cfg.Hubs.View()
 	if !view.IsDistant(s.member) {
 		return false
