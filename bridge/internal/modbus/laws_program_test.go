@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -152,6 +153,10 @@ func (p *program) run(pl *plan, exchange func(request []byte) (answer []byte)) {
 			if p.tries = append(p.tries, t); t.answer != nil || !again {
 				break
 			}
+		}
+		hasJustFailed := slices.ContainsFunc(p.tries[max(len(p.tries)-3, 0):], func(t try) bool { return t.answer == nil || t.answer[1] >= 0x80 })
+		if pl.Server != nil && pl.Server.Rests && hasJustFailed && random.IntN(2) == 0 {
+			time.Sleep(time.Duration(20+random.IntN(20)) * time.Second)
 		}
 		time.Sleep(time.Duration(random.Int64N(int64(p.Pause))))
 	}

@@ -51,6 +51,7 @@ type quirks struct {
 	// Buffers: each connection keeps its responses in order, and a request fetches the oldest one within half a second.
 	Buffers        bool
 	Stalls         bool // once, for up to three timeouts
+	Rests          bool // its program pauses for about three timeouts, soon after each failure
 	IgnoresAddress bool // all reads of ignoredAddress
 	Refuses        bool // connections, for 5 s after the agent has closed one
 
@@ -116,6 +117,8 @@ var ailingServers = []quirks{
 	{Name: "gapless: buffers, and stalls", Gapless: true, Number: latest, Buffers: true, Stalls: true},
 	{Name: "gapless: buffers, stalls, and refuses connections", Gapless: true, Number: latest, Buffers: true, Stalls: true, Refuses: true},
 	{Name: "gapless: stalls, with the latest number", Gapless: true, Number: latest, Stalls: true, ToNewest: true},
+	{Name: "gapless: buffers one response while nobody polls", Gapless: true, Number: latest, Buffers: true, DelaysOne: true, Rests: true},
+	{Name: "gapless: buffers, stalls, and nobody polls", Gapless: true, Number: latest, Buffers: true, Stalls: true, Refuses: true, Rests: true},
 	{Name: "stalls, and refuses connections", Stalls: true, Refuses: true},
 	{Name: "gapless: ignores an address", Gapless: true, IgnoresAddress: true},
 	{Name: "gapless: ignores an address, buffers, and stalls", Gapless: true, IgnoresAddress: true, Number: latest, Buffers: true, Stalls: true},

@@ -202,7 +202,7 @@ func (w *world) checkServer(t *testing.T) {
 			if bytes.Equal(try.request, w.server.metFirstClose) {
 				continue // the agent cannot foresee that close, and never repeats a write
 			}
-			recovers := w.server.Sleeps || w.server.Stalls && !w.server.IgnoresAddress
+			recovers := w.server.Sleeps || w.server.Stalls && !w.server.IgnoresAddress && !w.server.Rests // a rest postpones the refusal
 			isAwake := recovers && try.at.Sub(w.wire.began) > stormEnd+time.Minute
 			if (w.server.IsServed || isAwake) && w.wire.judge(try).failed > 0 {
 				t.Errorf("a server's answer is lost: %s%s", w.describe(p, try), w.wire.before(try.at.Add(time.Second)))

@@ -11,6 +11,8 @@ import (
 // maxTransactions is how many requests are remembered. An answer to an older one is noise.
 const maxTransactions = 64
 
+const whyUnsure = "may be a late response to an earlier read; check why the server leaves requests unanswered"
+
 // numbering says what a server does with the transaction number of a request.
 type numbering uint8
 
@@ -59,6 +61,7 @@ type transaction struct {
 	owedUntil, holdUntil time.Duration
 	mayHideOthers        bool // the answer to one of its rivals may come before its own
 	metClose             bool // it is owed only because a connection has ended, so the server was never slow
+	followsOverdue       bool // it may have got an overdue response, and left its own in the gateway's buffer
 	size                 int  // of the values that it has got from an equal read; 0: none
 	lag                  lag
 }
@@ -145,6 +148,7 @@ func (w *ServerWire) take(now time.Duration, frame []byte) {
 		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: frame})
 	case !t.isAnsweredBy(answer) || w.confirmsAnother(now, t, answer):
 		why = whyUnfit(t.request, answer)
+		w.checkMisfit(now, t, answer)
 	default:
 		if w.numbering = repeated; number != t.number {
 			w.numbering = swapped
@@ -165,18 +169,10 @@ func (w *ServerWire) rivals(now time.Duration, t *transaction, answer []byte, le
 	})
 }
 
-// overdue returns the requests on this connection that an answer fits, and whose doubts only time has ended.
-// If a gateway still buffers the response to a later request, it buffers theirs too.
-func (w *ServerWire) overdue(now time.Duration, answer []byte) []*transaction {
-	return slices.DeleteFunc(slices.Clone(w.sent), func(old *transaction) bool {
-		hasExpired := old.owedUntil <= now && old.owedUntil >= old.began+w.config.LateLimit()
-		return !hasExpired || old.began < w.connection.opened || fitOf(old.request, answer) != exactFit
-	})
-}
-
 // confirmsAnother reports whether the answer to a write fits one that was given up better.
 func (w *ServerWire) confirmsAnother(now time.Duration, t *transaction, answer []byte) bool {
-	return !IsRead(t.request) && fitOf(t.request, answer) != exactFit && len(w.rivals(now, t, answer, exactFit)) > 0
+	isOdd := !IsRead(t.request) && fitOf(t.request, answer) != exactFit
+	return isOdd && (len(w.rivals(now, t, answer, exactFit)) > 0 || w.mayBeBuffered(now, t, answer))
 }
 
 // takeAnswer takes an answer that has the number of t.
@@ -186,11 +182,15 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 		h.Kind = HeardLate
 	}
 	switch rivals := w.rivals(now, t, answer, oddFit); {
+	case len(rivals) == 0 && IsRead(t.request) && w.mayBeBuffered(now, t, answer):
+		if !w.resolveOverdue(now, t, answer) && t == w.open {
+			h.Kind, h.Why = HeardUnsure, whyUnsure
+		}
 	case len(rivals) == 0, !IsRead(t.request):
 		t.isAnswered, t.owedUntil, t.holdUntil = true, 0, 0
 		for _, old := range w.sent[:slices.Index(w.sent, t)] { // the unit has skipped its earlier reads
 			if len(rivals) == 0 && !isException(answer) && old.request[0] == t.request[0] && IsRead(old.request) {
-				old.owedUntil = 0
+				old.owedUntil, old.followsOverdue = 0, false
 			}
 		}
 	case isException(answer) && answer[2] >= acknowledge: // it is no value, and the unit may still be at work
@@ -198,7 +198,7 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 	case t != w.open:
 		rivals[0].owedUntil = 0
 	case !w.resolve(now, t, rivals, answer):
-		h.Kind, h.Why = HeardUnsure, "may be a late response to an earlier read; check why the server leaves requests unanswered"
+		h.Kind, h.Why = HeardUnsure, whyUnsure
 	case !isException(answer):
 		t.size = len(answer)
 	}
@@ -217,7 +217,7 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 // A gateway may also keep the other responses in a buffer, where no wait removes them. So several rivals end the
 // connection too. They are no rivals after the wait, so each unanswered request causes that at most once.
 func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transaction, answer []byte) (isRight bool) {
-	rivals = append(w.overdue(now, answer), rivals...)
+	rivals = append(w.overdue(now, t, answer), rivals...)
 	usual := w.usualTime(t)
 	isPrompt := now <= t.began+usual
 	t.metClose = !slices.ContainsFunc(rivals, func(old *transaction) bool { return !old.metClose })
@@ -235,7 +235,12 @@ func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transa
 	if isStillBehind { // nobody knows how many answers follow, so none of them ends the wait
 		rivals[0].holdUntil = t.holdUntil
 	}
-	isRight = true
+	// After a long pause, even the response to an equal read is too old.
+	isAfterPause := w.isAfterPause(t, rivals)
+	if isAfterPause {
+		w.connection.retire(now + w.config.LateLimit())
+	}
+	isRight = !isAfterPause
 	for _, old := range rivals {
 		old.owedUntil = min(old.owedUntil, t.holdUntil)
 		isRight = isRight && bytes.Equal(old.request, t.request) && (isPrompt || !old.mayHideOthers)
@@ -280,7 +285,7 @@ func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duratio
 		}
 	}
 	heard, w.heard = w.heard, nil
-	return heard, wake
+	return heard, min(wake, w.redialIfIdle(now))
 }
 
 // GiveUp implements Wire.

@@ -1,6 +1,9 @@
 package modbus
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 const (
 	// stuckAfter is how long a server may be silent on a connection although it is asked. Some keep a
@@ -21,6 +24,8 @@ type connection struct {
 	misses        int           // requests that were given up since the last answer
 	missesSince   time.Duration // the begin of the first of them
 	isSpent       bool          // the server must be dialled again
+	hasMissed     bool          // any request was given up
+	retireBy      time.Duration // see retire; 0: it is not retired
 
 	closes     bool // the server has closed a connection right after an answer
 	isOneShot  bool // it has closed the last one so, and after its only answer
@@ -56,9 +61,12 @@ func (c *connection) noteAnswer(at time.Duration) {
 }
 
 func (c *connection) noteMiss(now time.Duration) {
-	c.misses++
-	c.isSpent = c.misses >= 2 && now >= c.missesSince+stuckAfter
+	c.misses, c.hasMissed = c.misses+1, true
+	c.isSpent = c.isSpent || c.misses >= 2 && now >= c.missesSince+stuckAfter
 }
+
+// retire asks for a new connection in the next pause between requests, but no later than by.
+func (c *connection) retire(by time.Duration) { c.retireBy = min(cmp.Or(c.retireBy, by), by) }
 
 // reopen begins the next connection. byServer: the agent has not ended the last one.
 func (c *connection) reopen(now time.Duration, byServer bool) {

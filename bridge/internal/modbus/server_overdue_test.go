@@ -1,0 +1,139 @@
+package modbus_test
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
+)
+
+// bufferingGateway responds to each request with the oldest response in its connection's buffer.
+type bufferingGateway struct {
+	serverBus
+	buffer          [][]byte
+	round           byte // part of each value, so that an old one shows
+	isLate, ignores bool // for the next request
+	refusesFor      time.Duration
+	redials, writes int
+}
+
+func (g *bufferingGateway) responseTo(request []byte) []byte {
+	if !modbus.IsRead(request) {
+		return request
+	}
+	values := bytes.Repeat([]byte{g.round, request[3]}, int(request[5]))
+	return modbus.Seal(append([]byte{request[0], request[1], byte(len(values))}, values...))
+}
+
+func (g *bufferingGateway) tick() {
+	if g.wire.NeedsRedial() {
+		g.buffer, g.redials = nil, g.redials+1
+		g.reopen(g.refusesFor)
+	}
+	g.pass(30 * ms)
+	number, request, size, _ := modbus.ParseTCP(g.sent)
+	if size <= 0 {
+		return
+	}
+	g.sent = nil
+	if !modbus.IsRead(request) {
+		g.writes++
+	}
+	if !g.ignores {
+		g.buffer = append(g.buffer, g.responseTo(request))
+	}
+	if !g.ignores && !g.isLate {
+		g.hear(0, modbus.TCP(number, g.buffer[0]))
+		g.buffer = g.buffer[1:]
+	}
+	g.isLate, g.ignores = false, false
+}
+
+func (g *bufferingGateway) rest(d time.Duration) {
+	for end := g.now + d; g.now < end; {
+		g.tick()
+	}
+	g.round++
+}
+
+// ask returns the response that a client with a timeout of 3 s gets.
+func (g *bufferingGateway) ask(request []byte) []byte {
+	defer g.leaves(0, "a")
+	g.answer = nil
+	g.add("a", 1, request)
+	for end := g.now + 3*time.Second; g.now < end; g.tick() {
+		if g.answer != nil {
+			return g.answer
+		}
+	}
+	return nil
+}
+
+// One unanswered read before a long pause costs at most one connection, and no value.
+func TestPauseAfterAnUnansweredRead(t *testing.T) {
+	one, two := readOf(1, 1, 1), readOf(1, 2, 1)
+	for name, test := range map[string]struct {
+		reads      [][]byte
+		refusesFor time.Duration
+	}{
+		"same read":      {[][]byte{one}, 5 * time.Second},
+		"same size":      {[][]byte{two, readOf(1, 3, 1), one}, 5 * time.Second},
+		"other size":     {[][]byte{readOf(1, 3, 2), two, one}, 5 * time.Second},
+		"other unit":     {[][]byte{readOf(2, 1, 1), two, one}, 0},
+		"other function": {[][]byte{modbus.Seal([]byte{1, 4, 0, 1, 0, 1}), two, one}, 0},
+	} {
+		for _, pause := range []time.Duration{22 * time.Second, 30 * time.Second, 5 * time.Minute} {
+			for _, isLate := range []bool{true, false} {
+				t.Run(fmt.Sprint(name, "/", pause, "/late=", isLate), func(t *testing.T) {
+					g := &bufferingGateway{serverBus: newServerBus(), refusesFor: test.refusesFor}
+					g.ask(two)
+					g.isLate, g.ignores = isLate, !isLate
+					g.ask(one)
+					for range 4 {
+						g.rest(pause)
+						for _, read := range test.reads {
+							if got, want := g.ask(read), g.responseTo(read); !bytes.Equal(got, want) {
+								t.Fatalf("at %v: got % x, want % x", g.now, got, want)
+							}
+						}
+					}
+					if g.redials > 1 || len(g.buffer) > 0 {
+						t.Errorf("%d redials, and %d responses behind", g.redials, len(g.buffer))
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestRetiredConnectionEndsWithoutAPause(t *testing.T) {
+	g := &bufferingGateway{serverBus: newServerBus(), isLate: true}
+	g.ask(readOf(1, 1, 1))
+	g.rest(time.Minute)
+	for address := byte(0); g.now < 100*time.Second; address++ {
+		read := readOf(1, address, 1)
+		if got := g.ask(read); !bytes.Equal(got, g.responseTo(read)) {
+			t.Fatalf("at %v, the read of %d gets % x", g.now, address, got)
+		}
+	}
+	if g.redials != 1 {
+		t.Errorf("%d redials", g.redials)
+	}
+}
+
+func TestBufferedConfirmationIsNotDelivered(t *testing.T) {
+	g := &bufferingGateway{serverBus: newServerBus()}
+	g.ask(writeOf(1, 1))
+	g.isLate = true
+	g.ask(writeOf(1, 2))
+	g.rest(time.Minute)
+	if got := g.ask(writeOf(1, 3)); got != nil || g.redials > 0 {
+		t.Errorf("got % x, with %d redials during the write", got, g.redials)
+	}
+	g.rest(time.Minute)
+	if got := g.ask(writeOf(1, 4)); !bytes.Equal(got, writeOf(1, 4)) || g.redials != 1 || g.writes != 4 {
+		t.Errorf("got % x, after %d redials and %d writes", got, g.redials, g.writes)
+	}
+}
