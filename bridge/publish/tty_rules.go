@@ -28,8 +28,11 @@ type ttyRule struct {
 type knownStick struct {
 	ID profile.Match `json:"id"`
 	// OnlyAt is the path of its rule, if the stick has never been seen without that. It may be a replacement
-	// for the rule's first stick, so it does not count as caught there. missedRule describes an exception.
+	// for the rule's first stick, so it does not count as caught there.
 	OnlyAt string `json:"only_at,omitempty"`
+	// MovedAt is the path of the rule under which the stick first appeared, for as long as mayBeMovedFirst holds.
+	// Unlike OnlyAt, it survives a USB glitch that gives the stick a different tty. It is never set again.
+	MovedAt string `json:"moved_at,omitempty"`
 }
 
 // ttyGuard maintains TTYRules. It is not safe for concurrent use.
@@ -142,9 +145,6 @@ func (g *ttyGuard) update(v *inventory) {
 			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: asFirst(v, now.Match, s)}
 		}
 		rule := g.rules[at] // zero for any other kind of rule
-		if at < 0 {
-			rule = g.missedRule(id, sticks, here)
-		}
 		// Without a unique serial number, a new stick may be a missing one that was moved to a different USB port.
 		mayHaveMoved := func(k knownStick) bool {
 			isSameModel := k.ID.VID == id.VID && k.ID.PID == id.PID && (k.ID.Serial == "" || k.ID.Serial == s.Hardware.Serial)
@@ -154,35 +154,36 @@ func (g *ttyGuard) update(v *inventory) {
 		case known == nil && v.byPort(s.Candidate) && slices.ContainsFunc(g.sticks, mayHaveMoved):
 			g.sticks = append(g.sticks, knownStick{ID: id})
 		case known == nil:
-			g.sticks = append(g.sticks, knownStick{ID: id, OnlyAt: rule.Match.Path})
+			g.sticks = append(g.sticks, knownStick{ID: id, OnlyAt: rule.Match.Path, MovedAt: rule.Match.Path})
 		case known.OnlyAt != rule.Match.Path:
 			known.OnlyAt = ""
+		}
+	}
+	for _, s := range sticks {
+		known := g.find(idOf(v, s))
+		isStillMoved := func(r ttyRule) bool { return r.Match.Path == known.MovedAt && g.mayBeMovedFirst(v, r, s, here) }
+		if !slices.ContainsFunc(slices.Collect(maps.Values(g.rules)), isStillMoved) {
+			known.MovedAt = ""
 		}
 	}
 	g.dropOldest(v)
 }
 
-// missedRule returns the rule that a stick has missed only because it came up with a different tty number, as after a
-// USB glitch; zero if there is none. The rule's tty must be unused, and the stick must look like the rule's first
-// stick in a different USB port, with no sign of a twin. sticks and here are the sticks that are plugged in.
-func (g *ttyGuard) missedRule(id profile.Match, sticks []*stick, here map[profile.Match]bool) ttyRule {
+// mayBeMovedFirst reports whether s looks like the rule's first stick in a different USB port, with no sign that it
+// is a separate device. here has the IDs of the sticks that are plugged in.
+func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here map[profile.Match]bool) bool {
+	id := idOf(v, s)
 	differsOnlyInPort := func(other profile.Match) bool {
 		moved := id
 		moved.Port = other.Port
 		return other != id && other == moved
 	}
-	if slices.ContainsFunc(slices.Collect(maps.Keys(here)), differsOnlyInPort) {
-		return ttyRule{}
-	}
-	for _, at := range slices.Sorted(maps.Keys(g.rules)) {
-		rule := g.rules[at]
-		isTTYUsed := slices.ContainsFunc(sticks, func(s *stick) bool { return s.Path == rule.Match.Path })
-		isTwin := func(k knownStick) bool { return differsOnlyInPort(k.ID) && !rule.isMeantFor(k) }
-		if differsOnlyInPort(rule.First) && !isTTYUsed && !slices.ContainsFunc(g.sticks, isTwin) {
-			return rule
-		}
-	}
-	return ttyRule{}
+	isTwin := func(k knownStick) bool { return differsOnlyInPort(k.ID) && (here[k.ID] || !rule.isMeantFor(k)) }
+	takesTTY := func(o *stick) bool { return o != s && o.isHere() && o.Path == rule.Match.Path }
+	isOwnRule := func(r profile.Rule) bool { return r.Match != rule.Match && r.Match.Matches(s.forRules()) }
+	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(usbSticks(v), takesTTY)
+	hasOwnSettings := v.choiceOf(s.Candidate) >= 0 || slices.ContainsFunc(v.policy.Rules, isOwnRule)
+	return differsOnlyInPort(rule.First) && !hasRival && !hasOwnSettings
 }
 
 // dropOldest bounds the known sticks, for benches that test many boards. It keeps those that the inventory has.
@@ -219,7 +220,7 @@ func (g *ttyGuard) hasCaught(v *inventory, at int, s *stick) bool {
 		return false
 	}
 	known := g.find(idOf(v, s))
-	return known == nil || !rule.isMeantFor(*known)
+	return known == nil || !rule.isMeantFor(*known) && known.MovedAt != rule.Match.Path
 }
 
 // caughtProblem returns the problem of a stick whose rule has caught it and would have opened it to more hosts.

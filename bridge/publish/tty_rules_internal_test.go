@@ -146,12 +146,14 @@ func TestMovedCableSurvivesAGlitch(t *testing.T) {
 		access string
 	}{
 		"glitch after the move":       {listings{{moved(0)}, {moved(1)}}, "13"},
-		"glitch during the move":      {listings{{moved(1)}}, "13"},
-		"moved twice":                 {listings{{stickAt("", 0, "1-5")}, {moved(1)}}, "13"},
+		"first seen without the rule": {listings{{moved(1)}}, "1"},
+		"moved twice":                 {listings{{stickAt("", 0, "1-5")}, {moved(0)}, {moved(1)}}, "13"},
+		"met the first cable earlier": {listings{{moved(0), cableAt(1)}, {moved(1)}}, "1"},
+		"meets the first cable later": {listings{{moved(0)}, {moved(1)}, {moved(0), cableAt(1)}}, "1"},
 		"next to a different model":   {listings{{moved(0), lockAt(1)}, {moved(2), lockAt(1)}}, "13"},
 		"next to the first cable":     {listings{{moved(0)}, {moved(1), cableAt(2)}, {moved(1)}}, "1"},
-		"next to a new twin":          {listings{{moved(1), stickAt("", 2, "1-7")}}, "1"},
-		"the host has seen a twin":    {listings{{cableAt(0), stickAt("", 1, "1-5")}, {moved(1)}}, "1"},
+		"next to a new twin":          {listings{{moved(0)}, {moved(1), stickAt("", 2, "1-7")}}, "1"},
+		"the host has seen a twin":    {listings{{cableAt(0), stickAt("", 1, "1-5")}, {moved(0)}, {moved(1)}}, "1"},
 		"another stick takes the tty": {listings{{moved(0)}, {lockAt(0), moved(1)}}, "1"},
 	} {
 		g := withGuest(t, allowing(byTTY(0), "switch", 1, 3))
@@ -162,6 +164,34 @@ func TestMovedCableSurvivesAGlitch(t *testing.T) {
 		}
 		if have := g.plug(moved(0)).access()[0]; have != row.access {
 			t.Errorf("%s: %q may open the cable, want %q", name, have, row.access)
+		}
+	}
+}
+
+// TestTwinWithOwnSettingsIsNoMovedCable: the guest stays out, even after those settings are removed.
+func TestTwinWithOwnSettingsIsNoMovedCable(t *testing.T) {
+	twin := func(tty int) profile.Candidate { return stickAt("", tty, "1-6") }
+	rule, match := allowing(byTTY(0), "switch", 1, 3), profile.MatchOf(twin(0), true)
+	for name, give := range map[string]func(*guarded){
+		"name":        func(g *guarded) { g.policy.Choices = []profile.Choice{{Match: match, Name: "furnace"}} },
+		"unpublished": func(g *guarded) { g.policy.Choices = []profile.Choice{{Match: match, Unpublished: true}} },
+		"rule":        func(g *guarded) { g.edit(rule, profile.Rule{Match: match, Name: "furnace"}) },
+	} {
+		for _, ttys := range [][]int{{1}, {0, 1}, {0, 1, 0}} {
+			g := withGuest(t, rule)
+			g.plug(cableAt(0)).access()
+			for _, tty := range ttys {
+				g.plug(twin(tty)).access()
+			}
+			give(g)
+			have := g.access()
+			g.restart()
+			have = append(have, g.plug(twin(0)).access()...)
+			g.policy.Choices = nil
+			have = append(have, g.edit(rule).access()...)
+			if strings.Contains(strings.Join(have, " "), "3") {
+				t.Errorf("%s after ttys %v: %q may open the twin", name, ttys, have)
+			}
 		}
 	}
 }
