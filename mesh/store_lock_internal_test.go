@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,7 +50,7 @@ func TestStuckWriteIsReported(t *testing.T) {
 			t.Errorf("after 19 s: %v", all)
 		}
 		time.Sleep(time.Second)
-		if all := f.Diagnose(); len(all) != 1 || all[0].Code != problem.StateNotWritten {
+		if all := f.Diagnose(); len(all) != 1 || all[0].Code != problem.StateNotWritten || !strings.Contains(all[0].Cause, "including access") {
 			t.Errorf("after 20 s: %v", all)
 		}
 		f.endWrite()

@@ -141,7 +141,7 @@ func (p *Publisher) Unpublish(ctx context.Context, port string) (client.SerialPo
 
 func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
 	if err := p.rescanAndWait(ctx); err != nil { // it may just have been plugged in
-		return client.SerialPort{}, fmt.Errorf("look for port %s: %w", port, err)
+		return client.SerialPort{}, fmt.Errorf("look for port %s: nothing was changed: %w", port, err)
 	}
 	p.mu.Lock()
 	before := slices.Concat(p.inventory.ports())
@@ -151,11 +151,11 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 		sessions = d.Sessions()
 	}
 	p.mu.Unlock()
-	if err == nil {
-		err = p.rescanAndWait(ctx)
-	}
 	if err != nil {
 		return client.SerialPort{}, err
+	}
+	if err := p.rescanAndWait(ctx); err != nil {
+		return client.SerialPort{}, fmt.Errorf("the change to %s was accepted and may already be in effect, but a restart could undo it until it is saved: %w", port, err)
 	}
 	p.awaitDial(ctx, c)
 	now := portOf(slices.Concat(p.ports()), c)
@@ -219,7 +219,8 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	if err := p.inventory.listErr; err != nil {
 		return fmt.Errorf("cannot list this host's serial ports: %v; %s", err, nextNotListed)
 	}
-	return fmt.Errorf("listing the serial ports took more than %v, because this host is busy, or its disk or a stick is not responding; try again", rescanTimeout)
+	return fmt.Errorf("listing the serial ports and saving their state took more than %v, because this host is busy, or its disk or a stick is not responding; "+
+		"check `serialspan status` and `serialspan ports`, and try again if needed", rescanTimeout)
 }
 
 // ports returns the ports that are plugged in, and those that are unplugged.

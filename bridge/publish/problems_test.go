@@ -97,8 +97,8 @@ func TestPortsThatCannotBePublished(t *testing.T) {
 // A command that gets no list of the ports says whether listing fails or is slow, and works when it is repeated.
 func TestPublishWithoutList(t *testing.T) {
 	for want, trouble := range map[string]func() error{
-		"serial ports: no sysfs; check that":         func() error { return errors.New("no sysfs") },
-		"listing the serial ports took more than 5s": func() error { time.Sleep(8 * time.Second); return nil },
+		"serial ports: no sysfs; check that":            func() error { return errors.New("no sysfs") },
+		"nothing was changed: listing the serial ports": func() error { time.Sleep(8 * time.Second); return nil },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var isTroubled atomic.Bool
@@ -120,6 +120,25 @@ func TestPublishWithoutList(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestPublishOnStalledDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := publish.New(publish.Config{
+			Ports:     publish.Ports{Discover: func() ([]profile.Candidate, error) { return []profile.Candidate{bridgetest.Zwave}, nil }},
+			OnChoices: func([]profile.Choice) { <-t.Context().Done() },
+		})
+		go p.Run(t.Context())
+		if _, err := p.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Name: "lock"}); err == nil || !strings.Contains(err.Error(), "was accepted") {
+			t.Errorf("the command that meets the stall: %v", err)
+		}
+		if _, err := p.Unpublish(t.Context(), "lock"); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
+			t.Errorf("the next command: %v", err)
+		}
+		if have := p.Ports()[0].Device; have != "lock" {
+			t.Errorf("the device is %q", have)
+		}
+	})
 }
 
 // An edit counts while the ports cannot be listed. A tty that appears meanwhile stays unpublished, since it

@@ -31,6 +31,7 @@ type SecretFile struct {
 	writing mesh.WriteLock // guards what follows
 	want    identity.Secret
 	err     error // why the file does not have the secret; nil: it does
+	copyErr error // the same for the copy, while err is set
 }
 
 // newSecretFile returns the SecretFile at path. dir is the state directory. newSecretFile reads and writes nothing.
@@ -85,13 +86,11 @@ func (s *SecretFile) writeLocked() {
 	if s.err == nil {
 		s.log.Warn("cluster secret cannot be written where the configuration says", "err", err)
 	}
-	s.err = err
+	s.err, s.copyErr = err, nil
 	if have, readErr := identity.ReadSecretFile(s.copyPath()); readErr == nil && have == s.want {
 		return
 	}
-	if spareErr := identity.ReplaceSecretFile(s.copyPath(), s.want); spareErr != nil {
-		s.err = errors.Join(err, spareErr)
-	}
+	s.copyErr = identity.ReplaceSecretFile(s.copyPath(), s.want)
 }
 
 // written notes that the file has the secret, and removes the copy.
@@ -129,6 +128,11 @@ func (s *SecretFile) endWrite() {
 func (s *SecretFile) problem() string {
 	if s.err == nil {
 		return ""
+	}
+	if s.copyErr != nil {
+		return fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file (%v) or to the state directory (%v), so a restart may lock this host out; "+
+			"make the disk writable, copy the secret file from another member to %s or its source, and only then restart the agent",
+			s.want.KeyNumber, s.err, s.copyErr, s.path)
 	}
 	return fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file: %v; copy %s to the file's source (a Kubernetes secret, a provisioning system), then restart the agent",
 		s.want.KeyNumber, s.err, s.copyPath())
