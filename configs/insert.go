@@ -3,6 +3,7 @@ package configs
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -44,6 +45,9 @@ func Insert(file string, all ...Items) error {
 	return nil
 }
 
+// emptyBraces matches a line up to the end of its first {} or { }.
+var emptyBraces = regexp.MustCompile(`^([^{]*)\{\s*\}`)
+
 // insert returns data with the items.
 func insert(data []byte, items Items) ([]byte, error) {
 	if strings.TrimSpace(items.Text) == "" {
@@ -58,7 +62,7 @@ func insert(data []byte, items Items) ([]byte, error) {
 	at, indent := len(lines), 0 // where the next key would go
 	isEmptyMapping := node != nil && node.Kind == yaml.MappingNode && len(node.Content) == 0
 	if isEmptyMapping && node.Line <= len(lines) {
-		lines[node.Line-1] = strings.Replace(lines[node.Line-1], "{}", "", 1) // no key may follow it
+		lines[node.Line-1] = emptyBraces.ReplaceAllString(lines[node.Line-1], "$1") // no key may follow it
 	}
 	words := strings.Split(items.Key, ".")
 	for node != nil && len(words) > 0 {

@@ -42,7 +42,9 @@ func TestInsert(t *testing.T) {
 			"cluster:\n  secret_file: s\n  join:\n    - shed:51821\n", member,
 			"cluster:\n  secret_file: s\n  join:\n    - \"cloud:51821\"\n    - shed:51821\n",
 		},
-		"nothing to add": {secret, configs.Items{Key: "attachments"}, secret},
+		"only braces":         {"{}\n", member, "\ncluster:\n  join:\n    - \"cloud:51821\"\n"},
+		"braces with a space": {"{ } # or {}\n", member, " # or {}\ncluster:\n  join:\n    - \"cloud:51821\"\n"},
+		"nothing to add":      {secret, configs.Items{Key: "attachments"}, secret},
 	} {
 		t.Run(name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), configs.FileName)
