@@ -143,3 +143,33 @@ func TestHubMissesFailure(t *testing.T) {
 		s.wantFollowers(0, s.hub, s.sites[:3]...)
 	})
 }
+
+// The same holds if the hub still hears a worker next to it.
+func TestHubLinkCutBesideWorker(t *testing.T) {
+	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
+		cloud := []*meshtest.Node{s.hub, s.start("worker", joining(s.hub))}
+		s.awaitAgreement(time.Minute, s.all(cloud[1])...)
+		s.Cut(cloud, s.sites)
+		time.Sleep(100 * time.Second)
+		s.want(0, s.sites[0], isDead, s.hub)
+		s.Heal(cloud, s.sites)
+		throughout(time.Minute, func() { s.wantMutual(0, isAlive, s.sites...) })
+		s.awaitAgreement(0, s.all(cloud[1])...)
+	})
+}
+
+// An offline site must still block a rotation, and be removable by name, on a follower that has never met it.
+func TestFollowerRemembersOfflineSite(t *testing.T) {
+	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
+		site, offline := s.sites[0], s.sites[1]
+		offline.Stop()
+		for range 2 {
+			site.Crash()
+			site = site.Restart()
+			s.want(time.Minute, s.hub, isFollowed, site)
+			if m, _ := site.Member(offline); m.Name != offline.Name || m.Verified || isAlive(m) {
+				t.Fatalf("after a restart, the offline site is %+v", m)
+			}
+		}
+	})
+}

@@ -117,3 +117,27 @@ func TestHubWithClone(t *testing.T) {
 		})
 	}
 }
+
+// A host without internet access cannot reach the other sites. It may suspect each once as a stranger, and
+// then only at the pace of its regular pings, because every refutation is flooded to all sites.
+func TestHubWithUnreachableStrangers(t *testing.T) {
+	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
+		o := joining(s.hub)
+		o.NAT.LAN = "plant"
+		o.Join = []*meshtest.Node{s.startSite("a", o)}
+		s.startSite("inner", o, s.all()...)
+		records := func() (sum uint64) {
+			for _, site := range s.sites {
+				sum += site.Status().Sequence
+			}
+			return sum
+		}
+		time.Sleep(time.Minute)
+		const length, pingInterval = 3 * time.Minute, 5 * time.Second
+		before := records()
+		time.Sleep(length)
+		if added := records() - before; added > uint64(length/pingInterval) {
+			t.Errorf("the sites published %d records in %v", added, length)
+		}
+	})
+}

@@ -58,7 +58,12 @@ func (d *delegate) set(n *memberlist.Node, s State) {
 		s = Left
 	}
 	if m.state == Alive != (s == Alive) {
-		g.living, g.near = nil, nil
+		g.living, g.near, m.pinged = nil, nil, false
+	}
+	if s == Dead {
+		m.died = now
+	} else if m.state == Dead {
+		m.revived = now
 	}
 	if m.state, m.meta = s, m.verified; !bytes.Equal(m.meta, n.Meta) {
 		m.meta = bytes.Clone(n.Meta)

@@ -110,8 +110,7 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	// A host that was cut off takes everybody for dead. Each member should only hear that about itself.
-	wasCutOff := time.Since(g.alone) < returnTime
+	peer := g.member(d.peer)
 	for id, m := range g.members {
 		if id == g.cfg.Self || m.state == 0 {
 			continue
@@ -125,7 +124,7 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 		case m.state != Dead || !isListed:
 		case id == d.peer: // its listing lacks its own order
 			updates = append(updates, verdict(id, uint64(m.record.Order), g.cfg.Self))
-		case m.record.Order >= entry.Order && !wasCutOff:
+		case m.record.Order >= entry.Order && !m.mayReturnWith(peer):
 			updates = append(updates, verdict(id, uint64(entry.Order), g.cfg.Self))
 		}
 	}
@@ -134,6 +133,13 @@ func (d delta) appendUpdates(b []byte, theirs listing) []byte {
 		b = append(binary.BigEndian.AppendUint16(b, uint16(len(u))), u...)
 	}
 	return b
+}
+
+// mayReturnWith reports whether a dead member failed together with one that is just returning. Then the
+// cause was probably this host's own link, and the member is about to return too.
+func (m *member) mayReturnWith(other *member) bool {
+	isReturning := other.state == Dead || time.Since(other.revived) < returnTime
+	return isReturning && m.died.Sub(other.died).Abs() < returnTime
 }
 
 // takeUpdates reads the peer's updates, and hands those that pass vetting to memberlist.

@@ -58,7 +58,8 @@ func TestDeltaUpdates(t *testing.T) {
 		g := newVetted(t)
 		g.members[vetAlive].state, g.members[vetAlive].row = c.state, row
 		if c.wasCutOff {
-			g.alone = time.Now()
+			g.members[vetAlive].died = time.Now()
+			g.member(c.peer).state, g.member(c.peer).died = Dead, time.Now()
 		}
 		r := bytes.NewReader(delta{gossip: g, peer: c.peer}.appendUpdates(nil, c.theirs))
 		count, _ := readCount(r, maxExchanged)

@@ -13,6 +13,14 @@ import (
 // File is the list of known members in the state directory.
 const File = "members"
 
+// DistantFile has the members that this node knows only through a hub, in the format of File. A follower
+// rarely verifies them, but must not forget those that are offline: they can still be removed, and
+// block a rotation.
+const DistantFile = "distant"
+
+// maxDistant bounds DistantFile, because its members may be invented.
+const maxDistant = 512
+
 // Added and removed members are saved in batches, at least saveGap apart. A long list takes more to
 // write and changes more often, so its gap is saveGapPerMember for each member.
 const (
@@ -20,10 +28,11 @@ const (
 	saveGapPerMember = 50 * time.Millisecond
 )
 
-// savedList is the state of File and ForgottenFile. Only Recall uses it, and later saveLoop.
+// savedList is the state of File, DistantFile and ForgottenFile. Only Recall uses it, and later saveLoop.
 type savedList struct {
 	texts     map[string]string // of each file, as last read or written; empty: unknown
 	records   []roster.Signed   // of File, as last read or passed to the store, by NodeID
+	distant   []roster.Signed   // the same of DistantFile
 	changes   uint64            // Members.Changes at the last check
 	notBefore time.Duration     // the earliest time for the next check
 }
@@ -31,11 +40,14 @@ type savedList struct {
 // Recall takes the members that were known at the last stop.
 func (m *Members) Recall() {
 	records, forgotten := m.saved.read(&m.cfg, File), m.saved.read(&m.cfg, ForgottenFile)
-	m.saved.records = records
+	m.saved.records, m.saved.distant = records, m.saved.read(&m.cfg, DistantFile)
 	m.do(func() {
 		for _, r := range records {
 			m.merge(r, false)
-			m.cfg.Paths.Verify(r.ID()) // only verified members are saved
+			m.cfg.Paths.Verify(r.ID()) // File has only verified members
+		}
+		for _, r := range m.saved.distant {
+			m.merge(r, false)
 		}
 		for _, r := range forgotten {
 			m.forgotten.add(0, r)
@@ -92,29 +104,53 @@ func (m *Members) verified() []roster.Signed {
 	return slices.DeleteFunc(m.cfg.Roster.All(), func(s roster.Signed) bool { return s.IsEphemeral() || !m.cfg.Paths.Status(s.ID()).Verified })
 }
 
-// saveIfSetChanged saves the list if a verified member was added or removed. A newer record of a saved
+// currentDistant returns the records for DistantFile, by NodeID. New members never displace saved ones.
+func (l *savedList) currentDistant(cfg *Config) (records []roster.Signed) {
+	room := maxDistant - len(l.distant)
+	for _, s := range cfg.Roster.All() {
+		_, isSaved := slices.BinarySearchFunc(l.distant, s, byID)
+		switch path := cfg.Paths.Status(s.ID()); {
+		case path.Verified || s.IsEphemeral() || s.ID() == cfg.Identity.ID():
+		case isSaved:
+			records = append(records, s)
+		case path.Distant && room > 0:
+			records = append(records, s)
+			room--
+		}
+	}
+	return records
+}
+
+func byID(a, b roster.Signed) int { return a.ID().Compare(b.ID()) }
+
+// saveIfSetChanged saves the lists if a member was added or removed. A newer record of a saved
 // member waits for the periodic save.
 func (m *Members) saveIfSetChanged() {
 	changes := m.Changes()
 	if changes == m.saved.changes || m.now() < m.saved.notBefore {
 		return
 	}
-	records := m.verified()
+	records, distant := m.verified(), m.saved.currentDistant(&m.cfg)
 	m.saved.changes = changes
-	m.saved.notBefore = m.now() + max(saveGap, time.Duration(len(records))*saveGapPerMember)
-	if !slices.EqualFunc(records, m.saved.records, func(a, b roster.Signed) bool { return a.ID() == b.ID() }) {
+	m.saved.notBefore = m.now() + max(saveGap, time.Duration(len(records)+len(distant))*saveGapPerMember)
+	if slices.CompareFunc(records, m.saved.records, byID) != 0 || slices.CompareFunc(distant, m.saved.distant, byID) != 0 {
 		m.save()
 	}
 }
 
-// save writes both lists. ForgottenFile comes first, so that a crash cannot lose a member that has just moved there.
+// save writes the lists. Members move from DistantFile to File to ForgottenFile, so it writes them in the
+// opposite order, and a crash cannot lose a member that has just moved.
 func (m *Members) save() {
+	m.saved.distant = m.saved.currentDistant(&m.cfg)
 	m.saved.records = m.verified()
 	_, exists := m.saved.texts[ForgottenFile]
 	if forgotten := m.Forgotten(); exists || len(forgotten) > 0 {
 		m.saved.write(&m.cfg, ForgottenFile, forgotten)
 	}
 	m.saved.write(&m.cfg, File, m.saved.records)
+	if _, exists := m.saved.texts[DistantFile]; exists || len(m.saved.distant) > 0 {
+		m.saved.write(&m.cfg, DistantFile, m.saved.distant)
+	}
 }
 
 // write writes records to a file, if they have changed: the disk may be an eMMC that wears out.

@@ -199,7 +199,7 @@ func seemsBlocked(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 func blockedMember(seeds []Seed, members []mesh.Member, alive []identity.NodeID) (mesh.Member, netip.AddrPort) {
 	for _, m := range members {
 		for _, addr := range m.Unanswered {
-			if m.Verified || !isFar(addr, members) {
+			if m.Verified || m.Distant || !isFar(addr, members) {
 				continue
 			}
 			if !seemsBlocked(seeds, members, alive) {

@@ -355,6 +355,7 @@ func (j *joining) dropExchanged() { os.Remove(j.exchangedFile()) }
 const (
 	membersFile   = "members"
 	forgottenFile = "forgotten"
+	distantFile   = "distant"
 	removedFile   = "removed"
 )
 
@@ -478,5 +479,6 @@ func ForgetLeftCluster(config configs.Config) {
 		os.Remove(filepath.Join(config.Node.StateDir, removedFile))
 		os.Remove(filepath.Join(config.Node.StateDir, membersFile))
 		os.Remove(filepath.Join(config.Node.StateDir, forgottenFile))
+		os.Remove(filepath.Join(config.Node.StateDir, distantFile))
 	}
 }

@@ -54,7 +54,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 			p.Entry(width, n.Name, string(n.State), "not seen yet")
 			continue
 		}
-		p.Entry(width, n.Name, string(n.State), nodeText(n, time.Duration(s.Uptime))+meteredText(n))
+		p.Entry(width, n.Name, string(n.State), nodeText(n, time.Duration(s.Uptime))+meteredText(n)+hubText(n))
 		for _, d := range devices[n.ID.String()] {
 			p.Entry(width, "  "+d.Name, d.State.String(), deviceText(d, n, s.Node))
 			if text := standbyText(d); text != "" {
@@ -133,6 +133,13 @@ func nodeText(n client.Node, up time.Duration) string {
 		return "has not responded for " + output.Since(time.Duration(*n.Heard))
 	}
 	return "offline for " + output.Since(time.Duration(*n.Heard))
+}
+
+func hubText(n client.Node) string {
+	if n.Hub {
+		return "; hub"
+	}
+	return ""
 }
 
 // meteredText says how old the state of an online machine may be that is pinged rarely.
