@@ -32,6 +32,7 @@ const firstBoard, secondBoard = "10000000a3f1c27e", "100000007be04d19"
 func (h *house) cloneOf(original *node, s *stick, board string) *node {
 	n := s.node(original.name, original.join)
 	n.dir, n.addr, n.root = filepath.Join(h.t.TempDir(), "state"), h.net.Addr(), onBoard(board)
+	synctest.Wait() // a running original writes its state in the background
 	if err := os.CopyFS(n.dir, os.DirFS(original.dir)); err != nil {
 		h.t.Fatal(err)
 	}
