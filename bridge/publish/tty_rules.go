@@ -3,6 +3,7 @@ package publish
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -166,12 +167,20 @@ func (g *ttyGuard) update(v *inventory) {
 			known.MovedAt = ""
 		}
 	}
+	for _, rule := range g.rules {
+		for i, k := range g.sticks {
+			if k.MovedAt == rule.Match.Path && here[rule.First] { // so the unplugged stick may be a different one
+				g.sticks[i].MovedAt = ""
+			}
+		}
+	}
 	g.dropOldest(v)
 }
 
 // mayBeMovedFirst reports whether s looks like the rule's first stick in a different USB port, with no sign that it
 // is a separate device. here has the IDs of the sticks that are plugged in.
 func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here map[profile.Match]bool) bool {
+	const digits = "0123456789"
 	id := idOf(v, s)
 	differsOnlyInPort := func(other profile.Match) bool {
 		moved := id
@@ -180,7 +189,11 @@ func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here ma
 	}
 	isTwin := func(k knownStick) bool { return differsOnlyInPort(k.ID) && (here[k.ID] || !rule.isMeantFor(k)) }
 	takesTTY := func(o *stick) bool { return o != s && o.isHere() && o.Path == rule.Match.Path }
-	isOwnRule := func(r profile.Rule) bool { return r.Match != rule.Match && r.Match.Matches(s.forRules()) }
+	isOwnRule := func(r profile.Rule) bool {
+		// A rule for a different number may have been written for s while the agent was stopped.
+		isOtherNumber := strings.TrimRight(r.Match.Path, digits) == strings.TrimRight(rule.Match.Path, digits)
+		return r.Match != rule.Match && (isOtherNumber || r.Match.Matches(s.forRules()))
+	}
 	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(usbSticks(v), takesTTY)
 	hasOwnSettings := v.choiceOf(s.Candidate) >= 0 || slices.ContainsFunc(v.policy.Rules, isOwnRule)
 	return differsOnlyInPort(rule.First) && !hasRival && !hasOwnSettings

@@ -152,6 +152,7 @@ func TestMovedCableSurvivesAGlitch(t *testing.T) {
 		"meets the first cable later": {listings{{moved(0)}, {moved(1)}, {moved(0), cableAt(1)}}, "1"},
 		"next to a different model":   {listings{{moved(0), lockAt(1)}, {moved(2), lockAt(1)}}, "13"},
 		"next to the first cable":     {listings{{moved(0)}, {moved(1), cableAt(2)}, {moved(1)}}, "1"},
+		"the first cable comes back":  {listings{{moved(0)}, {moved(1)}, {cableAt(0)}}, "1"},
 		"next to a new twin":          {listings{{moved(0)}, {moved(1), stickAt("", 2, "1-7")}}, "1"},
 		"the host has seen a twin":    {listings{{cableAt(0), stickAt("", 1, "1-5")}, {moved(0)}, {moved(1)}}, "1"},
 		"another stick takes the tty": {listings{{moved(0)}, {lockAt(0), moved(1)}}, "1"},
@@ -174,6 +175,7 @@ func TestTwinWithOwnSettingsIsNoMovedCable(t *testing.T) {
 	rule, match := allowing(byTTY(0), "switch", 1, 3), profile.MatchOf(twin(0), true)
 	for name, give := range map[string]func(*guarded){
 		"name":        func(g *guarded) { g.policy.Choices = []profile.Choice{{Match: match, Name: "furnace"}} },
+		"tty rule":    func(g *guarded) { g.edit(rule, profile.Rule{Match: byTTY(1), Name: "furnace"}) },
 		"unpublished": func(g *guarded) { g.policy.Choices = []profile.Choice{{Match: match, Unpublished: true}} },
 		"rule":        func(g *guarded) { g.edit(rule, profile.Rule{Match: match, Name: "furnace"}) },
 	} {
