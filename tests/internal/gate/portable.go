@@ -9,7 +9,7 @@ import (
 var portablePackages = []string{
 	"./bridge/publish", "./bridge/homeassistant", "./bridge/internal/port", "./bridge/internal/gateway", "./bridge/mdns", "./bridge/pathwatch",
 	"./bridge/attach/internal/listener", "./bridge/attach/internal/streamport", "./mesh/internal/underlay", "./mesh/internal/beacon",
-	"./cmd/serialspan/internal/cli/run",
+	"./cmd/serialspan/internal/cli/run", "./bridge/internal/standstill",
 }
 
 // attachPackage has such files too, but most of its tests need PTYs. attachTests are those that need none.

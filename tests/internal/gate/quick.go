@@ -38,7 +38,7 @@ var quickTests = []string{
 	"TestStaleLinks", "TestStandby", "TestTalosFirewall", "TestUpdateUnderTraffic", "TestVersions", "TestWrongSecret", "TestZWave",
 	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZigbeeCost",
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
-	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs",
+	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
 }
 
 // quickRaced are the packages that run under the race detector for each change, with the packages below them.
