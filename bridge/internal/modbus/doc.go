@@ -49,10 +49,10 @@
 // if it can be no other request's, and a read is sent once more where that tells.
 //
 // A simple gateway gives a late answer the latest number, and may stay one answer behind from then on. So after a read
-// was given up, each read of its unit and function is sent twice, unless it equals the one before. That ends with a
+// was given up, each read of its unit and function is sent twice, unless it directly follows an equal one. That ends with a
 // surplus answer, with one that can be no earlier read's, or as type lag describes.
 // If the gateway may be two or more answers behind, the wire asks for a new connection. A pause of three timeouts
-// ends the doubt only together with a new connection, because a gateway may buffer the answer; see resolveOverdue.
+// ends the doubt only if it stems from an earlier connection, because a gateway may buffer the answer; see overdue.
 //
 // The first answer with a foreign number may be another client's, or one for the previous process. It is dropped,
 // and the read is sent again. If that answer has the same number, the server counts as unnumbered until it repeats a

@@ -61,7 +61,7 @@ type transaction struct {
 	owedUntil, holdUntil time.Duration
 	mayHideOthers        bool // the answer to one of its rivals may come before its own
 	metClose             bool // it is owed only because a connection has ended, so the server was never slow
-	followsOverdue       bool // it may have got an overdue response, and left its own in the gateway's buffer
+	followsPause         bool // its doubt has outlasted a long pause, in which only a buffer keeps a response
 	size                 int  // of the values that it has got from an equal read; 0: none
 	lag                  lag
 }
@@ -183,14 +183,16 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 	}
 	switch rivals := w.rivals(now, t, answer, oddFit); {
 	case len(rivals) == 0 && IsRead(t.request) && w.mayBeBuffered(now, t, answer):
-		if !w.resolveOverdue(now, t, answer) && t == w.open {
+		if t != w.open {
+			w.overdue(now, t, answer)[0].owedUntil = 0
+		} else if !w.resolve(now, t, nil, answer) {
 			h.Kind, h.Why = HeardUnsure, whyUnsure
 		}
 	case len(rivals) == 0, !IsRead(t.request):
 		t.isAnswered, t.owedUntil, t.holdUntil = true, 0, 0
 		for _, old := range w.sent[:slices.Index(w.sent, t)] { // the unit has skipped its earlier reads
 			if len(rivals) == 0 && !isException(answer) && old.request[0] == t.request[0] && IsRead(old.request) {
-				old.owedUntil, old.followsOverdue = 0, false
+				old.owedUntil = 0
 			}
 		}
 	case isException(answer) && answer[2] >= acknowledge: // it is no value, and the unit may still be at work
@@ -237,10 +239,9 @@ func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transa
 	}
 	// After a long pause, even the response to an equal read is too old.
 	isAfterPause := w.isAfterPause(t, rivals)
-	if isAfterPause {
-		w.connection.retire(now + w.config.LateLimit())
-	}
-	isRight = !isAfterPause
+	t.followsPause = isAfterPause || rivals[0].followsPause
+	isTooOld := isAfterPause || len(rivals) == 1 && w.mayBeOnePollOld(now, t, rivals[0])
+	isRight = !isTooOld
 	for _, old := range rivals {
 		old.owedUntil = min(old.owedUntil, t.holdUntil)
 		isRight = isRight && bytes.Equal(old.request, t.request) && (isPrompt || !old.mayHideOthers)
@@ -285,7 +286,7 @@ func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duratio
 		}
 	}
 	heard, w.heard = w.heard, nil
-	return heard, min(wake, w.redialIfIdle(now))
+	return heard, wake
 }
 
 // GiveUp implements Wire.

@@ -1,9 +1,6 @@
 package modbus
 
-import (
-	"cmp"
-	"time"
-)
+import "time"
 
 const (
 	// stuckAfter is how long a server may be silent on a connection although it is asked. Some keep a
@@ -25,7 +22,7 @@ type connection struct {
 	missesSince   time.Duration // the begin of the first of them
 	isSpent       bool          // the server must be dialled again
 	hasMissed     bool          // any request was given up
-	retireBy      time.Duration // see retire; 0: it is not retired
+	isBehind      bool          // a buffered response has come since the last answer; see checkMisfit
 
 	closes     bool // the server has closed a connection right after an answer
 	isOneShot  bool // it has closed the last one so, and after its only answer
@@ -57,16 +54,13 @@ func (c *connection) noteAnswer(at time.Duration) {
 	if c.answers++; c.answers == 1 {
 		c.first = at
 	}
-	c.latest, c.misses, c.missesSince = at, 0, at
+	c.latest, c.misses, c.missesSince, c.isBehind = at, 0, at, false
 }
 
 func (c *connection) noteMiss(now time.Duration) {
 	c.misses, c.hasMissed = c.misses+1, true
-	c.isSpent = c.isSpent || c.misses >= 2 && now >= c.missesSince+stuckAfter
+	c.isSpent = c.isSpent || c.isBehind || c.misses >= 2 && now >= c.missesSince+stuckAfter
 }
-
-// retire asks for a new connection in the next pause between requests, but no later than by.
-func (c *connection) retire(by time.Duration) { c.retireBy = min(cmp.Or(c.retireBy, by), by) }
 
 // reopen begins the next connection. byServer: the agent has not ended the last one.
 func (c *connection) reopen(now time.Duration, byServer bool) {

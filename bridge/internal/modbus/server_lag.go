@@ -30,6 +30,11 @@ type lag struct {
 	hasChanged   bool // it differs from the previous response
 }
 
+// isLaterPoll reports whether t began too long after a response to be the agent's own repeat.
+func (w *ServerWire) isLaterPoll(t *transaction, arrived time.Duration) bool {
+	return t.began > arrived+w.config.Pause+w.ConnectPause+reopenTime
+}
+
 // followLag passes the doubt on from old, the only rival of t. After the late limit, it holds back reads
 // briefly. In that pause a gateway that is behind can catch up, and the doubt about one that is in step ends.
 func (w *ServerWire) followLag(now time.Duration, t, old *transaction, response []byte) {
@@ -38,8 +43,7 @@ func (w *ServerWire) followLag(now time.Duration, t, old *transaction, response 
 		since: first.since, inStep: first.inStep, response: response, arrived: now,
 		followsOther: !bytes.Equal(old.request, t.request), hasChanged: !bytes.Equal(first.response, response),
 	}
-	isLaterPoll := t.began > first.arrived+w.config.Pause+w.ConnectPause+reopenTime
-	isRepeat := first.followsOther && !t.lag.followsOther && !isLaterPoll
+	isRepeat := first.followsOther && !t.lag.followsOther && !w.isLaterPoll(t, first.arrived)
 	if !isRepeat || first.hasChanged == t.lag.hasChanged {
 		return
 	}

@@ -71,18 +71,19 @@ func (g *bufferingGateway) ask(request []byte) []byte {
 	return nil
 }
 
-// One unanswered read before a long pause costs at most one connection, and no value.
+// One unanswered read before a long pause costs no value, and a connection only if the gateway is behind.
 func TestPauseAfterAnUnansweredRead(t *testing.T) {
 	one, two := readOf(1, 1, 1), readOf(1, 2, 1)
 	for name, test := range map[string]struct {
 		reads      [][]byte
 		refusesFor time.Duration
 	}{
-		"same read":      {[][]byte{one}, 5 * time.Second},
-		"same size":      {[][]byte{two, readOf(1, 3, 1), one}, 5 * time.Second},
-		"other size":     {[][]byte{readOf(1, 3, 2), two, one}, 5 * time.Second},
-		"other unit":     {[][]byte{readOf(2, 1, 1), two, one}, 0},
-		"other function": {[][]byte{modbus.Seal([]byte{1, 4, 0, 1, 0, 1}), two, one}, 0},
+		"same read":            {[][]byte{one}, 5 * time.Second},
+		"same size":            {[][]byte{two, readOf(1, 3, 1), one}, 5 * time.Second},
+		"other size":           {[][]byte{readOf(1, 3, 2), two, one}, 5 * time.Second},
+		"other function later": {[][]byte{two, modbus.Seal([]byte{1, 4, 0, 1, 0, 1}), one}, 0},
+		"other unit":           {[][]byte{readOf(2, 1, 1), two, one}, 0},
+		"other function":       {[][]byte{modbus.Seal([]byte{1, 4, 0, 1, 0, 1}), two, one}, 0},
 	} {
 		for _, pause := range []time.Duration{22 * time.Second, 30 * time.Second, 5 * time.Minute} {
 			for _, isLate := range []bool{true, false} {
@@ -99,8 +100,8 @@ func TestPauseAfterAnUnansweredRead(t *testing.T) {
 							}
 						}
 					}
-					if g.redials > 1 || len(g.buffer) > 0 {
-						t.Errorf("%d redials, and %d responses behind", g.redials, len(g.buffer))
+					if g.redials > 1 || !isLate && g.redials > 0 {
+						t.Errorf("%d redials", g.redials)
 					}
 				})
 			}
@@ -108,18 +109,33 @@ func TestPauseAfterAnUnansweredRead(t *testing.T) {
 	}
 }
 
-func TestRetiredConnectionEndsWithoutAPause(t *testing.T) {
-	g := &bufferingGateway{serverBus: newServerBus(), isLate: true}
-	g.ask(readOf(1, 1, 1))
-	g.rest(time.Minute)
-	for address := byte(0); g.now < 100*time.Second; address++ {
-		read := readOf(1, address, 1)
-		if got := g.ask(read); !bytes.Equal(got, g.responseTo(read)) {
-			t.Fatalf("at %v, the read of %d gets % x", g.now, address, got)
+func TestIgnoredReadCostsNoWrite(t *testing.T) {
+	for _, interval := range []time.Duration{50 * ms, 6 * time.Second} {
+		g := &bufferingGateway{serverBus: newServerBus(), refusesFor: 5 * time.Second}
+		g.ask(readOf(1, 1, 1))
+		g.ignores = true
+		g.ask(readOf(1, 2, 1))
+		g.rest(32 * time.Second)
+		g.ask(readOf(1, 1, 1))
+		for sent := 1; g.now < 80*time.Second; sent++ {
+			g.rest(interval)
+			if got := g.ask(writeOf(1, 1)); !bytes.Equal(got, writeOf(1, 1)) || g.redials > 0 || g.writes != sent {
+				t.Fatalf("every %v: write %d gets % x, after %d redials and %d writes", interval, sent, got, g.redials, g.writes)
+			}
 		}
 	}
-	if g.redials != 1 {
-		t.Errorf("%d redials", g.redials)
+}
+
+func TestRepeatedReadIsNotOnePollOld(t *testing.T) {
+	g, read := &bufferingGateway{serverBus: newServerBus()}, readOf(1, 1, 1)
+	g.ask(read)
+	g.isLate = true
+	g.ask(read)
+	for range 50 {
+		g.rest(5 * time.Second)
+		if got, want := g.ask(read), g.responseTo(read); !bytes.Equal(got, want) || g.redials > 0 {
+			t.Fatalf("at %v: got % x, want % x, after %d redials", g.now, got, want, g.redials)
+		}
 	}
 }
 
