@@ -128,3 +128,22 @@ func TestHubWithShorterAllowlist(t *testing.T) {
 		s.want(5*time.Minute, extra, isDead, public)
 	})
 }
+
+// The rotating site must learn that the others have caught up, although they get the secret from the hub.
+func TestHubDownDuringRotation(t *testing.T) {
+	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
+		admin, reconnect := s.sites[0], s.disconnect(s.hub)
+		if _, err := admin.Rotate(mesh.RotateOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if r := admin.Keys().Rotation; r.Phase != mesh.PhaseDone || len(r.Has) > 0 {
+			t.Fatalf("without the hub, the rotation is %+v", r)
+		}
+		reconnect()
+		time.Sleep(2 * time.Minute)
+		if missing := admin.Keys().Rotation.Missing; len(missing) > 0 {
+			t.Errorf("still listed without the secret: %v", missing)
+		}
+	})
+}
