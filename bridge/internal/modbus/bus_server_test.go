@@ -136,6 +136,18 @@ func TestBusToAServer(t *testing.T) {
 			b.says(10*ms, valueOf(1, 2))
 			b.says(8*time.Second, valueOf(1, 2))
 		}, events: "10s send a1, 11s timeout a1, 11s send b1, 21s timeout b1, 21s send c1, 21.01s answered c1, 22s send d1, 32s send d1, 32.02s answered d1", answer: valueOf(1, 2)},
+		"a stall ends just before a timeout, and the gateway still gets time to catch up": {play: func(b serverBus) {
+			b.meet(b.says)
+			b.add("a", 1, one)
+			b.leaves(time.Second, "a")
+			b.add("b", 1, one)
+			b.add("c", 1, two)
+			b.says(19990*ms, valueOf(1, 1))
+			b.reopen(20 * ms)
+			b.says(10*ms, valueOf(1, 1))
+			b.says(30*ms, valueOf(1, 2))
+			b.says(150*ms, valueOf(1, 2))
+		}, events: "10s send a1, 11s timeout a1, 11s send b1, 21s timeout b1, 21s send c1, 31.05s send c1, 31.2s answered c1", answer: valueOf(1, 2)},
 		"the older of two rivals still counts after three timeouts": {play: func(b serverBus) {
 			b.meet(b.says)
 			b.add("a", 1, one)

@@ -213,7 +213,7 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 //
 // The read's own answer may still follow, so it becomes the rival of the next one. Of several rivals only that one
 // stays, and the next such reads wait for the others: a moment for each if the answer has come in the usual time,
-// else for the timeout. A close is no sign of a slow server, so after one that moment ends the doubt.
+// else at least for the timeout. A close is no sign of a slow server, so after one that moment ends the doubt.
 // Any other doubt ends as type lag describes.
 //
 // A gateway may also keep the other responses in a buffer, where no wait removes them. So several rivals end the
@@ -230,8 +230,12 @@ func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transa
 	isStillBehind := rivals[0].mayHideOthers && !isPrompt && !t.metClose
 	t.mayHideOthers = len(rivals) > 1 || isStillBehind
 	if t.mayHideOthers || t.metClose && isPrompt {
-		if t.holdUntil = t.began + w.config.AnswerTimeout(); isPrompt {
-			t.holdUntil = min(t.holdUntil, now+usual*time.Duration(len(rivals)))
+		timeout := w.config.AnswerTimeout()
+		caughtUp := now + min(usual*time.Duration(len(rivals)), timeout)
+		if isPrompt {
+			t.holdUntil = min(t.began+timeout, caughtUp)
+		} else { // a stall may end just before the timeout
+			t.holdUntil = max(t.began+timeout, caughtUp)
 		}
 	}
 	if isStillBehind { // nobody knows how many answers follow, so none of them ends the wait
