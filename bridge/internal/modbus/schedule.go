@@ -125,7 +125,11 @@ func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], left time.Du
 		case u.isDown() && !u.needsTime && !s.unitOf(e).isDown():
 			at = min(at, expected)
 		case s.mayOvertake(w, e, current): // two owed answers could not be told apart
-			at = min(at, max(expected, w.SettledAt()))
+			settled := w.SettledAt()
+			if server, isServer := w.(*ServerWire); isServer && e.isRead {
+				settled = server.readsOvertakeAt()
+			}
+			at = min(at, max(expected, settled))
 		case c.Server:
 		case e.replaces(current):
 			at = min(at, expected)

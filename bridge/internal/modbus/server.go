@@ -62,6 +62,7 @@ type transaction struct {
 	mayHideOthers        bool // the answer to one of its rivals may come before its own
 	metClose             bool // it is owed only because a connection has ended, so the server was never slow
 	followsPause         bool // its doubt has outlasted a long pause, in which only a buffer keeps a response
+	isOnlyBuffered       bool // its doubt stems from one overdue request, so no response is on its way
 	size                 int  // of the values that it has got from an equal read; 0: none
 	lag                  lag
 }
@@ -244,6 +245,7 @@ func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transa
 	// After a long pause, even the response to an equal read is too old.
 	isAfterPause := w.isAfterPause(t, rivals)
 	t.followsPause = isAfterPause || rivals[0].followsPause
+	t.isOnlyBuffered = len(rivals) == 1 && (rivals[0].owedUntil <= now || rivals[0].isOnlyBuffered)
 	isTooOld := isAfterPause || len(rivals) == 1 && w.mayBeOnePollOld(now, t, rivals[0])
 	isRight = !isTooOld
 	for _, old := range rivals {
@@ -327,13 +329,26 @@ func (w *ServerWire) BusyUntil() time.Duration { return w.unnumbered.busyUntil()
 // Delay implements Wire.
 func (w *ServerWire) Delay(now time.Duration) { w.unnumbered.bus.Delay(now) }
 
-// SettledAt implements Wire.
+// SettledAt implements Wire. A response that can only be in a buffer does not count, because no wait removes it.
 func (w *ServerWire) SettledAt() (at time.Duration) {
 	if w.LacksNumbers() {
 		return w.unnumbered.bus.SettledAt()
 	}
 	for _, t := range w.sent {
-		at = max(at, t.owedUntil)
+		if !t.isOnlyBuffered {
+			at = max(at, t.owedUntil)
+		}
+	}
+	return at
+}
+
+// readsOvertakeAt is like SettledAt, but counts buffered responses too: a read with two rivals costs a connection.
+func (w *ServerWire) readsOvertakeAt() time.Duration {
+	at := w.SettledAt()
+	for _, t := range w.sent {
+		if t.isOnlyBuffered {
+			at = max(at, t.owedUntil)
+		}
 	}
 	return at
 }

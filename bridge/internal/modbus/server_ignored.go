@@ -79,7 +79,7 @@ func (b *Bus[C]) skipIgnored(now time.Duration) {
 	if !isServer || len(b.ignored) == 0 {
 		return
 	}
-	if mayBeOvertaken := server.SettledAt() <= now && !server.LacksNumbers(); mayBeOvertaken {
+	if mayBeOvertaken := server.readsOvertakeAt() <= now && !server.LacksNumbers(); mayBeOvertaken {
 		return
 	}
 	isSkipped := func(e *entry[C]) bool { return len(e.resentFor) == 0 && b.ignored.isSkipped(now, e.Frame) }

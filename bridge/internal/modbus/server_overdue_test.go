@@ -153,3 +153,31 @@ func TestBufferedConfirmationIsNotDelivered(t *testing.T) {
 		t.Errorf("got % x, after %d redials and %d writes", got, g.redials, g.writes)
 	}
 }
+
+func TestWriteOvertakesAReadThatIsIgnoredAgain(t *testing.T) {
+	g := &bufferingGateway{serverBus: newServerBus()}
+	for range 2 {
+		g.rest(30 * time.Second)
+		g.ask(readOf(1, 1, 1))
+		g.ignores = true
+		g.ask(readOf(1, 2, 1))
+	}
+	if got := g.ask(writeOf(1, 1)); !bytes.Equal(got, writeOf(1, 1)) || g.redials > 0 || g.writes != 1 {
+		t.Errorf("got % x, after %d redials and %d writes", got, g.redials, g.writes)
+	}
+}
+
+// A bus that is not settled begins with the waiting period after a restart, and rejects writes meanwhile.
+func TestOverdueReadCausesNoWaitingPeriod(t *testing.T) {
+	for pause, want := range map[time.Duration]bool{22 * time.Second: false, 30 * time.Second: true} {
+		g := &bufferingGateway{serverBus: newServerBus()}
+		g.ask(readOf(1, 1, 1))
+		g.ignores = true
+		g.ask(readOf(1, 2, 1))
+		g.rest(pause)
+		g.ask(readOf(1, 1, 1))
+		if isSettled := g.SettledAt() <= g.now; isSettled != want {
+			t.Errorf("after a pause of %v: settled is %v", pause, isSettled)
+		}
+	}
+}
