@@ -132,6 +132,8 @@ func TestHubWithShorterAllowlist(t *testing.T) {
 // The rotating site must learn that the others have caught up, although they get the secret from the hub.
 func TestHubDownDuringRotation(t *testing.T) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
+		s.sites[1].Stop()
+		s.sites[2].Stop()
 		admin, reconnect := s.sites[0], s.disconnect(s.hub)
 		if _, err := admin.Rotate(mesh.RotateOptions{}); err != nil {
 			t.Fatal(err)
@@ -141,7 +143,9 @@ func TestHubDownDuringRotation(t *testing.T) {
 			t.Fatalf("without the hub, the rotation is %+v", r)
 		}
 		reconnect()
-		time.Sleep(2 * time.Minute)
+		s.sites[1].Restart()
+		s.sites[2].Restart()
+		time.Sleep(3 * time.Minute)
 		if missing := admin.Keys().Rotation.Missing; len(missing) > 0 {
 			t.Errorf("still listed without the secret: %v", missing)
 		}

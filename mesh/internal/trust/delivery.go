@@ -65,3 +65,24 @@ func (d *deliveries) isPending() bool {
 	defer d.mu.Unlock()
 	return len(d.owed) > 0
 }
+
+// askDistantEvery is how often askDistant runs while a rotation is incomplete.
+const askDistantEvery = 30 * time.Second
+
+// askDistant plans a comparison with each distant member that has missed this host's rotation and is back.
+// The hub gives it the secret, but this host would go on listing it as missing. askDistant reports whether
+// any member is still missing.
+func askDistant(t *Trust) bool {
+	view, alive := t.cfg.View(), t.cfg.Alive()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	missing := t.rotationLocked().Missing
+	for _, id := range alive {
+		_, hasReported := t.plan.keyNumbers[id]
+		isBehindHub := view.IsDistant(id) && !view.IsUncertain(id)
+		if missing[id] != "" && !hasReported && isBehindHub {
+			t.planComparison(id, 0)
+		}
+	}
+	return len(missing) > 0
+}

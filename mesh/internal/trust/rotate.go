@@ -149,7 +149,12 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 		if next, ok := t.keys().Next(); ok && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral {
 			t.carryOut(ctx, next)
 		}
+		var again <-chan time.Time
+		if askDistant(t) {
+			again = time.After(askDistantEvery)
+		}
 		select {
+		case <-again:
 		case <-ctx.Done():
 			return
 		case <-t.rotate:
@@ -177,14 +182,6 @@ func (t *Trust) carryOut(ctx context.Context, next keyring.Key) {
 	t.setRotation(r)
 	t.reachAll(ctx, next, &r, switchTime, func() bool { return false })
 	t.planHint()
-	// No background work would tell this host when a distant member has caught up.
-	distant := slices.DeleteFunc(t.cfg.Alive(), func(id identity.NodeID) bool { return r.Missing[id] == "" || !t.cfg.View().IsDistant(id) })
-	t.mu.Lock()
-	for _, id := range distant {
-		t.deliveries.owe(id, t.now())
-		t.planComparison(id, retryPause)
-	}
-	t.mu.Unlock()
 	r.Phase = PhaseDone
 	t.setRotation(r)
 	t.log.Info("cluster secret rotated", "key", r.Number, "members", len(r.Has), "missing", len(r.Missing))
