@@ -1,6 +1,8 @@
 package mesh_test
 
 import (
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -171,5 +173,38 @@ func TestFollowerRemembersOfflineSite(t *testing.T) {
 				t.Fatalf("after a restart, the offline site is %+v", m)
 			}
 		}
+	})
+}
+
+// A hub neither drops a burst of news for many sites, nor repairs them only one at a time.
+func TestHubKeepsManySitesInformed(t *testing.T) {
+	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
+		const sites, messages = 30, 40
+		var heard atomic.Int32
+		o := joining(s.hub)
+		o.OnBroadcast = func([]byte) { heard.Add(1) }
+		for i := range sites {
+			s.sites = append(s.sites, s.startSite(fmt.Sprint("more", i), o))
+		}
+		time.Sleep(15 * time.Second)
+		for i := range messages {
+			s.hub.Broadcast(fmt.Sprint(i), fmt.Appendf(nil, "%900d", i))
+		}
+		time.Sleep(time.Second)
+		if heard.Load() != sites*messages {
+			t.Errorf("%d of %d messages arrived", heard.Load(), sites*messages)
+		}
+
+		for _, site := range s.sites {
+			s.SetDirection(s.hub, site, meshtest.Link{Delay: lan.Delay, MTU: 250}) // loses records, but no probes
+		}
+		late := s.start("late", joining(s.hub))
+		time.Sleep(time.Second)
+		for _, site := range s.sites {
+			s.SetDirection(s.hub, site, lan)
+		}
+		s.want(0, late, isUnlisted, s.sites...)
+		time.Sleep(40 * time.Second)
+		s.want(0, late, isAlive, s.sites...)
 	})
 }

@@ -11,6 +11,15 @@ import (
 // With a hub, the overlay is a star: a follower sends news to its hubs, and a hub sends it to
 // everybody. The hosts of one site also keep their own small overlay.
 
+const (
+	// hubBurst is how many packets of a flood a hub sends between pauses. A few packets for each of 100 sites
+	// would overflow the tunnel's queue, which drops gossip.
+	hubBurst = 8
+	// promptsPerRound is how many differing members a hub prompts in a repairInterval. More repairs at once
+	// would congest a slow link.
+	promptsPerRound = 4
+)
+
 // Hubs tells gossip about hubs and followers.
 type Hubs interface {
 	// View takes no lock, so it may be called with Gossip.mu held.
@@ -46,6 +55,17 @@ func livingThat(g *Gossip, match func(identity.NodeID) bool) (ids []identity.Nod
 	for _, id := range g.livingMembers() {
 		if id != g.cfg.Self && match(id) {
 			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// takePrompts returns some members whose last digest differed from this hub's. The hub's digest makes them
+// repair their own state; by itself, the hub would need minutes to get round to 100 sites. The caller holds g.mu.
+func takePrompts(g *Gossip) (ids []identity.NodeID) {
+	for id, m := range g.members {
+		if m.needsPrompt && len(ids) < promptsPerRound {
+			m.needsPrompt, ids = false, append(ids, id)
 		}
 	}
 	return ids
