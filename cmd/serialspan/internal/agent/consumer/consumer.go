@@ -161,6 +161,7 @@ func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (clie
 		return client.Attachment{}, err
 	}
 	made, err := c.AttachmentSet.Attach(spec, control.CallerOf(ctx))
+	c.terminals.Flush() // after a crash, the next process must know the link in order to remove it
 	return made, control.APIError(err)
 }
 
