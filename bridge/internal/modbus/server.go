@@ -214,7 +214,7 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 //
 // The read's own answer may still follow, so it becomes the rival of the next one. Of several rivals only that one
 // stays, and the next such reads wait for the others: a moment for each if the answer has come in the usual time,
-// else at least for the timeout. A close is no sign of a slow server, so after one that moment ends the doubt.
+// else at least for the timeout. A close does not indicate a slow server, so after one that moment ends the doubt.
 // Any other doubt ends as type lag describes.
 //
 // A gateway may also keep the other responses in a buffer, where no wait removes them. So several rivals end the

@@ -35,7 +35,7 @@ func (w *ServerWire) mayBeOnePollOld(now time.Duration, t, rival *transaction) b
 
 // checkMisfit is for an answer that has the number of t, but does not fit it. If it fits a request whose doubt has
 // outlasted a pause, the gateway is behind. A read is then sent again on a new connection; a write keeps this one
-// until it is given up. The doubt alone is no reason to reconnect: some servers lose the writes that follow a close.
+// until it is given up. The doubt alone does not justify a reconnect: some servers lose the writes that follow a close.
 func (w *ServerWire) checkMisfit(now time.Duration, t *transaction, answer []byte) {
 	rivals := w.rivals(now, t, answer, exactFit)
 	followsPause := w.connection.hasMissed && len(rivals) > 0 && rivals[0].followsPause

@@ -4,5 +4,5 @@ package standstill
 
 import "time"
 
-// bootTime stands still, so no sleep is noticed.
+// bootTime is constant, so no sleep is noticed.
 func bootTime() time.Duration { return 0 }
