@@ -61,7 +61,7 @@ func playCable(t *testing.T, rig cableRig, rows []string, h cable.History) {
 			_ = p.conn.Close() // the program ends
 		}
 		if seen, _, _ := rig.far(); t.Failed() {
-			t.Logf("played:       %v\nthe UART saw: %v\nit must see:  %v\nrows of docs/cable.md in effect: %v", p.played, seen, p.model.Trace, p.model.Used)
+			t.Logf("played:       %v\nthe UART saw: %v\nit must see:  %v\nrows of docs/reference/cable.md in effect: %v", p.played, seen, p.model.Trace, p.model.Used)
 		}
 	}()
 	p.model.Walk(h, p.play)

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// These tests compare each way in with a local port. docs/cable.md has the differences that they allow,
+// These tests compare each way in with a local port. docs/reference/cable.md has the differences that they allow,
 // and package cable explains the histories.
 
 const (
@@ -42,13 +42,13 @@ var cableScenes = map[string]string{
 
 func cableTable(t *testing.T) cable.Table {
 	t.Helper()
-	page, err := os.ReadFile("../docs/cable.md")
+	page, err := os.ReadFile("../docs/reference/cable.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	table, err := cable.NewTable(string(page))
 	if err != nil {
-		t.Fatalf("docs/cable.md: %v", err)
+		t.Fatalf("docs/reference/cable.md: %v", err)
 	}
 	return table
 }
@@ -115,7 +115,7 @@ func TestCableRowsAreMet(t *testing.T) {
 			met = append(met, m.Used...)
 		}
 		if unmet := slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(met, row) }); len(unmet) > 0 {
-			t.Errorf("docs/cable.md: no scene meets the rows %s on the way %s; add a scene, or correct the table", strings.Join(unmet, ", "), way)
+			t.Errorf("docs/reference/cable.md: no scene meets the rows %s on the way %s; add a scene, or correct the table", strings.Join(unmet, ", "), way)
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 )
 
 // TestRepairs types each section of docs/repairs.md on fresh hosts, and checks what the page promises.
+// It does the same for the sections of docs/cluster.md that have a transcript.
 func TestRepairs(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -35,9 +36,14 @@ func TestRepairs(t *testing.T) {
 		"A dead SD card without a backup": playReinstall,
 		"One console for a guest":         playGuest,
 		"Why a meter stopped an hour ago": playStoppedMeter,
-		"Taking a host out":               playTakeOut,
+		"Remove a host":                   playTakeOut,
 	}
 	sections := pageSections(t, manual.RepairsPage)
+	for title, section := range pageSections(t, manual.ClusterPage) {
+		if strings.Contains(section, "```console") {
+			sections[title] = section
+		}
+	}
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
 		t.Fatalf("the page has the repairs %q, and the test plays %q", have, want)
 	}

@@ -77,7 +77,7 @@ func blockErrors(t *testing.T, p manual.Page) (errs []error) {
 // checkTranscript: TestReadme types and compares the transcripts of one page. The README's is an excerpt of them.
 // TestRecipes and TestRepairs do so for their pages.
 func checkTranscript(t *testing.T, b manual.Block) error {
-	if b.Page == manual.RecipesPage || b.Page == manual.RepairsPage {
+	if b.Page == manual.RecipesPage || b.Page == manual.RepairsPage || b.Page == manual.ClusterPage {
 		return nil
 	}
 	if b.Page != "docs/getting-started.md" && b.Page != "README.md" {

@@ -1,6 +1,6 @@
 // Package cable says what a local serial port does, so that tests can compare each way in with it.
 //
-//	History ─┬─ Model, changed by the rows of docs/cable.md ── what must happen
+//	History ─┬─ Model, changed by the rows of docs/reference/cable.md ── what must happen
 //	         └─ package program ─ a way in ─ a UART ────────── what happens
 //
 // A History is text. A semicolon is a pause, and a comma joins calls without one:

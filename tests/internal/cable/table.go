@@ -26,7 +26,7 @@ func Ways() []Way { return []Way{PTY, USB, Run, RFC2217, Go, ESPHome} }
 // Table has the names of the rows of each way.
 type Table map[Way][]string
 
-// NewTable reads the table of differences from the text of docs/cable.md. Its rows begin with a name in
+// NewTable reads the table of differences from the text of docs/reference/cable.md. Its rows begin with a name in
 // backquotes, and go on with the ways, the difference and the reason.
 func NewTable(page string) (Table, error) {
 	table := Table{}

@@ -19,6 +19,7 @@ import (
 const (
 	RecipesPage = "docs/recipes.md"
 	RepairsPage = "docs/repairs.md"
+	ClusterPage = "docs/cluster.md"
 )
 
 // GeneratedPages have tests of their own, which compare them with their source. Here only their
