@@ -25,7 +25,7 @@ help: ## list the targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
 build: ## build bin/serialspan: static, stripped, the same bytes for the same commit
-	@$(GO) build -ldflags '-s -w -buildid= -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
+	@$(GO) build -ldflags '-s -w -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 
 # Without PGO the build is quicker, and make test can reuse the compiled packages.
 demo: ## run three agents and a simulated stick on this host, until Ctrl-C

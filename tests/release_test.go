@@ -92,6 +92,10 @@ func TestBuildIsReproducible(t *testing.T) {
 			t.Fatal(err)
 		}
 		programs = append(programs, program)
+		// The linker derives LC_UUID from the build ID, and macOS refuses a program without one.
+		if id, err := lab.Go(t, "tool", "buildid", filepath.Join(tree, "bin", "serialspan")).Output(); err != nil || len(bytes.TrimSpace(id)) == 0 {
+			t.Errorf("the program has no build ID: %v", err)
+		}
 	}
 	if !bytes.Equal(programs[0], programs[1]) {
 		t.Error("two builds of the same source differ")

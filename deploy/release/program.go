@@ -30,7 +30,7 @@ func (p program) all() []string {
 func (r *release) build(t target) (program, error) {
 	p := program{target: t, path: filepath.Join(r.work, cmp.Or(t.debian, t.name()), "serialspan")}
 	environment := []string{"GOOS=" + cmp.Or(t.system, "linux"), "GOARCH=" + t.arch, "GOARM=" + t.arm}
-	const strip = "-s -w -buildid="
+	const strip = "-s -w" // keep the build ID: macOS requires the LC_UUID that is derived from it
 	flags := strip + " -X main.release=" + r.version + " -X main.built=" + r.date.Format(time.RFC3339)
 	err := r.command(environment, "build", "-ldflags", flags, "-o", p.path, "./cmd/serialspan")
 	if err != nil || t.arm != "" || t.system != "" {
