@@ -19,6 +19,44 @@ func (w *kubeWorld) invalidInstall(t *testing.T) {
 	}
 }
 
+// missingImage: an install whose image cannot be pulled fails, and --no-hooks removes it. The second
+// attempt stays, for install to repair.
+func (w *kubeWorld) missingImage(t *testing.T) {
+	fail := func() {
+		t.Helper()
+		out, err := w.Helm("install", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--timeout=2s",
+			someConfig, "--set=image.repository="+kubeRegistry+"/missing")
+		if err == nil || !strings.Contains(err.Error(), "pre-install") {
+			t.Fatalf("helm install with a missing image: %s, %v; want a failed hook", out, err)
+		}
+	}
+	fail()
+	if out, err := w.Helm("uninstall", "serialspan", "--namespace=serialspan", "--no-hooks"); err != nil {
+		t.Fatal(out, err)
+	}
+	fail()
+}
+
+// cancelUninstall makes the release usable again after a refused uninstall, as the manual describes.
+func (w *kubeWorld) cancelUninstall(t *testing.T) {
+	status := func() string {
+		t.Helper()
+		out, err := w.Helm("status", "serialspan", "--namespace=serialspan")
+		if err != nil {
+			t.Fatal(out, err)
+		}
+		return out
+	}
+	_, revision, _ := strings.Cut(status(), "REVISION: ")
+	revision, _, _ = strings.Cut(revision, "\n")
+	if out, err := w.Helm("rollback", "serialspan", revision, "--namespace=serialspan"); err != nil {
+		t.Fatal(out, err)
+	}
+	if out := status(); !strings.Contains(out, "STATUS: deployed") {
+		t.Errorf("after the rollback the release is not deployed:\n%s", out)
+	}
+}
+
 // invalidUpgrade: an invalid agent.config never reaches the agents, and the next valid one does.
 func (w *kubeWorld) invalidUpgrade(t *testing.T) {
 	config := func() string {

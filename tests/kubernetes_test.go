@@ -87,6 +87,7 @@ func TestKubernetes(t *testing.T) {
 	defer w.explain() // while the API server runs
 
 	w.invalidInstall(t)
+	w.missingImage(t)
 	w.firstHour()
 	w.joinGarage()
 	for _, step := range []struct { // no subtests: each stands on the one before
@@ -170,9 +171,10 @@ func (w *kubeWorld) firstHour() {
 	w.MustKubectl("delete", "deployment", "meter")
 }
 
+// install installs the chart, or repairs a failed install.
 func (w *kubeWorld) install() {
 	w.t.Helper()
-	if out, err := w.Helm("install", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--create-namespace", "--set=service.enabled=true",
+	if out, err := w.Helm("upgrade", "--install", "--reset-values", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--create-namespace", "--set=service.enabled=true",
 		`--set-json=agent.config={"devices": {"rules": [{"match": {"path": "/dev/ttyS9"}, "name": "attic-meter"}]}}`); err != nil {
 		w.t.Fatal(out, err)
 	}
@@ -565,6 +567,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 	if err == nil || !strings.Contains(out+err.Error(), "garage-zwave  home/third") {
 		t.Fatalf("helm uninstall while a pod has a device: %s, %v; want the pod's name", out, err)
 	}
+	w.cancelUninstall(t)
 	w.MustKubectl("delete", "namespace", "home")
 	if out, err := w.Helm(args...); err != nil {
 		t.Fatal(out, err)

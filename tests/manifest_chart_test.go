@@ -27,6 +27,21 @@ func chartCopy(t *testing.T) string {
 	return dir
 }
 
+// chartInCluster returns a copy of the chart whose lookups find a cluster, with the nodes in global.items.
+func chartInCluster(t *testing.T) string {
+	t.Helper()
+	chart := chartCopy(t)
+	lookups := strings.NewReplacer(`lookup "v1" "Node" "" ""`, "$.Values.global", `lookup "v1" "Namespace" "" "kube-system"`, `dict "kind" "Namespace"`)
+	for _, name := range []string{"_helpers.tpl", "uninstall.yaml"} {
+		file := filepath.Join(chart, "templates", name)
+		text, err := os.ReadFile(file)
+		if err := errors.Join(err, os.WriteFile(file, []byte(lookups.Replace(string(text))), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return chart
+}
+
 // chartObjects returns what helm template prints.
 func chartObjects(t *testing.T, chart string, args ...string) string {
 	t.Helper()
@@ -103,12 +118,23 @@ func TestChartCapabilities(t *testing.T) {
 	}
 }
 
+// TestChartUninstallHook: Argo CD, which runs helm template, gets no pre-delete hook.
+func TestChartUninstallHook(t *testing.T) {
+	t.Parallel()
+	if strings.Contains(chartObjects(t, chartCopy(t)), "pre-delete") {
+		t.Error("the chart has a pre-delete hook without a cluster")
+	}
+	if !strings.Contains(chartObjects(t, chartInCluster(t)), "pre-delete") {
+		t.Error("the chart has no pre-delete hook in a cluster")
+	}
+}
+
 // TestChartTolerations: the scheduler puts the controller and the Jobs on a control plane, and on a node with a
 // taint that the values name. It puts none on a node that is dead or drained.
 func TestChartTolerations(t *testing.T) {
 	t.Parallel()
 	type toleration struct{ Key, Effect string }
-	manifest := chartObjects(t, chartCopy(t), someConfig, `--set-json=tolerations=[{"operator": "Exists"}, {"key": "edge"}, {"key": "node.kubernetes.io/unschedulable"}]`)
+	manifest := chartObjects(t, chartInCluster(t), someConfig, `--set-json=tolerations=[{"operator": "Exists"}, {"key": "edge"}, {"key": "node.kubernetes.io/unschedulable"}]`)
 	found := 0
 	for d := yaml.NewDecoder(strings.NewReader(manifest)); ; {
 		var object struct {
@@ -149,12 +175,7 @@ func TestChartTolerations(t *testing.T) {
 // values do not name. The copy takes the nodes from its values.
 func TestChartOwnTaints(t *testing.T) {
 	t.Parallel()
-	chart := chartCopy(t)
-	helpers := filepath.Join(chart, "templates", "_helpers.tpl")
-	text, err := os.ReadFile(helpers)
-	if err := errors.Join(err, os.WriteFile(helpers, bytes.ReplaceAll(text, []byte(`lookup "v1" "Node" "" ""`), []byte("$.Values.global")), 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	chart := chartInCluster(t)
 	const nodes = `global.items=[
 		{"metadata": {"labels": {"os": "linux", "sticks": ""}}, "spec": {"taints": [
 			{"key": "edge", "effect": "NoSchedule"}, {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}]}},

@@ -1,4 +1,8 @@
-{{- if include "serialspan.claims" . }}
+{{- /*
+Argo CD 3.3 cannot finish deleting an Application whose pre-delete hook has cluster-wide objects.
+It renders the chart without a cluster, so lookup finds nothing and the hook is omitted.
+*/ -}}
+{{- if and (include "serialspan.claims" .) (lookup "v1" "Namespace" "" "kube-system") }}
 {{- $hook := dict "helm.sh/hook" "pre-delete" "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" | toJson }}
 # The Job has its own account, because the controller's does not exist if config-check has stopped the install.
 apiVersion: v1
