@@ -1,0 +1,31 @@
+version: 2
+updates:
+  # What a release is built from. The Kubernetes module requires the root module, so they change in one pull request.
+  - package-ecosystem: gomod
+    directories: [/, /cmd/serialspan-kube, /deploy/release]
+    schedule: {interval: weekly}
+    commit-message: {prefix: deps}
+    groups:
+      product: {patterns: ["*"]}
+
+  # The tests' Kubernetes and Talos. Their replace directives have to be updated by hand.
+  - package-ecosystem: gomod
+    directories: [/tests/internal/kube/programs, /tests/internal/talos]
+    schedule: {interval: monthly}
+    commit-message: {prefix: tests}
+    groups:
+      test-tools: {patterns: ["*"]}
+
+  - package-ecosystem: npm
+    directories: [/tests/clients, /tests/clients/zigbee]
+    schedule: {interval: monthly}
+    commit-message: {prefix: tests}
+    groups:
+      test-clients: {patterns: ["*"]}
+
+  - package-ecosystem: github-actions
+    directory: /
+    schedule: {interval: monthly}
+    commit-message: {prefix: ci}
+    groups:
+      actions: {patterns: ["*"]}
