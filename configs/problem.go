@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -37,6 +39,29 @@ func (p *Problem) Error() string {
 	}
 	b.WriteString(p.Text)
 	return naming.Printable(b.String())
+}
+
+// keyPart matches one name in a key, with its index if it has one.
+var keyPart = regexp.MustCompile(`^(\w+)(\[\d{1,4}])?$`)
+
+// Location returns the source, the line, and as much of the key as the schema defines. Unlike Error, it
+// quotes nothing from the configuration, where even an unknown key may be a pasted secret.
+func (p *Problem) Location() string {
+	known, t := "", reflect.TypeFor[Config]()
+	for part := range strings.SplitSeq(p.Key, ".") {
+		if t.Kind() != reflect.Struct {
+			break
+		}
+		field, ok := newWalker(nil, "").keysOf(t).fields[keyPart.ReplaceAllString(part, "$1")]
+		if !ok {
+			break
+		}
+		known, t = joinKey(known, part), field.Type
+		if t.Kind() == reflect.Slice {
+			t = t.Elem()
+		}
+	}
+	return strings.TrimSuffix((&Problem{Source: p.Source, Line: p.Line, Key: known}).Error(), ": ")
 }
 
 // place is where a key was written.

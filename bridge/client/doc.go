@@ -24,6 +24,7 @@
 //	GET    /v1/events[?device=NAME[@NODE]]     {"events": [Event…]}
 //	GET    /v1/resolve?name=NAME[@NODE]        Resolution
 //	GET    /v1/esphome                         ESPHomeAnswer
+//	GET    /v1/nodes/report?node=NAME          HostReport; asks that member
 //	POST   /v1/accept?name=NAME[@NODE]         Resolution; accepts the stick that now has the name
 //	POST   /v1/connect?node=NAME               {}; connects to a member ahead of an open
 //	POST   /v1/events                          use.Incident → {}; see "Sessions of programs"
@@ -55,7 +56,7 @@
 // or until then. A request for a session waits only with first=1, and for 4 s at most.
 //
 // Only root and the agent's own user may invite, rotate the secret, remove hosts, restart the agent,
-// accept sticks and boards, separate a copy, and publish or unpublish ports.
+// accept sticks and boards, separate a copy, ask a member for its report, and publish or unpublish ports.
 //
 // An error is an HTTP status ≥ 400 with {"error": {"code": …, "text": …,
 // "next": …}}; Code lists the codes.

@@ -25,7 +25,7 @@ import (
 
 func (a *app) portsCommand() *cobra.Command {
 	c := listing[client.PortsAnswer]{
-		use: "ports", short: "List this host's serial ports and whether they are published", list: client.ListPorts,
+		use: "ports", short: "List a host's serial ports and whether they are published", list: client.ListPorts,
 		get: func(ctx context.Context, c *client.Client) (client.PortsAnswer, error) {
 			ports, err := c.Ports(ctx)
 			answer := client.PortsAnswer{API: client.Version, Ports: ports}
@@ -46,9 +46,9 @@ func (a *app) portsCommand() *cobra.Command {
 		"unpublished or unusable port, it explains why and what to do. For a published port, it shows where each setting comes " +
 		"from (a command, rule, profile or default) and which keys restrict access. It never opens a port. If the agent is not " +
 		"running, it shows only the ports and their users.\n\n" +
-		"It also lists gateways discovered through mDNS, unless mesh.lan is off or you use --watch. Gateways are never " +
+		"It also lists gateways discovered through mDNS, unless mesh.lan is off or you use --watch or HOST. Gateways are never " +
 		"published automatically."
-	return c
+	return withHost(a, c, view.HostPorts)
 }
 
 // configOrDefault returns the default configuration if this user cannot load the host's.

@@ -9,7 +9,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) statusCommand() *cobra.Command {
@@ -25,12 +24,7 @@ func (a *app) statusCommand() *cobra.Command {
 			view.Status(p, s)
 		},
 	}.command(a)
-	c.Args = func(c *cobra.Command, args []string) error {
-		if err := cobra.NoArgs(c, args); err != nil {
-			return fmt.Errorf("%w; to see what happened to one device: serialspan events %s", err, naming.ShellWord(args[0]))
-		}
-		return nil
-	}
+	c.Long = "status shows the hosts, their devices and who is using them, followed by this host's problems and notes."
 	verbose = c.Flags().BoolP("verbose", "v", false, "also show IDs, addresses, counters and the state of the cluster secret")
-	return c
+	return withHost(a, c, view.HostStatus)
 }

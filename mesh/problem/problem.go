@@ -26,6 +26,8 @@ type Problem struct {
 	Actions []Action
 	// Device is the name or query of the device concerned, if Object does not name exactly one.
 	Device string
+	// Location replaces Object when a ConfigInvalid is sent to another host. It quotes nothing from the file.
+	Location string
 	// Since is when it began, with a monotonic reading. Zero: when the agent first saw it.
 	Since time.Time
 

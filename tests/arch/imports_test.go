@@ -53,7 +53,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/agent/consumer/attachments", "cmd/serialspan/internal/agent/consumer/esphome"},
 	{"cmd/serialspan/internal/agent/consumer"},
 	{"cmd/serialspan/internal/agent/health"},
-	{"cmd/serialspan/internal/agent/reports"},
+	{"cmd/serialspan/internal/agent/reports", "cmd/serialspan/internal/agent/inspect"},
 	{"cmd/serialspan/internal/agent", "cmd/serialspan/internal/control/..."},
 	{"cmd/serialspan/internal/cli/poll"},
 	{"cmd/serialspan/internal/process/logging", "cmd/serialspan/internal/cli/service"},

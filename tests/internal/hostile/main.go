@@ -46,7 +46,8 @@ var attacks = map[string]func(context.Context, *member) error{
 	"controls": sendControls,
 	"frames":   sendFrames,
 
-	"flood": flood,
+	"flood":  flood,
+	"report": forgeReports,
 }
 
 // options are how an attack is to be carried out; what they mean is the attack's.
@@ -103,7 +104,7 @@ func run(secretFile, join, target, attack string, o options) error {
 	}
 	defer socket.Close()
 	m, err := mesh.New(mesh.Config{
-		Store: store, Secret: secret, Name: "mallory", Socket: socket, Join: []string{join},
+		Store: store, Secret: secret, Name: "mallory", Socket: socket, Join: []string{join}, Protocols: []string{inspectProtocol},
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})
 	if err != nil {

@@ -25,6 +25,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/esphome"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/inspect"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
@@ -98,6 +99,7 @@ type Agent struct {
 	consumer *consumer.Consumer
 	health   *health.Checker
 	reporter *reports.Reporter
+	inspect  *inspect.Inspector
 
 	ready      atomic.Bool                     // the attachments are there
 	webProblem atomic.Pointer[problem.Problem] // why HTTP is not served
@@ -111,6 +113,7 @@ type api struct {
 	control.Consumer
 	control.Health
 	control.Reporter
+	control.Inspector
 	web.DeviceReports
 }
 
@@ -143,7 +146,7 @@ func New(options Options) (agent *Agent, err error) {
 	a.cluster, err = cluster.Open(cluster.Config{
 		Settings: a.settings, Version: options.Version, MachineID: options.MachineID, Root: options.Root,
 		Socket: options.Socket, WebSocket: options.WebSocket, Wall: options.Wall, Logger: a.log,
-		Protocols: []string{owner.SignalProtocol, esphome.Protocol, cluster.ReportProtocol, owner.AccessProtocol, reachability.WitnessProtocol, standby.Protocol},
+		Protocols: []string{owner.SignalProtocol, esphome.Protocol, cluster.ReportProtocol, owner.AccessProtocol, reachability.WitnessProtocol, standby.Protocol, inspect.Protocol},
 
 		OnRemoved:        a.nodeRemoved,
 		OnMembersChanged: func() { a.monitor.Outdated.MembersChanged() },
@@ -174,7 +177,8 @@ func New(options Options) (agent *Agent, err error) {
 	a.reporter = reports.New(reports.Config{
 		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Consumer: a.consumer, Logger: a.log,
 	})
-	a.api = api{a.cluster, a.monitor, a.owner, a.consumer, a.health, a.reporter, a.reporter}
+	a.inspect = inspect.New(a.settings, a.cluster, a.owner, a.health.List)
+	a.api = api{a.cluster, a.monitor, a.owner, a.consumer, a.health, a.reporter, a.inspect, a.reporter}
 	return a, nil
 }
 
@@ -214,6 +218,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	users.Go(func() error { return a.consumer.Run(usersCtx) })
 	users.Go(func() error { a.health.Run(usersCtx); return nil })
 	users.Go(func() error { return a.reporter.Run(usersCtx) })
+	users.Go(func() error { return a.inspect.Run(usersCtx) })
 	users.Go(func() error { a.followStart(usersCtx); return nil })
 	users.Go(func() error { a.serveWeb(usersCtx); return nil })
 	users.Go(func() error { a.serveAppLoopback(usersCtx); return nil })

@@ -16,6 +16,7 @@
 //	consumer        this host's use of devices: names, attachments, Home Assistant
 //	health          the list of problems, and why a program waits
 //	reports         sessions, traffic and events of a device
+//	inspect         another host's problems and ports, for admins
 //
 // All parts may use package state, which writes files, and package metered, which spares lines that are
 // paid by the byte. A protocol between members lives in the part that answers it.

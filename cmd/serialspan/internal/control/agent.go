@@ -23,6 +23,7 @@ type Agent interface {
 	Consumer
 	Health
 	Reporter
+	Inspector
 
 	Status() client.Status
 	// Watch returns a channel that signals when a result of another method may have changed,
@@ -120,6 +121,11 @@ type Reporter interface {
 	Events(after uint64) []client.Event
 	// Timeline returns the owner's report on its device, with the events of both hosts.
 	Timeline(ctx context.Context, device string) (client.DeviceReport, error)
+}
+
+// Inspector is the part of an Agent that asks other members for their problems and ports.
+type Inspector interface {
+	HostReport(ctx context.Context, node string) (client.HostReport, error)
 }
 
 // Restarter is an Agent that can restart.

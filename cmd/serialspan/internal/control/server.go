@@ -159,6 +159,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	}
 	mux.HandleFunc("GET /v1/esphome", func(w http.ResponseWriter, _ *http.Request) { answer(w, agent.ESPHome()) })
 	mux.HandleFunc("GET /v1/gateways", s.gateways)
+	mux.HandleFunc("GET /v1/nodes/report", s.hostReport)
 	mux.HandleFunc("GET /v1/events", s.events)
 	mux.HandleFunc("POST /v1/events", s.addIncident)
 	mux.HandleFunc("GET /v1/resolve", s.byName("resolve", agent.Resolve))

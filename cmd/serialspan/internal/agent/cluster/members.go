@@ -120,9 +120,9 @@ func (c *Cluster) LivingMetered() (ids []identity.NodeID) {
 	return ids
 }
 
-// member finds a member for a command. While the agent is starting, it first waits until that member
+// Member finds a member for a command. While the agent is starting, it first waits until that member
 // is alive.
-func (c *Cluster) member(ctx context.Context, node string) (client.Node, error) {
+func (c *Cluster) Member(ctx context.Context, node string) (client.Node, error) {
 	c.Start.Await(ctx, func() bool {
 		n, err := c.finder().Member(node)
 		return err == nil && n.State == client.NodeAlive
@@ -142,7 +142,7 @@ func (c *Cluster) Answers(ctx context.Context, node identity.NodeID) bool {
 
 // Connect implements control.Cluster.
 func (c *Cluster) Connect(ctx context.Context, node string) error {
-	m, err := c.member(ctx, node)
+	m, err := c.Member(ctx, node)
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (c *Cluster) Connect(ctx context.Context, node string) error {
 
 // Ping implements control.Cluster.
 func (c *Cluster) Ping(ctx context.Context, node string) (client.Pong, error) {
-	m, err := c.member(ctx, node)
+	m, err := c.Member(ctx, node)
 	if err != nil {
 		return client.Pong{}, err
 	}

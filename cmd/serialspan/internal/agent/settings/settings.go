@@ -25,6 +25,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/configs/profiles"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -112,7 +113,7 @@ func (s *Settings) Problems() []problem.Problem {
 		all = append(all, lockProblem(s.config))
 	}
 	if s.wrong != nil {
-		all = append(all, invalidProblems(s.wrong)...)
+		all = append(all, invalidProblems(s.wrong, s.config.File)...)
 	}
 	for _, key := range s.restart {
 		all = append(all, problem.New(problem.ConfigRestart, s.config.Place(key), "changed; restart the agent to apply it"))
@@ -120,23 +121,29 @@ func (s *Settings) Problems() []problem.Problem {
 	return all
 }
 
-// invalidProblems returns one problem for each error that err joins.
-func invalidProblems(err error) (all []problem.Problem) {
+// invalidProblems returns one problem for each error that err joins. file is the configuration file.
+func invalidProblems(err error, file string) (all []problem.Problem) {
 	const kept = " (the last valid configuration stays in use)"
 	switch err := err.(type) {
 	case *configs.Problem:
 		place := configs.Problem{Source: err.Source, Line: err.Line, Key: err.Key}
 		all = append(all, problem.Problem{
-			Code: problem.ConfigInvalid, Object: strings.TrimSuffix(place.Error(), ": "),
+			Code: problem.ConfigInvalid, Object: strings.TrimSuffix(place.Error(), ": "), Location: err.Location(),
 			Cause: naming.Printable(err.Cause), Next: naming.Printable(cmp.Or(err.Next, "correct it")) + kept,
 		})
 	case interface{ Unwrap() []error }:
 		for _, one := range err.Unwrap() {
-			all = append(all, invalidProblems(one)...)
+			all = append(all, invalidProblems(one, file)...)
 		}
 	default: // an unreadable file, or an error in a profile
+		where := configs.Problem{Source: file}
+		if inProfile, ok := err.(*profiles.Problem); ok {
+			where.Source, where.Line = inProfile.Source, inProfile.Line
+		}
 		for line := range strings.SplitSeq(err.Error(), "\n") {
-			all = append(all, problem.Parse(problem.ConfigInvalid, line+kept))
+			p := problem.Parse(problem.ConfigInvalid, line+kept)
+			p.Location = where.Location()
+			all = append(all, p)
 		}
 	}
 	return all

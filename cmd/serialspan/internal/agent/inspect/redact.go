@@ -1,0 +1,39 @@
+package inspect
+
+import (
+	"cmp"
+	"reflect"
+	"regexp"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// findings converts problems for the wire. It replaces the text of those that quote arbitrary data.
+func findings(all []problem.Problem) (found []finding) {
+	const seeStatus = `run "serialspan status" for the details`
+	for _, p := range all {
+		switch p.Code {
+		case problem.ConfigInvalid:
+			p.Object, p.Cause, p.Next = cmp.Or(p.Location, "configuration"), "rejected, so the last valid configuration stays in use", "correct it, or "+seeStatus
+		case problem.AgentHTTP: // a token may have been pasted in place of its file's name
+			p.Cause, p.Next = "the web UI or its sign-in could not start", seeStatus
+		case problem.ModbusMisfit: // it quotes the device's data, which allow may deny to an admin
+			p.Cause, p.Next = "a response did not match its request, and was discarded", seeStatus
+		}
+		found = append(found, finding{Code: p.Code, Object: p.Object, Cause: p.Cause, Next: p.Next, Summary: p.Summary(), Since: client.Seconds(time.Since(p.Since))})
+	}
+	return found
+}
+
+// urlPath matches a WebSocket URL whose path or query may be a reverse proxy's token, without trailing punctuation.
+var urlPath = regexp.MustCompile(`(wss?://[^\s/?]+)[/?]\S*[^\s:;,)"]`)
+
+// redact hides URL paths, the environment's secrets such as a proxy's password, and anything that looks like
+// a cluster secret, an invitation or an ESPHome key.
+func (r *response) redact() {
+	_, hide := configs.HideSecrets("")
+	mapStrings(reflect.ValueOf(r).Elem(), func(text string) string { return hide(urlPath.ReplaceAllString(text, "$1/…")) })
+}
