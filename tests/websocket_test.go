@@ -36,7 +36,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	allowUDP := network.PassOnlyHTTPS(t, edgeHost)
 	url := "wss://" + hubHost.Addr.String() + "/serialspan"
 	hub := lab.StartAgent(t, hubHost, "hub", secret, lab.Settings{"mesh": lab.Settings{"websocket": lab.Settings{"listen": "127.0.0.1:8443", "url": url}}})
-	startNginx(t, hubHost)
+	startNginx(t, hubHost, manual.FirstBlock(t, manual.HTTPSPage, "nginx").Text)
 	byUDP := lab.Settings{"cluster": lab.Settings{"secret_file": secret, "join": []string{hubHost.Addr.String()}}}
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, byUDP)
 	old := lab.StartAgentBy(t, oldestProgramSince(t, release010), network.Host("old"), "old", secret, byUDP)
@@ -98,9 +98,9 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	driver.stop(t)
 }
 
-// startNginx runs nginx with the manual's configuration. Nobody has signed its certificate, which is
+// startNginx runs nginx with an example from the manual. Nobody has signed its certificate, which is
 // for no name and valid only today.
-func startNginx(t *testing.T, host *lab.Host) {
+func startNginx(t *testing.T, host *lab.Host, example string) {
 	t.Helper()
 	dir := t.TempDir()
 	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -114,7 +114,7 @@ func startNginx(t *testing.T, host *lab.Host) {
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += kind + "_temp_path " + dir + ";\n"
 	}
-	config += strings.ReplaceAll(manual.Blocks(t, "nginx")[0].Text, "/etc/nginx", dir) + "}\n"
+	config += strings.ReplaceAll(example, "/etc/nginx", dir) + "}\n"
 	for name, text := range map[string][]byte{
 		"nginx.conf": []byte(config),
 		"cloud.crt":  pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),

@@ -31,7 +31,8 @@ var blockChecks = map[string]func(t *testing.T, b manual.Block) error{
 	"text":            checkOutput,
 	"go":              checkGo,
 	"python":          checkScriptPage,
-	"nginx":           checkNginx, // and TestZWaveThroughHTTPS
+	"nginx":           onlyOn(manual.HTTPSPage, manual.WebUIPage), // and TestZWaveThroughHTTPS, TestPageBehindProxy
+	"caddyfile":       onlyOn(manual.WebUIPage),                   // and TestPageBehindProxy
 	"yaml config":     func(t *testing.T, b manual.Block) error { return manual.LoadConfig(t, b.Text) },
 	"yaml values":     manual.CheckValues, // and TestManualByTools
 	"yaml profiles":   checkProfiles,
@@ -282,10 +283,12 @@ func TestArchManualBite(t *testing.T) {
 	}
 }
 
-// checkNginx allows one block of nginx's configuration: the one that startNginx in package tests runs.
-func checkNginx(t *testing.T, _ manual.Block) error {
-	if len(manual.Blocks(t, "nginx")) > 1 {
-		return errors.New("startNginx runs only the first such block")
+// onlyOn allows one block with a label on each of the pages, which is where a test looks for it.
+func onlyOn(pages ...string) func(*testing.T, manual.Block) error {
+	return func(t *testing.T, b manual.Block) error {
+		if !slices.Contains(pages, b.Page) || manual.FirstBlock(t, b.Page, b.Label) != b {
+			return fmt.Errorf("the tests run only the first such block of %q", pages)
+		}
+		return nil
 	}
-	return nil
 }

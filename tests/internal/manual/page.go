@@ -22,6 +22,12 @@ const (
 	ClusterPage = "docs/cluster.md"
 )
 
+// Pages whose reverse proxies a test runs.
+const (
+	HTTPSPage = "docs/https.md"
+	WebUIPage = "docs/web-ui.md"
+)
+
 // GeneratedPages have tests of their own, which compare them with their source. Here only their
 // links are checked.
 var GeneratedPages = []string{"configs/REFERENCE.md", "configs/profiles/TABLE.md", "docs/reference/cli.md", "docs/reference/control-api.md"}
@@ -104,6 +110,17 @@ func Blocks(t *testing.T, label string) (blocks []Block) {
 		t.Fatalf("no page has a block %q", label)
 	}
 	return blocks
+}
+
+// FirstBlock returns the first block of a page that has the label.
+func FirstBlock(t *testing.T, page, label string) Block {
+	t.Helper()
+	blocks := Blocks(t, label)
+	i := slices.IndexFunc(blocks, func(b Block) bool { return b.Page == page })
+	if i < 0 {
+		t.Fatalf("%s has no block %q", page, label)
+	}
+	return blocks[i]
 }
 
 var shellWord = regexp.MustCompile(`#.*|\n|&&|\|\|?|;|(?:'[^']*'|"[^"]*"|\$\([^)]*\)|[^\s'";|&])+`)

@@ -1,0 +1,31 @@
+package arch
+
+import (
+	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/manual"
+)
+
+// releasedAddresses are the pages and headings that released files point to. Those files cannot be changed,
+// so never remove an entry.
+var releasedAddresses = []string{
+	// Messages of the binary, and the chart's values.
+	"configs/REFERENCE.md", "docs/upgrading.md",
+	// The Home Assistant app.
+	"docs/home-assistant.md", "docs/repairs.md#a-dead-stick", "docs/web-ui.md#repairs",
+	// Manifests, service files and the packaged configuration reference.
+	"docs/containers.md", "docs/kubernetes/applications.md", "docs/kubernetes/talos.md", "docs/performance.md", "docs/zigbee.md",
+	"docs/macos.md#install", "docs/windows.md#install",
+	// Comments of public packages.
+	"configs/profiles/TABLE.md", "docs/migrating-from-ser2net.md", "docs/reference/capture-format.md", "docs/reference/profiles.md",
+	"docs/troubleshooting.md",
+}
+
+func TestArchManualReleasedAddresses(t *testing.T) {
+	pages := manual.Pages(t)
+	for _, address := range releasedAddresses {
+		if len(brokenLinks(pages, manual.Parse("README.md", "[link]("+address+")"))) > 0 {
+			t.Errorf("a release points to %s; keep that page and heading, with a link to the new place", address)
+		}
+	}
+}
