@@ -31,6 +31,10 @@ type PortOptions struct {
 	// Take says whether to take the device from another consumer. The zero value follows the
 	// device's busy setting, which by default takes it. Use TakePolite to leave the holder alone.
 	Take Take
+	// Wait makes OpenPort wait while the device is in use, until ctx is done. The port then never takes
+	// the device, so Take must not be TakeForce. A PortWaiting event says who has it. Without Wait, OpenPort
+	// waits for at most 3 s, and only if the device's rule has "busy: wait".
+	Wait bool
 	// ReadOnly reads along while others use the device. The device's rule must allow this node to
 	// read. Mode must be nil, and methods that would change something fail.
 	ReadOnly bool
@@ -56,6 +60,8 @@ const (
 	PortLine  PortEventKind = 2 // Line is in force now
 	PortModem PortEventKind = 3 // Known are the modem lines whose state is known, On those that are on
 	PortNote  PortEventKind = 4 // Text describes an unusual state; empty: it is over
+
+	PortWaiting PortEventKind = 5 // OpenPort is waiting because of PortOptions.Wait; Text says who has the device
 )
 
 // PortEvent is something other than data that happened at a port.
@@ -120,6 +126,9 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 		}
 		device += "@" + o.Owner
 	}
+	if o.Wait && o.Take == TakeForce {
+		return nil, Errorf(Invalid, "set only one of them", "open port %q: Wait and TakeForce cannot be combined", device)
+	}
 	var settings line.Settings
 	if o.Mode != nil {
 		if o.ReadOnly {
@@ -135,6 +144,13 @@ func (c *Client) OpenPort(ctx context.Context, device string, o PortOptions) (*P
 		p.event = func(PortEvent) {}
 	}
 	options := use.Options{Kind: string(cmp.Or(o.Kind, KindPort)), Line: settings.String(), ReadOnly: o.ReadOnly, Assist: o.Assist}
+	if o.Wait {
+		options.OnBusy = func(reason string) {
+			p.reporting.Lock()
+			defer p.reporting.Unlock()
+			p.event(PortEvent{Kind: PortWaiting, Text: reason})
+		}
+	}
 	if err := c.open(ctx, &p.stream, portSink{sink{&p.stream}, p}, o.Take, options, p.found); err != nil {
 		return nil, portError(err)
 	}

@@ -18,6 +18,8 @@ type Device struct {
 	Name string // NAME or NAME@NODE
 	Link string // absolute path of a symbolic link to make; empty: one in a temporary directory
 	Take client.Take
+	// Wait makes Open wait while the device is in use. The device is then never taken, regardless of Take.
+	Wait bool
 	// AnswerWithin is as in client.AttachmentSpec.
 	AnswerWithin time.Duration
 	// Mode are the permission bits of the PTY; 0: 0600. GID is its group, if HasGID.

@@ -1,6 +1,7 @@
 package intercept
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,6 +44,10 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 			return nil, err
 		}
 	}
+	order, err := openOrder(ctx, agent, devices)
+	if err != nil {
+		return nil, err
+	}
 	listener, err := seccomp.Listen(seccomp.Config{Requests: ptyuart.Requests()})
 	if err != nil {
 		next := "use \"serialspan attach\" instead"
@@ -51,9 +56,9 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 		}
 		return nil, client.Errorf(client.Failed, next, "intercept the program's ioctls: %v", err)
 	}
-	p := &Ports{note: note, listener: listener}
-	for _, d := range devices {
-		if err := p.open(ctx, agent, d); err != nil {
+	p := &Ports{note: note, listener: listener, Paths: make([]string, len(devices))}
+	for _, i := range order {
+		if p.Paths[i], err = p.open(ctx, agent, devices[i]); err != nil {
 			p.Close(ctx)
 			return nil, err
 		}
@@ -62,28 +67,56 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 	return p, nil
 }
 
-func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) error {
+// openOrder returns the indexes of the devices in the order in which to open them. Jobs that wait all use
+// the same order, however they spell the names. Otherwise two of them could wait for each other for ever.
+func openOrder(ctx context.Context, agent *client.Client, devices []Device) ([]int, error) {
+	mayDeadlock := len(devices) > 1 && slices.ContainsFunc(devices, func(d Device) bool { return d.Wait })
+	order, keys := make([]int, len(devices)), make([]string, len(devices))
+	for i, d := range devices {
+		order[i] = i
+		if !mayDeadlock {
+			continue
+		}
+		found, err := agent.Resolve(ctx, d.Name)
+		if err != nil {
+			return nil, err
+		}
+		keys[i] = found.Device.Name + "@" + found.Device.NodeID.String()
+		if first := slices.Index(keys, keys[i]); first < i {
+			return nil, client.Errorf(client.Invalid, "list it only once", "open %q: it is the same device as %q", d.Name, devices[first].Name)
+		}
+	}
+	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(keys[a], keys[b]) })
+	return order, nil
+}
+
+// open opens a device, and returns its path.
+func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) (string, error) {
+	options := use.Options{Device: d.Name, Kind: "run", AnswerWithin: d.AnswerWithin}
+	if d.Wait {
+		options.OnBusy = func(reason string) { p.note(fmt.Errorf("%s: %s; waiting for it", d.Name, reason)) }
+	}
 	path := d.Link
 	if path == "" {
 		path = p.links.path(d.Name)
 	}
 	port, err := ptyuart.Open(ctx, ptyuart.Config{
 		Uses:    func() (use.Config, func()) { return agent.UseConfig(d.Name) },
-		Options: use.Options{Device: d.Name, Kind: "run", AnswerWithin: d.AnswerWithin}, Take: d.Take,
+		Options: options, Take: d.Take,
 		Terminal: pty.BareConfig{Link: pty.Link{Path: path}, Mode: d.Mode, GID: d.GID, HasGID: d.HasGID},
 		Note:     func(err error) { p.note(fmt.Errorf("%s: %w", d.Name, client.AsError(err))) },
 	})
 	if missing, ok := errors.AsType[*client.NoAgentError](err); ok {
-		return missing
+		return "", missing
 	}
 	if err != nil {
-		return fmt.Errorf("open %q: %w", d.Name, client.AsError(err))
+		return "", fmt.Errorf("open %q: %w", d.Name, client.AsError(err))
 	}
 	if d.AnswerWithin != 0 && !port.IsModbus() {
 		p.note(fmt.Errorf("%s: --answer-within has no effect, since the device is not a Modbus bus; set protocol: modbus in its rule", d.Name))
 	}
-	p.ports, p.Paths = append(p.ports, port), append(p.Paths, port.Path())
-	return nil
+	p.ports = append(p.ports, port)
+	return port.Path(), nil
 }
 
 // Do calls start on a thread whose child processes, and all their descendants, have their ioctls

@@ -279,10 +279,10 @@ func (u *Use) withFailure(err error) error {
 	return fmt.Errorf("%w: %w", err, u.failure)
 }
 
-func (u *Use) hasFailure() bool {
+func (u *Use) lastFailure() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.failure != nil
+	return u.failure
 }
 
 // setFailure notes how an attempt or a stream has ended; nil: there is a stream now.

@@ -135,6 +135,9 @@ func (u *Use) request(conn net.Conn, device string) session.Open {
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
 		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
 	}
+	if u.OnBusy != nil {
+		o.Take = session.TakePolite
+	}
 	o.HUPCL = u.Kind == "pty" || u.Kind == "rfc2217"
 	if !u.hadSession {
 		o.SinceMillis = uint64(u.Since.Milliseconds())

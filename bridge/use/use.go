@@ -85,6 +85,10 @@ type Options struct {
 	// FailFast ends the use on a refusal before the first session: a person waits for the
 	// answer. An error of Config.Resolve is no refusal if its method IsUndecided returns true.
 	FailFast bool
+	// OnBusy, if set, makes the use wait for its first session for as long as the device is in use, and never
+	// take the device. It is called whenever the owner gives a new reason, and must not block. Call Await
+	// before Send, because nothing limits how long the bytes would wait.
+	OnBusy func(reason string)
 	// ReadOnly asks to read along. The use discards the application's bytes and settings.
 	ReadOnly bool
 	// Gather holds the device's bytes back until none came for this time, but at most 100 ms or
@@ -141,6 +145,7 @@ type Use struct {
 	gather    *gatherer // nil: bytes pass at once
 	power     *zigbeePower
 	locator   locator
+	busy      busyWait
 	slept     func() time.Duration // Config.Slept or its default
 
 	listening atomic.Bool   // see SetListening
@@ -253,7 +258,8 @@ func (u *Use) run(ctx context.Context) error {
 		holdCtx, cancel := context.WithTimeout(ctx, left)
 		began := time.Now()
 		lasted, err := u.serveStream(holdCtx, ctx)
-		if lasted > 0 {
+		isWaiting := !u.HadSession() && u.busy.observe(err, u.OnBusy)
+		if lasted > 0 || isWaiting {
 			since = time.Now()
 		}
 		if lasted > link.MaxRedialPause {
@@ -264,7 +270,8 @@ func (u *Use) run(ctx context.Context) error {
 			u.closeOrSuspend(ctx)
 			return context.Cause(ctx)
 		}
-		if lasted == 0 && left < shortestAttempt && holdCtx.Err() != nil && !isClose(err) && u.hasFailure() {
+		isCutShort := lasted == 0 && holdCtx.Err() != nil && !isClose(err)
+		if isCutShort && keepsFailure(u.lastFailure(), left) {
 			cancel()
 			continue // the hold time has ended the attempt, so the failure before it is the reason
 		}
@@ -373,7 +380,8 @@ func (u *Use) failsFast(err error) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	target, isTarget := errors.AsType[*TargetError](err)
-	return u.FailFast && !u.hadSession && (isClose(err) || isTarget && !target.isUndecided())
+	isRefusal := isClose(err) || isTarget && !target.isUndecided()
+	return u.FailFast && !u.hadSession && isRefusal && !u.busy.hasBegun()
 }
 
 // SetListening says whether the application has closed its sending side, and only waits for a reply.

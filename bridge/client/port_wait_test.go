@@ -1,0 +1,147 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+)
+
+// withBusyBoard runs a test in which node 1 has the device "board" open.
+func withBusyBoard(t *testing.T, busy profile.Busy, test func(*testing.T, *bridgetest.World, *client.Port)) {
+	synctest.Test(t, func(t *testing.T) {
+		rule := profile.Rule{Name: "board", Match: profile.Match{Path: bridgetest.Pinned.Path}, Busy: busy}
+		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
+		defer w.Close()
+		test(t, w, openPort(w, "board", client.PortOptions{}))
+	})
+}
+
+// waitingJob is an OpenPort with Wait. Its other fields are valid once done has been received from.
+type waitingJob struct {
+	done    chan error
+	port    *client.Port
+	reasons []string
+}
+
+func startJob(w *bridgetest.World, node byte) *waitingJob {
+	j, n := &waitingJob{done: make(chan error, 1)}, w.Consumer(node, 0)
+	go func() {
+		var err error
+		j.port, err = n.Open("board", client.PortOptions{Wait: true, Event: func(e client.PortEvent) {
+			if e.Kind == client.PortWaiting {
+				j.reasons = append(j.reasons, e.Text)
+			}
+		}})
+		j.done <- err
+	}()
+	return j
+}
+
+func TestWaitNeverTakes(t *testing.T) {
+	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait} {
+		withBusyBoard(t, busy, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+			held, job := holder.Status().Session, startJob(w, 2)
+			time.Sleep(5 * time.Minute)
+			if len(job.done) > 0 || holder.Status().Session != held {
+				t.Fatalf("%s: the job did not wait; the holder has %+v", busy, holder.Status())
+			}
+			holder.Close()
+			freed := time.Now()
+			if err := <-job.done; err != nil || time.Since(freed) > 2*time.Second {
+				t.Errorf("%s: %v after %v", busy, err, time.Since(freed))
+			}
+			if len(job.reasons) != 1 || !strings.Contains(job.reasons[0], "held by ") {
+				t.Errorf("%s: reasons %q", busy, job.reasons)
+			}
+		})
+	}
+}
+
+func TestWaitKeepsItsPlace(t *testing.T) {
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+		var jobs []*waitingJob
+		for n := range byte(5) {
+			jobs = append(jobs, startJob(w, 2+n))
+			time.Sleep(20 * time.Second)
+		}
+		for i, job := range jobs {
+			holder.Close()
+			time.Sleep(20 * time.Second)
+			if len(job.done) == 0 || <-job.done != nil {
+				t.Fatalf("job %d did not get its turn", i)
+			}
+			holder = job.port
+		}
+	})
+}
+
+func TestWaitOutlastsOnlyShortOutages(t *testing.T) {
+	withBusyBoard(t, profile.BusyKick, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
+		job := startJob(w, 2)
+		time.Sleep(time.Minute)
+		w.Unplug()
+		time.Sleep(5 * time.Second)
+		w.Plug(bridgetest.Pinned)
+		time.Sleep(time.Minute)
+		if len(job.done) > 0 {
+			t.Fatalf("a reset of the board ended the wait: %v", <-job.done)
+		}
+		w.Unplug()
+		if err := <-job.done; !errors.Is(err, client.Away) {
+			t.Errorf("unplugged for good: %v", err)
+		}
+	})
+}
+
+func TestWaitEnds(t *testing.T) {
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
+		for _, test := range []struct {
+			device  string
+			options client.PortOptions
+			want    error
+			after   time.Duration
+		}{
+			{"board", client.PortOptions{}, client.Busy, 3 * time.Second},
+			{"board", client.PortOptions{Wait: true}, context.DeadlineExceeded, time.Minute},
+			{"board", client.PortOptions{Wait: true, Take: client.TakeForce}, client.Invalid, 0},
+			{"typo", client.PortOptions{Wait: true}, client.NotFound, 0},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			began := time.Now()
+			_, err := w.Consumer(2, 0).Client.OpenPort(ctx, test.device, test.options)
+			cancel()
+			if !errors.Is(err, test.want) || time.Since(began).Round(time.Second) != test.after {
+				t.Errorf("%+v: %v after %v", test, err, time.Since(began))
+			}
+		}
+	})
+}
+
+// An attachment's hold time may expire at any point while the owner has its OPEN in the queue.
+func TestWaitingInVainIsBusy(t *testing.T) {
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
+		for hold := 12 * time.Second; hold < 18*time.Second; hold += time.Second / 2 {
+			config := w.Uses(2, hold)
+			u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Device: "board", Kind: "pty"})
+			var workers sync.WaitGroup
+			u.Start(t.Context(), &workers, func(err error) {
+				if !errors.Is(err, session.CodeBusy) {
+					t.Errorf("hold %v: %v", hold, err)
+				}
+			})
+			workers.Wait()
+		}
+	})
+}
