@@ -33,6 +33,8 @@ const (
 	FileVariable = "SERIALSPAN_CONFIG"
 	// SecretFileVariable is cluster.secret_file in the environment.
 	SecretFileVariable = "SERIALSPAN_CLUSTER_SECRET_FILE"
+	// SecretVariable holds the text of the cluster secret.
+	SecretVariable = "SERIALSPAN_SECRET"
 )
 
 // ErrNoConfig is wrapped by the error of Find and Load where there is no
@@ -100,11 +102,19 @@ type Setting struct {
 
 // Load reads the configuration from the file that Find names, from the
 // environment, and from settings. It needs no file if the environment has
-// SecretFileVariable. The error holds every Problem.
+// SecretFileVariable or SecretVariable. The error holds every Problem.
 func Load(path string, settings ...Setting) (Config, error) {
 	file, err := Find(path)
 	if errors.Is(err, ErrNoConfig) && os.Getenv(SecretFileVariable) != "" {
 		return merge(nil, "", settings)
+	}
+	if errors.Is(err, ErrNoConfig) && os.Getenv(SecretVariable) != "" {
+		config, err := merge(nil, "", settings)
+		hasSecretFile := slices.ContainsFunc(settings, func(s Setting) bool { return s.Key == "cluster.secret_file" })
+		if err == nil && !hasSecretFile {
+			config.Cluster.SecretFile = filepath.Join(config.Node.StateDir, SecretFileName)
+		}
+		return config, err
 	}
 	if err != nil {
 		return Config{}, err

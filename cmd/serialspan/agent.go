@@ -49,11 +49,11 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := setup.KeepEnvironmentSecret(a.err); err != nil {
-			return err
-		}
 		config, err := configs.Load(a.configPath, settings...)
 		if err != nil {
+			return err
+		}
+		if err := setup.KeepEnvironmentSecret(config, a.err); err != nil {
 			return err
 		}
 		level := new(slog.LevelVar)

@@ -12,7 +12,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "console NAME[@NODE]",
 		Short: "Open a device in this terminal; Ctrl-A Ctrl-X quits",
-		Long: "console connects this terminal to a device. If the device is in use, take it over with --take, or watch its traffic " +
+		Long: "console connects this terminal to a device. If the device is in use, wait for it with --wait, take it over with --take, or watch its traffic " +
 			"with \"serialspan monitor\". The key bindings are the same as in picocom:\n\n" + console.Keys +
 			"\nUse --escape to replace Ctrl-A, for example inside screen. If the new key is already bound to a command, that " +
 			"command moves to Ctrl-A.\n\n" +
@@ -26,6 +26,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	}
 	config := console.Config{Streams: a.streams()}
 	c.Flags().BoolVar(&config.Take, "take", false, "take the device from its current user")
+	c.Flags().BoolVar(&config.Wait, "wait", false, waitUsage)
 	c.Flags().BoolVar(&config.Echo, "echo", false, "show what you type, for devices that do not echo")
 	c.Flags().DurationVar(&config.Linger, "linger", time.Second, "after piped input ends, exit once the device has been idle this long")
 	c.Flags().StringVar(&config.Log, "log", "", "also append the device's output to this `file` (created with mode 0600)")
@@ -36,6 +37,9 @@ func (a *app) consoleCommand() *cobra.Command {
 	c.Flags().DurationVar(&config.CharDelay, "char-delay", 0, "delay between sent characters, such as 5ms")
 	c.Flags().DurationVar(&config.LineDelay, "line-delay", 0, "delay between sent lines, such as 200ms")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if config.Take && config.Wait {
+			return wrongUsage(takeAndWait)
+		}
 		if config.CharDelay < 0 || config.LineDelay < 0 {
 			return wrongUsage("--char-delay and --line-delay cannot be negative; use a duration such as 5ms")
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -70,6 +71,29 @@ func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	d.sees("9600e71, DTR off, RTS on")
 	if regexp.MustCompile("reboot|session closed|settings changed").Match(d.all) {
 		t.Errorf("the screen has %q", d.all)
+	}
+	d.types("\x01\x18")
+	d.leaves(0)
+}
+
+func TestConsoleWaitsForBusyDevice(t *testing.T) {
+	agent := &controltest.Agent{}
+	agent.AddDevice(client.Device{Device: registry.Device{Name: "stick", State: client.DeviceInUse}, NodeID: controltest.ID(2)})
+	holder, err := client.New(client.Config{Sessions: new(agent.Uses())}).OpenPort(t.Context(), "stick", client.PortOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer holder.Close()
+	d := sit(t, agent, "--wait")
+	d.sees("held by server")
+	d.types("reboot\r\x01\x1c")
+	d.sees("nothing was done")
+	holder.Close()
+	d.sees("7 B that you typed did not reach it")
+	d.types("after")
+	d.sees("after")
+	if strings.Contains(string(d.all), "reboot") {
+		t.Errorf("the device echoed old keys: %q", d.all)
 	}
 	d.types("\x01\x18")
 	d.leaves(0)

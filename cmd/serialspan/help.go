@@ -168,5 +168,6 @@ func examplesOf(command string) []string {
 		"separate":     {"--name attic"},
 		"signal":       {"lab-esp32 dtr=off rts=on", "garage-meter break=250ms", "lab-esp32 reset=bootloader"},
 		"unpublish":    {"boiler"},
+		"wait":         {"lab-esp32 --timeout 2m"},
 	}[command]
 }

@@ -145,7 +145,7 @@ func (a *app) root() *cobra.Command {
 	groups := []group{
 		{"Set up", []*cobra.Command{a.initCommand(), a.inviteCommand(), a.joinCommand(), a.importCommand(), a.demoCommand()}},
 		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
-		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
+		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), waitCommand(a), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
 		{"Maintain", []*cobra.Command{a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.separateCommand(), a.agentCommand(), a.serviceCommand(), a.keepCommand(), a.versionCommand()}},
 	}

@@ -45,7 +45,9 @@ func (a *app) secretRotateCommand() *cobra.Command {
 			return nil
 		case err != nil:
 			return err
-		case *asJSON:
+		}
+		defer a.note("update any copies of the secret, such as in a vault or a worker's environment; \"serialspan secret show\" prints the new one")
+		if *asJSON {
 			return a.printJSON(client.KeyAnswer{API: client.Version, Key: key})
 		}
 		a.printRotated(key)

@@ -18,6 +18,8 @@ func (a *app) runCommand() *cobra.Command {
 			"that parity, data bits, modem lines and breaks reach the device:\n\n" +
 			"  serialspan run boiler -- mbpoll -m rtu -a 1 -r 100 {}\n\n" +
 			"The PTY's path replaces {} in the arguments, and $" + run.PortVariable + " is set to it. With several devices, use {NAME}. For a literal {} or {NAME}, use {{}} or {{NAME}}.\n\n" +
+			"By default, run takes the device from its current user. If the device's rule has busy: refuse, run fails instead, and with " +
+			"busy: wait it fails after 3 s. With --wait, it never takes the device, and waits for as long as the device is in use.\n\n" +
 			"Signals, the terminal and the exit code are passed through. If the program starts a daemon, run waits for it to exit. " +
 			"run requires Linux 5.5 or later. It is not a security boundary, and setuid has no effect under it.",
 	}
@@ -25,9 +27,13 @@ func (a *app) runCommand() *cobra.Command {
 	var mode client.FileMode
 	c.Flags().TextVar(&mode, "mode", mode, "permissions of the PTY in `octal` (default: 0660 if it has a group, otherwise 0600)")
 	group := c.Flags().String("group", "", "group that owns the PTY, by `name` or number (default for root: the serial port group, such as dialout)")
-	force := c.Flags().Bool("take", false, "take the device from its current user")
+	force := c.Flags().Bool("take", false, "take the device from its current user, regardless of its busy policy")
+	waits := c.Flags().Bool("wait", false, waitUsage)
 	within := c.Flags().Duration("answer-within", 0, "drop Modbus responses that take longer than this `time`; set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if *force && *waits {
+			return wrongUsage(takeAndWait)
+		}
 		take, dash := client.TakeNormal, max(c.ArgsLenAtDash(), 0)
 		if *force {
 			take = client.TakeForce
@@ -40,12 +46,13 @@ func (a *app) runCommand() *cobra.Command {
 			return err
 		}
 		for i := range command.Devices {
-			command.Devices[i].AnswerWithin = *within
+			command.Devices[i].AnswerWithin, command.Devices[i].Wait = *within, *waits
 		}
 		governing, stop := context.WithCancel(context.Background())
 		defer stop()
 		go governor.Run(governing, nil)
-		return run.Run(c.Context(), a.client(), command, run.Notes(a.note))
+		agent := a.client()
+		return withClusterFault(c.Context(), agent, run.Run(c.Context(), agent, command, run.Notes(a.note)))
 	}
 	return a.complete(c, deviceNames)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -55,7 +56,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 		Long: "show prints the cluster secret. Use it for containers, the Home Assistant app and Kubernetes, which cannot use an invitation " +
 			"token. Only root and the agent's user can read it. Anyone with the secret can join the cluster, so treat it like a password.",
 		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(c *cobra.Command, _ []string) error {
 			config, err := setup.LoadAgentConfig(a.configPath, nil)
 			var secret identity.Secret
 			if err == nil {
@@ -71,9 +72,19 @@ func (a *app) secretShowCommand() *cobra.Command {
 			case err != nil:
 				return err
 			}
+			warnIfOutdated(c.Context(), a, config.Cluster.SecretFile, secret)
 			_, err = fmt.Fprintln(a.out, secret.Text())
 			return err
 		},
+	}
+}
+
+// warnIfOutdated warns if the secret file has missed a rotation. shown is the newest secret on disk.
+func warnIfOutdated(ctx context.Context, a *app, file string, shown identity.Secret) {
+	if key := quickStatus(ctx, a.client()).Key; key != nil && key.Number > shown.KeyNumber {
+		a.note("%s is outdated: this is key %d, but the agent uses key %d; run \"serialspan secret show\" on another member", file, shown.KeyNumber, key.Number)
+	} else if stored, err := identity.ReadSecretFile(file); err == nil && stored != shown {
+		a.note("%s is outdated: it has key %d; replace it with the secret shown here, which is key %d", file, stored.KeyNumber, shown.KeyNumber)
 	}
 }
 

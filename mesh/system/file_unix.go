@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 
@@ -37,10 +38,21 @@ func CheckPrivate(f *os.File) error {
 	switch {
 	case err != nil || info.Mode().Perm()&0o077 == 0:
 		return err
+	case info.Mode().Perm() == 0o440 && isCredential(f.Name()):
+		return nil
 	case strings.Trim(f.Name(), plainInShell) != "": // the caller's error has the path, quoted
 		return fmt.Errorf("mode %#o: %w; set its mode to 600 with chmod", info.Mode().Perm(), ErrExposed)
 	}
 	return fmt.Errorf("mode %#o: %w; run: chmod 600 %s", info.Mode().Perm(), ErrExposed, f.Name())
+}
+
+// isCredential reports whether systemd has passed the file to this service. Since version 254, it grants
+// access with an ACL, whose mask looks like read permission for the group. See systemd.exec(5).
+func isCredential(path string) bool {
+	target, linkErr := filepath.EvalSymlinks(path)
+	parent, parentErr := os.Stat(filepath.Dir(target))
+	credentials, err := os.Stat(os.Getenv("CREDENTIALS_DIRECTORY"))
+	return errors.Join(linkErr, parentErr, err) == nil && os.SameFile(parent, credentials)
 }
 
 // Owner returns the user who owns a file, as User numbers them; UnknownUser after an error.

@@ -34,6 +34,7 @@ import (
 type Config struct {
 	output.Streams
 	Take   bool          // take the device from its present user
+	Wait   bool          // wait while the device is in use
 	Echo   bool          // show typed bytes
 	Linger time.Duration // how long the device must be silent after the end of a pipe
 
@@ -70,7 +71,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 	if config.Take {
 		right = client.TakeForce
 	}
-	c.device = &device{agent: agent, name: name, waits: terminal.Is(config.In), options: client.PortOptions{Take: right, Kind: client.KindConsole, Event: c.note}}
+	c.device = &device{agent: agent, name: name, waits: terminal.Is(config.In), options: client.PortOptions{Take: right, Wait: config.Wait, Kind: client.KindConsole, Event: c.note}}
 	c.pacer = &pacer{port: c.device, charDelay: config.CharDelay, lineDelay: config.LineDelay}
 	past := c.inputMap.apply(pastOf(ctx, config.In, agent, name))
 	if err := c.device.open(ctx); err != nil {

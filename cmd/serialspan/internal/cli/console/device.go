@@ -51,10 +51,22 @@ type device struct {
 
 // open makes the first attempt to open the device. It returns nil also if the device is waited for.
 func (d *device) open(ctx context.Context) error {
-	err := d.attempt(ctx)
+	first := d.attempt
+	if d.waits && d.options.Wait {
+		first = d.postpone
+	}
+	err := first(ctx)
 	if d.waits && errors.Is(err, client.Away) {
 		return nil
 	}
+	return err
+}
+
+// postpone checks the name, and leaves the open to read. By then the console is reading the terminal, so keys
+// that are typed during a long wait are discarded instead of piling up.
+func (d *device) postpone(ctx context.Context) error {
+	_, err := d.agent.Resolve(ctx, d.name)
+	d.replace(nil, &use.TargetError{Err: client.Errorf(client.Away, "", "the device is not open yet")})
 	return err
 }
 

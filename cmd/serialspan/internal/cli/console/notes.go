@@ -16,6 +16,14 @@ import (
 // note queues an event of the port, which is then shown beside the bytes. It does not
 // block: if the terminal is stuck, events are dropped. The status still counts them.
 func (c *console) note(e client.PortEvent) {
+	if e.Kind == client.PortWaiting {
+		if c.device.waits {
+			c.device.replace(nil, client.Errorf(client.Busy, "", "%s", e.Text))
+		} else { // with a pipe, showNotes starts only after the open
+			c.tell(c.device.name + ": " + e.Text + "; waiting for it")
+		}
+		return
+	}
 	e.Offset += c.device.offset.Load()
 	select {
 	case c.notes <- e:

@@ -30,7 +30,7 @@ import (
 
 const (
 	// SecretVariable holds the text of the secret for "join".
-	SecretVariable = "SERIALSPAN_SECRET"
+	SecretVariable = configs.SecretVariable
 	// askTimeout is how long join waits for the member that made the invitation.
 	askTimeout = 8 * time.Second
 )

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
+	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -37,7 +38,7 @@ func TestKeepSecret(t *testing.T) {
 				}
 			}
 			var notes strings.Builder
-			err := setup.KeepEnvironmentSecret(&notes)
+			err := setup.KeepEnvironmentSecret(configs.Config{}, &notes)
 			if (err != nil) != (test.refusal != "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
 				t.Errorf("error %v, want %q", err, test.refusal)
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/spelling"
+	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -110,9 +111,10 @@ const leaveVariable = "SERIALSPAN_LEAVE"
 // KeepEnvironmentSecret writes the secret from a container's environment to the secret file that the
 // environment names, unless that file exists. An existing file takes precedence, because a rotation
 // updates only the file. If leaveVariable is true, a file that is damaged or belongs to another cluster
-// is replaced, and a line in notes says so.
-func KeepEnvironmentSecret(notes io.Writer) error {
-	secret, file, err := environmentSecret()
+// is replaced, and a line in notes says so. Without a configuration file, the secret file defaults to
+// the state directory.
+func KeepEnvironmentSecret(config configs.Config, notes io.Writer) error {
+	secret, file, err := environmentSecret(config)
 	if file == "" {
 		return err
 	}
@@ -123,13 +125,21 @@ func KeepEnvironmentSecret(notes io.Writer) error {
 		fmt.Fprintf(notes, "this host moved to cluster %s, as allowed by %s; its previous secret is in %s\n", secret.Fingerprint(), naming.Printable(sourceOf(leaveVariable)), naming.Printable(file+identity.PreviousSuffix))
 		return nil
 	}
+	if filepath.Dir(file) == filepath.Clean(config.Node.StateDir) {
+		if err := system.MakePrivateDir(config.Node.StateDir); err != nil {
+			return fmt.Errorf("create state directory: %w; set SERIALSPAN_NODE_STATE_DIR to a writable directory", err)
+		}
+	}
 	return identity.WriteSecretFile(file, secret)
 }
 
 // environmentSecret returns the secret from the environment, and the file to write it to.
 // file is "" if nothing has to be written.
-func environmentSecret() (secret identity.Secret, file string, err error) {
+func environmentSecret(config configs.Config) (secret identity.Secret, file string, err error) {
 	text, file := os.Getenv(SecretVariable), strings.TrimRight(os.Getenv(configs.SecretFileVariable), "\r\n")
+	if file == "" && config.File == "" {
+		file = config.Cluster.SecretFile
+	}
 	if text == "" || file == "" {
 		return secret, "", nil
 	}
@@ -168,7 +178,7 @@ func LoadAgentConfig(path string, set []configs.Setting) (configs.Config, error)
 // CheckAgentConfig checks the profiles and the secret of a configuration as an agent does when it starts. It
 // writes nothing.
 func CheckAgentConfig(config configs.Config) error {
-	_, file, err := environmentSecret()
+	_, file, err := environmentSecret(config)
 	if err == nil && file == "" {
 		_, err = identity.ReadSecretFile(config.Cluster.SecretFile)
 	}

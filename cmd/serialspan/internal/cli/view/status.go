@@ -78,6 +78,8 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	printProblems(p, s.Status)
 	if s.Starting {
 		p.Note(startingNote)
+	} else if len(s.Devices) == 0 && slices.ContainsFunc(nodes, func(n client.Node) bool { return n.State == client.NodeKnown }) {
+		p.Note("no serial devices are known, but the hosts that have not responded yet may have some")
 	} else if len(s.Devices) == 0 {
 		p.Note("no serial devices are published; run \"serialspan ports\" on a host that has one")
 	}
