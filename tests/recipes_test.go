@@ -23,8 +23,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestRecipes types each section of docs/recipes.md on fresh hosts, compares the output with the
-// page, and has programs use the result. docs/development/testing.md lists the stand-ins.
+// TestRecipes types docs/many-sites.md and each section of docs/recipes.md on fresh hosts, compares
+// the output with the page, and has programs use the result.
+// docs/development/testing.md lists the stand-ins.
 func TestRecipes(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -42,6 +43,7 @@ func TestRecipes(t *testing.T) {
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
 		t.Fatalf("the page has the recipes %q, and the test plays %q", have, want)
 	}
+	t.Run("Many sites", playManySites)
 	for title, play := range players {
 		t.Run(title, func(t *testing.T) {
 			t.Parallel()

@@ -27,6 +27,7 @@ import (
 // indented blocks, which have no label.
 var blockChecks = map[string]func(t *testing.T, b manual.Block) error{
 	"sh":              checkShell, // and TestArchManualCommands, TestManualByTools
+	"sh job":          checkJobPage,
 	"console":         checkTranscript,
 	"text":            checkOutput,
 	"go":              checkGo,
@@ -78,7 +79,7 @@ func blockErrors(t *testing.T, p manual.Page) (errs []error) {
 // checkTranscript: TestReadme types and compares the transcripts of one page. The README's is an excerpt of them.
 // TestRecipes and TestRepairs do so for their pages.
 func checkTranscript(t *testing.T, b manual.Block) error {
-	if b.Page == manual.RecipesPage || b.Page == manual.RepairsPage || b.Page == manual.ClusterPage {
+	if slices.Contains([]string{manual.RecipesPage, manual.RepairsPage, manual.ManySitesPage}, b.Page) || b.Page == manual.ClusterPage {
 		return nil
 	}
 	if b.Page != "docs/getting-started.md" && b.Page != "README.md" {
@@ -94,6 +95,14 @@ func checkTranscript(t *testing.T, b manual.Block) error {
 		if _, rest, found = strings.Cut(rest, line); !found {
 			return fmt.Errorf("docs/getting-started.md lacks the line %q at this place", line)
 		}
+	}
+	return nil
+}
+
+// checkJobPage: TestRecipes runs the CI job of one page.
+func checkJobPage(_ *testing.T, b manual.Block) error {
+	if b.Page != manual.ManySitesPage {
+		return errors.New("TestRecipes runs only the job of " + manual.ManySitesPage)
 	}
 	return nil
 }

@@ -17,9 +17,10 @@ import (
 
 // Pages whose transcripts a test types.
 const (
-	RecipesPage = "docs/recipes.md"
-	RepairsPage = "docs/repairs.md"
-	ClusterPage = "docs/cluster.md"
+	RecipesPage   = "docs/recipes.md"
+	RepairsPage   = "docs/repairs.md"
+	ManySitesPage = "docs/many-sites.md"
+	ClusterPage   = "docs/cluster.md"
 )
 
 // Pages whose reverse proxies a test runs.

@@ -1,0 +1,207 @@
+package tests
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// siteReading is what each meter of the page sends.
+const siteReading = "1-0:1.7.0(00.424*kW)"
+
+// playManySites types docs/many-sites.md on a cloud server and three sites behind symmetric NAT.
+func playManySites(t *testing.T) {
+	t.Parallel()
+	lab.NeedTools(t, "unshare", "setpriv", "wget")
+	page, err := os.ReadFile(filepath.Join(lab.Root(t), manual.ManySitesPage))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := newSection(t, manual.ManySitesPage, string(page))
+	port, err := strconv.Atoi(r.quoted(`UDP port (\d+)`)[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.network.AddSiteAt(t, "server", lab.OneToOne, netip.MustParseAddr("203.0.113.10")).ForwardUDP(t, port, port)
+	server := &serviceHost{freshHost: newFreshHost(r, "server")}
+	shed, garage, barn := newSite(r, "shed", "192.0.2.10"), newSite(r, "garage", "198.51.100.10"), newSite(r, "barn", "198.18.0.10")
+	shed.plug("ttyUSB0", newSiteMeter(t), ftdi, "P1 cable")
+	garage.plug("ttyUSB0", newSiteMeter(t), ftdi, "P1 cable")
+	barn.plug("ttyUSB0", newSiteMeter(t), "067b:2303", "USB-Serial Controller")
+
+	r.run("init")
+	r.next("systemctl start")
+	server.boot()
+	nodeID := regexp.MustCompile(`"id": "(\w+)"`).FindStringSubmatch(r.runWith("nodes", nil))[1]
+	const writeConfig = `printf %s "$0" | sed "s/SERVER-NODEID/$1/" >"$2"`
+	server.must(writeConfig, r.texts("yaml config")[0], nodeID, "/etc/serialspan/serialspan.yaml")
+	r.next("systemctl restart")
+	server.stop(unix.SIGTERM)
+	server.boot()
+
+	shed.must(writeConfig, r.texts("yaml config")[1], nodeID, "serialspan.yaml")
+	shed.must(`cp "$0/etc/serialspan/cluster.secret" .`, server.home)
+	r.run("install")
+	r.run("install")
+	for _, clone := range []*serviceHost{garage, barn} {
+		clone.must(`cp -a "$0/etc/serialspan" /etc`, shed.home)
+		clone.boot()
+	}
+	r.next("systemctl start")
+	shed.boot()
+	r.run("wait")
+	r.await("status barn")
+	r.await("ports barn")
+
+	worker := startWorker(r, server)
+	worker.awaitReadings("shed", "garage")
+	barn.must(`sed -i 's/0403/067b/; s/6001/2303/' /etc/serialspan/serialspan.yaml`)
+	worker.awaitReadings("barn")
+	server.stop(unix.SIGTERM)
+	server.boot()
+	worker.awaitReadings("shed", "garage", "barn")
+	shed.stop(unix.SIGKILL)
+	worker.awaitReadings("garage", "barn")
+	shed.boot()
+	worker.awaitReadings("shed")
+
+	target := regexp.MustCompile(`targets: \["(.*)"\]`).FindStringSubmatch(r.texts("yaml prometheus")[0])[1]
+	server.awaits("wget --no-proxy -qO- http://"+target+"/metrics | grep ^serialspan_cluster", `"barn-meter"`)
+
+	playJob(r, server, garage)
+	server.awaits("serialspan status", "nothing is wrong")
+}
+
+// playJob runs the page's CI job as an ordinary user. Its program exchanges a line with the board.
+func playJob(r *recipe, server, garage *serviceHost) {
+	board := lab.NewTTY(r.t)
+	var answering sync.WaitGroup
+	answering.Go(func() {
+		var request string
+		if _, err := fmt.Fscanln(board, &request); err == nil {
+			_, _ = fmt.Fprintln(board, request, "passed") // the job checks it
+		}
+	})
+	defer answering.Wait()
+	defer func() { _ = board.SetDeadline(time.Now()) }()
+	garage.plug("ttyUSB1", board.Path, "1a86:7523", "USB Serial")
+	garage.awaits("serialspan ports", "ttyUSB1")
+	r.run("publish")
+
+	const program = `#!/bin/sh
+exec 3<>"$1"; echo selftest >&3; read -r answer <&3; test "$answer" = "selftest passed"`
+	newSite(r, "ci", "198.19.0.10").must(`mkdir -m 777 /run/job; cd /run/job; install "$0" serialspan
+rm /dev/ptmx; mknod -m 666 /dev/ptmx c 5 2
+mount -t tmpfs tmpfs /tmp
+echo "$1" >test-firmware; chmod 755 test-firmware
+setpriv --reuid 65534 --regid 65534 --clear-groups env -i HOME=/run/job PATH=/run/job:/usr/bin:/bin SERIALSPAN_SECRET="$2" sh -ec "$3"`,
+		lab.Program(r.t), program, strings.TrimSpace(server.output("serialspan secret show")), r.texts("sh job")[0])
+	server.awaits(`serialspan nodes >nodes && ! grep -w ci nodes && echo is-unlisted`, "is-unlisted")
+}
+
+// texts returns the blocks with a label, in the page's order.
+func (r *recipe) texts(label string) (texts []string) {
+	for _, b := range r.Blocks {
+		if b.Label == label {
+			texts = append(texts, b.Text)
+		}
+	}
+	return texts
+}
+
+// serviceHost has a hostname of its own, and a stand-in for the service.
+type serviceHost struct {
+	freshHost
+	agent *lab.Process
+}
+
+func newSite(r *recipe, name, publicAddress string) *serviceHost {
+	r.network.AddSiteAt(r.t, name, lab.Symmetric, netip.MustParseAddr(publicAddress))
+	return &serviceHost{freshHost: newFreshHost(r, name)}
+}
+
+func (h *serviceHost) boot() {
+	h.agent = lab.Run(h.r.t, h.host, "unshare", "--uts", "sh", "-ec", `hostname $0; exec "$1/serialspan" agent`, h.host.Name, h.home)
+	h.must("serialspan wait --timeout 2m")
+}
+
+// stop sends a signal to the agent, and waits until it has exited.
+func (h *serviceHost) stop(signal unix.Signal) {
+	if err := unix.Kill(h.agent.PID, signal); err != nil {
+		h.r.t.Fatal(err)
+	}
+	wait.For(h.r.t, "the end of the agent on "+h.host.Name, func() error {
+		var info unix.Siginfo
+		if err := unix.Waitid(unix.P_PID, h.agent.PID, &info, unix.WEXITED|unix.WNOWAIT|unix.WNOHANG, nil); info.Signo == 0 {
+			return fmt.Errorf("it is still running (%v)", err)
+		}
+		return nil
+	})
+}
+
+// newSiteMeter returns the path of a meter that sends five readings a second.
+func newSiteMeter(t *testing.T) string {
+	meter := lab.NewTTY(t)
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		for t.Context().Err() == nil {
+			_, _ = fmt.Fprint(meter, siteReading+"\r\n") // fails when the test ends
+			lab.Pass(t, 200*time.Millisecond)
+		}
+	})
+	t.Cleanup(func() {
+		_ = meter.SetDeadline(time.Now())
+		sending.Wait()
+	})
+	return meter.Path
+}
+
+// exampleWorker is the running program of cmd/internal/worker.
+type exampleWorker struct {
+	*lab.Process
+	t *testing.T
+}
+
+// startWorker builds the example as the page says, and types the next command.
+func startWorker(r *recipe, h *serviceHost) exampleWorker {
+	h.install("worker", lab.Built(r.t, "worker", func(path string) *exec.Cmd {
+		return lab.Go(r.t, "build", "-o", path, r.quoted("`go build (.*?)`")[0])
+	}))
+	s := r.next("worker")
+	w := exampleWorker{lab.Run(r.t, nil, "nsenter", r.shells[s.machine](s.command).Args[1:]...), r.t}
+	wait.For(r.t, s.command, func() error { return s.compare(w.Output()) })
+	return w
+}
+
+// awaitReadings waits for three more readings from each site, and checks that none is damaged.
+func (w exampleWorker) awaitReadings(sites ...string) {
+	w.t.Helper()
+	before := len(w.Output())
+	for _, site := range sites {
+		wait.For(w.t, "readings from "+site, func() error {
+			if n := strings.Count(w.Output()[before:], "\n"+site+"-meter: "); n < 3 {
+				return fmt.Errorf("the worker has printed %d", n)
+			}
+			return nil
+		})
+	}
+	for _, m := range regexp.MustCompile(`(?m)^\w+-meter: (.*)\n`).FindAllStringSubmatch(w.Output(), -1) {
+		if m[1] != strconv.Quote(siteReading) {
+			w.t.Fatalf("the worker has printed %s", m[0])
+		}
+	}
+}
