@@ -217,7 +217,7 @@ func (a *arbiter) endListeners(leases []*lease, open session.Open, busy profile.
 	}
 	for _, l := range leases {
 		_, connected := l.link.View()
-		if isLostTab := l.kind == "browser" && !connected; isLostTab || l.listens.Load() {
+		if isLostTab := l.isTab() && !connected; isLostTab || l.listens.Load() {
 			leases = a.dismiss(leases, l)
 		}
 	}

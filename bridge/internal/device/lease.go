@@ -42,6 +42,9 @@ type lease struct {
 	toldModem int    // modem lines as the consumer was last told, plus 1; guarded by modem.telling
 }
 
+// isTab reports whether the consumer is the serial monitor in a browser tab.
+func (l *lease) isTab() bool { return l.kind == "browser" }
+
 // sessionClock returns the clock on which the consumer of l sets the deadlines of its commands. It runs on
 // while this host is suspended.
 func (c *core) sessionClock(l *lease) time.Duration {

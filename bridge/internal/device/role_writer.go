@@ -151,7 +151,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 		wanted = wanted.WithFrameOf(w.frame())
 	}
 	if err == nil && wanted == w.settings.inForce() {
-		w.settings.keepLine(wanted) // also after a change of the rule
+		w.settings.keepLine(wanted, w.lease) // also after a change of the rule
 		return
 	}
 	if err == nil {
@@ -162,7 +162,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	}
 	before := w.settings.inForce()
 	if err == nil {
-		err = w.settings.setLine(wanted)
+		err = w.settings.setLine(wanted, w.lease)
 	}
 	now, cause := w.settings.inForce(), causeOf(err)
 	if cause == session.CauseAway {
@@ -299,5 +299,8 @@ func (w *writer) stop(session.Code) {
 	w.to.Leave()
 	if to, ok := w.slot.Current().(signaller); ok && w.breaking.Load() {
 		_ = to.SetBreak(line.DriveOff) // a port that fails is taken out
+	}
+	if w.lease.isTab() {
+		w.leases.spawn(func() { w.settings.endTrial(w.lease) })
 	}
 }

@@ -24,6 +24,7 @@ type settings struct {
 
 	mu           sync.Mutex
 	override     overrides // in force, or for the next open
+	trials       []trial   // oldest first; they take precedence over override.line
 	personal     overrides // outputs that a person has set; every session begins with them
 	raisedByOpen bool      // a program's open has raised the outputs, and nothing has reset them since
 	rawLogged    bool      // the log says that a raw gateway gets no line settings
@@ -33,7 +34,7 @@ type settings struct {
 func (s *settings) kept() overrides {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.override
+	return s.keptLocked()
 }
 
 // over returns spec with the kept settings.
@@ -65,7 +66,7 @@ func (s *settings) inForce() line.Settings {
 func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	now := s.override.over(s.want().port())
+	now := s.keptLocked().over(s.want().port())
 	if settings := cmp.Or(now.Line, line.Default()); settings != cmp.Or(opened.Line, line.Default()) {
 		if err := port.SetLine(settings); err != nil {
 			s.log.Warn("line settings not applied", "line", settings, "err", err)
@@ -80,7 +81,7 @@ func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 func (s *settings) forgetSessions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.override = s.personal
+	s.override, s.trials = s.personal, nil
 }
 
 // forgetOutputs drops the DTR and RTS that sessions have set. The port is being reopened.
@@ -105,15 +106,15 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 	}
 	s.clearXOFF(log)
 	if now := s.inForce(); now != settings && (!now.IsZero() || open.Line != "") {
-		if err := s.setLine(settings); err != nil {
+		if err := s.setLine(settings, nil); err != nil {
 			log.Warn("line settings not applied", "line", settings, "err", err)
 		}
 	}
-	s.keepLine(chosen)
+	s.keepLine(chosen, nil)
 }
 
 // confirmLine keeps the line settings in force if a session that joins others wants the same. Then
-// they stay when the rule changes.
+// they stay when the rule changes, or a trial ends.
 func (s *settings) confirmLine(open session.Open) {
 	wanted, err := line.Parse(open.Line)
 	if err != nil {
@@ -125,17 +126,17 @@ func (s *settings) confirmLine(open session.Open) {
 	if open.Frameless {
 		wanted = wanted.WithFrameOf(rule)
 	}
-	if s.override.line.IsZero() && wanted == rule {
-		s.override.line = wanted
+	if wanted == cmp.Or(s.keptLocked().line, rule) {
+		s.override.line, s.trials = wanted, nil
 	}
 }
 
-// setLine changes the line settings now, and for when the port is opened again.
-func (s *settings) setLine(to line.Settings) error {
+// setLine changes the line settings now, and for when the port is opened again. by is as for keepLine.
+func (s *settings) setLine(to line.Settings, by *lease) error {
 	if to.Baud != s.inForce().Baud {
 		s.silence.disturb()
 	}
-	s.keepLine(to)
+	s.keepLine(to, by)
 	if port := s.slot.Current(); port != nil {
 		return port.SetLine(to)
 	}
@@ -143,10 +144,16 @@ func (s *settings) setLine(to line.Settings) error {
 }
 
 // keepLine notes the line settings for when the port is opened again; zero: those of the rule.
-func (s *settings) keepLine(to line.Settings) {
+// by is the session that has set them; nil for those that a session begins with.
+func (s *settings) keepLine(to line.Settings, by *lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.override.line = to
+	if by != nil && by.isTab() {
+		s.dropTrialLocked(by)
+		s.trials = append(s.trials, trial{by, to})
+	} else {
+		s.override.line, s.trials = to, nil
+	}
 	if !to.IsZero() && !s.rawLogged && s.want().isRawGateway() {
 		s.rawLogged = true
 		s.log.Info("line settings are not sent to a raw gateway, which keeps its own", "line", to)
@@ -159,6 +166,7 @@ func (s *settings) keepLine(to line.Settings) {
 func (s *settings) followRule(before line.Settings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.trials = nil
 	switch writers, _ := split(s.leases.all()); {
 	case len(writers) == 0:
 		s.override.line = line.Settings{}
