@@ -242,6 +242,7 @@ type Attachment struct {
 	AssistReason string `json:"assist_reason,omitempty"`    // why assist "zigbee" is "off" or "refused"
 	Refusals     int    `json:"commands_refused,omitempty"` // by assist "zigbee", since the stick did not answer in time
 
+	Unopened       bool `json:"unopened,omitempty"`        // no application has it open, even if State is "waiting"
 	ReadOnly       bool `json:"read_only,omitempty"`       // it discards what applications write and set
 	Clients        int  `json:"clients,omitempty"`         // with busy "share": how many are connected
 	ClientsDropped int  `json:"clients_dropped,omitempty"` // how many it has closed because they fell behind

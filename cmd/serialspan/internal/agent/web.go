@@ -28,6 +28,11 @@ func (a *Agent) Ready() error {
 // FormerIdentity implements web.Agent.
 func (a *Agent) FormerIdentity() identity.NodeID { return a.cluster.FormerIdentity() }
 
+// IsHeardByPeers implements web.Agent.
+func (a *Agent) IsHeardByPeers(ctx context.Context, node identity.NodeID) bool {
+	return a.monitor.IsHeardByPeers(ctx, node)
+}
+
 // RecordRepair implements web.Agent.
 func (a *Agent) RecordRepair(node, device, text string) {
 	a.events.ReportRepair(node, device, text)

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -25,9 +26,9 @@ const (
 	// reportTimeout is how long the machines have to report on their devices, and reportRoundTrips what
 	// the handshakes with the slowest one add to that.
 	reportTimeout, reportRoundTrips = 2 * time.Second, 4
-	// keepAlive is how often a page without changes gets an empty message. Otherwise a proxy
-	// could close the connection.
-	keepAlive = 25 * time.Second
+	// keepAlive is how often a page without changes gets the event "alive". Otherwise a proxy could close
+	// the connection, and page.js would report it as lost after silenceLimit.
+	keepAlive = 10 * time.Second
 	// maxShown is how many events a page gets.
 	maxShown = 60
 )
@@ -121,7 +122,7 @@ func (l *live) look(ctx context.Context, devices []string, ask bool) {
 		}
 		asking.Wait()
 	}
-	status, nodes, events := l.agent.Status(), l.agent.Nodes(), l.agent.Events(0)
+	status, nodes, events := l.agent.Status(), hosts(l.agent), l.agent.Events(0)
 	for i, n := range nodes {
 		nodes[i].Heard, nodes[i].Skew = nil, nil
 		if n.Metered && n.Heard != nil { // in minutes, or the part would change at each look
@@ -134,7 +135,7 @@ func (l *live) look(ctx context.Context, devices []string, ask bool) {
 	}
 	all["ports"] = l.unpublishedPorts(status)
 	all["nodes"], all["devices"], all["events"] = nodes, l.agent.Devices(), withoutAdvice(events[max(0, len(events)-maxShown):])
-	all["attachments"] = attachments(l.agent.Attachments())
+	all["attachments"] = attachments(l.agent.Attachments(), l.agent.ESPHome().Devices)
 	l.set(all)
 }
 
@@ -206,16 +207,24 @@ type about struct {
 
 // attachment is what a page shows of an attachment of this node. It has no byte counts, which always change.
 type attachment struct {
-	Device string                 `json:"device"` // NAME, NAME@NODE or labels
-	Kind   client.Kind            `json:"kind"`
-	Where  string                 `json:"where"`
-	State  client.AttachmentState `json:"state"`
+	Device string      `json:"device"` // NAME, NAME@NODE or labels
+	Kind   client.Kind `json:"kind"`
+	Where  string      `json:"where"`
+	State  string      `json:"state"`
+	Why    string      `json:"why,omitempty"` // why an ESPHome offer is not available
 }
 
-func attachments(all []client.Attachment) []attachment {
+// attachments includes the ESPHome offers, but not their URLs, which contain the encryption key.
+func attachments(all []client.Attachment, offers []client.ESPHomeDevice) []attachment {
 	shown := []attachment{}
 	for _, x := range all {
-		shown = append(shown, attachment{x.Device, x.Kind, x.Where, x.State})
+		if x.Unopened {
+			x.State = client.AttachmentReady
+		}
+		shown = append(shown, attachment{x.Device, x.Kind, x.Where, string(x.State), ""})
+	}
+	for _, o := range offers {
+		shown = append(shown, attachment{o.Device, "esphome", cmp.Or(o.Addresses...), string(o.State), o.Why})
 	}
 	return shown
 }
@@ -317,7 +326,7 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	for look, changed := uint64(0), (<-chan struct{})(nil); ; {
 		news.Reset()
 		if look, changed = l.news(&news, device, look); news.Len() == 0 {
-			news.WriteString(": no news\n\n")
+			news.WriteString("event: alive\ndata: {}\n\n")
 		}
 		if stream.SetWriteDeadline(time.Now().Add(answerTimeout)) != nil {
 			return

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"context"
 	"reflect"
 	"strings"
@@ -41,6 +42,23 @@ func TestPageOfADeviceHasItsAccess(t *testing.T) {
 		if have := page.(devicePage).Access; !reflect.DeepEqual(have, want) {
 			t.Errorf("%s: %+v, want %+v", device, have, want)
 		}
+	}
+}
+
+type offeringAgent struct{ controltest.Agent }
+
+func (*offeringAgent) ESPHome() client.ESPHomeAnswer {
+	offer := client.ESPHomeDevice{Device: "lock", Addresses: []string{"192.0.2.7:6060"}, URL: "esphome://192.0.2.7:6060?key=SECRET"}
+	return client.ESPHomeAnswer{Key: "SECRET", Devices: []client.ESPHomeDevice{offer}}
+}
+
+func TestPageGetsOfferWithoutKey(t *testing.T) {
+	l := newLive(&offeringAgent{})
+	l.look(t.Context(), nil, false)
+	var sent bytes.Buffer
+	l.news(&sent, "", 0)
+	if text := sent.String(); !strings.Contains(text, "192.0.2.7:6060") || strings.Contains(text, "SECRET") {
+		t.Error(text)
 	}
 }
 

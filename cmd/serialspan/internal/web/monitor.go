@@ -43,8 +43,8 @@ type tabRequest struct {
 
 // tabMessage is a JSON message to a browser tab. It travels in a binary frame, whose size the tab can read.
 type tabMessage struct {
-	// Type is "watching", "event", "heartbeat" or "ended" for the stream, and "opened" or "released" for the
-	// port. Each open, write, break and baud also gets one response: "done", "failed" or "confirm".
+	// Type is "watching", "event", "heartbeat", "interrupted" (the tab may retry) or "ended" for the stream, and "opened" or
+	// "released" for the port. Each open, write, break and baud also gets one response: "done", "failed" or "confirm".
 	Type string `json:"type"`
 	Text string `json:"text,omitempty"` // a reason, or an event as "serialspan monitor --hex" prints it
 	Kind string `json:"kind,omitempty"` // of an event
@@ -80,14 +80,14 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 	conn.SetReadLimit(maxSignIn)
 	first, err := t.read(ctx, tokenTimeout)
 	if err != nil || !m.accepts(ctx, first.Token) {
-		conn.Close(statusForbidden, "the admin token was not accepted; sign in again")
+		t.end(ctx, statusForbidden, "the admin token was not accepted; sign in again")
 		return
 	}
 	select {
 	case m.slots <- struct{}{}:
 		defer func() { <-m.slots }()
 	default:
-		conn.Close(websocket.StatusTryAgainLater, "too many serial monitors are open on this host; stop one of them")
+		t.end(ctx, websocket.StatusTryAgainLater, "too many serial monitors are open on this host; stop one of them")
 		return
 	}
 	conn.SetReadLimit(2 * maxChunk) // allows for base64
@@ -109,8 +109,11 @@ func (t *tab) run(ctx context.Context, s *sender, history bool) {
 	defer cancel()
 	t.workers.Go(func() { t.sendHeartbeats(ctx) })
 	t.workers.Go(func() {
-		t.send(ctx, "ended", s.explain(t.watch(ctx, s, history)))
-		t.conn.Close(websocket.StatusNormalClosure, "")
+		err, status := t.watch(ctx, s, history), websocket.StatusTryAgainLater
+		if err != nil && client.AsError(err).Code == client.Refused {
+			status = websocket.StatusNormalClosure
+		}
+		t.end(ctx, status, s.explain(err))
 	})
 	for {
 		request, err := t.read(ctx, heartbeatTimeout)
@@ -150,6 +153,16 @@ func (t *tab) send(ctx context.Context, messageType, text string) {
 	defer cancel()
 	message, _ := json.Marshal(tabMessage{Type: messageType, Text: strings.Map(shown, text)}) // cannot fail
 	_ = t.conn.Write(ctx, websocket.MessageBinary, message)
+}
+
+// end closes the stream. The reason travels in a message, because Home Assistant's ingress drops close reasons.
+func (t *tab) end(ctx context.Context, status websocket.StatusCode, reason string) {
+	messageType := "ended"
+	if status == websocket.StatusTryAgainLater {
+		messageType = "interrupted"
+	}
+	t.send(ctx, messageType, reason)
+	t.conn.Close(status, "")
 }
 
 func (t *tab) sendHeartbeats(ctx context.Context) {

@@ -247,8 +247,8 @@ func TestMonitorNeedsAdminToken(t *testing.T) {
 	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
 		for _, token := range []string{"", monitorAdminToken + "0", monitorMetricsToken} {
 			tab := w.connect()
-			tab.ask(tabRequest{Token: token, Device: w.key()}, "")
-			if websocket.CloseStatus(tab.err) != statusForbidden {
+			reason := tab.ask(tabRequest{Token: token, Device: w.key()}, "ended", "")
+			if !strings.Contains(reason, "sign in again") || websocket.CloseStatus(tab.err) != statusForbidden {
 				t.Errorf("token %q: %v", token, tab.err)
 			}
 		}
@@ -278,8 +278,8 @@ func TestMonitorLimitsStreams(t *testing.T) {
 		for range 16 {
 			last = w.watch()
 		}
-		extra.ask(tabRequest{Token: monitorAdminToken, Device: w.key()}, "")
-		if websocket.CloseStatus(extra.err) != websocket.StatusTryAgainLater {
+		reason := extra.ask(tabRequest{Token: monitorAdminToken, Device: w.key()}, "interrupted", "")
+		if !strings.Contains(reason, "too many") || websocket.CloseStatus(extra.err) != websocket.StatusTryAgainLater {
 			t.Error(extra.err)
 		}
 		last.conn.CloseNow()

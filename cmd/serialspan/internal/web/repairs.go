@@ -106,7 +106,7 @@ func (r repairs) acceptBoard(ctx context.Context, target repairTarget) (repairRe
 }
 
 func (r repairs) removeNode(ctx context.Context, target repairTarget) (repairResult, error) {
-	if !slices.Contains(removable(r.agent, r.agent.Nodes()), target.Node) {
+	if r.agent.IsHeardByPeers(ctx, target.Node) || !slices.Contains(removable(r.agent, hosts(r.agent)), target.Node) {
 		return repairResult{}, client.Errorf(client.Refused, "check its current state",
 			"remove host %s: only offline members can be removed here, and never an identity that this host can restore", target.Node.Short())
 	}
@@ -114,7 +114,22 @@ func (r repairs) removeNode(ctx context.Context, target repairTarget) (repairRes
 	if err != nil {
 		return repairResult{}, err
 	}
-	return r.record(removal.Node, "", fmt.Sprintf("removed the host %s (%s)", removal.Node, removal.ID.Short()), removal.Notes...), nil
+	return r.record(removal.Node, "", fmt.Sprintf("removed the host %s (%s)", cmp.Or(removal.Node, "without a name"), removal.ID.Short()), removal.Notes...), nil
+}
+
+// hosts returns the members, and the hosts that the agent knows only from their devices, which have no name.
+// That is how a reinstalled host knows its old identity.
+func hosts(agent Agent) []client.Node {
+	nodes := agent.Nodes()
+	isHubDown := slices.ContainsFunc(nodes, func(n client.Node) bool { return n.Uncertain })
+	for _, d := range agent.Devices() {
+		for _, owner := range append([]registry.StandbyHost{{Node: d.NodeID}}, d.Standby...) {
+			if !slices.ContainsFunc(nodes, func(n client.Node) bool { return n.ID == owner.Node }) {
+				nodes = append(nodes, client.Node{ID: owner.Node, State: client.NodeKnown, Uncertain: isHubDown})
+			}
+		}
+	}
+	return nodes
 }
 
 // removable returns those of nodes that the web UI may remove.

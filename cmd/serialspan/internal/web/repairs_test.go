@@ -43,6 +43,10 @@ func (a *repairAgent) IsStarting() bool                { return a.isStarting }
 func (a *repairAgent) FormerIdentity() identity.NodeID { return controltest.ID(4) }
 func (a *repairAgent) RecordRepair(_, _, _ string)     { a.record("event") }
 
+func (a *repairAgent) IsHeardByPeers(_ context.Context, node identity.NodeID) bool {
+	return node == controltest.ID(8)
+}
+
 // record adds to the record, and returns all of it.
 func (a *repairAgent) record(what ...string) string {
 	a.mu.Lock()
@@ -54,6 +58,8 @@ func (a *repairAgent) record(what ...string) string {
 // serve serves the web UI, with a control API that does everything except restart.
 func (a *repairAgent) serve(t *testing.T, config web.Config) (address string) {
 	a.AddDevice(client.Device{Device: registry.Device{Name: "lock", Hardware: registry.Hardware{Serial: "A1"}}, NodeID: controltest.ID(2)})
+	a.AddDevice(client.Device{Device: registry.Device{Name: "old"}, NodeID: controltest.ID(7)})
+	a.AddDevice(client.Device{Device: registry.Device{Name: "far"}, NodeID: controltest.ID(8)})
 	config.Agent, config.ControlSocket = a, filepath.Join(t.TempDir(), "s")
 	listener, err := net.Listen("unix", config.ControlSocket)
 	if err != nil {
@@ -134,6 +140,10 @@ func TestRepairTargets(t *testing.T) {
 		{"a different identity", "accept-board", repairBody(2, ""), "", "has changed"},
 		{"offline", "remove-node", repairBody(3, ""), "/v1/nodes/remove " + controltest.ID(3).String() + ", event", "a note"},
 		{"starting", "remove-node", repairBody(3, ""), "", "only offline"},
+		{"only in the registry", "remove-node", repairBody(7, ""), "/v1/nodes/remove " + controltest.ID(7).String() + ", event", "a note"},
+		{"starting", "remove-node", repairBody(7, ""), "", "only offline"},
+		{"only in the registry, but heard", "remove-node", repairBody(8, ""), "", "only offline"},
+		{"unknown", "remove-node", repairBody(9, ""), "", "only offline"},
 		{"online", "remove-node", repairBody(2, ""), "", "only offline"},
 		{"the former identity", "remove-node", repairBody(4, ""), "", "only offline"},
 		{"heard by a member", "remove-node", repairBody(5, ""), "", "only offline"},

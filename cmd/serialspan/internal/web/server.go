@@ -40,6 +40,8 @@ type Agent interface {
 	IsStarting() bool
 	// FormerIdentity returns the identity that this host can take back after a restore; zero if there is none.
 	FormerIdentity() identity.NodeID
+	// IsHeardByPeers asks the other members whether they can reach a node.
+	IsHeardByPeers(ctx context.Context, node identity.NodeID) bool
 	// RecordRepair adds an event about a node, or about one of its devices.
 	RecordRepair(node, device, text string)
 }

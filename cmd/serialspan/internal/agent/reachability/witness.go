@@ -7,8 +7,10 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -200,6 +202,21 @@ type witnessAnswer struct {
 func (mon *Monitor) askWitness(ctx context.Context, witness, node identity.NodeID) bool {
 	var answer witnessAnswer
 	return mon.cluster.Ask(ctx, witness, WitnessProtocol, witnessRequest{node}, &answer) == nil && answer.Answers
+}
+
+// IsHeardByPeers asks the members that have a path whether they hear a node, which need not be a member here.
+func (mon *Monitor) IsHeardByPeers(ctx context.Context, node identity.NodeID) bool {
+	ctx, cancel := context.WithTimeout(ctx, witnessTimeout)
+	defer cancel()
+	var asking sync.WaitGroup
+	var isHeard atomic.Bool
+	for _, n := range mon.Nodes() {
+		if !n.Self && n.State == client.NodeAlive && n.Path != "" {
+			asking.Go(func() { isHeard.CompareAndSwap(false, mon.askWitness(ctx, n.ID, node)) })
+		}
+	}
+	asking.Wait()
+	return isHeard.Load()
 }
 
 func (mon *Monitor) serveWitness(ctx context.Context, request witnessRequest, _ identity.NodeID) any {

@@ -196,6 +196,9 @@ func (a *Agent) Traffic() map[string]client.Traffic {
 // Ready returns NotReady.
 func (a *Agent) Ready() error { return a.NotReady }
 
+// IsHeardByPeers implements web.Agent.
+func (a *Agent) IsHeardByPeers(context.Context, identity.NodeID) bool { return false }
+
 // FormerIdentity implements web.Agent.
 func (a *Agent) FormerIdentity() identity.NodeID { return identity.NodeID{} }
 

@@ -8,6 +8,7 @@ window.serialMonitor = (() => {
 	const maxInput = 4096;          // bytes
 	const ackAfter = 32000;         // bytes of events
 	const heartbeatTimeout = 20000; // ms
+	const firstRetry = 1000, longestRetry = 30000; // ms
 
 	// ---- Views
 
@@ -243,12 +244,13 @@ window.serialMonitor = (() => {
 			this.toggle.textContent = this.isOpen ? 'Release' : 'Enable sending';
 			this.confirm.hidden = !this.mustConfirm || this.isOpen;
 			this.hint.textContent = this.refusal || (this.isOpen ?
-				'This tab holds the device, which can keep programs out. It is released after 5 minutes without input.' :
+				'This tab holds the device, which can keep programs out. It is released after 5 minutes without input. A baud rate that you set lasts until the device is released.' :
 				'Sending holds the device, which can keep programs out.');
 		}
 
 		// request reports whether it has sent the message.
 		request(message) {
+			if (message.op !== 'open') this.input.focus(); // otherwise Enter would repeat Ctrl-C or Break
 			if (this.pending) {
 				this.say('Nothing was sent, because the previous request is still in flight.');
 				return false;
@@ -293,10 +295,12 @@ window.serialMonitor = (() => {
 		}
 	}
 
-	// Monitor is the monitor of one device. It connects only when the user clicks Start.
+	// Monitor is the monitor of one device. It first connects when the user clicks Start. After an outage it
+	// resumes watching, but never sending.
 	class Monitor {
 		socket = null;
-		toggle = button('Start', () => this.socket ? this.stop('Stopped.') : this.start());
+		retryAfter = 0; // ms; 0: it has not been watching since the last click, so it does not retry
+		toggle = button('Start', () => this.socket || this.retryAfter ? this.stop('Stopped.') : this.start());
 		history = element('input', {type: 'checkbox', checked: true});
 		historyLabel = element('label', {}, this.history, ' Include history');
 		status = element('p', {className: 'monitor-status', role: 'status'});
@@ -307,8 +311,9 @@ window.serialMonitor = (() => {
 			const {view, tools, output} = this.screen;
 			if (['zwave', 'zigbee', 'thread'].includes(device.kind) || device.capabilities?.includes('modbus')) view.value = 'hex';
 			tools.hidden = output.hidden = true;
-			this.root = element('section', {className: 'monitor', ariaLabel: 'Serial monitor'}, element('h2', {}, 'Serial monitor'),
-				...token ? [row(this.toggle, this.historyLabel, tools), output, this.sender.root] : [], this.status);
+			this.root = element('section', {className: 'monitor', ariaLabel: 'Serial monitor'},
+				row(element('h2', {}, 'Serial monitor'), ...token ? [this.toggle, this.historyLabel, tools] : []),
+				...token ? [output, this.sender.root] : [], this.status);
 			this.say(token ? 'Starting opens the port if it is closed, which resets some boards.' : 'Sign in with the admin token to watch this device or send to it.');
 		}
 
@@ -316,6 +321,10 @@ window.serialMonitor = (() => {
 			this.historyLabel.hidden = !device.capabilities?.includes('history');
 			if (device.line !== this.line) this.sender.baud.value = parseInt(device.line) || '';
 			this.line = device.line;
+			const isBack = this.wasAway && device.state !== 'away';
+			this.wasAway = device.state === 'away';
+			if (isBack && this.retryAfter && !this.socket) this.start();
+			this.root.style.setProperty('--top', `${this.root.offsetTop}px`); // the output gets the rest of the first screen
 		}
 
 		say(text) { this.status.textContent = text; }
@@ -323,45 +332,66 @@ window.serialMonitor = (() => {
 		post(message) { this.socket.send(JSON.stringify(message)); }
 
 		start() {
-			const url = new URL('monitor', location.href), history = this.history.checked && !this.historyLabel.hidden;
+			clearTimeout(this.retry);
+			const url = new URL('monitor', location.href), history = this.history.checked && !this.historyLabel.hidden && !this.retryAfter;
 			const socket = this.socket = new WebSocket(url.href.replace(/^http/, 'ws'));
 			socket.binaryType = 'arraybuffer';
-			this.failure = 'Cannot connect to the agent. If you use a proxy, it must pass WebSockets.';
+			this.failure = this.retryAfter ? 'Cannot connect to the agent.' : 'Cannot connect to the agent. If you use a proxy, it must pass WebSockets.';
 			socket.onopen = () => {
-				this.failure = 'The connection to the agent was lost. Press Start to reconnect.';
+				this.failure = 'The connection to the agent was lost.';
 				this.post({token: this.token, device: this.key, history});
 			};
 			socket.onmessage = ({data}) => this.receive(JSON.parse(new TextDecoder().decode(data)), data.byteLength);
-			socket.onclose = ({reason}) => this.stop(asSentence(reason) || this.failure);
+			socket.onclose = () => this.interrupt(this.failure);
 			if (history) this.screen.clear(); // it would appear twice
 			this.unacked = 0;
 			this.toggle.textContent = 'Stop';
 			this.history.disabled = true;
-			this.say('Connecting…');
+			if (!this.retryAfter) this.say('Connecting…');
 			this.expectHeartbeat();
 		}
 
-		stop(reason) {
-			if (!this.socket) return;
-			this.socket.onopen = this.socket.onmessage = this.socket.onclose = null;
-			this.socket.close();
-			this.socket = null;
+		disconnect(reason, remark) {
+			if (this.socket) {
+				this.socket.onopen = this.socket.onmessage = this.socket.onclose = null;
+				this.socket.close();
+				this.socket = null;
+			}
 			clearTimeout(this.watchdog);
-			if (!this.sender.root.hidden) this.screen.add({kind: 'gap', text: '- monitor stopped'});
-			this.say(this.sender.pending?.op === 'write' ? `${reason} The last input may not have reached the device.` : reason);
+			clearTimeout(this.retry);
+			// These go into the output, since the status line is cleared when watching resumes.
+			if (this.sender.pending?.op === 'write') this.screen.add({kind: 'gap', text: '- the last input may not have reached the device'});
+			if (!this.sender.root.hidden) this.screen.add({kind: 'gap', text: remark});
+			this.say(reason);
 			this.sender.reset();
+		}
+
+		stop(reason) {
+			this.disconnect(reason, '- monitor stopped');
+			this.retryAfter = 0;
 			this.toggle.textContent = 'Start';
 			this.history.disabled = false;
 		}
 
+		interrupt(reason) {
+			if (!this.retryAfter) return this.stop(reason);
+			this.disconnect(`${reason} Watching will resume automatically.`, '- monitor interrupted; traffic during the outage is not shown');
+			this.retry = setTimeout(() => this.start(), this.retryAfter);
+			this.retryAfter = Math.min(2 * this.retryAfter, longestRetry);
+		}
+
 		expectHeartbeat() {
 			clearTimeout(this.watchdog);
-			this.watchdog = setTimeout(() => this.stop(this.failure), heartbeatTimeout);
+			this.watchdog = setTimeout(() => this.interrupt(this.failure), heartbeatTimeout);
 		}
 
 		receive(message, size) {
 			if (message.type === 'ended') return this.stop(asSentence(message.text) || this.failure);
-			if (message.type === 'watching') this.screen.tools.hidden = this.screen.output.hidden = false;
+			if (message.type === 'interrupted') return this.interrupt(asSentence(message.text) || this.failure);
+			if (message.type === 'watching') {
+				this.screen.tools.hidden = this.screen.output.hidden = false;
+				this.retryAfter = firstRetry;
+			}
 			if (message.type === 'event') {
 				this.screen.add(message);
 				this.unacked += size;
@@ -384,7 +414,11 @@ window.serialMonitor = (() => {
 		show(container, device, token) {
 			const key = container && device && `${device.name}@${device.node_id}`;
 			// A restarted agent lists the device again in a moment, so keep the output.
-			if (!key && current?.key === location.hash.slice(1)) return current.stop('The device was unavailable. Press Start to reconnect.');
+			if (!key && current?.key === location.hash.slice(1)) {
+				current.wasAway = true;
+				if (current.socket) current.interrupt('The device is unavailable.');
+				return;
+			}
 			if (current && (current.key !== key || current.token !== token)) {
 				current.stop('');
 				current.root.remove();
@@ -392,8 +426,8 @@ window.serialMonitor = (() => {
 			}
 			if (!key) return;
 			current ||= new Monitor(key, device, token);
-			current.update(device);
 			if (current.root.parentNode !== container) container.replaceChildren(current.root);
+			current.update(device);
 		},
 		// active reports whether a reload would lose a stream or its output. An upgrade always ends the stream.
 		active: () => Boolean(current && (current.socket || !current.screen.output.hidden)),

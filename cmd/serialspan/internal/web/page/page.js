@@ -2,12 +2,20 @@
 
 // The agent sends the data of the page in parts, as server-sent events: about, nodes, devices,
 // attachments, ports, reports, events, and device for the page of one device. Each replaces the part of that name.
+// While nothing changes, it sends the event alive.
 
 const main = document.getElementById('main');
 const monitorContainer = document.getElementById('monitor'); // belongs to the serial monitor; patch never sees it
+const silenceLimit = 30000; // ms; three times keepAlive in live.go
+const filterFrom = 12;      // hosts plus devices
 const parts = {}; // the last value of each part, and when it came
 let stream;       // of events; null while the page is hidden
 let broken = 0;   // since when there is no connection; 0: there is one
+let watchdog = 0; // the timer that gives up on a silent stream
+let retry = 0;    // the timer that reconnects
+let isLive = false; // the agent has responded since the page became visible
+let filter = '';
+let shownPage = '', overviewScroll = 0;
 let drawing = false;
 let isOutdated = false; // the agent was upgraded after this page was loaded
 
@@ -17,6 +25,8 @@ const plural = (n, word) => `${n} ${word}${n === 1 ? '' : 's'}`;
 const list = names => names.length < 2 ? names.join('') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`;
 const sentence = text => text && text[0].toUpperCase() + text.slice(1);
 const shortID = id => id.slice(0, 8);
+const collator = new Intl.Collator('en', {numeric: true}); // port2 before port10
+const byName = (a, b) => collator.compare(a.name, b.name);
 
 // span writes a time in seconds for people.
 function span(s) {
@@ -59,6 +69,7 @@ function way(path, rtt, lost) {
 function hostState(m) {
 	if (m.uncertain) return 'unknown while the hub is unreachable';
 	if (m.distant && m.state === 'alive') return 'online, according to the hub';
+	if (!m.name) return 'known only from its devices';
 	if (m.heard_by) return 'not reachable from here';
 	return {alive: way(m.path, m.rtt_ms, m.lost), left: 'stopped', known: 'not seen yet'}[m.state] || 'not responding';
 }
@@ -85,6 +96,7 @@ const elapsed = name => parts[name] ? (performance.now() - parts[name].at) / 100
 const keyOf = device => `${device.name}@${device.node_id}`;
 const machineOf = device => value('nodes').find(n => n.id === device.node_id);
 const isThere = machine => machine?.state === 'alive';
+const isOffline = machine => !isThere(machine) && value('devices').some(d => d.node_id === machine.id); // and it matters
 const isWrong = device => device.state === 'away' || device.state === 'fault' || device.silent || !isThere(machineOf(device));
 
 function reportOf(device) {
@@ -129,22 +141,16 @@ function devicesOf(trouble) {
 	return found.length === 1 ? found : [];
 }
 
-// troubles returns the problems and then the notes, each with its devices.
+// troubles returns the problems and then the notes, each with its devices. Problems that have only a permanent repair come last.
 function troubles() {
 	const about = value('about'), placed = isNote => p => ({...p, isNote, devices: devicesOf(p)});
-	return [...(about.problem_details || []).map(placed(false)), ...(about.notes || []).map(placed(true))];
+	return [...(about.problem_details || []).map(placed(false)).sort((a, b) => needsRemoval(a) - needsRemoval(b)), ...(about.notes || []).map(placed(true))];
 }
 
 // summaryAt returns the summary of a problem for a place that has its device's name already.
 function summaryAt(trouble, device) {
 	const name = [`device ${device.name}: `, `device ${device.name} `].find(start => trouble.summary.startsWith(start)) || '';
 	return sentence(trouble.summary.slice(name.length));
-}
-
-// counted writes how many problems and notes there are.
-function counted(all) {
-	const notes = all.filter(p => p.isNote).length, problems = all.length - notes;
-	return list([problems && plural(problems, 'problem'), notes && plural(notes, 'note')].filter(Boolean));
 }
 
 // paces has the bytes per second from and to each device, which follow from two reports.
@@ -179,10 +185,15 @@ const jump = (id, text) => h('button.jump', {type: 'button', 'data-to': id}, tex
 
 // troubleList shows problems and notes as "serialspan status" lists them. device is set on the page of that device.
 function troubleList(all, device) {
-	const next = p => device && p.code === 'note-recent-events' ? jump('story', 'See recent events') : p.next && h('span', null, `To do: ${p.next}`);
+	const offered = new Set(), links = p => !device && p.devices.map(d => [' · ', h('a', {href: `#${keyOf(d)}`}, p.devices.length > 1 ? `${d.name} on ${hostLabel(d.node, d.node_id)}` : d.name)]);
 	return h('ul.troubles', {'aria-label': 'Problems and notes'}, all.map(p => h(p.isNote ? 'li.note' : 'li', null,
-		h('strong', null, device ? summaryAt(p, device) : p.summary), next(p), p.code && h('small.soft', null, p.code), problemButtons(p))));
+		h('strong', null, device ? summaryAt(p, device) : p.summary),
+		device && p.code === 'note-recent-events' ? jump('story', 'See recent events') : remedies(p, offered),
+		h('small.soft', null, p.code, links(p)))));
 }
+
+// disclosure makes a details element that stays open when the page is redrawn.
+const disclosure = (id, ...children) => h('details', document.getElementById(id)?.open ? {id, open: ''} : {id}, ...children);
 
 // fact makes a row of a list of facts, unless it has no text.
 const fact = (name, ...text) => text.some(Boolean) && [h('dt', null, name), h('dd', null, ...text.filter(Boolean))];
@@ -248,7 +259,7 @@ function uncertain(e, at) {
 	return e.within_s >= 60 ? `between ${full(new Date(at - e.within_s * 1000))} and ${full(at)}: ` : '';
 }
 
-// eventList lists events by day, the newest first.
+// eventList lists events by day, the newest first. A long one is clipped until it has the focus.
 function eventList(events, part, most) {
 	const now = Date.now() - elapsed(part) * 1000, today = new Date().toDateString();
 	let day = today;
@@ -259,7 +270,7 @@ function eventList(events, part, most) {
 			h(e.wrong ? 'li.bad' : 'li', null,
 				when ? h('span.soft', null, '?') : h('time', {datetime: at.toISOString().slice(0, 16)}, clock(at)),
 				e.host && h('span.host', null, e.host),
-				h('p', null, when, e.text, e.times > 1 && h('span.soft', null, ` (${e.times} times since ${clock(new Date(at - (e.over_s || 0) * 1000))})`)))];
+				h('p', e.text.length > 80 ? {class: 'clipped', tabindex: 0} : null, when, e.text, e.times > 1 && h('span.soft', null, ` (${e.times} times since ${clock(new Date(at - (e.over_s || 0) * 1000))})`)))];
 	}));
 }
 
@@ -292,23 +303,47 @@ function story(report) {
 
 // ---- Views
 
-function overview() {
-	const devices = value('devices'), machines = value('nodes').filter(n => n.state !== 'removed' && (n.state !== 'left' || adminToken || devices.some(d => d.node_id === n.id)));
-	const wrong = value('about').problem_details || [], used = devices.filter(d => d.state === 'in-use').length;
-	const all = troubles(), others = all.filter(p => p.devices.length === 0), notes = all.filter(p => p.isNote);
-	const there = machines.filter(isThere).length;
+// verdict returns the overview's heading.
+function verdict(machines, devices, problems) {
+	if (broken) return `No connection to ${value('about').node}`;
+	if (problems.length) return plural(problems.length, 'problem');
+	if (value('about').starting) return 'Starting';
 	// A stick that only other machines use is their problem, but not everything works.
-	const unplugged = devices.filter(d => d.state === 'away' && machines.some(m => m.id === d.node_id && isThere(m))).length;
-	const weight = m => (devices.some(d => d.node_id === m.id) ? 0 : 1);
-	machines.sort((a, b) => weight(a) - weight(b) || a.name.localeCompare(b.name));
-	document.title = wrong.length ? `(${wrong.length}) SerialSpan` : 'SerialSpan';
+	const offline = machines.filter(isOffline).length, unplugged = devices.filter(d => d.state === 'away').length;
+	if (offline) return `${plural(offline, 'host')} unreachable`;
+	if (unplugged) return `${plural(unplugged, 'device')} unplugged`;
+	return devices.length ? 'Everything works' : 'No devices yet';
+}
+
+const outdated = () => `The agent on ${value('about').node} is not responding, so this page shows the last known state. Check that host's power and network.`;
+
+// fitsFilter reports whether each word of the filter occurs in a host or in one of its devices.
+function fitsFilter(host, device = {}) {
+	const labels = Object.entries(device.labels || {}).map(label => label.join('='));
+	const text = [host.name || shortID(host.id), device.name, device.product, device.kind, kinds[device.kind], ...labels].join(' ').toLowerCase();
+	return filter.toLowerCase().split(/\s+/).every(word => text.includes(word));
+}
+
+// overview always has the same sections, even if they are empty, so that patch keeps the filter's field.
+function overview() {
+	const devices = [...value('devices')].sort(byName), machines = value('nodes').filter(n => n.state !== 'removed' && (n.state !== 'left' || adminToken || devices.some(d => d.node_id === n.id)));
+	const all = troubles(), problems = all.filter(p => !p.isNote), notes = all.filter(p => p.isNote), others = notes.filter(p => p.devices.length === 0);
+	const there = machines.filter(isThere).length, used = devices.filter(d => d.state === 'in-use').length;
+	const weight = m => isOffline(m) ? 0 : devices.some(d => d.node_id === m.id) ? 1 : 2;
+	const found = machines.filter(m => fitsFilter(m) || devices.some(d => d.node_id === m.id && fitsFilter(m, d))).sort((a, b) => weight(a) - weight(b) || byName(a, b));
+	const hasFilter = filter !== '' || machines.length + devices.length >= filterFrom;
+	document.title = problems.length ? `(${problems.length}) SerialSpan` : 'SerialSpan';
 	return h('div.overview', null,
 		h('div.headline', null,
-			h('h1', {'aria-live': 'polite'}, wrong.length ? plural(wrong.length, 'problem') : value('about').starting ? 'Starting' : unplugged ? `${plural(unplugged, 'device')} unplugged` : devices.length ? 'Everything works' : 'No devices yet'),
-			h('p.soft', null, `${there === machines.length ? '' : `${there} of `}${plural(machines.length, 'host')} online, ${plural(devices.length, 'device')}, ${used || 'none'} in use`,
-				notes.length > 0 && `, ${counted(notes)}`, others.length > 0 && jump('others', `${counted(others)} below`))),
-		h('div.machines', null, machines.map(m => machine(m, devices, all)),
-			others.length > 0 && h('section.others', {'aria-labelledby': 'others'}, h('h2', {id: 'others', tabindex: -1}, 'Other problems and notes'), troubleList(others)),
+			h('h1', {'aria-live': 'polite'}, verdict(machines, devices, problems)),
+			broken ? h('p.wrong', null, outdated()) :
+				h('p.soft', null, `${there === machines.length ? '' : `${there} of `}${plural(machines.length, 'host')} online, ${plural(devices.length, 'device')}, ${used || 'none'} in use`,
+					notes.length > 0 && `, ${plural(notes.length, 'note')}`, others.length > 0 && jump('others', `${plural(others.length, 'note')} below`))),
+		h('div.machines', null,
+			h('div.problems', null, problems.length > 0 && troubleList(problems)),
+			h('div', null, hasFilter && h('input', {id: 'filter', type: 'search', value: filter, 'aria-label': 'Filter', placeholder: 'Filter by host, device, kind or label', autocomplete: 'off', autocapitalize: 'none'})),
+			found.length ? found.map(m => machine(m, devices, all)) : h('p.machine.soft', {role: 'status'}, 'No host or device matches the filter.'),
+			others.length > 0 && h('section.others', {'aria-labelledby': 'others'}, h('h2', {id: 'others', tabindex: -1}, 'Notes'), troubleList(others)),
 			unpublished(value('ports') || [])),
 		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'Recent events'), eventList(value('events') || [], 'events', 14)));
 }
@@ -316,17 +351,16 @@ function overview() {
 function machine(m, devices, all) {
 	const hasNamesake = value('nodes').some(n => n !== m && n.name === m.name && n.state !== 'removed');
 	const heard = m.metered && !m.distant && isThere(m) && ` · metered, ${m.heard_s === undefined ? 'no recent contact' : m.heard_s < 60 ? 'last contact under a minute ago' : `last contact ${span(m.heard_s)} ago`}`;
-	const own = devices.filter(d => d.node_id === m.id);
+	const own = devices.filter(d => d.node_id === m.id && fitsFilter(m, d));
 	// Only this machine's programs are known to wait. Those of others show once they have a session.
-	const waiting = (m.self && value('attachments') || []).filter(a => ['waiting', 'holding', 'kicked'].includes(a.state));
+	const waiting = (m.self && value('attachments') || []).filter(a => a.kind !== 'esphome' && ['waiting', 'holding', 'kicked'].includes(a.state));
 	const uses = devices.filter(d => !waiting.some(a => isFor(a, d)) && (machineOf(d)?.metered ? d.state === 'in-use' && d.user === m.name : (reportOf(d)?.sessions || []).some(s => s.peer_id === m.id && !s.read_only)));
 	const awaited = a => {
 		const device = devices.find(d => isFor(a, d));
 		return device ? h('a', {href: `#${keyOf(device)}`}, device.name) : a.device;
 	};
-	const id = `about-${m.id}`, isOpen = document.getElementById(id)?.open; // otherwise patch would close it
 	return h('section.machine', {'aria-labelledby': `m-${m.id}`},
-		h('details', isOpen ? {id, open: ''} : {id}, h('summary', null, h('h2', {id: `m-${m.id}`}, hasNamesake ? hostLabel(m.name, m.id) : m.name), h(m.state === 'dead' || m.state === 'silent' ? 'span.way.wrong' : 'span.way', null, isThere(m) && !m.self && m.path && pathIcon(m.path), m.self ? 'this host' : hostState(m), heard)),
+		disclosure(`about-${m.id}`, h('summary', null, h('h2', {id: `m-${m.id}`}, hasNamesake || !m.name ? hostLabel(m.name, m.id) : m.name), h(m.state === 'dead' || m.state === 'silent' ? 'span.way.wrong' : 'span.way', null, isThere(m) && !m.self && m.path && pathIcon(m.path), m.self ? 'this host' : hostState(m), heard)),
 			h('dl.facts', null,
 				m.self ? fact('Listening on', value('about').listen) : fact('Address', m.endpoint || 'none in use'), fact('KubeSpan', m.kubespan),
 				fact('Version', m.version || 'unknown'), fact('NodeID', h('code', null, m.id)))),
@@ -334,7 +368,7 @@ function machine(m, devices, all) {
 		uses.length > 0 && h('p.uses', null, 'uses ', uses.map((d, i) => [i > 0 && ', ', h('a', {href: `#${keyOf(d)}`}, d.name)])),
 		waiting.map(a => h('p.uses', null, `a program at ${a.where} is waiting for `, awaited(a))),
 		own.length + uses.length + waiting.length === 0 && h('p.uses', null, 'no devices'),
-		hostButtons(m));
+		hostButtons(m, all));
 }
 
 // unpublished lists the serial ports of this host that are not published.
@@ -350,7 +384,7 @@ function unpublished(ports) {
 			h('p', null, `Not published: ${port.why}.`, port.user && ` In use by ${port.user}.`), remedy(port)))));
 }
 
-// row shows a device with its problems and notes. All of it is a link to the page of the device.
+// row shows a device with its notes; its problems are at the top of the overview. All of it is a link to the page of the device.
 function row(device, own) {
 	const report = reportOf(device), key = keyOf(device), pace = paceOf(key), [use, since] = useOf(device, report?.sessions, 'reports');
 	const kind = isWrong(device) || own.some(p => !p.isNote) ? 'wrong' : device.state === 'in-use' ? 'used' : 'free';
@@ -360,7 +394,7 @@ function row(device, own) {
 		h('span.use', null, use, device.conflict && ', duplicate name', since && h('small', null, ` ${since}`)),
 		spark(report?.hour),
 		h('span.pace', null, flow >= 1 ? `${size(flow)}/s` : ''),
-		own.map(p => h(p.isNote ? 'span.trouble.note' : 'span.trouble', null, h('b', null, p.isNote ? 'Note ' : 'Problem '), summaryAt(p, device)))));
+		own.filter(p => p.isNote).map(p => h('span.trouble', null, h('b', null, 'Note '), summaryAt(p, device)))));
 }
 
 // page returns the parts of a device's page above and below the serial monitor.
@@ -371,10 +405,12 @@ function page(key, device) {
 	document.title = `${device.name} – SerialSpan`;
 	const sessions = report.sessions || [], traffic = report.traffic, pace = paceOf(key), hardware = device.hardware || {};
 	const figure = (name, text, key) => h(key ? `div.${key}` : 'div', null, h('dt', null, name), h('dd', null, text));
-	const own = troubles().filter(p => p.devices.includes(device));
+	const own = troubles().filter(p => p.devices.includes(device)), problems = own.filter(p => !p.isNote), notes = own.filter(p => p.isNote);
 	const above = h('div.page', null, back,
-		h('div.headline', null, h('h1', null, device.name), h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), deviceButtons(device, own)),
-		own.length > 0 && troubleList(own, device),
+		h('div.headline', null, h('h1', null, device.name), broken ? h('p.wrong', null, outdated()) : h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), deviceButtons(device, own)),
+		problems.length > 0 && troubleList(problems, device));
+	const below = h('div.page', null,
+		notes.length > 0 && troubleList(notes, device),
 		isKept(report) && h('p.soft', null, `To save data on a metered link, the statistics, sessions and events below were last updated ${span(elapsed('device'))} ago. Reload the page to refresh them.`),
 		traffic && h('dl.figures', null,
 			figure('From the device', isKept(report) ? size(traffic.bytes_from_device) : `${size(pace.from)}/s`, 'from'),
@@ -382,8 +418,7 @@ function page(key, device) {
 			figure('Total', size(traffic.bytes_from_device + traffic.bytes_to_device)),
 			figure('Lost', traffic.gaps ? loss(traffic) : 'nothing')),
 		report.hour && chart(report.hour, isKept(report)),
-		report.modbus && units(report.modbus));
-	const below = h('div.page', null,
+		report.modbus && units(report.modbus),
 		h('div.details', null,
 			h('section', null, h('h2', null, 'Port'), h('dl.facts', null,
 				fact('Stick', device.product), fact('Kind', kinds[device.kind] || device.kind), fact('Line settings', settings(device.line)),
@@ -402,9 +437,17 @@ function attached(device) {
 	const states = {ready: 'no program has it open', connected: 'in use', waiting: 'a program is waiting', holding: 'a program is waiting', kicked: 'another program took the device', failed: 'setup failed'};
 	const hasTwin = value('devices').some(d => d !== device && d.name === device.name);
 	return h('div.attached', null, h('h2', null, `Attached on ${value('about').node}`), here.length ?
-		h('ul.sessions', null, here.map(a => h('li', null, h('code', null, a.where), h('span.soft', null, `${kinds[a.kind] || a.kind} · ${states[a.state] || a.state}`)))) :
+		h('ul.sessions', null, here.map(a => a.kind === 'esphome' ? offer(a) : h('li', null, h('code', null, a.where), h('span.soft', null, `${kinds[a.kind] || a.kind} · ${states[a.state] || a.state}`)))) :
 		value('about').app ? h('p.soft', null, 'The app\'s esphome_devices option offers a device to Home Assistant, and its attachments option to other apps.') :
 		[h('p.soft', null, 'Not attached. To create a PTY for it, run this on the host that needs it:'), h('code.command', {tabindex: 0}, `serialspan attach ${hasTwin ? keyOf(device) : device.name}`)]);
+}
+
+// offer shows what to enter in Home Assistant. The agent never sends the encryption key.
+function offer({state, where, why}) {
+	if (state !== 'offered') return h('li', null, 'Not offered to Home Assistant', h('span.soft', null, sentence(why)));
+	const [, host, port] = /^\[?(.*?)\]?:(\d+)$/.exec(where) || [];
+	return h('li', null, host ? ['Host ', h('code', null, host), ', port ', h('code', null, port)] : 'This host has no network address',
+		h('span.soft', null, 'ESPHome · offered to Home Assistant'));
 }
 
 // access shows who may open a device. Only its owner knows that, and only while it is plugged in.
@@ -458,15 +501,27 @@ function draw() {
 	document.getElementById('account').textContent = adminToken ? 'Sign out' : 'Sign in';
 	const link = document.getElementById('link');
 	link.className = broken ? 'wrong' : '';
-	link.textContent = broken ? `Disconnected for ${span((performance.now() - broken) / 1000)}, retrying` : parts.about ? 'live' : 'connecting';
+	link.textContent = broken ? `Disconnected for ${span((performance.now() - broken) / 1000)}, retrying` : isLive ? 'live' : 'connecting';
+	main.classList.toggle('outdated', Boolean(broken));
 	if (!parts.about || !parts.nodes || !parts.devices) return;
 	document.getElementById('seen').textContent = `on ${value('about').node}`;
 	const device = value('devices').find(d => keyOf(d) === wanted()) || null;
 	const [above, below] = wanted() ? page(wanted(), device) : [overview()];
+	if (broken) document.title = 'Disconnected – SerialSpan';
+	if (!shownPage) overviewScroll = scrollY;
 	patch(document.getElementById('top'), h('div', {id: 'top'}, above));
 	patch(document.getElementById('bottom'), h('div', {id: 'bottom'}, below));
 	monitorContainer.hidden = !device;
 	window.serialMonitor?.show(device && monitorContainer, device, adminToken);
+	if (shownPage !== wanted()) arrive();
+}
+
+// arrive sets the focus and the scroll position on a new page. The overview continues where the user left it.
+function arrive() {
+	const lastRow = [...main.querySelectorAll('a.device')].find(a => a.hash === `#${shownPage}`);
+	shownPage = wanted();
+	(lastRow || main).focus({preventScroll: true});
+	scrollTo(0, shownPage ? 0 : overviewScroll);
 }
 
 // reloadIfOutdated loads the page of an upgraded agent, unless that would discard the serial monitor's output.
@@ -482,6 +537,7 @@ function redraw() {
 }
 
 function take(name, text) {
+	noteAlive();
 	const now = JSON.parse(text), before = value(name);
 	if (name === 'about' && before && before.version !== now.version) isOutdated = true;
 	parts[name] = {value: now, at: performance.now()};
@@ -490,26 +546,52 @@ function take(name, text) {
 	redraw();
 }
 
-function connect() {
+// noteAlive restarts the watchdog. A browser does not notice for minutes that a host has lost power.
+function noteAlive() {
+	clearTimeout(watchdog);
+	watchdog = setTimeout(noteBroken, silenceLimit);
+	if (broken || !isLive) redraw();
+	broken = 0;
+	isLive = true;
+}
+
+function noteBroken() {
+	disconnect();
+	broken ||= performance.now();
+	retry = setTimeout(connect, 3000);
+	redraw();
+}
+
+function disconnect() {
 	stream?.close();
 	stream = null;
-	if (document.hidden) return; // a browser has only six connections to one agent
-	delete parts.device;
+	clearTimeout(watchdog);
+	watchdog = 0;
+	isLive = false;
+}
+
+function connect() {
+	clearTimeout(retry);
+	if (document.hidden) return disconnect(); // a browser has only six connections to one agent
+	stream?.close();
+	watchdog ||= setTimeout(noteBroken, silenceLimit); // moving between pages does not postpone it
 	stream = new EventSource(wanted() ? `live?device=${encodeURIComponent(wanted())}` : 'live');
-	stream.onopen = () => { broken = 0; redraw(); };
-	stream.onerror = () => {
-		broken ||= performance.now();
-		if (stream.readyState === EventSource.CLOSED) setTimeout(connect, 5000);
-		redraw();
-	};
+	stream.onerror = noteBroken;
+	stream.addEventListener('alive', noteAlive);
 	for (const name of ['about', 'nodes', 'devices', 'attachments', 'ports', 'reports', 'events', 'device']) stream.addEventListener(name, e => take(name, e.data));
 }
 
+history.scrollRestoration = 'manual'; // the browser would scroll before the page is drawn
 addEventListener('hashchange', () => {
+	delete parts.device;
 	connect();
 	draw();
-	scrollTo(0, 0);
-	main.focus();
+});
+addEventListener('resize', redraw);
+main.addEventListener('input', e => {
+	if (e.target.id !== 'filter') return;
+	filter = e.target.value;
+	draw();
 });
 document.querySelector('.skip').addEventListener('click', e => {
 	e.preventDefault();

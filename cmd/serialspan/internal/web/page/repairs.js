@@ -3,7 +3,7 @@
 // The repair buttons. Each has an action, as problems have them in the control API: {kind, name, node}.
 // Nothing here reads advice, because other members supply parts of its text.
 
-const hostLabel = (name, id) => `${name} (${shortID(id)})`;
+const hostLabel = (name, id) => name && name !== shortID(id) ? `${name} (${shortID(id)})` : shortID(id);
 const hostFacts = (name, id) => [fact('Host', name), fact('NodeID', h('code', null, id))];
 const userOf = device => device.state === 'in-use' ? device.user || device.detail || 'a program' : 'nobody';
 const devicesOn = id => value('devices').filter(d => d.node_id === id).map(d => `${d.name} (used by ${userOf(d)})`).join(', ') || 'none';
@@ -23,7 +23,7 @@ const repairs = {
 		const found = value('devices').filter(d => d.node_id === owner && d.state !== 'away' && isFor({device: query}, d));
 		if (found.length !== 1 || !isThere(machineOf(found[0]))) return null;
 		return {
-			...deviceRepair(found[0], query), label: 'Use this stick',
+			...deviceRepair(found[0], query), label: 'Use this stick', when: 'If you reinstalled the host or replaced the stick.',
 			warning: `Programs on ${value('about').node} that open "${query}" will get this stick. Any member can claim a name, so continue only if you recognise the stick and its host.`,
 		};
 	},
@@ -31,7 +31,7 @@ const repairs = {
 		const {node, id, former} = value('about');
 		const effect = former ? 'The agent will restart with the identity from its backup, which disconnects its programs.' : 'This host will keep its identity and publish all its devices again.';
 		return {
-			label: 'Accept this board', object: hostLabel(node, id), target: {node: id},
+			label: 'Accept this board', object: hostLabel(node, id), target: {node: id}, when: 'If this hardware replaces the original host, and is not a copy of it.',
 			facts: [...hostFacts(node, id), fact('Restored NodeID', former && h('code', null, former)), fact('Devices', devicesOn(id))],
 			warning: `${effect} Continue only if this host replaces the original, and is not a copy of it.`,
 		};
@@ -41,6 +41,7 @@ const repairs = {
 		if (!host || !value('about').removable?.includes(node)) return null;
 		return {
 			label: 'Remove host', object: hostLabel(host.name, node), target: {node}, toType: shortID(node),
+			when: 'Permanent. Only if that host was reinstalled or is gone for good. If you restored its backup, select "Accept this board" in its web UI instead.',
 			facts: [...hostFacts(host.name, node), fact('State', hostState(host)), fact('Devices', devicesOn(node))],
 			warning: 'Removal is permanent. This NodeID can never join again, even if you restore the host from a backup.',
 		};
@@ -56,21 +57,40 @@ const repairs = {
 	},
 };
 
-// repairButtons returns the buttons for those actions that apply. withObject adds what each one acts on.
-function repairButtons(actions, withObject) {
-	const buttons = [...new Map(actions.map(a => [JSON.stringify(a), a]))].map(([key, action]) => {
-		const repair = repairs[action.kind]?.(action);
-		return repair && h('button.button', {type: 'button', 'data-repair': key, 'aria-label': `${repair.label}: ${repair.object}`},
-			repair.label, withObject && h('span.soft', null, ` ${repair.object}`));
-	}).filter(Boolean);
-	return buttons.length > 0 && h('div.buttons', null, buttons);
+const repairOf = action => repairs[action.kind]?.(action);
+
+// repairButton makes the button of an action that applies. withObject adds what it acts on.
+function repairButton(action, withObject) {
+	const {label, object} = repairOf(action);
+	return h('button.button', {type: 'button', 'data-repair': JSON.stringify(action), 'aria-label': `${label}: ${object}`}, label, withObject && h('span.soft', null, ` ${object}`));
 }
 
-const actionsOf = trouble => [...trouble.actions || [], ...(trouble.hides || []).flatMap(actionsOf)];
+// repairButtons returns the buttons for those actions that apply.
+const repairButtons = actions => actions.some(repairOf) && h('div.buttons', null, actions.filter(repairOf).map(a => repairButton(a)));
 
-// A problem always shows its buttons, so that users learn how to enable sign-in. Others need sign-in to be enabled.
-const problemButtons = trouble => repairButtons(actionsOf(trouble).sort((a, b) => a.kind.localeCompare(b.kind)), true); // removal last
-const hostButtons = host => value('about').sign_in && repairButtons([{kind: 'remove-node', node: host.id}]);
+const actionsOf = trouble => [...trouble.actions || [], ...(trouble.hides || []).flatMap(actionsOf)];
+const isRemoval = action => action.kind === 'remove-node';
+const needsRemoval = trouble => actionsOf(trouble).length > 0 && actionsOf(trouble).every(isRemoval);
+
+// remedies shows what to do about a problem: its buttons, the safe ones first, or else the agent's advice.
+// offered collects the actions that already have a button in the same list.
+function remedies(trouble, offered) {
+	const advice = trouble.next && h('p', null, `To do: ${trouble.next}`);
+	const actions = actionsOf(trouble).filter(repairOf).sort((a, b) => isRemoval(a) - isRemoval(b));
+	if (!actions.length) return advice;
+	if (!value('about').sign_in) return [advice, h('button.jump', {type: 'button', 'data-repair': JSON.stringify(actions[0])}, 'How to repair this without a shell')];
+	const fresh = actions.filter(a => !offered.has(JSON.stringify(a)) && offered.add(JSON.stringify(a)));
+	const buttons = fresh.length ? fresh.map(a => h('div.remedy', null, repairButton(a, true), h('span', null, repairOf(a).when))) : h('p', null, 'The repair above also applies here.');
+	if (!trouble.actions?.every(repairOf)) return [advice, buttons];
+	// The advice can also have steps for which there is no button.
+	return [buttons, disclosure(`advice-${trouble.code}-${encodeURIComponent(trouble.object)}`, h('summary', null, 'Other options'), advice)];
+}
+
+// hostButtons leaves out a button that one of the problems on the same page already has.
+function hostButtons(host, shown) {
+	const isOffered = shown.some(p => !p.isNote && actionsOf(p).some(a => a.node === host.id));
+	return value('about').sign_in && !isOffered && repairButtons([{kind: 'remove-node', node: host.id}]);
+}
 
 // deviceButtons leaves out a button that one of the problems on the same page already has.
 function deviceButtons(device, shown) {
@@ -116,7 +136,7 @@ function confirmRepair(kind, repair) {
 document.addEventListener('click', async e => {
 	const button = e.target.closest('[data-repair]');
 	if (!button) return;
-	const action = JSON.parse(button.dataset.repair), repair = repairs[action.kind](action);
+	const action = JSON.parse(button.dataset.repair), repair = repairOf(action);
 	if (!adminToken) await signIn();
 	if (adminToken && repair) confirmRepair(action.kind, repair);
 });

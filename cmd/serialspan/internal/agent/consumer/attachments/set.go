@@ -542,6 +542,7 @@ func attachment(s use.Status) client.Attachment {
 	if s.Modbus != (use.ModbusCounts{}) {
 		out.Modbus = new(client.ModbusRequests(s.Modbus))
 	}
+	out.Unopened = out.State == client.AttachmentReady
 	if s.IsStarting {
 		out.State = client.AttachmentWaiting
 	}
