@@ -115,6 +115,7 @@ func TestPageMonitor(t *testing.T) {
 		},
 		"rest of character": func() { io.WriteString(board, "\xa4 \x1b[3") },
 		"rest of colour":    func() { io.WriteString(board, "1mred\x1b[0m") },
+		"board speaks":      func() { io.WriteString(board, "back") },
 		"board got hex":     func() { expect(board, "\x00\xff\x10") },
 		"shared got line":   func() { expect(shared, "hello\r") },
 		"cut":               func() { mend = network.Cut(t, garage.Host(), lab.Drop) },

@@ -111,7 +111,8 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 	shed.Kill()
 	now := runningID(t, s.startShed(devices).Client())
 
-	s.browse("see node-replaced", "screenshot reinstalled", "follow free, duplicate", "see All devices", "screenshot device",
+	s.browse("see node-replaced", "see Remove host", "repairs Use this stick, Remove host", "lack serialspan accept", "screenshot reinstalled", "unclip",
+		"follow free, duplicate", "see All devices", "screenshot device",
 		"press Use this stick", "see not encrypted", "enter not-the-admin-token", "see Wrong admin token", "screenshot sign-in", "enter "+s.token(),
 		"dialog Use this stick", "key Escape", "closed", "see All devices")
 	if app.CheckDevice("lock")() == nil {
@@ -126,6 +127,30 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 	nodes, err := app.Client().Nodes(t.Context())
 	if err != nil || slices.ContainsFunc(nodes, func(n client.Node) bool { return (n.State == client.NodeRemoved) != (n.ID == old) }) {
 		t.Errorf("only %s should be removed: %+v, %v", old, nodes, err)
+	}
+}
+
+// TestPageRepairsOwnOldIdentity: a reinstalled host has never met its old identity, and still removes it.
+func TestPageRepairsOwnOldIdentity(t *testing.T) {
+	t.Parallel()
+	s := newIngressScene(t)
+	shed := s.startShed(lab.Settings{})
+	options := lab.Settings{"devices_rules": []lab.Settings{{"match": "{path: " + lab.NewTTY(t).Path + "}", "name": "lock"}}}
+	app := s.startApp("", options)
+	shed.WaitDevice("lock")
+	old := runningID(t, app.Client())
+	isOld := func(on *lab.Agent, state client.NodeState) bool {
+		nodes, _ := on.Client().Nodes(t.Context())
+		return slices.ContainsFunc(nodes, func(n client.Node) bool { return n.ID == old && n.State == state })
+	}
+	app.Kill()
+	wait.Until(t, "the old host to be offline", func() bool { return isOld(shed, client.NodeDead) })
+	s.dir = t.TempDir()
+	app = s.startApp("", options)
+	s.browse("see device-name-twice", "see known only from its devices", "screenshot old-identity", "press Remove host", "enter "+s.token(), "dialog Remove host",
+		"enter "+old.Short(), "see Removed the host", "press Close", "lack device-name-twice", "see 2 hosts online, 1 device")
+	if !isOld(app, client.NodeRemoved) {
+		t.Errorf("%s was not removed", old)
 	}
 }
 

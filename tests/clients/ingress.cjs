@@ -5,12 +5,15 @@
 //
 // Each step is a verb of `verbs` below, a space, and its argument.
 "use strict";
+const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const http = require("node:http");
 const path = require("node:path");
 const { chromium } = require("playwright-core");
 
 const prefix = "/api/hassio_ingress/session";
+const answers = []; // of the agent
+let isFrozen = false; // the proxy forwards nothing and closes nothing, as if the agent's host had lost power
 
 function ingress(agent) {
   return http.createServer((request, response) => {
@@ -19,8 +22,10 @@ function ingress(agent) {
       response.end(`<iframe src="${prefix}/" style="position:fixed;inset:0;width:100%;height:100%;border:0"></iframe>`);
       return;
     }
+    if (isFrozen) return;
     const { method, headers } = request;
     const forwarded = http.request({ host: agent, port: 9646, path: request.url.slice(prefix.length), method, headers, agent: false }, (answer) => {
+      answers.push(answer);
       answer.on("error", () => response.destroy()).pipe(response.writeHead(answer.statusCode, answer.headers));
     });
     request.pipe(forwarded).on("error", () => response.destroy());
@@ -29,6 +34,7 @@ function ingress(agent) {
 }
 
 function verbs(page, frame, dir) {
+  let scrolled; // the scroll position at the last press or follow
   const scope = async () => ((await frame.locator("dialog[open]").count()) ? frame.locator("dialog[open]") : frame);
   const activate = (role) => async (name) => {
     const target = (await scope()).getByRole(role, { name }).first();
@@ -36,6 +42,7 @@ function verbs(page, frame, dir) {
       if (i > 100) throw new Error("it cannot be reached by keyboard");
       await page.keyboard.press("Tab");
     }
+    scrolled = await frame.evaluate(() => scrollY);
     await page.keyboard.press("Enter");
   };
   const visible = async (text) => (await scope()).getByText(text).locator("visible=true").first();
@@ -49,9 +56,42 @@ function verbs(page, frame, dir) {
     see: async (text) => (await visible(text)).waitFor(),
     lack: async (text) => (await visible(text)).waitFor({ state: "detached" }),
     print: async (selector) => console.log(await frame.locator(selector).textContent()),
+    // rows waits until the list of devices starts with these names.
+    rows: (names) => Promise.all(names.split(" ").map((name, i) => frame.locator("a.device").nth(i).and(frame.locator(`[href^="#${name}@"]`)).waitFor())),
+    async filter(text) {
+      await frame.getByRole("searchbox").fill("");
+      await page.keyboard.type(text);
+    },
+    async back() {
+      await frame.evaluate(() => history.back());
+      await frame.locator(".overview").waitFor();
+      assert.equal(await frame.evaluate(() => scrollY), scrolled);
+    },
+    // repairs checks all repair buttons of the page, in order.
+    async repairs(labels) {
+      assert.equal(await frame.locator("[data-repair]").evaluateAll((all) => all.map((e) => e.firstChild.data).join(", ")), labels);
+    },
+    // unclip selects a long event, which must be clipped until then.
+    async unclip() {
+      const event = frame.locator(".events .clipped").first(), isClipped = () => event.evaluate((e) => e.scrollHeight > e.clientHeight);
+      assert(await isClipped());
+      await event.click();
+      assert(!(await isClipped()));
+    },
+    // idle outlasts the page's watchdog, which must not fire.
+    async idle() {
+      const before = await frame.evaluateHandle(() => stream);
+      await page.waitForTimeout(await frame.evaluate(() => silenceLimit * 1.5));
+      assert(await before.evaluate((s) => s === stream), "the page has dropped its stream");
+    },
+    async freeze() {
+      isFrozen = true;
+      answers.forEach((answer) => answer.unpipe());
+    },
+    thaw: async () => (isFrozen = false),
     async screenshot(name) {
       for (const width of [390, 1280]) {
-        await page.setViewportSize({ width, height: 1000 });
+        await page.setViewportSize({ width, height: 800 });
         await page.screenshot({ path: path.join(dir, `${name}-${width}.png`) });
         if (await frame.evaluate(() => document.documentElement.scrollWidth > innerWidth)) throw new Error(`wider than ${width} px`);
       }
@@ -64,7 +104,7 @@ async function main(ip, agent, dir, ...steps) {
   await once(proxy, "listening");
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox", "--no-proxy-server"] });
   try {
-    const page = await browser.newPage(), errors = [];
+    const page = await browser.newPage({ viewport: { width: 1280, height: 800 } }), errors = [];
     page.setDefaultTimeout(120000);
     page.on("pageerror", (e) => errors.push(String(e)));
     page.on("console", (m) => m.text().includes("Content Security Policy") && errors.push(m.text()));

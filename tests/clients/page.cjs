@@ -7,7 +7,7 @@
 // everything that the page's Content-Security-Policy forbids, if anything is loaded from elsewhere, or if the page is wider
 // than its window.
 //
-// A line "NAME => WORDS" of TEXT wants the words in the row of that device. Without DEVICE it also opens a host's heading.
+// A line "NAME => WORDS" of TEXT wants the words in a problem that links to that device. Without DEVICE it also opens a host's heading.
 "use strict";
 const path = require("node:path");
 const { chromium } = require("playwright-core");
@@ -34,14 +34,14 @@ async function shoot(browser, url, file, text, device, width, colorScheme) {
   }
   for (const line of text.split("\n")) {
     const [wanted, row] = line.split(" => ").reverse();
-    await (row ? page.getByRole("link", { name: row }) : page).getByText(wanted).first().waitFor({ timeout: 30000 });
+    await (row ? page.locator(".problems li", { has: page.getByRole("link", { name: row }) }) : page).getByText(wanted).first().waitFor({ timeout: 30000 });
   }
   if (!device) {
     const host = page.locator("details").last();
     await host.locator("summary").press("Enter");
     await page.evaluate(() => draw()); // an update must leave it open
     await host.getByText("NodeID").waitFor({ timeout: 10000 });
-    if (await page.locator(".headline + :not(.machines)").count()) wrong.push("the devices are not the first below the headline");
+    if (await page.locator(".troubles li:not(.note):not(.machines > :first-child li)").count()) wrong.push("a problem is not at the top");
   }
   if (/\b0 B/.test(await page.evaluate(() => loss({ gaps: 1, bytes_lost: 0 })))) wrong.push("a gap of unknown size shows as 0 B");
   await page.waitForTimeout(300); // for the picture's sake

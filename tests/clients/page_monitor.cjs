@@ -85,7 +85,7 @@ async function watch(device) {
 
 async function shoot(name) {
   for (const [width, colorScheme] of [[390, "dark"], [1280, "light"]]) {
-    await page.setViewportSize({ width, height: 860 });
+    await page.setViewportSize({ width, height: 800 });
     await page.emulateMedia({ colorScheme });
     assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${name} is wider than ${width} px`);
     await page.screenshot({ path: `${dir}/${name}-${width}.png`, fullPage: true });
@@ -125,16 +125,20 @@ const scenes = {
     await page.keyboard.press("Escape"); // must not leave the page
     await press("Ctrl-C");
     await settled();
-    await send("echo status $?");
+    await page.keyboard.type("echo status $?\n"); // goes to the input, and does not repeat Ctrl-C
     await shows("status 130");
     await type("9600", control("spinbutton", "Baud rate"));
     await shows("line 9600n81");
+    await page.getByText("9600 baud").waitFor();
+    await says("lasts until the device is released");
     await shoot("shell");
+    assert(await page.locator(".monitor").evaluate((e) => e.getBoundingClientRect().bottom + scrollY <= 800), "the monitor does not fit on the first screen");
     const [download] = await Promise.all([page.waitForEvent("download"), press("Save")]);
     const saved = fs.readFileSync(await download.path(), "utf8");
     assert(saved.includes("\n42\n") && !saved.includes("raspberry"), saved);
     await press("Release");
     await step("nobody sends");
+    await page.getByText("115200 baud").waitFor();
     await watch("shell");
     await shows("end of history");
     await shows(/^42$/);
@@ -233,10 +237,18 @@ const scenes = {
     await type("in flight");
     await page.keyboard.type("queued\n");
     await says("may not have reached the device");
+    await says("Watching will resume"); // the outage has outlasted the hold time
     await step("mend");
+    await settled();
+    await step("board speaks");
+    await shows("62 61 63 6b");
     await step("nobody sends");
+    await press("Enable sending");
+    await control("textbox", "Input").waitFor();
     tunnels.splice(0).forEach((close) => close());
-    await press("Start");
+    await output().getByText("monitor interrupted").nth(1).waitFor();
+    await settled();
+    await step("nobody sends");
     await press("Enable sending");
     await send("after!");
     await step("board got no old input");

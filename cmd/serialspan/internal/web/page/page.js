@@ -143,7 +143,7 @@ function devicesOf(trouble) {
 
 // troubles returns the problems and then the notes, each with its devices. Problems that have only a permanent repair come last.
 function troubles() {
-	const about = value('about'), placed = isNote => p => ({...p, isNote, devices: devicesOf(p)});
+	const about = value('about'), placed = isNote => p => withReplug({...p, isNote, devices: devicesOf(p)});
 	return [...(about.problem_details || []).map(placed(false)).sort((a, b) => needsRemoval(a) - needsRemoval(b)), ...(about.notes || []).map(placed(true))];
 }
 
@@ -504,6 +504,7 @@ function draw() {
 	link.textContent = broken ? `Disconnected for ${span((performance.now() - broken) / 1000)}, retrying` : isLive ? 'live' : 'connecting';
 	main.classList.toggle('outdated', Boolean(broken));
 	if (!parts.about || !parts.nodes || !parts.devices) return;
+	document.getElementById('account').hidden = false; // only now is it known whether sign-in is enabled
 	document.getElementById('seen').textContent = `on ${value('about').node}`;
 	const device = value('devices').find(d => keyOf(d) === wanted()) || null;
 	const [above, below] = wanted() ? page(wanted(), device) : [overview()];

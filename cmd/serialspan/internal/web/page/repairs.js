@@ -53,7 +53,7 @@ const repairs = {
 		const isInApp = value('about').app && device.node_id === value('about').id; // an app cannot write to /sys
 		if (!isGateway && (isInApp || !device.hardware.vid)) return null;
 		const effect = isGateway ? 'The host will reconnect to this gateway.' : 'This is like unplugging the stick and plugging it back in.';
-		return {...deviceRepair(device), label: 'Replug', warning: `${effect} It interrupts any program that is using the device, and data may be lost.`};
+		return {...deviceRepair(device), label: 'Replug', when: 'Check its power, cable and line settings first.', warning: `${effect} It interrupts any program that is using the device, and data may be lost.`};
 	},
 };
 
@@ -71,6 +71,12 @@ const repairButtons = actions => actions.some(repairOf) && h('div.buttons', null
 const actionsOf = trouble => [...trouble.actions || [], ...(trouble.hides || []).flatMap(actionsOf)];
 const isRemoval = action => action.kind === 'remove-node';
 const needsRemoval = trouble => actionsOf(trouble).length > 0 && actionsOf(trouble).every(isRemoval);
+
+// withReplug adds an action to the problems whose advice is to replug their device.
+function withReplug(trouble) {
+	if (!['device-silent', 'device-stuck', 'esphome-no-zwave'].includes(trouble.code) || trouble.devices.length !== 1) return trouble;
+	return {...trouble, actions: [{kind: 'replug', name: keyOf(trouble.devices[0])}]};
+}
 
 // remedies shows what to do about a problem: its buttons, the safe ones first, or else the agent's advice.
 // offered collects the actions that already have a button in the same list.
@@ -94,9 +100,9 @@ function hostButtons(host, shown) {
 
 // deviceButtons leaves out a button that one of the problems on the same page already has.
 function deviceButtons(device, shown) {
-	const name = keyOf(device), offersIt = trouble => actionsOf(trouble).some(a => a.name === name);
-	const isUncertain = device.conflict || troubles().some(offersIt);
-	const kinds = isUncertain && !shown.some(offersIt) ? ['accept', 'replug'] : ['replug'];
+	const name = keyOf(device), offers = (all, kind) => all.flatMap(actionsOf).some(a => a.kind === kind && a.name === name);
+	const isUncertain = device.conflict || offers(troubles(), 'accept');
+	const kinds = (isUncertain ? ['accept', 'replug'] : ['replug']).filter(kind => !offers(shown, kind));
 	return value('about').sign_in && repairButtons(kinds.map(kind => ({kind, name})));
 }
 
