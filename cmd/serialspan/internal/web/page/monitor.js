@@ -166,12 +166,21 @@ window.serialMonitor = (() => {
 
 		lines() { return this.frozen?.[this.view.value] || this.views[this.view.value].visible(); }
 
+		isAtEnd() { return this.output.scrollHeight - this.output.scrollTop - this.output.clientHeight < 8; }
+
+		// fitBelow sizes the output for the rest of the first screen, which shrinks when a problem appears.
+		fitBelow(top) {
+			const wasAtEnd = this.isAtEnd();
+			this.output.style.setProperty('--top', `${top}px`);
+			if (wasAtEnd) this.output.scrollTop = this.output.scrollHeight;
+		}
+
 		// draw keeps the elements of unchanged lines, which preserves the selection and the scroll position.
 		draw() {
 			clearTimeout(this.timer);
 			this.timer = 0;
 			const began = performance.now(), {output} = this;
-			const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 8;
+			const isAtEnd = this.isAtEnd();
 			const nodes = new Set(this.lines().map(line => line.node ||= element('div', {className: line.style, textContent: line.text})));
 			for (const node of [...output.children]) if (!nodes.has(node)) node.remove();
 			output.append(...[...nodes].filter(node => !node.parentNode));
@@ -324,7 +333,7 @@ window.serialMonitor = (() => {
 			const isBack = this.wasAway && device.state !== 'away';
 			this.wasAway = device.state === 'away';
 			if (isBack && this.retryAfter && !this.socket) this.start();
-			this.root.style.setProperty('--top', `${this.root.offsetTop}px`); // the output gets the rest of the first screen
+			this.screen.fitBelow(this.root.offsetTop);
 		}
 
 		say(text) { this.status.textContent = text; }
