@@ -539,7 +539,7 @@ function redraw() {
 
 function take(name, text) {
 	noteAlive();
-	const now = JSON.parse(text), before = value(name);
+	const now = JSON.parse(text) ?? [], before = value(name); // Go encodes an empty list as null
 	if (name === 'about' && before && before.version !== now.version) isOutdated = true;
 	parts[name] = {value: now, at: performance.now()};
 	if (name === 'device') notePace(wanted(), now.traffic);
