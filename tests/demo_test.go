@@ -77,6 +77,20 @@ func demoOnce(t *testing.T) time.Duration {
 	return took
 }
 
+// TestDemoOutage: both faults of the demo are real, and no reading is lost.
+func TestDemoOutage(t *testing.T) {
+	t.Parallel()
+	out, err := exec.CommandContext(t.Context(), lab.Program(t), "demo", "--outage", "--once").CombinedOutput()
+	steps := regexp.MustCompile(`path (.+?) +longest pause (\S+) s +[1-9]\d* readings received, 0 lost, 0 duplicated`).FindAllStringSubmatch(string(out), -1)
+	if err != nil || len(steps) != 3 || steps[1][1] != "via cloud" || steps[2][1] != "direct" {
+		t.Fatalf("serialspan demo --outage --once: %v\n%s", err, out)
+	}
+	// A busy machine may deliver the last reading before the cut late, which shortens the pause.
+	if pause, _ := time.ParseDuration(steps[2][2] + "s"); pause < 2*time.Second {
+		t.Errorf("the 3 s cut paused the readings for only %v\n%s", pause, out)
+	}
+}
+
 // nobodysDir makes a folder below /tmp that belongs to uid.
 func nobodysDir(t *testing.T, uid int) string {
 	t.Helper()
@@ -127,6 +141,14 @@ func TestDemo(t *testing.T) {
 		got.Write(buffer[:n])
 	}
 	_ = app.Close()
+	socket := filepath.Join(filepath.Dir(link), "agent.sock")
+	wait.For(t, "the meter's history", func() error {
+		out, _ := exec.Command(lab.Program(t), "history", "demo-meter", "--socket", socket).CombinedOutput()
+		if !strings.Contains(string(out), "reading ") {
+			return errors.New(string(out))
+		}
+		return nil
+	})
 	if err := cmd.Process.Signal(unix.SIGINT); err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,7 @@ func TestPortable(t *testing.T) {
 	t.Run("consumer", func(t *testing.T) { t.Parallel(); portableConsumer(t, program) })
 	t.Run("demo", func(t *testing.T) {
 		t.Parallel()
-		out, err := exec.CommandContext(t.Context(), program, "demo", "--once").CombinedOutput()
+		out, err := exec.CommandContext(t.Context(), program, "demo", "--outage", "--once").CombinedOutput()
 		if err != nil || !strings.Contains(string(out), demoByTCP) || strings.Contains(string(out), "PTY") {
 			t.Errorf("want a round trip by TCP and no PTY: %v\n%s", err, out)
 		}

@@ -154,6 +154,7 @@ func newAgent(options agentOptions) (runner, error) {
 		restart = make(chan struct{}, 1)
 	}
 	a, err := agent.New(agent.Options{
+		Socket: options.Socket, Ports: options.Ports,
 		Config: options.Config, Logger: options.Logger, Level: options.Level, LogQueue: options.LogQueue, Version: options.Version, Reload: options.Reload,
 		Hangups: options.Hangups, Manager: options.Manager, Restart: restart, ManagerErr: options.ManagerErr, IsApp: setup.IsHomeAssistantApp(),
 	})

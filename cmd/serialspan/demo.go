@@ -6,10 +6,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/logging"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
 )
 
 func (a *app) demoCommand() *cobra.Command {
@@ -17,11 +19,13 @@ func (a *app) demoCommand() *cobra.Command {
 		Use:   "demo",
 		Short: "Try it without hardware: three agents and a simulated stick",
 		Long: "demo runs three agents in one process. \"edge\" has a simulated stick, \"consumer\" attaches it as a TCP port and, " +
-			"on Linux, as a PTY, and \"cloud\" lets the two find each other. It prints the address of the web UI and a token to " +
+			"on Linux, as a PTY, and \"cloud\" lets the two find each other. \"edge\" also has a simulated meter that sends numbered readings. " +
+			"The demo prints the address of the web UI and a token to " +
 			"sign in with. It needs no root, hardware or network. Press Ctrl-C to stop it and remove its files.",
 		Args: cobra.NoArgs,
 	}
-	once := c.Flags().Bool("once", false, "test a round trip through each attachment, then exit")
+	once := c.Flags().Bool("once", false, "test a round trip through each of the stick's attachments, then exit")
+	outage := c.Flags().Bool("outage", false, "first read the meter during two network faults; with --once, fail if a reading is lost or duplicated")
 	verbose := c.Flags().Bool("verbose", false, "show the agents' logs")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		level := "error"
@@ -32,17 +36,18 @@ func (a *app) demoCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		noRealPorts := publish.Ports{Discover: func() ([]profile.Candidate, error) { return nil, nil }}
 		return demo.Run(c.Context(), demo.Config{
-			Streams: a.streams(), Logger: logger, Once: *once, OpenStick: a.openStick,
-			NewAgent: func(config configs.Config, logger *slog.Logger) (demo.Agent, error) {
-				return a.newAgent(agentOptions{Config: config, Logger: logger, Version: version()})
+			Streams: a.streams(), Logger: logger, Once: *once, Outage: *outage, OpenStick: a.openStick,
+			NewAgent: func(config configs.Config, logger *slog.Logger, socket mesh.Socket) (demo.Agent, error) {
+				return a.newAgent(agentOptions{Config: config, Logger: logger, Version: version(), Socket: socket, Ports: noRealPorts})
 			},
 		})
 	}
 	return c
 }
 
-// openStick makes the PTY for the simulated stick of the demo.
+// openStick makes the PTY for a simulated device of the demo.
 func openStick() (master io.ReadWriteCloser, slave string, err error) {
 	return publish.OpenSimulatedPTY()
 }

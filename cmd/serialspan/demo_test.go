@@ -19,6 +19,9 @@ func TestDemoOnce(t *testing.T) {
 	a := &app{
 		in: strings.NewReader(""), out: &out, err: &errOut,
 		newAgent: func(o agentOptions) (runner, error) {
+			if o.Ports.Discover == nil {
+				t.Errorf("%s lists this machine's serial ports", o.Config.Node.Name)
+			}
 			agent, err := newAgent(o)
 			return countedRunner{agent, &agents}, err
 		},
@@ -38,6 +41,33 @@ func TestDemoOnce(t *testing.T) {
 	}
 }
 
+// TestDemoFailsOnLostReading: the check of --outage notices readings that never leave the meter.
+func TestDemoFailsOnLostReading(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	var out, errOut buffer
+	a := &app{
+		in: strings.NewReader(""), out: &out, err: &errOut, newAgent: newAgent,
+		openStick: func() (io.ReadWriteCloser, string, error) {
+			master, slave, err := openStick()
+			return lossyMeter{master}, slave, err
+		},
+	}
+	code := a.run(t.Context(), []string{"demo", "--outage", "--once"})
+	if code != exitFailed || !regexp.MustCompile(`, [1-9]\d* lost`).MatchString(out.String()) || !strings.Contains(errOut.String(), "readings were lost") {
+		t.Errorf("exit %d, want a failure for lost readings\n%s%s", code, out.String(), errOut.String())
+	}
+}
+
+// lossyMeter drops the readings whose number ends in 7.
+type lossyMeter struct{ io.ReadWriteCloser }
+
+func (m lossyMeter) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), "7:") {
+		return len(p), nil
+	}
+	return m.ReadWriteCloser.Write(p)
+}
+
 // TestDemoNamesItsWebUI: the printed address has the web UI of the demo's consumer, and the token works.
 func TestDemoNamesItsWebUI(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
@@ -51,6 +81,9 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 		ended <- (&app{in: strings.NewReader(""), out: out, err: &errOut, newAgent: newAgent, openStick: openStick}).run(ctx, []string{"demo"})
 	}()
 	printed := expect(t, shown, "Press Ctrl-C to stop the demo and remove its files.\n")
+	if !strings.Contains(printed, `"Enable sending"`) {
+		t.Errorf("the demo does not say how to send:\n%s", printed)
+	}
 	address := regexp.MustCompile(`http://\S+`).FindString(printed)
 	browser := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	signIn, err := http.NewRequest(http.MethodPost, address+"/admin/sign-in", nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/internal/logqueue"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/run"
@@ -24,6 +25,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -64,6 +66,8 @@ type agentOptions struct {
 	Manager  *servicemanager.Manager        // nil: none started this process
 	// ManagerErr says why there is no Manager, although the environment names one.
 	ManagerErr error
+	Socket     mesh.Socket   // nil: one at mesh.listen
+	Ports      publish.Ports // zero: this machine's
 }
 
 // The exit codes besides those of client.Code.

@@ -1,4 +1,4 @@
-// Package demo runs three agents and a simulated stick in one process, on loopback. Run starts
+// Package demo runs three agents with a simulated stick and meter in one process, on loopback. Run starts
 // and joins all goroutines.
 package demo
 
@@ -24,26 +24,32 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
-	// demoTimeout is how long the nodes may take to find each other.
-	demoTimeout = 8 * time.Second
+	// demoTimeout is how long each step may take. It allows for a very slow machine.
+	demoTimeout = 2 * time.Minute
 	// demoDevice is the name of the simulated stick.
 	demoDevice = "demo-stick"
+	// demoMeter is the name of the simulated meter.
+	demoMeter = "demo-meter"
 )
 
-// Config has all that a demo needs. No field is optional but Once.
+var errTimeout = errors.New("timed out; run the demo with --verbose to see why")
+
+// Config has all that a demo needs. No field is optional but Once and Outage.
 type Config struct {
 	output.Streams
 	Logger *slog.Logger // for the agents
 	Once   bool         // prove a round trip through the PTY and the TCP port, and end
+	Outage bool         // first read the meter during two network faults
 
-	// NewAgent makes an agent, and does not start it.
-	NewAgent func(configs.Config, *slog.Logger) (Agent, error)
-	// OpenStick makes the PTY of the simulated stick. slave is the path that an agent opens.
+	// NewAgent makes an agent, and does not start it. If the socket is nil, the agent opens its own.
+	NewAgent func(configs.Config, *slog.Logger, mesh.Socket) (Agent, error)
+	// OpenStick makes the PTY of a simulated device. slave is the path that an agent opens.
 	// It is not called on systems without PTYs.
 	OpenStick func() (master io.ReadWriteCloser, slave string, err error)
 }
@@ -55,14 +61,16 @@ type Agent interface {
 	Run(ctx context.Context) error
 }
 
-// demo is three agents and a simulated stick. All goroutines are in group and stick.
+// demo is three agents and two simulated devices, which run in group and devices.
 type demo struct {
 	Config
 	dir   string          // for all files, removed at the end
 	group *errgroup.Group // the agents
-	// stick ends after the agents. When it ends, the kernel may give the number of its PTY to
+	// The devices end after the agents. When one ends, the kernel may give the number of its PTY to
 	// another program, and a running agent would open that.
-	stick errgroup.Group
+	devices  errgroup.Group
+	meter    meter
+	firewall firewall // the edge's socket, only with Outage
 
 	cloud, edge, consumer Agent
 }
@@ -86,7 +94,13 @@ func Run(ctx context.Context, config Config) error {
 	defer unplug()
 	err = d.start(running, plugged)
 	if err == nil {
-		d.print(time.Since(start))
+		d.printHosts(time.Since(start))
+		if d.Outage {
+			err = d.showOutages(running)
+		}
+	}
+	if err == nil {
+		d.printStick()
 		if d.Once {
 			err = d.prove(running)
 		} else {
@@ -96,7 +110,7 @@ func Run(ctx context.Context, config Config) error {
 	stop()
 	ended := group.Wait()
 	unplug()
-	ended = errors.Join(ended, d.stick.Wait())
+	ended = errors.Join(ended, d.devices.Wait())
 	if ctx.Err() != nil {
 		return nil // the user pressed Ctrl-C
 	}
@@ -106,7 +120,7 @@ func Run(ctx context.Context, config Config) error {
 	return err
 }
 
-// start starts everything and waits until the consumer can open the stick. The stick exists
+// start starts everything and waits until the consumer can open the devices. They exist
 // until plugged is done.
 func (d *demo) start(ctx, plugged context.Context) error {
 	secret, err := identity.NewSecret()
@@ -116,15 +130,20 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	if err := identity.WriteSecretFile(filepath.Join(d.dir, configs.SecretFileName), secret); err != nil {
 		return err
 	}
-	rule, err := d.plug(plugged)
+	serveStick := func(ctx context.Context, port io.ReadWriteCloser) error { return ServeStick(ctx, port) }
+	stickRule, err := d.plug(plugged, configs.Rule{Name: demoDevice, Busy: "kick"}, serveStick)
 	if err != nil {
 		return fmt.Errorf("create simulated stick: %w", err)
 	}
+	meterRule, err := d.plug(plugged, configs.Rule{Name: demoMeter, Busy: "share", History: 16 << 10}, d.meter.serve)
+	if err != nil {
+		return fmt.Errorf("create simulated meter: %w", err)
+	}
 	cloud := d.config("cloud", "")
-	if d.cloud, err = d.run(ctx, cloud); err != nil {
+	if d.cloud, err = d.run(ctx, cloud, nil); err != nil {
 		return err
 	}
-	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errors.New("timed out; run \"serialspan demo --verbose\" to see why"))
+	wait, cancel := context.WithTimeoutCause(ctx, demoTimeout, errTimeout)
 	defer cancel()
 	var through string
 	err = poll.Until(wait, "the cloud host listens", func() bool {
@@ -135,16 +154,24 @@ func (d *demo) start(ctx, plugged context.Context) error {
 		return err
 	}
 	edge := d.config("edge", through)
-	edge.Devices.Rules = []configs.Rule{rule}
-	if d.edge, err = d.run(ctx, edge); err != nil {
+	edge.Devices.Rules = []configs.Rule{stickRule, meterRule}
+	var socket mesh.Socket
+	if d.Outage {
+		if d.firewall.Socket, err = mesh.ListenUDP(edge.Mesh.Listen); err != nil {
+			return err
+		}
+		socket = &d.firewall
+	}
+	if d.edge, err = d.run(ctx, edge, socket); err != nil {
 		return err
 	}
 	consumer := d.config("consumer", through)
 	if attach.HasPTYs {
 		consumer.Attachments = []client.AttachmentSpec{{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}}}
 	}
-	consumer.Attachments = append(consumer.Attachments, client.AttachmentSpec{Device: demoDevice, TCP: "127.0.0.1:0"})
-	if d.consumer, err = d.run(ctx, consumer); err != nil {
+	consumer.Attachments = append(consumer.Attachments,
+		client.AttachmentSpec{Device: demoDevice, TCP: "127.0.0.1:0"}, client.AttachmentSpec{Device: demoMeter, TCP: "127.0.0.1:0"})
+	if d.consumer, err = d.run(ctx, consumer, nil); err != nil {
 		return err
 	}
 	return d.settle(wait)
@@ -156,16 +183,18 @@ func (d *demo) settle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = poll.Until(ctx, "the consumer sees the device", func() bool {
-		resolution, err := d.consumer.Resolve(demoDevice)
-		return err == nil && resolution.Device.State == client.DeviceAvailable
-	})
-	if err != nil {
-		return err
+	for _, name := range []string{demoDevice, demoMeter} {
+		err = poll.Until(ctx, "the consumer has attached "+name, func() bool {
+			resolution, err := d.consumer.Resolve(name)
+			return err == nil && resolution.Device.State == client.DeviceAvailable && d.where(name, client.KindTCP) != ""
+		})
+		if err != nil {
+			return err
+		}
 	}
-	return poll.Until(ctx, "the consumer has attached the device", func() bool {
-		_, err := os.Stat(d.where(client.KindPTY))
-		return (err == nil || !attach.HasPTYs) && d.where(client.KindTCP) != ""
+	return poll.Until(ctx, "the consumer has created the PTY", func() bool {
+		_, err := os.Stat(d.where(demoDevice, client.KindPTY))
+		return err == nil || !attach.HasPTYs
 	})
 }
 
@@ -177,7 +206,9 @@ func (d *demo) serveWeb(ctx context.Context) error {
 		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, ControlSocket: d.socket("consumer"),
 		OnListening: func(address net.Addr) {
 			fmt.Fprintf(d.Out, "Or use the serial monitor in your browser. Sign in, then click %s:\n\n", demoDevice)
-			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\nPress Ctrl-C to stop the demo and remove its files.\n", address, naming.Printable(token))
+			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\n", address, naming.Printable(token))
+			fmt.Fprintf(d.Out, "Press \"Enable sending\" before you type. Click %s to watch a simulated meter.\n\n", demoMeter)
+			fmt.Fprint(d.Out, "Press Ctrl-C to stop the demo and remove its files.\n")
 		},
 	})
 }
@@ -205,11 +236,11 @@ func (d *demo) config(name, through string) configs.Config {
 }
 
 // run makes an agent and runs it in the group.
-func (d *demo) run(ctx context.Context, config configs.Config) (Agent, error) {
+func (d *demo) run(ctx context.Context, config configs.Config, socket mesh.Socket) (Agent, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	agent, err := d.NewAgent(config, d.Logger.With("node", config.Node.Name))
+	agent, err := d.NewAgent(config, d.Logger.With("node", config.Node.Name), socket)
 	if err != nil {
 		return nil, err
 	}
@@ -223,16 +254,16 @@ func (d *demo) run(ctx context.Context, config configs.Config) (Agent, error) {
 }
 
 // where returns the path or address of the consumer's attachment, "" if there is none yet.
-func (d *demo) where(kind client.Kind) string {
+func (d *demo) where(name string, kind client.Kind) string {
 	for _, attachment := range d.consumer.Attachments() {
-		if attachment.Kind == kind {
+		if attachment.Device == name && attachment.Kind == kind {
 			return attachment.Where
 		}
 	}
 	return ""
 }
 
-func (d *demo) print(took time.Duration) {
+func (d *demo) printHosts(took time.Duration) {
 	w := d.Out
 	fmt.Fprintf(w, "Started three agents on 127.0.0.1. They formed a cluster in %d ms:\n\n", took.Milliseconds())
 	nodes := output.Table{Header: []string{"  HOST", "ID", output.StateColumn, "ADDRESS"}}
@@ -243,11 +274,15 @@ func (d *demo) print(took time.Duration) {
 	list := output.NewPage(w)
 	nodes.Write(list)
 	list.Write(w, d.Err)
+}
+
+func (d *demo) printStick() {
+	w := d.Out
 	fmt.Fprintf(w, "\nThe host \"edge\" has a simulated stick, %s. On the host \"consumer\" it is available at:\n\n", demoDevice)
 	if attach.HasPTYs {
-		fmt.Fprintf(w, "  PTY  %s\n", naming.Printable(d.where(client.KindPTY)))
+		fmt.Fprintf(w, "  PTY  %s\n", naming.Printable(d.where(demoDevice, client.KindPTY)))
 	}
-	fmt.Fprintf(w, "  TCP  %s\n\n", naming.Printable(d.where(client.KindTCP)))
+	fmt.Fprintf(w, "  TCP  %s\n\n", naming.Printable(d.where(demoDevice, client.KindTCP)))
 	program, err := os.Executable() // an installed serialspan may be a different version
 	if err != nil {
 		program = "serialspan"
@@ -256,7 +291,7 @@ func (d *demo) print(took time.Duration) {
 	if runtime.GOOS == "windows" { // PowerShell runs a quoted path only after "&"
 		fmt.Fprint(w, "  &")
 	} else if attach.HasPTYs {
-		fmt.Fprintf(w, "  picocom -c %s\n  # or:\n", naming.ShellWord(d.where(client.KindPTY)))
+		fmt.Fprintf(w, "  picocom -c %s\n  # or:\n", naming.ShellWord(d.where(demoDevice, client.KindPTY)))
 	}
 	fmt.Fprintf(w, "  %s console --echo --socket %s %s\n\n", naming.ShellWord(program), naming.ShellWord(d.socket("consumer")), demoDevice)
 }

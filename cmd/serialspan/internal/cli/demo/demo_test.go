@@ -2,6 +2,7 @@ package demo
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"io"
 	"log/slog"
@@ -17,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -25,9 +27,8 @@ var silent = output.Streams{Out: io.Discard, Err: io.Discard}
 
 // memoryStick is the demo's stick without a PTY.
 func memoryStick() (io.ReadWriteCloser, string, error) {
-	here, there := net.Pipe()
-	there.Close()
-	return here, "/dev/null", nil
+	here, _ := net.Pipe()
+	return here, "/nonexistent/" + rand.Text(), nil
 }
 
 func TestDemoTellsFailure(t *testing.T) {
@@ -35,12 +36,12 @@ func TestDemoTellsFailure(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		stick func() (io.ReadWriteCloser, string, error)
-		agent func(configs.Config, *slog.Logger) (Agent, error)
+		agent func(configs.Config, *slog.Logger, mesh.Socket) (Agent, error)
 		want  string
 	}{
 		{"no PTY", func() (io.ReadWriteCloser, string, error) { return nil, "", broken }, nil, "create simulated stick: broken"},
-		{"no agent", memoryStick, func(configs.Config, *slog.Logger) (Agent, error) { return nil, broken }, "broken"},
-		{"agent ends", memoryStick, func(c configs.Config, _ *slog.Logger) (Agent, error) {
+		{"no agent", memoryStick, func(configs.Config, *slog.Logger, mesh.Socket) (Agent, error) { return nil, broken }, "broken"},
+		{"agent ends", memoryStick, func(c configs.Config, _ *slog.Logger, _ mesh.Socket) (Agent, error) {
 			if c.Node.Name == "edge" {
 				return &fakeRunner{end: broken}, nil
 			}
@@ -66,7 +67,10 @@ func TestDemoConfigurations(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
 	var all []configs.Config
-	config := Config{Streams: silent, Logger: slog.New(slog.DiscardHandler), OpenStick: memoryStick, NewAgent: func(c configs.Config, _ *slog.Logger) (Agent, error) {
+	config := Config{Streams: silent, Logger: slog.New(slog.DiscardHandler), OpenStick: memoryStick, NewAgent: func(c configs.Config, _ *slog.Logger, socket mesh.Socket) (Agent, error) {
+		if socket != nil {
+			t.Errorf("%s has a firewall without Outage", c.Node.Name)
+		}
 		all = append(all, c)
 		if len(all) == 3 {
 			cancel()
@@ -97,7 +101,7 @@ func TestDemoConfigurations(t *testing.T) {
 			}
 		}
 	}
-	if len(sockets) != 3 || len(states) != 3 || len(all[2].Attachments) != 2 || len(all[1].Devices.Rules) != 1 {
+	if len(sockets) != 3 || len(states) != 3 || len(all[2].Attachments) != 3 || len(all[1].Devices.Rules) != 2 {
 		t.Errorf("sockets %v, states %v", sockets, states)
 	}
 }

@@ -3,23 +3,27 @@ package demo
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/configs"
 )
 
-// plug runs the simulated stick until ctx is done, and returns the rule that publishes it. On a
-// system without PTYs, the stick is a TCP gateway on loopback.
-func (d *demo) plug(ctx context.Context) (configs.Rule, error) {
-	rule := configs.Rule{Name: demoDevice, Busy: "kick", Hold: configs.DefaultHold}
+// device runs a simulated device on port, until ctx is done or I/O fails.
+type device func(ctx context.Context, port io.ReadWriteCloser) error
+
+// plug runs a simulated device until ctx is done, and completes the rule that publishes it. On a
+// system without PTYs, the device is a TCP gateway on loopback.
+func (d *demo) plug(ctx context.Context, rule configs.Rule, serve device) (configs.Rule, error) {
+	rule.Hold = configs.DefaultHold
 	if !attach.HasPTYs {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return rule, err
 		}
 		rule.Connect = fmt.Sprint("tcp://", listener.Addr())
-		d.stick.Go(func() error { return serveGateway(ctx, listener) })
+		d.devices.Go(func() error { return serveGateway(ctx, listener, serve) })
 		return rule, nil
 	}
 	master, slave, err := d.OpenStick()
@@ -27,15 +31,15 @@ func (d *demo) plug(ctx context.Context) (configs.Rule, error) {
 		return rule, err
 	}
 	rule.Match.Path, rule.Line = slave, "115200n81"
-	d.stick.Go(func() error {
+	d.devices.Go(func() error {
 		defer master.Close()
-		return ServeStick(ctx, master)
+		return serve(ctx, master)
 	})
 	return rule, nil
 }
 
-// serveGateway serves the stick to one connection at a time, until ctx is done.
-func serveGateway(ctx context.Context, listener net.Listener) error {
+// serveGateway serves a device to one connection at a time, until ctx is done.
+func serveGateway(ctx context.Context, listener net.Listener, serve device) error {
 	context.AfterFunc(ctx, func() { listener.Close() })
 	for {
 		conn, err := listener.Accept()
@@ -43,9 +47,9 @@ func serveGateway(ctx context.Context, listener net.Listener) error {
 			if ctx.Err() != nil {
 				return nil
 			}
-			return fmt.Errorf("serve simulated stick: %w", err)
+			return fmt.Errorf("serve simulated device: %w", err)
 		}
-		_ = ServeStick(ctx, conn) // the agent reconnects if the connection breaks
+		_ = serve(ctx, conn) // the agent reconnects if the connection breaks
 		conn.Close()
 	}
 }

@@ -14,16 +14,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-const (
-	// proofRounds is the number of round trips.
-	proofRounds = 50
-	// proofTimeout is the time for all of them, with the open.
-	proofTimeout = 3 * time.Second
-)
+// proofRounds is the number of round trips.
+const proofRounds = 50
 
 // prove makes round trips through the PTY and then through the TCP port.
 func (d *demo) prove(ctx context.Context) error {
-	pty, tcp := d.where(client.KindPTY), d.where(client.KindTCP)
+	pty, tcp := d.where(demoDevice, client.KindPTY), d.where(demoDevice, client.KindTCP)
 	for _, way := range []struct {
 		name, where string
 		open        func() (lineConn, error)
@@ -39,7 +35,7 @@ func (d *demo) prove(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("test round trip: open %s: %w", way.name, err)
 		}
-		stop := context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })
+		stop := context.AfterFunc(ctx, func() { conn.Close() })
 		times, err := roundTrips(conn, start)
 		stop()
 		conn.Close()
@@ -57,7 +53,7 @@ func (d *demo) prove(ctx context.Context) error {
 // roundTrips sends PING with a number, waits for PONG with the same number, and so on. It
 // returns the times. The first one is measured from start.
 func roundTrips(conn lineConn, start time.Time) ([]time.Duration, error) {
-	if err := conn.SetDeadline(start.Add(proofTimeout)); err != nil {
+	if err := conn.SetDeadline(start.Add(demoTimeout)); err != nil {
 		return nil, err
 	}
 	lines := bufio.NewScanner(conn)

@@ -1,0 +1,64 @@
+package demo
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+)
+
+// tally is what a reader has measured over a period.
+type tally struct {
+	received, lost, duplicated int64
+	pause                      time.Duration // the longest time between two readings
+}
+
+// reader plays the program that reads the meter, and checks the numbers. It is safe for concurrent use.
+type reader struct {
+	mu      sync.Mutex
+	highest int64     // 0 before the first reading
+	arrived time.Time // of the latest reading
+	tally   tally
+}
+
+// read counts readings until port fails, ends or delivers a damaged line. It always returns an error.
+func (r *reader) read(port io.Reader) error {
+	lines := bufio.NewScanner(port)
+	lines.Scan() // the port may have been opened in the middle of a line
+	for lines.Scan() {
+		var number, power int64
+		if _, err := fmt.Sscanf(lines.Text(), readingFormat+"\n", &number, &power); err != nil {
+			return fmt.Errorf("read %s: damaged reading %q", demoMeter, lines.Text())
+		}
+		r.count(number)
+	}
+	return fmt.Errorf("read %s: %w", demoMeter, cmp.Or(lines.Err(), io.ErrUnexpectedEOF))
+}
+
+func (r *reader) count(number int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if number <= r.highest {
+		r.tally.duplicated++
+		return
+	}
+	if r.highest > 0 {
+		r.tally.lost += number - r.highest - 1
+		r.tally.pause = max(r.tally.pause, time.Since(r.arrived))
+	}
+	r.tally.received++
+	r.highest, r.arrived = number, time.Now()
+}
+
+// takeAt returns the tally and starts a new one, if the reading with that number or a later one has arrived.
+func (r *reader) takeAt(number int64) (t tally, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.highest < number {
+		return tally{}, false
+	}
+	t, r.tally = r.tally, tally{}
+	return t, true
+}
