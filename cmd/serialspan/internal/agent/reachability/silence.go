@@ -64,6 +64,7 @@ type SilenceConfig struct {
 // It is safe for concurrent use.
 type Silence struct {
 	config SilenceConfig
+	began  time.Time
 
 	asking chan struct{} // holds a token while nodes are asked; guards asked
 	asked  time.Time
@@ -86,7 +87,7 @@ type Silence struct {
 
 // NewSilence returns a Silence for which no node is silent.
 func NewSilence(config SilenceConfig) *Silence {
-	return &Silence{config: config, asking: make(chan struct{}, 1), allowance: metered.Allowance{Burst: meteredBurst, Every: meteredEvery}}
+	return &Silence{config: config, began: time.Now(), asking: make(chan struct{}, 1), allowance: metered.Allowance{Burst: meteredBurst, Every: meteredEvery}}
 }
 
 // Of returns for how long a node has been silent, 0 if it answers or wasn't asked.

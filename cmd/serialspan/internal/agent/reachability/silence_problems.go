@@ -40,7 +40,7 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	missed, lost := map[identity.NodeID]bool{}, map[identity.NodeID]bool{}
 	for _, m := range members {
 		_, hasSymptom := symptoms[problem.OfNode(m.ID)]
-		isFailed := m.State == mesh.Dead || s.Of(m.ID) > 0 || len(s.witnesses.of(m)) > 0
+		isFailed := m.State == mesh.Dead || s.isOverdue(m) || s.Of(m.ID) > 0 || len(s.witnesses.of(m)) > 0
 		lost[m.ID] = isFailed || hasSymptom || m.State != mesh.Alive
 		missed[m.ID] = hasSymptom || isFailed && len(devices[m.ID]) > 0
 		if m.Followed && !isStarting {
@@ -86,6 +86,15 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 	}
 	s.noteMissed(missed)
 	return all
+}
+
+// returnWithin is how long members get to find this agent after its start. A metered one can take over a minute.
+const returnWithin = 2 * time.Minute
+
+// isOverdue reports whether a member failed before this agent started. Gossip never declares such a member dead.
+func (s *Silence) isOverdue(m mesh.Member) bool {
+	isUnexplained := m.State == mesh.Known && !m.Stopped && !m.Uncertain
+	return isUnexplained && time.Since(s.began) > returnWithin
 }
 
 // network is the subject of this node's own connection.
