@@ -61,6 +61,19 @@ func (a *Agent) ProgramUses(user int, device string) use.Config {
 	return config
 }
 
+// AttachmentClient returns a client whose ports count as the program of an attachment.
+func (a *Agent) AttachmentClient(x client.Attachment) *client.Client {
+	uses := a.consumer.Waits.Observe(waits.Key{Consumer: waits.AttachmentConsumer + x.Where, Device: x.Device}, a.Uses())
+	return client.New(client.Config{Sessions: &uses})
+}
+
+// UseUpChecks uses up the allowance for checks of a metered owner.
+func (a *Agent) UseUpChecks(owner identity.NodeID) {
+	for range 100 {
+		a.monitor.MayCheck(owner)
+	}
+}
+
 // AskForEvents returns what an owner answers about a device. With story 0 it asks as 0.2.0 does.
 func (a *Agent) AskForEvents(owner identity.NodeID, device string, story int) client.DeviceReport {
 	request := map[string]any{"device": device, "story": story}

@@ -247,6 +247,9 @@ func TestAllow(t *testing.T) {
 		all := r.Attachments()
 		return len(all) == 1 && strings.Contains(all[0].Error, `"one" may not be opened by host `+r.Status().ID.String())
 	})
+	if x, all := r.Attachments()[0], r.Status().Problems; x.State == client.AttachmentReady || !hasProblem(all, "^attachment .*denied access") {
+		t.Errorf("after a refusal, the attachment is %s, and status says %q", x.State, all)
+	}
 	if !strings.Contains(r.log.String(), `level=WARN msg="open refused, access is not allowed" device=one`) {
 		t.Errorf("the owner's log does not say it:\n%s", r.log)
 	}

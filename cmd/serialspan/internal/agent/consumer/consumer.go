@@ -10,6 +10,7 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -129,6 +130,7 @@ func (c *Consumer) Run(ctx context.Context) error {
 	running.Go(func() error { return c.Attacher.Run(ctx) })
 	running.Go(func() error { return c.Offers.Run(ctx) })
 	running.Go(func() error { c.keepConnections(ctx); return nil })
+	running.Go(func() error { c.followDenials(ctx); return nil })
 	return running.Wait()
 }
 
@@ -146,8 +148,10 @@ func (c *Consumer) LacksDevice() bool { return slices.ContainsFunc(c.needed, c.R
 func (c *Consumer) Attachments() []client.Attachment {
 	all := c.AttachmentSet.List()
 	why, _ := c.AttachmentSet.LookForMissing()
+	denials := c.Denials()
 	for i, x := range all {
-		if err := why[x.Device]; err != nil && x.State == client.AttachmentReady {
+		err := cmp.Or(why[x.Device], denials[attachmentKey(x.Where, x.Device)].Cause)
+		if err != nil && x.State == client.AttachmentReady {
 			all[i].State, all[i].Error = client.AttachmentWaiting, err.Error()
 		}
 	}
@@ -179,7 +183,7 @@ func (c *Consumer) keepTerminals(m attach.Memory) {
 func (c *Consumer) ESPHome() client.ESPHomeAnswer { return c.Offers.Answer() }
 
 func (c *Consumer) observeAttachment(where, device string, config use.Config) use.Config {
-	return c.Waits.Observe(waits.Key{Consumer: waits.AttachmentConsumer + where, Device: device}, config)
+	return c.Waits.Observe(attachmentKey(where, device), config)
 }
 
 // ObserveProgram lets Waits follow a program's use of a device. config comes from Uses, whose Resolve

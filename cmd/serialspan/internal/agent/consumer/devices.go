@@ -139,10 +139,14 @@ func (c *Consumer) dialOwner(ctx context.Context, owner identity.NodeID) (net.Co
 // MayOpen reports whether the owner allows this node to open a device. It returns false if the
 // owner does not answer, or is too old to.
 func (c *Consumer) MayOpen(ctx context.Context, target use.Target) bool {
-	ctx, cancel := c.cluster.WithTimeoutFor(ctx, target.Owner, cluster.PingTimeout)
+	return c.askAccess(ctx, target.Owner, owner.AccessRequest{Device: target.Device})
+}
+
+func (c *Consumer) askAccess(ctx context.Context, node identity.NodeID, request owner.AccessRequest) bool {
+	ctx, cancel := c.cluster.WithTimeoutFor(ctx, node, cluster.PingTimeout)
 	defer cancel()
 	var answer owner.AccessAnswer
-	return c.cluster.Ask(ctx, target.Owner, owner.AccessProtocol, owner.AccessRequest{Device: target.Device}, &answer) == nil && answer.Allowed
+	return c.cluster.Ask(ctx, node, owner.AccessProtocol, request, &answer) == nil && answer.Allowed
 }
 
 // Signal implements control.Consumer.

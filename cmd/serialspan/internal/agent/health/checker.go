@@ -93,6 +93,7 @@ func (h *Checker) findProblems() []problem.Problem {
 		h.deviceProblems(),
 		h.owner.Standby.Problems(),
 		h.WaitProblems(h.consumer.Waits.Waits()),
+		h.denialProblems(),
 		h.consumer.Problems(),
 		h.events.Problems(),
 		h.agentProblems(),

@@ -22,6 +22,8 @@ const AccessProtocol = "access/1"
 // AccessRequest is the request of AccessProtocol.
 type AccessRequest struct {
 	Device string `json:"device"` // the name under which the node publishes it
+	// ReadOnly asks only for read access. Releases up to 0.5.0 ignore it.
+	ReadOnly bool `json:"read_only,omitempty"`
 	// RulesChanged makes the request a notice: the sender has refused the receiver, and has other rules now.
 	// Releases up to 0.2.0 neither send nor read it.
 	RulesChanged bool `json:"rules_changed,omitempty"`
@@ -35,6 +37,9 @@ type AccessAnswer struct {
 func (o *Owner) serveAccess(_ context.Context, request AccessRequest, from identity.NodeID) any {
 	if request.RulesChanged {
 		o.onPeerRulesChanged(from)
+	}
+	if request.ReadOnly {
+		return AccessAnswer{Allowed: o.Publisher.Shows(request.Device, from)}
 	}
 	return AccessAnswer{Allowed: o.Publisher.Allows(request.Device, from)}
 }

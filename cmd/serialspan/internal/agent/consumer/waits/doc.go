@@ -20,7 +20,7 @@
 //
 // A wait belongs to a Key and not to a session. So it goes on when the program is hung up and
 // starts again. While the program does not try, only the caller can find out that the cause is
-// gone: see Wait.Idle.
+// gone: see Wait.Idle. An attachment that is refused access gets a Denial instead of a wait.
 //
 // The package starts no goroutine.
 package waits

@@ -142,7 +142,9 @@ func (s *stream) end(since time.Time, cause error) {
 	if !s.accepted.IsZero() {
 		s.tracker.closedLocked(Device{s.owner, s.open.Device})
 	}
-	if cause != nil {
+	if s.tracker.noteDenialLocked(s.key, s.owner, cause) {
+		r.since = time.Time{} // the denial replaces any wait
+	} else if cause != nil {
 		isLost := cause == ErrBroken && s.sent > s.acked
 		if isLost && !s.owedSince.IsZero() && time.Since(s.accepted) < Limit {
 			since = s.owedSince // the wait only seemed to be over
@@ -269,6 +271,7 @@ func (s *stream) flows() bool {
 }
 
 func (s *stream) accept(a session.Accept) {
+	delete(s.tracker.denials, s.key)
 	s.accepted, s.sent, s.acked, s.baud = s.heard, a.Next, a.Next, baudOf(a.Line)
 	if a.Resumed {
 		s.received = s.open.Next

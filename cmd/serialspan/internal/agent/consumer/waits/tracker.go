@@ -95,6 +95,7 @@ type Tracker struct {
 
 	mu      sync.Mutex // also guards all streams
 	records map[Key]*record
+	denials map[Key]Denial
 	closed  map[Device]time.Time // when the last accepted stream ended
 	swept   time.Time            // when old entries last left closed
 }
@@ -117,7 +118,7 @@ type record struct {
 
 // New returns a Tracker without waits.
 func New() *Tracker {
-	return &Tracker{began: make(chan struct{}, 1), records: map[Key]*record{}, closed: map[Device]time.Time{}}
+	return &Tracker{began: make(chan struct{}, 1), records: map[Key]*record{}, denials: map[Key]Denial{}, closed: map[Device]time.Time{}}
 }
 
 // Began returns a channel that gets a signal when a wait begins or goes on.

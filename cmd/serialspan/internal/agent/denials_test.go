@@ -1,0 +1,102 @@
+package agent_test
+
+import (
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// denyOnce restarts the desk with an attachment, and has the shed refuse its program once. The attachment
+// cannot be created, because a real socket would stop virtual time. TestAllow has a real one.
+func (w *lawWorld) denyOnce(spec client.AttachmentSpec) {
+	w.t.Helper()
+	spec.Device, spec.Unix.Link = "lock", "/dev/null/lock"
+	w.desk.stop()
+	w.desk.change = func(c *configs.Config) { c.Attachments = []client.AttachmentSpec{spec} }
+	w.start(w.desk)
+	w.reloadRule(func(r *configs.Rule) { r.Allow = []string{identity.NodeID{1}.String()} })
+	w.until("the lock", w.desk.resolves("lock"))
+	if err := w.openAttachment(); !errors.Is(err, client.Refused) {
+		w.t.Fatalf("the open returned %v", err)
+	}
+}
+
+func (w *lawWorld) reloadRule(rule func(*configs.Rule)) {
+	w.rule = rule
+	w.shed.ReloadNow()
+	time.Sleep(2 * time.Second)
+}
+
+func (w *lawWorld) openAttachment() error {
+	port, err := w.desk.AttachmentClient(w.desk.Attachments()[0]).OpenPort(w.t.Context(), "lock", client.PortOptions{})
+	if err != nil {
+		return err
+	}
+	return port.Close()
+}
+
+func (w *lawWorld) isDenialReported() bool {
+	return slices.ContainsFunc(w.desk.Status().ProblemDetails, func(p client.Problem) bool { return p.Code == problem.DeviceRefused })
+}
+
+func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
+	allowRead := func(w *lawWorld) {
+		w.reloadRule(func(r *configs.Rule) {
+			r.Allow, r.AllowRead = []string{identity.NodeID{1}.String()}, []string{w.desk.Status().ID.String()}
+		})
+		time.Sleep(time.Minute)
+	}
+	for name, c := range map[string]struct {
+		readOnly, stays bool
+		change          func(*lawWorld)
+	}{
+		"allowed":         {change: func(w *lawWorld) { w.reloadRule(nil); time.Sleep(time.Minute) }},
+		"reader may read": {change: allowRead, readOnly: true},
+		"writer may read": {change: allowRead, stays: true},
+		"detached":        {change: func(w *lawWorld) { w.desk.change = func(c *configs.Config) { c.Attachments = nil }; w.desk.ReloadNow() }},
+		"opened": {change: func(w *lawWorld) {
+			w.reloadRule(nil)
+			time.Sleep(20 * time.Second)
+			if !w.isDenialReported() {
+				w.t.Error("the owner was asked twice within a minute")
+			}
+			if err := w.openAttachment(); err != nil {
+				w.t.Error(err)
+			}
+		}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
+			w.denyOnce(client.AttachmentSpec{ReadOnly: c.readOnly})
+			time.Sleep(70 * time.Second) // longer than a wait lasts, and after the first check
+			if !w.isDenialReported() {
+				t.Fatalf("%s: before the change, the desk says %q", name, problems(w.desk))
+			}
+			c.change(w)
+			if w.isDenialReported() != c.stays {
+				t.Errorf("%s: after the change, the desk says %q", name, problems(w.desk))
+			}
+		})
+	}
+}
+
+func TestDenialKeepsTheMeteredAllowance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newMeteredWorld(t, nil)
+		w.denyOnce(client.AttachmentSpec{})
+		w.desk.UseUpChecks(w.shed.Status().ID)
+		w.reloadRule(nil)
+		time.Sleep(70 * time.Second)
+		if !w.isDenialReported() {
+			t.Error("the owner was asked although the allowance was used up")
+		}
+	})
+}
