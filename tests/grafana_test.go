@@ -31,9 +31,12 @@ func TestGrafana(t *testing.T) {
 	metrics := metricsOfAgent(t)
 	run(metrics, "check", "metrics")
 	run("", "check", "rules", "alerts.yaml")
-	run("", "test", "rules", "alerts_test.yaml")
+	run("", "test", "rules", "alerts_test.yaml", "alerts_week_test.yaml")
 
-	queries := dashboardQueries(t)
+	var queries []string
+	for _, ofPanel := range dashboardPanels(t) {
+		queries = append(queries, ofPanel...)
+	}
 	type rule struct {
 		Record string `json:"record"`
 		Expr   string `json:"expr"`
@@ -75,25 +78,30 @@ func metricsOfAgent(t *testing.T) string {
 	return string(out)
 }
 
-func dashboardQueries(t *testing.T) (queries []string) {
+// dashboardPanels returns the queries of each panel, by its title.
+func dashboardPanels(t *testing.T) map[string][]string {
 	t.Helper()
 	text, err := os.ReadFile("../deploy/grafana/dashboard.json")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var dashboard struct {
-		Panels []struct{ Targets []struct{ Expr string } }
+		Panels []struct {
+			Title   string
+			Targets []struct{ Expr string }
+		}
 	}
 	if err := json.Unmarshal(text, &dashboard); err != nil {
 		t.Fatal(err)
 	}
+	queries := map[string][]string{}
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			queries = append(queries, target.Expr)
+			queries[panel.Title] = append(queries[panel.Title], target.Expr)
 		}
 	}
 	if len(queries) < 10 {
-		t.Fatalf("the dashboard has only %d queries", len(queries))
+		t.Fatalf("the dashboard has only %d panels", len(queries))
 	}
 	return queries
 }

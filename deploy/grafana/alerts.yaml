@@ -3,20 +3,35 @@
 groups:
 - name: serialspan
   rules:
+  # An offline host has no device series, so it raises only this alert. Agents forget it after 7 days.
+  - alert: SerialSpanHostOffline
+    expr: |
+      max by (member, node_id) (serialspan_cluster_member_online) == 0
+      and on (node_id) max_over_time(serialspan_cluster_device_up[7d])
+    for: 5m
+    labels: {severity: critical}
+    annotations:
+      summary: "host {{ $labels.member }} is offline"
+      description: "Check its power, network and agent. If it is gone for good, run `serialspan nodes remove {{ $labels.node_id }}`."
+  # In both device alerts, the second line covers agents up to 0.5.0, which have no cluster metrics.
   - alert: SerialSpanDeviceAway
-    expr: serialspan_device_up == 0
+    expr: |
+      max by (member, node_id, device) (serialspan_cluster_device_up) == 0
+      or on (device) serialspan_device_up == 0
     for: 2m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.device }} is unplugged or cannot be opened"
-      description: "Check that it is plugged in. If it is, `serialspan ports` on its host ({{ $labels.instance }}) says what is wrong."
+      summary: "{{ $labels.device }}{{ with $labels.member }} on {{ . }}{{ end }} is unplugged or cannot be opened"
+      description: "Check that it is plugged in. If it is, `serialspan ports` on its host ({{ or $labels.member $labels.instance }}) says what is wrong."
   - alert: SerialSpanDeviceSilent
-    expr: serialspan_device_silent == 1
+    expr: |
+      min by (member, node_id, device) (serialspan_cluster_device_silent) == 1
+      or on (device) serialspan_device_silent == 1
     for: 2m
     labels: {severity: critical}
     annotations:
-      summary: "{{ $labels.device }} is plugged in, but sends nothing"
-      description: "The network is not the cause. Check its power and cable, or run `serialspan replug {{ $labels.device }}`."
+      summary: "{{ $labels.device }}{{ with $labels.member }} on {{ . }}{{ end }} is plugged in, but sends nothing"
+      description: "The network is not the cause. Check its power and cable, or run `serialspan replug {{ $labels.device }}{{ with $labels.member }}@{{ . }}{{ end }}`."
   - alert: SerialSpanAttachmentWaits
     expr: serialspan_attachment_up == 0
     for: 5m

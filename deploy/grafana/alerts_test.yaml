@@ -82,3 +82,51 @@ tests:
       exp_annotations:
         summary: the round trip from server to zwave is 600ms
         description: "`serialspan doctor` on server looks for the cause."
+- name: two agents and the owner report the same faults, and two sites use the same device name
+  interval: 1m
+  input_series:
+  - {series: 'serialspan_cluster_device_up{device="lock", member="shed", node_id="s", instance="hub1"}', values: '1x4 0x5 1x5'}
+  - {series: 'serialspan_cluster_device_up{device="lock", member="shed", node_id="s", instance="hub2"}', values: '1x4 0x5 1x5'}
+  - {series: 'serialspan_cluster_device_up{device="lock", member="barn", node_id="b", instance="hub1"}', values: '1x20'}
+  - {series: 'serialspan_device_up{device="lock", instance="shed:9646"}', values: '1x4 0x5 1x5'}
+  - {series: 'serialspan_cluster_device_silent{device="meter", member="shed", node_id="s", instance="hub1"}', values: '0x4 1x5 0x5'}
+  - {series: 'serialspan_cluster_device_silent{device="meter", member="shed", node_id="s", instance="hub2"}', values: '0x4 1x5 0x5'}
+  - {series: 'serialspan_device_silent{device="meter", instance="shed:9646"}', values: '0x4 1x5 0x5'}
+  alert_rule_test:
+  - alertname: SerialSpanDeviceAway
+    eval_time: 7m
+    exp_alerts:
+    - exp_labels: {device: lock, member: shed, node_id: s, severity: critical}
+      exp_annotations:
+        summary: lock on shed is unplugged or cannot be opened
+        description: "Check that it is plugged in. If it is, `serialspan ports` on its host (shed) says what is wrong."
+  - alertname: SerialSpanDeviceSilent
+    eval_time: 7m
+    exp_alerts:
+    - exp_labels: {device: meter, member: shed, node_id: s, severity: critical}
+      exp_annotations:
+        summary: meter on shed is plugged in, but sends nothing
+        description: "The network is not the cause. Check its power and cable, or run `serialspan replug meter@shed`."
+  - {alertname: SerialSpanDeviceAway, eval_time: 11m, exp_alerts: []}
+  - {alertname: SerialSpanDeviceSilent, eval_time: 11m, exp_alerts: []}
+- name: a site with two devices stays off, a laptop leaves, and only one hub loses the barn
+  interval: 4m
+  input_series:
+  - {series: 'serialspan_cluster_member_online{member="shed", node_id="s", instance="hub1"}', values: '1 1 0x9'}
+  - {series: 'serialspan_cluster_member_online{member="shed", node_id="s", instance="hub2"}', values: '1 1 0x9'}
+  - {series: 'serialspan_cluster_device_up{device="lock", member="shed", node_id="s", instance="hub1"}', values: '0 0 stale'}
+  - {series: 'serialspan_cluster_device_up{device="meter", member="shed", node_id="s", instance="hub1"}', values: '0 0 stale'}
+  - {series: 'serialspan_cluster_member_online{member="laptop", node_id="l", instance="hub1"}', values: '1 1 0x9'}
+  - {series: 'serialspan_cluster_member_online{member="barn", node_id="b", instance="hub1"}', values: '1 1 0x9'}
+  - {series: 'serialspan_cluster_member_online{member="barn", node_id="b", instance="hub2"}', values: '1x11'}
+  - {series: 'serialspan_cluster_device_up{device="pump", member="barn", node_id="b", instance="hub2"}', values: '1x11'}
+  alert_rule_test:
+  - {alertname: SerialSpanHostOffline, eval_time: 12m, exp_alerts: []}
+  - alertname: SerialSpanHostOffline
+    eval_time: 13m
+    exp_alerts:
+    - exp_labels: {member: shed, node_id: s, severity: critical}
+      exp_annotations:
+        summary: host shed is offline
+        description: "Check its power, network and agent. If it is gone for good, run `serialspan nodes remove s`."
+  - {alertname: SerialSpanDeviceAway, eval_time: 13m, exp_alerts: []}

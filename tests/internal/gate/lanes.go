@@ -47,7 +47,7 @@ var otherSystems = []string{"TestPortable", "TestWindows"}
 
 // sleepers are parallel tests of ./tests that wait for long with hardly any processor time.
 // They don't count for hostsAtOnce.
-var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestSilenceIsCheap", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped"}
+var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestSilenceIsCheap", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus"}
 
 // longest are the other parallel tests of ./tests that start first, so that none of them ends the lane alone.
 // None boots a virtual machine, because the sleepers start at the same moment.

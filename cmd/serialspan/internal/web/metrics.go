@@ -15,9 +15,8 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// metrics answers in the text format of Prometheus. There is a series for each device and each
-// attachment of this machine. There is none for each other machine, since their number has no
-// limit.
+// metrics answers in the text format of Prometheus. Only the series of collector.cluster grow
+// with the size of the cluster.
 func metrics(agent Agent) http.HandlerFunc {
 	all := prometheus.NewRegistry()
 	all.MustRegister(collector{agent}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -76,6 +75,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		count(name+"_total", "The counter "+name+" of serialspan status -v.", value)
 	}
 	c.nodes(gauge)
+	c.cluster(gauge)
 	c.devices(status, gauge, count)
 	c.attachments(gauge, count)
 	modbusMetrics(to, status.Modbus, count)
@@ -113,7 +113,7 @@ func (c collector) devices(status client.Status, gauge gauges, count counters) {
 			continue
 		}
 		labels := []string{"device", d.Name}
-		gauge("device_up", "1 if the device is plugged in and works, else 0.", flag(d.State == client.DeviceAvailable || d.State == client.DeviceInUse), labels...)
+		gauge("device_up", "1 if the device is plugged in and works, else 0.", flag(isUp(d)), labels...)
 		gauge("device_used", "1 if the device is in use, else 0.", flag(d.State == client.DeviceInUse), labels...)
 		gauge("device_silent", "1 if the device's port is open but the device is not sending or responding as expected, else 0.", flag(d.Silent != ""), labels...)
 		t := traffic[d.Name]

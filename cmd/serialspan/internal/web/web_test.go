@@ -151,7 +151,7 @@ func TestMetrics(t *testing.T) {
 			t.Errorf("%s is missing in\n%s", want, body)
 		}
 	}
-	if strings.Contains(body, "elsewhere") || families["process_resident_memory_bytes"] == nil {
+	if strings.Contains(body, `{device="elsewhere"}`) || families["process_resident_memory_bytes"] == nil {
 		t.Error(body)
 	}
 }
