@@ -25,7 +25,7 @@ var quickTests = []string{
 	"TestClientLost", "TestClocks", "TestClonedDisk", "TestConsoleOutlivesItsAgent", "TestConsoleSocket",
 	"TestDamagedIdentityOnFullDisk", "TestDeviceIsPlainFile", "TestESPHome", "TestESPHomeMesh",
 	"TestEventsOutliveAKill", "TestFullDisk", "TestGatewayByCommand", "TestGrafana", "TestHangup", "TestHistory",
-	"TestHostileControls", "TestHostileFarewell", "TestHostileFrames", "TestHostileIsMember", "TestHostileSizes", "TestHostileStrand",
+	"TestHostileControls", "TestHostileFarewell", "TestHostileFrames", "TestHostileIsMember", "TestHostileReport", "TestHostReport", "TestHostileSizes", "TestHostileStrand",
 	"TestImport", "TestImportDifferential", "TestJunk", "TestKeptHistory", "TestLAN", "TestLastCloseOverRestarts",
 	"TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestExamplesNameTheirKubernetes", "TestManifestNotesRecommendStandby",
 	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
