@@ -69,7 +69,7 @@ fuzz: ## each fuzz target of each module for FUZZ=30s
 	@$(GO) run ./tests/internal/gate fuzz '$(FUZZ)'
 
 cover: ## a table per package: lines, exported names, lines of tests, coverage
-	@{ $(GO) test -cover $$($(GO) list ./... | grep -v '/tests$$') || echo FAIL; } 2>&1 | $(GO) run ./tests/internal/cover
+	@{ SERIALSPAN_TEST_ALL=1 $(GO) test -cover $$($(GO) list ./... | grep -v '/tests$$') || echo FAIL; } 2>&1 | $(GO) run ./tests/internal/cover
 
 bench: ## next to ser2net, socat and wireguard-go: ROUNDS=5 CHAINS=… QUICK=1 (docs/performance.md)
 	@ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run measure

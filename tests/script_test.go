@@ -37,6 +37,7 @@ func TestScripts(t *testing.T) {
 			home := filepath.Join(env.WorkDir, "home")
 			env.Setenv("HOME", home)
 			env.Setenv("XDG_RUNTIME_DIR", filepath.Join(home, "run"))
+			env.Setenv("SERIALSPAN_DEVICES_PUBLISH", "listed") // no agent may publish a stick of this host
 			return os.Mkdir(home, 0o700)
 		},
 		Condition: func(condition string) (bool, error) {

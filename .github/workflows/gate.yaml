@@ -23,3 +23,25 @@ jobs:
           - test-all LANE=units
     uses: ./.github/workflows/make.yaml
     with: {target: "${{ matrix.target }}"}
+  unprivileged: # offline, without IPv6 and without the history; tests that lack a capability may skip here
+    name: go test as user ${{ matrix.user }}
+    strategy:
+      fail-fast: false
+      matrix:
+        user: [0, 1000]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: |
+          rm -rf .git
+          docker build --tag tests --file - . <<'END'
+          FROM golang:1.26-bookworm
+          RUN useradd --create-home --uid 1000 tester
+          USER ${{ matrix.user }}
+          COPY --chown=${{ matrix.user }} . /src
+          WORKDIR /src
+          RUN go mod download
+          END
+      - run: docker run --rm --init --network none --sysctl net.ipv6.conf.all.disable_ipv6=1 tests go test ./...

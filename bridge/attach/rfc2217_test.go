@@ -28,6 +28,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/need"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -156,15 +157,6 @@ func (g *gated) Write(p []byte) (int, error) {
 	return g.WriteCloser.Write(p)
 }
 
-// need skips the test because a program is missing, or fails it in CI.
-func need(t *testing.T, reason string) {
-	t.Helper()
-	if os.Getenv("SERIALSPAN_TEST_REQUIRE") == "1" {
-		t.Fatalf("would be skipped, which SERIALSPAN_TEST_REQUIRE=1 forbids: %s", reason)
-	}
-	t.Skip(reason)
-}
-
 // python returns an interpreter that has pyserial. Debian's package installs it for Debian's own
 // interpreter, which need not be the first in PATH.
 func python(t *testing.T) string {
@@ -174,7 +166,7 @@ func python(t *testing.T) string {
 			return name
 		}
 	}
-	need(t, "needs pyserial: apt-get install python3-serial")
+	need.Skip(t, "needs pyserial: apt-get install python3-serial")
 	return ""
 }
 

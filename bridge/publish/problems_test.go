@@ -71,6 +71,9 @@ func TestUnpluggedStickIsAProblem(t *testing.T) {
 	}
 }
 
+// openNothing keeps a Publisher from checking or opening the host's real port at the path of a simulated one.
+func openNothing(publish.PortSpec) (publish.Port, error) { return nil, errors.ErrUnsupported }
+
 func TestPortsThatCannotBePublished(t *testing.T) {
 	outside := bridgetest.Zwave
 	outside.Skip = publish.SkipNotInDev
@@ -86,7 +89,7 @@ func TestPortsThatCannotBePublished(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := publish.New(publish.Config{
 				Policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Name: row.name}}},
-				Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return []profile.Candidate{row.found}, row.err }},
+				Ports:  publish.Ports{Open: openNothing, Discover: func() ([]profile.Candidate, error) { return []profile.Candidate{row.found}, row.err }},
 			})
 			go p.Run(t.Context())
 			wantProblems(t, p, want)
@@ -102,7 +105,7 @@ func TestPublishWithoutList(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var isTroubled atomic.Bool
-			p := publish.New(publish.Config{Ports: publish.Ports{Discover: func() (all []profile.Candidate, err error) {
+			p := publish.New(publish.Config{Ports: publish.Ports{Open: openNothing, Discover: func() (all []profile.Candidate, err error) {
 				if isTroubled.Swap(false) {
 					err = trouble()
 				}
@@ -125,7 +128,7 @@ func TestPublishWithoutList(t *testing.T) {
 func TestPublishOnStalledDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := publish.New(publish.Config{
-			Ports:     publish.Ports{Discover: func() ([]profile.Candidate, error) { return []profile.Candidate{bridgetest.Zwave}, nil }},
+			Ports:     publish.Ports{Open: openNothing, Discover: func() ([]profile.Candidate, error) { return []profile.Candidate{bridgetest.Zwave}, nil }},
 			OnChoices: func([]profile.Choice) { <-t.Context().Done() },
 		})
 		go p.Run(t.Context())
@@ -152,6 +155,7 @@ func TestPolicyCountsWithoutList(t *testing.T) {
 		p := publish.New(publish.Config{
 			Policy: profile.Policy{Rules: []profile.Rule{lock, spare}},
 			Ports: publish.Ports{
+				Open:   openNothing,
 				Exists: func(string) bool { return isBroken.Load() },
 				Discover: func() ([]profile.Candidate, error) {
 					if isBroken.Load() {

@@ -2,7 +2,6 @@ package rfc2217_test
 
 import (
 	"net"
-	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/rfc2217"
+	"github.com/serialspan/serialspan/tests/need"
 )
 
 // python returns an interpreter that has pyserial. Debian's package works only with
@@ -22,11 +22,7 @@ func python(t *testing.T) string {
 			return name
 		}
 	}
-	const reason = "needs pyserial: apt-get install python3-serial"
-	if os.Getenv("SERIALSPAN_TEST_REQUIRE") == "1" {
-		t.Fatalf("would be skipped, which SERIALSPAN_TEST_REQUIRE=1 forbids: %s", reason)
-	}
-	t.Skip(reason)
+	need.Skip(t, "needs pyserial: apt-get install python3-serial")
 	return ""
 }
 

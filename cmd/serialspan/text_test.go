@@ -57,7 +57,7 @@ func TestTextStaysText(t *testing.T) {
 		t.Fatal(err)
 	}
 	wrong, ser2net := filepath.Join(dir, "wrong.yaml"), filepath.Join(dir, "ser2net.conf")
-	if err := errors.Join(os.WriteFile(wrong, fmt.Appendf(nil, "%q: 1\n", oddText), 0o600), os.WriteFile(ser2net, []byte("2000:raw:0:/dev/ttyS9:9600\n"), 0o600)); err != nil {
+	if err := errors.Join(os.WriteFile(wrong, fmt.Appendf(nil, "%q: 1\n", oddText), 0o600), os.WriteFile(ser2net, []byte("2000:raw:0:/dev/ttyNONE0:9600\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{

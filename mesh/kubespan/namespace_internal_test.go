@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/tests/need"
 )
 
 // namespace is a network namespace of its own, which ends with the test.
@@ -19,9 +21,8 @@ type namespace struct {
 
 func newNamespace(t *testing.T) *namespace {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root for a network namespace")
-	}
+	need.SysAdmin(t) // for a network namespace
+	need.NetAdmin(t)
 	n := &namespace{t: t}
 	done := make(chan error)
 	go func() {
@@ -62,6 +63,7 @@ func (n *namespace) ip(args string) {
 }
 
 func (n *namespace) try(args string) error {
+	need.Programs(n.t, "ip")
 	return n.do(func() error {
 		out, err := exec.Command("ip", strings.Fields(args)...).CombinedOutput()
 		if err != nil {

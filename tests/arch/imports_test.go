@@ -19,7 +19,7 @@ import (
 // ends in "/..." covers all below it.
 var floors = [][]string{
 	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernellimit", "cmd/internal/logqueue"},
-	{"mesh/system"},
+	{"mesh/system", "tests/need", "tests/scope"},
 	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling", "mesh/problem"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // values
 	{"bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},

@@ -5,8 +5,13 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 var update = flag.Bool("update", false, "regenerate docs/reference/control-api.md")
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.Plain)
+	goleak.VerifyTestMain(m)
+}

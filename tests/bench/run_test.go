@@ -16,9 +16,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	testscope "github.com/serialspan/serialspan/tests/scope"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	testscope.Restrict(testscope.None)
+	goleak.VerifyTestMain(m)
+}
 
 // The flags of the benchmarks; the script run sets them from make variables.
 var (

@@ -1,8 +1,8 @@
 // Package seeds gives the randomized tests of this repository their seeds. It is
 // outside of an internal folder only because the tests of every tree import it.
 //
-//	go test                     the same seeds each time: 1, 2, 3 …
-//	go test -short              the first quarter of them
+//	SERIALSPAN_TEST_ALL=1       the same seeds each time: 1, 2, 3 …
+//	without it, or with -short  the first quarter of them
 //	SERIALSPAN_SOAK=10          fresh seeds, ten times as many; make soak sets it
 //	SERIALSPAN_SEED=4711        this seed alone
 //
@@ -17,6 +17,8 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 const (
@@ -86,7 +88,7 @@ func choose(tb testing.TB, n uint64) (first, count uint64) {
 	if times, _ := number(tb, soakVariable); times > 0 {
 		return rand.Uint64N(1 << 48), n * times
 	}
-	if testing.Short() {
+	if scope.IsShort() {
 		return 1, (n + 3) / 4
 	}
 	return 1, n

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -27,7 +28,12 @@ func set(t *testing.T, soak, seed string) {
 
 func TestFew(t *testing.T) {
 	set(t, "", "")
+	t.Setenv(scope.AllVariable, "")
 	want := []uint64{1, 2, 3, 4, 5}
+	if got := slices.Collect(seeds.Few(t, 5)); !slices.Equal(got, want[:2]) {
+		t.Errorf("a plain go test has the seeds %v, want %v", got, want[:2])
+	}
+	t.Setenv(scope.AllVariable, "1")
 	if testing.Short() {
 		want = want[:2]
 	}

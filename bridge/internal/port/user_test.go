@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/serialspan/serialspan/bridge/internal/port"
 )
 
@@ -76,6 +78,9 @@ func TestGroupToJoin(t *testing.T) {
 	if err := errors.Join(err, os.Chown(path, 0, gid), os.Chmod(path, 0o660)); err != nil {
 		t.Fatal(err)
 	}
+	// The child changes its user while it still shares our memory, so the kernel marks us as not dumpable.
+	// Later tests would then need CAP_SYS_PTRACE to inspect their own children.
+	defer func() { _ = unix.Prctl(unix.PR_SET_DUMPABLE, 1, 0, 0, 0) }()
 	const nobody = 65534
 	other := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^TestGroupToJoin$", "-test.v")
 	other.Dir, other.Env = "/", append(os.Environ(), "SERIALSPAN_TEST_TTY="+path)

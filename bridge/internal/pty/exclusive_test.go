@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/tests/need"
 )
 
 // dropAdmin takes CAP_SYS_ADMIN from the calling goroutine, as the systemd unit does from the agent.
@@ -41,9 +42,7 @@ func isExclusive(t *testing.T, f *os.File) bool {
 }
 
 func TestExclusiveEndsWithTheLastClose(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root to open an exclusive terminal")
-	}
+	need.SysAdmin(t) // to open an exclusive terminal
 	l := openLate(t)
 	l.begin()
 	claim(t, l.app)

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/tests/need"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -213,9 +214,7 @@ func TestLastCloseWithTheSlave(t *testing.T) {
 }
 
 func TestLastCloseAfterHangUp(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("needs root for TIOCVHANGUP")
-	}
+	need.SysAdmin(t) // for TIOCVHANGUP
 	l := openLate(t)
 	l.begin()
 	l.awaitSlave()

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/tests/need"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -26,9 +27,8 @@ type namespace struct {
 
 func newNamespace(t *testing.T) *namespace {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("needs root for a network namespace")
-	}
+	need.SysAdmin(t) // for a network namespace
+	need.NetAdmin(t)
 	n := &namespace{t: t}
 	done := make(chan error)
 	go func() {
@@ -63,6 +63,7 @@ func (n *namespace) do(f func() error) error {
 // ip runs ip(8) in the namespace.
 func (n *namespace) ip(args string) {
 	n.t.Helper()
+	need.Programs(n.t, "ip")
 	if err := n.do(func() error {
 		out, err := exec.Command("ip", strings.Fields(args)...).CombinedOutput()
 		if err != nil {

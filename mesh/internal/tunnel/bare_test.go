@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
 	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/tests/need"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -27,6 +28,7 @@ type bareNode struct {
 
 func newBareNode(t *testing.T, n byte) *bareNode {
 	t.Helper()
+	need.IPv6(t)
 	socket, err := underlay.Listen(":0")
 	if err != nil {
 		t.Fatal(err)

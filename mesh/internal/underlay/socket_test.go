@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/underlay"
+	"github.com/serialspan/serialspan/tests/need"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -85,6 +86,7 @@ func TestPortTaken(t *testing.T) {
 
 // A socket that another program has aborted still receives at its port.
 func TestAbortedSocketHearsAgain(t *testing.T) {
+	need.NetAdmin(t) // without it, ss succeeds but aborts nothing
 	server, client := open(t, ":0"), open(t, "127.0.0.1:0")
 	port := server.LocalAddr().Port()
 	if out, err := exec.Command("ss", "--kill", "--udp", "--all", fmt.Sprintf("sport = %d", port)).CombinedOutput(); err != nil {
@@ -133,9 +135,14 @@ func TestPathMTU(t *testing.T) {
 	for to, want := range map[string]int{
 		"127.0.0.1:9": min(loopback.MTU, longest), "[::ffff:127.0.0.1]:9": min(loopback.MTU, longest), "[::1]:9": loopback.MTU,
 	} {
-		if have, err := s.PathMTU(netip.MustParseAddrPort(to)); err != nil || have != want {
-			t.Errorf("to %s: %d, %v; want that of the loopback, %d", to, have, err, want)
-		}
+		t.Run(to, func(t *testing.T) {
+			if netip.MustParseAddrPort(to).Addr() == netip.IPv6Loopback() {
+				need.IPv6(t)
+			}
+			if have, err := s.PathMTU(netip.MustParseAddrPort(to)); err != nil || have != want {
+				t.Errorf("to %s: %d, %v; want that of the loopback, %d", to, have, err, want)
+			}
+		})
 	}
 	if have, err := s.PathMTU(netip.MustParseAddrPort("255.255.255.255:9")); err == nil {
 		t.Errorf("to where no datagram may go: %d", have)

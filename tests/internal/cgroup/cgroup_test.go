@@ -9,8 +9,14 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
+
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	m.Run()
+}
 
 // startIn starts a shell script in a new group. The test's end removes the group.
 func startIn(t *testing.T, script string) (Group, *exec.Cmd) {

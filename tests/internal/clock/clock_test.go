@@ -14,6 +14,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/clock"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // childVariable set to 1 makes the test binary the process under test.
@@ -24,6 +25,7 @@ func TestMain(m *testing.M) {
 		tell()
 		return
 	}
+	scope.Restrict(scope.None)
 	goleak.VerifyTestMain(m)
 }
 

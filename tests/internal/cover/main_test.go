@@ -5,7 +5,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
+
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	m.Run()
+}
 
 func TestRead(t *testing.T) {
 	const well = `ok  	example.net/a	0.1s	coverage: 81.2% of statements

@@ -7,7 +7,13 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/scope"
 )
+
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	m.Run()
+}
 
 func TestMachine(t *testing.T) {
 	m := debian.Start(t, lab.NewNetwork(t, "one").Host("one"), map[string]string{"/dev/nothing": "/dev/null"})

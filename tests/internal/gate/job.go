@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/cgroup"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // Priorities, as values of nice(1).
@@ -61,7 +62,8 @@ func (g *gate) command(ctx context.Context, j job) *exec.Cmd {
 		args = slices.Concat([]string{"unshare", "--mount", "sh", "-ec", isolate, "sh"}, args)
 	}
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Env = j.dir, slices.Concat(os.Environ(), g.env, j.env)
+	all := []string{scope.AllVariable + "=1"} // each job selects its tests with flags
+	cmd.Dir, cmd.Env = j.dir, slices.Concat(os.Environ(), all, g.env, j.env)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: j.nice == idle, Setpgid: j.nice != idle}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	cmd.WaitDelay = 10 * time.Second

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // countJobs counts the jobs that have an argument, by that argument and the variant.
@@ -62,6 +64,32 @@ func TestLanesHaveEveryTest(t *testing.T) {
 		if !slices.Contains(names, name) && !slices.Contains(g.units, name) {
 			t.Errorf("the plan names %s, which does not exist", name)
 		}
+	}
+}
+
+// A plain go test must omit the same packages as make test, and a lane must omit nothing.
+func TestOmittedPackagesAreRestricted(t *testing.T) {
+	t.Chdir("../../..")
+	t.Setenv(scope.AllVariable, "")
+	g, err := newGate(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(g.dir)
+	const call = "scope.Restrict"
+	hasCall := func(file string) bool {
+		text, err := os.ReadFile(file)
+		return err == nil && strings.Contains(string(text), call)
+	}
+	for _, name := range g.harness {
+		files, _ := filepath.Glob(filepath.Join(name, "*_test.go"))
+		if !slices.ContainsFunc(files, hasCall) {
+			t.Errorf("make test omits %s, so its TestMain must call %s", name, call)
+		}
+	}
+	out, err := g.command(t.Context(), job{args: []string{"printenv", scope.AllVariable}}).Output()
+	if string(out) != "1\n" {
+		t.Errorf("a job has %s=%q (%v), want 1", scope.AllVariable, out, err)
 	}
 }
 

@@ -12,12 +12,12 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 const (
 	kubeModule = "cmd/serialspan-kube"
-	// plainTests are the tests of ./tests that need nothing but Go. make test runs them.
-	plainTests = "^Test(Arch.*|Scripts|Demo|DemoOnce|ProgramSize)$"
 	// hangLimit ends a job that hangs. From empty caches a job in the background can take over an hour.
 	hangLimit = "2h"
 	// soakFactor is how many times as many seeds a soak gives each loop.
@@ -41,7 +41,7 @@ type gate struct {
 }
 
 func newGate(ctx context.Context) (*gate, error) {
-	out, err := exec.CommandContext(ctx, "go", "list", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "./...").Output()
+	out, err := exec.CommandContext(ctx, "go", "list", "-buildvcs=false", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "./...").Output()
 	if err != nil {
 		return nil, fmt.Errorf("list the packages: %w; see what \"go vet ./...\" says", err)
 	}
@@ -49,7 +49,7 @@ func newGate(ctx context.Context) (*gate, error) {
 	for name := range strings.FieldsSeq(string(out)) {
 		switch name = "." + strings.TrimPrefix(name, module); {
 		case name == "./tests", name == "./tests/arch":
-		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/seeds", "./tests/wait", "./tests/internal/gate"}, name):
+		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/scope", "./tests/seeds", "./tests/wait", "./tests/internal/gate"}, name):
 			g.harness = append(g.harness, name)
 		default:
 			g.units = append(g.units, name)
@@ -67,7 +67,7 @@ func newGate(ctx context.Context) (*gate, error) {
 func (g *gate) test(ctx context.Context) {
 	g.phase(ctx, phase{name: "make test"}, queue{jobs: []job{
 		goTest("unit tests", "", g.units, "-short"),
-		goTest("scripts, architecture, demo", "", []string{"./tests", "./tests/arch"}, "-short", "-count=1", "-run", plainTests),
+		goTest("scripts, architecture, demo", "", []string{"./tests", "./tests/arch"}, "-short", "-count=1", "-run", scope.Plain),
 	}})
 }
 

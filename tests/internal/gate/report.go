@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 const module = "github.com/serialspan/serialspan"
@@ -152,7 +154,7 @@ func (s *stream) testEnded(e event, text string) {
 
 func (s *stream) packageEnded(e event) {
 	name := s.name(e.Package, "")
-	if e.Package == module+"/tests" && !regexp.MustCompile(plainTests).MatchString(s.last) {
+	if e.Package == module+"/tests" && !regexp.MustCompile(scope.Plain).MatchString(s.last) {
 		name = s.name(e.Package, s.last) // each of these is a job
 	}
 	switch e.Action {

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // wholeTest is a test of ./tests.
@@ -27,7 +29,7 @@ func findWholeTests(dir string) ([]wholeTest, error) {
 	if err != nil {
 		return nil, err
 	}
-	plain := regexp.MustCompile(plainTests)
+	plain := regexp.MustCompile(scope.Plain)
 	var tests []wholeTest
 	for _, name := range names {
 		err := eachFunction(name, func(f *ast.FuncDecl) {

@@ -42,7 +42,7 @@ func (p Listed) Ours() bool { return p.Module != nil && p.Module.Path == Module 
 
 // List runs go list once. With PGO, go would list each dependency of cmd/serialspan a second time.
 var List = sync.OnceValues(func() (map[string]Listed, error) {
-	cmd := exec.Command("go", "list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", Module+"/...")
+	cmd := exec.Command("go", "list", "-pgo=off", "-buildvcs=false", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,TestGoFiles,XTestGoFiles,Imports,Standard,Module", Module+"/...")
 	out, err := cmd.Output()
 	if err != nil {
 		var exit *exec.ExitError

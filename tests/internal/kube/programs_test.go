@@ -8,7 +8,13 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/scope"
 )
+
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	m.Run()
+}
 
 // TestPrograms builds Kubernetes if the cache lacks it. The programs must say the version of
 // their source: the API server turns features on by it.

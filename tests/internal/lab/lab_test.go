@@ -12,10 +12,14 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	goleak.VerifyTestMain(m)
+}
 
 func TestTTY(t *testing.T) {
 	device := lab.NewTTY(t)

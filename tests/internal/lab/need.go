@@ -5,19 +5,15 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-)
 
-// requireVariable set to 1 turns each skip into a failure, as in CI.
-const requireVariable = "SERIALSPAN_TEST_REQUIRE"
+	"github.com/serialspan/serialspan/tests/need"
+)
 
 // Skip skips the test for the reason given, which should say what would make
 // it run. Where SERIALSPAN_TEST_REQUIRE is 1, it fails the test instead.
 func Skip(tb testing.TB, reason string) {
 	tb.Helper()
-	if os.Getenv(requireVariable) == "1" {
-		tb.Fatalf("would be skipped, which %s=1 forbids: %s", requireVariable, reason)
-	}
-	tb.Skip(reason)
+	need.Skip(tb, reason)
 }
 
 // NeedRoot skips a test that makes network namespaces where it is not root or
@@ -36,13 +32,5 @@ func NeedRoot(tb testing.TB) {
 // NeedTools skips the test if one of the programs is not installed.
 func NeedTools(tb testing.TB, programs ...string) {
 	tb.Helper()
-	var missing []string
-	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
-			missing = append(missing, p)
-		}
-	}
-	if len(missing) > 0 {
-		Skip(tb, "needs "+strings.Join(missing, ", ")+": as root on Debian, \"make test-all\" brings it along")
-	}
+	need.Programs(tb, programs...)
 }

@@ -15,10 +15,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	goleak.VerifyTestMain(m)
+}
 
 // host is a host controller with the device plugged in.
 type host struct {

@@ -16,10 +16,14 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	goleak.VerifyTestMain(m)
+}
 
 func TestGuest(t *testing.T) {
 	disk := vm.NewDisk(t)

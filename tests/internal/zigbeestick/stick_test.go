@@ -5,7 +5,14 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/serialspan/serialspan/tests/scope"
 )
+
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	m.Run()
+}
 
 // TestGivesUp: on a good line the stick fails 6 s after the last acknowledgement. The frames
 // without data are the examples of UG101.

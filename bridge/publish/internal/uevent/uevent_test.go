@@ -142,9 +142,9 @@ func TestKernelSocket(t *testing.T) {
 }
 
 // TestKernelEvent: the kernel sends an event on request, and Run reports it. The test needs
-// root and a tty with a writable uevent file.
+// root and a writable sysfs.
 func TestKernelEvent(t *testing.T) {
-	const file = "/sys/class/tty/ttyS0/uevent"
+	const file = "/sys/class/tty/tty/uevent" // /dev/tty is on every host, and is not a serial port
 	if f, err := os.OpenFile(file, os.O_WRONLY, 0); err != nil {
 		t.Skip(err)
 	} else {

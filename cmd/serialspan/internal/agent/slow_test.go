@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 var slowNetworks = map[string]lawNetwork{"direct": direct, "relay": throughRelay, "WebSocket": throughWebSocket}
@@ -26,7 +27,7 @@ var slowNetworks = map[string]lawNetwork{"direct": direct, "relay": throughRelay
 func TestSlowHostIsHealthy(t *testing.T) {
 	for name, network := range slowNetworks {
 		for _, roundTrip := range []time.Duration{900 * time.Millisecond, 3 * time.Second} {
-			if testing.Short() && (network == direct) != (roundTrip < time.Second) {
+			if scope.IsShort() && (network == direct) != (roundTrip < time.Second) {
 				continue // one round trip for each network
 			}
 			t.Run(fmt.Sprint(name, " ", roundTrip), func(t *testing.T) {
@@ -172,7 +173,7 @@ func TestNoDoorOpensLater(t *testing.T) {
 			{"direct", 3000 * ms, 4000 * ms},                  // four of 1 s
 			{"WebSocket", 900 * ms, session.UnackedDeadAfter}, // TCP keeps it, and the owner refuses it
 		} {
-			if testing.Short() && name != "max_stale" && line.roundTrip != 3000*ms {
+			if scope.IsShort() && name != "max_stale" && line.roundTrip != 3000*ms {
 				continue
 			}
 			t.Run(fmt.Sprint(name, " ", line.way, " ", line.roundTrip), func(t *testing.T) {
@@ -224,7 +225,7 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 	} {
 		for _, isSilent := range []bool{false, true} {
 			durations := []time.Duration{140300 * time.Millisecond, 10 * time.Minute}
-			if testing.Short() {
+			if scope.IsShort() {
 				if durations = durations[:1]; isSilent != (name == "a program waits there since the start") {
 					continue
 				}

@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -228,7 +229,7 @@ func TestMeteredStreamIsGathered(t *testing.T) {
 
 func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 	for _, toDevice := range []bool{false, true} {
-		if toDevice && testing.Short() {
+		if toDevice && scope.IsShort() {
 			break
 		}
 		synctest.Test(t, func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // hostClock is the clock of a host in virtual time, which begins in the year 2000.
@@ -307,7 +308,7 @@ func TestStateWritesAreFew(t *testing.T) {
 		}
 		defer port.Close()
 		minutes := 60
-		if testing.Short() {
+		if scope.IsShort() {
 			minutes = 5
 		}
 		time.Sleep(3 * time.Minute) // all 20 writes are allowed again

@@ -5,7 +5,13 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
+	"github.com/serialspan/serialspan/tests/scope"
 )
+
+func TestMain(m *testing.M) {
+	scope.Restrict(scope.None)
+	m.Run()
+}
 
 // transfer is a setup packet and what follows it.
 type transfer struct {
