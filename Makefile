@@ -28,10 +28,10 @@ build: ## build bin/serialspan: static, stripped, the same bytes for the same co
 	@$(GO) build -ldflags '-s -w -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 
 # Without PGO the build is quicker, and make test can reuse the compiled packages.
-demo: ## run three agents and a simulated stick on this host, until Ctrl-C
+demo: ## run three agents with simulated devices and two network faults, until Ctrl-C
 	@echo 'Building the demo. The first build takes about two minutes.'
 	@$(GO) build -pgo=off -ldflags '-s -w -X main.release=$(VERSION)' -o $(DEMO) ./cmd/serialspan
-	@$(DEMO) demo
+	@$(DEMO) demo --outage
 
 release: ## build packages, images and archives of CHANGELOG.md's newest release in dist/
 	@rm -rf dist
