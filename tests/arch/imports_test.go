@@ -58,7 +58,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/cli/poll"},
 	{"cmd/serialspan/internal/process/logging", "cmd/serialspan/internal/cli/service"},
 	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
-	{"cmd/serialspan"},
+	{"cmd/serialspan", "cmd/internal/worker"},
 	{"tests/internal/..."},
 	{"tests", "tests/arch", "tests/bench"},
 }
