@@ -259,7 +259,7 @@ func grown(t *testing.T, count int, link memnet.Link) *cluster {
 	for i := range count {
 		n := c.start(i, 1, nil)
 		if i > 0 {
-			if err := n.Join(t.Context(), []identity.NodeID{c.nodes[i-1].id}); err != nil {
+			if err := n.Join(t.Context(), c.nodes[i-1].id); err != nil {
 				t.Fatalf("Join: %v", err)
 			}
 		}

@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/gossip"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
@@ -63,7 +62,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 
 		// A member that joins later learns the same from the others.
 		late := c.start(9, 1, nil)
-		if err := late.Join(t.Context(), []identity.NodeID{rest[0].id}); err != nil {
+		if err := late.Join(t.Context(), rest[0].id); err != nil {
 			t.Fatal(err)
 		}
 		within(t, 5*time.Second, "late joiner is known", allAlive(append(rest, late)))
@@ -113,7 +112,7 @@ func TestMissedLeave(t *testing.T) {
 		leaver.stop()
 		time.Sleep(time.Second)
 		c.cut([]*node{alone}, rest, false)
-		if err := alone.Join(t.Context(), []identity.NodeID{rest[0].id}); err != nil {
+		if err := alone.Join(t.Context(), rest[0].id); err != nil {
 			t.Fatal(err)
 		}
 		within(t, time.Second, "left", func() bool { return alone.state(leaver.id) == gossip.Left })
@@ -227,7 +226,7 @@ func TestKnownIsNotPassedOn(t *testing.T) {
 					cfg.Known = func([]byte) bool { return known && i%10 != 0 }
 				})
 				if i > 0 {
-					if err := n.Join(t.Context(), []identity.NodeID{c.nodes[i-1].id}); err != nil {
+					if err := n.Join(t.Context(), c.nodes[i-1].id); err != nil {
 						t.Fatalf("Join: %v", err)
 					}
 				}

@@ -5,7 +5,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/gossip"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 )
@@ -18,7 +17,7 @@ func TestKeyRotation(t *testing.T) {
 		c := newCluster(t, memnet.Link{Delay: 10 * time.Millisecond})
 		nodes := []*node{c.start(1, 1, nil), c.start(2, 1, nil), c.start(3, 1, nil)}
 		for _, n := range nodes[1:] {
-			if err := n.Join(t.Context(), []identity.NodeID{nodes[0].id}); err != nil {
+			if err := n.Join(t.Context(), nodes[0].id); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -60,7 +59,7 @@ func TestKeyRotation(t *testing.T) {
 		if err := last.SetKeys([][32]byte{before}); err != nil {
 			t.Fatal(err)
 		}
-		if err := last.Join(t.Context(), []identity.NodeID{nodes[0].id}); err == nil {
+		if err := last.Join(t.Context(), nodes[0].id); err == nil {
 			t.Error("a holder of a key that was dropped exchanges memberships")
 		}
 		if err := last.SetKeys(nil); err == nil {
@@ -76,7 +75,7 @@ func TestExpel(t *testing.T) {
 		c := newCluster(t, memnet.Link{Delay: 10 * time.Millisecond})
 		nodes := []*node{c.start(1, 1, nil), c.start(2, 1, nil), c.start(3, 1, nil)}
 		for _, n := range nodes[1:] {
-			if err := n.Join(t.Context(), []identity.NodeID{nodes[0].id}); err != nil {
+			if err := n.Join(t.Context(), nodes[0].id); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -99,10 +98,10 @@ func TestExpel(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		if err := nodes[0].Join(t.Context(), []identity.NodeID{nodes[1].id}); err != nil {
+		if err := nodes[0].Join(t.Context(), nodes[1].id); err != nil {
 			t.Fatal(err)
 		}
-		_ = nodes[2].Join(t.Context(), []identity.NodeID{nodes[0].id})
+		_ = nodes[2].Join(t.Context(), nodes[0].id)
 		if listed() {
 			t.Error("it came back by others, or by itself")
 		}

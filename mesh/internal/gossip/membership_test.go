@@ -19,7 +19,7 @@ func TestRestartWithNewerRecord(t *testing.T) {
 				c.nodes[2].stop()
 				time.Sleep(pause)
 				fresh := c.start(2, 2, nil)
-				if err := fresh.Join(t.Context(), []identity.NodeID{c.nodes[0].id}); err != nil {
+				if err := fresh.Join(t.Context(), c.nodes[0].id); err != nil {
 					t.Fatal(err)
 				}
 				nodes := []*node{c.nodes[0], c.nodes[1], fresh, c.nodes[3], c.nodes[4]}
@@ -64,7 +64,7 @@ func TestInvalidRecordIsVetoed(t *testing.T) {
 						return gossip.Record{ID: cfg.Self, Order: 9}, nil
 					}
 				})
-				if err := bad.Join(t.Context(), []identity.NodeID{c.nodes[0].id}); err != nil {
+				if err := bad.Join(t.Context(), c.nodes[0].id); err != nil {
 					t.Fatal(err)
 				}
 				good := bad.meta
@@ -100,11 +100,11 @@ func TestPartitionHealsByJoin(t *testing.T) {
 			return true
 		})
 		time.Sleep(5 * time.Minute)
-		if err := one[0].Join(t.Context(), []identity.NodeID{other[0].id}); err == nil {
+		if err := one[0].Join(t.Context(), other[0].id); err == nil {
 			t.Error("Join over a cut succeeded")
 		}
 		c.cut(one, other, false)
-		if err := one[0].Join(t.Context(), []identity.NodeID{other[1].id}); err != nil {
+		if err := one[0].Join(t.Context(), other[1].id); err != nil {
 			t.Fatal(err)
 		}
 		within(t, 20*time.Second, "healed", allAlive(c.nodes))
@@ -122,7 +122,7 @@ func TestMissedNewsIsRepaired(t *testing.T) {
 		}
 		late := c.start(20, 1, nil)
 		c.packets.SetDirection(memnet.AddrOf(late.id), memnet.AddrOf(deaf.id), memnet.Link{Down: true})
-		if err := late.Join(t.Context(), []identity.NodeID{c.nodes[0].id}); err != nil {
+		if err := late.Join(t.Context(), c.nodes[0].id); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(4 * time.Second)

@@ -40,7 +40,7 @@ func TestStopDuringJoinAndLeave(t *testing.T) {
 		a := c.start(0, 1, nil)
 		silent := identity.FromSeed([32]byte{77}).ID()
 		done := make(chan error, 2)
-		go func() { done <- a.Join(t.Context(), []identity.NodeID{silent}) }()
+		go func() { done <- a.Join(t.Context(), silent) }()
 		time.Sleep(time.Second)
 		begin := time.Now()
 		a.stop()
@@ -50,7 +50,7 @@ func TestStopDuringJoinAndLeave(t *testing.T) {
 		if d := time.Since(begin); d > 100*time.Millisecond {
 			t.Errorf("ended after %v", d)
 		}
-		if err := a.Join(t.Context(), []identity.NodeID{silent}); !errors.Is(err, gossip.ErrNotRunning) {
+		if err := a.Join(t.Context(), silent); !errors.Is(err, gossip.ErrNotRunning) {
 			t.Errorf("Join after Run: %v", err)
 		}
 		if err := a.Leave(time.Second); !errors.Is(err, net.ErrClosed) {
@@ -72,14 +72,14 @@ func TestJoinEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		begin := time.Now()
-		if err := a.Join(ctx, []identity.NodeID{b.id}); err == nil {
+		if err := a.Join(ctx, b.id); err == nil {
 			t.Error("Join over a cut succeeded")
 		}
 		if d := time.Since(begin); d != time.Second {
 			t.Errorf("after %v, want 1s", d)
 		}
-		if err := a.Join(t.Context(), nil); err != nil {
-			t.Errorf("Join of none: %v", err)
+		if err := a.Join(t.Context(), a.id); err != nil {
+			t.Errorf("Join of itself: %v", err)
 		}
 	})
 }
@@ -94,7 +94,7 @@ func TestOtherKeyOrLabelStaysOut(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := grown(t, 2, lan)
 				stranger := c.start(8, 1, change)
-				if err := stranger.Join(t.Context(), []identity.NodeID{c.nodes[0].id}); err == nil {
+				if err := stranger.Join(t.Context(), c.nodes[0].id); err == nil {
 					t.Error("Join succeeded")
 				}
 				time.Sleep(10 * time.Second)
@@ -112,7 +112,7 @@ func TestLogsGoThroughSlogAtDebug(t *testing.T) {
 		c := newCluster(t, lan)
 		a := c.start(0, 1, nil)
 		b := c.start(1, 1, func(cfg *gossip.Config) { cfg.Logger = slog.New(h) })
-		if err := b.Join(t.Context(), []identity.NodeID{a.id}); err != nil {
+		if err := b.Join(t.Context(), a.id); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Minute)

@@ -31,7 +31,7 @@ func TestInventedMembersWithHub(t *testing.T) {
 		views[1].Store(&topology.View{IsHub: true, Members: existing})
 		for _, i := range []int{0, 2, 3, 4} {
 			views[i].Store(&topology.View{Hubs: hubs, Members: existing})
-			if err := c.nodes[i].Join(t.Context(), hubs); err != nil {
+			if err := c.nodes[i].Join(t.Context(), hubs[0]); err != nil {
 				t.Fatal(err)
 			}
 		}
