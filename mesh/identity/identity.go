@@ -23,9 +23,7 @@ type Identity struct {
 // Generate makes a new identity from the system's random source.
 func Generate() (*Identity, error) {
 	seed := make([]byte, ed25519.SeedSize)
-	if _, err := rand.Read(seed); err != nil {
-		return nil, fmt.Errorf("generate identity: %w", err)
-	}
+	_, _ = rand.Read(seed) // never fails
 	return FromSeed([ed25519.SeedSize]byte(seed)), nil
 }
 

@@ -49,9 +49,7 @@ type Invitation struct {
 // MaxInvitationAddrs addresses.
 func NewInvitation(addrs []netip.AddrPort) (Invitation, error) {
 	var key [invitationKeyLen]byte
-	if _, err := rand.Read(key[:]); err != nil {
-		return Invitation{}, fmt.Errorf("create invitation: %w", err)
-	}
+	_, _ = rand.Read(key[:]) // never fails
 	return Invitation{Key: oneTimeKey(key), Addrs: addrs[:min(len(addrs), MaxInvitationAddrs)]}, nil
 }
 

@@ -76,12 +76,8 @@ func NewSecret() (Secret, error) {
 		cluster ClusterID
 		key     [32]byte
 	)
-	if _, err := rand.Read(cluster[:]); err != nil {
-		return Secret{}, fmt.Errorf("generate cluster secret: %w", err)
-	}
-	if _, err := rand.Read(key[:]); err != nil {
-		return Secret{}, fmt.Errorf("generate cluster secret: %w", err)
-	}
+	_, _ = rand.Read(cluster[:]) // never fails
+	_, _ = rand.Read(key[:])     // never fails
 	return SecretOf(cluster, 1, key), nil
 }
 
@@ -162,9 +158,7 @@ func (s Secret) Hash() [sha256.Size]byte {
 // number.
 func (s Secret) Renewed(keyNumber uint32) (Secret, error) {
 	var key [32]byte
-	if _, err := rand.Read(key[:]); err != nil {
-		return Secret{}, fmt.Errorf("renew cluster secret: %w", err)
-	}
+	_, _ = rand.Read(key[:]) // never fails
 	return SecretOf(s.Cluster, keyNumber, key), nil
 }
 

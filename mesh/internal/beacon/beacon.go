@@ -136,9 +136,7 @@ func New(cfg Config) (*Beacon, error) {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
 	b := &Beacon{cfg: cfg, medium: &sockets{}}
-	if _, err := rand.Read(b.own[:]); err != nil {
-		return nil, fmt.Errorf("new beacon: %w", err)
-	}
+	_, _ = rand.Read(b.own[:]) // never fails
 	return b, nil
 }
 

@@ -42,9 +42,7 @@ type Hello struct {
 // identity.Secret.BeaconKey.
 func Seal(key [32]byte, h Hello) ([]byte, error) {
 	var nonce [chacha20poly1305.NonceSizeX]byte
-	if _, err := rand.Read(nonce[:]); err != nil {
-		return nil, fmt.Errorf("seal beacon: %w", err)
-	}
+	_, _ = rand.Read(nonce[:]) // never fails
 	return seal(key, nonce, h)
 }
 

@@ -99,10 +99,7 @@ func TestParseRoundName(t *testing.T) {
 // TestCertificateKnowsNoClock: a certificate is valid at any date, and crypto/tls never
 // gets the real time.
 func TestCertificateKnowsNoClock(t *testing.T) {
-	own, err := newInstance()
-	if err != nil {
-		t.Fatal(err)
-	}
+	own := newInstance()
 	c, err := certificate(identity.FromSeed([32]byte{1}), own)
 	if err != nil {
 		t.Fatal(err)

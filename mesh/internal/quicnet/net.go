@@ -49,10 +49,7 @@ func New(cfg Config) (*Net, error) {
 	if err != nil {
 		return nil, err
 	}
-	own, err := newInstance()
-	if err != nil {
-		return nil, err
-	}
+	own := newInstance()
 	cert, err := certificate(cfg.Identity, own)
 	if err != nil {
 		return nil, err

@@ -31,13 +31,11 @@ type instance [16]byte
 // newInstance makes the instance of this process. It is random, but its first bits make
 // a positive number of it, as a certificate's serial number must be (RFC 5280 section
 // 4.1.2.2).
-func newInstance() (instance, error) {
+func newInstance() instance {
 	var i instance
-	if _, err := rand.Read(i[:]); err != nil {
-		return i, fmt.Errorf("create instance: %w", err)
-	}
+	_, _ = rand.Read(i[:]) // never fails
 	i[0] = i[0]&0x3f | 0x40
-	return i, nil
+	return i
 }
 
 func instanceOf(cert *x509.Certificate) instance {
