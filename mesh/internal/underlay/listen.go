@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"strconv"
 
 	"github.com/serialspan/serialspan/mesh/system"
@@ -48,3 +49,14 @@ func explain(err error) error {
 	}
 	return err
 }
+
+// PathMTU returns the size in bytes of the largest IP packet that this host sends to an address without fragmenting it.
+func (s *Socket) PathMTU(to netip.AddrPort) (int, error) {
+	mtu, err := s.pathMTU(unmapped(to))
+	if err != nil {
+		return 0, fmt.Errorf("look up path MTU to %v: %w", to, err)
+	}
+	return mtu, nil
+}
+
+func unmapped(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }

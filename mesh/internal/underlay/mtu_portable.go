@@ -18,16 +18,8 @@ const (
 	longestIPv4 = 1<<16 - 1
 )
 
-// PathMTU returns the MTU of the interface that leads to an address. It does not know what a router
+// pathMTU returns the MTU of the interface that leads to an address. It does not know what a router
 // on the way has reported. Nothing is sent.
-func (s *Socket) PathMTU(to netip.AddrPort) (int, error) {
-	mtu, err := s.pathMTU(unmapped(to))
-	if err != nil {
-		return 0, fmt.Errorf("look up path MTU to %v: %w", to, err)
-	}
-	return mtu, nil
-}
-
 func (s *Socket) pathMTU(to netip.AddrPort) (int, error) {
 	if a := to.Addr(); !a.IsGlobalUnicast() && !a.IsLinkLocalUnicast() && !a.IsLoopback() {
 		return 0, errors.New("not the address of a single host")

@@ -93,5 +93,3 @@ func (s *Socket) WriteFrom(b []byte, to netip.AddrPort, local netip.Addr) error 
 func (s *Socket) SetMark(uint32) error {
 	return fmt.Errorf("mark datagrams: %w", errors.ErrUnsupported)
 }
-
-func unmapped(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
