@@ -29,8 +29,13 @@ type Peer struct {
 // DialOwner opens a session. The test fails if the owner refuses it.
 func (w *World) DialOwner(open session.Open) *Peer {
 	w.T.Helper()
+	return w.mustDial(identity.NodeID{1}, open)
+}
+
+func (w *World) mustDial(as identity.NodeID, open session.Open) *Peer {
+	w.T.Helper()
 	synctest.Wait()
-	p, err := w.TryOwner(identity.NodeID{1}, open)
+	p, err := w.TryOwner(as, open)
 	if err != nil {
 		w.T.Fatal(err)
 	}
@@ -232,10 +237,5 @@ func (p *Peer) Close() {
 // As opens garage-zwave for a node.
 func (w *World) As(n byte) *Peer {
 	w.T.Helper()
-	synctest.Wait()
-	p, err := w.TryOwner(identity.NodeID{n}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
-	if err != nil {
-		w.T.Fatal(err)
-	}
-	return p
+	return w.mustDial(identity.NodeID{n}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
 }

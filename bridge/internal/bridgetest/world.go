@@ -65,10 +65,9 @@ var Owner = identity.NodeID{0xee}
 
 // Node is a consumer.
 type Node struct {
-	ID       identity.NodeID
-	Attacher *attach.Attacher
-	Client   *client.Client // for programs of this node
-	w        *World
+	ID     identity.NodeID
+	Client *client.Client // for programs of this node
+	w      *World
 }
 
 // NewWorld starts an owner with these devices. It sets the fields of config that depend on
@@ -236,7 +235,7 @@ func (w *World) Consumer(n byte, hold time.Duration) *Node {
 		}
 	})
 	synctest.Wait()
-	return &Node{id, a, ClientOf(config), w}
+	return &Node{id, ClientOf(config), w}
 }
 
 func (w *World) dial(_ context.Context, from identity.NodeID) (net.Conn, error) {

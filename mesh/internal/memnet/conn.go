@@ -1,9 +1,10 @@
 package memnet
 
 import (
-	"container/heap"
+	"cmp"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,8 +26,8 @@ type Conn struct {
 	sent, sentBytes atomic.Uint64
 
 	mu       sync.Mutex
-	queue    datagrams
-	held     int // how many datagrams in queue have isHeld
+	queue    []datagram // sorted with byArrival
+	held     int        // how many datagrams in queue have isHeld
 	deadline time.Time
 	reset    chan struct{} // closed and replaced when the deadline changes
 }
@@ -54,7 +55,8 @@ func (c *Conn) enqueue(d datagram, limit int) bool {
 		c.mu.Unlock()
 		return false
 	}
-	heap.Push(&c.queue, d)
+	at, _ := slices.BinarySearchFunc(c.queue, d, byArrival)
+	c.queue = slices.Insert(c.queue, at, d)
 	c.mu.Unlock()
 	chans.Signal(c.wake)
 	return true
@@ -88,7 +90,9 @@ func (c *Conn) receive() (datagram, error) {
 				next = stallEnd
 			}
 			if !next.After(now) {
-				d := heap.Pop(&c.queue).(datagram)
+				d := c.queue[0]
+				c.queue[0] = datagram{} // releases the data
+				c.queue = c.queue[1:]
 				if d.isHeld {
 					c.held--
 				}
@@ -188,26 +192,6 @@ func (c *Conn) opError(op string, err error) error {
 	return &net.OpError{Op: op, Net: "mem", Source: c.addr, Err: err}
 }
 
-// datagrams is a heap by arrival time, then order of sending.
-type datagrams []datagram
-
-func (d datagrams) Len() int { return len(d) }
-func (d datagrams) Less(i, j int) bool {
-	if !d[i].at.Equal(d[j].at) {
-		return d[i].at.Before(d[j].at)
-	}
-	return d[i].seq < d[j].seq
-}
-func (d datagrams) Swap(i, j int) { d[i], d[j] = d[j], d[i] }
-func (d *datagrams) Push(x any)   { *d = append(*d, x.(datagram)) }
-func (d *datagrams) Pop() any {
-	old := *d
-	last := old[len(old)-1]
-	old[len(old)-1] = datagram{}
-	*d = old[:len(old)-1]
-	return last
-}
-
 // NodeAddr is an address that is a NodeID, as those of package plane. It is comparable.
 type NodeAddr struct{ ID identity.NodeID }
 
@@ -225,3 +209,6 @@ func NodeOf(a net.Addr) (identity.NodeID, bool) {
 	n, ok := a.(NodeAddr)
 	return n.ID, ok
 }
+
+// byArrival orders datagrams by the time of arrival, and then by the order of sending.
+func byArrival(a, b datagram) int { return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.seq, b.seq)) }

@@ -19,19 +19,13 @@ func Open(t testing.TB) (person, program *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { person.Close() })
-	raw, err := person.SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
 	number := 0
-	controlErr := raw.Control(func(fd uintptr) {
-		if err = unix.IoctlSetPointerInt(int(fd), unix.TIOCSPTLCK, 0); err == nil {
-			number, err = unix.IoctlGetInt(int(fd), unix.TIOCGPTN)
+	control(t, person, func(fd int) (err error) {
+		if err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0); err == nil {
+			number, err = unix.IoctlGetInt(fd, unix.TIOCGPTN)
 		}
+		return err
 	})
-	if err != nil || controlErr != nil {
-		t.Fatal(err, controlErr)
-	}
 	program, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -43,27 +37,30 @@ func Open(t testing.TB) (person, program *os.File) {
 // Settings returns the terminal settings, for comparison.
 func Settings(t testing.TB, f *os.File) unix.Termios {
 	t.Helper()
-	raw, err := f.SyscallConn()
-	if err != nil {
-		t.Fatal(err)
-	}
 	var settings *unix.Termios
-	if controlErr := raw.Control(func(fd uintptr) { settings, err = unix.IoctlGetTermios(int(fd), unix.TCGETS) }); controlErr != nil || err != nil {
-		t.Fatal(controlErr, err)
-	}
+	control(t, f, func(fd int) (err error) {
+		settings, err = unix.IoctlGetTermios(fd, unix.TCGETS)
+		return err
+	})
 	return *settings
 }
 
 // Resize sets the columns that the terminal claims to have.
 func Resize(t testing.TB, f *os.File, columns uint16) {
 	t.Helper()
+	control(t, f, func(fd int) error {
+		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: columns})
+	})
+}
+
+// control calls do with the descriptor of f, and fails the test on an error.
+func control(t testing.TB, f *os.File, do func(fd int) error) {
+	t.Helper()
 	raw, err := f.SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
-	controlErr := raw.Control(func(fd uintptr) {
-		err = unix.IoctlSetWinsize(int(fd), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: columns})
-	})
+	controlErr := raw.Control(func(fd uintptr) { err = do(int(fd)) })
 	if err != nil || controlErr != nil {
 		t.Fatal(err, controlErr)
 	}
