@@ -13,17 +13,7 @@ import (
 
 // watchPorts calls changed for the kernel's events, until ctx is done.
 func watchPorts(ctx context.Context, log *slog.Logger, changed func()) error {
-	watcher := uevent.New(uevent.Config{Logger: log})
-	ended := make(chan error, 1)
-	go func() { ended <- watcher.Run(ctx) }()
-	for {
-		select {
-		case <-watcher.Changes():
-			changed()
-		case err := <-ended:
-			return err
-		}
-	}
+	return uevent.Watch(ctx, log, changed)
 }
 
 // watchPaths calls changed for ttys without kernel events: PTYs and links.

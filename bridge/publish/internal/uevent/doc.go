@@ -16,7 +16,7 @@
 //
 // # Goroutines
 //
-// Watcher.Run blocks on its caller's goroutine and starts none.
+// Watch blocks on its caller's goroutine and starts none.
 //
 // References: netlink(7), Documentation/ABI/testing/sysfs-uevent.
 package uevent

@@ -3,12 +3,14 @@ package uevent_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/publish/internal/uevent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -79,8 +81,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// listen runs a Watcher on one end of a socket pair and returns the other.
-func listen(t *testing.T) (*uevent.Watcher, int, chan error, context.CancelFunc) {
+// listen watches on one end of a socket pair and returns the other.
+func listen(t *testing.T) (chan struct{}, int, chan error, context.CancelFunc) {
 	t.Helper()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -92,15 +94,17 @@ func listen(t *testing.T) (*uevent.Watcher, int, chan error, context.CancelFunc)
 	t.Cleanup(func() { _ = unix.Close(pair[1]) })
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
-	w := uevent.New(uevent.Config{})
+	changes := make(chan struct{}, 1)
 	ended := make(chan error, 1)
-	go func() { ended <- w.Listen(ctx, os.NewFile(uintptr(pair[0]), "uevent")) }()
-	return w, pair[1], ended, cancel
+	go func() {
+		ended <- uevent.Listen(ctx, os.NewFile(uintptr(pair[0]), "uevent"), slog.New(slog.DiscardHandler), func() { chans.Signal(changes) })
+	}()
+	return changes, pair[1], ended, cancel
 }
 
 func TestWatcher(t *testing.T) {
-	w, kernel, ended, cancel := listen(t)
-	wait.Receive(t, "the start", w.Changes())
+	changes, kernel, ended, cancel := listen(t)
+	wait.Receive(t, "the start", changes)
 	send := func(b []byte) {
 		t.Helper()
 		if _, err := unix.Write(kernel, b); err != nil {
@@ -108,15 +112,15 @@ func TestWatcher(t *testing.T) {
 		}
 	}
 	send(golden(t, "tty_add.bin"))
-	wait.Receive(t, "a new tty", w.Changes())
+	wait.Receive(t, "a new tty", changes)
 	// Events of other devices, and other messages, are ignored. So the next change is
 	// that of the tty behind them.
 	send(golden(t, "usb_bind.bin"))
 	send([]byte("libudev\x00"))
 	send(golden(t, "tty_remove.bin"))
-	wait.Receive(t, "a tty that went", w.Changes())
+	wait.Receive(t, "a tty that went", changes)
 	select {
-	case <-w.Changes():
+	case <-changes:
 		t.Error("told of something that is no tty")
 	default:
 	}
@@ -131,10 +135,10 @@ func TestWatcher(t *testing.T) {
 func TestKernelSocket(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	w := uevent.New(uevent.Config{})
+	changes := make(chan struct{}, 1)
 	ended := make(chan error, 1)
-	go func() { ended <- w.Run(ctx) }()
-	wait.Receive(t, "the start", w.Changes())
+	go func() { ended <- uevent.Watch(ctx, slog.New(slog.DiscardHandler), func() { chans.Signal(changes) }) }()
+	wait.Receive(t, "the start", changes)
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -152,14 +156,14 @@ func TestKernelEvent(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	w := uevent.New(uevent.Config{})
+	changes := make(chan struct{}, 1)
 	ended := make(chan error, 1)
-	go func() { ended <- w.Run(ctx) }()
-	wait.Receive(t, "the start", w.Changes())
+	go func() { ended <- uevent.Watch(ctx, slog.New(slog.DiscardHandler), func() { chans.Signal(changes) }) }()
+	wait.Receive(t, "the start", changes)
 	if err := os.WriteFile(file, []byte("change"), 0); err != nil {
 		t.Skip(err)
 	}
-	wait.Receive(t, "the kernel's event", w.Changes())
+	wait.Receive(t, "the kernel's event", changes)
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)

@@ -8,8 +8,6 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // kernelGroup is the multicast group of the kernel's own messages.
@@ -22,35 +20,11 @@ const receiveBuffer = 256 << 10
 // maxMessage is more than the kernel's UEVENT_BUFFER_SIZE of 2048 bytes and the header.
 const maxMessage = 4096
 
-// Config configures a Watcher. Its zero value works.
-type Config struct {
-	Logger *slog.Logger // nil: discard
-}
-
-// Watcher signals when serial ports may have come or gone. Its methods are safe for concurrent
-// use.
-type Watcher struct {
-	log     *slog.Logger
-	changes chan struct{}
-}
-
-// New returns a Watcher, which does nothing until Run.
-func New(c Config) *Watcher {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	return &Watcher{log: c.Logger, changes: make(chan struct{}, 1)}
-}
-
-// Changes returns a channel that gets a value after each change. Changes in quick succession
-// give only one value. It also gets a value when Run has begun to listen, since changes before
-// that were missed, and when the kernel says that events were lost. All callers get the same
-// channel. It is never closed.
-func (w *Watcher) Changes() <-chan struct{} { return w.changes }
-
-// Run listens until ctx is done, and returns nil then. It fails if the kernel
-// gives no socket or the socket breaks.
-func (w *Watcher) Run(ctx context.Context) error {
+// Watch calls changed when serial ports may have come or gone. It also calls it when it has begun to listen,
+// since changes before that were missed, and when the kernel says that events were lost. changed must not block.
+//
+// It listens until ctx is done, and returns nil then. It fails if the kernel gives no socket or the socket breaks.
+func Watch(ctx context.Context, log *slog.Logger, changed func()) error {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, unix.NETLINK_KOBJECT_UEVENT)
 	if err != nil {
 		return fmt.Errorf("listen to uevents: %w", err)
@@ -61,18 +35,18 @@ func (w *Watcher) Run(ctx context.Context) error {
 		_ = unix.Close(fd)
 		return fmt.Errorf("listen to uevents: %w", err)
 	}
-	return w.listen(ctx, os.NewFile(uintptr(fd), "uevent"))
+	return listen(ctx, os.NewFile(uintptr(fd), "uevent"), log, changed)
 }
 
 // listen reads messages from socket, which is non-blocking, and closes it.
-func (w *Watcher) listen(ctx context.Context, socket *os.File) error {
+func listen(ctx context.Context, socket *os.File, log *slog.Logger, changed func()) error {
 	defer func() { _ = socket.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = socket.Close() })()
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return fmt.Errorf("listen to uevents: %w", err)
 	}
-	chans.Signal(w.changes)
+	changed()
 	buf := make([]byte, maxMessage)
 	for {
 		var n int
@@ -92,27 +66,27 @@ func (w *Watcher) listen(ctx context.Context, socket *os.File) error {
 		case err != nil:
 			return fmt.Errorf("listen to uevents: %w", err)
 		case errors.Is(failure, unix.ENOBUFS):
-			w.log.Debug("uevents were lost, ports are listed again")
-			chans.Signal(w.changes)
+			log.Debug("uevents were lost, ports are listed again")
+			changed()
 		case failure != nil:
 			return fmt.Errorf("listen to uevents: %w", failure)
 		default:
-			w.heard(buf[:n], from)
+			heard(buf[:n], from, log, changed)
 		}
 	}
 }
 
-func (w *Watcher) heard(message []byte, from unix.Sockaddr) {
+func heard(message []byte, from unix.Sockaddr, log *slog.Logger, changed func()) {
 	if sender, ok := from.(*unix.SockaddrNetlink); ok && sender.Pid != 0 {
 		return // sent by a program; the kernel has ID 0
 	}
 	e, err := Parse(message)
 	if err != nil {
-		w.log.Debug("uevent not understood", "err", err)
+		log.Debug("uevent not understood", "err", err)
 		return
 	}
 	if e.IsTTY() {
-		w.log.Debug("uevent", "action", e.Action, "path", e.Path)
-		chans.Signal(w.changes)
+		log.Debug("uevent", "action", e.Action, "path", e.Path)
+		changed()
 	}
 }
