@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net"
@@ -145,10 +146,8 @@ func gatewaysOf(services []mdns.Service, published map[string]string) (all []cli
 			continue
 		}
 		seen[byIP] = true
-		one := client.Gateway{Address: g.String(), IP: s.Address.String(), Name: s.Name, Kind: gatewayKinds[s.Type], Serial: textOf(s, "serial_number"), Device: published[byIP]}
-		if name := published[byName]; name != "" {
-			one.Device = name
-		}
+		one := client.Gateway{Address: g.String(), IP: s.Address.String(), Name: s.Name, Kind: gatewayKinds[s.Type], Serial: textOf(s, "serial_number")}
+		one.Device = cmp.Or(published[byName], published[byIP])
 		all = append(all, one)
 	}
 	return all

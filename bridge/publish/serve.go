@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -110,10 +108,7 @@ func (o *pendingOpens) enter(ctx context.Context, node identity.NodeID) (leave f
 // sessions reaches a device.
 func (p *Publisher) EndPeer(peer identity.NodeID, why session.CloseError) {
 	p.mu.Lock()
-	devices := make([]*device.Device, 0, len(p.devices))
-	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
-		devices = append(devices, p.devices[name])
-	}
+	devices := maps.Clone(p.devices)
 	p.mu.Unlock()
 	var ending sync.WaitGroup
 	for _, d := range devices {

@@ -37,10 +37,8 @@ func (b *Backoff) Wait(ctx context.Context, spent time.Duration, wake <-chan str
 }
 
 func wait(ctx context.Context, pause time.Duration, wake <-chan struct{}) {
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(pause):
 	case <-wake:
 	case <-ctx.Done():
 	}

@@ -13,23 +13,10 @@ type Config struct {
 	Path      string        // of any tty; required
 	Line      line.Settings // zero: line.Default
 	DTR, RTS  line.Drive    // zero: as Linux leaves them at open, on
-	RS485     RS485         // zero: unchanged
+	RS485     line.RS485    // zero: unchanged
 	SysfsRoot string        // where lowLatency finds the timer of an FTDI chip; empty: "/sys"
 	CloseWait time.Duration // how long Close waits for the driver to send its bytes; 0: one second, negative: not at all
 	Logger    *slog.Logger  // nil: discard
-}
-
-// RS485 is the RS-485 mode of a port. The zero value leaves the mode unchanged.
-type RS485 struct {
-	On bool
-	// RTSOnSend is the state of RTS while sending, RTSAfterSend at all other times.
-	// Default: on while sending, off otherwise.
-	RTSOnSend, RTSAfterSend line.Drive
-	// BeforeSend is the pause between the change of RTS and the first bit, AfterSend that
-	// between the last bit and the change back. In whole milliseconds.
-	BeforeSend, AfterSend time.Duration
-	ReceiveDuringSend     bool // the port also receives what it sends
-	Terminate             bool // switch on the terminating resistor, if the port has one
 }
 
 // complete returns c with its defaults. It fails for settings that this system can't carry out.

@@ -5,6 +5,8 @@ package port
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/serialspan/serialspan/bridge/line"
 )
 
 // ProgramOf is for a test with a made-up /proc.
@@ -20,16 +22,16 @@ func Interruptible(call func() error) (stop func() error, err error) {
 }
 
 // Kernel returns struct serial_rs485 in memory, little endian.
-func (r RS485) Kernel() []byte {
+func Kernel(r line.RS485) []byte {
 	var b bytes.Buffer
-	if err := binary.Write(&b, binary.LittleEndian, r.flat()); err != nil {
+	if err := binary.Write(&b, binary.LittleEndian, flat(r)); err != nil {
 		panic(err)
 	}
 	return b.Bytes()
 }
 
-func (r RS485) flat() [8]uint32 {
-	s := r.kernel()
+func flat(r line.RS485) [8]uint32 {
+	s := kernelRS485(r)
 	return [8]uint32{s.flags, s.before, s.after}
 }
 

@@ -62,10 +62,7 @@ type Port struct {
 // ErrNotTTY, ErrGone, line.ErrSettings, fs.ErrNotExist, fs.ErrPermission.
 func Open(c Config) (*Port, error) {
 	p, err := open(c)
-	if err != nil {
-		return nil, openError(c.Path, err)
-	}
-	return p, nil
+	return p, openError(c.Path, err)
 }
 
 func open(c Config) (*Port, error) {
@@ -107,7 +104,7 @@ func openTTY(path string) (int, error) {
 	switch {
 	case errors.Is(err, unix.EBUSY):
 		return -1, &BusyError{Path: path}
-	case errors.Is(err, unix.EIO) || errors.Is(err, unix.ENXIO) || errors.Is(err, unix.ENODEV):
+	case isGone(err):
 		return -1, fmt.Errorf("%w (%w)", ErrGone, err)
 	case err != nil:
 		return -1, err

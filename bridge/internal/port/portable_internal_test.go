@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/serialspan/serialspan/bridge/line"
 )
 
 func TestListIn(t *testing.T) {
@@ -32,7 +34,7 @@ func TestListIn(t *testing.T) {
 
 // The refusal comes before the open, which would move DTR and RTS.
 func TestRS485IsRefused(t *testing.T) {
-	_, err := Open(Config{Path: filepath.Join(t.TempDir(), "none"), RS485: RS485{On: true}})
+	_, err := Open(Config{Path: filepath.Join(t.TempDir(), "none"), RS485: line.RS485{On: true}})
 	if !errors.Is(err, ErrNoRS485) {
 		t.Errorf("Open = %v, want ErrNoRS485", err)
 	}

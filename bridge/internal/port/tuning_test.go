@@ -22,26 +22,26 @@ import (
 func TestRS485(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		mode port.RS485
+		mode line.RS485
 		want string // flags, before, after
 	}{
-		{"plain", port.RS485{On: true}, "030000000000000000000000"},
-		{"inverted, delays", port.RS485{
+		{"plain", line.RS485{On: true}, "030000000000000000000000"},
+		{"inverted, delays", line.RS485{
 			On: true, RTSOnSend: line.DriveOff, RTSAfterSend: line.DriveOn, BeforeSend: 2 * time.Millisecond, AfterSend: 258 * time.Millisecond,
 		}, "050000000200000002010000"},
-		{"echo, terminated", port.RS485{On: true, ReceiveDuringSend: true, Terminate: true}, "330000000000000000000000"},
+		{"echo, terminated", line.RS485{On: true, ReceiveDuringSend: true, Terminate: true}, "330000000000000000000000"},
 	} {
 		want, err := hex.DecodeString(tt.want)
 		if err != nil {
 			t.Fatal(err)
 		}
-		have := tt.mode.Kernel()
+		have := port.Kernel(tt.mode)
 		if len(have) != 32 || !bytes.Equal(have[:12], want) || !bytes.Equal(have[12:], make([]byte, 20)) {
 			t.Errorf("%s: %x, want %x and zeroes", tt.name, have, want)
 		}
 	}
 	_, path := stick(t)
-	if _, err := port.Open(port.Config{Path: path, RS485: port.RS485{On: true}}); !errors.Is(err, port.ErrNoRS485) {
+	if _, err := port.Open(port.Config{Path: path, RS485: line.RS485{On: true}}); !errors.Is(err, port.ErrNoRS485) {
 		t.Errorf("RS-485 on a PTY: %v", err)
 	}
 	open(t, port.Config{Path: path})

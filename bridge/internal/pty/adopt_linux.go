@@ -201,16 +201,13 @@ func checkPair(master, peer int, path string) error {
 // this terminal, and closes the master. Apps are hung up as soon as no other process has the
 // master open.
 func Release(master *os.File, link Link) error {
-	var node string
-	raw, err := master.SyscallConn()
-	if err == nil {
-		if inner := raw.Control(func(fd uintptr) { node, err = link.nodeOf(int(fd)) }); inner != nil {
-			err = inner
+	err := controlFile(master, func(fd int) error {
+		node, err := link.nodeOf(fd)
+		if err != nil {
+			return err
 		}
-	}
-	if err == nil {
-		err = link.remove(node)
-	}
+		return link.remove(node)
+	})
 	return errors.Join(err, master.Close())
 }
 
@@ -225,13 +222,11 @@ func (l Link) nodeOf(fd int) (string, error) {
 
 // IsMaster reports whether f is the master of a pseudoterminal.
 func IsMaster(f *os.File) bool {
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return false
-	}
-	is := false
-	_ = raw.Control(func(fd uintptr) { _, err = Link{}.nodeOf(int(fd)); is = err == nil })
-	return is
+	err := controlFile(f, func(fd int) error {
+		_, err := Link{}.nodeOf(fd)
+		return err
+	})
+	return err == nil
 }
 
 // newPTY fills in the defaults of c, checks all of it but the link, and returns a PTY that has

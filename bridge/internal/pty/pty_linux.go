@@ -1,6 +1,7 @@
 package pty
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -233,13 +234,7 @@ func setNode(path string, c Config) error {
 		mode = 0o600
 	}
 	if c.UID != 0 || c.GID != 0 {
-		uid, gid := -1, -1
-		if c.UID != 0 {
-			uid = c.UID
-		}
-		if c.GID != 0 {
-			gid = c.GID
-		}
+		uid, gid := cmp.Or(c.UID, -1), cmp.Or(c.GID, -1)
 		if err := os.Chown(path, uid, gid); err != nil {
 			return fmt.Errorf("change terminal owner to user %d, group %d: %w", uid, gid, err)
 		}
@@ -253,10 +248,7 @@ func setNode(path string, c Config) error {
 // Path returns the path at which apps open the pseudoterminal: the link if there is one,
 // otherwise the node. It stays the same until Close.
 func (p *PTY) Path() string {
-	if p.link.Path != "" {
-		return p.link.Path
-	}
-	return p.path
+	return cmp.Or(p.link.Path, p.path)
 }
 
 // Node returns the path of the terminal itself, such as /dev/pts/7.

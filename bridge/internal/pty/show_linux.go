@@ -1,6 +1,9 @@
 package pty
 
-import "github.com/serialspan/serialspan/bridge/line"
+import (
+	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/line"
+)
 
 // Show makes an untouched terminal show these settings, as soon as no app has it open. Read does
 // that, and returns LineShown. A touched terminal only learns whether the device has parity. Show
@@ -10,7 +13,7 @@ func (p *PTY) Show(s line.Settings) {
 		return
 	}
 	p.toShow.Store(&s)
-	p.watch.signal()
+	chans.Signal(p.watch.opened)
 	if p.framed.Swap(hasFrame(s)) != hasFrame(s) {
 		p.prepareSoon()
 	}

@@ -64,7 +64,7 @@ func (s *shared) add(w *watch) error {
 		s.file, s.ended, s.watches = os.NewFile(uintptr(fd), "inotify"), make(chan struct{}), map[int32]*watch{}
 		go s.read(s.file, s.ended)
 	}
-	err := s.control(func(fd int) error {
+	err := controlFile(s.file, func(fd int) error {
 		// mu keeps the reader from handling an event before the watch is in the map.
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -99,7 +99,7 @@ func (s *shared) remove(w *watch) {
 	if !mine {
 		return
 	}
-	_ = s.control(func(fd int) error {
+	_ = controlFile(s.file, func(fd int) error {
 		_, err := unix.InotifyRmWatch(fd, uint32(w.number)) // fails if the terminal is gone
 		return err
 	})
@@ -119,9 +119,9 @@ func (s *shared) endIfUnused() {
 	s.file = nil
 }
 
-// control runs f with the descriptor. change is held.
-func (s *shared) control(f func(fd int) error) error {
-	raw, err := s.file.SyscallConn()
+// controlFile runs f with the descriptor of file.
+func controlFile(file *os.File, f func(fd int) error) error {
+	raw, err := file.SyscallConn()
 	if err != nil {
 		return err
 	}
@@ -164,18 +164,14 @@ func (s *shared) passWaiting(fd uintptr) {
 			if event.Mask&unix.IN_Q_OVERFLOW != 0 { // events were lost, for any of them
 				for _, w := range s.watches {
 					w.used(unix.IN_CLOSE)
-					w.signal()
+					chans.Signal(w.opened)
 				}
 			} else if w := s.watches[event.Wd]; w != nil {
 				w.used(event.Mask)
-				w.signal()
+				chans.Signal(w.opened)
 			}
 		}
 	}
-}
-
-func (w *watch) signal() {
-	chans.Signal(w.opened)
 }
 
 // await blocks until the terminal is opened or closed. An event since the last call, or since the watch began,

@@ -17,7 +17,6 @@ import (
 
 // Store is as attach.FileStore.
 type Store interface {
-	Names() []string
 	Take(name string) []*os.File
 	Keep(name string, files ...syscall.Conn) error
 	Drop(name string) error
