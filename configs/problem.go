@@ -177,29 +177,9 @@ func nearest(word string, candidates []string) string {
 		if len(word) > 2*naming.MaxLen || len(c) > naming.MaxLen {
 			continue // no key or name, and the distance would take long
 		}
-		if d := distance(strings.ToLower(word), c); d < bestDistance {
+		if d := naming.Distance(strings.ToLower(word), c); d < bestDistance {
 			best, bestDistance = c, d
 		}
 	}
 	return best
-}
-
-// distance is Levenshtein's: inserted, removed and replaced bytes.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-		}
-	}
-	return row[len(b)]
 }

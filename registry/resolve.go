@@ -221,7 +221,7 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 	}
 	for name := range names {
 		lower := strings.ToLower(name)
-		d := distance(want, lower)
+		d := naming.Distance(want, lower)
 		if lower != "" && (d <= max(2, len(want)/3) || strings.Contains(lower, want) || strings.Contains(want, lower)) {
 			guesses = append(guesses, guess{name, d})
 		}
@@ -235,26 +235,6 @@ func nearest(want string, names func(yield func(string) bool)) []string {
 		out = append(out, g.name)
 	}
 	return out
-}
-
-// distance returns the Levenshtein distance of a and b, in bytes.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := 1
-			if a[i] == b[j] {
-				cost = 0
-			}
-			diagonal, row[j+1] = row[j+1], min(diagonal+cost, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }
 
 // Offline returns the AwayError for a place that Find has returned, and whose owner does not answer.
