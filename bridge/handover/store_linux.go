@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -150,10 +152,7 @@ func checkPeer(conn *net.UnixConn) error {
 func (s *Store) Names() (names []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for name := range s.untaken {
-		names = append(names, name)
-	}
-	return names
+	return slices.Collect(maps.Keys(s.untaken))
 }
 
 // Take implements attach.FileStore.

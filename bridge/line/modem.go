@@ -3,6 +3,7 @@ package line
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -65,10 +66,8 @@ func ParseDrive(text string) (Drive, error) {
 	if text == "" {
 		return DriveUnchanged, nil
 	}
-	for i, name := range driveTexts {
-		if text == name {
-			return Drive(i), nil
-		}
+	if i := slices.Index(driveTexts[:], text); i >= 0 {
+		return Drive(i), nil
 	}
 	return 0, fmt.Errorf("parse modem line %.32q: %w: expected on, off or unchanged", text, ErrDrive)
 }

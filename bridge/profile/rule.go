@@ -80,10 +80,7 @@ const ProfileNone = "none"
 
 // Expand returns the logical name for a device of this kind on this node.
 func (r Rule) Expand(node, kind string) (string, error) {
-	text := r.Name
-	if text == "" {
-		text = "{{.Node}}-{{.Kind}}"
-	}
+	text := cmp.Or(r.Name, "{{.Node}}-{{.Kind}}")
 	return naming.Expand(text, node, kind)
 }
 

@@ -2,6 +2,7 @@ package zwave
 
 import (
 	"bytes"
+	"slices"
 	"time"
 )
 
@@ -169,12 +170,7 @@ func (s *Stick) AddSleep(slept time.Duration) {
 }
 
 func (s *Stick) hasSend() bool {
-	for _, frame := range s.queue {
-		if isSend(frame) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.queue, isSend)
 }
 
 func (s *Stick) send(now time.Duration) []byte {

@@ -1,7 +1,10 @@
 package profiles
 
 import (
+	"errors"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -90,7 +93,7 @@ var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): (.*)$`)
 // reader turns texts into values and collects what is wrong.
 type reader struct {
 	source   string
-	problems []*Problem
+	problems []error
 }
 
 // wrong adds each line of text as a problem of its own.
@@ -172,7 +175,7 @@ func (f file) usesOthers() bool {
 func (f file) recipes() (map[string]profile.Recipe, error) {
 	r := reader{source: f.source}
 	all := map[string]profile.Recipe{}
-	for _, name := range sortedNames(f.Recipes) {
+	for _, name := range slices.Sorted(maps.Keys(f.Recipes)) {
 		entry := f.Recipes[name]
 		recipe := profile.Recipe{Name: name}
 		for _, s := range entry.Steps {
@@ -185,7 +188,7 @@ func (f file) recipes() (map[string]profile.Recipe, error) {
 		}
 		all[name] = recipe
 	}
-	return all, joined(r.problems)
+	return all, errors.Join(r.problems...)
 }
 
 // line returns the first line of the entry that it finds, 0 if there is none.
@@ -215,7 +218,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 			Sources: r.texts(e.Sources), Notes: e.Notes.value, AlwaysAnswers: e.AlwaysAnswers, MaxStaleToDevice: r.duration(e.ToDevice),
 		}
 		p.Matches, p.Bootloaders = matchesOf(e.Match), matchesOf(e.Bootloader)
-		for _, name := range sortedNames(e.Recipes) {
+		for _, name := range slices.Sorted(maps.Keys(e.Recipes)) {
 			reference := e.Recipes[name]
 			recipe, ok := known[reference.value]
 			if !ok {
@@ -230,7 +233,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 		}
 		all = append(all, p)
 	}
-	return all, joined(r.problems)
+	return all, errors.Join(r.problems...)
 }
 
 func matchesOf(entries []matchEntry) (all []profile.Match) {

@@ -10,10 +10,8 @@ package profiles
 
 import (
 	"embed"
-	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -113,18 +111,6 @@ func embedded() ([]file, map[string]profile.Recipe, error) {
 		all = append(all, f)
 	}
 	return all, known, nil
-}
-
-// sortedNames returns the keys of a map, whose order in the file is lost.
-func sortedNames[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
-
-// joined is errors.Join of problems.
-func joined(problems []*Problem) error {
-	var all []error
-	for _, p := range problems {
-		all = append(all, p)
-	}
-	return errors.Join(all...)
 }
 
 func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }

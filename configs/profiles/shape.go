@@ -33,7 +33,7 @@ func decode(source string, data []byte) (file, error) {
 		err = root.Decode(&f)
 	}
 	r.failed(err)
-	return f, joined(r.problems)
+	return f, errors.Join(r.problems...)
 }
 
 // failed adds the problems in an error of yamlfile or of the library.

@@ -4,6 +4,7 @@ import (
 	"debug/buildinfo"
 	"encoding/base64"
 	"encoding/hex"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -33,11 +34,7 @@ func (r *release) parts(programs []program) error {
 			modules[m.Path] = module(m.Path, m.Version, m.Sum)
 		}
 	}
-	var components []cyclonedx.Component
-	for _, m := range modules {
-		components = append(components, m)
-	}
-	slices.SortFunc(components, func(a, b cyclonedx.Component) int { return strings.Compare(a.BOMRef, b.BOMRef) })
+	components := slices.SortedFunc(maps.Values(modules), func(a, b cyclonedx.Component) int { return strings.Compare(a.BOMRef, b.BOMRef) })
 	product := module("github.com/serialspan/serialspan", r.version, "")
 	product.Type = cyclonedx.ComponentTypeApplication
 	bom := cyclonedx.NewBOM()

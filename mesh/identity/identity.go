@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
@@ -65,10 +66,7 @@ func Verify(key ed25519.PublicKey, context string, message, signature []byte) bo
 }
 
 func signed(context string, message []byte) []byte {
-	buf := make([]byte, 0, len(context)+1+len(message))
-	buf = append(buf, context...)
-	buf = append(buf, 0)
-	return append(buf, message...)
+	return slices.Concat([]byte(context), []byte{0}, message)
 }
 
 // identityFile is the name of the key file in the state directory.

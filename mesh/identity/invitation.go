@@ -93,11 +93,9 @@ func ParseInvitation(text string) (Invitation, error) {
 	encoded = strings.NewReplacer("0", "o", "1", "l", "8", "b").Replace(encoded)
 	const maxLen = 1 + invitationKeyLen + MaxInvitationAddrs*(1+16+2) + invitationCheckLen
 	end := min(len(encoded), lowerBase32.EncodedLen(maxLen))
-	for i := range end {
-		if c := encoded[i]; (c < 'a' || c > 'z') && (c < '2' || c > '7') {
-			end = i
-			break
-		}
+	isForeign := func(c rune) bool { return (c < 'a' || c > 'z') && (c < '2' || c > '7') }
+	if i := strings.IndexFunc(encoded[:end], isForeign); i >= 0 {
+		end = i
 	}
 	i, err := decodeInvitation(encoded[:end])
 	if err != nil {

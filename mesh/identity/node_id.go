@@ -7,6 +7,7 @@ import (
 	"encoding/base32"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -97,9 +98,5 @@ func ParseNodeID(s string) (NodeID, error) {
 // labelled returns SHA-256(label ‖ 0x00 ‖ data): the label keeps hashes of
 // different purposes apart.
 func labelled(label string, data []byte) [sha256.Size]byte {
-	h := sha256.New()
-	h.Write([]byte(label))
-	h.Write([]byte{0})
-	h.Write(data)
-	return [sha256.Size]byte(h.Sum(nil))
+	return sha256.Sum256(slices.Concat([]byte(label), []byte{0}, data))
 }

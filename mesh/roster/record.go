@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"unicode"
 	"unicode/utf8"
 
@@ -84,12 +85,9 @@ func ValidName(name string) bool {
 	if len(name) < 1 || len(name) > MaxName || name[0] == '-' || name == "." || name == ".." || !utf8.ValidString(name) {
 		return false
 	}
-	for _, c := range name {
-		if c == '@' || c == '/' || unicode.IsSpace(c) || !unicode.IsGraphic(c) {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(name, func(c rune) bool {
+		return c == '@' || c == '/' || unicode.IsSpace(c) || !unicode.IsGraphic(c)
+	})
 }
 
 // check returns the first rule of the format that r breaks, nil if none.
@@ -141,12 +139,7 @@ func checkEndpoint(e netip.AddrPort) error {
 
 // printable reports whether s has only visible ASCII characters.
 func printable(s string) bool {
-	for i := range len(s) {
-		if s[i] <= ' ' || s[i] > '~' {
-			return false
-		}
-	}
-	return true
+	return !strings.ContainsFunc(s, func(c rune) bool { return c <= ' ' || c > '~' })
 }
 
 // clone returns a copy of r that shares no memory with it.

@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -145,10 +146,7 @@ func (r *Roster) All() []Signed {
 // others returns the records without self, in no order.
 func (r *Roster) others() []Signed {
 	all := make([]Signed, 0, len(r.records)+1)
-	for _, s := range r.records {
-		all = append(all, s)
-	}
-	return all
+	return slices.AppendSeq(all, maps.Values(r.records))
 }
 
 // Remove forgets a node; this node itself stays. It reports whether the node

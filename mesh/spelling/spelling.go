@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 	"unicode/utf16"
-	"unicode/utf8"
 )
 
 // Word returns a word of a fixed list in lower case, without the spaces around it.
@@ -204,11 +203,7 @@ func fromUTF16(data []byte, high int) []byte {
 	for i := range units {
 		units[i] = uint16(data[2*i+high])<<8 | uint16(data[2*i+1-high])
 	}
-	text := make([]byte, 0, len(units))
-	for _, r := range utf16.Decode(units) {
-		text = utf8.AppendRune(text, r)
-	}
-	return text
+	return []byte(string(utf16.Decode(units)))
 }
 
 // Unquote removes one pair of quotes around text, and the spaces around that. It knows no escapes.

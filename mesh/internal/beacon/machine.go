@@ -1,7 +1,10 @@
 package beacon
 
 import (
+	"cmp"
+	"maps"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/internal/quota"
@@ -152,12 +155,8 @@ func (m *Machine) answer(now time.Duration) {
 // forget drops the peer from which nothing came for longest; of several, the one with the
 // lowest address.
 func (m *Machine) forget() {
-	var oldest netip.AddrPort
-	for where, p := range m.peers {
-		o := m.peers[oldest]
-		if !oldest.IsValid() || p.heard < o.heard || p.heard == o.heard && where.Compare(oldest) < 0 {
-			oldest = where
-		}
-	}
+	oldest := slices.MinFunc(slices.Collect(maps.Keys(m.peers)), func(a, b netip.AddrPort) int {
+		return cmp.Or(cmp.Compare(m.peers[a].heard, m.peers[b].heard), a.Compare(b))
+	})
 	delete(m.peers, oldest)
 }

@@ -9,7 +9,7 @@ import (
 	"io"
 	"net"
 	"slices"
-	"sync"
+	"sync/atomic"
 )
 
 // Packets and streams are encrypted here and not by memberlist, because rumours have to be
@@ -36,8 +36,7 @@ var errSealed = errors.New("cannot be decrypted with any gossip key")
 type sealer struct {
 	label []byte
 
-	mu   sync.Mutex
-	keys []cipher.AEAD // replaced as a whole
+	keys atomic.Pointer[[]cipher.AEAD] // replaced as a whole
 }
 
 func (s *sealer) set(keys [][32]byte) error {
@@ -56,17 +55,11 @@ func (s *sealer) set(keys [][32]byte) error {
 		}
 		all = append(all, aead)
 	}
-	s.mu.Lock()
-	s.keys = all
-	s.mu.Unlock()
+	s.keys.Store(&all)
 	return nil
 }
 
-func (s *sealer) all() []cipher.AEAD {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.keys
-}
+func (s *sealer) all() []cipher.AEAD { return *s.keys.Load() }
 
 // seal appends plain, sealed, to dst.
 func (s *sealer) seal(dst, plain, authenticated []byte) []byte {

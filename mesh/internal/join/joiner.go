@@ -3,6 +3,7 @@ package join
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"net/netip"
 	"time"
 
@@ -235,11 +236,7 @@ func (out *outgoing) finish(to handshakeID, p *payload) ([]byte, error) {
 
 // dropUnanswered forgets the other handshakes with an address that has answered one.
 func (m *Machine) dropUnanswered(to netip.AddrPort) {
-	for id, out := range m.outgoing {
-		if out.third == nil && out.to == to {
-			delete(m.outgoing, id)
-		}
-	}
+	maps.DeleteFunc(m.outgoing, func(_ handshakeID, out *outgoing) bool { return out.third == nil && out.to == to })
 }
 
 // isSelf reports whether record was made by this process.

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -194,16 +195,8 @@ func (m *Machine) Rekey(private identity.WireGuardPrivate) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.config.Private = private
-	for id, out := range m.outgoing {
-		if out.third == nil {
-			delete(m.outgoing, id)
-		}
-	}
-	for id, p := range m.incoming {
-		if p.handshake != nil {
-			delete(m.incoming, id)
-		}
-	}
+	maps.DeleteFunc(m.outgoing, func(_ handshakeID, out *outgoing) bool { return out.third == nil })
+	maps.DeleteFunc(m.incoming, func(_ handshakeID, p *incoming) bool { return p.handshake != nil })
 }
 
 // Handle handles a datagram of type 5, 6 or 7. now is the time since the process
@@ -255,11 +248,7 @@ func (m *Machine) Expire(now time.Duration) []netip.AddrPort {
 }
 
 func (m *Machine) expireIncoming(now time.Duration) {
-	for id, p := range m.incoming {
-		if now-p.at >= Lifetime {
-			delete(m.incoming, id)
-		}
-	}
+	maps.DeleteFunc(m.incoming, func(_ handshakeID, p *incoming) bool { return now-p.at >= Lifetime })
 }
 
 // Stats returns the counts so far.

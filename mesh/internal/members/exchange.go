@@ -2,6 +2,7 @@ package members
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -46,11 +47,8 @@ func (d *due) add(what func()) {
 func (d *due) take() (ids []identity.NodeID, spread bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for id := range d.members {
-		ids = append(ids, id)
-	}
+	ids = slices.SortedFunc(maps.Keys(d.members), identity.NodeID.Compare)
 	clear(d.members)
-	slices.SortFunc(ids, identity.NodeID.Compare)
 	spread, d.spread = d.spread, false
 	return ids, spread
 }

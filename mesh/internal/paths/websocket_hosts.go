@@ -272,12 +272,8 @@ func (hs *WebSocketHosts) dialSeeds() {
 
 // isAlone reports whether no member has a path; mu is held.
 func (hs *WebSocketHosts) isAlone() bool {
-	for _, id := range hs.core.tunnel.Peers() {
-		if !hs.core.peering.Status(id).Route.IsZero() {
-			return false
-		}
-	}
-	return true
+	hasPath := func(id identity.NodeID) bool { return !hs.core.peering.Status(id).Route.IsZero() }
+	return !slices.ContainsFunc(hs.core.tunnel.Peers(), hasPath)
 }
 
 // DialWebSocket asks for a WebSocket to a URL, and returns the address that stands for it. It does

@@ -1,6 +1,10 @@
 package quicnet
 
-import "github.com/serialspan/serialspan/mesh/identity"
+import (
+	"slices"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
 
 // connectionKey has all that decides which connection of a pair is used.
 type connectionKey struct {
@@ -64,12 +68,8 @@ func (p *pair[C]) add(connection C, key connectionKey) (replaced []C) {
 
 // remove forgets a connection that has ended.
 func (p *pair[C]) remove(connection C) {
-	for i, e := range p.connections {
-		if e.connection == connection {
-			p.connections = append(p.connections[:i:i], p.connections[i+1:]...)
-			return
-		}
-	}
+	// Callers may be ranging over the old slice.
+	p.connections = slices.DeleteFunc(slices.Clone(p.connections), func(e entry[C]) bool { return e.connection == connection })
 }
 
 // current returns the connection for new streams.

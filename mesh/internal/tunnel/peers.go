@@ -180,14 +180,7 @@ func (t *Tunnel) peer(id identity.NodeID) *peer { return t.table.Load().byID[id]
 // change replaces the table by a changed copy; t.mu is held.
 func (t *Tunnel) change(edit func(*table)) {
 	old := t.table.Load()
-	next := &table{
-		byID:  make(map[identity.NodeID]*peer, len(old.byID)+1),
-		byIID: make(map[[8]byte]*peer, len(old.byIID)+1),
-	}
-	for id, peer := range old.byID {
-		next.byID[id] = peer
-		next.byIID[[8]byte(id[:8])] = peer
-	}
+	next := &table{byID: maps.Clone(old.byID), byIID: maps.Clone(old.byIID)}
 	edit(next)
 	t.table.Store(next)
 }

@@ -2,6 +2,7 @@ package ptyuart
 
 import (
 	"errors"
+	"maps"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -96,11 +97,7 @@ func (t *terminal) serveJob(c *seccomp.Call, h handler, r request) {
 func (t *terminal) jobOf(thread int, h handler, r request) (j *job, isRepeated bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for other, j := range t.jobs {
-		if !j.isFresh() {
-			delete(t.jobs, other)
-		}
-	}
+	maps.DeleteFunc(t.jobs, func(_ int, j *job) bool { return !j.isFresh() })
 	earlier := t.jobs[thread]
 	if earlier != nil && earlier.request == r {
 		return earlier, true

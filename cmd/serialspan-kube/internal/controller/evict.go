@@ -3,6 +3,7 @@ package controller
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -67,11 +68,9 @@ func isUnplugged(d client.Device) bool {
 
 // keep forgets the absences of all other SerialDevices.
 func (all evictions) keep(devices []serialdevice.SerialDevice) {
-	for name := range all {
-		if !slices.ContainsFunc(devices, func(d serialdevice.SerialDevice) bool { return d.Name == name }) {
-			delete(all, name)
-		}
-	}
+	maps.DeleteFunc(all, func(name string, _ *absence) bool {
+		return !slices.ContainsFunc(devices, func(d serialdevice.SerialDevice) bool { return d.Name == name })
+	})
 }
 
 // awaitsHost reports whether there is an absence for confirm.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"time"
 
 	core "k8s.io/api/core/v1"
@@ -73,11 +74,7 @@ func (s silence) longer(patience time.Duration) (dead map[string]bool, again tim
 			again = left
 		}
 	}
-	for name := range s.since {
-		if !seen[name] {
-			delete(s.since, name)
-		}
-	}
+	maps.DeleteFunc(s.since, func(name string, _ time.Time) bool { return !seen[name] })
 	return dead, again
 }
 

@@ -13,12 +13,7 @@ import (
 // NameOf returns the name of the SerialDevice for a device of the mesh. Kubernetes allows only small letters,
 // digits and '-' there, so wyse1.home.arpa-serial becomes wyse1-home-arpa-serial.
 func NameOf(device string) string {
-	return strings.TrimRight(strings.Map(func(r rune) rune {
-		if r == '.' || r == '_' {
-			return '-'
-		}
-		return r
-	}, strings.ToLower(device)), "-")
+	return strings.TrimRight(strings.NewReplacer(".", "-", "_", "-").Replace(strings.ToLower(device)), "-")
 }
 
 // HardwareOf returns the Spec.Hardware for a device. It has one of the first three forms:

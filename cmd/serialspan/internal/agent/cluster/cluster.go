@@ -307,11 +307,7 @@ func (c *Cluster) publish(devices []registry.Device) {
 
 // noteRefused keeps the error of the last attempt to sign this node's devices.
 func (c *Cluster) noteRefused(err error) {
-	if err == nil {
-		c.refused.Store(nil)
-	} else {
-		c.refused.Store(&err)
-	}
+	c.refused.Store(&err)
 }
 
 // PublishErr returns why the registry lacks devices of this node, nil if it has them all.

@@ -1,6 +1,7 @@
 package output
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -17,10 +18,7 @@ func Cut(s string, width int) string {
 
 // Dash returns "-" for an empty cell.
 func Dash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
+	return cmp.Or(s, "-")
 }
 
 // Since writes a duration: 4s, 12m, 3h05m, 2d07h.

@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -176,12 +177,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, seen func(client
 // hasPublicAddress reports whether machines in other networks can reach this one. IPv6
 // addresses don't count, since home routers block connections to them from outside.
 func hasPublicAddress(own []netip.Prefix) bool {
-	for _, prefix := range own {
-		if prefix.Addr().Is4() && mesh.IsPublic(prefix.Addr()) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Addr().Is4() && mesh.IsPublic(p.Addr()) })
 }
 
 // isElsewhere reports whether an address is in a private network to which this machine
@@ -190,10 +186,5 @@ func isElsewhere(to netip.Addr, own []netip.Prefix) bool {
 	if !to.IsValid() || mesh.IsPublic(to) || to.IsLoopback() {
 		return false
 	}
-	for _, prefix := range own {
-		if prefix.Contains(to) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Contains(to) })
 }

@@ -3,6 +3,7 @@ package servicemanager
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -93,12 +94,7 @@ func (m *Manager) Stopping() error { return m.send("STOPPING=1\n", nil) }
 func (m *Manager) Names() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	names := make([]string, 0, len(m.inherited))
-	for name := range m.inherited {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
+	return slices.Sorted(maps.Keys(m.inherited))
 }
 
 // Take returns the inherited files with a name, in any order. The caller closes them; the manager
@@ -117,12 +113,16 @@ func (m *Manager) Keep(name string, files ...syscall.Conn) error {
 	if !validName(name) {
 		return fmt.Errorf("keep files as %q: %w", name, ErrName)
 	}
-	fds, done, err := duplicates(files)
-	defer done()
-	if err == nil {
-		err = m.send("FDSTORE=1\nFDNAME="+name+"\nFDPOLL=0\n", unix.UnixRights(fds...))
+	var fds []int // duplicates, which stay open even if the files are closed meanwhile
+	for _, f := range files {
+		fd, err := rawio.Duplicate(f)
+		if err != nil {
+			return fmt.Errorf("keep files as %q: %w", name, err)
+		}
+		defer unix.Close(fd)
+		fds = append(fds, fd)
 	}
-	if err != nil {
+	if err := m.send("FDSTORE=1\nFDNAME="+name+"\nFDPOLL=0\n", unix.UnixRights(fds...)); err != nil {
 		return fmt.Errorf("keep files as %q: %w", name, err)
 	}
 	return nil
@@ -147,30 +147,7 @@ func validName(name string) bool {
 	if name == "" || len(name) > maxName {
 		return false
 	}
-	for _, c := range []byte(name) {
-		if c < ' ' || c >= 0x7f || c == ':' {
-			return false
-		}
-	}
-	return true
-}
-
-// duplicates returns duplicates of the descriptors. They stay open until done is called, even if the
-// files are closed.
-func duplicates(files []syscall.Conn) (fds []int, done func(), err error) {
-	done = func() {
-		for _, fd := range fds {
-			_ = unix.Close(fd)
-		}
-	}
-	for _, f := range files {
-		fd, err := rawio.Duplicate(f)
-		if err != nil {
-			return fds, done, err
-		}
-		fds = append(fds, fd)
-	}
-	return fds, done, nil
+	return !strings.ContainsFunc(name, func(c rune) bool { return c < ' ' || c >= 0x7f || c == ':' })
 }
 
 // send sends one datagram. Without a manager it does nothing.

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -183,10 +185,7 @@ func (e *Engine) hint(owner identity.NodeID) {
 func (e *Engine) takeHinted() []identity.NodeID {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	owners := make([]identity.NodeID, 0, len(e.hinted))
-	for id := range e.hinted {
-		owners = append(owners, id)
-	}
+	owners := slices.Collect(maps.Keys(e.hinted))
 	clear(e.hinted)
 	return owners
 }

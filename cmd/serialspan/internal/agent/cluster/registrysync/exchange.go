@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -236,10 +237,7 @@ func (x *exchange) read() (kind byte, payload []byte, err error) {
 	if limit := frameLimit(kind); limit < 0 || size > uint32(limit) {
 		return 0, nil, fmt.Errorf("%w: frame type %d of %d bytes", ErrNotUnderstood, kind, size)
 	}
-	if cap(x.buf) < int(size) {
-		x.buf = make([]byte, size)
-	}
-	x.buf = x.buf[:size]
+	x.buf = slices.Grow(x.buf[:0], int(size))[:size]
 	if _, err := io.ReadFull(x.r, x.buf); err != nil {
 		return 0, nil, err
 	}
