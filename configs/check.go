@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -46,9 +47,7 @@ func (c *Config) fill() {
 	if c.Node.Labels == nil {
 		c.Node.Labels = map[string]string{}
 	}
-	if c.Control.Mode == 0 {
-		c.Control.Mode = 0o660
-	}
+	c.Control.Mode = cmp.Or(c.Control.Mode, 0o660)
 	c.Node.StateDir = under(dir, c.Node.StateDir)
 	c.Cluster.SecretFile = under(dir, c.Cluster.SecretFile)
 	c.Control.Socket = under(dir, c.Control.Socket)

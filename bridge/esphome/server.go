@@ -1,6 +1,7 @@
 package esphome
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -33,9 +34,7 @@ func NewServer(d Device, random io.Reader) *Server {
 	if random == nil {
 		random = rand.Reader
 	}
-	if d.Line.IsZero() {
-		d.Line = line.Default()
-	}
+	d.Line = cmp.Or(d.Line, line.Default())
 	s := &Server{device: d, random: random, clients: map[*Client]struct{}{}, states: map[string]any{}}
 	s.line.value = d.Line
 	s.outputs.value = line.ModemOutputs // Linux raises both at an open

@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"time"
@@ -98,15 +99,11 @@ type Config struct {
 }
 
 func (c Config) withDefaults(system *discovery) Config {
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.Slept == nil {
 		c.Slept = standstill.SleepClock()
 	}
-	if c.NodeName == "" {
-		c.NodeName = "node"
-	}
+	c.NodeName = cmp.Or(c.NodeName, "node")
 	if c.OwnAddresses == nil {
 		c.OwnAddresses = func() []string { return nil }
 	}

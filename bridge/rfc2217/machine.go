@@ -2,6 +2,7 @@ package rfc2217
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/serialspan/serialspan/bridge/line"
 )
@@ -126,13 +127,9 @@ type Machine struct {
 
 // New returns the Machine for a new connection. Output has its first bytes.
 func New(config Config) *Machine {
-	if config.Signature == "" {
-		config.Signature = DefaultSignature
-	}
+	config.Signature = cmp.Or(config.Signature, DefaultSignature)
 	config.Signature = config.Signature[:min(len(config.Signature), maxSignature)]
-	if config.State.Line.IsZero() {
-		config.State.Line = line.Default()
-	}
+	config.State.Line = cmp.Or(config.State.Line, line.Default())
 	return &Machine{
 		config:     config,
 		options:    openingOptions(),

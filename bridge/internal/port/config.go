@@ -1,6 +1,7 @@
 package port
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"time"
@@ -24,21 +25,13 @@ func (c Config) complete() (Config, error) {
 	if c.RS485.On && !hasRS485 {
 		return c, fmt.Errorf("%w on this system; remove rs485, and use an adapter that switches direction automatically", ErrNoRS485)
 	}
-	if c.Line.IsZero() {
-		c.Line = line.Default()
-	}
+	c.Line = cmp.Or(c.Line, line.Default())
 	if err := c.Line.Check(); err != nil {
 		return c, err
 	}
-	if c.CloseWait == 0 {
-		c.CloseWait = time.Second
-	}
-	if c.SysfsRoot == "" {
-		c.SysfsRoot = "/sys"
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.CloseWait = cmp.Or(c.CloseWait, time.Second)
+	c.SysfsRoot = cmp.Or(c.SysfsRoot, "/sys")
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, nil
 }
 

@@ -1,6 +1,7 @@
 package pty
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -232,9 +233,7 @@ func IsMaster(f *os.File) bool {
 // newPTY fills in the defaults of c, checks all of it but the link, and returns a PTY that has
 // no terminal yet.
 func newPTY(c *Config) (*PTY, error) {
-	if c.Line.IsZero() {
-		c.Line = line.Default()
-	}
+	c.Line = cmp.Or(c.Line, line.Default())
 	if err := c.Line.Check(); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package beacon
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -132,9 +133,7 @@ func New(cfg Config) (*Beacon, error) {
 	if cfg.Skip == nil {
 		cfg.Skip = func(string) bool { return false }
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	b := &Beacon{cfg: cfg, medium: &sockets{}}
 	_, _ = rand.Read(b.own[:]) // never fails
 	return b, nil

@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -64,12 +65,8 @@ type direction struct{ from, to any }
 // New makes a hub without endpoints.
 func New(cfg Config) *Hub {
 	endFinalizers()
-	if cfg.Queue == 0 {
-		cfg.Queue = 1024
-	}
-	if cfg.MTU == 0 {
-		cfg.MTU = 1500
-	}
+	cfg.Queue = cmp.Or(cfg.Queue, 1024)
+	cfg.MTU = cmp.Or(cfg.MTU, 1500)
 	return &Hub{
 		cfg:     cfg,
 		rand:    rand.New(rand.NewPCG(cfg.Seed, cfg.Seed^0x9e3779b97f4a7c15)),

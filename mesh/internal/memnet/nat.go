@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -47,9 +48,7 @@ type flow struct {
 // own. Only its LAN can send to the private address. SetLink and SetDirection still take it
 // for this endpoint.
 func (h *Hub) UDPBehind(addr netip.AddrPort, nat NAT) *UDP {
-	if nat.Timeout == 0 {
-		nat.Timeout = defaultTimeout
-	}
+	nat.Timeout = cmp.Or(nat.Timeout, defaultTimeout)
 	u := h.UDP(addr)
 	h.mu.Lock()
 	defer h.mu.Unlock()

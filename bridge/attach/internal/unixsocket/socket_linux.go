@@ -3,6 +3,7 @@
 package unixsocket
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -81,12 +82,8 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 		}
 	}
 	const same = -1
-	if uid == 0 {
-		uid = same
-	}
-	if gid == 0 {
-		gid = same
-	}
+	uid = cmp.Or(uid, same)
+	gid = cmp.Or(gid, same)
 	err = unix.Fchownat(at, socketName, uid, gid, unix.AT_SYMLINK_NOFOLLOW)
 	if err == nil {
 		err = unix.Fchmodat(at, socketName, uint32(mode), 0)

@@ -1,6 +1,7 @@
 package ftdi
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
@@ -175,9 +176,7 @@ func (c *Chip) setData(value uint16) bool {
 	next := s.Line
 	next.DataBits, next.Parity, next.StopBits = uint8(value), line.Parity(value>>8&7), line.StopBits(value>>11&3) // both have FTDI's order
 	// The driver sends 0 for CS5.
-	if next.DataBits == 0 {
-		next.DataBits = 5
-	}
+	next.DataBits = cmp.Or(next.DataBits, 5)
 	if next.DataBits == 5 && next.StopBits == line.StopTwo {
 		next.StopBits = line.StopOneAndHalf // as termios means it
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -129,9 +130,7 @@ var (
 // They use parts that are made later, so no Open may call them. That includes Cluster.IsStarting and
 // Resolver.Resolve, which call startFacts.
 func New(options Options) (agent *Agent, err error) {
-	if options.Logger == nil {
-		options.Logger = slog.New(slog.DiscardHandler)
-	}
+	options.Logger = cmp.Or(options.Logger, slog.New(slog.DiscardHandler))
 	options.Version = fitVersion(options.Version)
 	a := &Agent{options: options, log: options.Logger}
 	if err := a.readSettings(); err != nil {
