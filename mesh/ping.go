@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 // pingProtocol is a stream on which each request of 8 bytes, a token, is
@@ -53,9 +54,7 @@ func (m *Mesh) Ping(ctx context.Context, id identity.NodeID, n int, gap time.Dur
 		if !each(pong) || i == n-1 {
 			return nil
 		}
-		select {
-		case <-time.After(gap):
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, gap) {
 			return context.Cause(ctx)
 		}
 	}

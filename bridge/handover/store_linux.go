@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -63,10 +64,7 @@ func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
 			return s, nil
 		}
 		log.Warn("the previous program has not handed over its terminals; retrying", "path", path, "err", err)
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-		}
+		chans.Sleep(ctx, retryPause)
 	}
 }
 

@@ -181,12 +181,7 @@ func (s *Server) Run(ctx context.Context) error {
 
 // announce keeps the mDNS announcements up to date, until ctx is done.
 func (s *Server) announce(ctx context.Context) {
-	for {
-		select {
-		case <-s.announcementsChanged:
-		case <-ctx.Done():
-			return
-		}
+	for chans.Wait(ctx, s.announcementsChanged) {
 		var all []mdns.Service
 		for _, d := range s.Statuses() {
 			all = append(all, d.Records...)

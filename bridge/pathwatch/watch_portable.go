@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // pollInterval is the time between two looks at the paths.
@@ -20,18 +22,14 @@ func Watch(ctx context.Context, of Of, changed func(), paths ...string) error {
 	defer ticker.Stop()
 	seen := look(paths)
 	changed()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for chans.Wait(ctx, ticker.C) {
 		before := seen
 		seen = look(paths)
 		if !slices.EqualFunc(before, seen, of.isSame) {
 			changed()
 		}
 	}
+	return nil
 }
 
 // look returns the file at each path; nil where there is none.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/pathwatch"
 )
@@ -22,18 +23,14 @@ func watchPorts(ctx context.Context, _ *slog.Logger, changed func()) error {
 	defer ticker.Stop()
 	listed, _ := port.List() // the Publisher reports the error of its own list
 	changed()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
+	for chans.Wait(ctx, ticker.C) {
 		before := listed
 		listed, _ = port.List()
 		if !slices.Equal(before, listed) {
 			changed()
 		}
 	}
+	return nil
 }
 
 // watchPaths calls changed for ttys that are not in the list: PTYs and links. It leaves out the COM

@@ -41,12 +41,7 @@ func (w *watching) run(ctx context.Context, watch func(context.Context, func()) 
 		}
 		chans.Signal(w.rescan) // changes may have been missed
 		w.log.Warn(w.broken, "err", err)
-		timer := time.NewTimer(watchAgain)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-		}
-		timer.Stop()
+		chans.Sleep(ctx, watchAgain)
 	}
 }
 

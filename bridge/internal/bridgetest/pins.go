@@ -118,9 +118,7 @@ func (p *Port) WatchModem(ctx context.Context, changed func(line.ModemLines)) er
 			return err
 		}
 		changed(on)
-		select {
-		case <-p.pins.edges:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, p.pins.edges) {
 			return nil
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
@@ -55,9 +56,7 @@ func (p *Port) Drain(ctx context.Context) error {
 	waits, chipEmpty := p.waits, p.chipEmpty
 	p.mu.Unlock()
 	for waits && p.ToDevice.Len() > 0 || time.Now().Before(chipEmpty) {
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

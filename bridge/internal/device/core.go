@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
@@ -128,10 +129,7 @@ func (c *core) watchHost(ctx context.Context) {
 		c.pauses.Run(ctx, func() bool { return len(c.leases.all()) > 0 }, func(lasted time.Duration) {
 			c.report(incident.Incident{Kind: incident.Outage, Text: "the device's host" + incident.StoodStill, Lasted: lasted})
 		})
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		chans.Wait(ctx, changed)
 	}
 }
 

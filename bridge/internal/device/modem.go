@@ -158,10 +158,7 @@ func (m *modem) watch(ctx context.Context, port modemWatcher) {
 	for ctx.Err() == nil {
 		users, changed := m.leases.watch()
 		if len(users) == 0 {
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
+			chans.Wait(ctx, changed)
 			continue
 		}
 		if err := m.watchUsed(ctx, port); err != nil {

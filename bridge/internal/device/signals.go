@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -173,17 +174,10 @@ func step(ctx context.Context, open slot.Port, to signaller, s profile.Step) err
 			return err
 		}
 	}
-	if s.Wait == 0 {
-		return nil
-	}
-	timer := time.NewTimer(s.Wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if s.Wait != 0 && !chans.Sleep(ctx, s.Wait) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // disturbs reports whether the steps change anything. Many programs set DTR and RTS at each

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -19,9 +20,7 @@ func tellUsers(ctx context.Context, set *leaseSet, nameOf func(identity.NodeID) 
 	for {
 		leases, changed := set.watch()
 		if tellOthers(leases, nameOf) {
-			select {
-			case <-time.After(usersPause):
-			case <-ctx.Done():
+			if !chans.Sleep(ctx, usersPause) {
 				return
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/rfc2217"
@@ -267,10 +268,8 @@ func (p *Port) Drain(ctx context.Context) error {
 		if queued, err := p.Queued(); err != nil || queued == 0 {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, drainPoll) {
 			return fmt.Errorf("drain connection to the gateway: %w", context.Cause(ctx))
-		case <-time.After(drainPoll):
 		}
 	}
 }

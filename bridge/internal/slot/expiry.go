@@ -3,6 +3,8 @@ package slot
 import (
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // expiry is the write deadline of one writer. The zero value is no deadline.
@@ -40,7 +42,7 @@ func (e *expiry) set(t time.Time) {
 		e.timer.Stop()
 		e.timer = nil
 	}
-	if e.over == nil || isClosed(e.over) {
+	if e.over == nil || chans.IsClosed(e.over) {
 		e.over = make(chan struct{})
 	}
 	if t.IsZero() {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // settleTick is how often the driver is asked how many bytes it still has, until it has
@@ -215,7 +217,7 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 	first, age := s.Current(), w.stopwatch()
 	for done := 0; ; {
 		port, changed, look := s.begin(w)
-		if isClosed(over) {
+		if chans.IsClosed(over) {
 			s.finish(w, port, 0, over, nil)
 			return done, os.ErrDeadlineExceeded
 		}
@@ -325,7 +327,7 @@ func (s *Slot) finish(w *Writer, port Port, n int, over <-chan struct{}, err err
 	if s.turn != w || s.port != port {
 		s.wakeLocked() // w has called Leave meanwhile, or Remove waits
 	}
-	late := isClosed(over) || errors.Is(err, os.ErrDeadlineExceeded)
+	late := chans.IsClosed(over) || errors.Is(err, os.ErrDeadlineExceeded)
 	if late || w.patience > 0 || !w.until.deadline().IsZero() {
 		_ = port.SetWriteDeadline(time.Time{})
 	}
@@ -348,15 +350,6 @@ func (w *Writer) SetDeadline(t time.Time) {
 	defer s.mu.Unlock()
 	if s.turn == w && s.writing != nil && s.port != nil { // without a port, the deadline is that of Remove
 		_ = s.writing.SetWriteDeadline(t)
-	}
-}
-
-func isClosed(ch <-chan struct{}) bool {
-	select {
-	case <-ch:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -1,6 +1,11 @@
 // Package chans provides channel operations that the packages of mesh share.
 package chans
 
+import (
+	"context"
+	"time"
+)
+
 // Signal wakes the receiver of ch, unless a signal is already pending. It never blocks.
 func Signal(ch chan<- struct{}) {
 	select {
@@ -18,3 +23,16 @@ func IsClosed(ch <-chan struct{}) bool {
 		return false
 	}
 }
+
+// Wait receives from ch. It returns false if ctx ends first.
+func Wait[T any](ctx context.Context, ch <-chan T) bool {
+	select {
+	case <-ch:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool { return Wait(ctx, time.After(d)) }

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/topology"
 )
 
@@ -22,10 +23,8 @@ func (c *Contact) forgottenLoop(ctx context.Context) {
 	for {
 		c.try(c.forgottenAddresses())
 		for tried := c.now(); c.now()-tried < c.pauseForForgotten(); {
-			select {
-			case <-ctx.Done():
+			if !chans.Sleep(ctx, forgottenAlonePause) {
 				return
-			case <-time.After(forgottenAlonePause):
 			}
 		}
 	}

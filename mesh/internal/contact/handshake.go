@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/join"
 )
 
@@ -55,14 +56,9 @@ func (c *Contact) now() time.Duration { return time.Since(c.start) }
 func (c *Contact) expireLoop(ctx context.Context) {
 	ticker := time.NewTicker(expireEvery)
 	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			if addrs := c.join.Expire(c.now()); len(addrs) > 0 {
-				c.noAnswer(addrs)
-			}
+	for chans.Wait(ctx, ticker.C) {
+		if addrs := c.join.Expire(c.now()); len(addrs) > 0 {
+			c.noAnswer(addrs)
 		}
 	}
 }

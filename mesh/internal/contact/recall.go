@@ -66,10 +66,7 @@ func (r *Recall) Run(ctx context.Context) error {
 			most = recallFast
 		}
 		due = time.After(most + roundTrip)
-		select {
-		case <-ctx.Done():
-		case <-time.After(least + roundTrip):
-		}
+		chans.Sleep(ctx, least+roundTrip)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/peering"
 )
@@ -140,10 +141,7 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 		if len(silent) == 0 || ctx.Err() != nil {
 			return silent
 		}
-		select {
-		case <-answers:
-		case <-ctx.Done():
-		}
+		chans.Wait(ctx, answers)
 	}
 }
 

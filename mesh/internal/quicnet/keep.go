@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 // The package comment says which connections are kept.
@@ -80,12 +81,7 @@ func (n *Net) isExpiring(c *connection) bool {
 func (n *Net) closeSilent(ctx context.Context) {
 	looks := time.NewTicker(idleTimeout / idleLooks)
 	defer looks.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-looks.C:
-		}
+	for chans.Wait(ctx, looks.C) {
 		var silent []*connection
 		n.mu.Lock()
 		for _, p := range n.peers {

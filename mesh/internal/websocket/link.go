@@ -12,6 +12,7 @@ import (
 	ws "github.com/coder/websocket"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
 )
 
 const (
@@ -90,10 +91,7 @@ func (l *Links) carry(ctx context.Context, k *link, conn *ws.Conn) error {
 	running.Go(func() { stop(l.read(k, conn)) })
 	running.Go(func() { stop(l.write(ctx, k, conn)) })
 	running.Go(func() { stop(l.watch(ctx, k, conn)) })
-	select {
-	case <-ctx.Done():
-	case <-k.closed:
-	}
+	chans.Wait(ctx, k.closed)
 	stop(errUnproven) // people see the cause only for a link that was not proven
 	_ = conn.CloseNow()
 	running.Wait()
@@ -145,12 +143,7 @@ func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 	}
 	timer := time.NewTimer(unproven)
 	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-timer.C:
-		}
+	for chans.Wait(ctx, timer.C) {
 		if !k.proven.Load() {
 			return errUnproven
 		}
@@ -165,6 +158,7 @@ func (l *Links) watch(ctx context.Context, k *link, conn *ws.Conn) error {
 		}
 		timer.Reset(time.Duration(k.heard.Load()) + pingAfter - l.now())
 	}
+	return nil
 }
 
 // limitBuffer sets the send buffer of a TCP connection. If that is refused, the kernel's size applies.

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // roomTimeout is how long a new client waits for the place of one that has closed.
@@ -87,10 +89,5 @@ func (c *Conn) Pass() {
 
 // HasPassed reports whether Pass was called.
 func (c *Conn) HasPassed() bool {
-	select {
-	case <-c.passed:
-		return true
-	default:
-		return c.arrivals == nil
-	}
+	return chans.IsClosed(c.passed) || c.arrivals == nil
 }

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -133,15 +134,10 @@ func (c *Conn) IsGone() bool { return c.isGone() }
 func (c *Conn) watch(ctx context.Context, lost func()) {
 	tick := time.NewTicker(LostPoll)
 	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			if c.isLost() {
-				lost()
-				_ = c.Close()
-				return
-			}
-		case <-ctx.Done():
+	for chans.Wait(ctx, tick.C) {
+		if c.isLost() {
+			lost()
+			_ = c.Close()
 			return
 		}
 	}

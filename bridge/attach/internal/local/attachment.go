@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -242,11 +243,7 @@ func (a *Attachment) Status() use.Status {
 	if a.Spec.Assist != "" {
 		s.Assist = use.AssistOn // at the next open
 	}
-	select {
-	case <-a.ready:
-	default:
-		s.IsStarting = true
-	}
+	s.IsStarting = !chans.IsClosed(a.ready)
 	switch u := a.use; {
 	case a.failed != nil:
 		s.State, s.Err = use.Failed, a.failed

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/internal/seccomp"
@@ -224,9 +225,6 @@ func (p *Port) reconnect(ctx context.Context) {
 			p.config.Note(err)
 			c.end()
 		}
-		select {
-		case <-pause:
-		case <-ctx.Done():
-		}
+		chans.Wait(ctx, pause)
 	}
 }

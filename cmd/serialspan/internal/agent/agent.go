@@ -286,10 +286,7 @@ func (a *Agent) tellManager(ctx, users context.Context) {
 			a.log.Warn("service manager could not be told that the agent runs", "err", err)
 		}
 	}
-	select {
-	case <-ctx.Done():
-	case <-users.Done():
-	}
+	chans.Wait(ctx, users.Done())
 	if err := m.Stopping(); err != nil {
 		a.log.Debug("service manager could not be told that the agent stops", "err", err)
 	}

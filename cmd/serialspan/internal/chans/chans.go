@@ -14,12 +14,15 @@ func Signal(ch chan<- struct{}) {
 	}
 }
 
-// Sleep waits for d. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
+// Wait receives from ch. It returns false if ctx ends first.
+func Wait[T any](ctx context.Context, ch <-chan T) bool {
 	select {
-	case <-time.After(d):
+	case <-ch:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
+
+// Sleep waits for d. It returns false if ctx ends first.
+func Sleep(ctx context.Context, d time.Duration) bool { return Wait(ctx, time.After(d)) }

@@ -33,6 +33,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster/registrysync"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -330,10 +331,7 @@ func (c *Cluster) HasPorts() bool {
 
 // AwaitPorts returns when the agent has listed its own ports, or when ctx is done.
 func (c *Cluster) AwaitPorts(ctx context.Context) {
-	select {
-	case <-c.listed:
-	case <-ctx.Done():
-	}
+	chans.Wait(ctx, c.listed)
 }
 
 // Entry returns the registry's entry of a device, the zero value if there is none.

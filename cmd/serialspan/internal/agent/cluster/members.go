@@ -35,10 +35,8 @@ func (c *Cluster) followMembers(ctx context.Context) {
 		}
 		c.forgetRemovedOwners()
 		looked := time.Now()
-		select {
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changes) {
 			return
-		case <-changes:
 		}
 		// If many nodes start at once, don't look at all members for each of them.
 		if !chans.Sleep(ctx, max(0, max(followGap, time.Duration(len(c.Peers()))*followEach)-time.Since(looked))) {

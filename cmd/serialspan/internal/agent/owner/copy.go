@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -43,12 +44,7 @@ func (o *Owner) awaitsMember() bool {
 func (o *Owner) leaveGateways(ctx context.Context) {
 	changes, stop := o.mesh.Watch()
 	defer stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		}
+	for chans.Wait(ctx, changes) {
 		if o.isCopy() {
 			o.Publisher.RedialGateways()
 		}

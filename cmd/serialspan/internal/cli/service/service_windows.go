@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/windows/svc/mgr"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/system"
 )
@@ -228,10 +229,8 @@ func await(ctx context.Context, s *mgr.Service, isDone func(svc.State) (bool, er
 		if done, err := isDone(status.State); done || err != nil {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Sleep(ctx, 100*time.Millisecond) {
 			return context.Cause(ctx)
-		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
@@ -132,18 +133,13 @@ func (l *List) Run(ctx context.Context) {
 	tick := time.NewTicker(poll)
 	defer tick.Stop()
 	var begun []entry
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			all := l.look()
-			if l.config.Confirm != nil && l.config.Confirm(ctx) {
-				all = l.look()
-			}
-			if ctx.Err() == nil { // parts that stop have no problems to tell
-				begun = l.report(begun, all)
-			}
+	for chans.Wait(ctx, tick.C) {
+		all := l.look()
+		if l.config.Confirm != nil && l.config.Confirm(ctx) {
+			all = l.look()
+		}
+		if ctx.Err() == nil { // parts that stop have no problems to tell
+			begun = l.report(begun, all)
 		}
 	}
 }
