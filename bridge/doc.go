@@ -1,60 +1,52 @@
-// Package bridge connects serial devices with the applications that use them. It has
-// no code of its own: the packages below do the work. The tests here run an owner and
-// its consumers together.
+// Package bridge connects serial devices to the applications that use them. The code is in its
+// subpackages, and the tests here run an owner together with its consumers. To open a device from
+// a Go program, use package bridge/client.
+// This package is part of the agent, and is not designed for use in other programs.
 //
-//	        owner                                              consumer
-//	publish     which ttys are devices of this node    attach   applications: PTY, TCP, RFC 2217
-//	profile     their settings and rules               client   Go programs: ports, monitors
-//	                                                   use      one application's use of a device
-//	internal/device     a device and its sessions      internal/pty  terminals
-//	internal/slot       its port, and who writes       handover      gives terminals to the next process
-//	internal/port       ttys;  publish/internal/uevent, pathwatch  hot-plug
+//	owner     publish           discovers ports and gateways, and publishes them as devices
+//	          profile           profiles and rules
+//	          internal/device   a device's sessions, and which consumer may use it
+//	          internal/port     local serial ports; internal/gateway has the network ones
+//	consumer  attach            PTY, virtual USB, TCP, UNIX socket, RFC 2217 and Modbus attachments
+//	          intercept         ports for "serialspan run"
+//	          homeassistant     ports for Home Assistant, through the ESPHome API
+//	          use               the consumer's end of a session
+//	both      session           the protocol: offsets, windows and liveness
+//	          internal/link     connects a session to its stream and its local side
 //
-//	        both
-//	session        the protocol on a stream: offsets, windows, liveness
-//	internal/link  one side of a session, with its stream and its local side
-//	line, capture, rfc2217                             values and codecs
-//
-// The program dials and accepts the streams. So these packages do not import mesh, and
-// they use only values of package registry, such as Device.
+// The agent provides the streams, so these packages do not depend on the mesh network.
 //
 //	tty ── Port ── Device ── lease ── Link ══ stream ══ Link ── Use ── attachment ── PTY, TCP client
 //	       └────────── Publisher ───────┘             └────────── Attacher ─────┘    client.Port
 //
-// # The way of a byte
+// # Data flow
 //
-// Each direction has two goroutines, one at each end. While the local side keeps up,
-// there is no queue between them:
+// Each direction has one goroutine at each end. Nothing is queued while the local side keeps up:
 //
-//	reader of the port   Read ─▶ End.Write ─▶ End.Output ─▶ stream.Write
-//	reader of the stream stream.Read ─▶ Decode ─▶ End.Input ─▶ TryWrite to the PTY
+//	port reader     Read ─▶ End.Write ─▶ End.Output ─▶ stream.Write
+//	stream reader   stream.Read ─▶ Decode ─▶ End.Input ─▶ TryWrite to the PTY
 //
-// The way from the PTY to the port is the same. Bytes that the local side does not take
-// at once wait in the queue of the link's outlet. The session's window bounds this queue.
-// A goroutine empties it, and ends when it is empty. So a slow application delays only its
-// own session, and never stops the reader of the stream.
+// The opposite direction works the same way. Bytes that the local side cannot accept immediately are
+// queued in the link's outlet, up to the session's window, and a temporary goroutine drains the queue.
+// A slow application therefore delays only its own session, and never blocks the stream reader.
 //
-// Acknowledgements travel with data where they can. The timer and the reader of the
-// stream never write to it: they start a short goroutine. Otherwise the readers of both
-// ends could each wait for the other to read, a deadlock.
+// Acknowledgements are sent with data where possible. The timer and the stream reader start a
+// short-lived goroutine to write, because the two ends could deadlock if their readers wrote directly.
 //
 // # Outages
 //
-//	stream breaks    The consumer dials again at once, then after 50 ms .. 2 s, or when Watch
-//	                 signals. Both ends keep unacknowledged bytes and resume by offsets.
-//	hold is over     The owner frees the device; the consumer hangs up the application. The
-//	                 owner's rule sets the hold time, and each ACCEPT carries it.
-//	owner restarted  A new session begins. Unacknowledged bytes are a counted gap, which a
-//	                 CONTROL reports to the other end. They are never sent again.
-//	device unplugged The session waits for hold, then the owner sends CLOSE 5. If the device
-//	                 comes back, at any port, the owner sets everything again and writes
-//	                 what is still queued. What the driver may have lost is a gap (KindLoss).
-//	device moved     The old owner delivers the bytes that it has, then sends CLOSE 10.
-//	consumer         With attach.Config.Files, the next process goes on with PTY and session.
-//	restarted        If the consumer was killed, only the PTY survives; there is a gap.
-//	kicked           The consumer asks again for hold, without the right to kick, then hangs
-//	                 up the application. It gets that right back with the device.
-//
-// Package internal/device decides which of several consumers has a device. Package use
-// has the states of one application's use.
+//	stream breaks       The consumer reconnects immediately, then with backoff or when Watch signals.
+//	                    Both ends keep unacknowledged bytes, and resume at the exact offset.
+//	hold expires        The owner releases the device, and the consumer hangs up the application.
+//	                    The owner's rule sets the hold time, and each ACCEPT carries it.
+//	owner restarts      A new session starts. Unacknowledged bytes are never resent. They count as
+//	                    a gap, which a CONTROL reports to the other end.
+//	device unplugged    The owner waits for the hold time, then sends CLOSE 5. If the device returns
+//	                    at any port, the owner restores its settings and writes the queued bytes.
+//	                    Bytes that the driver may have lost count as a gap (KindLoss).
+//	device moves        The old owner delivers its remaining bytes, then sends CLOSE 10.
+//	consumer restarts   With attach.Config.Files, the next process takes over the PTY and the session.
+//	                    If the consumer was killed, only the PTY survives, and there is a gap.
+//	consumer kicked     The consumer retries for the hold time, then hangs up the application.
+//	                    It cannot kick others until it has had the device again.
 package bridge

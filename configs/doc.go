@@ -1,5 +1,6 @@
 // Package configs is the configuration of an agent: the schema of
 // serialspan.yaml as Go structs, its defaults, and a strict loader.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // A value comes from the last of these that has it: the defaults, the file, the
 // environment, flags (Setting). Every key has a variable: node.state_dir is

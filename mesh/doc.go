@@ -1,5 +1,5 @@
-// Package mesh makes a set of agents one network: it finds the other members, knows who is
-// alive, and opens streams to them by NodeID. It knows nothing of serial devices.
+// Package mesh connects agents into one encrypted network. It discovers the other members, tracks
+// which of them are online, and opens streams to them by NodeID. It is independent of serial devices.
 //
 // A Mesh needs a cluster secret, a state directory and one open UDP socket:
 //
@@ -10,30 +10,30 @@
 //	go m.Run(ctx)
 //	conn, err := m.Dial(ctx, member, "chat/1")
 //
-// # Its parts
+// Package meshtest runs whole clusters in memory and in virtual time.
 //
-// This package connects the parts, and most of them do not know each other:
+// # Components
 //
-//	members   the records of all members and of this node, and who is alive
-//	trust     who belongs to the cluster: secrets and removals
-//	contact   first contact with members, by join handshakes
-//	paths     how a member is reached: sends datagrams to it
-//	quicnet   streams to members, on paths
-//	gossip    who is alive as others say, on paths
+// This package connects the following components from mesh/internal:
 //
-// What is left is here: it answers what the program asks (member.go, stream.go).
+//	members   the signed record and the state of each member
+//	trust     cluster secrets, their rotation, and removed hosts
+//	contact   join handshakes, invitations and LAN discovery
+//	paths     the route to each member: direct, KubeSpan, relay or WebSocket
+//	quicnet   QUIC streams over those paths
+//	gossip    failure detection and broadcasts over those paths
 //
-// # From power-on to member
+// # Joining a cluster
 //
-// New signs the node's record with a fresh WireGuard key and the next epoch. contact sends a join
-// handshake to every address it knows. When a member answers, both sides hold each other's record.
-// paths then probes the member's addresses, and the first answer makes the path. WireGuard and
-// QUIC start by themselves, because members asks for an exchange of memberships, and that opens a
-// stream. From then on gossip brings the records of all members.
+// [New] signs this host's record with a new WireGuard key and the next epoch. [Mesh.Run] sends a join
+// handshake to the known addresses, and exchanges records with each member that responds. It then
+// probes that member's addresses to find a path, and exchanges member lists over a first stream.
+// From then on, gossip delivers the records of all members. A site that joins through a hub
+// ([Config.Hub]) gets those updates from the hub, and connects to other sites on demand.
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Each part has a lock of its own, which it holds for moments
-// only. While members holds its lock, it may call paths, trust and the roster, but neither quicnet nor
-// gossip, because these call members. Run owns all goroutines and joins them.
+// All methods are safe for concurrent use. Run starts all goroutines, and waits for them before it returns.
+// Each component has its own lock, and holds it only briefly. While members holds its lock, it may call
+// paths, trust and the roster. It must not call quicnet or gossip, because they call members.
 package mesh

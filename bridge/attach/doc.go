@@ -3,6 +3,7 @@
 // to it, a TCP port, an RFC 2217 port, a Modbus TCP port, or a UNIX socket.
 // A client.AttachmentSpec describes each attachment.
 // Package use opens and keeps the sessions. Go programs use package client instead.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 //	application ── PTY, TCP client ── attachment ── use.Use ── link.Link ══ stream ══ owner
 //

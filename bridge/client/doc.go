@@ -1,12 +1,11 @@
-// Package client talks to the local agent: it lists members, devices,
-// attachments and sessions, makes and removes attachments, and opens a device
-// by name as a serial port that satisfies the interface of go.bug.st/serial
-// (OpenPort). It also declares the types of the control API, which the agent's server
-// and the commands share.
+// Package client gives Go programs access to the cluster's devices through the local agent.
+// [Client.OpenPort] opens a device by name, as a port that implements serial.Port from go.bug.st/serial.
+// A [Client] can also monitor devices, create and remove attachments, and list members, devices and
+// sessions. The package defines the types of the control API, which the agent and the commands share.
 //
-// It only connects to the agent's socket, and opens no tty. The session of an open port or monitor
-// (package use) runs in the program itself; Close joins its goroutines. So a port keeps working when
-// this machine's agent restarts.
+// A client connects only to the agent's socket, and never opens a tty. The session of a port or monitor
+// runs in the calling program, so it survives a restart of the local agent. Close waits for the
+// session's goroutines to finish.
 //
 // # The control API, version serialspan/v1
 //

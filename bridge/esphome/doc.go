@@ -3,6 +3,7 @@
 // is a pure machine: bytes from clients in; requests for the device and bytes for clients out. It has
 // no socket, goroutine, clock or log, and does not open the device: its caller carries out the
 // requests, in their order.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 //	            Input ┌────────┐ Request: open, data, line, outputs, flush, close, press
 //	from a client ───▶│ Client │─────────────────────────────────────────▶ to the device

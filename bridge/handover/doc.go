@@ -1,6 +1,7 @@
 // Package handover passes terminals from a program to the program that replaces it, while both run,
 // as in a rolling update of Kubernetes. (For a restarted program, the service manager keeps the
 // terminals instead.) Both programs use a Store as their attach.FileStore.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 //	successor                                          predecessor
 //	Open   connect to the socket ──────────────────▶   Run ends its attachments: their

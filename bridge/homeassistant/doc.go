@@ -2,6 +2,7 @@
 // it, such as Z-Wave JS. Each device is an ESPHome device with its own TCP port. Package
 // bridge/esphome has the protocol, and package bridge/use finds and uses the devices. Every client
 // that reaches the port and has the key may connect.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 //	Home Assistant ─┐             ┌─ esphome.Client ─┐
 //	Z-Wave JS ──────┼─ TCP port ──┤                  ├─ esphome.Server ── turn ── use.Use ══ owner

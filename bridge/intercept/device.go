@@ -1,6 +1,7 @@
 // Package intercept gives a program remote devices as if they were local UARTs, without root and
 // without a kernel module. Each device is a PTY. This process answers the program's ioctls on it by
 // seccomp user notification: parity, data bits, modem lines and break.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // It is the core of "serialspan run", and no security boundary. setuid has no effect in the programs.
 // It needs Linux.

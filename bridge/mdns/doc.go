@@ -1,5 +1,6 @@
 // Package mdns announces services on the networks of this machine, so that other machines find them
 // without an address: DNS-SD (RFC 6763) over multicast DNS (RFC 6762), on IPv4.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 //	a question      is answered to the multicast group if it came from port 5353, else to its sender
 //	a new service   is announced at once, and again after a second

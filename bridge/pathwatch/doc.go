@@ -1,5 +1,6 @@
 // Package pathwatch reports when the file at a path may have changed. Examples are a tty
 // that a rule names by its path, and the configuration file.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // The file may change although its own directory does not. The path may lead through
 // symbolic links, which udev sets (/dev/serial/by-id) and Kubernetes replaces (..data in a

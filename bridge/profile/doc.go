@@ -1,4 +1,5 @@
 // Package profile has the profiles and rules for the serial devices of a machine.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 //   - A profile is what is known about a kind of device, found by its USB IDs and
 //     strings: line settings, DTR and RTS, how old bytes may get, how to reset it.

@@ -3,6 +3,7 @@
 // which names these have. It runs the devices, gives them the session streams that the
 // mesh accepted, and says what the registry shall show. Package internal/device runs one
 // device with its port and its sessions.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 //	Discover, Watch ─▶ inventory ─▶ Want ─▶ Device ─▶ OnDevices ─▶ registry
 //	                                          ▲

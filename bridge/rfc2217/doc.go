@@ -2,6 +2,7 @@
 // (RFC 2217). By this protocol programs use a serial port over TCP, with its settings, modem
 // lines and break. Machine is the server side, which this comment describes. Client is the
 // other side.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // The package only translates bytes: it has no socket, goroutine, clock or log, and knows
 // no device. The caller carries out the requests that it returns, in their order with the

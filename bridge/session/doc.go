@@ -3,6 +3,7 @@
 // bytes in, bytes out; callers pass in the monotonic time. It has no sockets, goroutines or
 // logging; package bridge/internal/link runs it over QUIC streams. Package
 // bridge/internal/device decides who may open a device.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // # Wire
 //

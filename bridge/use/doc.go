@@ -2,6 +2,7 @@
 // the device, opens a session with its owner, resumes the session on new streams, and begins
 // a new session when the old one is lost. The owner may be this node. Packages attach and
 // client provide the applications.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // # States
 //

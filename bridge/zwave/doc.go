@@ -2,6 +2,7 @@
 // interrupted network. It knows the frames of the Serial API (Silicon Labs INS12350). Of
 // their contents it knows only a few commands, such as SendData. It has no goroutine, clock
 // or log: the caller gives it bytes and times, and it returns bytes.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // Each side of the Serial API wants each frame acknowledged within 1.6 s. Otherwise it sends
 // the frame again, and finally gives up. Over a network the acknowledgement may come too late.

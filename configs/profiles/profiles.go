@@ -1,5 +1,6 @@
 // Package profiles has the built-in profiles, as YAML files. It reads these files and
 // those of the user into the values of bridge/profile.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // docs/reference/profiles.md has the format of a file. Built-in profiles and recipes also need sources.
 // An unknown key is an error that names file and line. TABLE.md lists all built-in

@@ -1,4 +1,5 @@
 // Package ser2net translates a configuration of ser2net into text for serialspan.yaml.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // A connection of ser2net joins a network port ("accepter") to a tty or a gateway
 // ("connector"). The connector becomes a rule, which gives the device a name. The network port

@@ -1,6 +1,7 @@
 // Package canonical has the encoder and the decoders for all CBOR that is signed, sent or
 // stored. The encoding is the core deterministic one of RFC 8949 section 4.2.1, so that
 // equal values have equal bytes. The decoders allocate little, whatever the input.
+// This package is part of the agent, and is not designed for use in other programs.
 package canonical
 
 import "github.com/fxamacker/cbor/v2"

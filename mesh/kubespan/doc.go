@@ -1,6 +1,7 @@
 // Package kubespan reads KubeSpan, the WireGuard mesh between the nodes of a
 // Talos cluster: whether this host is in one, our address in it, its peers and
 // whether they live. It decides nothing, and never writes to KubeSpan: Talos owns it.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // A host is in a KubeSpan when all of these hold, none of which needs a
 // privilege:

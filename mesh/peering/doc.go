@@ -1,6 +1,7 @@
 // Package peering decides on which path datagrams reach a member: which
 // addresses to try, when to probe, when a path is up, in doubt or dead, and
 // when to send a new join handshake.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // It is policy only, a pure machine. The caller passes in the time, as a duration
 // since any fixed moment on the monotonic clock, and carries out the returned

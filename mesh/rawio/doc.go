@@ -2,6 +2,7 @@
 // processor time than package os and package net: its system calls do not involve
 // Go's scheduler, and a reader is woken only when there is something to read. The
 // mesh uses it for its UDP socket, the bridge for its terminals.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // An ordinary system call informs the scheduler, so that another thread can go on
 // if the call takes long. After a moment of idleness that also wakes the runtime's

@@ -1,6 +1,7 @@
 // Package roster has the signed node records, in which members describe themselves.
 // It decides which of two records of a node is newer, keeps the newest of each node, and
 // makes the list of members to store on disk.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // It is pure: no clock, no socket, no file, no goroutine. It does not know which members
 // are alive (gossip does) nor how to reach them (peering does).

@@ -1,4 +1,5 @@
 // Package sorting forwards to package slices. It exists for programs that import it.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // Deprecated: Use package slices.
 package sorting

@@ -1,5 +1,6 @@
 // Package spelling reads values in the forms that people type, and text in the forms that editors
 // save. The configuration, profiles and flags all use it, so they accept the same forms.
+// This package is part of the agent, and is not designed for use in other programs.
 //
 // It never guesses: a form with two meanings is refused.
 package spelling
