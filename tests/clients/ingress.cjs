@@ -49,6 +49,7 @@ function verbs(page, frame, dir) {
   return {
     press: activate("button"),
     follow: activate("link"),
+    expand: (name) => frame.locator("summary", { has: frame.getByRole("heading", { name }) }).press("Enter"),
     key: (name) => page.keyboard.press(name),
     enter: (text) => page.keyboard.type(`${text}\n`),
     dialog: (name) => frame.getByRole("dialog", { name }).waitFor(),

@@ -120,7 +120,7 @@ func TestRepairsNeedAdminToken(t *testing.T) {
 	} {
 		agent := &repairAgent{}
 		address := agent.serve(t, test.config)
-		for route, node := range map[string]byte{"sign-in": 1, "accept": 2, "accept-board": 1, "remove-node": 3, "replug": 2} {
+		for route, node := range map[string]byte{"sign-in": 1, "host-report?node=garage": 1, "accept": 2, "accept-board": 1, "remove-node": 3, "replug": 2} {
 			requests.Go(func() {
 				if status, text := postAdmin(t.Context(), address, route, repairBody(node, ""), test.header); status != test.want || agent.record() != "" {
 					t.Errorf("%s with %s: %d %s; the agent did: %s", route, test.name, status, text, agent.record())

@@ -139,7 +139,7 @@ var page embed.FS
 // files are the files of the page, with their types. http.FileServerFS would look up the types on
 // the machine, where they may be missing.
 var files = map[string]string{
-	"admin.js": "text/javascript", "repairs.js": "text/javascript",
+	"admin.js": "text/javascript", "repairs.js": "text/javascript", "host_report.js": "text/javascript",
 	"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml",
 	"monitor.js": "text/javascript", "monitor.css": "text/css",
 }
@@ -159,6 +159,7 @@ func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.Serve
 	}
 	addRepairs(mux, c.Agent, admin)
 	mux.HandleFunc("POST /admin/sign-in", admin.only(signIn))
+	mux.HandleFunc("POST /admin/host-report", admin.only(admin.hostReport))
 	mux.HandleFunc("GET /live", live.serve)
 	mux.HandleFunc("GET /monitor", monitors.serve)
 	mux.HandleFunc("GET /metrics", metrics(c.Agent))

@@ -363,7 +363,7 @@ function machine(m, devices, all) {
 		disclosure(`about-${m.id}`, h('summary', null, h('h2', {id: `m-${m.id}`}, hasNamesake || !m.name ? hostLabel(m.name, m.id) : m.name), h(m.state === 'dead' || m.state === 'silent' ? 'span.way.wrong' : 'span.way', null, isThere(m) && !m.self && m.path && pathIcon(m.path), m.self ? 'this host' : hostState(m), heard)),
 			h('dl.facts', null,
 				m.self ? fact('Listening on', value('about').listen) : fact('Address', m.endpoint || 'none in use'), fact('KubeSpan', m.kubespan),
-				fact('Version', m.version || 'unknown'), fact('NodeID', h('code', null, m.id)))),
+				fact('Version', m.version || 'unknown'), fact('NodeID', h('code', null, m.id))), hostReportButton(m)),
 		own.length > 0 && h('ul', null, own.map(d => row(d, all.filter(p => p.devices.includes(d))))),
 		uses.length > 0 && h('p.uses', null, 'uses ', uses.map((d, i) => [i > 0 && ', ', h('a', {href: `#${keyOf(d)}`}, d.name)])),
 		waiting.map(a => h('p.uses', null, `a program at ${a.where} is waiting for `, awaited(a))),
