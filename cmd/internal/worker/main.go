@@ -1,5 +1,5 @@
-// Worker is an example to copy. It prints the lines that every device of one kind sends, while
-// sites come and go. It needs an agent on the same host, and survives that agent's restart.
+// Command worker is an example to copy. It prints the lines that every device of one kind sends,
+// while sites come and go. It needs an agent on the same host, and survives that agent's restart.
 package main
 
 import (
