@@ -31,9 +31,15 @@ func findings(all []problem.Problem) (found []finding) {
 // urlPath matches a WebSocket URL whose path or query may be a reverse proxy's token, without trailing punctuation.
 var urlPath = regexp.MustCompile(`(wss?://[^\s/?]+)[/?]\S*[^\s:;,)"]`)
 
+// webToken matches a token that an agent has generated for its web UI. A NodeID is as long, but in lower case.
+var webToken = regexp.MustCompile(`\b[A-Z2-7]{26}\b`)
+
 // redact hides URL paths, the environment's secrets such as a proxy's password, and anything that looks like
-// a cluster secret, an invitation or an ESPHome key.
+// a cluster secret, an invitation, a web token or an ESPHome key.
 func (r *response) redact() {
 	_, hide := configs.HideSecrets("")
-	mapStrings(reflect.ValueOf(r).Elem(), func(text string) string { return hide(urlPath.ReplaceAllString(text, "$1/…")) })
+	mapStrings(reflect.ValueOf(r).Elem(), func(text string) string {
+		text = hide(urlPath.ReplaceAllString(text, "$1/…"))
+		return webToken.ReplaceAllString(text, "(secret)")
+	})
 }

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"slices"
 	"strings"
@@ -26,6 +27,8 @@ func TestRedact(t *testing.T) {
 		{problem.NoteWebSocket, "WebSocket ws://hub.test?a=b,hunter2: no response", "ws://hub.test/…: no response"},
 		{problem.JoinWebSocket, "proxy: rejected proxy-hunter2", "rejected (secret)"},
 		{problem.RuleLostStick, "rule: lost " + secret + "; plug in " + key, "lost (secret)"},
+		{problem.JoinFailed, "join: lookup " + rand.Text() + ":51821", "lookup (secret):51821"},
+		{problem.NodeOffline, "host aihaxwlx5smtstmb2br7e6vnyi: offline", "aihaxwlx5smtstmb2br7e6vnyi"},
 		{problem.GatewayAway, "tcp://meter.test:23: no response", "tcp://meter.test:23: no response"},
 	} {
 		r := response{Problems: findings([]problem.Problem{problem.Parse(test.code, test.line)}), Ports: []client.SerialPort{{Why: key}}}
