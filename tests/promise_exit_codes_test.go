@@ -24,7 +24,7 @@ var failingCommands = []string{
 	"publish $NONE", "publish $JUNK --line nonsense", "unpublish absent", "unpublish stick",
 	"console lock", "monitor lock", "history lock", "history stick", "signal lock break=1ms", "signal stick nonsense", "replug stick",
 	"resolve absent", "accept absent", "console absent", "ping absent", "nodes remove absent --yes", "nodes remove home --yes", "run",
-	"wait --timeout nonsense", "run stick --wait --take -- true", "console stick --wait --take",
+	"wait --timeout nonsense", "run stick --wait --take -- true", "console stick --wait --take", "status stick", "ports stick",
 }
 
 // TestPromiseExitCodes compares the exit codes of failing commands with those of the latest release.

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"errors"
-	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -28,8 +30,9 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 			}
 		}
 		report, err := a.client().HostReport(c.Context(), args[0])
-		if errors.Is(err, client.NotFound) {
-			return fmt.Errorf("%w; if you meant a device: serialspan events %s", err, naming.ShellWord(args[0]))
+		mayBeDevice := errors.Is(err, client.NotFound) || errors.Is(err, client.Refused) // the agent checks the user before the name
+		if mayBeDevice && namesOnlyDevice(c.Context(), a.client(), args[0]) {
+			return wrongUsage("%s %q: that is a device, not a host; to see what happened to it: serialspan events %s", c.Name(), args[0], naming.ShellWord(args[0]))
 		}
 		if err != nil {
 			return err
@@ -42,4 +45,12 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 		return page.Write(a.out, a.err)
 	}
 	return a.complete(c, nodeNames)
+}
+
+// namesOnlyDevice reports whether word, as NAME or NAME@NODE, names a device but no member.
+func namesOnlyDevice(ctx context.Context, agent *client.Client, word string) bool {
+	status, _ := agent.StatusAnswer(ctx) // no devices after an error
+	name, _, _ := strings.Cut(word, "@")
+	return slices.ContainsFunc(status.Devices, func(d client.Device) bool { return d.Name == name }) &&
+		!slices.ContainsFunc(status.Nodes, func(n client.Node) bool { return n.Name == word })
 }
