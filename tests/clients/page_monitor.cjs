@@ -187,6 +187,12 @@ const scenes = {
     await catchUp();
     console.error(`the page's longest task in the flood took ${await page.evaluate(() => longestTask)} ms`);
     assert((await output().evaluate((e) => e.childElementCount)) <= 5001);
+    await page.setViewportSize({ width: 1280, height: 600 }); // the output shrinks, and must keep following
+    for (let i = 0; await output().evaluate((e) => e.scrollHeight - e.scrollTop - e.clientHeight > 8); i++) {
+      assert(i < 100, "the output has stopped following");
+      await step("tick");
+      await page.waitForTimeout(200);
+    }
     await press("Clear");
     await press("Pause");
     await step("tick");

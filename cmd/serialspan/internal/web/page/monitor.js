@@ -131,6 +131,7 @@ window.serialMonitor = (() => {
 		frozen = null; // while paused: the lines of each view
 		timer = 0;
 		nextDraw = 0;
+		end = 0; // the scroll position of the end at the last draw; a resize moves the end without the user scrolling
 
 		constructor(name) {
 			this.view.onchange = () => {
@@ -166,27 +167,19 @@ window.serialMonitor = (() => {
 
 		lines() { return this.frozen?.[this.view.value] || this.views[this.view.value].visible(); }
 
-		isAtEnd() { return this.output.scrollHeight - this.output.scrollTop - this.output.clientHeight < 8; }
-
-		// fitBelow sizes the output for the rest of the first screen, which shrinks when a problem appears.
-		fitBelow(top) {
-			const wasAtEnd = this.isAtEnd();
-			this.output.style.setProperty('--top', `${top}px`);
-			if (wasAtEnd) this.output.scrollTop = this.output.scrollHeight;
-		}
-
 		// draw keeps the elements of unchanged lines, which preserves the selection and the scroll position.
 		draw() {
 			clearTimeout(this.timer);
 			this.timer = 0;
 			const began = performance.now(), {output} = this;
-			const isAtEnd = this.isAtEnd();
+			const isAtEnd = output.scrollTop > Math.min(this.end, output.scrollHeight - output.clientHeight) - 8;
 			const nodes = new Set(this.lines().map(line => line.node ||= element('div', {className: line.style, textContent: line.text})));
 			for (const node of [...output.children]) if (!nodes.has(node)) node.remove();
 			output.append(...[...nodes].filter(node => !node.parentNode));
 			output.dataset.view = this.view.value;
 			const height = output.scrollHeight; // forces the layout, so that its time counts below
 			if (isAtEnd) output.scrollTop = height;
+			this.end = height - output.clientHeight;
 			// In a flood, drawing gets at most a fifth of the time.
 			this.nextDraw = performance.now() + Math.max(30, 4 * (performance.now() - began));
 		}
@@ -333,7 +326,7 @@ window.serialMonitor = (() => {
 			const isBack = this.wasAway && device.state !== 'away';
 			this.wasAway = device.state === 'away';
 			if (isBack && this.retryAfter && !this.socket) this.start();
-			this.screen.fitBelow(this.root.offsetTop);
+			this.root.style.setProperty('--top', `${this.root.offsetTop}px`); // the output gets the rest of the first screen
 		}
 
 		say(text) { this.status.textContent = text; }
