@@ -18,11 +18,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
+func boardConfig(busy profile.Busy) publish.Config {
+	rule := profile.Rule{Name: "board", Match: profile.Match{Path: bridgetest.Pinned.Path}, Busy: busy}
+	return publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}
+}
+
 // withBusyBoard runs a test in which node 1 has the device "board" open.
 func withBusyBoard(t *testing.T, busy profile.Busy, test func(*testing.T, *bridgetest.World, *client.Port)) {
 	synctest.Test(t, func(t *testing.T) {
-		rule := profile.Rule{Name: "board", Match: profile.Match{Path: bridgetest.Pinned.Path}, Busy: busy}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
+		w := bridgetest.NewWorld(t, boardConfig(busy), bridgetest.Pinned)
 		defer w.Close()
 		test(t, w, openPort(w, "board", client.PortOptions{}))
 	})
@@ -101,6 +105,44 @@ func TestWaitOutlastsOnlyShortOutages(t *testing.T) {
 		w.Unplug()
 		if err := <-job.done; !errors.Is(err, client.Away) {
 			t.Errorf("unplugged for good: %v", err)
+		}
+	})
+}
+
+func TestWaitLetsTheUserReconnectFirst(t *testing.T) {
+	for outage := 3 * time.Second; outage < 12*time.Second; outage += time.Second {
+		withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+			job := startJob(w, 2)
+			time.Sleep(time.Minute)
+			w.Set(func() { w.Down = true })
+			w.RestartOwner(boardConfig(profile.BusyWait))
+			time.Sleep(outage)
+			w.Set(func() { w.Down = false })
+			time.Sleep(time.Minute)
+			if len(job.done) > 0 {
+				t.Fatalf("an outage of %v ended the wait: %v", outage, <-job.done)
+			}
+			holder.Close()
+			if err := <-job.done; err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}
+
+func TestJobEndsWhenItLosesItsTurn(t *testing.T) {
+	withBusyBoard(t, profile.BusyRefuse, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+		holder.Close()
+		job := startJob(w, 2)
+		if err := <-job.done; err != nil {
+			t.Fatal(err)
+		}
+		w.RestartOwner(boardConfig(profile.BusyRefuse))
+		other := openPort(w, "board", client.PortOptions{})
+		time.Sleep(5 * time.Second)
+		other.Close()
+		if _, err := job.port.Write([]byte("late")); !errors.Is(err, client.Busy) {
+			t.Errorf("write after another job's turn: %v", err)
 		}
 	})
 }

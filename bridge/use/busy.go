@@ -12,6 +12,7 @@ import (
 // its place in the queue. Only the goroutine of the use calls its methods.
 type busyWait struct {
 	reason string // the last one that was reported
+	isHeld bool   // the device was in use, and there has been no outage since
 }
 
 // observe reports whether an attempt has found the device in use, and the use is to wait for it.
@@ -25,6 +26,17 @@ func (w *busyWait) observe(err error, onBusy func(string)) bool {
 		w.reason = reason
 		onBusy(reason)
 	}
+	w.isHeld = true
+	return true
+}
+
+// beginsOutage reports whether err, which does not say that the device is in use, is the first sign that the
+// owner may have restarted. It would then grant the first OPEN, although the device's user has not finished.
+func (w *busyWait) beginsOutage(err error) bool {
+	if !w.isHeld || errors.Is(err, session.CodeGone) {
+		return false
+	}
+	w.isHeld = false
 	return true
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
@@ -87,7 +88,7 @@ type Options struct {
 	FailFast bool
 	// OnBusy, if set, makes the use wait for its first session for as long as the device is in use, and never
 	// take the device. It is called whenever the owner gives a new reason, and must not block. Call Await
-	// before Send, because nothing limits how long the bytes would wait.
+	// before Send, because nothing limits how long the bytes would wait. The use ends if it later finds the device busy.
 	OnBusy func(reason string)
 	// ReadOnly asks to read along. The use discards the application's bytes and settings.
 	ReadOnly bool
@@ -292,6 +293,10 @@ func (u *Use) run(ctx context.Context) error {
 		if fatal != nil {
 			return fatal
 		}
+		if !isWaiting && !u.HadSession() && u.busy.beginsOutage(err) {
+			chans.Sleep(ctx, hold) // by then the device's user has reconnected or given up
+			since = time.Now()
+		}
 	}
 }
 
@@ -358,6 +363,9 @@ func (u *Use) handleError(err error) error {
 		}
 		u.log.Debug("no stream to the device, retrying", "err", err)
 		return nil
+	}
+	if hasLostTurn := u.OnBusy != nil && closed.Code == session.CodeBusy && u.HadSession(); hasLostTurn {
+		return err // its remaining commands must not follow those of another job
 	}
 	switch closed.Code {
 	case session.CodeRefused, session.CodeRemoved:
