@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -25,10 +26,27 @@ func (o *Owner) Ports() []client.SerialPort {
 	defer cancel()
 	o.cluster.AwaitPorts(ctx)
 	all := o.Publisher.Ports()
-	for i := range all {
-		all[i] = o.withPlace(all[i])
+	unmatched := o.unmatchedRules(all)
+	for i, port := range all {
+		if unmatched != "" && port.IsUndecided() { // "publish" alone would bypass the rule's allow list
+			port.Why += ", and no port matches " + unmatched
+			port.Next = "if a rule is meant for this port, correct its match; otherwise: " + port.Next
+		}
+		all[i] = o.withPlace(port)
 	}
 	return all
+}
+
+// unmatchedRules describes the rules for USB IDs that match no port, except those that ruleProblems reports.
+func (o *Owner) unmatchedRules(ports []client.SerialPort) string {
+	var all []string
+	for i, rule := range o.settings.Current().Devices.Rules {
+		isMatched := slices.ContainsFunc(ports, func(p client.SerialPort) bool { return rule.Match.Matches(p.Candidate) })
+		if rule.Match.VID != "" && !isMatched && !hasLiteralName(rule) {
+			all = append(all, fmt.Sprintf("devices.rules[%d] (%v)", i, profile.Match{VID: rule.Match.VID, PID: rule.Match.PID}))
+		}
+	}
+	return strings.Join(all, " or ")
 }
 
 // withPlace adds file and line of the rule that publishes a port, or sets something for it. It

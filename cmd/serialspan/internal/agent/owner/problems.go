@@ -52,7 +52,7 @@ func (o *Owner) ruleProblems() []problem.Problem {
 	var ports []client.SerialPort
 	for i, rule := range config.Devices.Rules {
 		isPathMissing := rule.Match.Path != "" && !o.portExists(rule.Match.Path) // missingPathProblems has it
-		if rule.Name == "" || strings.Contains(rule.Name, "{{") || names[rule.Name] || isPathMissing || rule.Connect != "" {
+		if !hasLiteralName(rule) || names[rule.Name] || isPathMissing || rule.Connect != "" {
 			continue
 		}
 		if ports == nil {
@@ -71,6 +71,8 @@ func (o *Owner) ruleProblems() []problem.Problem {
 	}
 	return all
 }
+
+func hasLiteralName(r configs.Rule) bool { return r.Name != "" && !strings.Contains(r.Name, "{{") }
 
 // missingPathProblems lists the rules whose match.path is no tty.
 func (o *Owner) missingPathProblems() (all []problem.Problem) {
