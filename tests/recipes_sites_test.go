@@ -53,7 +53,7 @@ func playManySites(t *testing.T) {
 	server.stop(unix.SIGTERM)
 	server.boot()
 
-	shed.must(writeConfig, r.texts("yaml config")[1], nodeID, "serialspan.yaml")
+	shed.must(writeConfig, r.texts("yaml config")[1], nodeID, "site.yaml")
 	shed.must(`cp "$0/etc/serialspan/cluster.secret" .`, server.home)
 	r.run("install")
 	r.run("install")
