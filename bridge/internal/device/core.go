@@ -73,7 +73,13 @@ func (c *core) recordWritten(p []byte) {
 }
 
 // holdTime returns how long the session of l outlives its stream.
-func (c *core) holdTime(l *lease) time.Duration { return max(c.want().Rule.Hold, l.leastHold()) }
+func (c *core) holdTime(l *lease) time.Duration {
+	hold := c.want().Rule.Hold
+	if l.isTab() { // it never resumes, and its baud rate lasts as long as its session
+		hold = min(hold, session.DefaultHold)
+	}
+	return max(hold, l.leastHold())
+}
 
 // portHoldTime returns how long the sessions wait for a lost port.
 func (c *core) portHoldTime() time.Duration {

@@ -89,3 +89,23 @@ func TestBrowserBaudRateDrains(t *testing.T) {
 		}
 	})
 }
+
+// TestBrowserBaudRateAfterOutage: a long hold does not keep the baud rate of a disconnected tab.
+func TestBrowserBaudRateAfterOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare, Hold: 10 * time.Minute}
+		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer w.Close()
+		w.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{1}, Kind: "tcp"})
+		tab := w.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{2}, Kind: "browser"})
+		tab.Control(session.Control{Kind: session.KindLine, Line: "9600n81"})
+		time.Sleep(time.Second)
+		port := w.Port(bridgetest.Zwave.Path)
+		before := port.Line()
+		w.Cut()
+		time.Sleep(session.DefaultHold + time.Second)
+		if after := port.Line(); before.Baud != 9600 || after.Baud != 115200 {
+			t.Errorf("the port went from %v to %v, want from 9600 to 115200 baud", before, after)
+		}
+	})
+}
