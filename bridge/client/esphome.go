@@ -69,7 +69,5 @@ type ESPHomeAnswer struct {
 
 // ESPHome returns the devices that the agent offers to Home Assistant, and their key.
 func (c *Client) ESPHome(ctx context.Context) (ESPHomeAnswer, error) {
-	var answer ESPHomeAnswer
-	err := c.call(ctx, http.MethodGet, "/v1/esphome", nil, &answer)
-	return answer, err
+	return call[ESPHomeAnswer](ctx, c, http.MethodGet, "/v1/esphome", nil)
 }

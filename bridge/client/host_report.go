@@ -25,7 +25,5 @@ type HostReport struct {
 // HostReport asks the member with this name, alias or NodeID. The error is Refused unless that member lists
 // this host in cluster.admins, Away if it is offline, Busy if asked too often, and Unsupported if it is too old.
 func (c *Client) HostReport(ctx context.Context, node string) (HostReport, error) {
-	var report HostReport
-	err := c.call(ctx, http.MethodGet, "/v1/nodes/report?node="+url.QueryEscape(node), nil, &report)
-	return report, err
+	return call[HostReport](ctx, c, http.MethodGet, "/v1/nodes/report?node="+url.QueryEscape(node), nil)
 }

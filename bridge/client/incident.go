@@ -44,7 +44,7 @@ func (p *incidentPoster) post() {
 	for all := p.take(); len(all) > 0; all = p.take() {
 		ctx, cancel := context.WithTimeout(context.Background(), incidentTimeout)
 		for _, i := range all {
-			_ = p.client.call(ctx, http.MethodPost, "/v1/events", i, new(struct{})) // the program has no use for the error
+			_, _ = call[struct{}](ctx, p.client, http.MethodPost, "/v1/events", i) // the program has no use for the error
 		}
 		cancel()
 	}

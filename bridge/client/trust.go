@@ -77,8 +77,7 @@ type Invitation struct {
 
 // Invite makes an invitation. The error is Refused if the caller may not do that.
 func (c *Client) Invite(ctx context.Context) (Invitation, error) {
-	var answer InvitationAnswer
-	err := c.call(ctx, http.MethodPost, "/v1/invite", nil, &answer)
+	answer, err := call[InvitationAnswer](ctx, c, http.MethodPost, "/v1/invite", nil)
 	return answer.Invitation, err
 }
 
@@ -86,8 +85,7 @@ func (c *Client) Invite(ctx context.Context) (Invitation, error) {
 // agent completes the rotation; Status.Key shows its progress. The error is Refused if the caller
 // or this node may not do that, or if a removed node could get the new secret.
 func (c *Client) RotateSecret(ctx context.Context, request RotateRequest) (uint32, error) {
-	var answer RotateAnswer
-	err := c.call(ctx, http.MethodPost, "/v1/secret/rotate", request, &answer)
+	answer, err := call[RotateAnswer](ctx, c, http.MethodPost, "/v1/secret/rotate", request)
 	return answer.Number, err
 }
 
@@ -95,13 +93,13 @@ func (c *Client) RotateSecret(ctx context.Context, request RotateRequest) (uint3
 // 8 or more characters of that. The error is NotFound, Refused, Invalid, or Ambiguous if node fits two
 // members, even if one of them is offline.
 func (c *Client) RemoveNode(ctx context.Context, node string) (Removal, error) {
-	var answer RemovalAnswer
-	err := c.call(ctx, http.MethodPost, "/v1/nodes/remove?node="+url.QueryEscape(node), nil, &answer)
+	answer, err := call[RemovalAnswer](ctx, c, http.MethodPost, "/v1/nodes/remove?node="+url.QueryEscape(node), nil)
 	return answer.Removal, err
 }
 
 // Restart makes the agent stop and start again, with its files as they are then. It returns before
 // the agent has stopped. The error is Unsupported if systemd runs the agent: restart its unit.
 func (c *Client) Restart(ctx context.Context) error {
-	return c.call(ctx, http.MethodPost, "/v1/restart", nil, new(SignalAnswer))
+	_, err := call[SignalAnswer](ctx, c, http.MethodPost, "/v1/restart", nil)
+	return err
 }
