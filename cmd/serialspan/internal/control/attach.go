@@ -10,12 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-func (s *server) attach(w http.ResponseWriter, r *http.Request) {
-	var spec client.AttachmentSpec
-	if err := read(r, &spec); err != nil {
-		refuse(w, client.Errorf(client.Invalid, "", "read attach request: %v", err))
-		return
-	}
+func (s *server) attach(w http.ResponseWriter, r *http.Request, spec client.AttachmentSpec) {
 	if err := s.place(&spec); err != nil {
 		refuse(w, err)
 		return

@@ -26,12 +26,7 @@ func (s *server) invite(w http.ResponseWriter, _ *http.Request) {
 	respond(w, client.InvitationAnswer{API: client.Version, Invitation: made}, err)
 }
 
-func (s *server) rotate(w http.ResponseWriter, r *http.Request) {
-	var request client.RotateRequest
-	if err := read(r, &request); err != nil {
-		refuse(w, client.Errorf(client.Invalid, "", "read rotate request: %v", err))
-		return
-	}
+func (s *server) rotate(w http.ResponseWriter, r *http.Request, request client.RotateRequest) {
 	number, err := s.config.Agent.RotateSecret(r.Context(), request)
 	respond(w, client.RotateAnswer{API: client.Version, Number: number}, err)
 }
@@ -64,12 +59,7 @@ func (s *server) acceptBoard(w http.ResponseWriter, r *http.Request) {
 	respond(w, client.BoardAnswer{API: client.Version, Changed: changed || !stoodIn.IsZero(), StoodIn: stoodIn}, err)
 }
 
-func (s *server) separate(w http.ResponseWriter, r *http.Request) {
-	var request client.SeparateRequest
-	if err := read(r, &request); err != nil {
-		refuse(w, client.Errorf(client.Invalid, "", "read separate request: %v", err))
-		return
-	}
+func (s *server) separate(w http.ResponseWriter, r *http.Request, request client.SeparateRequest) {
 	done, err := s.config.Agent.Separate(request)
 	done.API, done.Notes = client.Version, filled(done.Notes)
 	respond(w, done, err)

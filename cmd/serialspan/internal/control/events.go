@@ -69,7 +69,5 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s.config.Agent.AddIncident(r.Context(), i)
-	answer(w, struct {
-		API string `json:"api"`
-	}{client.Version})
+	answer(w, client.SignalAnswer{API: client.Version})
 }

@@ -11,15 +11,8 @@ func (s *server) gateways(w http.ResponseWriter, r *http.Request) {
 	respond(w, client.GatewaysAnswer{API: client.Version, Gateways: filled(all)}, err)
 }
 
-func (s *server) publish(w http.ResponseWriter, r *http.Request) {
-	var request client.PublishRequest
-	err := read(r, &request)
-	if err != nil {
-		err = client.Errorf(client.Invalid, "", "read publish request: %v", err)
-	} else {
-		err = request.Check()
-	}
-	answerPort(w, err, func() (client.SerialPort, error) { return s.config.Agent.Publish(r.Context(), request) })
+func (s *server) publish(w http.ResponseWriter, r *http.Request, request client.PublishRequest) {
+	answerPort(w, request.Check(), func() (client.SerialPort, error) { return s.config.Agent.Publish(r.Context(), request) })
 }
 
 func (s *server) unpublish(w http.ResponseWriter, r *http.Request) {

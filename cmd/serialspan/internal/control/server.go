@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -64,10 +65,7 @@ func newServer(config Config) *server {
 	if config.Socket == "" {
 		config.Socket = client.DefaultSocket()
 	}
-	logger := config.Logger
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger := cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	return &server{config: config, logger: logger}
 }
 
@@ -166,17 +164,17 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/connect", s.connect)
 	mux.HandleFunc("POST /v1/accept", governed("which device a name refers to on this host", s.byName("accept", agent.Accept)))
 	mux.HandleFunc("POST /v1/board/accept", governed("what this host publishes", s.acceptBoard))
-	mux.HandleFunc("POST /v1/separate", governed("the identity of this host", s.separate))
-	mux.HandleFunc("POST /v1/ports", unlessOldPort(governed("what this host publishes", s.publish)))
+	mux.HandleFunc("POST /v1/separate", governed("the identity of this host", withBody("separate", s.separate)))
+	mux.HandleFunc("POST /v1/ports", unlessOldPort(governed("what this host publishes", withBody("publish", s.publish))))
 	mux.HandleFunc("DELETE /v1/ports", governed("what this host publishes", s.unpublish))
 	mux.HandleFunc("POST /v1/ping", s.ping)
 	mux.HandleFunc("POST /v1/sizes", s.sizes)
-	mux.HandleFunc("POST /v1/signal", s.signal)
+	mux.HandleFunc("POST /v1/signal", withBody("signal", s.signal))
 	mux.HandleFunc("POST /v1/invite", governed("the members of the cluster", s.invite))
-	mux.HandleFunc("POST /v1/secret/rotate", governed("the members of the cluster", s.rotate))
+	mux.HandleFunc("POST /v1/secret/rotate", governed("the members of the cluster", withBody("rotate", s.rotate)))
 	mux.HandleFunc("POST /v1/nodes/remove", governed("the members of the cluster", s.remove))
 	mux.HandleFunc("POST /v1/restart", governed("the state of the agent", s.restart))
-	mux.HandleFunc("POST /v1/attachments", s.attach)
+	mux.HandleFunc("POST /v1/attachments", withBody("attach", s.attach))
 	mux.HandleFunc("DELETE /v1/attachments/{id}", s.detach)
 	mux.HandleFunc("POST /v1/sessions", func(w http.ResponseWriter, r *http.Request) { s.session(ctx, w, r) })
 	refuseOldRoutes(mux)
@@ -214,9 +212,7 @@ func (s *server) byName(verb string, do func(name string) (client.Resolution, er
 
 func (s *server) connect(w http.ResponseWriter, r *http.Request) {
 	err := s.config.Agent.Connect(r.Context(), r.URL.Query().Get("node"))
-	respond(w, struct {
-		API string `json:"api"`
-	}{client.Version}, err)
+	respond(w, client.SignalAnswer{API: client.Version}, err)
 }
 
 func (s *server) ping(w http.ResponseWriter, r *http.Request) {
@@ -238,12 +234,7 @@ func (s *server) sizes(w http.ResponseWriter, r *http.Request) {
 	answer(w, client.PathSizesAnswer{API: client.Version, Paths: s.config.Agent.PathSizes(ctx)})
 }
 
-func (s *server) signal(w http.ResponseWriter, r *http.Request) {
-	var request client.SignalRequest
-	if err := read(r, &request); err != nil {
-		refuse(w, client.Errorf(client.Invalid, "", "read signal request: %v", err))
-		return
-	}
+func (s *server) signal(w http.ResponseWriter, r *http.Request, request client.SignalRequest) {
 	if request.Device == "" {
 		refuse(w, client.Errorf(client.Invalid, "use NAME or NAME@NODE", "signal: no device given"))
 		return
@@ -255,16 +246,21 @@ func (s *server) signal(w http.ResponseWriter, r *http.Request) {
 // ifOlder is the next step for requests of a later command.
 const ifOlder = "if the agent is older than this command, update and restart it"
 
-// read reads the body of a request strictly: without a key that it does not know, the agent
-// would do something else than a later command has asked for.
-func read(r *http.Request, out any) error {
-	decoder := json.NewDecoder(r.Body)
-	decoder.DisallowUnknownFields()
-	err := decoder.Decode(out)
-	if err != nil && strings.HasPrefix(err.Error(), "json: unknown field") { // it has no type
-		return fmt.Errorf("%w; %s", err, ifOlder)
+// withBody decodes the JSON body of a request for serve. It refuses unknown fields, so that no option of a newer client is ignored.
+func withBody[T any](verb string, serve func(http.ResponseWriter, *http.Request, T)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var body T
+		decoder := json.NewDecoder(r.Body)
+		decoder.DisallowUnknownFields()
+		switch err := decoder.Decode(&body); {
+		case err == nil:
+			serve(w, r, body)
+		case strings.HasPrefix(err.Error(), "json: unknown field"): // it has no type
+			refuse(w, client.Errorf(client.Invalid, "", "read %s request: %v; %s", verb, err, ifOlder))
+		default:
+			refuse(w, client.Errorf(client.Invalid, "", "read %s request: %v", verb, err))
+		}
 	}
-	return err
 }
 
 // respond sends the result of a call to the agent: err if it failed, otherwise value.

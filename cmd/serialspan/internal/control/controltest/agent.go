@@ -45,7 +45,6 @@ type Agent struct {
 	attachments []client.Attachment
 	requests    []client.AttachmentSpec
 	signals     [][]string
-	made        int
 	reported    int
 	changes     cluster.Changes
 }
@@ -337,8 +336,7 @@ func (a *Agent) Attach(_ context.Context, spec client.AttachmentSpec) (client.At
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.requests = append(a.requests, spec)
-	a.made++
-	made := client.Attachment{ID: fmt.Sprintf("a%d", a.made), Device: spec.Device, Kind: spec.Kind(), Where: spec.Where(), State: client.AttachmentReady}
+	made := client.Attachment{ID: fmt.Sprintf("a%d", len(a.requests)), Device: spec.Device, Kind: spec.Kind(), Where: spec.Where(), State: client.AttachmentReady}
 	a.attachments = append(a.attachments, made)
 	return made, nil
 }

@@ -1,6 +1,7 @@
 package controltest
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -39,11 +40,8 @@ type Port struct {
 const portBuffer = 4096
 
 func newPort(stream io.ReadWriteCloser, settings line.Settings, noBreak error) *Port {
-	p := &Port{stream: stream, noBreak: noBreak, ended: make(chan struct{}), line: settings, on: line.ModemOutputs | line.CTS}
+	p := &Port{stream: stream, noBreak: noBreak, ended: make(chan struct{}), line: cmp.Or(settings, line.Default()), on: line.ModemOutputs | line.CTS}
 	p.changed = sync.NewCond(&p.mu)
-	if settings.IsZero() {
-		p.line = line.Default()
-	}
 	go p.pass()
 	return p
 }
