@@ -71,7 +71,7 @@ func (a *app) agentCommand() *cobra.Command {
 		}
 		setup.AnnounceAdminToken(config.HTTP, a.err)
 		file := config.File
-		made, err := a.newAgent(agentOptions{
+		made, err := a.newAgent(agent.Options{
 			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager, ManagerErr: managerErr,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: hangups(a.in),
@@ -147,17 +147,14 @@ func (a *app) settings(set []string) ([]configs.Setting, error) {
 }
 
 // newAgent makes the agent of this host.
-func newAgent(options agentOptions) (runner, error) {
+func newAgent(options agent.Options) (runner, error) {
 	var restart chan struct{}
 	if options.Reload != nil { // nil in the demo, which runs several agents in one process
 		setup.ForgetLeftCluster(options.Config)
 		restart = make(chan struct{}, 1)
 	}
-	a, err := agent.New(agent.Options{
-		Socket: options.Socket, Ports: options.Ports,
-		Config: options.Config, Logger: options.Logger, Level: options.Level, LogQueue: options.LogQueue, Version: options.Version, Reload: options.Reload,
-		Hangups: options.Hangups, Manager: options.Manager, Restart: restart, ManagerErr: options.ManagerErr, IsApp: setup.IsHomeAssistantApp(),
-	})
+	options.Restart, options.IsApp = restart, setup.IsHomeAssistantApp()
+	a, err := agent.New(options)
 	if err != nil {
 		return nil, err
 	}

@@ -1,13 +1,13 @@
 package main
 
 import (
-	"io"
 	"log/slog"
 
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/logging"
 	"github.com/serialspan/serialspan/configs"
@@ -40,14 +40,9 @@ func (a *app) demoCommand() *cobra.Command {
 		return demo.Run(c.Context(), demo.Config{
 			Streams: a.streams(), Logger: logger, Once: *once, Outage: *outage, OpenStick: a.openStick,
 			NewAgent: func(config configs.Config, logger *slog.Logger, socket mesh.Socket) (demo.Agent, error) {
-				return a.newAgent(agentOptions{Config: config, Logger: logger, Version: version(), Socket: socket, Ports: noRealPorts})
+				return a.newAgent(agent.Options{Config: config, Logger: logger, Version: version(), Socket: socket, Ports: noRealPorts})
 			},
 		})
 	}
 	return c
-}
-
-// openStick makes the PTY for a simulated device of the demo.
-func openStick() (master io.ReadWriteCloser, slave string, err error) {
-	return publish.OpenSimulatedPTY()
 }

@@ -9,6 +9,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 )
 
 // TestDemoOnce runs the whole program: three agents, UDP on loopback, PTYs.
@@ -18,7 +21,7 @@ func TestDemoOnce(t *testing.T) {
 	var agents atomic.Int32 // that run
 	a := &app{
 		in: strings.NewReader(""), out: &out, err: &errOut,
-		newAgent: func(o agentOptions) (runner, error) {
+		newAgent: func(o agent.Options) (runner, error) {
 			if o.Ports.Discover == nil {
 				t.Errorf("%s lists this machine's serial ports", o.Config.Node.Name)
 			}
@@ -26,7 +29,7 @@ func TestDemoOnce(t *testing.T) {
 			return countedRunner{agent, &agents}, err
 		},
 		openStick: func() (io.ReadWriteCloser, string, error) {
-			master, slave, err := openStick()
+			master, slave, err := publish.OpenSimulatedPTY()
 			return lastingStick{master, t, &agents}, slave, err
 		},
 	}
@@ -48,7 +51,7 @@ func TestDemoFailsOnLostReading(t *testing.T) {
 	a := &app{
 		in: strings.NewReader(""), out: &out, err: &errOut, newAgent: newAgent,
 		openStick: func() (io.ReadWriteCloser, string, error) {
-			master, slave, err := openStick()
+			master, slave, err := publish.OpenSimulatedPTY()
 			return lossyMeter{master}, slave, err
 		},
 	}
@@ -78,7 +81,7 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 	ended := make(chan int, 1)
 	go func() {
 		defer out.Close()
-		ended <- (&app{in: strings.NewReader(""), out: out, err: &errOut, newAgent: newAgent, openStick: openStick}).run(ctx, []string{"demo"})
+		ended <- (&app{in: strings.NewReader(""), out: out, err: &errOut, newAgent: newAgent, openStick: publish.OpenSimulatedPTY}).run(ctx, []string{"demo"})
 	}()
 	printed := expect(t, shown, "Press Ctrl-C to stop the demo and remove its files.\n")
 	if !strings.Contains(printed, `"Enable sending"`) {

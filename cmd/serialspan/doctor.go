@@ -30,14 +30,7 @@ func (a *app) doctorCommand() *cobra.Command {
 				wrong++
 			}
 		}
-		var err error
-		if *asJSON {
-			err = a.printJSON(answer)
-		} else {
-			p := output.NewPage(a.out)
-			doctor.Print(p, answer.Findings)
-			err = p.Write(a.out, a.err)
-		}
+		err := printAnswer(a, *asJSON, answer, func(p *output.Page, answer doctor.Answer) { doctor.Print(p, answer.Findings) })
 		if wrong == 0 || err != nil {
 			return err
 		}

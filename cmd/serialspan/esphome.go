@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -32,12 +31,7 @@ func (a *app) esphomeCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if *asJSON {
-			return a.printJSON(answer)
-		}
-		out := output.NewPage(a.out)
-		view.ESPHome(out, answer)
-		return out.Write(a.out, a.err)
+		return printAnswer(a, *asJSON, answer, view.ESPHome)
 	}
 	return c
 }

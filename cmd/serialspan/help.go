@@ -47,11 +47,10 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 		addCommands(p, g)
 	}
 	addFlags(p, "Options", c.LocalFlags().FlagUsages())
+	fmt.Fprintln(&p.Out)
 	if c.HasParent() {
-		fmt.Fprintln(&p.Out)
 		p.Say("Use --config or --socket to select the agent; see \"%s --help\".", c.Root().Name())
 	} else {
-		fmt.Fprintln(&p.Out)
 		p.Say("Run \"%s COMMAND --help\" for more about a command.", c.Name())
 	}
 	_ = p.Write(a.out, a.err)

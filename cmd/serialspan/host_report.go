@@ -37,12 +37,8 @@ func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostRepor
 		if err != nil {
 			return err
 		}
-		if asJSON, _ := c.Flags().GetBool("json"); asJSON {
-			return a.printJSON(report)
-		}
-		page := output.NewPage(a.out)
-		show(page, report)
-		return page.Write(a.out, a.err)
+		asJSON, _ := c.Flags().GetBool("json")
+		return printAnswer(a, asJSON, report, show)
 	}
 	return a.complete(c, nodeNames)
 }

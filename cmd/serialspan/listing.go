@@ -34,14 +34,19 @@ func (l listing[A]) command(a *app) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if *asJSON {
-			return a.printJSON(answer)
-		}
-		out := output.NewPage(a.out)
-		l.print(out, answer)
-		return out.Write(a.out, a.err)
+		return printAnswer(a, *asJSON, answer, l.print)
 	}
 	return c
+}
+
+// printAnswer prints answer as JSON, or as the page that show makes of it.
+func printAnswer[A any](a *app, asJSON bool, answer A, show func(*output.Page, A)) error {
+	if asJSON {
+		return a.printJSON(answer)
+	}
+	page := output.NewPage(a.out)
+	show(page, answer)
+	return page.Write(a.out, a.err)
 }
 
 // watch shows each answer. On a terminal it replaces the one before, elsewhere it follows it.

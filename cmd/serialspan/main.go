@@ -12,6 +12,8 @@ import (
 	"os/signal"
 	"syscall"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/publish"
 )
 
 func main() { os.Exit(Main()) }
@@ -25,7 +27,7 @@ const interruptGrace = 3 * time.Second
 func Main() int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr, newAgent: newAgent, openStick: openStick}
+	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr, newAgent: newAgent, openStick: publish.OpenSimulatedPTY}
 	ended := make(chan struct{})
 	defer close(ended)
 	defer context.AfterFunc(ctx, func() { a.exitIfStuck(ended) })()

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -15,17 +13,15 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/internal/logqueue"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/run"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/configs"
-	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -35,7 +31,7 @@ type app struct {
 	out, err io.Writer
 	logQueue *logqueue.Queue // the same as err after queueLog, otherwise nil
 
-	newAgent  func(agentOptions) (runner, error)
+	newAgent  func(agent.Options) (runner, error)
 	openStick func() (master io.ReadWriteCloser, slave string, err error)
 
 	configPath string // --config
@@ -52,22 +48,6 @@ type runner interface {
 	control.Agent
 	web.Agent
 	Run(ctx context.Context) error
-}
-
-// agentOptions are the arguments of newAgent.
-type agentOptions struct {
-	Config   configs.Config
-	Logger   *slog.Logger
-	Level    *slog.LevelVar  // of Logger; nil: fixed
-	LogQueue *logqueue.Queue // behind Logger; nil: it writes directly
-	Version  string
-	Reload   func() (configs.Config, error) // nil: the file is not watched
-	Hangups  <-chan os.Signal               // ask for a reload
-	Manager  *servicemanager.Manager        // nil: none started this process
-	// ManagerErr says why there is no Manager, although the environment names one.
-	ManagerErr error
-	Socket     mesh.Socket   // nil: one at mesh.listen
-	Ports      publish.Ports // zero: this machine's
 }
 
 // The exit codes besides those of client.Code.

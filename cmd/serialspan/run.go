@@ -34,11 +34,8 @@ func (a *app) runCommand() *cobra.Command {
 		if *force && *waits {
 			return wrongUsage(takeAndWait)
 		}
-		take, dash := client.TakeNormal, max(c.ArgsLenAtDash(), 0)
-		if *force {
-			take = client.TakeForce
-		}
-		command, err := run.NewCommand(args[:dash], *links, args[dash:], take)
+		dash := max(c.ArgsLenAtDash(), 0)
+		command, err := run.NewCommand(args[:dash], *links, args[dash:], takeOf(*force))
 		if err == nil {
 			err = command.SetAccess(mode, *group)
 		}

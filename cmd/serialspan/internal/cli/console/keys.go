@@ -178,21 +178,21 @@ func (k *consoleKeys) do(a action) {
 		if text := strings.TrimSpace(string(p.typed)); text != "" {
 			p.then(text)
 		} else {
-			k.tell("nothing was done")
+			k.say.tell("nothing was done")
 		}
 	case abort:
 		k.file.abort()
 	case ctrlV:
-		k.tell(k.status())
+		k.say.tell(k.status())
 	case ctrlH, '?':
 		fmt.Fprintf(k.say, "\r\n*** %s\r\n", strings.ReplaceAll(strings.TrimRight(k.escape.rename(Keys), "\n"), "\n", "\r\n*** "))
 	default:
 		if k.file.busy() {
-			k.tell("a file is being sent; Ctrl-C stops it")
+			k.say.tell("a file is being sent; Ctrl-C stops it")
 			return
 		}
 		if k.backlog.busy() {
-			k.tell("what you typed is still being sent, so nothing was done; Ctrl-C stops it")
+			k.say.tell("what you typed is still being sent, so nothing was done; Ctrl-C stops it")
 			return
 		}
 		k.command(a)
@@ -221,15 +221,12 @@ func (k *consoleKeys) command(a action) {
 	}
 }
 
-// tell shows a line.
-func (k *consoleKeys) tell(text string) { k.say.tell(text) }
-
 // outcome shows done, or the error.
 func (k *consoleKeys) outcome(done string, err error) {
 	if err != nil {
 		done = err.Error()
 	}
-	k.tell(done)
+	k.say.tell(done)
 }
 
 func (k *consoleKeys) setLine(s line.Settings, err error) {

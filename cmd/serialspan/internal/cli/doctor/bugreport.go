@@ -43,8 +43,7 @@ func report(ctx context.Context, c Config) []part {
 	ctx, cancel := context.WithTimeout(ctx, 3*doctorTimeout)
 	defer cancel()
 	agent := c.Agent
-	answer := func(get func(context.Context) (any, error)) []byte {
-		value, err := get(ctx)
+	answer := func(value any, err error) []byte {
 		if err != nil {
 			return []byte(err.Error() + "\n")
 		}
@@ -72,14 +71,12 @@ func report(ctx context.Context, c Config) []part {
 	all := []part{
 		{"system.txt", about},
 		{"configuration.yaml", []byte(configuration)},
-		{"status.json", answer(func(ctx context.Context) (any, error) { return agent.StatusAnswer(ctx) })},
-		{"ports.json", answer(func(ctx context.Context) (any, error) { return agent.Ports(ctx) })},
-		{"attachments.json", answer(func(ctx context.Context) (any, error) { return agent.Attachments(ctx) })},
-		{"sessions.json", answer(func(ctx context.Context) (any, error) { return agent.Sessions(ctx) })},
-		{"events.json", answer(func(ctx context.Context) (any, error) { return agent.Events(ctx, "") })},
-		{"doctor.json", answer(func(ctx context.Context) (any, error) {
-			return Answer{API: client.Version, Findings: diagnose(examine(ctx, c))}, nil
-		})},
+		{"status.json", answer(agent.StatusAnswer(ctx))},
+		{"ports.json", answer(agent.Ports(ctx))},
+		{"attachments.json", answer(agent.Attachments(ctx))},
+		{"sessions.json", answer(agent.Sessions(ctx))},
+		{"events.json", answer(agent.Events(ctx, ""))},
+		{"doctor.json", answer(Answer{API: client.Version, Findings: diagnose(examine(ctx, c))}, nil)},
 	}
 	log, err := serviceLog(ctx, agent.Socket())
 	if err != nil {

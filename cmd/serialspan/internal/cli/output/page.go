@@ -137,15 +137,8 @@ func (p *Page) paint(state, cell string) string {
 // Write writes the lines of a page to out, and its notes to notes.
 func (p *Page) Write(out, notes io.Writer) error {
 	_, err := out.Write(p.Out.Bytes())
-	return errors.Join(err, writeAll(notes, p.Notes.Bytes()))
-}
-
-func writeAll(w io.Writer, data []byte) error {
-	if len(data) == 0 {
-		return nil
-	}
-	_, err := w.Write(data)
-	return err
+	_, notesErr := bytes.NewReader(p.Notes.Bytes()).WriteTo(notes) // makes no write if there are no notes
+	return errors.Join(err, notesErr)
 }
 
 // Redraw draws a page over the one before. It leaves out the lines for which the terminal has

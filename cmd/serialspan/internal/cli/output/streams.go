@@ -19,7 +19,7 @@ type Streams struct {
 func (s Streams) Note(format string, args ...any) {
 	p := NewPage(s.Err)
 	p.Note(format, args...)
-	_ = writeAll(s.Err, p.Notes.Bytes()) // there is no other place to say it
+	_, _ = p.Notes.WriteTo(s.Err) // there is no other place to say it
 }
 
 // Confirm asks the user. otherwise is the answer if the user only presses Enter.
