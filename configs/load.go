@@ -48,9 +48,7 @@ var ErrNoConfig = errors.New("no configuration")
 // another user in the current directory is refused, since
 // everybody who can write there could have made it.
 func Find(path string) (string, error) {
-	if path == "" {
-		path = os.Getenv(FileVariable)
-	}
+	path = cmp.Or(path, os.Getenv(FileVariable))
 	if path != "" {
 		return OrYML(path), nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/modbusport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -230,9 +231,7 @@ func (a *Attacher) Diagnose() []problem.Problem {
 // done.
 func (a *Attacher) WaitSetUp(ctx context.Context) error {
 	for _, t := range a.all() {
-		select {
-		case <-t.Ready():
-		case <-ctx.Done():
+		if !chans.Wait(ctx, t.Ready()) {
 			return ctx.Err()
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -215,10 +216,7 @@ func (w *agentDialer) answer(ctx context.Context, r *request, status int) (http.
 }
 
 func (w *agentDialer) changed() {
-	select {
-	case w.changes <- struct{}{}:
-	default:
-	}
+	chans.Signal(w.changes)
 }
 
 // hold keeps conn open, and closes the connection that it kept before. conn may be nil.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,12 +72,8 @@ func modeSettings(m serial.Mode, flow line.Flow) (line.Settings, error) {
 	refuse := func(code serial.PortErrorCode, what string, value any) (line.Settings, error) {
 		return line.Settings{}, &PortError{code: code, err: Errorf(Invalid, "", "set mode: %s %v", what, value)}
 	}
-	if m.BaudRate == 0 {
-		m.BaudRate = 9600
-	}
-	if m.DataBits == 0 {
-		m.DataBits = 8
-	}
+	m.BaudRate = cmp.Or(m.BaudRate, 9600)
+	m.DataBits = cmp.Or(m.DataBits, 8)
 	parities := map[serial.Parity]line.Parity{
 		serial.NoParity: line.ParityNone, serial.OddParity: line.ParityOdd, serial.EvenParity: line.ParityEven,
 		serial.MarkParity: line.ParityMark, serial.SpaceParity: line.ParitySpace,

@@ -47,10 +47,8 @@ func (a *app) pingCommand() *cobra.Command {
 			if err != nil || n == *count {
 				return err
 			}
-			select {
-			case <-c.Context().Done():
+			if !chans.Wait(c.Context(), pause.C) {
 				return nil
-			case <-pause.C:
 			}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -79,10 +80,8 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 		if r.Phase == "done" || r.Phase == "overtaken" {
 			return *status.Key, nil
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Wait(ctx, poll.C) {
 			return client.Key{}, ctx.Err()
-		case <-poll.C:
 		}
 	}
 }

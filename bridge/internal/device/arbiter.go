@@ -320,8 +320,8 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 	l, err := a.grant(ctx, conn, open, peer)
 	answered()
 	if err != nil {
-		var why *session.CloseError
-		if !errors.As(err, &why) {
+		why, isRefusal := errors.AsType[*session.CloseError](err)
+		if !isRefusal {
 			return err
 		}
 		if why.Code == session.CodeRefused && a.isFirstRefusal(peer) {

@@ -378,12 +378,10 @@ func (m *portManager) requestWithin(ctx context.Context, limit time.Duration) er
 	m.requests = append(m.requests, outcome)
 	m.mu.Unlock()
 	chans.Signal(m.recheck)
-	patience := time.NewTimer(limit)
-	defer patience.Stop()
 	select {
 	case err := <-outcome:
 		return err
-	case <-patience.C:
+	case <-time.After(limit):
 		return &session.CloseError{Code: session.CodeGone, Text: m.whyGone()}
 	case <-ctx.Done():
 		return ctx.Err()

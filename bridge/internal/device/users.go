@@ -24,9 +24,7 @@ func tellUsers(ctx context.Context, set *leaseSet, nameOf func(identity.NodeID) 
 				return
 			}
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changed) {
 			return
 		}
 	}

@@ -85,14 +85,8 @@ type overrides struct {
 }
 
 func (s overrides) over(spec PortSpec) PortSpec {
-	if !s.line.IsZero() {
-		spec.Line = s.line
-	}
-	if s.dtr != line.DriveUnchanged {
-		spec.DTR = s.dtr
-	}
-	if s.rts != line.DriveUnchanged {
-		spec.RTS = s.rts
-	}
+	spec.Line = cmp.Or(s.line, spec.Line)
+	spec.DTR = cmp.Or(s.dtr, spec.DTR)
+	spec.RTS = cmp.Or(s.rts, spec.RTS)
 	return spec
 }

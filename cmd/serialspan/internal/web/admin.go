@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 const (
@@ -39,10 +40,7 @@ func (a *admin) accepts(ctx context.Context, token string) bool {
 	if isSameToken(token, a.token) {
 		return true
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(wrongTokenDelay):
-	}
+	chans.Sleep(ctx, wrongTokenDelay)
 	return false
 }
 

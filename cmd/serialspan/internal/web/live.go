@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"unicode"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -71,18 +73,13 @@ func (l *live) run(ctx context.Context) {
 			every = lookDevice
 		}
 		if pages == 0 {
-			select {
-			case <-ctx.Done():
-			case <-l.opened:
+			if chans.Wait(ctx, l.opened) {
 				l.look(ctx, nil, false)
 			}
 			continue
 		}
 		l.look(ctx, devices, true)
-		select {
-		case <-ctx.Done():
-		case <-time.After(lookGap):
-		}
+		chans.Sleep(ctx, lookGap)
 		select {
 		case <-ctx.Done():
 		case <-changes:
@@ -95,10 +92,7 @@ func (l *live) run(ctx context.Context) {
 func (l *live) open() (pages int, devices []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for device := range l.watched {
-		devices = append(devices, device)
-	}
-	return l.pages, devices
+	return l.pages, slices.Collect(maps.Keys(l.watched))
 }
 
 // look asks the agent for all parts. With ask it also asks the other machines, which takes a
@@ -265,10 +259,7 @@ func (l *live) enter(device string) (leave func()) {
 	if device != "" {
 		l.watched[device]++
 	}
-	select {
-	case l.opened <- struct{}{}:
-	default:
-	}
+	chans.Signal(l.opened)
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
@@ -123,10 +124,7 @@ func (t *tab) run(ctx context.Context, s *sender, history bool) {
 		switch request.Op {
 		case "ack":
 			t.unacked.Add(-int64(request.Bytes)) // a tab that overstates this is still limited by TCP
-			select {
-			case t.acked <- struct{}{}:
-			default:
-			}
+			chans.Signal(t.acked)
 		case "open", "write", "break", "baud":
 			s.start(ctx, request)
 		case "release":
@@ -166,13 +164,8 @@ func (t *tab) end(ctx context.Context, status websocket.StatusCode, reason strin
 }
 
 func (t *tab) sendHeartbeats(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(heartbeatInterval):
-			t.send(ctx, "heartbeat", "")
-		}
+	for chans.Sleep(ctx, heartbeatInterval) {
+		t.send(ctx, "heartbeat", "")
 	}
 }
 
@@ -212,9 +205,7 @@ func (t *tab) watch(ctx context.Context, s *sender, history bool) (err error) {
 func (t *tab) sendEvent(ctx context.Context, event tabMessage) error {
 	message, _ := json.Marshal(event) // cannot fail
 	for t.unacked.Load()+int64(len(message)) > maxUnacked {
-		select {
-		case <-t.acked:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, t.acked) {
 			return ctx.Err()
 		}
 	}

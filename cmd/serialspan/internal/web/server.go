@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"embed"
 	"fmt"
@@ -90,9 +91,7 @@ const (
 
 // Run serves until ctx ends, and returns nil then.
 func Run(ctx context.Context, config Config) error {
-	if config.Logger == nil {
-		config.Logger = slog.New(slog.DiscardHandler)
-	}
+	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	listener, err := net.Listen("tcp", config.Listen)
 	if err != nil {
 		return fmt.Errorf("serve HTTP: %w; set http.listen to a free port on one of this host's addresses", err)

@@ -27,10 +27,7 @@ func (c *Consumer) connect(ctx context.Context, device string) {
 func (c *Consumer) keepConnections(ctx context.Context) {
 	changes, stop := c.cluster.Changes.Watch()
 	defer stop()
-	for {
-		if !chans.Sleep(ctx, connectPause) {
-			return
-		}
+	for chans.Sleep(ctx, connectPause) {
 		for _, x := range c.AttachmentSet.Places() {
 			c.connect(ctx, x.Device)
 		}

@@ -34,10 +34,7 @@ func (c *Consumer) Devices() []client.Device {
 }
 
 func device(s registry.Status) client.Device {
-	out := client.Device{Device: s.Device, Node: s.OwnerName, NodeID: s.Owner, Conflict: s.Conflict}
-	if out.Node == "" {
-		out.Node = s.Owner.Short()
-	}
+	out := client.Device{Device: s.Device, Node: cmp.Or(s.OwnerName, s.Owner.Short()), NodeID: s.Owner, Conflict: s.Conflict}
 	if user := s.Device.User; !user.IsZero() {
 		out.User = cmp.Or(s.UserName, user.Short())
 	}

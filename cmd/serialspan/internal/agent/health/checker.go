@@ -23,6 +23,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -176,9 +177,7 @@ func (h *Checker) askDead(ctx context.Context) {
 	defer stop()
 	h.mesh.Ask(ctx, dead)
 	for slices.ContainsFunc(dead, func(id identity.NodeID) bool { return !slices.Contains(h.cluster.Peers(), id) }) {
-		select {
-		case <-changes:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, changes) {
 			return
 		}
 	}

@@ -58,12 +58,7 @@ const rulesSettle = time.Second
 // tellRefused runs until ctx is done. After each change of the rules, it notifies the metered members that this
 // node has refused.
 func (o *Owner) tellRefused(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-o.newRules:
-		}
+	for chans.Wait(ctx, o.newRules) {
 		if !chans.Sleep(ctx, rulesSettle) {
 			return
 		}

@@ -96,10 +96,7 @@ func (b *backlog) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		next, ok := b.first()
 		if !ok {
-			select {
-			case <-ctx.Done():
-			case <-b.added:
-			}
+			chans.Wait(ctx, b.added)
 		} else if b.pacer.await(ctx, next) == nil {
 			b.writePiece()
 		}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -22,18 +23,14 @@ func lineOf(text string, now line.Settings) (line.Settings, error) {
 		}
 		return s, s.Check()
 	}
-	if now.IsZero() {
-		now = line.Default()
-	}
+	now = cmp.Or(now, line.Default())
 	now.Baud = uint32(baud)
 	return now, now.Check()
 }
 
 // nextLine returns the settings that a key selects after s.
 func nextLine(s line.Settings, key action) line.Settings {
-	if s.IsZero() {
-		s = line.Default()
-	}
+	s = cmp.Or(s, line.Default())
 	switch key {
 	case ctrlU:
 		if i, found := slices.BinarySearch(consoleBauds, s.Baud); !found && i < len(consoleBauds) {

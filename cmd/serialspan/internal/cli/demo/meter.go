@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 const (
@@ -27,15 +29,11 @@ func (m *meter) serve(ctx context.Context, port io.ReadWriteCloser) error {
 	defer discarding.Wait()
 	defer port.Close()
 	defer context.AfterFunc(ctx, func() { port.Close() })() // unblocks a write
-	for tick := time.Tick(readingInterval); ; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick:
-		}
+	for tick := time.Tick(readingInterval); chans.Wait(ctx, tick); {
 		number := m.sent.Add(1)
 		if _, err := fmt.Fprintf(port, readingFormat+"\r\n", number, 400+number*7%50); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("serve simulated meter: %w", err)
 		}
 	}
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -46,10 +47,7 @@ func (d *demo) showOutages(ctx context.Context) error {
 	}
 	fmt.Fprintf(d.Out, "Cutting \"edge\" off for %.0f s, then unblocking all paths...\n", cutTime.Seconds())
 	d.firewall.block(d.consumer.Status().Listen, d.cloud.Status().Listen)
-	select {
-	case <-ctx.Done(): // measure reports the cause
-	case <-time.After(cutTime):
-	}
+	chans.Sleep(ctx, cutTime) // if ctx ends, measure reports the cause
 	d.firewall.block()
 	return d.measure(ctx, &program, "direct")
 }

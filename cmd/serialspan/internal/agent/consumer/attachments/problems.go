@@ -1,6 +1,7 @@
 package attachments
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -39,9 +40,7 @@ func (s *Set) LookForMissing() (why map[string]error, since map[string]time.Time
 	defer s.missing.mu.Unlock()
 	since = map[string]time.Time{}
 	for device := range why {
-		if since[device] = s.missing.since[device]; since[device].IsZero() {
-			since[device] = time.Now()
-		}
+		since[device] = cmp.Or(s.missing.since[device], time.Now())
 	}
 	s.missing.since = since
 	return why, since

@@ -546,9 +546,7 @@ func attachment(s use.Status) client.Attachment {
 	if s.IsStarting {
 		out.State = client.AttachmentWaiting
 	}
-	if !s.Line.IsZero() {
-		out.Line = s.Line.String()
-	}
+	out.Line = s.Line.String()
 	if s.Err != nil {
 		out.Error = s.Err.Error()
 	}

@@ -187,9 +187,7 @@ func (o *Set) Update() {
 			why[entry] = offerProblem{silent: true, text: fmt.Sprintf("%s offers it; this agent will take over if that host stops", o.config.Members.NameOf(other.node))}
 			continue
 		}
-		if since[id.MAC] = o.since[id.MAC]; since[id.MAC].IsZero() {
-			since[id.MAC] = time.Now()
-		}
+		since[id.MAC] = cmp.Or(o.since[id.MAC], time.Now())
 		coordinator, radio := o.coordinator(entry, stick.Stick)
 		all = append(all, homeassistant.Offer{
 			Coordinator: coordinator.Port(), CoordinatorAddress: coordinator.Addr(), Radio: radio,

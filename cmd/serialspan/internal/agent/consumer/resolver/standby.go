@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -62,10 +63,8 @@ func (r *Resolver) gatewayTarget(ctx context.Context, query, name string) (use.T
 		case !away.Device.IsUnpublished() || strings.Contains(query, "@"):
 			return use.Target{}, err
 		}
-		select {
-		case <-ctx.Done():
+		if !chans.Wait(ctx, pause) {
 			return use.Target{}, err
-		case <-pause:
 		}
 	}
 }
