@@ -36,9 +36,7 @@ type board struct {
 // readBoard reads the board from sysfs and procfs below root. Only root may read DMI's numbers, and
 // containers hide the device tree. If root is nil, it reads the machine's.
 func readBoard(root fs.FS) board {
-	if root == nil {
-		root = os.DirFS("/")
-	}
+	root = cmp.Or(root, os.DirFS("/"))
 	read := func(path string) string {
 		data, _ := fs.ReadFile(root, path) // unreadable means unknown
 		return string(data)

@@ -297,18 +297,13 @@ func (c *Cluster) publish(devices []registry.Device) {
 	case c.Store.Epoch() > 1: // it may have had devices before it became ephemeral
 		err = c.Sync.Publish(nil)
 	}
-	c.noteRefused(err)
+	c.refused.Store(&err)
 	if err != nil {
 		c.log.Warn("not all devices could be published", "err", err)
 	}
 	if !c.HasPorts() {
 		close(c.listed)
 	}
-}
-
-// noteRefused keeps the error of the last attempt to sign this node's devices.
-func (c *Cluster) noteRefused(err error) {
-	c.refused.Store(&err)
 }
 
 // PublishErr returns why the registry lacks devices of this node, nil if it has them all.

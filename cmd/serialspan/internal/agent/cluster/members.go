@@ -26,7 +26,7 @@ func (c *Cluster) followMembers(ctx context.Context) {
 			epoch = now
 			if err := c.Sync.SetEpoch(epoch); err != nil {
 				c.log.Error("devices cannot be signed again", "err", err)
-				c.noteRefused(err)
+				c.refused.Store(&err)
 			}
 		}
 		if now := c.Mesh.Membership(); now != seen {

@@ -52,9 +52,7 @@ type Log struct {
 
 // Open reads the stored events. It writes nothing.
 func Open(config Config) *Log {
-	if config.Clock == nil {
-		config.Clock = HostClock{}
-	}
+	config.Clock = cmp.Or[Clock](config.Clock, HostClock{})
 	boot, uptime := config.Clock.Boot()
 	l := &Log{config: config, Journal: journal.New(journal.Host{ID: config.Self, Name: config.Name, Boot: boot, Uptime: uptime}, time.Now())}
 	var err, unread error

@@ -48,25 +48,14 @@ type Config struct {
 type Checker struct {
 	List *problems.List
 
-	settings      *settings.Settings
-	cluster       *cluster.Cluster
-	mesh          *mesh.Mesh
-	registry      *registry.Registry
-	events        *events.Log
-	monitor       *reachability.Monitor
-	owner         *owner.Owner
-	consumer      *consumer.Consumer
-	agentProblems func() []problem.Problem
-	isApp         bool
+	config Config
+	mesh   *mesh.Mesh
 }
 
 // New returns a Checker for the parts of an agent.
 func New(c Config) *Checker {
-	h := &Checker{
-		settings: c.Settings, cluster: c.Cluster, mesh: c.Cluster.Mesh, registry: c.Cluster.Registry, events: c.Events,
-		monitor: c.Monitor, owner: c.Owner, consumer: c.Consumer, agentProblems: c.AgentProblems, isApp: c.IsApp,
-	}
-	h.List = problems.New(problems.Config{Find: h.findProblems, Confirm: h.monitor.Silence.Confirm, OnBegin: h.events.ProblemBegan, OnEnd: h.events.ProblemEnded})
+	h := &Checker{config: c, mesh: c.Cluster.Mesh}
+	h.List = problems.New(problems.Config{Find: h.findProblems, Confirm: h.config.Monitor.Silence.Confirm, OnBegin: h.config.Events.ProblemBegan, OnEnd: h.config.Events.ProblemEnded})
 	return h
 }
 
@@ -82,33 +71,33 @@ func (h *Checker) Run(ctx context.Context) {
 func (h *Checker) findProblems() []problem.Problem {
 	s := h.mesh.Status()
 	all := slices.Concat(
-		h.cluster.CopyProblems(),
-		h.settings.Problems(),
-		h.settings.ProfilesProblems(),
-		h.cluster.TrustProblems(),
-		h.monitor.NetworkProblems(s),
-		h.consumer.Waits.ThinProblems(h.cluster.NameOf),
-		h.monitor.MemberProblems(s),
-		h.monitor.RegistryProblems(),
-		h.owner.Problems(),
+		h.config.Cluster.CopyProblems(),
+		h.config.Settings.Problems(),
+		h.config.Settings.ProfilesProblems(),
+		h.config.Cluster.TrustProblems(),
+		h.config.Monitor.NetworkProblems(s),
+		h.config.Consumer.Waits.ThinProblems(h.config.Cluster.NameOf),
+		h.config.Monitor.MemberProblems(s),
+		h.config.Monitor.RegistryProblems(),
+		h.config.Owner.Problems(),
 		h.deviceProblems(),
-		h.owner.Standby.Problems(),
-		h.WaitProblems(h.consumer.Waits.Waits()),
+		h.config.Owner.Standby.Problems(),
+		h.WaitProblems(h.config.Consumer.Waits.Waits()),
 		h.denialProblems(),
-		h.consumer.Problems(),
-		h.events.Problems(),
-		h.agentProblems(),
+		h.config.Consumer.Problems(),
+		h.config.Events.Problems(),
+		h.config.AgentProblems(),
 	)
 	for i, p := range all {
 		if p.Code == problem.DeviceNotFound { // a node that is not in the cluster knows only its own devices
-			all[i] = p.HiddenBy(problem.Membership).HiddenBy(h.monitor.Unmet()...)
+			all[i] = p.HiddenBy(problem.Membership).HiddenBy(h.config.Monitor.Unmet()...)
 		}
 	}
 	// The problem of a node comes before those that only show its effects, so that it hides them.
 	effects := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code != problem.NodeOffline })
 	causes := slices.DeleteFunc(slices.Clone(all), func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
-	all = h.cluster.SpareFormer(slices.Concat(causes, h.monitor.Silence.Problems(all), effects))
-	if h.isApp {
+	all = h.config.Cluster.SpareFormer(slices.Concat(causes, h.config.Monitor.Silence.Problems(all), effects))
+	if h.config.IsApp {
 		for i, p := range all {
 			all[i] = withAppAdvice(p)
 		}
@@ -119,8 +108,8 @@ func (h *Checker) findProblems() []problem.Problem {
 // deviceProblems returns the devices that are silent or in fault, and the names that several devices have.
 func (h *Checker) deviceProblems() []problem.Problem {
 	self := h.mesh.Self()
-	devices := h.consumer.Devices()
-	all := h.consumer.AttachmentSet.SilentProblems(devices, self, h.consumer.Waits.Used())
+	devices := h.config.Consumer.Devices()
+	all := h.config.Consumer.AttachmentSet.SilentProblems(devices, self, h.config.Consumer.Waits.Used())
 	for _, d := range devices {
 		if d.State != client.DeviceFault {
 			continue
@@ -131,17 +120,17 @@ func (h *Checker) deviceProblems() []problem.Problem {
 		}
 		all = append(all, p.About(resolver.Subject(d.NodeID, d.Name, self)).HiddenBy(problem.OfNode(d.NodeID)))
 	}
-	return append(all, h.consumer.Resolver.Conflicts()...)
+	return append(all, h.config.Consumer.Resolver.Conflicts()...)
 }
 
 // AskNodes implements control.Health.
 func (h *Checker) AskNodes(ctx context.Context) {
-	h.monitor.Silence.Ask(ctx, h.monitor.CheckNarrow, h.askDead)
+	h.config.Monitor.Silence.Ask(ctx, h.config.Monitor.CheckNarrow, h.askDead)
 }
 
 // FollowNodes implements control.Health.
 func (h *Checker) FollowNodes(ctx context.Context) {
-	h.monitor.Silence.Follow(ctx, h.monitor.CheckNarrow, h.askDead)
+	h.config.Monitor.Silence.Follow(ctx, h.config.Monitor.CheckNarrow, h.askDead)
 }
 
 // askDead asks the dead members that a problem names: seeds, and owners of devices.
@@ -154,18 +143,18 @@ func (h *Checker) askDead(ctx context.Context) {
 	for _, j := range h.mesh.Joins() {
 		named[j.Node] = named[j.Node] || j.Err != nil
 	}
-	why, _ := h.consumer.AttachmentSet.LookForMissing()
+	why, _ := h.config.Consumer.AttachmentSet.LookForMissing()
 	for _, err := range why {
 		if away, ok := errors.AsType[*registry.AwayError](err); ok {
 			named[away.Device.Owner] = true
 		}
 	}
-	for _, d := range h.registry.Devices() {
+	for _, d := range h.config.Cluster.Registry.Devices() {
 		named[d.Owner] = true
 	}
 	var dead []identity.NodeID
 	for _, m := range h.mesh.Members() {
-		isSpared := m.Distant || h.monitor.Silence.IsSpared(m.ID)
+		isSpared := m.Distant || h.config.Monitor.Silence.IsSpared(m.ID)
 		if named[m.ID] && m.State == mesh.Dead && !isSpared && len(dead) < reachability.MostAsked {
 			dead = append(dead, m.ID)
 		}
@@ -173,10 +162,10 @@ func (h *Checker) askDead(ctx context.Context) {
 	if len(dead) == 0 {
 		return
 	}
-	changes, stop := h.registry.Watch()
+	changes, stop := h.config.Cluster.Registry.Watch()
 	defer stop()
 	h.mesh.Ask(ctx, dead)
-	for slices.ContainsFunc(dead, func(id identity.NodeID) bool { return !slices.Contains(h.cluster.Peers(), id) }) {
+	for slices.ContainsFunc(dead, func(id identity.NodeID) bool { return !slices.Contains(h.config.Cluster.Peers(), id) }) {
 		if !chans.Wait(ctx, changes) {
 			return
 		}

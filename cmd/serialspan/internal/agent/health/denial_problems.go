@@ -10,7 +10,7 @@ import (
 
 // denialProblems lists the attachments whose programs have been denied access.
 func (h *Checker) denialProblems() (all []problem.Problem) {
-	for key, denial := range h.consumer.Denials() {
+	for key, denial := range h.config.Consumer.Denials() {
 		p := h.explain(waits.Wait{Key: key, Owner: denial.Owner, Cause: denial.Cause})
 		p.Object, p.Device, p.Affects, p.Since = key.Consumer, key.Device, key.Consumer, denial.Since
 		all = append(all, p)

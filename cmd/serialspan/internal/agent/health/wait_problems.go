@@ -30,8 +30,8 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 		object, who, affects := "program", programName(w), programName(w)
 		if where, isAttachment := strings.CutPrefix(w.Consumer, waits.AttachmentConsumer); isAttachment {
 			if missing == nil {
-				attachments = h.consumer.AttachmentSet.Places()
-				missing, _ = h.consumer.AttachmentSet.LookForMissing()
+				attachments = h.config.Consumer.AttachmentSet.Places()
+				missing, _ = h.config.Consumer.AttachmentSet.LookForMissing()
 			}
 			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == where && x.Device == w.Device })
 			if !isWanted || missing[w.Device] != nil && !resolver.IsEarly(missing[w.Device]) {
@@ -71,7 +71,7 @@ func (h *Checker) explain(w waits.Wait) problem.Problem {
 	if target, ok := errors.AsType[*use.TargetError](w.Cause); ok {
 		return resolver.Problem(target.Err, self)
 	}
-	found, err := h.consumer.Resolver.Resolve(w.Device)
+	found, err := h.config.Consumer.Resolver.Resolve(w.Device)
 	if away, ok := errors.AsType[*registry.AwayError](err); ok {
 		found = away.Device
 	}
@@ -90,12 +90,12 @@ func (h *Checker) explain(w waits.Wait) problem.Problem {
 
 // causeOf returns the code, the cause and the next step of a wait for a device that was found.
 func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem {
-	node := cmp.Or(h.cluster.NameOf(w.Owner), "of the device")
+	node := cmp.Or(h.config.Cluster.NameOf(w.Owner), "of the device")
 	if away, ok := errors.AsType[*use.AwayError](w.Cause); ok {
 		if device.State == registry.StateInUse && device.User.IsZero() { // a program there took the port while the session was held
 			return closeProblem(node, &session.CloseError{Code: session.CodeOccupied, Text: device.Detail})
 		}
-		return goneProblem(node, cmp.Or(h.cluster.Entry(w.Owner, away.Device).Device.Detail, away.Text)) // the session has only the first reason
+		return goneProblem(node, cmp.Or(h.config.Cluster.Entry(w.Owner, away.Device).Device.Detail, away.Text)) // the session has only the first reason
 	}
 	if closed, ok := errors.AsType[*session.CloseError](w.Cause); ok {
 		if closed.Code == session.CodeBusy || closed.Code == session.CodeKicked {
@@ -104,8 +104,8 @@ func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem 
 		return closeProblem(node, closed)
 	}
 	switch {
-	case h.monitor.Narrow.Cause(w.Owner) != "":
-		return problem.New(problem.PathNarrow, "", h.monitor.Narrow.Cause(w.Owner))
+	case h.config.Monitor.Narrow.Cause(w.Owner) != "":
+		return problem.New(problem.PathNarrow, "", h.config.Monitor.Narrow.Cause(w.Owner))
 	case errors.Is(w.Cause, waits.ErrTailStuck):
 		return problem.Newf(problem.DeviceStuck, "", "the program closed the port, but the device on host %s is not accepting the remaining data; check its flow control and its cable, or discard the data by taking the device: serialspan console %s --take", node, naming.ShellWord(w.Device))
 	case errors.Is(w.Cause, waits.ErrStuck):
@@ -121,7 +121,7 @@ func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem 
 // busyProblem says who has a device, and how both programs can have it. state is the owner's text.
 func (h *Checker) busyProblem(w waits.Wait, device registry.Device, state string) problem.Problem {
 	p := problem.Problem{Code: problem.DeviceBusy, Cause: "another program is using the device: it is " + state, Next: "stop that program"}
-	if holder, ok := h.consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
+	if holder, ok := h.config.Consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
 		p.Cause = programName(holder) + " on this host is using the device"
 	}
 	if !slices.Contains(radios, device.Kind) {

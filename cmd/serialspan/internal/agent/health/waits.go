@@ -28,7 +28,7 @@ const (
 // followWaits keeps the causes of waits up to date, until ctx is done.
 func (h *Checker) followWaits(ctx context.Context) {
 	for problems := 0; ; {
-		all, before := h.consumer.Waits.Waits(), problems
+		all, before := h.config.Consumer.Waits.Waits(), problems
 		problems = 0
 		var checks errgroup.Group
 		checks.SetLimit(checksAtOnce)
@@ -40,24 +40,24 @@ func (h *Checker) followWaits(ctx context.Context) {
 				h.mesh.Expect(w.Owner)
 			}
 			if w.For >= suspectAfter && (isSilence(w.Cause) || errors.Is(w.Cause, waits.ErrStuck)) {
-				h.monitor.Narrow.Suspect(w.Owner, time.Now().Add(-w.For))
+				h.config.Monitor.Narrow.Suspect(w.Owner, time.Now().Add(-w.For))
 			}
 			if queued := h.queuedBehind(w); queued != nil {
 				checks.Go(func() error {
 					if h.answersWait(ctx, w.Owner, w) {
-						h.consumer.Waits.Checked(w, queued)
+						h.config.Consumer.Waits.Checked(w, queued)
 					}
 					return nil
 				})
 			} else if w.Idle {
-				checks.Go(func() error { h.consumer.Waits.Checked(w, h.causeNow(ctx, w)); return nil })
+				checks.Go(func() error { h.config.Consumer.Waits.Checked(w, h.causeNow(ctx, w)); return nil })
 			}
 		}
 		if problems != before {
-			h.cluster.Changes.Notify()
+			h.config.Cluster.Changes.Notify()
 		}
 		_ = checks.Wait() // none fails
-		began, again := h.consumer.Waits.Began(), (<-chan time.Time)(nil)
+		began, again := h.config.Consumer.Waits.Began(), (<-chan time.Time)(nil)
 		if len(all) > 0 {
 			began, again = nil, time.After(waitPoll)
 		}
@@ -87,24 +87,24 @@ func (h *Checker) queuedBehind(w waits.Wait) error {
 	if !errors.Is(w.Cause, use.ErrNoAnswer) || w.For < time.Second {
 		return nil
 	}
-	found, err := h.consumer.Resolver.Resolve(w.Device)
-	if err != nil || found.Owner != w.Owner || found.Device.State != registry.StateInUse || found.Device.User.IsZero() || h.monitor.Narrow.Cause(w.Owner) != "" {
+	found, err := h.config.Consumer.Resolver.Resolve(w.Device)
+	if err != nil || found.Owner != w.Owner || found.Device.State != registry.StateInUse || found.Device.User.IsZero() || h.config.Monitor.Narrow.Cause(w.Owner) != "" {
 		return nil
 	}
-	if _, isHere := h.consumer.Waits.Holder(waits.Device{Owner: found.Owner, Name: found.Device.Name}, w.Key); !isHere && found.Device.User == h.mesh.Self() {
+	if _, isHere := h.config.Consumer.Waits.Holder(waits.Device{Owner: found.Owner, Name: found.Device.Name}, w.Key); !isHere && found.Device.User == h.mesh.Self() {
 		return nil // the owner still holds the consumer's own session
 	}
-	return &session.CloseError{Code: session.CodeBusy, Text: "held by " + h.cluster.NameOf(found.Device.User)}
+	return &session.CloseError{Code: session.CodeBusy, Text: "held by " + h.config.Cluster.NameOf(found.Device.User)}
 }
 
 // causeNow returns why the consumer would wait if it tried now, nil if it would get its device. It
 // does not open the device: that would take it from others, and move DTR and RTS.
 func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
-	target, err := h.consumer.Resolver.Target(ctx, w.Device)
+	target, err := h.config.Consumer.Resolver.Target(ctx, w.Device)
 	if err != nil {
 		return &use.TargetError{Err: err}
 	}
-	device := h.cluster.Entry(target.Owner, target.Device).Device
+	device := h.config.Cluster.Entry(target.Owner, target.Device).Device
 	inUse := device.State == registry.StateInUse
 	switch {
 	case device.State == registry.StateFault:
@@ -114,10 +114,10 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 	case inUse && isTaken(w.Cause), errors.Is(w.Cause, session.ErrProtocol), errors.Is(w.Cause, session.CodeProtocol):
 		return w.Cause
 	case errors.Is(w.Cause, session.CodeRefused):
-		if !h.monitor.MayCheck(target.Owner) || !h.consumer.MayOpen(ctx, target) {
+		if !h.config.Monitor.MayCheck(target.Owner) || !h.config.Consumer.MayOpen(ctx, target) {
 			return w.Cause
 		}
-	case isSilence(w.Cause) && h.monitor.IsNarrow(ctx, target.Owner): // a ping is small
+	case isSilence(w.Cause) && h.config.Monitor.IsNarrow(ctx, target.Owner): // a ping is small
 		return w.Cause
 	case !h.answersWait(ctx, target.Owner, w):
 		return use.ErrNoAnswer
@@ -132,8 +132,8 @@ const meteredHeard = 2 * time.Minute
 // answersWait reports whether the owner of a wait answers a ping. If the allowance of a metered owner is used up,
 // it sends no ping. Then the owner must have been heard after the wait began, and within meteredHeard.
 func (h *Checker) answersWait(ctx context.Context, owner identity.NodeID, w waits.Wait) bool {
-	if h.monitor.MayCheck(owner) {
-		return h.cluster.Answers(ctx, owner)
+	if h.config.Monitor.MayCheck(owner) {
+		return h.config.Cluster.Answers(ctx, owner)
 	}
 	return slices.ContainsFunc(h.mesh.Members(), func(m mesh.Member) bool {
 		return m.ID == owner && m.Path != "" && m.Heard >= 0 && m.Heard < min(w.For, meteredHeard)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -119,9 +120,7 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isDoubted func(mes
 		}
 	}
 	for range cap(answered) {
-		select {
-		case <-answered:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, answered) {
 			w.dropOverdue(doubted)
 			return
 		}

@@ -33,11 +33,11 @@ func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, reque
 	if owner == rep.mesh.Self() {
 		return rep.reportsHere(request, owner), nil
 	}
-	ctx, cancel := rep.cluster.WithTimeoutFor(ctx, owner, cluster.RequestTimeout)
+	ctx, cancel := rep.config.Cluster.WithTimeoutFor(ctx, owner, cluster.RequestTimeout)
 	defer cancel()
-	err = rep.cluster.Ask(ctx, owner, cluster.ReportProtocol, request, &all)
+	err = rep.config.Cluster.Ask(ctx, owner, cluster.ReportProtocol, request, &all)
 	for i := range all { // this node sets these fields itself, because the owner could send false ones
-		all[i].API, all[i].Node, all[i].Age = client.Version, rep.cluster.NameOf(owner), nil
+		all[i].API, all[i].Node, all[i].Age = client.Version, rep.config.Cluster.NameOf(owner), nil
 	}
 	return all, err
 }
@@ -45,8 +45,8 @@ func (rep *Reporter) reportsOf(ctx context.Context, owner identity.NodeID, reque
 // Reports implements web.DeviceReports.
 func (rep *Reporter) Reports(ctx context.Context) map[identity.NodeID][]client.DeviceReport {
 	owners := map[identity.NodeID]bool{}
-	for _, d := range rep.registry.Devices() {
-		if d.OwnerAlive && rep.monitor.Silence.Of(d.Owner) == 0 && !rep.cluster.IsMetered(d.Owner) {
+	for _, d := range rep.config.Cluster.Registry.Devices() {
+		if d.OwnerAlive && rep.config.Monitor.Silence.Of(d.Owner) == 0 && !rep.config.Cluster.IsMetered(d.Owner) {
 			owners[d.Owner] = true
 		}
 	}
@@ -96,10 +96,10 @@ func (rep *Reporter) reportsHere(request reportRequest, from identity.NodeID) []
 			continue
 		}
 		r := client.DeviceReport{
-			API: client.Version, Device: name, Node: rep.settings.AtStart().Node.Name,
-			Traffic: new(traffic[name]), Hour: new(rep.events.Hour(name)), Sessions: sessions[name],
+			API: client.Version, Device: name, Node: rep.config.Settings.AtStart().Node.Name,
+			Traffic: new(traffic[name]), Hour: new(rep.config.Events.Hour(name)), Sessions: sessions[name],
 		}
-		r.Restricted = from != rep.mesh.Self() && !rep.owner.Publisher.Shows(name, from)
+		r.Restricted = from != rep.mesh.Self() && !rep.config.Owner.Publisher.Shows(name, from)
 		if r.Restricted {
 			for i := range r.Sessions {
 				r.Sessions[i].User = ""
@@ -107,7 +107,7 @@ func (rep *Reporter) reportsHere(request reportRequest, from identity.NodeID) []
 		}
 		if device != "" {
 			rep.addEvents(&r, request)
-			r.Modbus = slices.DeleteFunc(rep.owner.Publisher.ModbusUnits(), func(u client.ModbusUnit) bool { return u.Device != name })
+			r.Modbus = slices.DeleteFunc(rep.config.Owner.Publisher.ModbusUnits(), func(u client.ModbusUnit) bool { return u.Device != name })
 		}
 		all = append(all, r)
 	}
@@ -119,12 +119,12 @@ func (rep *Reporter) addEvents(r *client.DeviceReport, request reportRequest) {
 	now := time.Now()
 	switch {
 	case r.Restricted:
-		r.Events = rep.events.Public(r.Device, now)
+		r.Events = rep.config.Events.Public(r.Device, now)
 	case request.Timeline > 0:
-		r.Events = rep.events.Timeline(journal.Subject{Device: r.Device, Node: r.Node, IsShared: true}, now)
-		r.Day = new(rep.events.Day(r.Device, r.Node, now))
+		r.Events = rep.config.Events.Timeline(journal.Subject{Device: r.Device, Node: r.Node, IsShared: true}, now)
+		r.Day = new(rep.config.Events.Day(r.Device, r.Node, now))
 	default:
-		r.Events = rep.events.Own(r.Device, now)
+		r.Events = rep.config.Events.Own(r.Device, now)
 	}
 	r.Events = lastOf(r.Events, cmp.Or(max(0, request.Timeline), maxOwnEvents))
 	for size := jsonSize(r.Events); size > cluster.MaxAnswer/2; size = jsonSize(r.Events) {

@@ -30,7 +30,6 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/registry"
 )
 
 // Config has the arguments of New.
@@ -46,32 +45,23 @@ type Config struct {
 
 // Reporter implements control.Reporter and web.DeviceReports. It is safe for concurrent use.
 type Reporter struct {
-	settings *settings.Settings
-	cluster  *cluster.Cluster
-	mesh     *mesh.Mesh
-	registry *registry.Registry
-	events   *events.Log
-	monitor  *reachability.Monitor
-	owner    *owner.Owner
-	consumer *consumer.Consumer
-	log      *slog.Logger
-	metered  *metered.Reports // the last reports of metered owners
+	config  Config
+	mesh    *mesh.Mesh
+	log     *slog.Logger
+	metered *metered.Reports // the last reports of metered owners
 }
 
 // New returns a Reporter for the parts of an agent, which must not run yet.
 func New(c Config) *Reporter {
 	c.Events.SetFormerNames(c.Owner.StoredNames())
-	return &Reporter{
-		settings: c.Settings, cluster: c.Cluster, mesh: c.Cluster.Mesh, registry: c.Cluster.Registry, events: c.Events,
-		monitor: c.Monitor, owner: c.Owner, consumer: c.Consumer, log: c.Logger, metered: metered.NewReports(),
-	}
+	return &Reporter{config: c, mesh: c.Cluster.Mesh, log: c.Logger, metered: metered.NewReports()}
 }
 
 // Run serves cluster.ReportProtocol, and turns changes of members and devices into events, until ctx is done.
 func (rep *Reporter) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error {
-		return cluster.ServeRequests(ctx, rep.cluster, cluster.ReportProtocol, cluster.RequestTimeout, rep.serveReport)
+		return cluster.ServeRequests(ctx, rep.config.Cluster, cluster.ReportProtocol, cluster.RequestTimeout, rep.serveReport)
 	})
 	running.Go(func() error { rep.followEvents(ctx); return nil })
 	return running.Wait()
@@ -84,29 +74,27 @@ func (rep *Reporter) Sessions() []client.Session {
 	for _, m := range rep.mesh.Members() {
 		paths[m.ID] = m.Path
 	}
-	all := rep.consumer.Waits.ProgramSessions(rep.mesh.Self())
+	all := rep.config.Consumer.Waits.ProgramSessions(rep.mesh.Self())
 	for i, s := range all {
-		all[i].Peer, all[i].Path = rep.cluster.NameOf(s.PeerID), paths[s.PeerID]
+		all[i].Peer, all[i].Path = rep.config.Cluster.NameOf(s.PeerID), paths[s.PeerID]
 	}
-	for _, s := range rep.owner.Publisher.Sessions() {
+	for _, s := range rep.config.Owner.Publisher.Sessions() {
 		all = append(all, client.Session{
-			ID: s.ID.String(), Device: s.Device, Role: "owner", Peer: rep.cluster.NameOf(s.Peer), PeerID: s.Peer,
+			ID: s.ID.String(), Device: s.Device, Role: "owner", Peer: rep.config.Cluster.NameOf(s.Peer), PeerID: s.Peer,
 			Path: paths[s.Peer], State: state[s.Connected], Line: s.Line.String(), Modem: s.Modem, Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
 			Kind: client.Kind(s.Kind), User: s.User, ReadOnly: s.ReadOnly, RTT: cluster.Milliseconds(s.RoundTrip), Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost,
 		})
 	}
-	for _, s := range rep.consumer.Attacher.Statuses() {
+	for _, s := range rep.config.Consumer.Attacher.Statuses() {
 		if s.Session == (session.ID{}) {
 			continue
 		}
 		use := client.Session{
-			ID: s.Session.String(), Device: s.Device, Role: "consumer", Peer: rep.cluster.NameOf(s.Owner), PeerID: s.Owner,
+			ID: s.Session.String(), Device: s.Device, Role: "consumer", Peer: rep.config.Cluster.NameOf(s.Owner), PeerID: s.Owner,
 			Path: paths[s.Owner], State: state[s.State == use.Connected], Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
 			Kind: client.Kind(s.Kind), RTT: cluster.Milliseconds(s.RoundTrip), Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost,
 		}
-		if !s.Line.IsZero() {
-			use.Line = s.Line.String()
-		}
+		use.Line = s.Line.String()
 		all = append(all, use)
 	}
 	slices.SortFunc(all, func(x, y client.Session) int {
@@ -118,14 +106,16 @@ func (rep *Reporter) Sessions() []client.Session {
 // Traffic implements web.DeviceReports.
 func (rep *Reporter) Traffic() map[string]client.Traffic {
 	all := map[string]client.Traffic{}
-	for name, t := range rep.owner.Publisher.Totals() {
+	for name, t := range rep.config.Owner.Publisher.Totals() {
 		all[name] = client.Traffic(t)
 	}
 	return all
 }
 
 // Events implements control.Reporter.
-func (rep *Reporter) Events(after uint64) []client.Event { return rep.events.Events(after, time.Now()) }
+func (rep *Reporter) Events(after uint64) []client.Event {
+	return rep.config.Events.Events(after, time.Now())
+}
 
 const (
 	// eventGap is the least time between two looks for events.
@@ -137,14 +127,14 @@ const (
 
 // followEvents looks for events until ctx is done.
 func (rep *Reporter) followEvents(ctx context.Context) {
-	changes, stop := rep.cluster.Changes.Watch()
+	changes, stop := rep.config.Cluster.Changes.Watch()
 	defer stop()
 	poll := time.NewTicker(eventPoll)
 	defer poll.Stop()
 	throttle := cluster.Throttle{Factor: 99, Longest: eventPoll} // a hundredth of a core
 	for {
 		began := time.Now()
-		rep.events.Look(rep.look())
+		rep.config.Events.Look(rep.look())
 		if !chans.Sleep(ctx, max(eventGap, throttle.PauseAfter(time.Since(began)))) {
 			return
 		}
@@ -159,8 +149,8 @@ func (rep *Reporter) followEvents(ctx context.Context) {
 
 func (rep *Reporter) look() journal.View {
 	held := map[string]bool{}
-	for _, s := range rep.owner.Publisher.Sessions() {
+	for _, s := range rep.config.Owner.Publisher.Sessions() {
 		held[s.Device] = held[s.Device] || !s.Connected
 	}
-	return journal.View{Starting: rep.cluster.IsStarting(), Nodes: rep.monitor.Nodes(), Devices: rep.registry.Devices(), Traffic: rep.Traffic(), Held: held}
+	return journal.View{Starting: rep.config.Cluster.IsStarting(), Nodes: rep.config.Monitor.Nodes(), Devices: rep.config.Cluster.Registry.Devices(), Traffic: rep.Traffic(), Held: held}
 }

@@ -44,10 +44,10 @@ func (rep *Reporter) report(ctx context.Context, device string, kept func(contex
 	switch {
 	case err != nil:
 		return client.DeviceReport{}, err
-	case owner.IsZero() || !rep.cluster.IsMetered(owner):
+	case owner.IsZero() || !rep.config.Cluster.IsMetered(owner):
 		return ask(ctx)
 	}
-	return kept(ctx, rep.cluster.Entry(owner, subject.Device), ask)
+	return kept(ctx, rep.config.Cluster.Entry(owner, subject.Device), ask)
 }
 
 // Timeline implements control.Reporter.
@@ -66,7 +66,7 @@ func (rep *Reporter) timeline(ctx context.Context, device string, most int) (cli
 	if !owner.IsZero() {
 		all, err = rep.reportsOf(ctx, owner, reportRequest{Device: subject.Device, Timeline: most})
 	}
-	self := rep.settings.AtStart().Node.Name
+	self := rep.config.Settings.AtStart().Node.Name
 	switch {
 	case owner.IsZero():
 		report.Note = fmt.Sprintf("no host publishes %s now, so these are only the events from %s", subject.Device, self)
@@ -84,25 +84,25 @@ func (rep *Reporter) timeline(ctx context.Context, device string, most int) (cli
 		report.Events, report.Day = nil, nil // the merge below adds this host's events, which would then appear twice
 	}
 	now := time.Now()
-	report.Events = lastOf(journal.Merge(self, rep.events.Timeline(subject, now), subject.Node, report.Events), most)
-	report.Day = new(journal.MergeDays(rep.events.Day(subject.Device, subject.Node, now), report.Day))
+	report.Events = lastOf(journal.Merge(self, rep.config.Events.Timeline(subject, now), subject.Node, report.Events), most)
+	report.Day = new(journal.MergeDays(rep.config.Events.Day(subject.Device, subject.Node, now), report.Day))
 	return report, nil
 }
 
 // findSubject returns the device that NAME or NAME@NODE means, and its owner. The owner is zero if only
 // this host's events know the name, as after a restart while the owner is off.
 func (rep *Reporter) findSubject(ctx context.Context, device string) (journal.Subject, identity.NodeID, error) {
-	rep.consumer.AwaitDevice(ctx, device)
-	status, err := rep.consumer.Resolver.Resolve(device)
+	rep.config.Consumer.AwaitDevice(ctx, device)
+	status, err := rep.config.Consumer.Resolver.Resolve(device)
 	if away, ok := errors.AsType[*registry.AwayError](err); ok {
 		status, err = away.Device, nil
 	}
 	if err == nil {
-		return journal.Subject{Device: status.Device.Name, Node: rep.cluster.NameOf(status.Owner), IsShared: status.Conflict}, status.Owner, nil
+		return journal.Subject{Device: status.Device.Name, Node: rep.config.Cluster.NameOf(status.Owner), IsShared: status.Conflict}, status.Owner, nil
 	}
 	err = control.APIError(err)
 	name, node, hasNode := strings.Cut(device, "@")
-	last, isKnown := rep.events.LastNode(name, node)
+	last, isKnown := rep.config.Events.LastNode(name, node)
 	if !isKnown || !errors.Is(err, client.NotFound) && !errors.Is(err, client.Away) {
 		return journal.Subject{}, identity.NodeID{}, err
 	}

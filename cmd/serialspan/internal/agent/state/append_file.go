@@ -230,10 +230,7 @@ func (f *AppendFile) fill(file *os.File, records iter.Seq[[]byte]) error {
 		switch {
 		case len(record) > MaxRecord:
 		case f.size+size > f.config.MaxSize:
-			if err := out.Flush(); err != nil {
-				return err
-			}
-			return errFull
+			return cmp.Or(out.Flush(), errFull)
 		default:
 			f.size += size
 			_, _ = out.Write(appendRecord(out.AvailableBuffer(), record)) // Flush returns its error

@@ -96,12 +96,10 @@ func (s *Set) SilentProblems(devices []client.Device, self identity.NodeID, used
 }
 
 func (s *Set) isAttached(d client.Device) bool {
-	for _, a := range s.Places() {
-		if found, err := s.resolve(a.Device); err == nil && found.Owner == d.NodeID && found.Device.Name == d.Name {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Places(), func(a client.Attachment) bool {
+		found, err := s.resolve(a.Device)
+		return err == nil && found.Owner == d.NodeID && found.Device.Name == d.Name
+	})
 }
 
 // modbusProblems lists the attachments that need a Modbus bus and have none, or whose line a bus ignores.

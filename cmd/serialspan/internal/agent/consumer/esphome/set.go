@@ -285,12 +285,10 @@ func storedOf(d registry.Device) registry.Device {
 
 // isPortTaken reports whether another entry of the list has the port.
 func isPortTaken(all map[string]offeredStick, listed []string, entry string, port uint16) bool {
-	for _, other := range listed {
-		if stick, ok := all[other]; ok && other != entry && stick.Port == port {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(listed, func(other string) bool {
+		stick, ok := all[other]
+		return ok && other != entry && stick.Port == port
+	})
 }
 
 // coordinator returns the address of an attachment through which other machines reach the Zigbee

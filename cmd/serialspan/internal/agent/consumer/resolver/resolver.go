@@ -155,7 +155,7 @@ func (r *Resolver) Unplugged(query string) (use.Target, bool) {
 }
 
 func targetOf(s registry.Status) use.Target {
-	settings, _ := line.Parse(s.Device.Line) // zero if it is empty or invalid
+	settings, _ := line.Parse(s.Device.Line) // zero if it is from a newer version; the session then starts with the device's
 	rule, _ := line.Parse(s.Device.RuleLine) // zero if it is empty
 	return use.Target{
 		Owner: s.Owner, Node: s.OwnerName, Device: s.Device.Name, Stick: s.Device.Hardware,

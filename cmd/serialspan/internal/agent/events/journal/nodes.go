@@ -3,6 +3,7 @@ package journal
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -53,11 +54,7 @@ func (s *seen) compareNodes(now View, at time.Time) (events []client.Event) {
 			events = append(events, e)
 		}
 	}
-	for id := range s.nodes {
-		if !present[id] {
-			delete(s.nodes, id)
-		}
-	}
+	maps.DeleteFunc(s.nodes, func(id identity.NodeID, _ *node) bool { return !present[id] })
 	return together(events)
 }
 
