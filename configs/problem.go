@@ -28,11 +28,7 @@ type Problem struct {
 func (p *Problem) Error() string {
 	var b strings.Builder
 	if p.Source != "" {
-		b.WriteString(p.Source)
-		if p.Line > 0 {
-			fmt.Fprintf(&b, ":%d", p.Line)
-		}
-		b.WriteString(": ")
+		b.WriteString(place{p.Source, p.Line}.String() + ": ")
 	}
 	if p.Key != "" {
 		b.WriteString(p.Key + ": ")

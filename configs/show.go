@@ -2,6 +2,7 @@ package configs
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -27,10 +28,7 @@ func (c Config) ShowYAML() ([]byte, error) {
 	var out bytes.Buffer
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
-	if err := encoder.Encode(c.shown()); err != nil {
-		return nil, fmt.Errorf("write configuration: %w", err)
-	}
-	if err := encoder.Close(); err != nil {
+	if err := cmp.Or(encoder.Encode(c.shown()), encoder.Close()); err != nil {
 		return nil, fmt.Errorf("write configuration: %w", err)
 	}
 	return out.Bytes(), nil

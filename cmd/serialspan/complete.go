@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,7 +18,7 @@ import (
 const completeTimeout = time.Second
 
 // completer suggests words for an argument, each with an explanation.
-type completer func(ctx context.Context, c *client.Client, typed string) []cobra.Completion
+type completer func(ctx context.Context, c *client.Client, typed string) ([]cobra.Completion, error)
 
 // complete makes the shell suggest words for the first argument of c. They come from the
 // running agent; without an agent there are none.
@@ -28,12 +29,11 @@ func (a *app) complete(c *cobra.Command, words completer) *cobra.Command {
 		}
 		ctx, cancel := context.WithTimeout(c.Context(), completeTimeout)
 		defer cancel()
-		var fit []cobra.Completion
-		for _, word := range words(ctx, a.client(), typed) {
-			if strings.HasPrefix(word, typed) {
-				fit = append(fit, word)
-			}
+		all, err := words(ctx, a.client(), typed)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
+		fit := slices.DeleteFunc(all, func(word string) bool { return !strings.HasPrefix(word, typed) })
 		return fit, cobra.ShellCompDirectiveNoFileComp
 	}
 	return c
@@ -46,11 +46,8 @@ func suggest(word, what string) cobra.Completion {
 
 // deviceNames suggests NAME. It suggests NAME@NODE if the user has typed an @, or if several
 // devices have the name.
-func deviceNames(ctx context.Context, c *client.Client, typed string) []cobra.Completion {
+func deviceNames(ctx context.Context, c *client.Client, typed string) ([]cobra.Completion, error) {
 	devices, err := c.Devices(ctx)
-	if err != nil {
-		return nil
-	}
 	var all []cobra.Completion
 	for _, d := range devices {
 		name := d.Name
@@ -59,15 +56,12 @@ func deviceNames(ctx context.Context, c *client.Client, typed string) []cobra.Co
 		}
 		all = append(all, suggest(name, strings.TrimSpace(d.Kind+" on "+d.Node+", "+d.State.String())))
 	}
-	return all
+	return all, err
 }
 
 // serialPorts suggests the ports of this machine, and the names of its devices.
-func serialPorts(ctx context.Context, c *client.Client, _ string) []cobra.Completion {
+func serialPorts(ctx context.Context, c *client.Client, _ string) ([]cobra.Completion, error) {
 	ports, err := c.Ports(ctx)
-	if err != nil {
-		return nil
-	}
 	var all []cobra.Completion
 	for _, p := range ports {
 		if p.Device != "" {
@@ -77,15 +71,12 @@ func serialPorts(ctx context.Context, c *client.Client, _ string) []cobra.Comple
 			all = append(all, suggest(p.ShortPath(), view.ProductOf(p)), suggest(p.Path, view.ProductOf(p)))
 		}
 	}
-	return all
+	return all, err
 }
 
 // nodeNames suggests members. It suggests the ID of one whose name means another one too.
-func nodeNames(ctx context.Context, c *client.Client, _ string) []cobra.Completion {
+func nodeNames(ctx context.Context, c *client.Client, _ string) ([]cobra.Completion, error) {
 	nodes, err := c.Nodes(ctx)
-	if err != nil {
-		return nil
-	}
 	var all []cobra.Completion
 	for _, n := range nodes {
 		word, other := n.Name, n.ID.Short()
@@ -94,18 +85,15 @@ func nodeNames(ctx context.Context, c *client.Client, _ string) []cobra.Completi
 		}
 		all = append(all, suggest(word, other+", "+string(n.State)))
 	}
-	return all
+	return all, err
 }
 
 // attachmentPlaces suggests paths and addresses for "detach".
-func attachmentPlaces(ctx context.Context, c *client.Client, _ string) []cobra.Completion {
+func attachmentPlaces(ctx context.Context, c *client.Client, _ string) ([]cobra.Completion, error) {
 	attachments, err := c.Attachments(ctx)
-	if err != nil {
-		return nil
-	}
 	var all []cobra.Completion
 	for _, x := range attachments {
 		all = append(all, suggest(x.Where, x.Device))
 	}
-	return all
+	return all, err
 }

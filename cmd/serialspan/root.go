@@ -15,12 +15,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/internal/logqueue"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/run"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
@@ -44,11 +43,7 @@ type app struct {
 }
 
 // runner is an agent that runs until its context ends.
-type runner interface {
-	control.Agent
-	web.Agent
-	Run(ctx context.Context) error
-}
+type runner = demo.Agent
 
 // The exit codes besides those of client.Code.
 const (

@@ -1,6 +1,7 @@
 package ser2net
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -82,9 +83,7 @@ func (d *defaults) remove(class, name string) {
 }
 
 func (d *defaults) refuse(err error) {
-	if d.err == nil {
-		d.err = err
-	}
+	d.err = cmp.Or(d.err, err)
 }
 
 // inForce returns the value of each default that is set. Callers must not change the map.

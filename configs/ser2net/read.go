@@ -1,6 +1,7 @@
 package ser2net
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -37,9 +38,7 @@ type connection struct {
 
 // refuse keeps the first reason for leaving the connection out.
 func (c *connection) refuse(err error) {
-	if c.err == nil {
-		c.err = err
-	}
+	c.err = cmp.Or(c.err, err)
 }
 
 // reader collects the parts of a configuration, in the order of its files.

@@ -3,6 +3,7 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"io"
 	"io/fs"
@@ -56,11 +57,5 @@ func (r *release) packChart(out io.Writer) error {
 		}
 		return add(writer, name, 0o644, r.date, data)
 	})
-	if err != nil {
-		return err
-	}
-	if err := writer.Close(); err != nil {
-		return err
-	}
-	return packed.Close()
+	return cmp.Or(err, writer.Close(), packed.Close())
 }

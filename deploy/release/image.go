@@ -3,6 +3,7 @@ package main
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"io"
@@ -195,13 +196,7 @@ func (r *release) archive(dir, path string) error {
 		}
 		return add(writer, name, 0o644, r.date, data)
 	})
-	if err != nil {
-		return err
-	}
-	if err := writer.Close(); err != nil {
-		return err
-	}
-	return out.Close()
+	return cmp.Or(err, writer.Close(), out.Close())
 }
 
 // add writes a file to an archive.

@@ -111,9 +111,6 @@ func (l *logFile) note(text string) error {
 
 // close closes the file, and returns why the log is not complete.
 func (l *logFile) close() error {
-	if l == nil {
-		return nil
-	}
 	err := l.file.Close() // first, since that ends a write to a full pipe
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -76,22 +76,19 @@ const (
 
 // diagnose returns the findings, hints last. It is a pure function.
 func diagnose(p facts) []Finding {
-	all := []Finding{}
+	faults, hints := []Finding{}, []Finding{}
 	for _, check := range []func(facts) []Finding{
 		checkConfig, checkAgent, checkProblems, checkKey, checkNodes, checkMeasuredPaths, checkPort, checkNAT, checkDevices, checkDrops, checkSessions, checkClock, checkHardwareClock, checkContainer, checkStateDir, checkKubeSpan, checkLocalNetwork,
 	} {
-		all = append(all, check(p)...)
-	}
-	slices.SortStableFunc(all, func(a, b Finding) int {
-		switch {
-		case a.Hint == b.Hint:
-			return 0
-		case a.Hint:
-			return 1
+		for _, f := range check(p) {
+			if f.Hint {
+				hints = append(hints, f)
+			} else {
+				faults = append(faults, f)
+			}
 		}
-		return -1
-	})
-	return all
+	}
+	return append(faults, hints...)
 }
 
 func checkConfig(p facts) []Finding {

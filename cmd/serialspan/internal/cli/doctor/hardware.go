@@ -50,9 +50,7 @@ func checkHardwareClock(p facts) []Finding {
 	c := p.machine.clock
 	f := Finding{What: "hardware clock", Hint: true}
 	switch {
-	case !c.known:
-		return nil
-	case !c.present && c.virtual:
+	case !c.known, !c.present && c.virtual:
 		return nil
 	case !c.present:
 		f.Evidence, f.Do = "this host has none: "+after, "use an NTP server that needs neither TLS nor DNS, such as one from DHCP option 42; or add a clock module"

@@ -57,9 +57,7 @@ func tooEarly(now time.Time, built string) time.Duration {
 	}
 	made, err := time.Parse(time.RFC3339, date)
 	if err != nil {
-		if made, err = time.Parse(time.RFC3339, written); err != nil {
-			return 0
-		}
+		made, _ = time.Parse(time.RFC3339, written) // a valid constant
 	}
 	return max(0, made.Sub(now))
 }
