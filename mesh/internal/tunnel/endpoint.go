@@ -135,7 +135,6 @@ func (e *endpoint) Write(bufs [][]byte, offset int) (int, error) {
 		e.inbound.done()
 		b := buf[offset:]
 		if !e.valid(b) {
-			e.stats.MalformedInside.Add(1)
 			continue
 		}
 		e.deliver([8]byte(b[16:24]), b[innerHeader], b[innerHeader+1:])
@@ -173,12 +172,9 @@ type Stats struct {
 	SendQueueFull   atomic.Uint64 // TrySend found no room
 	NoRoute         atomic.Uint64 // data for a member without a path
 	SendErrors      atomic.Uint64 // the socket refused a datagram
-	ReceiveErrors   atomic.Uint64 // reading the socket failed, and was tried again
-	RelayQueueFull  atomic.Uint64 // messages from relays came faster than wireguard-go took them
 	Strangers       atomic.Uint64 // WireGuard messages that are not for us, or from an address of no member
 	BareRefused     atomic.Uint64 // bare datagrams that did not come by our KubeSpan's interface and address
 	BareUnknown     atomic.Uint64 // bare datagrams in our KubeSpan from an address of no member
-	MalformedInside atomic.Uint64 // a member sent a packet that is not IPv6/UDP as the endpoint builds it
 	CookiesMet      atomic.Uint64 // needless demands for cookies that the bind answered itself
 	Repeats         atomic.Uint64 // initiations sent again
 	AnsweredRepeats atomic.Uint64 // repeats answered with the stored response

@@ -156,8 +156,7 @@ func (t *Tunnel) deliverHalf(from *peer, payload []byte) {
 	p := t.ep.pool.Get().(*packet)
 	defer t.ep.pool.Put(p)
 	switch whole, ok := from.halves.join(t.now(), payload, p.buf[:0]); {
-	case !ok:
-		t.stats.MalformedInside.Add(1)
+	case !ok: // malformed, and dropped
 	case whole != nil:
 		t.cfg.Deliver(from.id, whole[0], whole[1:])
 	default:

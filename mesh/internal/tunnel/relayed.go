@@ -45,7 +45,6 @@ func (b *bind) queue(message []byte, source conn.Endpoint) {
 	case b.relayed <- m:
 	default:
 		b.pool.Put(m)
-		b.t.stats.RelayQueueFull.Add(1)
 	}
 }
 
