@@ -87,26 +87,33 @@ func (s *server) run(ctx context.Context) error {
 		ConnContext:       withCaller,
 		ErrorLog:          slog.NewLogLogger(s.logger.Handler(), slog.LevelDebug),
 	}
-	served := make(chan error, 1)
-	go func() { served <- web.Serve(listener) }()
 	if s.config.OnListening != nil {
 		s.config.OnListening()
 	}
+	defer s.running.Wait()
+	if err := Serve(ctx, web, listener, shutdownTimeout); err != nil {
+		return fmt.Errorf("serve control socket %q: %w", s.config.Socket, err)
+	}
+	return nil
+}
+
+// Serve runs an HTTP server until it fails or ctx ends. In the second case, unfinished requests get the grace period.
+func Serve(ctx context.Context, server *http.Server, listener net.Listener, grace time.Duration) error {
+	served := make(chan error, 1)
+	go func() { served <- server.Serve(listener) }()
 	select {
 	case <-ctx.Done():
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), grace)
 		defer cancel()
-		if web.Shutdown(last) != nil {
-			web.Close()
+		if server.Shutdown(last) != nil {
+			server.Close()
 		}
 		<-served
-		err = nil
-	case err = <-served:
-		web.Close()
-		err = fmt.Errorf("serve control socket %q: %w", s.config.Socket, err)
+		return nil
+	case err := <-served:
+		server.Close()
+		return err
 	}
-	s.running.Wait()
-	return err
 }
 
 func (s *server) handler(ctx context.Context) http.Handler {
@@ -284,11 +291,7 @@ func answer(w http.ResponseWriter, value any) {
 
 func refuse(w http.ResponseWriter, err error) {
 	failure := client.AsError(err)
-	data, err := json.MarshalIndent(client.ErrorAnswer{API: client.Version, Error: failure}, "", "  ")
-	if err != nil {
-		http.Error(w, failure.Text, failure.Code.HTTPStatus())
-		return
-	}
+	data, _ := json.MarshalIndent(client.ErrorAnswer{API: client.Version, Error: failure}, "", "  ") // strings can always be encoded
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(failure.Code.HTTPStatus())
 	w.Write(append(data, '\n'))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -112,24 +113,13 @@ func Run(ctx context.Context, config Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	looking.Go(func() { live.run(ctx) })
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(&limited{Listener: listener}) }()
 	if config.OnListening != nil {
 		config.OnListening(listener.Addr())
 	}
-	select {
-	case <-ctx.Done():
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTimeout)
-		defer cancel()
-		if server.Shutdown(last) != nil {
-			server.Close()
-		}
-		<-served
-		return nil
-	case err := <-served:
-		server.Close()
+	if err := control.Serve(ctx, server, &limited{Listener: listener}, lastTimeout); err != nil {
 		return fmt.Errorf("serve HTTP at %s: %w", config.Listen, err)
 	}
+	return nil
 }
 
 //go:embed page

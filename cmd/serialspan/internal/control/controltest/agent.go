@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/netip"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -345,11 +346,9 @@ func (a *Agent) Attach(_ context.Context, spec client.AttachmentSpec) (client.At
 func (a *Agent) Detach(_ context.Context, id string) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for i, made := range a.attachments {
-		if made.ID == id {
-			a.attachments = append(a.attachments[:i], a.attachments[i+1:]...)
-			return nil
-		}
+	if i := slices.IndexFunc(a.attachments, func(x client.Attachment) bool { return x.ID == id }); i >= 0 {
+		a.attachments = slices.Delete(a.attachments, i, i+1)
+		return nil
 	}
 	return client.Errorf(client.NotFound, "", "detach %q: no such attachment", id)
 }
