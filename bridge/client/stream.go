@@ -104,18 +104,13 @@ func (s *stream) read(b []byte, timeout time.Duration) (int, error) {
 	for len(s.buf) == 0 && !s.closed && !s.over && !expired {
 		s.changed.Wait()
 	}
-	switch {
-	case s.closed:
-		return 0, s.endedLocked("read from")
-	case len(s.buf) > 0:
-		n := copy(b, s.buf)
-		s.buf = s.buf[:copy(s.buf, s.buf[n:])]
-		s.changed.Broadcast()
-		return n, nil
-	case s.over:
-		return 0, s.endedLocked("read from")
+	if len(s.buf) == 0 || s.closed {
+		return 0, s.endedLocked("read from") // nil after a timeout
 	}
-	return 0, nil
+	n := copy(b, s.buf)
+	s.buf = s.buf[:copy(s.buf, s.buf[n:])]
+	s.changed.Broadcast()
+	return n, nil
 }
 
 // after sets late after d, and wakes all who wait for changed. mu guards late.

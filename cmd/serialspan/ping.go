@@ -34,8 +34,7 @@ func (a *app) pingCommand() *cobra.Command {
 			return wrongUsage("ping %q: --count %d is negative; use 0 or more", args[0], *count)
 		}
 		agent := a.client()
-		pause := time.NewTicker(pingPause)
-		defer pause.Stop()
+		pause := time.Tick(pingPause)
 		for n := 1; ; n++ {
 			pong, err := ping(c.Context(), agent, args[0])
 			if c.Context().Err() != nil {
@@ -47,7 +46,7 @@ func (a *app) pingCommand() *cobra.Command {
 			if err != nil || n == *count {
 				return err
 			}
-			if !chans.Wait(c.Context(), pause.C) {
+			if !chans.Wait(c.Context(), pause) {
 				return nil
 			}
 		}

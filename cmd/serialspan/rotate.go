@@ -59,8 +59,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 
 // followRotation prints which members got the new secret, until the rotation has ended.
 func (a *app) followRotation(ctx context.Context, agent *client.Client, number uint32, quiet bool) (client.Key, error) {
-	poll := time.NewTicker(rotatePoll)
-	defer poll.Stop()
+	poll := time.Tick(rotatePoll)
 	said := map[string]bool{}
 	for {
 		status, err := agent.Status(ctx)
@@ -80,7 +79,7 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 		if r.Phase == "done" || r.Phase == "overtaken" {
 			return *status.Key, nil
 		}
-		if !chans.Wait(ctx, poll.C) {
+		if !chans.Wait(ctx, poll) {
 			return client.Key{}, ctx.Err()
 		}
 	}

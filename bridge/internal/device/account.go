@@ -1,6 +1,7 @@
 package device
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sync"
@@ -48,9 +49,7 @@ func (l *lease) tell(c session.Control) {
 		return joins || n.end <= acked
 	})
 	end, _ := l.link.Place(c) // 0 also if the session has ended
-	if end == 0 {
-		end = noPlace
-	}
+	end = cmp.Or(end, noPlace)
 	l.notices = append(l.notices, notice{c, end})
 	l.link.FlushSoon()
 }

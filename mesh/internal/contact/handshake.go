@@ -54,9 +54,8 @@ func (c *Contact) now() time.Duration { return time.Since(c.start) }
 
 // expireLoop gives up handshakes that get no answer.
 func (c *Contact) expireLoop(ctx context.Context) {
-	ticker := time.NewTicker(expireEvery)
-	defer ticker.Stop()
-	for chans.Wait(ctx, ticker.C) {
+	ticker := time.Tick(expireEvery)
+	for chans.Wait(ctx, ticker) {
 		if addrs := c.join.Expire(c.now()); len(addrs) > 0 {
 			c.noAnswer(addrs)
 		}

@@ -79,9 +79,8 @@ func (n *Net) isExpiring(c *connection) bool {
 
 // closeSilent applies idleTimeout to the connections for which QUIC has keptFor, until ctx ends.
 func (n *Net) closeSilent(ctx context.Context) {
-	looks := time.NewTicker(idleTimeout / idleLooks)
-	defer looks.Stop()
-	for chans.Wait(ctx, looks.C) {
+	looks := time.Tick(idleTimeout / idleLooks)
+	for chans.Wait(ctx, looks) {
 		var silent []*connection
 		n.mu.Lock()
 		for _, p := range n.peers {

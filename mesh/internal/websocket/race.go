@@ -1,6 +1,7 @@
 package websocket
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -100,9 +101,7 @@ func (l *Links) opened(k *link, took time.Duration) {
 	defer l.mu.Unlock()
 	t := l.targets[k.addr]
 	t.isDialling = false
-	if t.roundTrip == 0 {
-		t.roundTrip = took / dialRoundTrips
-	}
+	t.roundTrip = cmp.Or(t.roundTrip, took/dialRoundTrips)
 }
 
 // timedOut notes the error of a dial while later ones go on.

@@ -132,9 +132,8 @@ func (c *Conn) IsGone() bool { return c.isGone() }
 // watch closes the connection and calls lost when the client's machine does not answer any more.
 // ctx ends it.
 func (c *Conn) watch(ctx context.Context, lost func()) {
-	tick := time.NewTicker(LostPoll)
-	defer tick.Stop()
-	for chans.Wait(ctx, tick.C) {
+	tick := time.Tick(LostPoll)
+	for chans.Wait(ctx, tick) {
 		if c.isLost() {
 			lost()
 			_ = c.Close()

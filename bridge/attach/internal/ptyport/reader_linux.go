@@ -126,11 +126,10 @@ const nextPoll = 50 * time.Millisecond
 func (r *reader) awaitNext() (next <-chan struct{}, stop func()) {
 	opened, stopped := make(chan struct{}), make(chan struct{})
 	r.workers.Go(func() {
-		tick := time.NewTicker(nextPoll)
-		defer tick.Stop()
+		tick := time.Tick(nextPoll)
 		for !isOpen(r.master) {
 			select {
-			case <-tick.C:
+			case <-tick:
 			case <-stopped:
 				return
 			}

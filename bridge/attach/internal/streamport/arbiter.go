@@ -140,8 +140,7 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		default:
 		}
 	}
-	look := time.NewTicker(listener.LostPoll)
-	defer look.Stop()
+	look := time.Tick(listener.LostPoll)
 	for {
 		if a.busy == profile.BusyWait {
 			a.noteContest(c, false)
@@ -155,7 +154,7 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		case mine <- struct{}{}:
 			got = true
 		case <-ahead:
-		case <-look.C:
+		case <-look:
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -116,14 +116,13 @@ func hangUp(u *use.Use) bool {
 
 // awaitReply waits until the device is silent, the client is gone, or another client needs its place.
 func (a clientAccess) awaitReply() {
-	tick := time.NewTicker(replyPoll)
-	defer tick.Stop()
+	tick := time.Tick(replyPoll)
 	l := a.use.Link()
 	written, _ := l.Offsets()
 	began, received := time.Now(), a.use.View().Received
 	for heard := began; time.Since(heard) < replySilence && time.Since(began) < replyTime && !a.conn.IsHurried() && !a.conn.IsGone(); {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-a.conn.next:
 			return
 		}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
 // Why a stick cannot be plugged in.
@@ -168,12 +170,9 @@ const pollPause = 20 * time.Millisecond
 func poll(ctx context.Context, timeout time.Duration, isDone func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	tick := time.NewTicker(pollPause)
-	defer tick.Stop()
+	tick := time.Tick(pollPause)
 	for !isDone() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !chans.Wait(ctx, tick) {
 			return ctx.Err()
 		}
 	}

@@ -49,8 +49,7 @@ func (a *Agent) maintain(ctx context.Context) {
 	}
 	quiet := time.NewTimer(settle) // the file may have changed since it was read
 	defer quiet.Stop()
-	retry := time.NewTicker(retryPause)
-	defer retry.Stop()
+	retry := time.Tick(retryPause)
 	for {
 		select {
 		case <-ctx.Done():
@@ -65,7 +64,7 @@ func (a *Agent) maintain(ctx context.Context) {
 				a.consumer.Offers.Update()
 				a.cluster.Changes.Notify()
 			}
-		case <-retry.C:
+		case <-retry:
 			a.consumer.AttachmentSet.Retry()
 			if watched {
 				a.followProfiles()

@@ -25,8 +25,7 @@ const (
 func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 	changes, stop := s.config.Agent.Watch()
 	defer stop()
-	poll := time.NewTicker(watchPoll)
-	defer poll.Stop()
+	poll := time.Tick(watchPoll)
 	flush := http.NewResponseController(w).Flush
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	var written []byte
@@ -53,7 +52,7 @@ func (s *server) watch(w http.ResponseWriter, r *http.Request, get func() any) {
 		case <-r.Context().Done():
 			return
 		case <-changes:
-		case <-poll.C:
+		case <-poll:
 		}
 	}
 }

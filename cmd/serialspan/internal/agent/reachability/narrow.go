@@ -152,14 +152,13 @@ func (n *NarrowPaths) measured(id identity.NodeID, path, cause string) {
 // Run measures suspect paths until ctx is done. A member that has a path and is not alive
 // is suspect too: it has joined, but its first stream fails.
 func (n *NarrowPaths) Run(ctx context.Context) {
-	poll := time.NewTicker(narrowPoll)
-	defer poll.Stop()
+	poll := time.Tick(narrowPoll)
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-n.wake:
-		case <-poll.C:
+		case <-poll:
 		}
 		paths := map[identity.NodeID]string{}
 		for _, m := range n.config.Mesh.Members() {

@@ -129,8 +129,7 @@ const (
 func (rep *Reporter) followEvents(ctx context.Context) {
 	changes, stop := rep.config.Cluster.Changes.Watch()
 	defer stop()
-	poll := time.NewTicker(eventPoll)
-	defer poll.Stop()
+	poll := time.Tick(eventPoll)
 	throttle := cluster.Throttle{Factor: 99, Longest: eventPoll} // a hundredth of a core
 	for {
 		began := time.Now()
@@ -142,7 +141,7 @@ func (rep *Reporter) followEvents(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changes:
-		case <-poll.C:
+		case <-poll:
 		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
 // gap is the time between two checks.
@@ -12,13 +14,10 @@ const gap = 10 * time.Millisecond
 
 // Until waits until holds returns true. what describes that in the error.
 func Until(ctx context.Context, what string, holds func() bool) error {
-	tick := time.NewTicker(gap)
-	defer tick.Stop()
+	tick := time.Tick(gap)
 	for !holds() {
-		select {
-		case <-ctx.Done():
+		if !chans.Wait(ctx, tick) {
 			return fmt.Errorf("wait until %s: %w", what, context.Cause(ctx))
-		case <-tick.C:
 		}
 	}
 	return nil

@@ -94,8 +94,7 @@ func Run(ctx context.Context, used func() time.Duration) {
 func run(ctx context.Context, used func() time.Duration, widen func(wide bool)) {
 	var g Governor
 	wide := false
-	ticker := time.NewTicker(Period)
-	defer ticker.Stop()
+	ticker := time.Tick(Period)
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	limit := int64(little)
 	setMemoryLimit(limit)
@@ -104,7 +103,7 @@ func run(ctx context.Context, used func() time.Duration, widen func(wide bool)) 
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-ticker.C:
+		case now := <-ticker:
 			cpu := used()
 			load := float64(cpu-before) / float64(now.Sub(at)) // monotonic
 			at, before = now, cpu

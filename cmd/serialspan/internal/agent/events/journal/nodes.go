@@ -114,9 +114,7 @@ func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool
 	first := b.reported == ""
 	b.reported = b.path
 	way := map[string]string{"direct": "directly", "kubespan": "through KubeSpan", "websocket": "through a WebSocket"}[b.path]
-	if way == "" {
-		way = "through " + cmp.Or(client.RelayOf(b.path), b.path)
-	}
+	way = cmp.Or(way, "through "+cmp.Or(client.RelayOf(b.path), b.path))
 	return client.Event{Kind: client.EventPath, Node: n.Name, Text: n.Name + " is now reached " + way}, !first
 }
 

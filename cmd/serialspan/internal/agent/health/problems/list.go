@@ -130,10 +130,9 @@ func hide(all []entry) {
 // Run looks every ten seconds until ctx is done, and calls OnBegin and OnEnd. So Since is right to
 // ten seconds, although nobody asks.
 func (l *List) Run(ctx context.Context) {
-	tick := time.NewTicker(poll)
-	defer tick.Stop()
+	tick := time.Tick(poll)
 	var begun []entry
-	for chans.Wait(ctx, tick.C) {
+	for chans.Wait(ctx, tick) {
 		all := l.look()
 		if l.config.Confirm != nil && l.config.Confirm(ctx) {
 			all = l.look()
