@@ -247,9 +247,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		f.Close()
 	}
 	stopMesh()
-	if cause := meshRun.Wait(); cause != nil { // the mesh failed first, and its users after it
-		err = cause
-	}
+	err = cmp.Or(meshRun.Wait(), err) // the mesh failed first, and its users after it
 	a.monitor.Silence.Wait()
 	if ctx.Err() != nil && onlyEnded(err) {
 		a.log.Info("agent stopped")

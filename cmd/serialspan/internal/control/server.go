@@ -62,9 +62,7 @@ type server struct {
 }
 
 func newServer(config Config) *server {
-	if config.Socket == "" {
-		config.Socket = client.DefaultSocket()
-	}
+	config.Socket = cmp.Or(config.Socket, client.DefaultSocket())
 	logger := cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	return &server{config: config, logger: logger}
 }

@@ -133,9 +133,7 @@ func (o *Owner) decided(what string, port client.SerialPort, err error) (client.
 	if err != nil {
 		return port, control.APIError(err)
 	}
-	if text := cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem()); text != "" {
-		port.Why = text
-	}
+	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), port.Why)
 	return o.withPlace(port), nil
 }
 

@@ -224,10 +224,7 @@ func (s *Settings) Reload() {
 		return
 	}
 	if s.options.Level != nil && slices.Contains(changes, "log.level") {
-		var level slog.Level
-		if err := level.UnmarshalText([]byte(config.Log.Level)); err == nil {
-			s.options.Level.Set(level)
-		}
+		_ = s.options.Level.UnmarshalText([]byte(config.Log.Level)) // an invalid level changes nothing
 	}
 	if slices.Contains(changes, "cluster.join") {
 		s.options.OnJoin(config.Cluster.Join)

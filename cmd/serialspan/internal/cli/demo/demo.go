@@ -3,6 +3,7 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -114,10 +115,7 @@ func Run(ctx context.Context, config Config) error {
 	if ctx.Err() != nil {
 		return nil // the user pressed Ctrl-C
 	}
-	if ended != nil {
-		return ended // the cause; err only says that something waited for the agent
-	}
-	return err
+	return cmp.Or(ended, err) // ended is the cause; err only says that something waited for the agent
 }
 
 // start starts everything and waits until the consumer can open the devices. They exist

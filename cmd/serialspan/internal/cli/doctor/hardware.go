@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -79,8 +80,7 @@ func checkContainer(p facts) []Finding {
 // inUserNamespace takes the text of /proc/self/uid_map, user_namespaces(7). Outside of a user
 // namespace it is a single row that maps all numbers to themselves.
 func inUserNamespace(text string) bool {
-	fields := strings.Fields(text)
-	return len(fields) != 3 || fields[0] != "0" || fields[1] != "0" || fields[2] != "4294967295"
+	return !slices.Equal(strings.Fields(text), []string{"0", "0", "4294967295"})
 }
 
 // PortHolder returns who uses the UDP port of an address, "" if that is not known.

@@ -23,9 +23,8 @@ const written = "2026-11-01T00:00:00Z"
 // can't read.
 func look(built string) machine {
 	m := machine{early: tooEarly(time.Now(), built), isMac: runtime.GOOS == "darwin"}
-	if _, err := net.InterfaceByName("kubespan"); err == nil {
-		m.kubeSpan = true
-	}
+	_, err := net.InterfaceByName("kubespan")
+	m.kubeSpan = err == nil
 	for _, path := range []string{"/proc/self/net/udp", "/proc/self/net/udp6"} {
 		if f, err := os.Open(path); err == nil {
 			m.sockets = append(m.sockets, readSockets(f)...)

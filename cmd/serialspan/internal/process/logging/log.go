@@ -17,11 +17,9 @@ import (
 // New returns the logger that the configuration asks for, at a level that
 // can be changed.
 func New(w io.Writer, config configs.Log, level *slog.LevelVar) (*slog.Logger, error) {
-	var start slog.Level
-	if err := start.UnmarshalText([]byte(config.Level)); err != nil {
+	if err := level.UnmarshalText([]byte(config.Level)); err != nil {
 		return nil, fmt.Errorf("read log level: %w", err)
 	}
-	level.Set(start)
 	w = output.Escaping(w)
 	options := slog.HandlerOptions{Level: level}
 	if config.Format == "json" {

@@ -206,10 +206,8 @@ func (x *exchange) passOn() {
 
 func (x *exchange) write(kind byte, payload []byte) error {
 	x.idle.Reset(idleTimeout)
-	var header [frameHeader]byte
-	header[0] = kind
-	binary.BigEndian.PutUint32(header[1:], uint32(len(payload)))
-	if _, err := x.w.Write(header[:]); err != nil {
+	header := binary.BigEndian.AppendUint32([]byte{kind}, uint32(len(payload)))
+	if _, err := x.w.Write(header); err != nil {
 		return err
 	}
 	_, err := x.w.Write(payload)

@@ -98,12 +98,10 @@ func (r *Resolver) Remember(query string, target use.Target) {
 			r.config.Logger.Warn("this name may mean another stick later, since too many names are remembered; stop the agent and remove unused names from "+openedFile+"", "device", query[:min(len(query), maxQuery)])
 			return all, false
 		}
-		all = maps.Clone(all)
-		if all == nil {
-			all = map[string]openedStick{}
-		}
-		all[query] = now
-		return all, true
+		next := map[string]openedStick{}
+		maps.Copy(next, all)
+		next[query] = now
+		return next, true
 	})
 }
 

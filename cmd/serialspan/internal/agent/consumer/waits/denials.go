@@ -1,6 +1,7 @@
 package waits
 
 import (
+	"cmp"
 	"errors"
 	"maps"
 	"strings"
@@ -23,11 +24,8 @@ func (t *Tracker) noteDenialLocked(key Key, owner identity.NodeID, cause error) 
 	if !strings.HasPrefix(key.Consumer, AttachmentConsumer) || !errors.Is(cause, session.CodeRefused) {
 		return false
 	}
-	denial := Denial{Owner: owner, Cause: cause, Since: time.Now()}
-	if earlier, ok := t.denials[key]; ok {
-		denial.Since = earlier.Since
-	}
-	t.denials[key] = denial
+	since := cmp.Or(t.denials[key].Since, time.Now())
+	t.denials[key] = Denial{Owner: owner, Cause: cause, Since: since}
 	return true
 }
 

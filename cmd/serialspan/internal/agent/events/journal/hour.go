@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -57,12 +58,11 @@ func (h *hour) answer() client.Hour {
 // followTraffic takes the byte counts of this node's devices.
 // An hour stays while the registry has its device, since the registry shows a rename later than the counts do.
 func (j *Journal) followTraffic(now View, at time.Time) {
-	for name := range j.hours {
+	maps.DeleteFunc(j.hours, func(name string, _ *hour) bool {
 		isListed := func(d registry.Status) bool { return d.Owner == j.host.ID && d.Device.Name == name }
-		if _, present := now.Traffic[name]; !present && !slices.ContainsFunc(now.Devices, isListed) {
-			delete(j.hours, name)
-		}
-	}
+		_, present := now.Traffic[name]
+		return !present && !slices.ContainsFunc(now.Devices, isListed)
+	})
 	for name, traffic := range now.Traffic {
 		if j.hours[name] == nil {
 			j.hours[name] = &hour{}
