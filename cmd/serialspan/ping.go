@@ -71,10 +71,7 @@ func ping(ctx context.Context, agent *client.Client, node string) (client.Pong, 
 // for the node's round trip, and adds pingRoundTrips of it.
 func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) error {
 	began, limit := time.Now(), pingTimeout
-	sleepUntil := func(d time.Duration) {
-		chans.Sleep(ctx, d-time.Since(began))
-	}
-	sleepUntil(limit / 2)
+	chans.Sleep(ctx, limit/2)
 	asking, cancel := context.WithDeadline(ctx, began.Add(limit))
 	defer cancel()
 	nodes, _ := agent.Nodes(asking) // without them the limit stays
@@ -83,7 +80,7 @@ func awaitPingTimeout(ctx context.Context, agent *client.Client, node string) er
 			limit = max(limit, pingTimeout+time.Duration(pingRoundTrips*n.RTT*float64(time.Millisecond)).Truncate(time.Second))
 		}
 	}
-	sleepUntil(limit)
+	chans.Sleep(ctx, limit-time.Since(began))
 	return client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "ping %q: no response within %v", node, limit)
 }
 

@@ -12,21 +12,20 @@ func (s *server) gateways(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *server) publish(w http.ResponseWriter, r *http.Request, request client.PublishRequest) {
-	answerPort(w, request.Check(), func() (client.SerialPort, error) { return s.config.Agent.Publish(r.Context(), request) })
+	if err := request.Check(); err != nil {
+		refuse(w, err)
+		return
+	}
+	port, err := s.config.Agent.Publish(r.Context(), request)
+	respond(w, client.PortAnswer{API: client.Version, SerialPort: port}, err)
 }
 
 func (s *server) unpublish(w http.ResponseWriter, r *http.Request) {
-	port := r.URL.Query().Get("port")
-	err := client.PublishRequest{Port: port}.Check()
-	answerPort(w, err, func() (client.SerialPort, error) { return s.config.Agent.Unpublish(r.Context(), port) })
-}
-
-// answerPort answers with the port that do returns. If the request is wrong, it answers with
-// that error and doesn't call do.
-func answerPort(w http.ResponseWriter, wrong error, do func() (client.SerialPort, error)) {
-	var port client.SerialPort
-	if wrong == nil {
-		port, wrong = do()
+	request := client.PublishRequest{Port: r.URL.Query().Get("port")}
+	if err := request.Check(); err != nil {
+		refuse(w, err)
+		return
 	}
-	respond(w, client.PortAnswer{API: client.Version, SerialPort: port}, wrong)
+	port, err := s.config.Agent.Unpublish(r.Context(), request.Port)
+	respond(w, client.PortAnswer{API: client.Version, SerialPort: port}, err)
 }

@@ -67,14 +67,13 @@ func checkHardwareClock(p facts) []Finding {
 
 // checkContainer reports what doesn't work for an agent in a container.
 func checkContainer(p facts) []Finding {
-	var all []Finding
-	if p.machine.userNamespace {
-		all = append(all, Finding{
-			What: "user namespace", Evidence: "root in this container is not root on the host: kernel hot-plug events are not delivered, and NET_ADMIN has no effect on the host's network",
-			Do: "run the agent without a user namespace (hostUsers: true in Kubernetes); until then, it finds new sticks by polling, which is slightly slower", Hint: true,
-		})
+	if !p.machine.userNamespace {
+		return nil
 	}
-	return all
+	return []Finding{{
+		What: "user namespace", Evidence: "root in this container is not root on the host: kernel hot-plug events are not delivered, and NET_ADMIN has no effect on the host's network",
+		Do: "run the agent without a user namespace (hostUsers: true in Kubernetes); until then, it finds new sticks by polling, which is slightly slower", Hint: true,
+	}}
 }
 
 // inUserNamespace takes the text of /proc/self/uid_map, user_namespaces(7). Outside of a user

@@ -197,10 +197,7 @@ func (j *joining) exchange(ctx context.Context, i identity.Invitation) (identity
 		return fail(client.Errorf(client.Refused, "if it is the wrong cluster, create a new invitation",
 			"join: the invitation has already been used, and this host is in a cluster: see \"serialspan status\""))
 	}
-	if err != nil {
-		return fail(err)
-	}
-	return secret, address, nil
+	return secret, address, err
 }
 
 // ask shows the invitation by UDP, and with --via URL through a WebSocket too.

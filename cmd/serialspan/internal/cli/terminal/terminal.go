@@ -6,6 +6,7 @@ package terminal
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,11 +41,8 @@ func control(f *os.File, do func(fd int) error) error {
 	if err != nil {
 		return err
 	}
-	var doErr error
-	if err := raw.Control(func(fd uintptr) { doErr = do(int(fd)) }); err != nil {
-		return err
-	}
-	return doErr
+	closed := raw.Control(func(fd uintptr) { err = do(int(fd)) })
+	return cmp.Or(closed, err)
 }
 
 // Ask reads one line from in and returns it without its end. If in is a terminal, it first writes

@@ -164,13 +164,10 @@ func (a *Agent) ESPHome() client.ESPHomeAnswer {
 		{
 			Device: "garage-zwave", State: client.ESPHomeOffered, Kind: "zwave", Title: "garage-zwave", Host: "serialspan-1a2b3c", MAC: "02:00:00:1a:2b:3c",
 			Port: 6060, Addresses: []string{"192.0.2.5:6060"}, URL: "esphome://192.0.2.5:6060?key=" + url.QueryEscape(key), Network: "c0ffee01",
-			Clients:  []string{"zwave-js (192.0.2.7)"},
-			Entities: []client.ESPHomeEntity{{ID: "link", Name: "Link", Kind: "text_sensor", State: "direct"}},
-			Records:  []client.ESPHomeRecord{{Service: "_esphomelib._tcp", Name: "serialspan-1a2b3c", Host: "serialspan-1a2b3c.local", Port: 6060, Text: []string{"mac=0200001a2b3c"}}},
+			Clients: []string{"zwave-js (192.0.2.7)"},
 		},
 		{
 			Device: "attic-meter", State: client.ESPHomeSilent, Why: "server offers it; this agent takes over when that one ends",
-			Clients: []string{}, Entities: []client.ESPHomeEntity{}, Records: []client.ESPHomeRecord{},
 		},
 	}}
 }
