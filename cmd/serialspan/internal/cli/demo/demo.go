@@ -205,7 +205,7 @@ func (d *demo) serveWeb(ctx context.Context) error {
 		OnListening: func(address net.Addr) {
 			fmt.Fprintf(d.Out, "Or use the serial monitor in your browser. Sign in, then click %s:\n\n", demoDevice)
 			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\n", address, naming.Printable(token))
-			fmt.Fprintf(d.Out, "Press \"Enable sending\" before you type. Click %s to watch a simulated meter.\n\n", demoMeter)
+			fmt.Fprintf(d.Out, "Press Start and \"Enable sending\" to type. Click %s to watch a simulated meter.\n\n", demoMeter)
 			fmt.Fprint(d.Out, "Press Ctrl-C to stop the demo and remove its files.\n")
 		},
 	})
