@@ -19,6 +19,7 @@ var unleaked = []exception{
 	{"cmd/serialspan/internal/agent/consumer", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/reports", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/owner/standby", []string{"goleak"}, "the tests of the agent are its tests"},
+	{"cmd/internal/worker", []string{"goleak"}, "an example program that runs until it is killed; TestRecipes runs it"},
 	{"tests/internal/vm/guest", []string{"goleak"}, "process 1 of a virtual machine, which never ends"},
 	{"tests/internal/hostile", []string{"goleak"}, "a program that ends with the test that started it"},
 }

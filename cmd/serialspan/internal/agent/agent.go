@@ -239,7 +239,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		})
 	}
 	a.log.Info("agent runs", "node", a.options.Config.Node.Name, "id", a.cluster.Mesh.Self().String(),
-		"listen", a.cluster.Socket.LocalAddr().String(), "version", a.options.Version, "config", a.options.Config.File)
+		"listen", a.cluster.Socket.LocalAddr().String(), "version", a.options.Version, "path", a.options.Config.File)
 
 	err = users.Wait()
 	a.forgetOriginal()
