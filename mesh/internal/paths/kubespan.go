@@ -80,8 +80,10 @@ func (k *HostKubeSpan) mark(wanted bool) {
 // KubeSpanStatus is what is known of this host's KubeSpan.
 type KubeSpanStatus struct {
 	kubespan.State
-	// Marked: our datagrams carry the mark that keeps them out of it.
-	Marked bool
+	// Marked: our datagrams carry the mark that keeps them out of it. MarkErr is why they
+	// do not.
+	Marked  bool
+	MarkErr error
 }
 
 // Status returns what is known of this host's KubeSpan.
@@ -91,7 +93,7 @@ func (k *HostKubeSpan) Status() KubeSpanStatus {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return KubeSpanStatus{State: k.cfg.KubeSpan.State(), Marked: k.marking.on}
+	return KubeSpanStatus{State: k.cfg.KubeSpan.State(), Marked: k.marking.on, MarkErr: k.marking.err}
 }
 
 // addrsOf returns the addresses of a member in our KubeSpan, or nil if the member is not in it. The member
