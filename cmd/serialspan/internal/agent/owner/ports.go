@@ -37,13 +37,14 @@ func (o *Owner) Ports() []client.SerialPort {
 	return all
 }
 
-// unmatchedRules describes the rules for USB IDs that match no port, except those that ruleProblems reports.
+// unmatchedRules describes the rules for hardware that match no port, except those that ruleProblems reports.
 func (o *Owner) unmatchedRules(ports []client.SerialPort) string {
 	var all []string
 	for i, rule := range o.settings.Current().Devices.Rules {
 		isMatched := slices.ContainsFunc(ports, func(p client.SerialPort) bool { return rule.Match.Matches(p.Candidate) })
-		if rule.Match.VID != "" && !isMatched && !hasLiteralName(rule) {
-			all = append(all, fmt.Sprintf("devices.rules[%d] (%v)", i, profile.Match{VID: rule.Match.VID, PID: rule.Match.PID}))
+		isForHardware := rule.Connect == "" && rule.Match.Path == ""
+		if isForHardware && !isMatched && !hasLiteralName(rule) {
+			all = append(all, fmt.Sprintf("devices.rules[%d] %s", i, rule.Match.YAML()))
 		}
 	}
 	return strings.Join(all, " or ")
