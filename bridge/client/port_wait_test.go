@@ -131,20 +131,33 @@ func TestWaitLetsTheUserReconnectFirst(t *testing.T) {
 }
 
 func TestJobEndsWhenItLosesItsTurn(t *testing.T) {
-	withBusyBoard(t, profile.BusyRefuse, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
-		holder.Close()
-		job := startJob(w, 2)
-		if err := <-job.done; err != nil {
-			t.Fatal(err)
+	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait} {
+		for cause, happen := range map[string]func(*bridgetest.World){
+			"taken":   func(*bridgetest.World) {},
+			"restart": func(w *bridgetest.World) { w.RestartOwner(boardConfig(busy)) },
+			"power cut": func(w *bridgetest.World) {
+				w.Set(func() { w.Down = true })
+				w.Cut()
+				w.RestartOwner(boardConfig(busy))
+				w.Set(func() { w.Down = false })
+			},
+		} {
+			withBusyBoard(t, busy, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+				holder.Close()
+				job := startJob(w, 2)
+				if err := <-job.done; err != nil {
+					t.Fatal(err)
+				}
+				happen(w)
+				other := openPort(w, "board", client.PortOptions{Take: client.TakeForce})
+				time.Sleep(5 * time.Second)
+				other.Close()
+				if _, err := job.port.Write([]byte("late")); !errors.Is(err, client.Busy) && !errors.Is(err, client.Kicked) {
+					t.Errorf("%s, %s: write after another job's turn: %v", busy, cause, err)
+				}
+			})
 		}
-		w.RestartOwner(boardConfig(profile.BusyRefuse))
-		other := openPort(w, "board", client.PortOptions{})
-		time.Sleep(5 * time.Second)
-		other.Close()
-		if _, err := job.port.Write([]byte("late")); !errors.Is(err, client.Busy) {
-			t.Errorf("write after another job's turn: %v", err)
-		}
-	})
+	}
 }
 
 func TestWaitEnds(t *testing.T) {

@@ -88,7 +88,7 @@ type Options struct {
 	FailFast bool
 	// OnBusy, if set, makes the use wait for its first session for as long as the device is in use, and never
 	// take the device. It is called whenever the owner gives a new reason, and must not block. Call Await
-	// before Send, because nothing limits how long the bytes would wait. The use ends if it later finds the device busy.
+	// before Send, because nothing limits how long the bytes would wait. The use ends if it later loses the device to another.
 	OnBusy func(reason string)
 	// ReadOnly asks to read along. The use discards the application's bytes and settings.
 	ReadOnly bool
@@ -364,7 +364,8 @@ func (u *Use) handleError(err error) error {
 		u.log.Debug("no stream to the device, retrying", "err", err)
 		return nil
 	}
-	if hasLostTurn := u.OnBusy != nil && closed.Code == session.CodeBusy && u.HadSession(); hasLostTurn {
+	hasOtherUser := closed.Code == session.CodeBusy || closed.Code == session.CodeKicked
+	if hasLostTurn := u.OnBusy != nil && hasOtherUser && u.HadSession(); hasLostTurn {
 		return err // its remaining commands must not follow those of another job
 	}
 	switch closed.Code {

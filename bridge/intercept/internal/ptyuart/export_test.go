@@ -10,3 +10,6 @@ func (p *Port) WriteUnseen(text string) (err error) {
 	_ = p.current().tty.Slave.Control(func(fd uintptr) { _, err = unix.Write(int(fd), []byte(text)) })
 	return err
 }
+
+// AwaitFinalHangUp returns once the port has stopped replacing its terminal.
+func (p *Port) AwaitFinalHangUp() { p.running.Wait() }

@@ -71,6 +71,20 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	}
 }
 
+func TestPathStaysHungUpAfterALostTurn(t *testing.T) {
+	r := newRigWith(t, func(string) {}, session.CapabilityModem)
+	r.must(r.main.try(unix.TCSBRK, 0)) // nothing is on its way any more
+	r.want("break 0 250ms")
+	r.dials <- struct{}{} // the device is free again at once
+	r.link.Close(session.CloseError{Code: session.CodeKicked})
+	r.wantNote("start the job again")
+	r.awaitHangUp()
+	r.port.AwaitFinalHangUp()
+	if _, err := unix.Open(r.port.Path(), unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0); err != unix.EIO {
+		t.Errorf("an open after the lost turn: %v, want EIO", err)
+	}
+}
+
 // TestFirstBytesFollowTheOpen: a device gets a program's bytes after its DTR, also if the program opens and
 // writes while the port is catching up.
 func TestFirstBytesFollowTheOpen(t *testing.T) {

@@ -156,11 +156,15 @@ func (p *Port) run(ctx context.Context) {
 		}
 		p.unplug(why)
 		t.end()
-		if p.config.Terminal.Link.Path != "" {
+		if p.config.Terminal.Link.Path != "" && !p.takesTurns() {
 			p.reconnect(ctx)
 		}
 	}
 }
+
+// takesTurns reports whether the port has waited for its turn. A hang-up is then final, because another
+// job may change the device before the program's next step.
+func (p *Port) takesTurns() bool { return p.config.Options.OnBusy != nil }
 
 // plug makes a terminal for c, and puts it in the place of earlier, which may be nil. After an error
 // nothing has changed.
@@ -199,7 +203,11 @@ func (p *Port) unplug(why error) {
 		p.reserved = t.tty // Linux gives its number to no other PTY while the slave is open
 		return
 	}
-	p.config.Note(fmt.Errorf("the port is hung up until the device is back: %w", why))
+	until := "the device is back"
+	if p.takesTurns() {
+		until = "you start the job again"
+	}
+	p.config.Note(fmt.Errorf("the port is hung up until %s: %w", until, why))
 	config.Line, config.IsLocked = line.Default(), true
 	var err error
 	if p.reserved, err = pty.OpenBare(config); err == nil {

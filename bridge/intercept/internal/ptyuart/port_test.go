@@ -178,7 +178,10 @@ type rig struct {
 	ready chan struct{} // gets a value when one has begun
 }
 
-func newRig(t *testing.T, can ...string) *rig {
+func newRig(t *testing.T, can ...string) *rig { return newRigWith(t, nil, can...) }
+
+// newRigWith also takes use.Options.OnBusy.
+func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 	r := &rig{T: t, owner: &owner{line: "9600e71"}, notes: make(chan string, 100), dials: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
 	r.changed = sync.NewCond(&r.mu)
 	var serving sync.WaitGroup
@@ -199,7 +202,7 @@ func newRig(t *testing.T, can ...string) *rig {
 	var err error
 	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{
 		Uses:    func() (use.Config, func()) { return uses, func() {} },
-		Options: use.Options{Device: "dev", AnswerWithin: longTime}, Note: func(err error) { r.notes <- err.Error() },
+		Options: use.Options{Device: "dev", AnswerWithin: longTime, OnBusy: onBusy}, Note: func(err error) { r.notes <- err.Error() },
 		// With a link the PTY gets a high number. Agents of other tests try to open the low ones that they have lost.
 		Terminal: pty.BareConfig{Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")}, Mode: 0o640},
 	})
