@@ -39,7 +39,8 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 		return nil, nil, nil, fmt.Errorf("connect to host %s: %w", target.node(), err)
 	}
 	roundTrip := max(link.RoundTripOf(conn), u.roundTrip) // a stream may not have measured a queue yet
-	if u.HasSession() {
+	// A restarted owner queues the resume if the device is busy. A use that takes turns must wait for that refusal.
+	if u.HasSession() && u.OnBusy == nil {
 		// The owner answers a resume at once. A silent stream must not use up the hold time,
 		// so it is given up as early as a silent stream of a session. It carries no command yet, so
 		// it may wait for a lost packet.

@@ -56,9 +56,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		if errors.Is(err, session.CodeBusy) {
 			a.verifyConsumers()
 		}
-		// A consumer gives up on a resume sooner than waitPatience, so it would never learn that the device is busy.
-		mayWait := a.want().Rule.Busy == profile.BusyWait && !open.Resume
-		if !errors.Is(err, session.CodeBusy) || !mayWait {
+		if !errors.Is(err, session.CodeBusy) || a.want().Rule.Busy != profile.BusyWait {
 			return nil, session.Accept{}, err
 		}
 		a.queue.enter(open.ID, peer, link.RoundTripOf(conn), isMetered(conn))
