@@ -297,6 +297,8 @@ func jsonOfCommands(p *gosource.Typed) (lines []string) {
 		follow(p, d, func(n ast.Node) {
 			if name, args := gosource.CallOf(n); strings.HasSuffix(name, ".printJSON") || strings.HasPrefix(name, "json.Marshal") {
 				add(p.Info.TypeOf(args[0]))
+			} else if name == "printAnswer" {
+				add(p.Info.TypeOf(args[2]))
 			} else if index, ok := n.(*ast.IndexExpr); ok && types.ExprString(index.X) == "listing" {
 				add(p.Info.TypeOf(index.Index))
 			}
@@ -319,7 +321,10 @@ func controlRoutes(p *gosource.Typed) (lines []string) {
 			switch name, args := gosource.CallOf(n); {
 			case strings.HasSuffix(name, ".Query().Get"):
 				lines = append(lines, "route "+route+" ?"+p.Text(args[0]))
-			case name == "read":
+			case name == "withBody":
+				body := p.Info.TypeOf(args[1]).(*types.Signature).Params().At(2)
+				lines = append(lines, fields("route "+route+" request ", "json", body.Type())...)
+			case name == "read": // 0.5.0 and older
 				lines = append(lines, fields("route "+route+" request ", "json", p.Info.TypeOf(args[1]))...)
 			case name == "answer", name == "respond":
 				answer(route, args[1])
