@@ -20,7 +20,8 @@
 // Only the smaller NodeID of a pair initiates a handshake. If both initiate at the
 // same time, both handshakes fail, and WireGuard tries again after 5 s (measured). The
 // larger NodeID asks the smaller one by a probe (Config.Handshaking), and initiates
-// itself only after 2 s and a round trip; on a very slow path it only asks.
+// itself only after 2 s and a round trip; on a very slow path it only asks. If that time
+// passes without a route, it still waits 0.2 s and a round trip once it has one.
 //
 // A held initiation leaves as soon as there is a route. The bind repeats it byte for
 // byte after 0.1, 0.3, 0.9 and 2.7 s until the response comes. wireguard-go would drop

@@ -35,6 +35,11 @@ var repeatAfter = [...]time.Duration{100 * time.Millisecond, 300 * time.Millisec
 // the key in use at the next handshake, and with it a round trip of the peer's packets.
 const initiateAfter = 2 * time.Second
 
+// initiateAfterRoute is the least that remains of that wait when a peer without a route gets one. After an
+// outage both sides get their routes together, and the smaller NodeID initiates at once. The value lies
+// between its first two repeats.
+const initiateAfterRoute = 200 * time.Millisecond
+
 // replacedAfter is when wireguard-go replaces an initiation. It refuses a later response.
 const replacedAfter = 5 * time.Second
 
@@ -47,6 +52,7 @@ const never = time.Duration(1<<63 - 1)
 type initiation struct {
 	message   []byte        // nil: none is held
 	made      time.Duration // when wireguard-go made it
+	routed    time.Duration // when the peer last got a route after having none
 	sent      int           // how often
 	due       time.Duration // when to send it next; never: only on a new route
 	notBefore time.Duration // until then the smaller NodeID initiates
@@ -87,6 +93,14 @@ func (i *initiation) hold(now time.Duration, message []byte, weInitiate bool) {
 // isWaiting reports whether the initiation has so far left the handshake to the smaller NodeID.
 func (i *initiation) isWaiting() bool { return i.message != nil && i.yields && i.sent == 0 }
 
+// noteFirstRoute notes that the peer had no route until now.
+func (i *initiation) noteFirstRoute(now time.Duration) {
+	i.routed = now
+	if i.isWaiting() {
+		i.plan()
+	}
+}
+
 // plan sets when the initiation is first sent.
 func (i *initiation) plan() {
 	switch {
@@ -95,7 +109,7 @@ func (i *initiation) plan() {
 	case initiateAfter+2*i.roundTrip > replacedAfter:
 		i.notBefore = never // its response would come too late, so it could only cross the peer's
 	default:
-		i.notBefore = i.made + initiateAfter + i.roundTrip
+		i.notBefore = max(i.made+initiateAfter, i.routed+initiateAfterRoute) + i.roundTrip
 	}
 	i.due = i.notBefore
 }

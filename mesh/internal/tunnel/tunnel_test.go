@@ -202,6 +202,36 @@ func TestInitiationsDoNotCrossOnASlowPath(t *testing.T) {
 	})
 }
 
+// The larger NodeID's wait for the smaller one runs out during an outage. Then both get a route at once.
+func TestHandshakeAfterAnOutage(t *testing.T) {
+	for _, row := range []struct {
+		name         string
+		smallerSends bool
+		most         time.Duration
+	}{
+		{"both have data", true, 5 * oneWay},
+		{"only the larger NodeID has data", false, 300 * time.Millisecond},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLab(t)
+				smaller, larger := l.node(1), l.node(2)
+				synctest.Wait()
+				l.peer(smaller, larger)
+				larger.send(t, smaller, "from the larger")
+				if row.smallerSends {
+					smaller.send(t, larger, "from the smaller")
+				}
+				time.Sleep(3 * time.Second)
+				larger.SetRoundTrip(smaller.id, 2*oneWay)
+				l.routes(smaller, larger)
+				larger.SetRoundTrip(smaller.id, 2*oneWay) // as after every answered probe
+				smaller.wait(t, row.most)
+			})
+		})
+	}
+}
+
 func TestBothSendAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
