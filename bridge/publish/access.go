@@ -156,7 +156,7 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 		a.lists = a.lists.Within(v.restrictions.rule(at))
 		if at != own {
 			a.by = append(a.by, ruleKey(at)+".allow")
-			a.limit.Cause = "a rule that matched the stick before still restricts it"
+			a.limit.Cause = "a rule that matched the stick before still restricts it with its allow list"
 		}
 	}
 	if v.policy.RulesLost {
