@@ -39,10 +39,16 @@ type node struct {
 	dialed  chan stream
 	files   files
 	admins  []identity.NodeID
-	away    bool
+	away    atomic.Bool
 	metered bool
 	dials   atomic.Int32
-	steps   []string // in which it disconnected from removed nodes
+	steps   []string // in which it disconnected from removed nodes; guarded by cluster.mu
+}
+
+func (n *node) stepsTaken() []string {
+	n.cluster.mu.Lock()
+	defer n.cluster.mu.Unlock()
+	return slices.Clone(n.steps)
 }
 
 type stream struct {
@@ -93,7 +99,11 @@ func (c *cluster) start(prepare func(*node)) *node {
 		prepare(n)
 	}
 	step := func(what string) func(identity.NodeID) {
-		return func(id identity.NodeID) { n.steps = append(n.steps, what) }
+		return func(identity.NodeID) {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			n.steps = append(n.steps, what)
+		}
 	}
 	var err error
 	n.Trust, err = trust.New(trust.Config{
@@ -101,10 +111,12 @@ func (c *cluster) start(prepare func(*node)) *node {
 		Admit:    func(identity.NodeID) bool { return true },
 		Admins:   func() []identity.NodeID { return n.admins },
 		Members:  func() []identity.NodeID { return c.ids(func(*node) bool { return true }) },
-		IsMember: func(identity.NodeID) bool { return !slices.Contains(n.steps, "forget") },
-		Alive:    func() []identity.NodeID { return c.ids(func(o *node) bool { return o != n && !o.away && !n.away }) },
-		NameOf:   identity.NodeID.Short,
-		Dial:     n.dial,
+		IsMember: func(identity.NodeID) bool { return !slices.Contains(n.stepsTaken(), "forget") },
+		Alive: func() []identity.NodeID {
+			return c.ids(func(o *node) bool { return o != n && !o.away.Load() && !n.away.Load() })
+		},
+		NameOf: identity.NodeID.Short,
+		Dial:   n.dial,
 		Accept: func(ctx context.Context) (net.Conn, identity.NodeID, error) {
 			select {
 			case s := <-n.dialed:
@@ -155,7 +167,7 @@ func (c *cluster) others(n *node) (others []*node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range c.nodes {
-		if o != n && !o.away && !n.away {
+		if o != n && !o.away.Load() && !n.away.Load() {
 			others = append(others, o)
 		}
 	}
@@ -183,7 +195,7 @@ func TestRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		a, b, late := c.start(nil), c.start(nil), c.start(nil)
-		late.away = true
+		late.away.Store(true)
 		number, err := a.Rotate(trust.RotateOptions{})
 		if err != nil || number != 2 {
 			t.Fatalf("key %d, %v", number, err)
@@ -195,7 +207,7 @@ func TestRotation(t *testing.T) {
 		if r := a.Keys().Rotation; r.Phase != trust.PhaseDone || !slices.Equal(r.Has, []identity.NodeID{b.id}) || len(r.Missing) != 1 {
 			t.Errorf("rotation %+v", r)
 		}
-		late.away = false
+		late.away.Store(false)
 		a.PathBack(late.id, time.Minute)
 		time.Sleep(5 * time.Second)
 		if late.Secret() != a.Secret() {
@@ -248,7 +260,7 @@ func TestRemoval(t *testing.T) {
 			t.Error("who honours the removal is not decided by cluster.admins")
 		}
 		for _, n := range []*node{a, b} {
-			if got := strings.Join(n.steps, ", "); got != "end sessions, disconnect, forget" {
+			if got := strings.Join(n.stepsTaken(), ", "); got != "end sessions, disconnect, forget" {
 				t.Errorf("steps: %s", got)
 			}
 		}
@@ -316,8 +328,8 @@ func TestRemovalDoesNotWaitForTheDisk(t *testing.T) {
 		}
 		time.Sleep(300 * time.Millisecond)
 		synctest.Wait()
-		if want := []string{"end sessions", "disconnect"}; !slices.Equal(stalled.steps, want) {
-			t.Errorf("steps during the write: %q, want %q", stalled.steps, want)
+		if want := []string{"end sessions", "disconnect"}; !slices.Equal(stalled.stepsTaken(), want) {
+			t.Errorf("steps during the write: %q, want %q", stalled.stepsTaken(), want)
 		}
 		synctest.Wait()
 		time.Sleep(time.Minute)
