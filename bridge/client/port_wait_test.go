@@ -200,3 +200,27 @@ func TestWaitingInVainIsBusy(t *testing.T) {
 		}
 	})
 }
+
+// The restarted owner has given the device to another program, and queues the first one's resume.
+func TestWriteDuringAnotherTurnIsNotDeliveredLate(t *testing.T) {
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, first *client.Port) {
+		w.Set(func() { w.Down = true })
+		w.Cut()
+		w.RestartOwner(boardConfig(profile.BusyWait))
+		w.Set(func() { w.Down = false })
+		other := openPort(w, "board", client.PortOptions{Take: client.TakeForce})
+		time.Sleep(2 * time.Second)
+		if _, err := first.Write([]byte("late")); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(7 * time.Second)
+		other.Close()
+		time.Sleep(2 * time.Second)
+		if _, err := first.Write([]byte("next")); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := bridgetest.ReadExactly(w.Port(bridgetest.Pinned.Path).ToDevice, 4); string(got) != "next" {
+			t.Errorf("the device received %q first: %v", got, err)
+		}
+	})
+}
