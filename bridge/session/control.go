@@ -140,7 +140,6 @@ func (c Control) Failure() Cause {
 // Package bridge/internal/zigbee/ash has the rules. DATA of the consumer are always plain bytes. DATA of
 // the owner are plain too, except from KindZigbeeOn or KindZigbeeAdopted to KindZigbeeOff or
 // KindZigbeeLost: there they are records with EZSP frames. All controls of the owner have ClockMillis.
-// This package is part of the agent, and is not designed for use in other programs.
 const (
 	// KindZigbeeOn, from the owner, stands for the last byte of the stick's RSTACK. Number identifies
 	// the run of the stick that begins here.

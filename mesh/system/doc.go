@@ -1,6 +1,5 @@
 // Package system has what differs between Unix and Windows and is needed all over the program: users,
-// private files, the usual folders, error numbers and clocks. It is a part of the agent, and of no use to
-// other programs.
+// private files, the usual folders, error numbers and clocks.
 // This package is part of the agent, and is not designed for use in other programs.
 //
 // # Rights on Windows
