@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -28,6 +29,11 @@ import (
 // and the conditions [mounts]: a mount namespace can be made, and [dialout]: the user may give
 // files to the group of the serial ports.
 func TestScripts(t *testing.T) {
+	// testscript ends background commands with SIGINT, which test2json ignores. Children inherit
+	// an ignored signal, but not a handler.
+	if signal.Ignored(os.Interrupt) {
+		signal.Notify(make(chan os.Signal, 1), os.Interrupt)
+	}
 	program := lab.Program(t)
 	testscript.Run(t, testscript.Params{
 		Dir:                "scripts",
