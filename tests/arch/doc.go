@@ -1,3 +1,3 @@
 // Package arch checks rules that the compiler cannot: the direction of imports, the size of files
-// and types, the use of the clock, and that the manual matches the program. It contains only tests.
+// and functions, the use of the clock, and that the manual matches the program. It contains only tests.
 package arch
