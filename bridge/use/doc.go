@@ -20,8 +20,8 @@
 // Before there is a session, its link already exists. Bytes and settings from the
 // application wait there in order, as they wait for a resume.
 //
-// If the owner refuses access, the use ends at once. With Options.FailFast, any refusal
-// before the first session ends it.
+// Package bridge/internal/lifecycle decides whether a use tries again or ends. run.go reports each
+// attempt to it, and carries out its decisions.
 //
 // # The UART
 //

@@ -86,6 +86,15 @@ func (r *reporter) watchHost(ctx context.Context) (stop func()) {
 	}
 }
 
+// sinceStall returns the time since this host last ran again after a pause, and 0 if it has had none.
+func (r *reporter) sinceStall() time.Duration {
+	pause := r.pauses.Last()
+	if pause.Ended.IsZero() {
+		return 0
+	}
+	return max(time.Since(pause.Ended), time.Nanosecond)
+}
+
 func (r *reporter) found(t Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -219,9 +220,9 @@ func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 	}
 	s.Sink.Apply(ctx, c)
 	if c.Kind == session.KindPort && c.Bits == session.PortAway {
-		s.use.power.away()
+		s.use.notePower(lifecycle.DeviceAway{})
 	} else if c.Kind == session.KindPort { // after the gap, which a hang-up would hide
-		s.use.power.back()
+		s.use.notePower(lifecycle.DeviceBack{Program: s.use.programFacts()})
 	}
 }
 
@@ -277,12 +278,6 @@ func (u *Use) withFailure(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w: %w", err, u.failure)
-}
-
-func (u *Use) lastFailure() error {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.failure
 }
 
 // setFailure notes how an attempt or a stream has ended; nil: there is a stream now.

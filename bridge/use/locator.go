@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/profile"
 )
 
 // maxLookPause is the longest pause between two calls of Config.Look. A change of the registry ends a pause early.
@@ -52,7 +54,7 @@ func (f *locator) learn(t Target) {
 	}
 	u.mu.Unlock()
 	u.reporter.found(t)
-	u.power.found(t)
+	u.notePower(lifecycle.Found{IsZigbee: t.Kind == "zigbee", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts()})
 }
 
 // catchUp looks the device of the session up until it is found, unless it was found before. The caller must call

@@ -9,13 +9,15 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// connect dials a stream to the device's owner, and opens or resumes the session on it.
-func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.Link, error) {
+// connect dials a stream to the device's owner, and opens or resumes the session on it. With isPolite it does
+// not take the device from another consumer.
+func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.FrameReader, *link.Link, error) {
 	deadline := time.Now().Add(dialTimeout)
 	finding, cancel := context.WithDeadline(ctx, deadline.Add(dialRoundTrips*u.roundTrip))
 	defer cancel()
@@ -49,7 +51,7 @@ func (u *Use) connect(ctx context.Context) (net.Conn, *link.FrameReader, *link.L
 	}
 	stop := context.AfterFunc(ctx, func() { u.interrupt(ctx, conn, roundTrip) })
 	frames := link.NewFrameReader(conn)
-	l, err := u.handshake(conn, frames, target)
+	l, err := u.handshake(conn, frames, target, isPolite)
 	if !stop() && !isClose(err) {
 		err = fmt.Errorf("host %s %w: %v", target.node(), ErrNoAnswer, context.Cause(ctx))
 	}
@@ -94,8 +96,8 @@ func (u *Use) interrupt(ctx context.Context, conn net.Conn, roundTrip time.Durat
 	_ = conn.Close()
 }
 
-func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target) (*link.Link, error) {
-	open := u.request(conn, target.Device)
+func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target, isPolite bool) (*link.Link, error) {
+	open := u.request(conn, target.Device, isPolite)
 	frame, err := session.AppendOpen(nil, open)
 	if err != nil {
 		return nil, err
@@ -126,7 +128,7 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target) 
 }
 
 // request returns the OPEN to send on conn.
-func (u *Use) request(conn net.Conn, device string) session.Open {
+func (u *Use) request(conn net.Conn, device string, isPolite bool) session.Open {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.attempts++
@@ -136,7 +138,7 @@ func (u *Use) request(conn net.Conn, device string) session.Open {
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
 		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
 	}
-	if u.OnBusy != nil {
+	if isPolite {
 		o.Take = session.TakePolite
 	}
 	o.HUPCL = u.Kind == "pty" || u.Kind == "rfc2217"
@@ -195,7 +197,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	isAway := u.uart.Away() != ""
 	u.changed.Broadcast()
 	u.mu.Unlock()
-	u.power.accepted(target.Owner, hadSession && !accept.Resumed, u.reporter.lasted())
+	u.notePower(lifecycle.Accepted{Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.lasted(), Program: u.programFacts()})
 	if !isAway {
 		u.reporter.flows(accept.Resumed)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
@@ -94,7 +95,7 @@ func (u *Use) Save() *Saved {
 	if u.assist != nil {
 		u.assist.save(&assist)
 	}
-	lastOwner, wasOff := u.power.save()
+	state := u.decider.state()
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.catchUpLocked()
@@ -105,8 +106,9 @@ func (u *Use) Save() *Saved {
 		Assist: assist.Assist, Zigbee: assist.Zigbee, Displaced: settings.Displaced, LineUntil: settings.End, UART: &signals,
 	}
 	if u.hadSession {
-		r.Past = u.reporter.save(lastOwner, u.link.Age(), u.open)
-		r.Past.IsUnsettled, r.Past.WasOff = u.ledger.isUnsettled, wasOff
+		r.Past = u.reporter.save(state.Owner, u.link.Age(), u.open)
+		r.Past.IsUnsettled = u.ledger.isUnsettled
+		r.Past.WasOff = state.MayHaveLostPower
 	}
 	r.End, r.Born = u.link.Save()
 	return r
@@ -130,10 +132,7 @@ func (u *Use) Resume(from *Saved) error {
 			past.Cause = cmp.Or(past.Cause, "its session had ended") // and the next one was prepared at that time
 		}
 		u.reporter.restore(past, from.Device, l.Age())
-		u.power.accepted(past.Owner, false, 0)
-		if past.WasOff {
-			u.power.back()
-		}
+		u.decider = newDecider(u.Options, lifecycle.State{HadSession: true, Owner: past.Owner, MayHaveLostPower: past.WasOff})
 	}
 	settings := uart.SavedLine{Displaced: from.Displaced, End: from.LineUntil}
 	settings.Opening, _ = line.Parse(from.Opening) // zero if it is empty

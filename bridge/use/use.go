@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/backoff"
-	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
@@ -32,8 +30,6 @@ const (
 	// for a path, for the handshakes of WireGuard and QUIC, and for OPEN.
 	dialTimeout    = 5 * time.Second
 	dialRoundTrips = 3 + link.LostRoundTrips
-	// shortestAttempt is the time that an attempt needs before its timeout says anything about the owner.
-	shortestAttempt = time.Second
 )
 
 var (
@@ -144,9 +140,8 @@ type Use struct {
 	right     *Right    // to take the device from another consumer
 	assist    assist    // nil: all bytes pass unchanged
 	gather    *gatherer // nil: bytes pass at once
-	power     *zigbeePower
+	decider   *decider
 	locator   locator
-	busy      busyWait
 	slept     func() time.Duration // Config.Slept or its default
 
 	listening atomic.Bool   // see SetListening
@@ -195,8 +190,9 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
 	u.requests = newRequests(o, u.slept, func() bool { return u.View().Failure != nil })
 	u.program, u.plain.use = u.newOwnProgram(), u
-	u.assist, u.power, u.locator = u.newAssist(), &zigbeePower{use: u}, locator{use: u}
-	u.power.isSuccessor = o.Previous != nil && o.Previous.power.hadDevice()
+	u.assist = u.newAssist()
+	u.locator = locator{use: u}
+	u.decider = newDecider(o, firstState(o))
 	if o.Gather > 0 {
 		u.gather = newGatherer(to, o.Gather)
 	}
@@ -233,164 +229,12 @@ func (u *Use) Cancel(err error) { u.cancel(err) }
 // Wait blocks until the use is over.
 func (u *Use) Wait() { <-u.done }
 
-// run blocks until the use is over, and returns why.
-func (u *Use) run(ctx context.Context) error {
-	changes, unwatch := u.config.Watch()
-	defer unwatch()
-	defer u.reporter.watchHost(ctx)()
-	defer u.closedLinks.Wait()
-	defer u.stopGathering()
-	if u.assist != nil {
-		defer u.assist.start()()
-	}
-	defer u.program.stop()
-	defer u.requests.close()
-	defer u.finished()
-	pause := backoff.Backoff{First: firstRedialPause, Most: link.MaxRedialPause, Least: minRedialPause}
-	since := time.Now() // since when there is no stream
-	broke := false      // the last attempt ended with errBroke
-	for {
-		hold := u.HoldTime()
-		left := max(hold-time.Since(since), u.reporter.pauses.Left(hold)) // no attempt runs while this host stands still
-		if left <= 0 {
-			u.endSession(session.CloseError{Code: session.CodeNormal, Text: "hold time expired"})
-			return u.withFailure(errHoldOver)
-		}
-		holdCtx, cancel := context.WithTimeout(ctx, left)
-		began := time.Now()
-		lasted, err := u.serveStream(holdCtx, ctx)
-		isWaiting := !u.HadSession() && u.busy.observe(err, u.OnBusy)
-		if lasted > 0 || isWaiting {
-			since = time.Now()
-		}
-		if lasted > link.MaxRedialPause {
-			pause.Reset()
-		}
-		if ctx.Err() != nil {
-			cancel()
-			u.closeOrSuspend(ctx)
-			return context.Cause(ctx)
-		}
-		isCutShort := lasted == 0 && holdCtx.Err() != nil && !isClose(err)
-		if isCutShort && keepsFailure(u.lastFailure(), left) {
-			cancel()
-			continue // the hold time has ended the attempt, so the failure before it is the reason
-		}
-		spent := time.Since(began) // counts as part of the pause
-		if isClose(err) {
-			spent = 0 // after a CLOSE the whole pause follows
-		}
-		brokeBefore := broke
-		broke = errors.Is(err, errBroke)
-		if broke && !brokeBefore {
-			pause.Reset() // the dial worked: most often the path to the owner has just come back
-		}
-		fatal := u.handleError(err)
-		if fatal == nil && (lasted <= link.MaxRedialPause || isClose(err)) {
-			pause.Wait(holdCtx, spent, changes) // no pause after a stream that lasted
-		}
-		cancel()
-		if fatal != nil {
-			return fatal
-		}
-		if !isWaiting && !u.HadSession() && u.busy.beginsOutage(err) {
-			chans.Sleep(ctx, hold) // by then the device's user has reconnected or given up
-			since = time.Now()
-		}
-	}
-}
-
 // HoldTime is how long the use goes on without a stream. It comes with each ACCEPT: the owner
 // keeps the session that long, so the consumer must not give up earlier.
 func (u *Use) HoldTime() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.hold
-}
-
-// serveStream makes one stream and serves it until it ends. It returns how long the stream
-// lasted, 0 if there was none. dialCtx ends the attempt, ctx the stream.
-func (u *Use) serveStream(dialCtx, ctx context.Context) (lasted time.Duration, err error) {
-	dialed := time.Now()
-	conn, frames, l, err := u.connect(dialCtx)
-	if err != nil {
-		if ctx.Err() == nil {
-			u.reporter.failed(err, time.Since(dialed))
-		}
-		return 0, err
-	}
-	u.setFailure(nil)
-	defer u.locator.catchUp(ctx)()
-	began := time.Now()
-	// When ctx ends, closeOrSuspend also ends the stream, and so Serve.
-	dropped := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(dropped)
-		u.closeOrSuspend(ctx)
-	})
-	defer func() {
-		if !stop() {
-			<-dropped
-		}
-	}()
-	err = l.Serve(conn, frames)
-	if stalled := l.Stalled(); ctx.Err() == nil || stalled > 0 {
-		u.reporter.failed(err, stalled)
-	}
-	if ctx.Err() == nil && !isClose(err) {
-		u.log.Info("stream to the device broke; its session is kept", "session", l.ID, "err", err)
-	}
-	return max(time.Since(began), 1), err
-}
-
-// handleError updates the session after a stream ended or could not be made. It returns an
-// error if the use is over.
-func (u *Use) handleError(err error) error {
-	u.setFailure(err)
-	var closed *session.CloseError
-	switch {
-	case errors.As(err, &closed) && u.listening.Load() && u.HasSession():
-		u.endSession(session.CloseError{Code: closed.Code})
-		return ErrLocalClosed
-	case errors.As(err, &closed):
-		u.endSession(session.CloseError{Code: closed.Code})
-	case errors.Is(err, session.ErrProtocol):
-		u.endSession(session.CloseError{Code: session.CodeProtocol, Text: err.Error()})
-		return nil
-	default:
-		if u.failsFast(err) {
-			return err
-		}
-		u.log.Debug("no stream to the device, retrying", "err", err)
-		return nil
-	}
-	hasOtherUser := closed.Code == session.CodeBusy || closed.Code == session.CodeKicked
-	if hasLostTurn := u.OnBusy != nil && hasOtherUser && u.HadSession(); hasLostTurn {
-		return err // its remaining commands must not follow those of another job
-	}
-	switch closed.Code {
-	case session.CodeRefused, session.CodeRemoved:
-		return err
-	case session.CodeKicked:
-		u.right.MarkKicked()
-		u.notifyChange()
-		u.log.Info("another consumer took the device; waiting until it is free", "err", err)
-	default:
-		u.log.Info("the device's owner ended the session; trying again", "err", err)
-	}
-	if u.failsFast(err) {
-		return err
-	}
-	return nil
-}
-
-// failsFast reports whether err ends the use because of Options.FailFast.
-func (u *Use) failsFast(err error) bool {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	target, isTarget := errors.AsType[*TargetError](err)
-	isRefusal := isClose(err) || isTarget && !target.isUndecided()
-	return u.FailFast && !u.hadSession && isRefusal && !u.busy.hasBegun()
 }
 
 // SetListening says whether the application has closed its sending side, and only waits for a reply.

@@ -1,0 +1,67 @@
+package lifecycle
+
+import "time"
+
+// Decision is what a use must do after an Event. The zero value means that it continues as before.
+type Decision struct {
+	Action Action
+	// EndsSession tells the use to end its session, if it has one, before the Action.
+	EndsSession bool
+
+	// Limit is how long the attempt of Connect may take, together with the pause after it.
+	Limit time.Duration
+	// IsPolite says that the attempt of Connect must not take the device from another program.
+	IsPolite bool
+
+	// Pause is the pause before the next attempt, for Retry.
+	Pause Pause
+	// ResetsBackoff makes the pauses begin again with the shortest one.
+	ResetsBackoff bool
+	// Yields tells the use to wait for one more hold time after the Pause, so that another program gets the device first.
+	Yields bool
+	// IsQueued says that a job waits for a device that is in use.
+	IsQueued bool
+	// KeepsFailure says that the attempt was too short to tell anything, so the previous failure is still the cause.
+	KeepsFailure bool
+
+	// Reason is the reason for HangUp.
+	Reason Reason
+}
+
+// Action is the main part of a Decision.
+type Action uint8
+
+// The actions.
+const (
+	Continue Action = iota // change nothing
+	Connect                // try to get a stream
+	Retry                  // pause, and then report Ready
+	HangUp                 // end the use
+)
+
+// Pause says how long a use waits before its next attempt.
+type Pause uint8
+
+// The pauses. The use keeps the backoff, because its lengths are random.
+const (
+	NoPause       Pause = iota
+	RestOfBackoff       // the time of the failed attempt counts as part of the pause
+	FullBackoff
+)
+
+// Reason is why a program is hung up.
+type Reason uint8
+
+// The reasons.
+const (
+	// HoldExpired means that the use has had no stream for the hold time.
+	HoldExpired Reason = iota + 1
+	// Refused means that the failure which Ended has reported is final.
+	Refused
+	// ListenerDone means that the session of a program which only waited for a response has ended.
+	ListenerDone
+	// ZigbeeLostPower means that a Zigbee stick is back, and may have lost power.
+	ZigbeeLostPower
+)
+
+func hangUp(reason Reason) Decision { return Decision{Action: HangUp, Reason: reason} }

@@ -1,0 +1,97 @@
+package lifecycle
+
+import (
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// Event is something that has happened to a use. The types in this file implement it.
+type Event interface{ isEvent() }
+
+// Ready says that the use has no stream, and could try to get one.
+type Ready struct {
+	// Hold is how long the use may be without a stream.
+	Hold time.Duration
+	// SinceStall is the time since this host last ran again after a pause; 0 means that it has had no pause.
+	// No attempt runs during a pause, so the hold time begins again after it.
+	SinceStall time.Duration
+}
+
+// Ended says that an attempt has failed, or that the stream which it made has ended.
+type Ended struct {
+	Cause Cause
+	// Code is the owner's reason if Cause is Closed.
+	Code session.Code
+	// Streamed is how long the stream lasted. It is 0 if the attempt made none.
+	Streamed time.Duration
+	// TimedOut says that the attempt's Decision.Limit has passed.
+	TimedOut bool
+	// HasSession says that the use has a session, which another stream could resume.
+	HasSession bool
+	// IsListening says that the program has closed its sending side, and only waits for a response.
+	IsListening bool
+}
+
+// Cause is why an attempt or a stream has ended.
+type Cause uint8
+
+// The causes.
+const (
+	// Unreachable means that the owner did not respond, or that the stream broke.
+	Unreachable Cause = iota + 1
+	// BrokeEarly means that the dial worked, but the stream broke before the owner responded to OPEN.
+	BrokeEarly
+	// NotFound means that the name leads to no device.
+	NotFound
+	// Closed means that the owner has refused the OPEN or ended the session, with a CLOSE.
+	Closed
+	// Violation means that the owner has violated the protocol.
+	Violation
+)
+
+// Found says what the registry knows about the device.
+type Found struct {
+	IsZigbee bool
+	// IsGateway says that the owner reaches the device over a network. Such a device has its own power.
+	IsGateway bool
+	Program   Program
+}
+
+// Accepted says that the owner has accepted an OPEN.
+type Accepted struct {
+	Owner identity.NodeID
+	// Resumed says that the previous session continues. Otherwise a new one begins.
+	Resumed bool
+	// Outage is the length of the outage that ends now.
+	Outage  time.Duration
+	Program Program
+}
+
+// DeviceAway says that the device is unplugged or has failed. The session may end before the device returns.
+type DeviceAway struct{}
+
+// DeviceBack says that the device works again after DeviceAway.
+type DeviceBack struct{ Program Program }
+
+// Program has the facts that decide whether a program is hung up now for a device that has lost power.
+type Program struct {
+	// IsSuspended says that the use is being handed to the next process, which must decide instead.
+	IsSuspended bool
+	// HasResettingAssist says that an assist makes the program reset its stick, so it needs no hang-up.
+	HasResettingAssist bool
+}
+
+func (Ready) isEvent()      {}
+func (Ended) isEvent()      {}
+func (Found) isEvent()      {}
+func (Accepted) isEvent()   {}
+func (DeviceAway) isEvent() {}
+func (DeviceBack) isEvent() {}
+
+// isClosedWith reports whether the owner has sent a CLOSE with one of the codes.
+func (e Ended) isClosedWith(codes ...session.Code) bool {
+	return e.Cause == Closed && slices.Contains(codes, e.Code)
+}

@@ -1,0 +1,177 @@
+package lifecycle
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// shortestAttempt is the time that an attempt needs before its timeout says anything about the owner.
+const shortestAttempt = time.Second
+
+// Config describes the program of a use. The zero value is an ordinary program on an attachment.
+type Config struct {
+	// FailFast ends the use on a refusal before the first session, because a person waits for the result.
+	FailFast bool
+	// IsJob makes the use wait for as long as the device is in use, and never take it. A job that loses
+	// the device to another program is hung up.
+	IsJob bool
+	// ReadOnly says that the program cannot set its device up, so a loss of power is no reason to hang it up.
+	ReadOnly bool
+	// LongestPause is the longest pause of the use's backoff. A stream that lasts longer was a success.
+	LongestPause time.Duration
+}
+
+// State is what a Machine passes on to another one that serves the same program.
+type State struct {
+	// HadSession says that the use has had a session.
+	HadSession bool
+	// Owner is the owner of the last session; zero means that it is not known.
+	Owner identity.NodeID
+	// MayHaveLostPower says that the device may have lost power, and that no decision has followed yet.
+	MayHaveLostPower bool
+	// HadDeviceBefore says that the program had the device in an earlier use, and has had no session since.
+	HadDeviceBefore bool
+}
+
+// Machine makes the decisions of one use. It is not safe for concurrent use.
+type Machine struct {
+	config     Config
+	hadSession bool
+	power      power
+	queue      queue
+
+	holdBegan    time.Duration // when the present hold time began
+	restartsHold bool          // the hold time begins again at the next Ready
+	limit        time.Duration // Decision.Limit of the latest attempt
+	failure      Ended         // the latest failure that said something about the owner; zero: there was none
+}
+
+// New returns a Machine whose hold time begins at its first Ready.
+func New(config Config, from State) *Machine {
+	return &Machine{
+		config:       config,
+		hadSession:   from.HadSession,
+		restartsHold: true,
+		power: power{
+			readOnly:        config.ReadOnly,
+			owner:           from.Owner,
+			isUndecided:     from.MayHaveLostPower,
+			hadDeviceBefore: from.HadDeviceBefore,
+		},
+	}
+}
+
+// State returns what another Machine needs to continue.
+func (m *Machine) State() State {
+	return State{
+		HadSession:       m.hadSession,
+		Owner:            m.power.owner,
+		MayHaveLostPower: m.power.isUndecided,
+		HadDeviceBefore:  m.power.hadDeviceBefore,
+	}
+}
+
+// Handle returns the decision for an event. now is a monotonic time, since any fixed start.
+func (m *Machine) Handle(now time.Duration, event Event) Decision {
+	switch e := event.(type) {
+	case Ready:
+		return m.ready(now, e)
+	case Ended:
+		return m.ended(now, e)
+	case Accepted:
+		return m.accepted(e)
+	case Found:
+		return m.power.found(e)
+	case DeviceAway:
+		m.power.isAway = true
+	case DeviceBack:
+		return m.power.back(e.Program)
+	}
+	return Decision{}
+}
+
+// ready begins an attempt, unless the hold time has expired.
+func (m *Machine) ready(now time.Duration, e Ready) Decision {
+	if m.restartsHold {
+		m.restartsHold = false
+		m.holdBegan = now
+	}
+	held := now - m.holdBegan
+	if e.SinceStall > 0 {
+		held = min(held, e.SinceStall)
+	}
+	if held >= e.Hold {
+		return Decision{Action: HangUp, Reason: HoldExpired, EndsSession: true}
+	}
+	m.limit = e.Hold - held
+	return Decision{Action: Connect, Limit: m.limit, IsPolite: m.config.IsJob}
+}
+
+func (m *Machine) accepted(e Accepted) Decision {
+	followsLostSession := m.hadSession && !e.Resumed
+	m.hadSession = true
+	return m.power.accepted(e, followsLostSession)
+}
+
+// ended decides what follows a failed attempt or a stream.
+func (m *Machine) ended(now time.Duration, e Ended) Decision {
+	if m.saysNothing(e) {
+		return Decision{Action: Retry, KeepsFailure: true}
+	}
+	previous := m.failure
+	m.failure = e
+
+	d := Decision{Action: Retry, EndsSession: e.Cause == Closed || e.Cause == Violation}
+	if m.config.IsJob && !m.hadSession {
+		d.IsQueued, d.Yields = m.queue.attemptEnded(e)
+	}
+	if reason, isFinal := m.isFinal(e); isFinal {
+		return Decision{Action: HangUp, Reason: reason, EndsSession: d.EndsSession}
+	}
+	if e.Streamed > 0 || d.IsQueued {
+		m.holdBegan = now
+	}
+	m.restartsHold = d.Yields
+
+	hasLasted := e.Streamed > m.config.LongestPause
+	// After a dial that worked, the path to the owner has most often just come back.
+	isPathBack := e.Cause == BrokeEarly && previous.Cause != BrokeEarly
+	d.ResetsBackoff = hasLasted || isPathBack
+	switch {
+	case e.Cause == Closed:
+		d.Pause = FullBackoff
+	case !hasLasted:
+		d.Pause = RestOfBackoff
+	}
+	return d
+}
+
+// saysNothing reports whether the end of the hold time has cut an attempt too short to replace the previous failure.
+func (m *Machine) saysNothing(e Ended) bool {
+	wasCutShort := e.TimedOut && e.Streamed == 0 && e.Cause != Closed
+	if !wasCutShort || m.failure.Cause == 0 {
+		return false
+	}
+	// With "busy: wait", the owner of a device in use delays its response for most of an attempt.
+	mayBeQueued := m.failure.isClosedWith(session.CodeBusy, session.CodeKicked)
+	return mayBeQueued || m.limit < shortestAttempt
+}
+
+// isFinal reports whether a failure ends the use, and why.
+func (m *Machine) isFinal(e Ended) (Reason, bool) {
+	if e.Cause == Closed && e.IsListening && e.HasSession {
+		return ListenerDone, true
+	}
+	isDenied := e.isClosedWith(session.CodeRefused, session.CodeRemoved)
+
+	// A job's remaining commands must not follow those of another job.
+	hasLostTurn := m.config.IsJob && m.hadSession && e.isClosedWith(session.CodeBusy, session.CodeKicked)
+
+	// A job that has had to wait retries, because a board disappears briefly when its current user resets it.
+	isRefusal := e.Cause == Closed || e.Cause == NotFound
+	failsFast := m.config.FailFast && isRefusal && !m.hadSession && !m.queue.hasWaited
+
+	return Refused, isDenied || hasLostTurn || failsFast
+}

@@ -1,0 +1,290 @@
+package lifecycle
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// A scene is one rule of the specification: a program, the events of its use, and the decision for each.
+type scene struct {
+	rule   string
+	config Config
+	from   State
+	steps  []step
+}
+
+type step struct {
+	second float64 // when the event happens
+	event  Event
+	want   string // as describe writes it
+}
+
+const hold = 15 * time.Second
+
+var (
+	shed, barn = identity.NodeID{1}, identity.NodeID{2}
+
+	job = Config{IsJob: true, FailFast: true}
+
+	ready       = Ready{Hold: hold}
+	newSession  = Accepted{Owner: shed}
+	resumed     = Accepted{Owner: shed, Resumed: true}
+	unreachable = Ended{Cause: Unreachable}
+	timedOut    = Ended{Cause: Unreachable, TimedOut: true}
+	notFound    = Ended{Cause: NotFound}
+	streamBroke = Ended{Cause: Unreachable, Streamed: time.Minute, HasSession: true}
+
+	plainDevice = Found{}
+	zigbeeStick = Found{IsZigbee: true}
+	unplugged   = DeviceAway{}
+	pluggedIn   = DeviceBack{}
+)
+
+// refusal is the owner's CLOSE in response to an OPEN.
+func refusal(code session.Code) Ended { return Ended{Cause: Closed, Code: code} }
+
+// sessionClosed is the owner's CLOSE on a stream that has worked for a minute.
+func sessionClosed(code session.Code) Ended {
+	return Ended{Cause: Closed, Code: code, Streamed: time.Minute, HasSession: true}
+}
+
+// sessionAfter is a new session at the same owner, after an outage.
+func sessionAfter(outage time.Duration) Accepted { return Accepted{Owner: shed, Outage: outage} }
+
+var outages = []scene{
+	{rule: "a program that starts in an outage is hung up after the hold time", steps: []step{
+		{0, ready, "connect within 15s"},
+		{5, unreachable, "retry"},
+		{6, ready, "connect within 9s"},
+		{15, timedOut, "retry"},
+		{15, ready, "end session, hang up: hold expired"},
+	}},
+	{rule: "the hold time begins when the stream breaks", steps: []step{
+		{0, ready, "connect within 15s"},
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{60, ready, "connect within 15s"},
+		{65, unreachable, "retry"},
+		{75, ready, "end session, hang up: hold expired"},
+	}},
+	{rule: "the owner's hold time replaces the default", steps: []step{
+		{0, ready, "connect within 15s"},
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{100, Ready{Hold: 2 * time.Minute}, "connect within 1m20s"},
+	}},
+	{rule: "the hold time begins again after this host was paused", steps: []step{
+		{0, ready, "connect within 15s"},
+		{40, timedOut, "retry"},
+		{41, Ready{Hold: hold, SinceStall: time.Second}, "connect within 14s"},
+	}},
+	{rule: "a stream that ends quickly is followed by a pause", steps: []step{
+		{0, ready, "connect within 15s"},
+		{1, Ended{Cause: Unreachable, Streamed: time.Second}, "retry"},
+	}},
+	{rule: "the first stream that breaks in its handshake shows that the path is back", steps: []step{
+		{0, ready, "connect within 15s"},
+		{1, Ended{Cause: BrokeEarly}, "retry, reset backoff"},
+		{2, Ended{Cause: BrokeEarly}, "retry"},
+	}},
+	{rule: "a last attempt of under a second does not replace the cause", steps: []step{
+		{0, ready, "connect within 15s"},
+		{14, notFound, "retry"},
+		{14.5, ready, "connect within 500ms"},
+		{15, timedOut, "retry at once, keep the cause"},
+	}},
+	{rule: "a last attempt that the owner may have queued does not replace the cause", steps: []step{
+		{0, ready, "connect within 15s"},
+		{12, refusal(session.CodeBusy), "end session, retry after a full pause"},
+		{13, ready, "connect within 2s"},
+		{15, timedOut, "retry at once, keep the cause"},
+	}},
+}
+
+var refusals = []scene{
+	{rule: "a program gets a new session after the owner has ended the last one", steps: []step{
+		{0, ready, "connect within 15s"},
+		{0, newSession, "continue"},
+		{60, sessionClosed(session.CodeShuttingDown), "end session, retry after a full pause, reset backoff"},
+		{63, ready, "connect within 12s"},
+		{63, sessionAfter(3 * time.Second), "continue"},
+	}},
+	{rule: "a protocol violation ends the session, but not the use", steps: []step{
+		{0, Ended{Cause: Violation}, "end session, retry"},
+	}},
+	{rule: "denied access hangs up at once", steps: []step{
+		{0, refusal(session.CodeRefused), "end session, hang up: refused"},
+	}},
+	{rule: "a removal from the cluster hangs up at once", steps: []step{
+		{0, newSession, "continue"},
+		{60, sessionClosed(session.CodeRemoved), "end session, hang up: refused"},
+	}},
+	{rule: "a program that only waits for a response ends with its session", steps: []step{
+		{0, newSession, "continue"},
+		{1, Ended{Cause: Closed, Code: session.CodeNormal, HasSession: true, IsListening: true}, "end session, hang up: listener done"},
+	}},
+	{rule: "FailFast ends on a refusal", config: Config{FailFast: true}, steps: []step{
+		{0, refusal(session.CodeBusy), "end session, hang up: refused"},
+	}},
+	{rule: "FailFast ends on an unknown name, but waits for a silent owner", config: Config{FailFast: true}, steps: []step{
+		{5, unreachable, "retry"},
+		{6, notFound, "hang up: refused"},
+	}},
+	{rule: "FailFast has no effect after the first session", config: Config{FailFast: true}, steps: []step{
+		{0, newSession, "continue"},
+		{1, notFound, "retry"},
+	}},
+}
+
+var jobs = []scene{
+	{rule: "a job waits without limit for a device in use, and never takes it", config: job, steps: []step{
+		{0, ready, "connect politely within 15s"},
+		{14, refusal(session.CodeBusy), "end session, retry after a full pause, queued"},
+		{28, ready, "connect politely within 1s"},
+		{28, refusal(session.CodeOccupied), "end session, retry after a full pause, queued"},
+		{29, ready, "connect politely within 14s"},
+	}},
+	{rule: "a job fails if its device is missing at the start", config: job, steps: []step{
+		{0, refusal(session.CodeGone), "end session, hang up: refused"},
+	}},
+	{rule: "a waiting job outlasts a reset of the board", config: job, steps: []step{
+		{0, refusal(session.CodeBusy), "end session, retry after a full pause, queued"},
+		{1, refusal(session.CodeGone), "end session, retry after a full pause"},
+	}},
+	{rule: "a waiting job yields once if the owner may have restarted", config: job, steps: []step{
+		{0, refusal(session.CodeBusy), "end session, retry after a full pause, queued"},
+		{5, unreachable, "retry, yield"},
+		{21, ready, "connect politely within 15s"},
+		{26, unreachable, "retry"},
+	}},
+	{rule: "a job ends when another program takes the device", config: job, steps: []step{
+		{0, newSession, "continue"},
+		{60, sessionClosed(session.CodeKicked), "end session, hang up: refused"},
+	}},
+	{rule: "a job ends when it finds another program on a restarted owner", config: job, steps: []step{
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{63, refusal(session.CodeBusy), "end session, hang up: refused"},
+	}},
+}
+
+var lossOfPower = []scene{
+	{rule: "a replug does not hang up an ordinary device", steps: []step{
+		{0, plainDevice, "continue"},
+		{0, newSession, "continue"},
+		{10, unplugged, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
+	{rule: "a replug hangs up a Zigbee stick when it is back", steps: []step{
+		{0, zigbeeStick, "continue"},
+		{0, newSession, "continue"},
+		{10, unplugged, "continue"},
+		{13, pluggedIn, "hang up: Zigbee stick lost power"},
+	}},
+	{rule: "a replug counts also if it outlasts the session", steps: []step{
+		{0, zigbeeStick, "continue"},
+		{0, newSession, "continue"},
+		{10, unplugged, "continue"},
+		{13, sessionAfter(3 * time.Second), "hang up: Zigbee stick lost power"},
+	}},
+	{rule: "a new session after 10 s may follow a reboot, but a resume or a quick restart does not", steps: []step{
+		{0, zigbeeStick, "continue"},
+		{0, sessionAfter(time.Minute), "continue"},
+		{100, Accepted{Owner: shed, Resumed: true, Outage: time.Minute}, "continue"},
+		{200, sessionAfter(9 * time.Second), "continue"},
+		{300, sessionAfter(10 * time.Second), "hang up: Zigbee stick lost power"},
+	}},
+	{rule: "a stick on a different host has lost power", steps: []step{
+		{0, zigbeeStick, "continue"},
+		{0, newSession, "continue"},
+		{10, Accepted{Owner: barn}, "hang up: Zigbee stick lost power"},
+	}},
+	{rule: "a stick may have lost power since the program's earlier use", from: State{HadDeviceBefore: true}, steps: []step{
+		{0, zigbeeStick, "continue"},
+		{0, newSession, "hang up: Zigbee stick lost power"},
+	}},
+	{rule: "a gateway has its own power", steps: []step{
+		{0, Found{IsZigbee: true, IsGateway: true}, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
+	{rule: "a read-only program cannot set a stick up", config: Config{ReadOnly: true}, steps: []step{
+		{0, zigbeeStick, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
+	{rule: "an assist resets the stick instead", steps: []step{
+		{0, zigbeeStick, "continue"},
+		{13, DeviceBack{Program{HasResettingAssist: true}}, "continue"},
+	}},
+	{rule: "the decision waits until the device's kind is known", from: State{HadSession: true, Owner: shed}, steps: []step{
+		{0, resumed, "continue"},
+		{1, pluggedIn, "continue"},
+		{2, zigbeeStick, "hang up: Zigbee stick lost power"},
+	}},
+	{rule: "the next process decides for a suspended use", from: State{HadSession: true, MayHaveLostPower: true}, steps: []step{
+		{0, zigbeeStick, "hang up: Zigbee stick lost power"},
+	}},
+}
+
+// TestSpecification has every rule of the Machine, with the decisions in plain words.
+func TestSpecification(t *testing.T) {
+	for _, scenes := range [][]scene{outages, refusals, jobs, lossOfPower} {
+		for _, s := range scenes {
+			t.Run(s.rule, s.play)
+		}
+	}
+}
+
+func (s scene) play(t *testing.T) {
+	s.config.LongestPause = 2 * time.Second
+	m := New(s.config, s.from)
+	for _, step := range s.steps {
+		now := time.Duration(step.second * float64(time.Second))
+		if got := describe(m.Handle(now, step.event)); got != step.want {
+			t.Fatalf("at %v, %T%+[2]v: got %q, want %q", now, step.event, got, step.want)
+		}
+	}
+}
+
+func TestSuspendedUsePassesOnLossOfPower(t *testing.T) {
+	m := New(Config{}, State{})
+	m.Handle(0, zigbeeStick)
+	m.Handle(0, newSession)
+	if got := describe(m.Handle(0, DeviceBack{Program{IsSuspended: true}})); got != "continue" {
+		t.Errorf("got %q, want continue", got)
+	}
+	if got, want := m.State(), (State{HadSession: true, Owner: shed, MayHaveLostPower: true}); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+var (
+	pauseWords  = map[Pause]string{NoPause: "retry at once", RestOfBackoff: "retry", FullBackoff: "retry after a full pause"}
+	reasonWords = map[Reason]string{
+		HoldExpired: "hold expired", Refused: "refused", ListenerDone: "listener done", ZigbeeLostPower: "Zigbee stick lost power",
+	}
+)
+
+func describe(d Decision) string {
+	var words []string
+	add := func(applies bool, format string, args ...any) {
+		if applies {
+			words = append(words, fmt.Sprintf(format, args...))
+		}
+	}
+	add(d.EndsSession, "end session")
+	add(d.Action == Continue, "continue")
+	add(d.Action == Connect && !d.IsPolite, "connect within %v", d.Limit)
+	add(d.Action == Connect && d.IsPolite, "connect politely within %v", d.Limit)
+	add(d.Action == Retry, "%s", pauseWords[d.Pause])
+	add(d.Action == HangUp, "hang up: %s", reasonWords[d.Reason])
+	add(d.ResetsBackoff, "reset backoff")
+	add(d.IsQueued, "queued")
+	add(d.Yields, "yield")
+	add(d.KeepsFailure, "keep the cause")
+	return strings.Join(words, ", ")
+}

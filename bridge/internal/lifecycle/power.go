@@ -1,0 +1,65 @@
+package lifecycle
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// shortestReboot is less than a host needs to reboot, and more than its agent needs to restart.
+const shortestReboot = 10 * time.Second
+
+// power hangs up the program of a Zigbee stick that may have lost power, as a cable does. Such a stick has left
+// its network and reports nothing, and a program whose port stays open never learns of that.
+type power struct {
+	readOnly bool
+
+	isFound   bool // the registry has had the device, so isZigbee and isGateway are valid
+	isZigbee  bool
+	isGateway bool
+
+	owner           identity.NodeID // see State.Owner
+	isAway          bool            // the owner has reported the device missing, and has not reported its return
+	isUndecided     bool            // see State.MayHaveLostPower
+	hadDeviceBefore bool            // see State.HadDeviceBefore
+}
+
+func (p *power) found(e Found) Decision {
+	p.isFound = true
+	p.isZigbee = e.IsZigbee
+	p.isGateway = e.IsGateway
+	if !p.isUndecided {
+		return Decision{}
+	}
+	p.isUndecided = false
+	return p.decide(e.Program)
+}
+
+func (p *power) accepted(e Accepted, followsLostSession bool) Decision {
+	hasMoved := !p.owner.IsZero() && p.owner != e.Owner
+	p.owner = e.Owner
+	mayHaveRestarted := hasMoved || p.isAway || e.Outage >= shortestReboot
+	if p.hadDeviceBefore || (followsLostSession && mayHaveRestarted) {
+		return p.back(e.Program)
+	}
+	return Decision{}
+}
+
+// back handles the return of a device that may have lost power.
+func (p *power) back(program Program) Decision {
+	p.isAway = false
+	p.hadDeviceBefore = false
+	p.isUndecided = !p.isFound || program.IsSuspended
+	if p.isUndecided {
+		return Decision{}
+	}
+	return p.decide(program)
+}
+
+func (p *power) decide(program Program) Decision {
+	isExempt := p.isGateway || p.readOnly || program.HasResettingAssist
+	if p.isZigbee && !isExempt {
+		return hangUp(ZigbeeLostPower)
+	}
+	return Decision{}
+}

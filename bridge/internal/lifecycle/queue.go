@@ -1,0 +1,27 @@
+package lifecycle
+
+import "github.com/serialspan/serialspan/bridge/session"
+
+// queue is the state of a job that waits for its first session. Every attempt has the same session ID, by
+// which the owner keeps the job's place.
+type queue struct {
+	hasWaited bool // the device was in use at some attempt
+	wasInUse  bool // the device was in use, and there has been no outage since
+}
+
+// attemptEnded returns Decision.IsQueued and Decision.Yields.
+//
+// A restarted owner grants the first OPEN, even if the device's user has not finished. So at the first sign
+// of a restart the job yields for a hold time. By then that user has reconnected or given up.
+func (q *queue) attemptEnded(e Ended) (isQueued, yields bool) {
+	if e.isClosedWith(session.CodeBusy, session.CodeOccupied, session.CodeFull) {
+		q.hasWaited = true
+		q.wasInUse = true
+		return true, false
+	}
+	mayHaveRestarted := q.wasInUse && !e.isClosedWith(session.CodeGone)
+	if mayHaveRestarted {
+		q.wasInUse = false
+	}
+	return false, mayHaveRestarted
+}

@@ -1,0 +1,80 @@
+package use
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// ErrStickRestarted ends a use whose Zigbee stick has returned and may have lost power. The caller must
+// disconnect the application.
+var ErrStickRestarted = errors.New("the Zigbee stick may have lost power, so its program must set it up again")
+
+// decider gives a lifecycle.Machine a clock and a lock. It is safe for concurrent use, and takes no other lock.
+type decider struct {
+	began time.Time
+
+	mu      sync.Mutex
+	machine *lifecycle.Machine
+}
+
+func newDecider(o Options, from lifecycle.State) *decider {
+	config := lifecycle.Config{FailFast: o.FailFast, IsJob: o.OnBusy != nil, ReadOnly: o.ReadOnly, LongestPause: link.MaxRedialPause}
+	return &decider{began: time.Now(), machine: lifecycle.New(config, from)}
+}
+
+func (d *decider) handle(e lifecycle.Event) lifecycle.Decision {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.machine.Handle(time.Since(d.began), e)
+}
+
+func (d *decider) state() lifecycle.State {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.machine.State()
+}
+
+// firstState returns the state with which a use begins.
+func firstState(o Options) lifecycle.State {
+	if o.Previous == nil {
+		return lifecycle.State{}
+	}
+	previous := o.Previous.decider.state()
+	return lifecycle.State{HadDeviceBefore: previous.HadSession || previous.HadDeviceBefore}
+}
+
+// notePower reports an event that may show that the device has lost power, and hangs the program up if
+// that is the decision. No lock may be held.
+func (u *Use) notePower(e lifecycle.Event) {
+	if u.decider.handle(e).Action == lifecycle.HangUp {
+		u.cancel(ErrStickRestarted)
+	}
+}
+
+// programFacts returns the facts for the events of notePower. No lock may be held.
+func (u *Use) programFacts() lifecycle.Program {
+	zigbee, hasAssist := u.assist.(*zigbeeHost)
+	return lifecycle.Program{IsSuspended: u.IsSuspended(), HasResettingAssist: hasAssist && zigbee.reportsLostStick()}
+}
+
+// causeOf classifies the error that has ended an attempt or a stream.
+func causeOf(err error) (lifecycle.Cause, session.Code) {
+	if closed, ok := errors.AsType[*session.CloseError](err); ok {
+		return lifecycle.Closed, closed.Code
+	}
+	if errors.Is(err, session.ErrProtocol) {
+		return lifecycle.Violation, 0
+	}
+	if target, ok := errors.AsType[*TargetError](err); ok && !target.isUndecided() {
+		return lifecycle.NotFound, 0
+	}
+	if errors.Is(err, errBroke) {
+		return lifecycle.BrokeEarly, 0
+	}
+	return lifecycle.Unreachable, 0
+}

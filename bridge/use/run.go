@@ -1,0 +1,182 @@
+package use
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// loop is the main loop of a use. It reports each attempt to the use's decider, and carries out the decisions.
+// Only the goroutine of the use calls its methods.
+type loop struct {
+	use        *Use
+	changes    <-chan struct{} // from Config.Watch
+	backoff    backoff.Backoff
+	busyReason string // the last one that Options.OnBusy got
+}
+
+// run blocks until the use is over, and returns why.
+func (u *Use) run(ctx context.Context) error {
+	changes, unwatch := u.config.Watch()
+	defer unwatch()
+	defer u.reporter.watchHost(ctx)()
+	defer u.closedLinks.Wait()
+	defer u.stopGathering()
+	if u.assist != nil {
+		defer u.assist.start()()
+	}
+	defer u.program.stop()
+	defer u.requests.close()
+	defer u.finished()
+	l := loop{use: u, changes: changes, backoff: backoff.Backoff{First: firstRedialPause, Most: link.MaxRedialPause, Least: minRedialPause}}
+	for {
+		if err := l.step(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// step makes one attempt, serves its stream, and pauses. It returns an error if the use is over.
+func (l *loop) step(ctx context.Context) error {
+	u := l.use
+	ready := lifecycle.Ready{Hold: u.HoldTime(), SinceStall: u.reporter.sinceStall()}
+	attempt := u.decider.handle(ready)
+	if attempt.EndsSession {
+		u.endSession(session.CloseError{Code: session.CodeNormal, Text: "hold time expired"})
+	}
+	if attempt.Action == lifecycle.HangUp {
+		return u.withFailure(errHoldOver)
+	}
+
+	attemptCtx, cancel := context.WithTimeout(ctx, attempt.Limit)
+	defer cancel()
+	began := time.Now()
+	streamed, err := u.serveStream(attemptCtx, ctx, attempt.IsPolite)
+	if ctx.Err() != nil {
+		u.closeOrSuspend(ctx)
+		return context.Cause(ctx)
+	}
+
+	ended := lifecycle.Ended{Streamed: streamed, TimedOut: attemptCtx.Err() != nil, HasSession: u.HasSession(), IsListening: u.listening.Load()}
+	ended.Cause, ended.Code = causeOf(err)
+	next := u.decider.handle(ended)
+	if next.KeepsFailure {
+		return nil
+	}
+	if next.IsQueued {
+		l.reportBusy(err)
+	}
+	u.setFailure(err)
+	if next.EndsSession {
+		u.endSession(closeAfter(ended, err))
+	}
+	if next.Action == lifecycle.HangUp {
+		return hangUpError(next.Reason, err)
+	}
+	l.noteRetry(ended, err)
+	l.pause(attemptCtx, next, time.Since(began))
+	if next.Yields {
+		chans.Sleep(ctx, ready.Hold)
+	}
+	return nil
+}
+
+// serveStream makes one stream and serves it until it ends. It returns how long the stream
+// lasted, 0 if there was none. dialCtx ends the attempt, ctx the stream.
+func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted time.Duration, err error) {
+	dialed := time.Now()
+	conn, frames, l, err := u.connect(dialCtx, isPolite)
+	if err != nil {
+		if ctx.Err() == nil {
+			u.reporter.failed(err, time.Since(dialed))
+		}
+		return 0, err
+	}
+	u.setFailure(nil)
+	defer u.locator.catchUp(ctx)()
+	began := time.Now()
+	// When ctx ends, closeOrSuspend also ends the stream, and so Serve.
+	dropped := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(dropped)
+		u.closeOrSuspend(ctx)
+	})
+	defer func() {
+		if !stop() {
+			<-dropped
+		}
+	}()
+	err = l.Serve(conn, frames)
+	if stalled := l.Stalled(); ctx.Err() == nil || stalled > 0 {
+		u.reporter.failed(err, stalled)
+	}
+	if ctx.Err() == nil && !isClose(err) {
+		u.log.Info("stream to the device broke; its session is kept", "session", l.ID, "err", err)
+	}
+	return max(time.Since(began), 1), err
+}
+
+// closeAfter returns the CLOSE that ends a session after err.
+func closeAfter(ended lifecycle.Ended, err error) session.CloseError {
+	if ended.Cause == lifecycle.Violation {
+		return session.CloseError{Code: session.CodeProtocol, Text: err.Error()}
+	}
+	return session.CloseError{Code: ended.Code}
+}
+
+// hangUpError returns the error with which a use ends after the failure err.
+func hangUpError(reason lifecycle.Reason, err error) error {
+	if reason == lifecycle.ListenerDone {
+		return ErrLocalClosed
+	}
+	return err
+}
+
+// reportBusy calls Options.OnBusy if the owner has given a new reason.
+func (l *loop) reportBusy(err error) {
+	closed, ok := errors.AsType[*session.CloseError](err)
+	if !ok {
+		return
+	}
+	reason := strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": ")
+	if reason != l.busyReason {
+		l.busyReason = reason
+		l.use.OnBusy(reason)
+	}
+}
+
+// noteRetry logs a failure after which the use tries again. It also notes that another consumer has taken the device.
+func (l *loop) noteRetry(ended lifecycle.Ended, err error) {
+	u := l.use
+	switch {
+	case ended.Cause != lifecycle.Closed:
+		u.log.Debug("no stream to the device, retrying", "err", err)
+	case ended.Code == session.CodeKicked:
+		u.right.MarkKicked()
+		u.notifyChange()
+		u.log.Info("another consumer took the device; waiting until it is free", "err", err)
+	default:
+		u.log.Info("the device's owner ended the session; trying again", "err", err)
+	}
+}
+
+// pause waits before the next attempt. spent is the time that the last one took. A change of the registry ends
+// the pause early.
+func (l *loop) pause(ctx context.Context, d lifecycle.Decision, spent time.Duration) {
+	if d.ResetsBackoff {
+		l.backoff.Reset()
+	}
+	switch d.Pause {
+	case lifecycle.RestOfBackoff:
+		l.backoff.Wait(ctx, spent, l.changes)
+	case lifecycle.FullBackoff:
+		l.backoff.Wait(ctx, 0, l.changes)
+	}
+}
