@@ -151,6 +151,7 @@ func AsError(err error) *Error {
 	}{
 		{ErrNoAgent, Stopping, ""}, // its text has the next step
 		{use.ErrNoAnswer, Away, "\"serialspan nodes\" shows its state"},
+		{use.ErrTurnLost, Away, ""},
 		{line.ErrNoSignals, Unsupported, ""},
 		{session.CodeNotFound, NotFound, ""},
 		{session.CodeBusy, Busy, "take it with --take, or watch its traffic: serialspan monitor " + naming.ShellWord(device)},

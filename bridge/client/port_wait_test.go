@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 func boardConfig(busy profile.Busy) publish.Config {
@@ -154,6 +156,86 @@ func TestJobEndsWhenItLosesItsTurn(t *testing.T) {
 				other.Close()
 				if _, err := job.port.Write([]byte("late")); !errors.Is(err, client.Busy) && !errors.Is(err, client.Kicked) {
 					t.Errorf("%s, %s: write after another job's turn: %v", busy, cause, err)
+				}
+			})
+		}
+	}
+}
+
+// unheardClose is an owner's stream whose end does not reach the consumer, as in an outage.
+type unheardClose struct{ net.Conn }
+
+func (c unheardClose) Close() error { return c.SetDeadline(time.Unix(1, 0)) }
+
+// The other job has finished before the first one hears from the owner again, so no refusal shows that it was there.
+func TestJobGetsNoSessionAfterItsOwnHasExpired(t *testing.T) {
+	for cause, interrupt := range map[string]func(*bridgetest.World) (end func()){
+		"outage": func(w *bridgetest.World) func() {
+			w.Set(func() { w.Silent = true })
+			w.Freeze()
+			w.Port(bridgetest.Pinned.Path).FromDevice.Write([]byte("makes the owner notice the outage at once"))
+			return func() {
+				w.Set(func() { w.Silent = false })
+				w.Cut()
+			}
+		},
+		"unplug": func(w *bridgetest.World) func() {
+			w.Unplug()
+			return func() { w.Plug(bridgetest.Pinned) }
+		},
+	} {
+		withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+			holder.Close()
+			w.Set(func() {
+				w.Serve = func(conn net.Conn) { _ = w.Publisher.Serve(w.OwnerCtx, unheardClose{conn}, identity.NodeID{2}) }
+			})
+			job := startJob(w, 2)
+			if err := <-job.done; err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			end := interrupt(w)
+			time.Sleep(20 * time.Second)
+			end()
+			time.Sleep(5 * time.Second)
+			_, err := job.port.Write([]byte("late"))
+			if !errors.Is(err, client.Away) || !strings.Contains(err.Error(), use.ErrTurnLost.Error()) {
+				t.Errorf("%s: the write returned %v, want %v", cause, err, use.ErrTurnLost)
+			}
+			if sessions := w.Publisher.Sessions(); len(sessions) > 0 {
+				t.Errorf("%s: the owner still has the sessions %+v", cause, sessions)
+			}
+		})
+	}
+}
+
+func TestLoneJobSurvivesShortInterruptions(t *testing.T) {
+	for cause, interrupt := range map[string]func(*bridgetest.World){
+		"restart": func(w *bridgetest.World) { w.RestartOwner(boardConfig(profile.BusyWait)) },
+		"power cut": func(w *bridgetest.World) {
+			w.Cut()
+			w.RestartOwner(boardConfig(profile.BusyWait))
+		},
+		"outage": func(w *bridgetest.World) {
+			w.Cut()
+			time.Sleep(9 * time.Second)
+		},
+	} {
+		for idle := time.Second; idle < 12*time.Second; idle += 4 * time.Second {
+			withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+				holder.Close()
+				job := startJob(w, 2)
+				if err := <-job.done; err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(idle)
+				w.Set(func() { w.Down = true })
+				interrupt(w)
+				time.Sleep(2 * time.Second)
+				w.Set(func() { w.Down = false })
+				time.Sleep(5 * time.Second)
+				if _, err := job.port.Write([]byte("next")); err != nil || job.port.Status().Session == (session.ID{}) {
+					t.Errorf("%s after %v of idling: the write returned %v, and the status is %+v", cause, idle, err, job.port.Status())
 				}
 			})
 		}

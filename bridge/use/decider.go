@@ -14,6 +14,12 @@ import (
 // disconnect the application.
 var ErrStickRestarted = errors.New("the Zigbee stick may have lost power, so its program must set it up again")
 
+// ErrTurnLost is wrapped by the error that ends a use with Options.OnBusy after its session has expired.
+var ErrTurnLost = errors.New("its session has expired, so another job may have used the device")
+
+// errDeclined ends an attempt whose session the use did not want.
+var errDeclined = errors.New("the session was declined")
+
 // decider gives a lifecycle.Machine a clock and a lock. It is safe for concurrent use, and takes no other lock.
 type decider struct {
 	began time.Time
@@ -66,6 +72,9 @@ func (u *Use) programFacts() lifecycle.Program {
 func causeOf(err error) (lifecycle.Cause, session.Code) {
 	if closed, ok := errors.AsType[*session.CloseError](err); ok {
 		return lifecycle.Closed, closed.Code
+	}
+	if errors.Is(err, errDeclined) {
+		return lifecycle.Declined, 0
 	}
 	if errors.Is(err, session.ErrProtocol) {
 		return lifecycle.Violation, 0

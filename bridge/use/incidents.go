@@ -168,7 +168,8 @@ func isSilence(err error) bool {
 func isVague(err error) bool {
 	_, isMissing := errors.AsType[*TargetError](err)
 	_, isSaved := err.(savedCause)
-	return !isMissing && !isSaved && !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol) && !errors.Is(err, ErrStickRestarted)
+	isDecision := errors.Is(err, ErrStickRestarted) || errors.Is(err, ErrTurnLost)
+	return !isMissing && !isSaved && !isDecision && !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol)
 }
 
 // recoveryTime is how long a host that has stood still may need to reach its members again.

@@ -3,6 +3,7 @@ package use
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -101,7 +102,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	}
 	u.setFailure(nil)
 	defer u.locator.catchUp(ctx)()
-	began := time.Now()
+	began, slept := time.Now(), u.slept()
 	// When ctx ends, closeOrSuspend also ends the stream, and so Serve.
 	dropped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
@@ -114,6 +115,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 		}
 	}()
 	err = l.Serve(conn, frames)
+	u.lastStream = lastStream{began: began, slept: slept, heard: time.Now().Add(-l.Silence()), deviceAway: u.UART().Away != ""}
 	if stalled := l.Stalled(); ctx.Err() == nil || stalled > 0 {
 		u.reporter.failed(err, stalled)
 	}
@@ -133,8 +135,13 @@ func closeAfter(ended lifecycle.Ended, err error) session.CloseError {
 
 // hangUpError returns the error with which a use ends after the failure err.
 func hangUpError(reason lifecycle.Reason, err error) error {
-	if reason == lifecycle.ListenerDone {
+	switch {
+	case reason == lifecycle.ListenerDone:
 		return ErrLocalClosed
+	case reason == lifecycle.TurnLost && isClose(err):
+		return fmt.Errorf("%w: %w", ErrTurnLost, err)
+	case reason == lifecycle.TurnLost:
+		return ErrTurnLost
 	}
 	return err
 }

@@ -161,6 +161,9 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	if accept.ID != open.ID || accept.Resumed && !open.Resume || !accept.Resumed && accept.Next != 0 {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
+	if u.decider.handle(u.offerOf(accept)).Action == lifecycle.Decline {
+		return nil, link.Refuse(conn, session.CloseError{Code: session.CodeNormal}, errDeclined)
+	}
 	u.right.markGranted()
 	if open.Resume && !accept.Resumed {
 		u.close(session.CloseError{Code: session.CodeCannotResume}, open.ID)

@@ -84,7 +84,8 @@ type Options struct {
 	FailFast bool
 	// OnBusy, if set, makes the use wait for its first session for as long as the device is in use, and never
 	// take the device. It is called whenever the owner gives a new reason, and must not block. Call Await
-	// before Send, because nothing limits how long the bytes would wait. The use ends if it later loses the device to another.
+	// before Send, because nothing limits how long the bytes would wait. The use ends if it later loses the device to another,
+	// or if its session expires.
 	OnBusy func(reason string)
 	// ReadOnly asks to read along. The use discards the application's bytes and settings.
 	ReadOnly bool
@@ -144,8 +145,9 @@ type Use struct {
 	locator   locator
 	slept     func() time.Duration // Config.Slept or its default
 
-	listening atomic.Bool   // see SetListening
-	roundTrip time.Duration // to the owner, as the last attempt knew it; only run uses it
+	listening  atomic.Bool   // see SetListening
+	roundTrip  time.Duration // to the owner, as the last attempt knew it; only run uses it
+	lastStream lastStream
 
 	requests *requests // for a Modbus bus
 	program  *Program  // the application of Send

@@ -36,6 +36,7 @@ const (
 	Continue Action = iota // change nothing
 	Connect                // try to get a stream
 	Retry                  // pause, and then report Ready
+	Decline                // close the session that the owner has offered
 	HangUp                 // end the use
 )
 
@@ -58,6 +59,8 @@ const (
 	HoldExpired Reason = iota + 1
 	// Refused means that the failure which Ended has reported is final.
 	Refused
+	// TurnLost means that a job's session has expired, so another job may have used the device.
+	TurnLost
 	// ListenerDone means that the session of a program which only waited for a response has ended.
 	ListenerDone
 	// ZigbeeLostPower means that a Zigbee stick is back, and may have lost power.

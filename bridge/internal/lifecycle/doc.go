@@ -6,9 +6,9 @@
 //
 // The use's main loop alternates between two events:
 //
-//	Ready ──▶ Connect ──▶ (Found, Accepted, bytes flow) ──▶ Ended ──▶ Retry ──▶ Ready …
-//	  │                                                       │
-//	  └──▶ HangUp: the hold time has expired                  └──▶ HangUp: a refusal that is final
+//	Ready ──▶ Connect ──▶ (Found, Offered, Accepted) ──▶ Ended ──▶ Retry ──▶ Ready …
+//	  │                                                    │
+//	  └──▶ HangUp: the hold time has expired               └──▶ HangUp: a refusal that is final
 //
 // Found, Accepted, DeviceAway and DeviceBack tell the Machine whether the device may have lost power. Their
 // decision is Continue or HangUp.

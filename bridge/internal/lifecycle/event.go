@@ -50,6 +50,8 @@ const (
 	Closed
 	// Violation means that the owner has violated the protocol.
 	Violation
+	// Declined means that the use has declined the session, as the decision for Offered said.
+	Declined
 )
 
 // Found says what the registry knows about the device.
@@ -60,7 +62,20 @@ type Found struct {
 	Program   Program
 }
 
-// Accepted says that the owner has accepted an OPEN.
+// Offered says that the owner has accepted an OPEN, and that the use has sent nothing in that session yet.
+// The decision is Continue or Decline.
+type Offered struct {
+	// Resumed says that the previous session would continue. Otherwise a new one would begin.
+	Resumed bool
+	// Hold is the hold time of the previous session.
+	Hold time.Duration
+	// Silence is the time since the owner's last frame in the previous session.
+	Silence time.Duration
+	// DeviceWasAway says that the device was away when the last stream of that session ended.
+	DeviceWasAway bool
+}
+
+// Accepted says that the use has taken the session of Offered.
 type Accepted struct {
 	Owner identity.NodeID
 	// Resumed says that the previous session continues. Otherwise a new one begins.
@@ -87,6 +102,7 @@ type Program struct {
 func (Ready) isEvent()      {}
 func (Ended) isEvent()      {}
 func (Found) isEvent()      {}
+func (Offered) isEvent()    {}
 func (Accepted) isEvent()   {}
 func (DeviceAway) isEvent() {}
 func (DeviceBack) isEvent() {}

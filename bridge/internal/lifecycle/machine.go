@@ -80,6 +80,8 @@ func (m *Machine) Handle(now time.Duration, event Event) Decision {
 		return m.ready(now, e)
 	case Ended:
 		return m.ended(now, e)
+	case Offered:
+		return m.offered(e)
 	case Accepted:
 		return m.accepted(e)
 	case Found:
@@ -109,6 +111,18 @@ func (m *Machine) ready(now time.Duration, e Ready) Decision {
 	return Decision{Action: Connect, Limit: m.limit, IsPolite: m.config.IsJob}
 }
 
+// offered declines a new session for a job whose last one may have expired. The owner starts the hold time after
+// its last frame, or when the device goes away. If it has lost the session sooner, it has restarted, and the
+// waiting jobs yield to this one.
+func (m *Machine) offered(e Offered) Decision {
+	followsLostSession := m.hadSession && !e.Resumed
+	mayHaveExpired := e.Silence >= e.Hold || e.DeviceWasAway
+	if m.config.IsJob && followsLostSession && mayHaveExpired {
+		return Decision{Action: Decline}
+	}
+	return Decision{}
+}
+
 func (m *Machine) accepted(e Accepted) Decision {
 	followsLostSession := m.hadSession && !e.Resumed
 	m.hadSession = true
@@ -123,7 +137,7 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 	previous := m.failure
 	m.failure = e
 
-	d := Decision{Action: Retry, EndsSession: e.Cause == Closed || e.Cause == Violation}
+	d := Decision{Action: Retry, EndsSession: e.Cause == Closed || e.Cause == Violation || e.Cause == Declined}
 	if m.config.IsJob && !m.hadSession {
 		d.IsQueued, d.Yields = m.queue.attemptEnded(e)
 	}
@@ -150,7 +164,7 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 
 // saysNothing reports whether the end of the hold time has cut an attempt too short to replace the previous failure.
 func (m *Machine) saysNothing(e Ended) bool {
-	wasCutShort := e.TimedOut && e.Streamed == 0 && e.Cause != Closed
+	wasCutShort := e.TimedOut && e.Streamed == 0 && e.Cause != Closed && e.Cause != Declined
 	if !wasCutShort || m.failure.Cause == 0 {
 		return false
 	}
@@ -164,14 +178,20 @@ func (m *Machine) isFinal(e Ended) (Reason, bool) {
 	if e.Cause == Closed && e.IsListening && e.HasSession {
 		return ListenerDone, true
 	}
+	// A stream that ends with one of these codes has lost its device for good. In response to an OPEN, they can
+	// also come from a restarted owner that has not opened its ports yet.
+	hasExpired := e.Streamed > 0 && e.isClosedWith(session.CodeGone, session.CodeMoved)
+	if m.config.IsJob && (hasExpired || e.Cause == Declined) {
+		return TurnLost, true
+	}
 	isDenied := e.isClosedWith(session.CodeRefused, session.CodeRemoved)
 
 	// A job's remaining commands must not follow those of another job.
-	hasLostTurn := m.config.IsJob && m.hadSession && e.isClosedWith(session.CodeBusy, session.CodeKicked)
+	hasOtherUser := m.config.IsJob && m.hadSession && e.isClosedWith(session.CodeBusy, session.CodeKicked)
 
 	// A job that has had to wait retries, because a board disappears briefly when its current user resets it.
 	isRefusal := e.Cause == Closed || e.Cause == NotFound
 	failsFast := m.config.FailFast && isRefusal && !m.hadSession && !m.queue.hasWaited
 
-	return Refused, isDenied || hasLostTurn || failsFast
+	return Refused, isDenied || hasOtherUser || failsFast
 }

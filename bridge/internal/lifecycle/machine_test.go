@@ -171,6 +171,37 @@ var jobs = []scene{
 		{60, streamBroke, "retry at once, reset backoff"},
 		{63, refusal(session.CodeBusy), "end session, hang up: refused"},
 	}},
+	{rule: "a job resumes its session however long the owner was silent", config: job, steps: []step{
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{70, Offered{Resumed: true, Hold: hold, Silence: 24 * time.Second}, "continue"},
+	}},
+	{rule: "a job gets a new session after a short restart of the owner", config: job, steps: []step{
+		{0, newSession, "continue"},
+		{60, sessionClosed(session.CodeShuttingDown), "end session, retry after a full pause, reset backoff"},
+		{62, refusal(session.CodeGone), "end session, retry after a full pause"},
+		{63, Offered{Hold: hold, Silence: 3 * time.Second}, "continue"},
+	}},
+	{rule: "a job gets no new session once the owner has been silent for the hold time", config: job, steps: []step{
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{61, Offered{Hold: hold, Silence: hold}, "decline"},
+		{61, Ended{Cause: Declined}, "end session, hang up: turn lost"},
+	}},
+	{rule: "a job gets no new session if its device was away before the outage", config: job, steps: []step{
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{65, Offered{Hold: hold, Silence: 7 * time.Second, DeviceWasAway: true}, "decline"},
+	}},
+	{rule: "a job ends when its device has been unplugged for the hold time", config: job, steps: []step{
+		{0, newSession, "continue"},
+		{60, sessionClosed(session.CodeGone), "end session, hang up: turn lost"},
+	}},
+	{rule: "an ordinary program gets a new session after an expired one", steps: []step{
+		{0, newSession, "continue"},
+		{60, sessionClosed(session.CodeGone), "end session, retry after a full pause, reset backoff"},
+		{70, Offered{Hold: hold, Silence: 20 * time.Second, DeviceWasAway: true}, "continue"},
+	}},
 }
 
 var lossOfPower = []scene{
@@ -265,7 +296,8 @@ func TestSuspendedUsePassesOnLossOfPower(t *testing.T) {
 var (
 	pauseWords  = map[Pause]string{NoPause: "retry at once", RestOfBackoff: "retry", FullBackoff: "retry after a full pause"}
 	reasonWords = map[Reason]string{
-		HoldExpired: "hold expired", Refused: "refused", ListenerDone: "listener done", ZigbeeLostPower: "Zigbee stick lost power",
+		HoldExpired: "hold expired", Refused: "refused", TurnLost: "turn lost",
+		ListenerDone: "listener done", ZigbeeLostPower: "Zigbee stick lost power",
 	}
 )
 
@@ -281,6 +313,7 @@ func describe(d Decision) string {
 	add(d.Action == Connect && !d.IsPolite, "connect within %v", d.Limit)
 	add(d.Action == Connect && d.IsPolite, "connect politely within %v", d.Limit)
 	add(d.Action == Retry, "%s", pauseWords[d.Pause])
+	add(d.Action == Decline, "decline")
 	add(d.Action == HangUp, "hang up: %s", reasonWords[d.Reason])
 	add(d.ResetsBackoff, "reset backoff")
 	add(d.IsQueued, "queued")

@@ -1,0 +1,10 @@
+package link
+
+import "time"
+
+// Silence is session.End.Silence.
+func (l *Link) Silence() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end.Silence(l.now())
+}
