@@ -95,6 +95,13 @@ func (r *reporter) sinceStall() time.Duration {
 	return max(time.Since(pause.Ended), time.Nanosecond)
 }
 
+// roundTrip returns the round trip to the owner at the last lookup, and 0 if it is not known.
+func (r *reporter) roundTrip() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return min(r.target.RoundTrip, session.MaxRoundTrip)
+}
+
 func (r *reporter) found(t Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

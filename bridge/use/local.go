@@ -153,7 +153,7 @@ func (u *Use) Purge(bits uint64) {
 // Finish ends the use after the application has closed, and returns when the use is over. It
 // first waits until all written bytes are delivered, or until the owner has acknowledged
 // nothing more for limit. The caller closes next when another application waits for the
-// device; nil: none will. Then the owner drops the rest as soon as the device stalls.
+// device; nil: none will. Then the owner drops the rest as soon as the device stalls. See also NoteClose.
 //
 // Options.IsUnhurried lifts the limit for some devices.
 func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
@@ -166,6 +166,7 @@ func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
 func deliverRest(u *Use, limit time.Duration, next <-chan struct{}) bool {
 	u.reporter.hasClosed.Store(true)
 	u.program.End()
+	defer u.NoteClose(next)()
 	if u.assist != nil {
 		limit = min(limit, maxFinish)
 	} else if u.IsUnhurried {

@@ -157,22 +157,23 @@ type Use struct {
 	cancel      context.CancelCauseFunc
 	done        chan struct{}
 
-	mu         sync.Mutex
-	changed    *sync.Cond // signals changes of link, open and over
-	link       *link.Link // of the present session, or of the next
-	uart       *uart.State
-	ledger     ledger
-	open       bool          // the owner has accepted link: there is a session
-	accepting  bool          // open was just set, and the observers and the stream are still to follow
-	target     Target        // of link, if open
-	hold       time.Duration // from the owner's ACCEPT; before that from Config
-	staleLimit time.Duration // from the owner's ACCEPT; 0: there is none
-	attempts   uint64        // how many OPENs were sent
-	hadSession bool          // there was a session
-	over       bool
-	suspended  bool   // see Save
-	failure    error  // why there is no stream now
-	users      string // other users of the device, from its owner
+	mu          sync.Mutex
+	changed     *sync.Cond // signals changes of link, open and over
+	link        *link.Link // of the present session, or of the next
+	uart        *uart.State
+	ledger      ledger
+	open        bool          // the owner has accepted link: there is a session
+	accepting   bool          // open was just set, and the observers and the stream are still to follow
+	target      Target        // of link, if open
+	hold        time.Duration // from the owner's ACCEPT; before that from Config
+	staleLimit  time.Duration // from the owner's ACCEPT; 0: there is none
+	attempts    uint64        // how many OPENs were sent
+	hadSession  bool          // there was a session
+	over        bool
+	isAbandoned bool   // the bytes of the closed application were dropped; see NoteClose
+	suspended   bool   // see Save
+	failure     error  // why there is no stream now
+	users       string // other users of the device, from its owner
 }
 
 // New returns a use that does nothing until Start. Received bytes go to the application by
@@ -290,6 +291,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 		lost = 0
 	}
 	u.ledger.lose(uint64(lost))
+	whyLost := u.whyLostLocked()
 	if next != (session.ID{}) {
 		u.ledger.totals.Add(totalsOf(stats))
 		u.link, u.open, u.target = link.New(next, u.config.Window, u.sink(), u.log), false, Target{}
@@ -302,15 +304,23 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	}
 	if lost > 0 {
 		u.observers.bytesLost(uint64(lost))
-		u.Report(incident.Lost(incident.ToDevice, uint64(lost), "the session ended before they were acknowledged"))
+		u.Report(incident.Lost(incident.ToDevice, uint64(lost), whyLost))
 		u.log.Warn("session lost; bytes for the device may be lost with it", "session", l.ID, "lost", lost, "reason", why.Code.Error())
 	}
+}
+
+// whyLostLocked returns the reason for the gap that closing the link causes. mu is held.
+func (u *Use) whyLostLocked() string {
+	if u.isAbandoned {
+		return "it had closed the port in an outage, and the next program would have received the response"
+	}
+	return "the session ended before they were acknowledged"
 }
 
 // countsLocked reports whether the application's bytes count as sent or lost. They do not if
 // FailFast ends the use before its first session: the application gets an error then. mu is
 // held.
-func (u *Use) countsLocked() bool { return u.hadSession || !u.FailFast }
+func (u *Use) countsLocked() bool { return u.hadSession || !u.FailFast || u.isAbandoned }
 
 // finished ends the use and wakes a caller that waits in Send. A suspended use stays as it is.
 func (u *Use) finished() {

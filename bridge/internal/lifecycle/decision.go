@@ -38,6 +38,7 @@ const (
 	Retry                  // pause, and then report Ready
 	Decline                // close the session that the owner has offered
 	HangUp                 // end the use
+	Abandon                // drop the bytes of the closed program, and end the use
 )
 
 // Pause says how long a use waits before its next attempt.

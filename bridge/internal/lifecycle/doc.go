@@ -11,5 +11,5 @@
 //	  └──▶ HangUp: the hold time has expired               └──▶ HangUp: a refusal that is final
 //
 // Found, Accepted, DeviceAway and DeviceBack tell the Machine whether the device may have lost power. Their
-// decision is Continue or HangUp.
+// decision is Continue or HangUp. ProgramClosed and NextProgram decide about the last bytes of a program.
 package lifecycle

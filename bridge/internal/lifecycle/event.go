@@ -91,6 +91,23 @@ type DeviceAway struct{}
 // DeviceBack says that the device works again after DeviceAway.
 type DeviceBack struct{ Program Program }
 
+// ProgramClosed says that the program has closed its port. Only the first such event counts.
+type ProgramClosed struct {
+	// Unanswered is session.End.Unanswered.
+	Unanswered time.Duration
+	// Silence is the time since the owner's last frame in the present session.
+	Silence   time.Duration
+	RoundTrip time.Duration
+	// HasAssist says that this host has acknowledged the program's frames, so the program relies on their delivery.
+	HasAssist bool
+}
+
+// NextProgram says that another program wants the device after ProgramClosed. The decision is Continue or Abandon.
+type NextProgram struct {
+	// Silence is as in ProgramClosed.
+	Silence time.Duration
+}
+
 // Program has the facts that decide whether a program is hung up now for a device that has lost power.
 type Program struct {
 	// IsSuspended says that the use is being handed to the next process, which must decide instead.
@@ -99,13 +116,15 @@ type Program struct {
 	HasResettingAssist bool
 }
 
-func (Ready) isEvent()      {}
-func (Ended) isEvent()      {}
-func (Found) isEvent()      {}
-func (Offered) isEvent()    {}
-func (Accepted) isEvent()   {}
-func (DeviceAway) isEvent() {}
-func (DeviceBack) isEvent() {}
+func (Ready) isEvent()         {}
+func (Ended) isEvent()         {}
+func (Found) isEvent()         {}
+func (Offered) isEvent()       {}
+func (Accepted) isEvent()      {}
+func (DeviceAway) isEvent()    {}
+func (DeviceBack) isEvent()    {}
+func (ProgramClosed) isEvent() {}
+func (NextProgram) isEvent()   {}
 
 // isClosedWith reports whether the owner has sent a CLOSE with one of the codes.
 func (e Ended) isClosedWith(codes ...session.Code) bool {

@@ -41,6 +41,7 @@ type Machine struct {
 	hadSession bool
 	power      power
 	queue      queue
+	closing    closing
 
 	holdBegan    time.Duration // when the present hold time began
 	restartsHold bool          // the hold time begins again at the next Ready
@@ -73,7 +74,7 @@ func (m *Machine) State() State {
 	}
 }
 
-// Handle returns the decision for an event. now is a monotonic time, since any fixed start.
+// Handle returns the decision for an event. now is the monotonic time since the start of the use.
 func (m *Machine) Handle(now time.Duration, event Event) Decision {
 	switch e := event.(type) {
 	case Ready:
@@ -81,7 +82,7 @@ func (m *Machine) Handle(now time.Duration, event Event) Decision {
 	case Ended:
 		return m.ended(now, e)
 	case Offered:
-		return m.offered(e)
+		return m.offered(now, e)
 	case Accepted:
 		return m.accepted(e)
 	case Found:
@@ -90,6 +91,10 @@ func (m *Machine) Handle(now time.Duration, event Event) Decision {
 		m.power.isAway = true
 	case DeviceBack:
 		return m.power.back(e.Program)
+	case ProgramClosed:
+		m.closing.programClosed(now, e)
+	case NextProgram:
+		return m.closing.nextProgram(now, e)
 	}
 	return Decision{}
 }
@@ -111,10 +116,15 @@ func (m *Machine) ready(now time.Duration, e Ready) Decision {
 	return Decision{Action: Connect, Limit: m.limit, IsPolite: m.config.IsJob}
 }
 
-// offered declines a new session for a job whose last one may have expired. The owner starts the hold time after
-// its last frame, or when the device goes away. If it has lost the session sooner, it has restarted, and the
-// waiting jobs yield to this one.
-func (m *Machine) offered(e Offered) Decision {
+// offered decides whether the use takes the session that the owner has granted.
+func (m *Machine) offered(now time.Duration, e Offered) Decision {
+	if m.closing.isAbandoned {
+		return Decision{Action: Decline} // the session would deliver the abandoned bytes
+	}
+	m.closing.ownerAnswered(now)
+
+	// The owner starts the hold time after its last frame, or when the device goes away. If it has lost
+	// the session sooner, it has restarted, and the waiting jobs yield to this one.
 	followsLostSession := m.hadSession && !e.Resumed
 	mayHaveExpired := e.Silence >= e.Hold || e.DeviceWasAway
 	if m.config.IsJob && followsLostSession && mayHaveExpired {
@@ -136,6 +146,9 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 	}
 	previous := m.failure
 	m.failure = e
+	if e.Cause == Closed {
+		m.closing.ownerAnswered(now)
+	}
 
 	d := Decision{Action: Retry, EndsSession: e.Cause == Closed || e.Cause == Violation || e.Cause == Declined}
 	if m.config.IsJob && !m.hadSession {

@@ -204,6 +204,52 @@ var jobs = []scene{
 	}},
 }
 
+// gaveUp is a program that closes 4 s after a request, in an outage.
+var gaveUp = ProgramClosed{Unanswered: 4 * time.Second, Silence: 5 * time.Second}
+
+var lastBytes = []scene{
+	{rule: "the request of a program that gave up in an outage is not sent for the next program", steps: []step{
+		{10, gaveUp, "continue"},
+		{11, NextProgram{Silence: 6 * time.Second}, "abandon"},
+		{11.5, Offered{Resumed: true}, "decline"},
+	}},
+	{rule: "a program that closes soon after its write has not given up", steps: []step{
+		{10, ProgramClosed{Unanswered: time.Second, Silence: 9 * time.Second}, "continue"},
+		{13, ProgramClosed{Unanswered: 4 * time.Second, Silence: 12 * time.Second}, "continue"},
+		{14, NextProgram{Silence: 13 * time.Second}, "continue"},
+	}},
+	{rule: "the round trip adds to the 2 s", steps: []step{
+		{10, ProgramClosed{Unanswered: 3 * time.Second, Silence: 3 * time.Second, RoundTrip: 1500 * time.Millisecond}, "continue"},
+		{11, NextProgram{Silence: 4 * time.Second}, "continue"},
+	}},
+	{rule: "a slow device is not an outage", steps: []step{
+		{10, ProgramClosed{Unanswered: 9 * time.Second, Silence: time.Second}, "continue"},
+		{11, NextProgram{Silence: 2 * time.Second}, "continue"},
+	}},
+	{rule: "an owner that refuses is not silent", steps: []step{
+		{9, refusal(session.CodeBusy), "end session, retry after a full pause"},
+		{10, gaveUp, "continue"},
+		{11, NextProgram{Silence: 6 * time.Second}, "continue"},
+	}},
+	{rule: "bytes are kept once the owner has accepted a stream for them", steps: []step{
+		{10, gaveUp, "continue"},
+		{11, Offered{Resumed: true}, "continue"},
+		{11, NextProgram{Silence: 6 * time.Second}, "continue"},
+	}},
+	{rule: "bytes are kept once the old stream works again", steps: []step{
+		{10, gaveUp, "continue"},
+		{12, NextProgram{Silence: time.Second}, "continue"},
+	}},
+	{rule: "a restart of this agent is not an outage", from: State{HadSession: true}, steps: []step{
+		{0, gaveUp, "continue"},
+		{0, NextProgram{Silence: 5 * time.Second}, "continue"},
+	}},
+	{rule: "frames that an assist has acknowledged are kept", steps: []step{
+		{10, ProgramClosed{Unanswered: 4 * time.Second, Silence: 5 * time.Second, HasAssist: true}, "continue"},
+		{11, NextProgram{Silence: 6 * time.Second}, "continue"},
+	}},
+}
+
 var lossOfPower = []scene{
 	{rule: "a replug does not hang up an ordinary device", steps: []step{
 		{0, plainDevice, "continue"},
@@ -263,7 +309,7 @@ var lossOfPower = []scene{
 
 // TestSpecification has every rule of the Machine, with the decisions in plain words.
 func TestSpecification(t *testing.T) {
-	for _, scenes := range [][]scene{outages, refusals, jobs, lossOfPower} {
+	for _, scenes := range [][]scene{outages, refusals, jobs, lastBytes, lossOfPower} {
 		for _, s := range scenes {
 			t.Run(s.rule, s.play)
 		}
@@ -314,6 +360,7 @@ func describe(d Decision) string {
 	add(d.Action == Connect && d.IsPolite, "connect politely within %v", d.Limit)
 	add(d.Action == Retry, "%s", pauseWords[d.Pause])
 	add(d.Action == Decline, "decline")
+	add(d.Action == Abandon, "abandon")
 	add(d.Action == HangUp, "hang up: %s", reasonWords[d.Reason])
 	add(d.ResetsBackoff, "reset backoff")
 	add(d.IsQueued, "queued")

@@ -8,3 +8,10 @@ func (l *Link) Silence() time.Duration {
 	defer l.mu.Unlock()
 	return l.end.Silence(l.now())
 }
+
+// Unanswered is session.End.Unanswered.
+func (l *Link) Unanswered() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.end.Unanswered(l.now())
+}

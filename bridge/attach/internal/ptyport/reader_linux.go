@@ -109,10 +109,11 @@ func (r *reader) begin(ctx context.Context) {
 // close ends the use of an application that has closed the PTY, after its bytes are delivered.
 func (r *reader) close(ctx context.Context) {
 	defer r.pause.EndsNow(time.Now())
+	next, stopLooking := r.awaitNext()
+	defer stopLooking()
+	defer r.use.NoteClose(next)()
 	r.use.LowerOutputsAtClose(ctx)
-	next, stop := r.awaitNext()
 	r.use.Finish(r.use.HoldTime(), next)
-	stop()
 	if r.closing = r.use.IsSuspended(); !r.closing {
 		r.use = nil
 	}

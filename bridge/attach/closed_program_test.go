@@ -1,0 +1,122 @@
+package attach_test
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+)
+
+// beginOutage makes the network drop everything in silence.
+func (b *virtualBench) beginOutage() {
+	b.world.Set(func() { b.world.Silent = true })
+	b.world.Freeze()
+}
+
+// endOutage repairs the network. The streams from before do not recover.
+func (b *virtualBench) endOutage() {
+	b.world.Set(func() { b.world.Silent = false })
+	b.world.Cut()
+	b.world.Changed()
+}
+
+// atDevice returns the bytes that have reached the device since the last call.
+func (b *virtualBench) atDevice() string {
+	synctest.Wait()
+	port := virtualStick{b.world}.port()
+	if port == nil {
+		return ""
+	}
+	got, err := bridgetest.ReadExactly(port.ToDevice, port.ToDevice.Len())
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return string(got)
+}
+
+// TestNextProgramAfterOutage: a program writes "a" in an outage and closes, and the next one writes "b".
+func TestNextProgramAfterOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasSession bool          // the first program has connected before the outage
+		waits      time.Duration // from its write to its close
+		want       string
+		wantLost   uint64
+	}{
+		"timed out":                        {hasSession: true, waits: 4 * time.Second, want: "b", wantLost: 1},
+		"timed out without a session":      {waits: 4 * time.Second, want: "b", wantLost: 1},
+		"closed after 1 s":                 {hasSession: true, waits: time.Second, want: "ab"},
+		"closed at once without a session": {want: "ab"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+				if !c.hasSession {
+					b.beginOutage()
+				}
+				first := b.connect()
+				time.Sleep(time.Second)
+				b.beginOutage()
+				_, _ = first.Write([]byte("a"))
+				time.Sleep(c.waits)
+				_ = first.Close()
+				time.Sleep(3 * time.Second)
+				second := b.connect()
+				defer second.Close()
+				_, _ = second.Write([]byte("b"))
+				time.Sleep(500 * time.Millisecond)
+				b.endOutage()
+				time.Sleep(5 * time.Second)
+				if got, lost := b.atDevice(), b.attacher.Statuses()[0].Lost; got != c.want || lost != c.wantLost {
+					t.Errorf("the device got %q and %d bytes count as lost, want %q and %d", got, lost, c.want, c.wantLost)
+				}
+			})
+		})
+	}
+}
+
+func TestRequestOfLastProgramIsDeliveredIfNoOtherFollows(t *testing.T) {
+	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		only := b.connect()
+		time.Sleep(time.Second)
+		b.beginOutage()
+		_, _ = only.Write([]byte("a"))
+		time.Sleep(4 * time.Second)
+		_ = only.Close()
+		time.Sleep(3 * time.Second)
+		b.endOutage()
+		time.Sleep(5 * time.Second)
+		if got := b.atDevice(); got != "a" {
+			t.Errorf("the device got %q, want a", got)
+		}
+	})
+}
+
+func TestRestOfUploadIsNotDroppedForNextProgram(t *testing.T) {
+	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		upload := bridgetest.Noise(1, 100_000) // more than the device accepts while nobody reads it
+		first := b.connect()
+		_, _ = first.Write(upload)
+		time.Sleep(time.Second)
+		got := []byte(b.atDevice())
+		time.Sleep(time.Second)
+		b.beginOutage()
+		time.Sleep(4 * time.Second)
+		_ = first.Close()
+		second := b.connect()
+		defer second.Close()
+		_, _ = second.Write([]byte("b"))
+		time.Sleep(2 * time.Second)
+		if len(got) == 0 || len(got) == len(upload) {
+			t.Fatalf("the device got %d of %d bytes before the outage, want a part", len(got), len(upload))
+		}
+		b.endOutage()
+		for range 500 {
+			time.Sleep(10 * time.Millisecond)
+			got = append(got, b.atDevice()...)
+		}
+		if want := append(upload, 'b'); !bytes.Equal(got, want) {
+			t.Errorf("the device got %d bytes, want the %d of both programs", len(got), len(want))
+		}
+	})
+}

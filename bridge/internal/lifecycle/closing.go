@@ -1,0 +1,49 @@
+package lifecycle
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// closing decides whether the last bytes of a closed program are still delivered when another program wants the device.
+//
+// They normally are: "echo a >PORT; echo b >PORT" must deliver both in an outage. But a program that has waited
+// for a response, and then closed, has given up. If its request were delivered, the next program would read the
+// response. The wait must be long enough to prove an outage, because a slow device also leaves bytes unacknowledged.
+type closing struct {
+	// answeredAt is when the owner last responded to an OPEN, and at first the start of the use. A use that
+	// continues one of the previous process cannot tell how long its program had waited.
+	answeredAt time.Duration
+
+	isClosed    bool
+	closedAt    time.Duration
+	hasGivenUp  bool // the program gave up in an outage, and the owner has not responded to an OPEN since
+	isAbandoned bool // the decision was Abandon
+}
+
+// ownerAnswered notes an ACCEPT or a CLOSE.
+func (c *closing) ownerAnswered(now time.Duration) {
+	c.answeredAt = now
+	c.hasGivenUp = false
+}
+
+func (c *closing) programClosed(now time.Duration, e ProgramClosed) {
+	if c.isClosed {
+		return
+	}
+	c.isClosed = true
+	c.closedAt = now
+	silence := min(e.Silence, now-c.answeredAt)
+	limit := session.UnackedDeadAfter + e.RoundTrip
+	c.hasGivenUp = e.Unanswered >= limit && silence >= limit && !e.HasAssist
+}
+
+func (c *closing) nextProgram(now time.Duration, e NextProgram) Decision {
+	isStillSilent := e.Silence >= now-c.closedAt
+	if !c.hasGivenUp || !isStillSilent {
+		return Decision{}
+	}
+	c.isAbandoned = true
+	return Decision{Action: Abandon}
+}
