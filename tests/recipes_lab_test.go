@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -154,6 +155,8 @@ type recipeHost struct {
 	host *lab.Host
 	home string // where commands run; they also find programs there
 	pid  string // of a process that keeps the mounts
+
+	settings lab.Settings // replace whole sections of those that start writes
 }
 
 // ownDevices runs in the mount namespace that "ip netns exec" makes.
@@ -198,6 +201,7 @@ func (h *recipeHost) start(uarts ...*lab.UART) *recipeHost {
 	if h.host.Name != "shed" {
 		settings["cluster"] = lab.Settings{"join": []string{h.r.network.Host("shed").Addr.String()}}
 	}
+	maps.Copy(settings, h.settings)
 	options := lab.AgentOptions{Program: filepath.Join(h.home, "serialspan"), Host: h.host, UARTs: uarts}
 	h.Agent = lab.StartAgentWith(h.r.t, options, h.host.Name, h.r.secret, settings)
 	return h

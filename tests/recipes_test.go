@@ -34,6 +34,7 @@ func TestRecipes(t *testing.T) {
 		"Zigbee2MQTT and Z-Wave JS UI in Compose": playCompose,
 		"A meter for two programs":                playMeter,
 		"An inverter for evcc and Home Assistant": playInverter,
+		"A furnace or heat pump on RS-485":        playFurnace,
 		"Flashing an ESP32":                       playESP32,
 		"A console with last night's log":         playConsole,
 		"A cloud server":                          playCloud,

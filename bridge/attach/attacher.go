@@ -186,6 +186,16 @@ func (a *Attacher) Detach(id string) error {
 	return nil
 }
 
+// Take makes an attachment take its device from the present user, once. Its application stays connected.
+// Take does nothing if there is no attachment with this ID.
+func (a *Attacher) Take(id string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if t := a.attachments[id]; t != nil {
+		t.Right.Force()
+	}
+}
+
 // Browsers returns how many connections were closed because they came from a browser: web
 // pages must not reach a device.
 func (a *Attacher) Browsers() uint64 { return a.browsers.Load() }

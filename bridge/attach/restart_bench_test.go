@@ -13,6 +13,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
@@ -115,6 +116,7 @@ type restartBench struct {
 	files *memFiles
 	spec  client.AttachmentSpec
 	log   *lockedBuffer
+	hold  time.Duration // before the first session
 
 	prepare  func(*attach.Attacher) // is called before Run; may be nil
 	attacher *attach.Attacher
@@ -147,7 +149,7 @@ func (l *lockedBuffer) String() string {
 
 func newRestartBench(t *testing.T) *restartBench {
 	r := &restartBench{
-		bench: newBench(t, 0), t: t, files: &memFiles{t: t, kept: map[string][]*os.File{}}, log: &lockedBuffer{},
+		bench: newBench(t, 0), t: t, files: &memFiles{t: t, kept: map[string][]*os.File{}}, log: &lockedBuffer{}, hold: longHold,
 		spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: filepath.Join(t.TempDir(), "tty")}},
 	}
 	var over context.CancelFunc
@@ -189,7 +191,7 @@ func (r *restartBench) start() {
 			r.serving.Go(func() { _ = r.publisher.Serve(r.owning, y, identity.NodeID{7}) })
 			return x, nil
 		},
-		Hold:   longHold,
+		Hold:   r.hold,
 		Files:  r.files,
 		Logger: slog.New(slog.NewTextHandler(r.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
 	})

@@ -247,6 +247,7 @@ type Attachment struct {
 	Clients        int  `json:"clients,omitempty"`         // with busy "share": how many are connected
 	ClientsDropped int  `json:"clients_dropped,omitempty"` // how many it has closed because they fell behind
 
+	Hangup Hangup          `json:"hangup,omitempty"` // empty: the default
 	Modbus *ModbusRequests `json:"modbus,omitempty"` // nil: it had no Modbus request
 }
 

@@ -80,6 +80,11 @@ type AttachmentSpec struct {
 	// and loses no reports, and a command that cannot reach the stick within 6 s fails. Empty: only the
 	// stick acknowledges commands.
 	Assist Assist `json:"assist,omitempty" mapstructure:"assist"`
+	// When the program's port is hung up. `outage`: when the device has been unreachable for its hold time.
+	// `replug`: also when the device is back and may have lost power, for programs that set up their stick
+	// when they open it. `never`: the port stays open, and writes after the hold time are discarded, for programs
+	// that cannot reopen it. Not with assist, modbus or usb. Default: `outage`.
+	Hangup Hangup `json:"hangup,omitempty" mapstructure:"hangup"`
 
 	// Take is about other users of the device. A file cannot say it.
 	Take Take `json:"take,omitempty" mapstructure:"-"`
@@ -92,7 +97,7 @@ type AttachmentSpec struct {
 
 // ResettableKeys returns the keys that AttachmentSpec.Reset may have.
 func ResettableKeys() []string {
-	return []string{"group", "line", "busy", "max_clients", "read_only", "from", "gather", "answer_within", "assist"}
+	return []string{"group", "line", "busy", "max_clients", "read_only", "from", "gather", "answer_within", "assist", "hangup"}
 }
 
 // Resets reports whether Reset has a key.
@@ -278,6 +283,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	}
 	s.checkClients(kind, wrong)
 	s.checkModbus(wrong)
+	s.checkHangup(wrong)
 	switch zwave := line.Default(); {
 	case s.Assist == "", s.Assist == AssistZigbee:
 	case s.Assist != AssistZWave:
@@ -437,6 +443,10 @@ func (s AttachmentSpec) hasManyClients() bool {
 // a bare port stays, and Check refuses it: it could also mean all addresses.
 func (s AttachmentSpec) Canonical() AttachmentSpec {
 	s.Busy, s.Assist = profile.Busy(spelling.Word(string(s.Busy))), Assist(spelling.Word(string(s.Assist)))
+	s.Hangup = Hangup(spelling.Word(string(s.Hangup)))
+	if s.Hangup.IsDefault() {
+		s.Hangup = HangupOutage
+	}
 	for _, kind := range AttachmentKinds() {
 		where := kind.Where(&s)
 		if kind.address == nil || s.Expose && spelling.IsPort(*where) {

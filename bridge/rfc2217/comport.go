@@ -78,11 +78,13 @@ func (m *Machine) grant(wanted State) {
 // returns false for a query or an unknown value.
 func (m *Machine) setLine(c command, set func(*line.Settings) bool) Request {
 	before, wanted := m.state.Line, m.state
-	if set(&wanted.Line) && wanted.Line.Check() == nil && wanted.Line != before {
+	isSetting := set(&wanted.Line) && wanted.Line.Check() == nil
+	if isSetting && wanted.Line != before {
 		m.grant(wanted)
 	}
 	m.tell(c)
-	if m.state.Line != before {
+	if m.state.Line != before || (isSetting && m.config.IsLineUnknown) {
+		m.config.IsLineUnknown = false
 		return Request{Kind: KindLine}
 	}
 	return Request{}

@@ -31,6 +31,9 @@ type Config struct {
 	Signature string
 	// State is the initial state of the port. Line is 115200n81 by default.
 	State State
+	// IsLineUnknown says that the port may not have State.Line. The client's first line setting is then a
+	// request even if it changes nothing.
+	IsLineUnknown bool
 	// Modem are the modem inputs that are on initially.
 	Modem line.ModemLines
 	// Grant decides what a client gets. inForce is the present state, and wanted what the

@@ -6,12 +6,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 )
 
-// NoteClose says that the application has closed. The caller closes next when another application wants
-// the device; nil means that none will. If the application has given up on a request in an outage, the use then
+// YieldTo is for an application that has just closed. The caller closes next when another application wants
+// the device; nil means that none will. If the first one has given up on a request in an outage, the use then
 // drops its bytes and ends. The caller must call stop when it no longer waits for the use.
 //
-// Finish does this itself. Call NoteClose only before something else that waits for the owner, such as LowerOutputsAtClose.
-func (u *Use) NoteClose(next <-chan struct{}) (stop func()) {
+// Finish does this itself. Call YieldTo only before something else that waits for the owner, such as LowerOutputsAtClose.
+func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
 	l := u.Link()
 	stats, _ := l.View()
 	u.decider.handle(lifecycle.ProgramClosed{

@@ -14,6 +14,13 @@ import (
 // disconnect the application.
 var ErrStickRestarted = errors.New("the Zigbee stick may have lost power, so its program must set it up again")
 
+// errDeviceRestarted is ErrStickRestarted for any other device, with HangupReplug.
+var errDeviceRestarted = errors.New("the device may have lost power, so its program must set it up again")
+
+func isLossOfPower(err error) bool {
+	return errors.Is(err, ErrStickRestarted) || errors.Is(err, errDeviceRestarted)
+}
+
 // ErrTurnLost is wrapped by the error that ends a use with Options.OnBusy after its session has expired.
 var ErrTurnLost = errors.New("its session has expired, so another job may have used the device")
 
@@ -29,7 +36,8 @@ type decider struct {
 }
 
 func newDecider(o Options, from lifecycle.State) *decider {
-	config := lifecycle.Config{FailFast: o.FailFast, IsJob: o.OnBusy != nil, ReadOnly: o.ReadOnly, LongestPause: link.MaxRedialPause}
+	config := lifecycle.Config{Hangup: o.Hangup, FailFast: o.FailFast, IsJob: o.OnBusy != nil, ReadOnly: o.ReadOnly, LongestPause: link.MaxRedialPause}
+	from.IsInLongWait = o.StartsInLongWait
 	return &decider{began: time.Now(), machine: lifecycle.New(config, from)}
 }
 
@@ -57,8 +65,16 @@ func firstState(o Options) lifecycle.State {
 // notePower reports an event that may show that the device has lost power, and hangs the program up if
 // that is the decision. No lock may be held.
 func (u *Use) notePower(e lifecycle.Event) {
-	if u.decider.handle(e).Action == lifecycle.HangUp {
+	switch d := u.decider.handle(e); {
+	case d.Reason == lifecycle.ZigbeeLostPower:
 		u.cancel(ErrStickRestarted)
+	case d.Reason == lifecycle.DeviceLostPower:
+		u.cancel(errDeviceRestarted)
+	case d.SuggestsReplug:
+		received := u.View().Received
+		u.mu.Lock()
+		u.advice.receivedAtReplug = received
+		u.mu.Unlock()
 	}
 }
 

@@ -17,6 +17,8 @@
 //
 // "Politely" means session.TakePolite: it does not take the device from its holder.
 //
+// With HangupNever the end of the hold time begins a long wait instead; see longWait.
+//
 // Before there is a session, its link already exists. Bytes and settings from the
 // application wait there in order, as they wait for a resume.
 //

@@ -175,7 +175,7 @@ func isSilence(err error) bool {
 func isVague(err error) bool {
 	_, isMissing := errors.AsType[*TargetError](err)
 	_, isSaved := err.(savedCause)
-	isDecision := errors.Is(err, ErrStickRestarted) || errors.Is(err, ErrTurnLost)
+	isDecision := isLossOfPower(err) || errors.Is(err, ErrTurnLost)
 	return !isMissing && !isSaved && !isDecision && !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol)
 }
 

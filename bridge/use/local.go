@@ -13,11 +13,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Await blocks until there is a session, and Config.Opened and Status know of it. ErrClosed: the use is over.
+// Await blocks until there is a session, and Config.Opened and Status know of it. With HangupNever it also
+// returns when the hold time expires. ErrClosed: the use is over.
 func (u *Use) Await() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for (!u.open || u.accepting) && !u.over {
+	for (!u.open || u.accepting) && !u.over && !u.longWait.isActive() {
 		u.changed.Wait()
 	}
 	if u.over {
@@ -58,6 +59,9 @@ func (u *Use) linkAfter(closed *link.Link) (*link.Link, error) {
 // catchUpLocked sends what the owner must get before anything else: the gap between the last session
 // and this one, and the wishes that the UART restates. A new link has room for them. mu is held.
 func (u *Use) catchUpLocked() {
+	if u.longWait.isActive() {
+		return
+	}
 	u.ledger.report(u.link)
 	for u.uart.IsDue() {
 		end, _ := u.link.Place(u.uart.Due())
@@ -121,6 +125,9 @@ func (u *Use) send(p []byte, patience time.Duration) error {
 		if l, err = u.linkAfter(l); err != nil {
 			return err
 		}
+		if u.discard(len(p)) {
+			return nil
+		}
 		n, _ := l.SendWithin(p, patience) // the next link gets what a closed one did not accept
 		p = p[n:]
 	}
@@ -145,7 +152,7 @@ func (u *Use) Purge(bits uint64) {
 		return
 	}
 	l, err := u.linkAfter(nil)
-	for err == nil && errors.Is(l.StartPurge(bits), link.ErrClosed) {
+	for err == nil && !u.isInLongWait() && errors.Is(l.StartPurge(bits), link.ErrClosed) {
 		l, err = u.linkAfter(l)
 	}
 }
@@ -153,7 +160,7 @@ func (u *Use) Purge(bits uint64) {
 // Finish ends the use after the application has closed, and returns when the use is over. It
 // first waits until all written bytes are delivered, or until the owner has acknowledged
 // nothing more for limit. The caller closes next when another application waits for the
-// device; nil: none will. Then the owner drops the rest as soon as the device stalls. See also NoteClose.
+// device; nil: none will. Then the owner drops the rest as soon as the device stalls. See also YieldTo.
 //
 // Options.IsUnhurried lifts the limit for some devices.
 func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
@@ -166,7 +173,10 @@ func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
 func deliverRest(u *Use, limit time.Duration, next <-chan struct{}) bool {
 	u.reporter.hasClosed.Store(true)
 	u.program.End()
-	defer u.NoteClose(next)()
+	defer u.YieldTo(next)()
+	if u.Hangup == HangupNever && !u.HadSession() {
+		limit += u.HoldTime() // the use must reach its long wait, which tells the next application how long it has waited
+	}
 	if u.assist != nil {
 		limit = min(limit, maxFinish)
 	} else if u.IsUnhurried {

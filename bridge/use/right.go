@@ -51,6 +51,14 @@ func (r *Right) MarkKicked() {
 	r.kicked = true
 }
 
+// Force makes the next attempts take the device from its user, until the owner grants it.
+func (r *Right) Force() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.kicked = false
+	r.take = session.TakeForce
+}
+
 // markGranted notes that the owner has given the device to this consumer.
 func (r *Right) markGranted() {
 	r.mu.Lock()

@@ -14,6 +14,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
+// holdExpired is the CLOSE of a session whose hold time has expired.
+var holdExpired = session.CloseError{Code: session.CodeNormal, Text: "hold time expired"}
+
 // loop is the main loop of a use. It reports each attempt to the use's decider, and carries out the decisions.
 // Only the goroutine of the use calls its methods.
 type loop struct {
@@ -49,15 +52,24 @@ func (l *loop) step(ctx context.Context) error {
 	u := l.use
 	ready := lifecycle.Ready{Hold: u.HoldTime(), SinceStall: u.reporter.sinceStall()}
 	attempt := u.decider.handle(ready)
-	if attempt.EndsSession {
-		u.endSession(session.CloseError{Code: session.CodeNormal, Text: "hold time expired"})
-	}
-	if attempt.Action == lifecycle.HangUp {
+	switch attempt.Action {
+	case lifecycle.StartOver:
+		u.startOver()
+		return nil
+	case lifecycle.HangUp:
+		u.endSession(holdExpired)
+		isOpen := !u.decider.state().IsClosed
+		u.mu.Lock()
+		u.advice.wasHungUpAtHold = isOpen
+		u.mu.Unlock()
 		return u.withFailure(errHoldOver)
 	}
 
 	attemptCtx, cancel := context.WithTimeout(ctx, attempt.Limit)
 	defer cancel()
+	if u.isInLongWait() {
+		attemptCtx = context.WithValue(attemptCtx, longWaitKey{}, true)
+	}
 	began := time.Now()
 	streamed, err := u.serveStream(attemptCtx, ctx, attempt.IsPolite)
 	if ctx.Err() != nil {
@@ -80,6 +92,9 @@ func (l *loop) step(ctx context.Context) error {
 	}
 	if next.Action == lifecycle.HangUp {
 		return hangUpError(next.Reason, err)
+	}
+	if next.Action == lifecycle.StartOver {
+		u.startOver()
 	}
 	l.noteRetry(ended, err)
 	l.pause(attemptCtx, next, time.Since(began))
@@ -163,7 +178,7 @@ func (l *loop) reportBusy(err error) {
 func (l *loop) noteRetry(ended lifecycle.Ended, err error) {
 	u := l.use
 	switch {
-	case ended.Cause != lifecycle.Closed:
+	case ended.Cause != lifecycle.Closed, u.isInLongWait(): // a long wait would fill the log
 		u.log.Debug("no stream to the device, retrying", "err", err)
 	case ended.Code == session.CodeKicked:
 		u.right.MarkKicked()

@@ -138,7 +138,7 @@ func (u *Use) request(conn net.Conn, device string, isPolite bool) session.Open 
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
 		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
 	}
-	if isPolite {
+	if isPolite && o.Take != session.TakeForce { // a person has asked for that
 		o.Take = session.TakePolite
 	}
 	o.HUPCL = u.Kind == "pty" || u.Kind == "rfc2217"
@@ -187,6 +187,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.ledger.count(0)
 		u.log.Warn("new session started; bytes that the device sent since the last session were lost", "unknown", true)
 	}
+	u.endLongWaitLocked()
 	_, acked := l.Offsets()
 	u.uart.Accepted(accept, acked)
 	u.catchUpLocked()

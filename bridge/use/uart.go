@@ -101,6 +101,10 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 	if c, call.err = u.uart.Prepare(c); c.Kind == 0 {
 		return call
 	}
+	if u.longWait.isActive() {
+		call.err = u.deferLocked(c)
+		return call
+	}
 	// A session has room for few controls. In an outage they would jam if a program sets the same line
 	// settings again and again, or switches RTS for each Modbus request.
 	_, acked := u.link.Offsets()

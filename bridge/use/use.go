@@ -124,6 +124,11 @@ type Options struct {
 	// Driven are outputs that the program has set in an earlier use, and On those of them that are on.
 	// They make no pulse when this use begins.
 	Driven, On line.ModemLines
+	// Hangup says when the application is hung up. HangupNever overrides FailFast, and does not suit Assist.
+	Hangup Hangup
+	// StartsInLongWait makes a use with HangupNever begin as if its hold time had expired. It is for an application
+	// that has already waited that long.
+	StartsInLongWait bool
 	// Previous is a use that has ended while the application stayed connected; it may be nil. A Zigbee stick may
 	// have lost power since, so this use can end with ErrStickRestarted when the stick returns.
 	Previous *Use
@@ -162,6 +167,8 @@ type Use struct {
 	link        *link.Link // of the present session, or of the next
 	uart        *uart.State
 	ledger      ledger
+	longWait    longWait
+	advice      hangupAdvice
 	open        bool          // the owner has accepted link: there is a session
 	accepting   bool          // open was just set, and the observers and the stream are still to follow
 	target      Target        // of link, if open
@@ -170,7 +177,7 @@ type Use struct {
 	attempts    uint64        // how many OPENs were sent
 	hadSession  bool          // there was a session
 	over        bool
-	isAbandoned bool   // the bytes of the closed application were dropped; see NoteClose
+	isAbandoned bool   // the bytes of the closed application were dropped; see YieldTo
 	suspended   bool   // see Save
 	failure     error  // why there is no stream now
 	users       string // other users of the device, from its owner
@@ -181,6 +188,11 @@ type Use struct {
 func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *Use {
 	if o.ReadOnly {
 		o.Line = ""
+	}
+	if o.Hangup == HangupNever {
+		o.FailFast = false
+	} else {
+		o.StartsInLongWait = false
 	}
 	u := &Use{Options: o, config: config, log: log, to: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
 	u.Previous = nil // or a long outage would keep a chain of ended uses in memory
@@ -196,6 +208,9 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.assist = u.newAssist()
 	u.locator = locator{use: u}
 	u.decider = newDecider(o, firstState(o))
+	if o.StartsInLongWait {
+		u.longWait.since = time.Now()
+	}
 	if o.Gather > 0 {
 		u.gather = newGatherer(to, o.Gather)
 	}
@@ -217,7 +232,7 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 	workers.Go(func() {
 		defer close(u.done)
 		err := u.run(ctx)
-		u.reportEnd(err, ctx.Err() == nil || err == ErrStickRestarted)
+		u.reportEnd(err, ctx.Err() == nil || isLossOfPower(err))
 		if errors.Is(err, errHoldOver) && u.reporter.hasClosed.Load() && u.HadSession() {
 			err = ErrLocalClosed // there is nobody to hang up
 		}
@@ -246,6 +261,9 @@ func (u *Use) HoldTime() time.Duration {
 func (u *Use) SetListening(on bool) {
 	if u.listening.Swap(on) == on || u.ReadOnly {
 		return
+	}
+	if u.isInLongWait() {
+		return // there is no owner to tell
 	}
 	if on {
 		u.Link().OfferControl(session.Control{Kind: session.KindListens, Bits: 1}) // without room, others wait a moment
@@ -314,6 +332,9 @@ func (u *Use) whyLostLocked() string {
 	if u.isAbandoned {
 		return "it had closed the port in an outage, and the next program would have received the response"
 	}
+	if u.longWait.isActive() && !u.open {
+		return "it had no session within the hold time"
+	}
 	return "the session ended before they were acknowledged"
 }
 
@@ -324,6 +345,9 @@ func (u *Use) countsLocked() bool { return u.hadSession || !u.FailFast || u.isAb
 
 // finished ends the use and wakes a caller that waits in Send. A suspended use stays as it is.
 func (u *Use) finished() {
+	u.mu.Lock()
+	u.reportDiscardedLocked()
+	u.mu.Unlock()
 	if u.IsSuspended() {
 		return
 	}

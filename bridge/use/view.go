@@ -65,6 +65,9 @@ type Status struct {
 	Modbus                  ModbusCounts // of an attachment
 	// IsStarting says that the attachment has not tried to make its link or its listener yet.
 	IsStarting bool
+	// SuggestedHangup is a value that may suit the application better, and HangupOutage if there is no sign of one.
+	// HangupNever: it was hung up after the hold time. HangupReplug: the device has sent nothing since a replug.
+	SuggestedHangup Hangup
 }
 
 // current returns the present session and its owner, or zero values.
@@ -86,6 +89,8 @@ type View struct {
 	RoundTrip      time.Duration
 	Users          string
 	Line           line.Settings
+	// LongWaitSince is when the hold time expired with HangupNever; zero: it has not, or a session has begun since.
+	LongWaitSince time.Time
 }
 
 // View returns the present state of the use.
@@ -99,6 +104,7 @@ func (u *Use) View() View {
 		v.Add(totalsOf(stats))
 	}
 	v.RoundTrip = stats.RoundTrip
+	v.LongWaitSince = u.longWait.since
 	if away := u.uart.Away(); v.Failure == nil && away != "" {
 		v.Failure = &AwayError{Device: u.Device, Text: away}
 	}
@@ -127,6 +133,9 @@ func (u *Use) Status() Status {
 		s.State = Waiting
 	}
 	s.Session, s.Owner = u.current()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	s.SuggestedHangup = u.advice.suggestion(seen.Received)
 	return s
 }
 
@@ -183,6 +192,12 @@ func (g *ledger) lose(n uint64) {
 		g.gap.Kind = session.KindGap
 		g.gap.Lost += n
 	}
+}
+
+// loseMore adds n bytes to the gap of the last call of lose.
+func (g *ledger) loseMore(n uint64) {
+	g.totals.Lost += n
+	g.gap.Lost += n
 }
 
 // report tells the owner about the bytes that were lost before the new link l. Nothing else was sent on l, so the

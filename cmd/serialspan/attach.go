@@ -117,8 +117,13 @@ func attachAsSaid(c *cobra.Command, agent *client.Client, spec client.Attachment
 		if err != nil {
 			return client.Attachment{}, err
 		}
-		// A new attachment needs no Reset, which an older agent would refuse.
-		if slices.ContainsFunc(all, func(at client.Attachment) bool { return at.Device == spec.Device || at.Where == spec.Where() }) {
+		// A new attachment needs no Reset, which an older agent would refuse. Nor does a hangup that is not set.
+		isOther := func(at client.Attachment) bool { return at.Device != spec.Device && at.Where != spec.Where() }
+		existing := slices.DeleteFunc(all, isOther)
+		if !slices.ContainsFunc(existing, func(at client.Attachment) bool { return !at.Hangup.IsDefault() }) {
+			keys = slices.DeleteFunc(keys, func(key string) bool { return key == "hangup" })
+		}
+		if len(existing) > 0 {
 			spec.Reset = strings.Join(keys, ",")
 		}
 	}
@@ -150,6 +155,7 @@ func optionFlags(c *cobra.Command, spec *client.AttachmentSpec) {
 	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "deliver each response in one piece once the device has been idle for this `time`, such as 5ms")
 	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0), "drop Modbus responses that take longer than this `time`; set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
 	flags.StringVar((*string)(&spec.Assist), "assist", "", "acknowledge the program's frames locally to ride out short outages; `protocol` is zwave or zigbee")
+	flags.StringVar((*string)(&spec.Hangup), "hangup", "", "`when` to hang up the program: outage (after the hold time; default), replug (also when the device may have lost power) or never")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 }
 

@@ -54,14 +54,14 @@ func TestMeaning(t *testing.T) {
 		{portWith(`remaddr: "10.0.0.7,0;10.1.0.9/16,0"`, `remaddr: "tcp,fd00::1,0"`), `from: ["10.0.0.7", "10.1.0.0/16", "fd00::1"]`},
 		{portWith(`remaddr: "localhost,0"`), `from: ["127.0.0.1"]`},
 		{"default: {name: speed, value: 300}\n" + portWith(), "cannot open such a tty"},
-		{portWith("max-connections: 4", "no-acc-to-con: true"), "read_only: true, busy: share, max_clients: 4"},
+		{portWith("max-connections: 4", "no-acc-to-con: true"), "read_only: true, busy: share, max_clients: 4}"},
 		{portWith("max-connections: 1000"), "max-connections: at most 256"},
-		{portWith("chardelay-min: 50000", "chardelay-max: 100000"), "gather: 50ms}"},
-		{portWith("chardelay-scale: 96"), "gather: 10ms}"},
-		{portWith("chardelay-min: 50000", "chardelay: false"), "busy: refuse}"},
+		{portWith("chardelay-min: 50000", "chardelay-max: 100000"), "gather: 50ms, hangup: replug}"},
+		{portWith("chardelay-scale: 96"), "gather: 10ms, hangup: replug}"},
+		{portWith("chardelay-min: 50000", "chardelay: false"), "busy: refuse, hangup: replug}"},
 		{portWith(`banner: "*{/etc/motd}"`), "banner: has no equivalent"},
 		{ttyWith("300") + one("tcp,2", "/dev/x,1200", "no-acc-to-con: true"), "line: 1200n81\n"},
-		{ttyWith("300") + one("tcp,2", "/dev/x,1200"), "line: 300n81, busy: refuse}"},
+		{ttyWith("300") + one("tcp,2", "/dev/x,1200"), "line: 300n81, busy: refuse, hangup: replug}"},
 		{"default: {name: speed, value: 300, class: serialdev}\ndefault: {name: speed, value: 600}\n" + portWith(), "line: 300n81\n"},
 		{"default: {name: speed, value: 300, class: serialdev}\ndelete_default: {name: speed, class: serialdev}\n" + portWith(), "line: 9600n81\n"},
 		{portWith() + "default: {name: speed, value: 300}\n", "line: 9600n81\n"},
@@ -72,7 +72,7 @@ func TestMeaning(t *testing.T) {
 		{"DEVICE:d:/dev/a:1.2\n1:raw:0:d:19200", `{path: "/dev/a:1.2"}`},
 		{"DEFAULT:databits:7\nDEFAULT:parity:even\nDEFAULT:speed:300\n1:raw:0:/dev/x", "line: 300e71\n"},
 		{"RS485CONF:r:1:0:0:1\n1:raw:0:/dev/x:rs485=r", `before_send: 1ms, rts_on_send: "off", rts_after_send: "on", receive_during_send: true}`},
-		{"ipv6,::1,1:telnet:0:/dev/x:remctl remaddr=::1,0 kickolduser", `rfc2217: "[::1]:1", from: ["::1"]}`},
+		{"ipv6,::1,1:telnet:0:/dev/x:remctl remaddr=::1,0 kickolduser", `rfc2217: "[::1]:1", from: ["::1"], hangup: replug}`},
 	} {
 		imported, err := Read([]byte(row.file), "n", matchPath)
 		if err != nil || len(imported.LeftOut) > 0 || !strings.Contains(imported.Document(), row.want) {

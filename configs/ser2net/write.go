@@ -248,6 +248,9 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 	if p.gather > 0 {
 		keys += ", gather: " + strings.Replace(p.gather.String(), "µ", "u", 1)
 	}
+	if !p.readOnly {
+		keys += ", hangup: replug" // ser2net disconnects its clients when their device is unplugged
+	}
 	fmt.Fprintf(b, "- {device: %s, %s: %s}\n", yamlWord(r.name), p.kind, keys)
 }
 

@@ -24,6 +24,9 @@ type Decision struct {
 	// KeepsFailure says that the attempt was too short to tell anything, so the previous failure is still the cause.
 	KeepsFailure bool
 
+	// SuggestsReplug says, with Continue, that HangupReplug would have hung the program up now.
+	SuggestsReplug bool
+
 	// Reason is the reason for HangUp.
 	Reason Reason
 }
@@ -33,12 +36,13 @@ type Action uint8
 
 // The actions.
 const (
-	Continue Action = iota // change nothing
-	Connect                // try to get a stream
-	Retry                  // pause, and then report Ready
-	Decline                // close the session that the owner has offered
-	HangUp                 // end the use
-	Abandon                // drop the bytes of the closed program, and end the use
+	Continue  Action = iota // change nothing
+	Connect                 // try to get a stream
+	Retry                   // pause, and then report Ready
+	StartOver               // drop the session and all queued bytes, wait with a new session ID, and then Retry
+	Decline                 // close the session that the owner has offered
+	HangUp                  // end the use
+	Abandon                 // drop the bytes of the closed program, and end the use
 )
 
 // Pause says how long a use waits before its next attempt.
@@ -66,6 +70,8 @@ const (
 	ListenerDone
 	// ZigbeeLostPower means that a Zigbee stick is back, and may have lost power.
 	ZigbeeLostPower
+	// DeviceLostPower is the same for any other device, with HangupReplug.
+	DeviceLostPower
 )
 
 func hangUp(reason Reason) Decision { return Decision{Action: HangUp, Reason: reason} }

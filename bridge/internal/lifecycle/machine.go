@@ -10,8 +10,19 @@ import (
 // shortestAttempt is the time that an attempt needs before its timeout says anything about the owner.
 const shortestAttempt = time.Second
 
+// Hangup says when a program is hung up.
+type Hangup uint8
+
+// The values of Hangup.
+const (
+	HangupOutage Hangup = iota // when the hold time expires
+	HangupReplug               // also when the device is back and may have lost power
+	HangupNever                // for neither reason: a long wait begins when the hold time expires
+)
+
 // Config describes the program of a use. The zero value is an ordinary program on an attachment.
 type Config struct {
+	Hangup Hangup
 	// FailFast ends the use on a refusal before the first session, because a person waits for the result.
 	FailFast bool
 	// IsJob makes the use wait for as long as the device is in use, and never take it. A job that loses
@@ -33,15 +44,20 @@ type State struct {
 	MayHaveLostPower bool
 	// HadDeviceBefore says that the program had the device in an earlier use, and has had no session since.
 	HadDeviceBefore bool
+	// IsInLongWait says that the hold time has expired with HangupNever, and that no session has begun since.
+	IsInLongWait bool
+	// IsClosed says that the program has closed its port. New ignores it.
+	IsClosed bool
 }
 
 // Machine makes the decisions of one use. It is not safe for concurrent use.
 type Machine struct {
-	config     Config
-	hadSession bool
-	power      power
-	queue      queue
-	closing    closing
+	config       Config
+	hadSession   bool
+	isInLongWait bool
+	power        power
+	queue        queue
+	closing      closing
 
 	holdBegan    time.Duration // when the present hold time began
 	restartsHold bool          // the hold time begins again at the next Ready
@@ -54,8 +70,10 @@ func New(config Config, from State) *Machine {
 	return &Machine{
 		config:       config,
 		hadSession:   from.HadSession,
+		isInLongWait: from.IsInLongWait,
 		restartsHold: true,
 		power: power{
+			hangup:          config.Hangup,
 			readOnly:        config.ReadOnly,
 			owner:           from.Owner,
 			isUndecided:     from.MayHaveLostPower,
@@ -71,6 +89,8 @@ func (m *Machine) State() State {
 		Owner:            m.power.owner,
 		MayHaveLostPower: m.power.isUndecided,
 		HadDeviceBefore:  m.power.hadDeviceBefore,
+		IsInLongWait:     m.isInLongWait,
+		IsClosed:         m.closing.isClosed,
 	}
 }
 
@@ -109,11 +129,22 @@ func (m *Machine) ready(now time.Duration, e Ready) Decision {
 	if e.SinceStall > 0 {
 		held = min(held, e.SinceStall)
 	}
-	if held >= e.Hold {
-		return Decision{Action: HangUp, Reason: HoldExpired, EndsSession: true}
+	switch {
+	case m.isInLongWait:
+		return m.connect(e.Hold)
+	case held < e.Hold:
+		return m.connect(e.Hold - held)
+	case m.config.Hangup == HangupNever:
+		m.isInLongWait = true
+		return Decision{Action: StartOver}
 	}
-	m.limit = e.Hold - held
-	return Decision{Action: Connect, Limit: m.limit, IsPolite: m.config.IsJob}
+	return Decision{Action: HangUp, Reason: HoldExpired, EndsSession: true}
+}
+
+// connect begins an attempt. After a long wait, somebody else may have begun to use the device.
+func (m *Machine) connect(limit time.Duration) Decision {
+	m.limit = limit
+	return Decision{Action: Connect, Limit: limit, IsPolite: m.config.IsJob || m.isInLongWait}
 }
 
 // offered decides whether the use takes the session that the owner has granted.
@@ -136,6 +167,7 @@ func (m *Machine) offered(now time.Duration, e Offered) Decision {
 func (m *Machine) accepted(e Accepted) Decision {
 	followsLostSession := m.hadSession && !e.Resumed
 	m.hadSession = true
+	m.isInLongWait = false
 	return m.power.accepted(e, followsLostSession)
 }
 
@@ -161,6 +193,11 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 		m.holdBegan = now
 	}
 	m.restartsHold = d.Yields
+	// The owner may have granted an attempt whose ACCEPT was lost, and then given the device to another
+	// program. It refuses that session ID from then on.
+	if m.isInLongWait && e.isClosedWith(session.CodeKicked) {
+		d.Action = StartOver
+	}
 
 	hasLasted := e.Streamed > m.config.LongestPause
 	// After a dial that worked, the path to the owner has most often just come back.

@@ -255,7 +255,7 @@ var lossOfPower = []scene{
 		{0, plainDevice, "continue"},
 		{0, newSession, "continue"},
 		{10, unplugged, "continue"},
-		{13, pluggedIn, "continue"},
+		{13, pluggedIn, "continue, suggest replug"},
 	}},
 	{rule: "a replug hangs up a Zigbee stick when it is back", steps: []step{
 		{0, zigbeeStick, "continue"},
@@ -307,9 +307,72 @@ var lossOfPower = []scene{
 	}},
 }
 
+var (
+	replug = Config{Hangup: HangupReplug}
+	never  = Config{Hangup: HangupNever}
+)
+
+var hangupValues = []scene{
+	{rule: "replug hangs up when any device is back", config: replug, steps: []step{
+		{0, plainDevice, "continue"},
+		{0, newSession, "continue"},
+		{10, unplugged, "continue"},
+		{13, pluggedIn, "hang up: device lost power"},
+	}},
+	{rule: "replug hangs up after a reboot of the owner, but not after a short outage", config: replug, steps: []step{
+		{0, plainDevice, "continue"},
+		{0, newSession, "continue"},
+		{100, Accepted{Owner: shed, Resumed: true, Outage: 12 * time.Second}, "continue"},
+		{200, sessionAfter(12 * time.Second), "hang up: device lost power"},
+	}},
+	{rule: "replug exempts a gateway", config: replug, steps: []step{
+		{0, Found{IsGateway: true}, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
+	{rule: "replug exempts a read-only program", config: Config{Hangup: HangupReplug, ReadOnly: true}, steps: []step{
+		{0, plainDevice, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
+	{rule: "replug still hangs up after the hold time", config: replug, steps: []step{
+		{0, ready, "connect within 15s"},
+		{15, ready, "end session, hang up: hold expired"},
+	}},
+	{rule: "never starts over after the hold time, and asks politely until it has a session", config: never, steps: []step{
+		{0, ready, "connect within 15s"},
+		{0, plainDevice, "continue"},
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{75, ready, "start over"},
+		{75, ready, "connect politely within 15s"},
+		{3600, refusal(session.CodeBusy), "end session, retry after a full pause"},
+		{7200, ready, "connect politely within 15s"},
+		{7200, sessionAfter(2 * time.Hour), "continue"},
+		{7260, streamBroke, "retry at once, reset backoff"},
+		{7260, ready, "connect within 15s"},
+	}},
+	{rule: "never also waits at a program's start", config: never, steps: []step{
+		{0, ready, "connect within 15s"},
+		{0, notFound, "retry"},
+		{15, ready, "start over"},
+	}},
+	{rule: "never continues the wait of the previous process", config: never, from: State{IsInLongWait: true}, steps: []step{
+		{0, ready, "connect politely within 15s"},
+	}},
+	{rule: "never replaces a session ID that the owner has kicked", config: never, from: State{IsInLongWait: true}, steps: []step{
+		{0, refusal(session.CodeKicked), "end session, start over"},
+	}},
+	{rule: "never hangs up when access is denied", config: never, from: State{IsInLongWait: true}, steps: []step{
+		{0, refusal(session.CodeRefused), "end session, hang up: refused"},
+	}},
+	{rule: "never hangs up a Zigbee stick that may have lost power", config: never, steps: []step{
+		{0, zigbeeStick, "continue"},
+		{13, pluggedIn, "hang up: Zigbee stick lost power"},
+	}},
+}
+
 // TestSpecification has every rule of the Machine, with the decisions in plain words.
 func TestSpecification(t *testing.T) {
-	for _, scenes := range [][]scene{outages, refusals, jobs, lastBytes, lossOfPower} {
+	for _, scenes := range [][]scene{outages, refusals, jobs, lastBytes, lossOfPower, hangupValues} {
 		for _, s := range scenes {
 			t.Run(s.rule, s.play)
 		}
@@ -343,7 +406,7 @@ var (
 	pauseWords  = map[Pause]string{NoPause: "retry at once", RestOfBackoff: "retry", FullBackoff: "retry after a full pause"}
 	reasonWords = map[Reason]string{
 		HoldExpired: "hold expired", Refused: "refused", TurnLost: "turn lost",
-		ListenerDone: "listener done", ZigbeeLostPower: "Zigbee stick lost power",
+		ListenerDone: "listener done", ZigbeeLostPower: "Zigbee stick lost power", DeviceLostPower: "device lost power",
 	}
 )
 
@@ -359,11 +422,13 @@ func describe(d Decision) string {
 	add(d.Action == Connect && !d.IsPolite, "connect within %v", d.Limit)
 	add(d.Action == Connect && d.IsPolite, "connect politely within %v", d.Limit)
 	add(d.Action == Retry, "%s", pauseWords[d.Pause])
+	add(d.Action == StartOver, "start over")
 	add(d.Action == Decline, "decline")
 	add(d.Action == Abandon, "abandon")
 	add(d.Action == HangUp, "hang up: %s", reasonWords[d.Reason])
 	add(d.ResetsBackoff, "reset backoff")
 	add(d.IsQueued, "queued")
+	add(d.SuggestsReplug, "suggest replug")
 	add(d.Yields, "yield")
 	add(d.KeepsFailure, "keep the cause")
 	return strings.Join(words, ", ")

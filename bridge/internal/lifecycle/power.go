@@ -10,8 +10,10 @@ import (
 const shortestReboot = 10 * time.Second
 
 // power hangs up the program of a Zigbee stick that may have lost power, as a cable does. Such a stick has left
-// its network and reports nothing, and a program whose port stays open never learns of that.
+// its network and reports nothing, and a program whose port stays open never learns of that. HangupReplug
+// extends this to any device.
 type power struct {
+	hangup   Hangup
 	readOnly bool
 
 	isFound   bool // the registry has had the device, so isZigbee and isGateway are valid
@@ -57,9 +59,13 @@ func (p *power) back(program Program) Decision {
 }
 
 func (p *power) decide(program Program) Decision {
-	isExempt := p.isGateway || p.readOnly || program.HasResettingAssist
-	if p.isZigbee && !isExempt {
+	switch {
+	case p.isGateway, p.readOnly, program.HasResettingAssist:
+		return Decision{}
+	case p.isZigbee:
 		return hangUp(ZigbeeLostPower)
+	case p.hangup == HangupReplug:
+		return hangUp(DeviceLostPower)
 	}
-	return Decision{}
+	return Decision{SuggestsReplug: p.hangup == HangupOutage}
 }

@@ -55,6 +55,16 @@ func (s *State) NewSession() {
 	}
 }
 
+// Defer notes a program's line settings or signals while there is no session, instead of Sent. The next session
+// begins with them. No control of Due may have been sent since NewSession.
+func (s *State) Defer(c session.Control) {
+	s.Sent(c, 0, 0)
+	s.device.line = s.lineAfter(s.device.line, c)
+	missesOpen := c.AtOpen || s.owed&owesOpen != 0 // an OPEN with Unopened may be in flight
+	s.NewSession()
+	s.owed.set(owesOpen, missesOpen && s.settled.phase == phaseOpened)
+}
+
 // Describe fills in the fields of an OPEN that are about the UART. Resume must be set before.
 func (s *State) Describe(o *session.Open) {
 	begin := s.start

@@ -85,4 +85,5 @@ schema:
       gather: str?
       answer_within: str?
       assist: list(zwave|zigbee)?
+      hangup: list(outage|replug|never)?
   log_level: list(debug|info|warn|error)

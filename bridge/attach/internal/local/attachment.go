@@ -55,6 +55,10 @@ type Attachment struct {
 	waitUntil time.Time // until when a new client may wait for the device; zero: it was never there
 	last      error     // why the last use ended, unless the application closed
 	use       *use.Use  // nil: no application
+	// expiredAt is when the last use began a long wait without ever having had a session; zero: it did not.
+	expiredAt time.Time
+	// suggested is Status.SuggestedHangup while there is no use.
+	suggested use.Hangup
 	totals    use.Totals
 	state     use.State // in the last Status
 	since     time.Time // of state
@@ -126,6 +130,9 @@ type Application struct {
 	Sink link.Sink
 	// Options are those that depend on the kind. StartUse adds those of the spec.
 	Options use.Options
+	// UnreadSince is the earliest time at which the application may have written bytes that nobody has read yet.
+	// Zero: it has only just opened its port.
+	UnreadSince time.Time
 	// Prepare is called before the use starts. It may be nil.
 	Prepare func(*use.Use)
 	// Ended is called with the reason when the use ends.
@@ -143,6 +150,13 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		o.Assist = session.AssistBoth
 	case client.AssistZigbee:
 		o.Assist = session.AssistZigbee
+	}
+	switch a.Spec.Hangup {
+	case client.HangupReplug:
+		o.Hangup = use.HangupReplug
+	case client.HangupNever:
+		o.Hangup = use.HangupNever
+		o.StartsInLongWait = o.StartsInLongWait || a.hasExpiredAfter(app.UnreadSince)
 	}
 	config, leave := a.Devices.useConfig(a.Spec.Device)
 	if opened := config.Opened; o.Frameless { // such a terminal shows the rule's line
@@ -168,6 +182,13 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		}
 		if u.HadSession() {
 			a.waitUntil = time.Now().Add(u.HoldTime())
+			a.expiredAt = time.Time{}
+		} else {
+			a.expiredAt = seen.LongWaitSince
+		}
+		a.suggested = use.HangupOutage
+		if u.Status().SuggestedHangup == use.HangupNever { // the other value is only for an application that still has its port open
+			a.suggested = use.HangupNever
 		}
 		a.use = nil
 		if err != use.ErrLocalClosed && ctx.Err() == nil {
@@ -178,6 +199,14 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		app.Ended(err)
 	})
 	return u
+}
+
+// hasExpiredAfter reports whether the hold time of the last use expired while an application already waited behind it.
+// That application's bytes must not wait for another hold time, or a queue of them would be delivered later and later.
+func (a *Attachment) hasExpiredAfter(unreadSince time.Time) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !unreadSince.IsZero() && unreadSince.Before(a.expiredAt)
 }
 
 // program names the attachment's application in incidents.
@@ -239,7 +268,7 @@ func (a *Attachment) Status() use.Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	sum := a.totals
-	s := use.Status{Err: a.last}
+	s := use.Status{Err: a.last, SuggestedHangup: a.suggested}
 	if a.Spec.Assist != "" {
 		s.Assist = use.AssistOn // at the next open
 	}

@@ -87,6 +87,7 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	if r.Wanted.IsZero() || r.Initial.IsZero() {
 		r.Initial = now
 	}
+	r.IsInLongWait = r.IsInLongWait && (r.Left != nil || isOpen(adopted)) // a later application has a hold time of its own
 	p.Terminal.Adopt(tty.Adopted{Memory: memory, Record: r, Unread: unread, IsContinued: r.InUse && !missed && isOpen(adopted)})
 	return adopted, nil
 }

@@ -95,7 +95,7 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 func (r *reader) begin(ctx context.Context) {
 	r.sink = &sink{PTY: r.master}
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.Application{
-		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()},
+		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, UnreadSince: r.pause.UnreadSince(),
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed && !errors.Is(err, use.ErrShutdown) {
 				r.port.Terminal.Drop()
@@ -111,7 +111,7 @@ func (r *reader) close(ctx context.Context) {
 	defer r.pause.EndsNow(time.Now())
 	next, stopLooking := r.awaitNext()
 	defer stopLooking()
-	defer r.use.NoteClose(next)()
+	defer r.use.YieldTo(next)()
 	r.use.LowerOutputsAtClose(ctx)
 	r.use.Finish(r.use.HoldTime(), next)
 	if r.closing = r.use.IsSuspended(); !r.closing {

@@ -47,6 +47,8 @@ type Record struct {
 	Kicked       bool          // another consumer has taken the device
 	Session      session.ID    // the present one, or the prepared next one; zero: none
 	Left         *Final
+	// IsInLongWait says that the hold time has expired with "hangup: never", and that no session has begun since.
+	IsInLongWait bool `cbor:"IsInLongWait,omitempty"`
 }
 
 // Final is the state of an attachment when its process ended in good order.

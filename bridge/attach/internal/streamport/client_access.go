@@ -34,7 +34,7 @@ type clientAccess struct {
 // agent disconnects the client; it must close the connection.
 func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, workers *sync.WaitGroup, ended func()) clientAccess {
 	if conn.sharing == nil {
-		return clientAccess{conn: conn, use: p.startUse(ctx, workers, to, func(error) { ended() })}
+		return clientAccess{conn: conn, use: p.startUse(ctx, workers, conn, to, func(error) { ended() })}
 	}
 	m := conn.sharing.join(conn, to, ended)
 	return clientAccess{conn: conn, use: m.group.use, member: m, program: m.group.use.NewProgram(m.put)}

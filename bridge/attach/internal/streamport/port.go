@@ -54,7 +54,7 @@ func (p *Port) Run(ctx context.Context) {
 		shared = p.newSharing(ctx, &workers)
 	}
 	p.listener.Run(ctx, &workers, func(ctx context.Context, conn *listener.Conn) error {
-		return p.serve(ctx, &clientConn{Conn: conn, sharing: shared}, &workers)
+		return p.serve(ctx, &clientConn{Conn: conn, sharing: shared, arrived: time.Now()}, &workers)
 	})
 }
 
@@ -97,10 +97,11 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	return nil
 }
 
-// startUse starts the use of a client, or of a group.
-func (p *Port) startUse(ctx context.Context, workers *sync.WaitGroup, to link.Sink, ended func(error)) *use.Use {
+// startUse starts the use of a client, or of the group that it begins.
+func (p *Port) startUse(ctx context.Context, workers *sync.WaitGroup, first *clientConn, to link.Sink, ended func(error)) *use.Use {
 	a := p.attachment
-	return a.StartUse(ctx, workers, local.Application{Sink: to, Options: use.Options{Line: a.Spec.Line.String(), FailFast: !a.MayWait()}, Ended: ended})
+	options := use.Options{Line: a.Spec.Line.String(), FailFast: !a.MayWait()}
+	return a.StartUse(ctx, workers, local.Application{Sink: to, Options: options, UnreadSince: first.arrived, Ended: ended})
 }
 
 // clientConn is a client, with its claim to the device.
@@ -108,6 +109,7 @@ type clientConn struct {
 	*listener.Conn
 	end     context.CancelCauseFunc // ends its use
 	sharing *sharing                // nil: one client at a time has the device
+	arrived time.Time               // when it connected
 	late    bool                    // it has waited for a client that was still connected
 
 	since    time.Time     // since when it has the device

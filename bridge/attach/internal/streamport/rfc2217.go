@@ -1,6 +1,7 @@
 package streamport
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net"
@@ -27,7 +28,7 @@ const (
 // rfcBreak is the length of the break for IAC BRK, which does not name one.
 const rfcBreak = 250 * time.Millisecond
 
-// serveRFC2217 serves one client. It sends nothing before there is a session. So a refused
+// serveRFC2217 serves one client. It sends nothing before there is a session, or a long wait. So a refused
 // client sees a connection that closes at once, as if the machine had no such port.
 func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync.WaitGroup) {
 	c := &rfcClient{conn: conn}
@@ -76,7 +77,7 @@ type rfcClient struct {
 	over           bool
 }
 
-// await blocks until there is a session. It returns the bytes that the client sent meanwhile,
+// await blocks as use.Use.Await does. It returns the bytes that the client sent meanwhile,
 // and false if the client has left or the use is over.
 func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
 	ready := make(chan error, 1)
@@ -123,8 +124,9 @@ func (c *rfcClient) start() {
 	// A new connection does not change DTR and RTS: the device's rule sets them. The owner
 	// reports them soon. Until then a query is answered with "on", as after an open on Linux.
 	c.machine = rfc2217.New(rfc2217.Config{
-		State: rfc2217.State{Line: now.Line, Outputs: line.ModemOutputs},
-		Modem: c.modem,
+		State:         rfc2217.State{Line: cmp.Or(now.Line, now.Wanted), Outputs: line.ModemOutputs},
+		IsLineUnknown: !now.IsAnswered,
+		Modem:         c.modem,
 		Grant: func(before, wanted rfc2217.State) rfc2217.State {
 			if !now.HasSignals { // a break needs no modem lines; update takes it back if it fails
 				wanted.Outputs = before.Outputs

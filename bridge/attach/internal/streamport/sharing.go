@@ -26,7 +26,7 @@ const (
 // sharing serves the clients of a listener with busy "share".
 type sharing struct {
 	port    *Port
-	start   func(to link.Sink, ended func(error)) *use.Use
+	start   func(first *clientConn, to link.Sink, ended func(error)) *use.Use
 	workers *sync.WaitGroup
 
 	mu      sync.Mutex // also guards the groups and their members
@@ -83,8 +83,8 @@ func (p piece) size() int {
 }
 
 func (p *Port) newSharing(ctx context.Context, workers *sync.WaitGroup) *sharing {
-	return &sharing{port: p, workers: workers, waiting: map[*clientConn]waiter{}, start: func(to link.Sink, ended func(error)) *use.Use {
-		return p.startUse(ctx, workers, to, ended)
+	return &sharing{port: p, workers: workers, waiting: map[*clientConn]waiter{}, start: func(first *clientConn, to link.Sink, ended func(error)) *use.Use {
+		return p.startUse(ctx, workers, first, to, ended)
 	}}
 }
 
@@ -133,7 +133,7 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	}
 	if s.group == nil {
 		g := &group{sharing: s, next: make(chan struct{}), done: make(chan struct{})}
-		s.group, g.use = g, s.start(g, g.end)
+		s.group, g.use = g, s.start(c, g, g.end)
 	}
 	g := s.group
 	m := &member{group: g, address: c.RemoteAddr().String(), to: to, ended: ended}

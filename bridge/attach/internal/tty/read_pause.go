@@ -19,6 +19,14 @@ const soonAfter = time.Second
 // EndsNow notes a pause from began until now.
 func (p *ReadPause) EndsNow(began time.Time) { p.length, p.end = time.Since(began), time.Now() }
 
+// UnreadSince returns local.Application.UnreadSince for a use that begins now.
+func (p *ReadPause) UnreadSince() time.Time {
+	if time.Since(p.end) >= soonAfter {
+		return time.Time{}
+	}
+	return p.end.Add(-p.length)
+}
+
 // Tell tells a new use that its first bytes may have waited.
 func (p *ReadPause) Tell(u *use.Use) {
 	if time.Since(p.end) < soonAfter {

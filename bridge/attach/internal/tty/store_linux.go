@@ -102,6 +102,7 @@ func (t *Terminal) Adopt(from Adopted) {
 	t.memory, t.previous, t.continued, t.wanted, t.initial = from.Memory, &r, from.IsContinued, r.Wanted, r.Initial
 	running := t.recordLocked()
 	running.InUse, running.Session = r.InUse, r.Session
+	running.IsInLongWait = r.IsInLongWait
 	t.writeLocked(running) // if this process is killed now, the next must not use Left again
 }
 
@@ -171,6 +172,7 @@ func (t *Terminal) Leave(final record.Final, u *use.Use) {
 	r.Left = &final
 	if u != nil {
 		r.InUse, r.Session = true, final.Use.Session
+		r.IsInLongWait = isInLongWait(u)
 	}
 	t.writeLocked(r)
 	t.mu.Unlock()
@@ -215,9 +217,12 @@ func (t *Terminal) saveLocked() {
 	r := t.recordLocked()
 	if t.use != nil {
 		r.InUse, r.Session = true, t.use.Link().ID
+		r.IsInLongWait = isInLongWait(t.use)
 	}
 	t.writeLocked(r)
 }
+
+func isInLongWait(u *use.Use) bool { return !u.View().LongWaitSince.IsZero() }
 
 // recordLocked returns a record with the fields that belong to no use. mu is held.
 func (t *Terminal) recordLocked() record.Record {

@@ -106,11 +106,12 @@ func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, app lo
 	t.mu.Lock()
 	previous := t.previous
 	o.SetsLine, o.SurvivesRestart = !t.continued, t.memory != nil
+	o.StartsInLongWait = previous != nil && previous.IsInLongWait
 	t.previous, t.continued = nil, false
 	t.mu.Unlock()
 	var started *use.Use
 	return t.Attachment.StartUse(ctx, workers, local.Application{
-		Sink: app.Sink, Options: o,
+		Sink: app.Sink, Options: o, UnreadSince: app.UnreadSince,
 		Prepare: func(u *use.Use) {
 			started = u
 			t.continueUse(u, previous)

@@ -64,6 +64,7 @@ type Consumer struct {
 	Waits         *waits.Tracker
 	Refusals      *metered.Refusals // by metered owners
 
+	longWaits *metered.LongWaits
 	cluster   *cluster.Cluster
 	mesh      *mesh.Mesh
 	registry  *registry.Registry
@@ -80,10 +81,11 @@ func Open(config Config) *Consumer {
 	cl, dir, log := config.Cluster, config.Cluster.Store.Dir(), config.Logger
 	c := &Consumer{cluster: cl, mesh: cl.Mesh, registry: cl.Registry, events: config.Events, monitor: config.Monitor, Waits: waits.New()}
 	c.Refusals = metered.NewRefusals(metered.RefusalsConfig{Dial: cl.DialSession, Entry: cl.Entry})
+	c.longWaits = metered.NewLongWaits(cl.IsMetered)
 	c.Resolver = resolver.Open(resolver.Config{
 		Dir: dir, Cluster: cl, Registry: c.registry, Logger: log,
 		NodeID: config.Settings.NodeID, SilentFor: c.monitor.Silence.Of, Doubt: config.Owner.Standby.Doubt,
-		HasSession: c.Waits.HasSession, Refuses: c.Refusals.Refuses,
+		HasSession: c.Waits.HasSession, Refuses: c.Refusals.Refuses, MayPing: c.longWaits.MayPing,
 	})
 	c.terminals = state.Open[attach.Memory](dir, terminalsFile, "PTYs show 115200n81 until their devices are found", log)
 	c.Attacher = attach.New(attach.Config{

@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh"
@@ -127,10 +128,19 @@ func (c *Consumer) timedTarget(ctx context.Context, query string) (use.Target, e
 // dialOwner opens a session stream to the owner of a device. If a metered owner has refused the same request
 // lately, Refusals repeats that refusal without traffic.
 func (c *Consumer) dialOwner(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
-	if c.cluster.IsMetered(owner) {
+	switch {
+	case !c.cluster.IsMetered(owner):
+		return c.cluster.DialSession(ctx, owner)
+	case c.Refusals.Refuses(owner):
 		return c.Refusals.Dial(ctx, owner)
+	case !c.longWaits.MayDial(ctx, owner):
+		return nil, metered.ErrLongWaitPaused
 	}
-	return c.cluster.DialSession(ctx, owner)
+	conn, err := c.Refusals.Dial(ctx, owner)
+	if err == nil {
+		c.longWaits.Reached(owner)
+	}
+	return conn, err
 }
 
 // MayOpen reports whether the owner allows this node to open a device. It returns false if the

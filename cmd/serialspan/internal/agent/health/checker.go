@@ -85,7 +85,7 @@ func (h *Checker) findProblems() []problem.Problem {
 		h.WaitProblems(h.config.Consumer.Waits.Waits()),
 		h.denialProblems(),
 		h.config.Consumer.Problems(),
-		h.config.Events.Problems(),
+		h.config.Consumer.AttachmentSet.WithHangupAdvice(h.config.Events.Problems()),
 		h.config.AgentProblems(),
 	)
 	for i, p := range all {

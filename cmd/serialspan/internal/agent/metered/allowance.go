@@ -40,6 +40,13 @@ func (a *Allowance) Take(id identity.NodeID) bool {
 	return true
 }
 
+// Refill gives a member its whole burst again.
+func (a *Allowance) Refill(id identity.NodeID) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	delete(a.full, id)
+}
+
 // BudgetProblems reports that a node's traffic of the last day exceeds a budget in bytes; 0 is none.
 // In the first day only the bytes since the start count: their extrapolation begins far too high.
 func BudgetProblems(t mesh.Traffic, budget uint64) []problem.Problem {

@@ -2,6 +2,7 @@
 // person or a program's data asks for it. A member counts as metered if its line or this node's is.
 //
 //	allowance.go   how often a member may be asked, and the problem of an exceeded mesh.metered_budget
+//	long_waits.go  how often an attachment with "hangup: never" may try to reach its device
 //	reports.go     the last report on each device whose page is open
 //	refusals.go    an owner's refusal, repeated here for a program that tries again
 //

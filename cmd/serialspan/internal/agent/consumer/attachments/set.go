@@ -246,7 +246,7 @@ func (s *Set) Attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	spec = s.withLink(spec)
+	spec = withoutDefaultHangup(s.withLink(spec))
 	w := s.find(spec)
 	fresh := w == nil
 	if f := spec.File(); f != nil && f.Mode == 0 && f.Group == "" {
@@ -279,6 +279,8 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		}
 		if spec.Take == client.TakeForce && s.idle(w) {
 			s.unmake(w)
+		} else if spec.Take == client.TakeForce && s.keepsProgramWaiting(w) {
+			s.attacher.Take(w.id)
 		}
 		w.spec.Take, w.off = spec.Take, false
 	}
@@ -349,7 +351,13 @@ func (s *Set) find(spec client.AttachmentSpec) *wanted {
 // idle reports whether no application would notice if w is made anew.
 func (s *Set) idle(w *wanted) bool {
 	state := s.status(w).State
-	return state != client.AttachmentConnected && state != client.AttachmentHolding
+	return state != client.AttachmentConnected && state != client.AttachmentHolding && !s.keepsProgramWaiting(w)
+}
+
+// keepsProgramWaiting reports whether w has a program that waits for its device, and must never be hung up.
+func (s *Set) keepsProgramWaiting(w *wanted) bool {
+	status, _ := s.attacher.Status(w.id)
+	return w.spec.Hangup == client.HangupNever && (status.State == use.Waiting || status.State == use.Kicked)
 }
 
 // Detach removes an attachment by the ID that List returns. One that is in the file stays away
@@ -516,6 +524,7 @@ func (s *Set) List() []client.Attachment {
 			a = w.failed()
 		}
 		a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
+		a.Hangup = w.spec.Hangup
 		all = append(all, a)
 	}
 	return all
@@ -529,6 +538,7 @@ func (s *Set) status(w *wanted) client.Attachment {
 	}
 	a := attachment(status)
 	a.Origin, a.ReadOnly = w.origin, w.spec.ReadOnly
+	a.Hangup = w.spec.Hangup
 	return a
 }
 

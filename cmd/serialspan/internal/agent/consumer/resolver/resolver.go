@@ -57,6 +57,8 @@ type Config struct {
 	Doubt      func(name string)                       // tells the hosts of a gateway with standby that a consumer waits; must not block
 	Refuses    func(identity.NodeID) bool              // this machine repeats a refusal of that metered node
 	HasSession func(query string) bool                 // a consumer of this machine has a session by this query
+	// MayPing reports whether a lookup may spend traffic to check that a node is online.
+	MayPing func(ctx context.Context, node identity.NodeID) bool
 }
 
 // Resolver finds devices by queries. It is safe for concurrent use.
@@ -132,7 +134,8 @@ func (r *Resolver) target(ctx context.Context, query string) (use.Target, error)
 		return use.Target{}, err
 	}
 	for _, place := range places {
-		if len(places) == 1 && place.OwnerAlive || r.config.Cluster.Answers(ctx, place.Owner) {
+		isCertain := len(places) == 1 && place.OwnerAlive
+		if isCertain || (r.config.MayPing(ctx, place.Owner) && r.config.Cluster.Answers(ctx, place.Owner)) {
 			return targetOf(place), nil
 		}
 		if place.OwnerAlive {

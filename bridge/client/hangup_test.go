@@ -1,0 +1,40 @@
+package client_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+)
+
+func TestHangupIsChecked(t *testing.T) {
+	const address = "127.0.0.1:2000"
+	file := client.File{Link: t.TempDir()}
+	for _, c := range []struct {
+		spec client.AttachmentSpec
+		want string // in the error; empty: there is none
+	}{
+		{client.AttachmentSpec{PTY: file, Hangup: "never"}, ""},
+		{client.AttachmentSpec{TCP: address, Hangup: " Replug"}, ""},
+		{client.AttachmentSpec{RFC2217: address, Hangup: "NEVER", ReadOnly: true}, ""},
+		{client.AttachmentSpec{TCP: address, Hangup: "outage", Assist: client.AssistZWave}, ""},
+		{client.AttachmentSpec{TCP: address, Hangup: "false"}, "use outage, replug or never"},
+		{client.AttachmentSpec{TCP: address, Hangup: "never", Assist: client.AssistZigbee}, "remove assist or hangup"},
+		{client.AttachmentSpec{Modbus: address, Hangup: "replug"}, "Modbus TCP clients"},
+		{client.AttachmentSpec{USB: file, Hangup: "never"}, "use a pty"},
+	} {
+		c.spec.Device = "gps"
+		err := c.spec.Canonical().Err()
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
+			t.Errorf("%+v: got %v, want %q", c.spec, err, c.want)
+		}
+	}
+}
+
+func TestDefaultHangupIsNotSent(t *testing.T) {
+	sent, err := json.Marshal(client.AttachmentSpec{Device: "gps", Hangup: "Outage"}.Canonical())
+	if err != nil || strings.Contains(string(sent), "hangup") {
+		t.Errorf("got %s and %v, want no hangup", sent, err)
+	}
+}

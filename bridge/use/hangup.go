@@ -1,0 +1,128 @@
+package use
+
+import (
+	"context"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/internal/uart"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// Hangup says when an application is hung up. Denied access, a removal from the cluster and a Zigbee stick's
+// loss of power hang it up with every value.
+type Hangup = lifecycle.Hangup
+
+// The values of Hangup.
+const (
+	// HangupOutage hangs up after the hold time without a stream. It is the zero value.
+	HangupOutage = lifecycle.HangupOutage
+	// HangupReplug also hangs up when the device is back and may have lost power.
+	HangupReplug = lifecycle.HangupReplug
+	// HangupNever makes the use wait for a new session after the hold time, and discard writes meanwhile.
+	HangupNever = lifecycle.HangupNever
+)
+
+// longWait is the state of a use with HangupNever whose hold time has expired. Use.mu guards it.
+//
+// Nothing enters the link during a long wait, because nothing limits how late the next session would deliver it.
+// Bytes are discarded, and the UART only remembers the settings for that session.
+type longWait struct {
+	since     time.Time // zero: the use is not in a long wait
+	discarded uint64    // bytes that the application has written since
+}
+
+func (w *longWait) isActive() bool { return !w.since.IsZero() }
+
+type longWaitKey struct{}
+
+// IsLongWait reports whether ctx is that of an attempt during a long wait. Such attempts may go on for months, so
+// Config.Resolve and Config.Dial should limit their traffic where that matters.
+func IsLongWait(ctx context.Context) bool { return ctx.Value(longWaitKey{}) != nil }
+
+// startOver ends the session, drops the bytes that are queued with or without one, and begins a long wait.
+func (u *Use) startOver() {
+	u.mu.Lock()
+	isFirst := !u.longWait.isActive()
+	if isFirst {
+		u.longWait.since = time.Now()
+	}
+	u.mu.Unlock()
+	u.close(holdExpired, newID())
+	if isFirst {
+		u.log.Info("hold time expired; the application stays connected, and its writes are discarded until the device is back")
+	}
+	u.notifyChange()
+	u.observers.statusChanged()
+}
+
+// isInLongWait reports whether the use discards what the application sends.
+func (u *Use) isInLongWait() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.longWait.isActive()
+}
+
+// discard counts n bytes of the application as lost and returns true, if the use is in a long wait. All bytes of one
+// wait are one gap.
+func (u *Use) discard(n int) bool {
+	u.mu.Lock()
+	isWaiting := u.longWait.isActive()
+	if isWaiting {
+		if u.longWait.discarded == 0 {
+			u.ledger.lose(uint64(n))
+		} else {
+			u.ledger.loseMore(uint64(n))
+		}
+		u.longWait.discarded += uint64(n)
+	}
+	u.mu.Unlock()
+	if isWaiting {
+		u.observers.bytesLost(uint64(n))
+	}
+	return isWaiting
+}
+
+// deferLocked is place during a long wait. Settings take effect with the next session. An action, such as a
+// timed break, fails. mu is held.
+func (u *Use) deferLocked(c session.Control) error {
+	if !uart.IsLasting(c) {
+		return session.CodeGone
+	}
+	u.uart.Defer(c)
+	return nil
+}
+
+// reportDiscardedLocked reports the gap of the bytes that were discarded so far. mu is held.
+func (u *Use) reportDiscardedLocked() {
+	if n := u.longWait.discarded; n > 0 {
+		u.Report(incident.Lost(incident.ToDevice, n, "they were written after the hold time had expired"))
+		u.longWait.discarded = 0
+	}
+}
+
+// endLongWaitLocked makes the use send again, because a session begins. mu is held.
+func (u *Use) endLongWaitLocked() {
+	u.reportDiscardedLocked()
+	u.longWait = longWait{}
+}
+
+// hangupAdvice has the signs that a different Hangup would suit the application. Use.mu guards it.
+type hangupAdvice struct {
+	// wasHungUpAtHold says that the application had its port open when the hold time expired.
+	wasHungUpAtHold bool
+	// receivedAtReplug is Totals.Received when the device last returned and may have lost power.
+	receivedAtReplug uint64
+}
+
+// suggestion returns Status.SuggestedHangup, given Totals.Received.
+func (a hangupAdvice) suggestion(received uint64) Hangup {
+	switch {
+	case a.wasHungUpAtHold:
+		return HangupNever
+	case received > 0 && received == a.receivedAtReplug:
+		return HangupReplug
+	}
+	return HangupOutage
+}

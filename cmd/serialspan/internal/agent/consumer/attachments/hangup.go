@@ -1,0 +1,90 @@
+package attachments
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// withoutDefaultHangup turns a request for "hangup: outage" into a reset, so that the default is never stored.
+func withoutDefaultHangup(spec client.AttachmentSpec) client.AttachmentSpec {
+	if spec.Hangup.IsDefault() && spec.Hangup != client.HangupOutage {
+		spec.Hangup = client.HangupOutage
+		spec.Reset = strings.TrimPrefix(spec.Reset+",hangup", ",")
+	}
+	return spec
+}
+
+// WithHangupAdvice adds advice to the note on a device's recent events, if an attachment of that device shows
+// signs that it needs a different hangup.
+func (s *Set) WithHangupAdvice(notes []problem.Problem) []problem.Problem {
+	isNote := func(p problem.Problem) bool { return p.Code == problem.NoteRecentEvents }
+	if !slices.ContainsFunc(notes, isNote) {
+		return notes
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.all {
+		status, _ := s.attacher.Status(w.id)
+		if status.SuggestedHangup == use.HangupOutage {
+			continue
+		}
+		device := s.lastKnown(w.spec.Device)
+		at := slices.IndexFunc(notes, func(p problem.Problem) bool { return isNote(p) && p.Object == "device "+device.Name })
+		if at >= 0 && takesHangupAdvice(w.spec, device) {
+			notes[at].Next = w.hangupAdvice(status.SuggestedHangup) + "; " + notes[at].Next
+		}
+	}
+	return notes
+}
+
+// lastKnown returns the device that a query means, even if it is away. An unknown device has only a name.
+func (s *Set) lastKnown(query string) registry.Device {
+	found, err := s.resolve(query)
+	if err == nil {
+		return found.Device
+	}
+	if away, ok := errors.AsType[*registry.AwayError](err); ok {
+		return away.Device.Device
+	}
+	name, _, _ := strings.Cut(query, "@")
+	return registry.Device{Name: name}
+}
+
+// takesHangupAdvice reports whether an attachment can have the key, and its program may need it. The programs for
+// Z-Wave, Zigbee and Modbus are known to reopen their ports.
+func takesHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool {
+	spec.Hangup = client.HangupNever
+	isRadio := device.Kind == "zwave" || device.Kind == "zigbee"
+	isModbus := slices.Contains(device.Capabilities, session.CapabilityModbus)
+	return spec.Err() == nil && !isRadio && !isModbus
+}
+
+// hangupAdvice says when and how to change the attachment's hangup. Only the user knows what the program needs.
+func (w *wanted) hangupAdvice(suggested use.Hangup) string {
+	value := client.HangupNever
+	sign := fmt.Sprintf("no program has reopened %s since its hang-up; if yours cannot", w.spec.Where())
+	if suggested == use.HangupReplug {
+		value = client.HangupReplug
+		sign = fmt.Sprintf("the device has sent nothing since it was replugged; if the program at %s sets it up only when it opens the port", w.spec.Where())
+	}
+	if w.origin == client.OriginFile {
+		return fmt.Sprintf("%s, set hangup: %s in its attachment (%s), and restart the program", sign, value, w.place)
+	}
+	command := fmt.Sprintf("serialspan attach %s --%s %s --hangup %s", naming.ShellWord(w.spec.Device), w.spec.Kind(), naming.ShellWord(w.spec.Where()), value)
+	if w.spec.Expose {
+		command += " --expose"
+	}
+	if w.origin == client.OriginEphemeral {
+		command += " --ephemeral"
+	}
+	return fmt.Sprintf("%s, stop the program, run `%s`, and start it again", sign, command)
+}

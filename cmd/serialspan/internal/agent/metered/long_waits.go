@@ -1,0 +1,57 @@
+package metered
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// A long wait tries at full speed for about two minutes, and then once in longWaitEvery. Each attempt starts a
+// search for a path, which lasts a minute. An owner that comes back announces itself, so it needs no attempt to be noticed.
+const (
+	longWaitBurst = 30
+	longWaitEvery = 10 * time.Minute
+)
+
+// ErrLongWaitPaused is the result of an attempt that LongWaits did not allow.
+var ErrLongWaitPaused = errors.New("the link is metered, so the next attempt follows within 10 minutes")
+
+// LongWaits limits the traffic of attachments with "hangup: never", which may try to reach an owner for months.
+// Pings and dials are counted separately, so that an owner which comes back online is dialled at once.
+// It is safe for concurrent use.
+type LongWaits struct {
+	isMetered    func(identity.NodeID) bool
+	pings, dials Allowance
+}
+
+// NewLongWaits returns LongWaits whose allowances are unused.
+func NewLongWaits(isMetered func(identity.NodeID) bool) *LongWaits {
+	return &LongWaits{
+		isMetered: isMetered,
+		pings:     Allowance{Burst: longWaitBurst, Every: longWaitEvery},
+		dials:     Allowance{Burst: longWaitBurst, Every: longWaitEvery},
+	}
+}
+
+// MayPing reports whether the attempt of ctx may check that an owner is online, and counts the ping if so.
+func (w *LongWaits) MayPing(ctx context.Context, owner identity.NodeID) bool {
+	return !w.limits(ctx, owner) || w.pings.Take(owner)
+}
+
+// MayDial reports whether the attempt of ctx may open a stream to an owner, and counts the dial if so.
+func (w *LongWaits) MayDial(ctx context.Context, owner identity.NodeID) bool {
+	return !w.limits(ctx, owner) || w.dials.Take(owner)
+}
+
+// Reached notes that a dial has worked, so that all attachments of that owner may try again.
+func (w *LongWaits) Reached(owner identity.NodeID) {
+	w.pings.Refill(owner)
+	w.dials.Refill(owner)
+}
+
+func (w *LongWaits) limits(ctx context.Context, owner identity.NodeID) bool {
+	return use.IsLongWait(ctx) && w.isMetered(owner)
+}
