@@ -22,7 +22,7 @@ func IsModbusServer(u *Use) bool { return u.requests.known().Server }
 
 // AskModbus is ModbusClient.Ask, for a use that has only one client.
 func (u *Use) AskModbus(frame []byte, done func(answer []byte)) {
-	u.requests.askNumbered(0, frame, done)
+	u.requests.askNumbered(&request{frame: frame}, done)
 }
 
 // ModbusClient is a Modbus TCP client. It takes turns on the bus with all other programs. The zero value is
@@ -35,24 +35,34 @@ type ModbusClient struct {
 // which must not block. It gets the unit's answer; or exception 0A if nothing was sent; or else 0B. For a
 // broadcast it gets nil.
 func (c *ModbusClient) Ask(u *Use, frame []byte, done func(answer []byte)) {
-	c.number.CompareAndSwap(0, clientNumber())
-	u.requests.askNumbered(c.number.Load(), frame, done)
+	u.requests.askNumbered(&request{frame: frame, client: c.ensureNumber()}, done)
 }
 
-func (q *requests) askNumbered(client uint64, frame []byte, done func(answer []byte)) {
-	q.ask(&request{frame: frame, way: consumer.Numbered, client: client, asked: time.Now(), done: func(r result) {
-		q.count(r)
+func (c *ModbusClient) ensureNumber() uint64 {
+	c.number.CompareAndSwap(0, clientNumber())
+	return c.number.Load()
+}
+
+// askNumbered sends the request of a Modbus TCP client.
+func (q *requests) askNumbered(r *request, done func(answer []byte)) {
+	r.way = consumer.Numbered
+	r.asked = time.Now()
+	r.done = func(ended result) {
+		q.count(ended)
 		switch {
-		case r.bus.IsBroadcast(frame):
+		case ended.bus.IsBroadcast(r.frame):
 			done(nil)
-		case r.answer != nil:
-			done(r.answer)
-		case r.end == consumer.Unanswered:
-			done(modbus.Exception(frame, modbus.NoAnswer))
+		case ended.answer != nil:
+			done(ended.answer)
+		case ended.end == consumer.Unanswered:
+			done(modbus.Exception(r.frame, modbus.NoAnswer))
+		case r.isReplaced: // the client could mistake an exception for the response to its retry
+			done(nil)
 		default:
-			done(modbus.Exception(frame, modbus.PathUnavailable))
+			done(modbus.Exception(r.frame, modbus.PathUnavailable))
 		}
-	}})
+	}
+	q.ask(r)
 }
 
 // Leave cancels the client's reads that are not sent yet. Its writes stay. A Modbus TCP server may get the
@@ -62,3 +72,30 @@ func (c *ModbusClient) Leave(u *Use) {
 		u.requests.cancelReads(number)
 	}
 }
+
+// ModbusConnection is a ModbusClient for a single connection, whose timeouts show in its retries and in its
+// disconnect. If the device is a Modbus TCP server, it withdraws the unsent writes that the client has given up.
+// The zero value is ready. Call Ask and Disconnect from one goroutine.
+type ModbusConnection struct {
+	client ModbusClient
+	latest time.Time // of its latest request
+}
+
+// Ask is ModbusClient.Ask. In addition, a write replaces an identical unsent one, if that is the connection's only
+// outstanding request and the client has waited for 450 ms. The done of the replaced write gets nil.
+func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(answer []byte)) {
+	r := &request{frame: frame, client: c.client.ensureNumber(), followsTimeout: mayHaveTimedOut(u, c.latest)}
+	u.requests.askNumbered(r, done)
+	c.latest = time.Now()
+}
+
+// Disconnect says that the client has just closed the connection. If it has waited for 450 ms since its latest
+// request, its unsent writes are cancelled. Call it before Leave, which can let a write overtake the client's read.
+func (c *ModbusConnection) Disconnect(u *Use) {
+	if mayHaveTimedOut(u, c.latest) {
+		u.requests.abandonWrites(c.client.ensureNumber())
+	}
+}
+
+// Leave is ModbusClient.Leave. Any goroutine may call it.
+func (c *ModbusConnection) Leave(u *Use) { c.client.Leave(u) }

@@ -38,6 +38,9 @@ type Program struct {
 	hasGoneOn bool // it has written since latest
 	flushed   bool // since latest
 	sentTCP   bool // its last bytes have the form of Modbus TCP
+	// lastWrite is when the application's latest bytes were read; zero: it has closed the port since. Unlike
+	// request.asked it ignores backlogAge, because the close may have waited just as long.
+	lastWrite time.Time
 	// Requests that come before backlogEnd may have waited for backlogAge.
 	backlogAge, backlogEnd time.Duration
 }
@@ -92,9 +95,28 @@ func (p *Program) stop() {
 	}
 }
 
-// End says that the application sends no more. Its last request then waits for no silence.
+// End says that the application sends no more. Its last request then waits for no silence. End includes NoteClosed.
 func (p *Program) End() {
+	p.noteClosed()
 	p.take(func(time.Duration) ([][]byte, int) { return p.splitter.End() })
+}
+
+// NoteClosed says that the application of u has just closed the port. If it has waited for 450 ms since its latest
+// request, its unsent writes to a Modbus TCP server are cancelled. Otherwise they are kept. Finish does the same, so
+// only a caller that does not finish the use at once needs NoteClosed.
+func NoteClosed(u *Use) { u.program.noteClosed() }
+
+func (p *Program) noteClosed() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.lastWrite.IsZero():
+	case mayHaveTimedOut(p.use, p.lastWrite):
+		p.use.requests.abandonWrites(p.client)
+	default:
+		p.use.requests.keepWrites(p.client)
+	}
+	p.lastWrite = time.Time{}
 }
 
 // NoteUnread says that nobody has read the application for this time, until now. The Modbus requests
@@ -111,6 +133,7 @@ func (p *Program) split(b []byte) {
 	p.take(func(now time.Duration) ([][]byte, int) {
 		if len(b) > 0 {
 			p.backlogEnd = min(p.backlogEnd, now+backlogTime)
+			p.lastWrite = time.Now()
 			p.wroteLocked(now, b)
 		}
 		return p.splitter.Split(now, b)
@@ -170,6 +193,7 @@ func (p *Program) take(find func(now time.Duration) (frames [][]byte, dropped in
 
 func (p *Program) askLocked(now time.Duration, frame []byte) {
 	r := &request{frame: frame, client: p.client, asked: p.began.Add(now)}
+	r.isKept = p.lastWrite.IsZero() // the splitter has held it until after the close
 	if now < p.backlogEnd {
 		r.asked = r.asked.Add(-p.backlogAge)
 	}

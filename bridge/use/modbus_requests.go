@@ -60,6 +60,8 @@ type request struct {
 	replaces uint64       // the number of its program's request before
 	asked    time.Time    // when its program may have sent it, at the earliest
 	done     func(result) // is called once; no lock is held
+	// followsTimeout says that a Modbus TCP client may have timed out before it sent this request.
+	followsTimeout bool
 
 	number     uint64
 	slept      time.Duration // for a write: requests.slept when it was asked
@@ -68,6 +70,12 @@ type request struct {
 	ownerStart time.Time  // as it was when the request went into link
 	mayReturn  bool       // it is sent again if the owner returns it unsent
 	isGivenUp  bool       // its program has replaced it, or has left
+	isReplaced bool       // a later request of its program takes its place, if it is still unsent
+
+	// For withdrawLocked:
+	retries     uint64 // the number of the write that it is to replace; 0: none
+	isAbandoned bool   // it is to be cancelled
+	isKept      bool   // its program has closed without waiting for it, so it is never abandoned
 }
 
 // result is the end of a request.
@@ -113,13 +121,10 @@ func (q *requests) ask(r *request) {
 	if !modbus.IsRead(r.frame) {
 		r.slept = q.slept()
 	}
-	if old := q.findLocked(r.replaces); old != nil && (modbus.IsRead(old.frame) || bytes.Equal(old.frame, r.frame) && !q.bus.IsBroadcast(r.frame)) {
-		old.isGivenUp, old.mayReturn = true, false
-		if old.link == nil {
-			r.replaces = old.replaces // which the owner may still have
-			q.endSoonLocked(old, consumer.Cancelled)
-		}
+	if r.followsTimeout {
+		r.retries = q.retriedByLocked(r)
 	}
+	q.replaceLocked(r)
 	if at := slices.IndexFunc(q.waiting, func(r *request) bool { return r.isGivenUp }); at >= 0 && len(q.waiting) >= maxRequests {
 		q.endSoonLocked(q.waiting[at], consumer.Unanswered) // an owner of 0.2.0 does not say that it has cancelled it
 	}
@@ -128,7 +133,27 @@ func (q *requests) ask(r *request) {
 	if q.over || q.grant.Load() == notGranted || len(q.waiting) > maxRequests {
 		q.endSoonLocked(r, consumer.Unsent)
 	}
+	q.withdrawLocked()
 	q.sendIfConnectedLocked()
+}
+
+// replaceLocked gives up the request that r replaces, if that is a read or an identical write to one unit. The
+// owner does the same when r arrives.
+func (q *requests) replaceLocked(r *request) {
+	old := q.findLocked(r.replaces)
+	if old == nil {
+		return
+	}
+	isRetry := bytes.Equal(old.frame, r.frame) && !q.bus.IsBroadcast(r.frame)
+	if !modbus.IsRead(old.frame) && !isRetry {
+		return
+	}
+	old.isGivenUp, old.isReplaced = true, true
+	old.mayReturn = false
+	if old.link == nil {
+		r.replaces = old.replaces // which the owner may still have
+		q.endSoonLocked(old, consumer.Cancelled)
+	}
 }
 
 func (q *requests) findLocked(number uint64) *request {
@@ -208,15 +233,22 @@ func (q *requests) cancelReads(client uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, r := range slices.Clone(q.waiting) {
-		if r.client != client || !modbus.IsRead(r.frame) {
-			continue
-		}
-		if r.isGivenUp, r.mayReturn = true, false; r.link == nil {
-			q.endSoonLocked(r, consumer.Cancelled)
-		} else {
-			r.link.OfferControl(session.Control{Kind: session.KindRequest, Replaces: r.number}) // without room it expires
+		if r.client == client && modbus.IsRead(r.frame) {
+			q.cancelLocked(r) // without room it expires
 		}
 	}
+}
+
+// cancelLocked cancels a request, unless the owner has sent it. It returns false if the link has no room to
+// tell the owner.
+func (q *requests) cancelLocked(r *request) bool {
+	r.isGivenUp = true
+	r.mayReturn = false
+	if r.link == nil {
+		q.endSoonLocked(r, consumer.Cancelled)
+		return true
+	}
+	return r.link.OfferControl(session.Control{Kind: session.KindRequest, Replaces: r.number})
 }
 
 func (q *requests) isConnectedLocked() bool {
@@ -293,6 +325,7 @@ func (q *requests) accepted(l *link.Link, a session.Accept) {
 	settings, _ := line.Parse(a.Line) // zero if the port has none
 	q.link, q.bus.Baud = l, int(settings.Baud)
 	q.noteOwnerLocked(a.ClockMillis, a.BusMillis, a.BusBits)
+	q.withdrawLocked()
 	q.sendLocked()
 }
 
@@ -353,6 +386,7 @@ func (q *requests) answered(c session.Control) {
 	if r != nil {
 		q.removeLocked(r)
 	}
+	q.withdrawLocked()
 	q.sendIfConnectedLocked()
 	q.mu.Unlock()
 	switch {

@@ -171,6 +171,7 @@ func (u *Use) LowerOutputs() {
 // Finish, and only for the application's own close. A short application closes before the owner has
 // answered. Then it waits for the answer, until ctx is done or the use is over.
 func (u *Use) LowerOutputsAtClose(ctx context.Context) {
+	NoteClosed(u) // the wait below must not count as the application's
 	defer context.AfterFunc(ctx, func() {
 		u.mu.Lock()
 		defer u.mu.Unlock()

@@ -106,7 +106,7 @@ type program struct {
 	number int
 	in     *inbox
 	record use.ModbusRecord
-	client use.ModbusClient
+	client use.ModbusConnection
 	tries  []try
 
 	mu  sync.Mutex

@@ -48,6 +48,8 @@ type quirks struct {
 	ClosesIdle  bool
 	ClosesEarly bool // after it has carried out some requests, and before their answers
 
+	IsSlowAtAddress bool // a read of slowAddress takes slowRead
+
 	// Buffers: each connection keeps its responses in order, and a request fetches the oldest one within half a second.
 	Buffers        bool
 	Stalls         bool // once, for up to three timeouts
@@ -264,6 +266,9 @@ func (s *server) serve(c *serverConn, number uint16, request []byte) {
 	}
 	if s.IgnoresAddress && request[3] == ignoredAddress {
 		return
+	}
+	if s.IsSlowAtAddress && request[3] == slowAddress {
+		think = slowRead
 	}
 	if s.Stalls && !s.hasFailed && modbus.IsRead(request) && now.Sub(s.began) > 3*time.Second {
 		s.hasFailed, think = true, s.upTo(30*time.Second)

@@ -41,6 +41,10 @@ func TestLaws(t *testing.T) {
 				scores[pl.Name].play(t, pl)
 			}
 		}
+		for i := range uint64(4) {
+			worlds++
+			synctest.Test(t, func(t *testing.T) { playBehindSlowRead(t, 4*seed+i) })
+		}
 	}
 	t.Logf("%d worlds; each tally is {right failed wrong}", worlds)
 	for _, name := range slices.Sorted(maps.Keys(scores)) {

@@ -348,8 +348,8 @@ func (w *world) restartOwner(crashes bool) {
 	w.Set(func() { w.Down, w.Broken = false, nil })
 }
 
-// play runs the programs of a plan through agents. It calls check when all requests have ended.
-func play(t *testing.T, pl *plan, check func(*world)) {
+// inWorld calls run with a world whose owner has started.
+func inWorld(t *testing.T, pl *plan, run func(*world)) {
 	w := &world{plan: pl, wire: newWire(pl)}
 	if pl.Server != nil {
 		w.server = newServer(w.wire)
@@ -371,6 +371,19 @@ func play(t *testing.T, pl *plan, check func(*world)) {
 	})
 	w.restartOwner(false)
 	time.Sleep(time.Second)
+	run(w)
+}
+
+// play runs the programs of a plan through agents. It calls check when all requests have ended.
+func play(t *testing.T, pl *plan, check func(*world)) {
+	inWorld(t, pl, func(w *world) {
+		w.runPrograms()
+		check(w)
+	})
+}
+
+func (w *world) runPrograms() {
+	pl := w.plan
 	w.programs = programsOf(pl)
 	for _, p := range w.programs {
 		w.attach(p)
@@ -393,7 +406,6 @@ func play(t *testing.T, pl *plan, check func(*world)) {
 		time.Sleep(40 * time.Second)
 	}
 	w.wire.end()
-	check(w)
 }
 
 func programsOf(pl *plan) (all []*program) {

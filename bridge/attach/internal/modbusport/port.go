@@ -113,7 +113,7 @@ func (s *server) serve(conn net.Conn) error {
 			<-places
 		}
 	})
-	var asker use.ModbusClient
+	var asker use.ModbusConnection
 	var latest atomic.Int64 // when the client has last asked, as a duration since began
 	began := time.Now()
 	defer func() { // a client that has closed its sending side still gets its answers
@@ -121,7 +121,7 @@ func (s *server) serve(conn net.Conn) error {
 		if s.hasGivenUp(time.Since(began) - time.Duration(latest.Load())) {
 			wait = 0
 		}
-		defer time.AfterFunc(wait, func() { s.leave(&asker) }).Stop()
+		defer time.AfterFunc(wait, func() { s.withUse(asker.Leave) }).Stop()
 		for range maxPipelined {
 			places <- struct{}{}
 		}
@@ -139,6 +139,7 @@ func (s *server) serve(conn net.Conn) error {
 		if size == 0 {
 			n, err := conn.Read(buf[len(buf):cap(buf)])
 			if buf = buf[:len(buf)+n]; n == 0 && err != nil {
+				s.withUse(asker.Disconnect)
 				return nil
 			}
 			continue
@@ -173,17 +174,17 @@ func (s *server) hasGivenUp(waited time.Duration) bool {
 	return waited >= modbus.LeastPatience && s.use != nil && use.IsModbusServer(s.use)
 }
 
-// leave cancels the reads of a client that has left.
-func (s *server) leave(asker *use.ModbusClient) {
+// withUse calls f with the use, if there is one.
+func (s *server) withUse(f func(*use.Use)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.use != nil {
-		asker.Leave(s.use)
+		f(s.use)
 	}
 }
 
-// ask is use.ModbusClient.Ask, but may call done at once.
-func (s *server) ask(asker *use.ModbusClient, request []byte, done func(answer []byte)) {
+// ask is use.ModbusConnection.Ask, but may call done at once.
+func (s *server) ask(asker *use.ModbusConnection, request []byte, done func(answer []byte)) {
 	if u := s.current(); u != nil {
 		asker.Ask(u, request, done)
 		return

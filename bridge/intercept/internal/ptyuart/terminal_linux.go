@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -189,6 +190,7 @@ func (t *terminal) closed() {
 	t.carrier.ignore()
 	t.input.setOpen(false)
 	t.sendBytes()
+	use.NoteClosed(t.use)
 	if t.use.UART().IsBreaking {
 		t.use.Control(uart.EndBreak())
 	}

@@ -1,0 +1,251 @@
+package use_test
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// slowAddress is the register for which a slowServer takes 8 s.
+const slowAddress = 200
+
+// slowServer is a world with a Modbus TCP server that records the writes that it receives.
+type slowServer struct {
+	*busWorld
+	mu     sync.Mutex
+	writes [][]byte
+}
+
+func (s *slowServer) dial(context.Context, string, string) (net.Conn, error) {
+	near, far := bridgetest.NewStreams(4096)
+	go func() {
+		for {
+			p, err := bridgetest.ReadExactly(far, 12)
+			if err != nil {
+				return
+			}
+			number, answer, _, _ := modbus.ParseTCP(p)
+			takes := 20 * time.Millisecond
+			if answer[3] == slowAddress {
+				takes = 8 * time.Second
+			}
+			if modbus.IsRead(answer) {
+				answer = value(uint16(answer[3]))
+			} else {
+				s.mu.Lock()
+				s.writes = append(s.writes, answer)
+				s.mu.Unlock()
+			}
+			time.AfterFunc(takes, func() { _, _ = far.Write(modbus.TCP(number, answer)) })
+		}
+	}()
+	return near, nil
+}
+
+func newSlowServer(t *testing.T) *slowServer {
+	s := new(slowServer)
+	rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName, Hold: time.Minute}
+	s.busWorld = &busWorld{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: s.dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+	s.stall(0)
+	s.Set(func() {
+		s.Serve = func(conn net.Conn) { _ = s.Publisher.Serve(s.OwnerCtx, stalling{conn, s.busWorld}, identity.NodeID{1}) }
+	})
+	time.Sleep(time.Second)
+	return s
+}
+
+// block lets another program occupy the server with a slow read.
+func (s *slowServer) block() {
+	u, _ := s.start(use.Options{})
+	askTCP(u, request(3, slowAddress))
+	time.Sleep(100 * time.Millisecond)
+}
+
+// startUse returns a use without waiting for its session. Its requests may wait for the slow read, as on a PTY.
+func (s *slowServer) startUse(ctx context.Context) *use.Use {
+	u := use.New(new(s.Uses(2, time.Minute)), s.Logger("consumer"), new(heard), use.NewRight(session.TakeNormal), use.Options{Device: busName, AnswerWithin: 15 * time.Second})
+	u.Start(ctx, &s.Running, func(error) {})
+	return u
+}
+
+// TestModbusWithdrawnWrites has the cases that TestLaws does not play.
+func TestModbusWithdrawnWrites(t *testing.T) {
+	const timeout = 500 * time.Millisecond
+	one, two, slow := request(6, 1), request(6, 2), request(6, slowAddress)
+	ignore := func([]byte) {}
+	for name, test := range map[string]struct {
+		play func(s *slowServer, c *use.ModbusConnection)
+		want [][]byte
+	}{
+		"a write that was sent is not replaced": {func(s *slowServer, c *use.ModbusConnection) {
+			u, _ := s.start(use.Options{})
+			c.Ask(u, slow, ignore)
+			time.Sleep(timeout)
+			c.Ask(u, slow, ignore)
+		}, [][]byte{slow, slow}},
+		"the write does not overtake its client's own slow read": {func(s *slowServer, c *use.ModbusConnection) {
+			u, _ := s.start(use.Options{})
+			c.Ask(u, request(3, 1), ignore)
+			time.Sleep(timeout)
+			c.Ask(u, request(3, slowAddress), ignore)
+			c.Ask(u, one, ignore)
+			time.Sleep(timeout)
+			c.Disconnect(u)
+			c.Leave(u)
+		}, nil},
+		"a client disconnects before there is a session": {func(s *slowServer, c *use.ModbusConnection) {
+			s.stall(700 * time.Millisecond)
+			u := s.startUse(s.Ctx)
+			c.Ask(u, one, ignore)
+			time.Sleep(timeout)
+			c.Disconnect(u)
+		}, nil},
+		"a client retries before there is a session": {func(s *slowServer, c *use.ModbusConnection) {
+			s.stall(700 * time.Millisecond)
+			u := s.startUse(s.Ctx)
+			c.Ask(u, one, ignore)
+			time.Sleep(timeout)
+			c.Ask(u, one, ignore)
+		}, [][]byte{one}},
+		"a client disconnects during a short outage": {func(s *slowServer, c *use.ModbusConnection) {
+			s.block()
+			u, _ := s.start(use.Options{})
+			c.Ask(u, one, ignore)
+			time.Sleep(timeout)
+			s.Set(func() { s.Down = true })
+			s.Cut()
+			c.Disconnect(u)
+			time.Sleep(2 * time.Second)
+			s.Set(func() { s.Down = false })
+		}, nil},
+		"a retry that fails in an outage leaves no write behind": {func(s *slowServer, c *use.ModbusConnection) {
+			s.block()
+			u, _ := s.start(use.Options{})
+			c.Ask(u, one, ignore)
+			time.Sleep(timeout)
+			s.stall(1500 * time.Millisecond)
+			got := make(chan []byte, 1)
+			c.Ask(u, one, func(answer []byte) { got <- answer })
+			if answer := <-got; !bytes.Equal(answer, modbus.Exception(one, modbus.PathUnavailable)) {
+				s.T.Errorf("the retry gets % x, want exception 0A", answer)
+			}
+		}, nil},
+		"AskModbus may serve several programs": {func(s *slowServer, _ *use.ModbusConnection) {
+			s.block()
+			u, _ := s.start(use.Options{})
+			askTCP(u, one)
+			time.Sleep(timeout)
+			askTCP(u, one)
+		}, [][]byte{one, one}},
+		"a program closes at once, and its session begins slowly": {func(s *slowServer, _ *use.ModbusConnection) {
+			s.block()
+			s.stall(700 * time.Millisecond)
+			u := s.startUse(s.Ctx)
+			_ = u.Send(one)
+			u.LowerOutputsAtClose(s.Ctx)
+			u.Finish(time.Minute, nil)
+		}, [][]byte{one}},
+		"a program closes at once, while nobody reads its port": {func(s *slowServer, _ *use.ModbusConnection) {
+			s.block()
+			u := s.startUse(s.Ctx)
+			synctest.Wait()
+			u.NoteUnread(timeout)
+			_ = u.Send(one)
+			u.Finish(time.Minute, nil)
+		}, [][]byte{one}},
+		"a program closes at once, and the next one times out": {func(s *slowServer, _ *use.ModbusConnection) {
+			s.block()
+			u := s.startUse(s.Ctx)
+			_ = u.Send(one)
+			use.NoteClosed(u)
+			time.Sleep(timeout)
+			_ = u.Send(two)
+			time.Sleep(timeout)
+			u.Finish(time.Minute, nil)
+		}, [][]byte{one}},
+		"the agent was paused, so the client may have closed at once": {func(s *slowServer, c *use.ModbusConnection) {
+			s.block()
+			resumes := time.Now().Add(3 * time.Second)
+			u := s.startUse(standstill.WithHold(s.Ctx, func() { time.Sleep(time.Until(resumes)) }))
+			c.Ask(u, one, ignore)
+			time.Sleep(time.Until(resumes))
+			c.Disconnect(u)
+		}, [][]byte{one}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSlowServer(t)
+				defer s.Close()
+				test.play(s, new(use.ModbusConnection))
+				time.Sleep(time.Minute)
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				if !slices.EqualFunc(s.writes, test.want, bytes.Equal) {
+					t.Errorf("the server has received % x, want % x", s.writes, test.want)
+				}
+			})
+		})
+	}
+}
+
+// The server gets each write whenever it becomes free, so the last one must be cancelled first.
+func TestModbusWithdrawsTheLatestWriteFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSlowServer(t)
+		defer s.Close()
+		s.block()
+		monitor := s.DialOwner(session.Open{Device: busName, ReadOnly: true, Kind: capture.SessionKind})
+		defer monitor.Close()
+		u, _ := s.start(use.Options{})
+		var c use.ModbusConnection
+		c.Ask(u, request(6, 1), func([]byte) {})
+		c.Ask(u, request(6, 2), func([]byte) {})
+		time.Sleep(time.Second)
+		c.Disconnect(u)
+		time.Sleep(10 * time.Second)
+		got := monitor.Got()
+		first, second := strings.Index(got, modbus.DescribeRequest(request(6, 1))), strings.Index(got, modbus.DescribeRequest(request(6, 2)))
+		if second < 0 || first < second {
+			t.Errorf("the monitor shows %q, want the second write cancelled before the first", got)
+		}
+	})
+}
+
+// On a serial bus, a write has a short deadline instead.
+func TestModbusBusWithdrawsNoWrite(t *testing.T) {
+	onBus(t, busRule(), func(t *testing.T, w *busWorld) {
+		u, _ := w.start(use.Options{AnswerWithin: 15 * time.Second})
+		askTCP(u, request(3, 1))
+		w.wire(request(3, 1))
+		w.says(value(1))
+		askTCP(u, request(6, 9))
+		w.wire(request(6, 9))
+		var c use.ModbusConnection
+		for range 2 {
+			c.Ask(u, request(6, 1), func([]byte) {})
+			time.Sleep(modbus.LeastPatience)
+		}
+		c.Disconnect(u)
+		w.says(request(6, 9))
+		for range 2 {
+			w.wire(request(6, 1))
+			w.says(request(6, 1))
+		}
+	})
+}
