@@ -15,7 +15,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
-	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -41,10 +40,6 @@ func TestLongWaitOnMeteredLink(t *testing.T) {
 		edge.crash()
 		time.Sleep(5 * time.Minute)
 		onlyProblem(t, w.shed, problem.NodeOffline)
-		if !scope.IsShort() {
-			time.Sleep(25 * time.Minute)
-			t.Logf("SPENT %.1f MB a day", w.spends(10*time.Minute))
-		}
 		w.start(edge)
 		w.net.WaitFor(90*time.Second, "a session with the restarted owner", program.HasSession)
 	})

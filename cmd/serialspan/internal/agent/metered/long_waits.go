@@ -9,11 +9,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// A long wait tries at full speed for about two minutes, and then once in longWaitEvery. Each attempt starts a
-// search for a path, which lasts a minute. An owner that comes back announces itself, so it needs no attempt to be noticed.
+// A long wait makes longWaitBurst attempts at full speed, and then few: each starts a search for a path, which
+// lasts a minute. Pings are for an owner that is marked offline. It announces its return, so they are rarely needed.
 const (
-	longWaitBurst = 30
-	longWaitEvery = 10 * time.Minute
+	longWaitBurst     = 30
+	longWaitDialEvery = 10 * time.Minute
+	longWaitPingEvery = time.Hour
 )
 
 // ErrLongWaitPaused is the result of an attempt that LongWaits did not allow.
@@ -31,8 +32,8 @@ type LongWaits struct {
 func NewLongWaits(isMetered func(identity.NodeID) bool) *LongWaits {
 	return &LongWaits{
 		isMetered: isMetered,
-		pings:     Allowance{Burst: longWaitBurst, Every: longWaitEvery},
-		dials:     Allowance{Burst: longWaitBurst, Every: longWaitEvery},
+		pings:     Allowance{Burst: longWaitBurst, Every: longWaitPingEvery},
+		dials:     Allowance{Burst: longWaitBurst, Every: longWaitDialEvery},
 	}
 }
 
