@@ -104,6 +104,9 @@ type held struct {
 	// isReplaced: the entry is not live, since the owner's list has another version, which has not
 	// arrived yet. Until then this entry is kept, so that the device keeps its name.
 	isReplaced bool
+	// lastUsable is the last entry in which the device was usable. It is nil if the device is usable
+	// now, or if this registry has had no such entry.
+	lastUsable *message
 }
 
 // New returns an empty registry. It panics if cfg has no identity.
@@ -266,8 +269,10 @@ func (r *Registry) dropNonMembers() {
 func (r *Registry) putEntry(o *owner, m *message) {
 	name := m.device.Name
 	h := &held{message: m}
-	if o.entries[name] == nil {
+	if previous := o.entries[name]; previous == nil {
 		r.entries++
+	} else {
+		h.lastUsable = lastUsableAfter(previous, m)
 	}
 	for _, other := range o.entries { // save memory: most devices of a node have the same labels
 		if maps.Equal(other.device.Labels, m.device.Labels) {

@@ -151,5 +151,12 @@ func (rep *Reporter) look() journal.View {
 	for _, s := range rep.config.Owner.Publisher.Sessions() {
 		held[s.Device] = held[s.Device] || !s.Connected
 	}
-	return journal.View{Starting: rep.config.Cluster.IsStarting(), Nodes: rep.config.Monitor.Nodes(), Devices: rep.config.Cluster.Registry.Devices(), Traffic: rep.Traffic(), Held: held}
+	return journal.View{
+		Starting:   rep.config.Cluster.IsStarting(),
+		Nodes:      rep.config.Monitor.Nodes(),
+		Devices:    rep.config.Cluster.Registry.Devices(),
+		LastUsable: rep.config.Cluster.Registry.LastUsable(), // after Devices, so that it covers each failure in them
+		Traffic:    rep.Traffic(),
+		Held:       held,
+	}
 }

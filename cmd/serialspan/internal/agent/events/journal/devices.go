@@ -15,12 +15,13 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// arriving: devices that appear so soon after their node are no event of their own.
+// arriving is how long gossip may take to bring all devices of a member that has come online.
 const arriving = time.Minute
 
 func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
 	names, moved := map[place]bool{}, s.followSticks(now)
 	events = s.followGateways(now)
+	s.addMissedStates(now)
 	doubted := s.doubted
 	s.doubted = map[place]bool{}
 	for _, d := range now.Devices {
@@ -63,11 +64,29 @@ func (s *seen) compareDevices(now View, at time.Time) (events []client.Event) {
 	return events
 }
 
+// addMissedStates gives each device that has both appeared and failed since the last look its last usable
+// state, so that the failure is an event. It skips gateways with standby, which are away on all hosts but one.
+func (s *seen) addMissedStates(now View) {
+	for _, d := range now.LastUsable {
+		p := place{d.Owner, d.Device.Name}
+		_, isKnown := s.devices[p]
+		if isKnown || !d.OwnerAlive || d.Standby != nil {
+			continue
+		}
+		if slices.ContainsFunc(now.Devices, func(o registry.Status) bool { return place{o.Owner, o.Device.Name} == p }) {
+			s.devices[p] = d
+		}
+	}
+}
+
 func nodeOf(d registry.Status) string { return cmp.Or(d.OwnerName, d.Owner.Short()) }
 
-// isSettled reports whether the device's node has been online for a while. If the node is not
-// known, it reports that of this agent.
+// isSettled reports whether the last look had all devices of d's node, so that an added or a missing device
+// is an event. For a node that is not known, the time counts from the start of this agent.
 func (s *seen) isSettled(d registry.Status, at time.Time) bool {
+	if d.Owner == s.selfID && d.Standby == nil { // a gateway with standby depends on what other hosts publish
+		return s.hasOwnList
+	}
 	since := s.began
 	if n := s.nodes[d.Owner]; n != nil {
 		since = n.since

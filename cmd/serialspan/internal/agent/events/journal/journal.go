@@ -49,6 +49,10 @@ type View struct {
 	Traffic  map[string]client.Traffic // of this node's devices, by name
 	Held     map[string]bool           // those of them that have a session without a stream
 	Starting bool                      // the agent has not heard its members yet
+
+	// LastUsable has the last usable state of each device that is away or faulty. It shows the failure of a
+	// device that has both appeared and failed since the last look.
+	LastUsable []registry.Status
 }
 
 // Journal keeps events. It is safe for concurrent use.
@@ -71,7 +75,7 @@ type Journal struct {
 // New returns an empty journal, whose present run begins at this time. Call Restore for the stored
 // records, and then Start.
 func New(host Host, at time.Time) *Journal {
-	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: holders{}, seen: seen{self: host.Name}}
+	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: holders{}, seen: seen{self: host.Name, selfID: host.ID}}
 }
 
 // Start adds the present run with its first event. If the run before it has not stopped, an event says so.
@@ -185,7 +189,8 @@ func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event
 
 // seen is the state at the last look.
 type seen struct {
-	self    string    // this node's name
+	self    string // this node's name
+	selfID  identity.NodeID
 	began   time.Time // zero: there was no look yet
 	nodes   map[identity.NodeID]*node
 	devices map[place]registry.Status             // as they were when their owners were last online
@@ -194,6 +199,8 @@ type seen struct {
 	shared  map[string]bool                       // names that several devices have
 
 	diallers map[[2]string]registry.Status // the last host of each gateway with standby, by name and address
+
+	hasOwnList bool // an earlier look had all the devices with which this node started
 }
 
 // place is where a device is.
@@ -207,5 +214,7 @@ func (s *seen) compare(now View, at time.Time) []client.Event {
 	if s.began.IsZero() {
 		s.began, s.nodes, s.devices = at, map[identity.NodeID]*node{}, map[place]registry.Status{}
 	}
-	return slices.Concat(s.compareNodes(now, at), s.compareDevices(now, at), s.compareNames(now))
+	events := slices.Concat(s.compareNodes(now, at), s.compareDevices(now, at), s.compareNames(now))
+	s.hasOwnList = !now.Starting
+	return events
 }

@@ -26,6 +26,7 @@ type node struct {
 	online   bool
 	since    time.Time // since when it is online, or is not
 	removed  bool
+	hasLeft  bool
 	reported string // path of the last event
 	path     string // present path
 	pathAt   time.Time
@@ -65,6 +66,9 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 		online = b.online
 	}
 	removed := n.State == client.NodeRemoved
+	hasLeft := n.State == client.NodeLeft
+	// This agent has had data from the member, so it was online between two looks.
+	hasLeftUnseen := hasLeft && !b.hasLeft && b.since.IsZero() && n.Heard != nil
 	e.Node = n.Name
 	switch {
 	case removed && !b.removed:
@@ -76,13 +80,14 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 		e.Kind, e.Text = client.EventJoined, n.Name+" is online"
 	case online && !b.online:
 		e.Kind, e.Text = client.EventBack, n.Name+" is online again"
-	case !online && b.online && n.State == client.NodeLeft:
+	case !online && b.online && hasLeft, hasLeftUnseen:
 		e.Kind, e.Text, e.Wrong = client.EventStopped, "the agent on "+n.Name+" was stopped", true
 	case !online && b.online:
 		e.Kind, e.Text, e.Wrong = client.EventLost, n.Name+" stopped responding", true
 	}
 	b.removed = removed
-	if online != b.online {
+	b.hasLeft = hasLeft
+	if online != b.online || hasLeftUnseen {
 		b.online, b.since = online, at
 	}
 	return e, e.Kind != ""

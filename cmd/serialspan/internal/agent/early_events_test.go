@@ -1,0 +1,37 @@
+package agent_test
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+)
+
+// TestEventsOfTheFirstSecond changes something before the second look of both agents' journals.
+func TestEventsOfTheFirstSecond(t *testing.T) {
+	for want, change := range map[client.EventKind]func(s *stick, shed *node){
+		client.EventUnplugged: func(s *stick, _ *node) { s.plug("") },
+		client.EventStopped:   func(_ *stick, shed *node) { shed.stop() },
+	} {
+		t.Run(string(want), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h, s := newHouse(t, meshtest.Link{Delay: time.Millisecond}), newStick()
+				s.plug("shed")
+				shed := h.start(s.node("shed", nil))
+				desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})
+				h.net.WaitFor(500*time.Millisecond, "the stick at the desk", desk.resolves("stick"))
+				change(s, shed)
+				time.Sleep(3 * time.Second)
+				for _, n := range []*node{shed, desk} {
+					events := slices.DeleteFunc(n.Events(0), func(e client.Event) bool { return e.Kind != want })
+					if len(events) != 1 {
+						t.Errorf("%s has the events %v, want one of the kind %s", n.name, kinds(n.Events(0)), want)
+					}
+				}
+			})
+		})
+	}
+}
