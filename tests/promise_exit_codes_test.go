@@ -25,6 +25,8 @@ var failingCommands = []string{
 	"console lock", "monitor lock", "history lock", "history stick", "signal lock break=1ms", "signal stick nonsense", "replug stick",
 	"resolve absent", "accept absent", "console absent", "ping absent", "nodes remove absent --yes", "nodes remove home --yes", "run",
 	"wait --timeout nonsense", "run stick --wait --take -- true", "console stick --wait --take", "status stick", "ports stick",
+	"status absent", "ports absent", "status home --verbose", "ports home --watch", "status home stick",
+	"wait --timeout -1s", "wait absent --timeout 1ms", "wait --socket $NONE --timeout 1ms", "run lock --wait -- true", "console lock --wait",
 }
 
 // TestPromiseExitCodes compares the exit codes of failing commands with those of the latest release.

@@ -23,6 +23,12 @@ func TestPromiseHubs(t *testing.T) {
 			t.Parallel()
 			testMixedSites(t, before, now, lab.Settings{})
 		})
+		if r.isAtLeast("0.6.0") {
+			t.Run("as the hub", func(t *testing.T) {
+				t.Parallel()
+				testMixedSites(t, before, now, lab.Settings{"hub": true})
+			})
+		}
 	})
 }
 

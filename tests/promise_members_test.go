@@ -40,6 +40,10 @@ func TestPromiseMembers(t *testing.T) {
 			play("as the user of a Modbus server", testMembers050, before, now)
 			play("as the owner of a Modbus server", testMembers050, now, before)
 		}
+		if r.isAtLeast("0.6.0") {
+			play("as the admin of a site", testMembers060, before, now)
+			play("as a site and a job", testMembers060, now, before)
+		}
 	})
 }
 

@@ -111,7 +111,7 @@ func (h *storingHome) shapes() fileShapes {
 	return all
 }
 
-// shapeOf returns the keys and types of a JSON file, the first line of the members list and of a
+// shapeOf returns the keys and types of a JSON file, the first line of a list of members and of a
 // second copy, and of other files the keyword and the number of words of each line. The events
 // are binary and differ in each run, so only their content is compared.
 func shapeOf(name string, data []byte) (shape []string) {
@@ -119,7 +119,7 @@ func shapeOf(name string, data []byte) (shape []string) {
 	switch {
 	case name == "events-v1":
 		return nil
-	case name == "members" || isSecondCopy(name):
+	case name == "members", name == "distant", name == "forgotten", isSecondCopy(name):
 		header, _, _ := strings.Cut(string(data), "\n")
 		return []string{regexp.MustCompile(`[0-9a-f]{64}$`).ReplaceAllString(header, "SHA-256")}
 	case json.Unmarshal(data, &value) == nil:

@@ -36,9 +36,11 @@ func TestPromiseStoredData(t *testing.T) {
 	}
 	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
 		old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
-		var released, present [4]fileShapes // of makeState, makeState030, makeState040 and makeState050
+		later := slices.DeleteFunc(slices.Clone(laterStates), func(s laterState) bool { return !r.isAtLeast(s.since) })
+		// The first shapes are those of makeState, and the others those of later.
+		released, present := make([]fileShapes, 1+len(later)), make([]fileShapes, 1+len(later))
 		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
-		play := func(maker, reader release, name string, shapes *[4]fileShapes) {
+		play := func(maker, reader release, name string, shapes []fileShapes) {
 			t.Run("made by "+name, func(t *testing.T) {
 				t.Parallel()
 				h := makeState(t, maker, r)
@@ -49,44 +51,42 @@ func TestPromiseStoredData(t *testing.T) {
 					h.wantNothingRevived(old, today)
 				}
 			})
-			if !r.isAtLeast("0.3.0") {
-				shapes[1], shapes[2], shapes[3] = fileShapes{}, fileShapes{}, fileShapes{}
-				return
+			for i, state := range later {
+				t.Run(state.name+" made by "+name, func(t *testing.T) {
+					t.Parallel()
+					s := state.create(t, maker)
+					shapes[1+i] = s.shapes()
+					s.wantOpenedBy(reader)
+				})
 			}
-			t.Run("restrictions, standby and Zigbee made by "+name, func(t *testing.T) {
-				t.Parallel()
-				s := makeState030(t, maker)
-				shapes[1] = s.shapes()
-				s.wantOpenedBy(reader)
-			})
-			if !r.isAtLeast("0.4.0") {
-				shapes[2], shapes[3] = fileShapes{}, fileShapes{}
-				return
-			}
-			t.Run("repairs and default_allow made by "+name, func(t *testing.T) {
-				t.Parallel()
-				s := makeState040(t, maker)
-				shapes[2] = s.shapes()
-				s.wantOpenedBy(reader)
-			})
-			if !r.isAtLeast("0.5.0") {
-				shapes[3] = fileShapes{}
-				return
-			}
-			t.Run("safeguards and admin token made by "+name, func(t *testing.T) {
-				t.Parallel()
-				s := makeState050(t, maker)
-				shapes[3] = s.shapes()
-				s.wantOpenedBy(reader)
-			})
 		}
-		play(old, today, "the release", &released)
-		play(today, old, "this tree", &present)
+		play(old, today, "the release", released)
+		play(today, old, "this tree", present)
 	})
 }
 
+// madeState is the state that a program has stored, with all agents stopped.
+type madeState interface {
+	shapes() fileShapes
+	wantOpenedBy(other release)
+}
+
+// laterState is state that a release has added, and that makeState lacks.
+type laterState struct {
+	since, name string
+	create      func(t *testing.T, maker release) madeState
+}
+
+var laterStates = []laterState{
+	{"0.3.0", "restrictions, standby and Zigbee", func(t *testing.T, maker release) madeState { return makeState030(t, maker) }},
+	{"0.4.0", "repairs and default_allow", func(t *testing.T, maker release) madeState { return makeState040(t, maker) }},
+	{"0.5.0", "safeguards and admin token", func(t *testing.T, maker release) madeState { return makeState050(t, maker) }},
+	{"0.6.0", "hub and distant members", func(t *testing.T, maker release) madeState { return makeFollowerState(t, maker) }},
+	{"0.6.0", "forgotten members", func(t *testing.T, maker release) madeState { return makeForgottenState(t, maker) }},
+}
+
 // wantShapesKept checks that a release has made all its files, and that this tree's have the same shapes.
-func wantShapesKept(t *testing.T, r promisedRelease, released, present [4]fileShapes) {
+func wantShapesKept(t *testing.T, r promisedRelease, released, present []fileShapes) {
 	t.Helper()
 	var have []string
 	for i := range released {

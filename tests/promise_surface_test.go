@@ -282,6 +282,11 @@ func commandIn(p *gosource.Typed, d *ast.FuncDecl) (name string) {
 	return name
 }
 
+// isAnswer reports whether t is the type of a command's JSON output, or of a route's response.
+func isAnswer(t types.Type) bool {
+	return strings.HasSuffix(t.String(), "Answer") || t.String() == gosource.Module+"/bridge/client.HostReport"
+}
+
 // jsonOfCommands returns the fields of the answers that each command encodes, or has a listing encode.
 func jsonOfCommands(p *gosource.Typed) (lines []string) {
 	p.Each(func(n ast.Node) bool {
@@ -290,7 +295,7 @@ func jsonOfCommands(p *gosource.Typed) (lines []string) {
 			return !ok
 		}
 		add := func(t types.Type) {
-			if strings.HasSuffix(t.String(), "Answer") {
+			if isAnswer(t) {
 				lines = append(lines, fields("json "+commandIn(p, d)+" ", "json", t)...)
 			}
 		}
@@ -311,7 +316,7 @@ func jsonOfCommands(p *gosource.Typed) (lines []string) {
 // controlRoutes returns the routes, with their parameters and the fields of their requests and answers.
 func controlRoutes(p *gosource.Typed) (lines []string) {
 	answer := func(route string, e ast.Expr) {
-		if t := p.Info.TypeOf(e); strings.HasSuffix(t.String(), "Answer") {
+		if t := p.Info.TypeOf(e); isAnswer(t) {
 			lines = append(lines, fields("route "+route+" answer ", "json", t)...)
 		}
 	}

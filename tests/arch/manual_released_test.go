@@ -12,13 +12,13 @@ var releasedAddresses = []string{
 	// Messages of the binary, and the chart's values.
 	"configs/REFERENCE.md", "docs/upgrading.md",
 	// The Home Assistant app.
-	"docs/home-assistant.md", "docs/repairs.md#a-dead-stick", "docs/web-ui.md#repairs",
+	"docs/home-assistant.md", "docs/repairs.md#a-dead-stick", "docs/repairs.md#a-dead-sd-card-without-a-backup", "docs/web-ui.md#repairs",
 	// Manifests, service files and the packaged configuration reference.
 	"docs/containers.md", "docs/kubernetes/applications.md", "docs/kubernetes/talos.md", "docs/performance.md", "docs/zigbee.md",
 	"docs/macos.md#install", "docs/windows.md#install",
 	// Comments of public packages.
 	"configs/profiles/TABLE.md", "docs/migrating-from-ser2net.md", "docs/reference/capture-format.md", "docs/reference/profiles.md",
-	"docs/troubleshooting.md",
+	"docs/troubleshooting.md", "docs/upgrading-older.md",
 }
 
 func TestArchManualReleasedAddresses(t *testing.T) {

@@ -1,0 +1,124 @@
+package tests
+
+import (
+	"fmt"
+	"net/netip"
+	"os"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// newPublicHome returns a storingHome with a cluster secret, whose hosts have public addresses. Members at
+// private addresses count as local, so these come from RFC 2544.
+func newPublicHome(t *testing.T, maker release, hosts ...string) *storingHome {
+	h := &storingHome{t: t, network: lab.NewNetwork(t), dir: t.TempDir(), maker: maker}
+	for i, name := range hosts {
+		h.network.AddHostAt(t, name, netip.AddrFrom4([4]byte{198, 18, byte(i), 2}))
+	}
+	secret, err := os.ReadFile(lab.NewSecretBy(t, maker.program))
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.write("cluster.secret", secret)
+	return h
+}
+
+// startMember starts the agent of one of newPublicHome's hosts. It joins through the hosts in join.
+func (h *storingHome) startMember(r release, name string, mesh lab.Settings, join ...string) *lab.Agent {
+	h.t.Helper()
+	addresses := []string{}
+	for _, host := range join {
+		addresses = append(addresses, h.network.Host(host).Addr.String())
+	}
+	return lab.StartAgentBy(h.t, r.program, h.network.Host(name), name, h.path("cluster.secret"), lab.Settings{
+		"node": lab.Settings{"state_dir": h.path(name)}, "cluster": lab.Settings{"join": addresses}, "mesh": mesh,
+	})
+}
+
+// followerState is the state of a site that follows a hub, which is new in 0.6.0: hubs.json, and distant with
+// a site that it has never reached.
+type followerState struct{ *storingHome }
+
+// makeFollowerState has a program create the state, and stops all agents.
+func makeFollowerState(t *testing.T, maker release) followerState {
+	s := followerState{newPublicHome(t, maker, "home", "hub", "far")}
+	hub := s.startMember(maker, "hub", lab.Settings{"hub": true})
+	far := s.startMember(maker, "far", lab.Settings{}, "hub")
+	waitMember(t, hub, far, "be online", func(n client.Node) bool { return n.State == client.NodeAlive })
+	far.Kill() // if home reached it, home would store it in the file members
+	home := s.startMember(maker, "home", lab.Settings{}, "hub")
+	waitMember(t, home, far, "be distant", func(n client.Node) bool { return n.Distant })
+	for _, name := range []string{"hubs.json", "distant"} {
+		wait.For(t, name, func() error { _, err := os.Stat(s.path("home/" + name)); return err })
+	}
+	home.Stop()
+	hub.Stop()
+	return s
+}
+
+// wantOpenedBy has another program open the state, and then the maker again. The hub stays off, so only the
+// file distant knows of the other site, and only hubs.json makes home follow the hub.
+func (s followerState) wantOpenedBy(other release) {
+	s.t.Helper()
+	for _, r := range []release{other, s.maker} {
+		home := s.startMember(r, "home", lab.Settings{}, "hub")
+		wait.For(s.t, fmt.Sprintf("%s to show the state of %s", r.name, s.maker.name), func() error {
+			if far := nodeOf(s.t, home, "far"); !far.Distant {
+				return fmt.Errorf("the other site is %+v, want a distant member", far)
+			}
+			return nil
+		})
+		home.Stop()
+	}
+}
+
+// forgottenState is the state of a host that has been cut off for over a week. The file forgotten is new in 0.6.0.
+type forgottenState struct {
+	*storingHome
+	keptID string // the NodeID of the member in the file
+}
+
+// makeForgottenState has a program create the state, and stops all agents.
+func makeForgottenState(t *testing.T, maker release) forgottenState {
+	s := forgottenState{storingHome: newPublicHome(t, maker, "home", "kept", "removed")}
+	kept := s.startMember(maker, "kept", lab.Settings{"relay": "on"})
+	removed := s.startMember(maker, "removed", lab.Settings{"relay": "on"})
+	home := s.startMember(maker, "home", lab.Settings{}, "kept", "removed")
+	for _, member := range []*lab.Agent{kept, removed} {
+		waitMember(t, home, member, "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Heard != nil })
+	}
+	s.keptID = nodeOf(t, home, "kept").ID.String()
+	removedID := nodeOf(t, home, "removed").ID.String()
+	for _, a := range []*lab.Agent{home, kept, removed} {
+		a.Stop()
+	}
+
+	// The rename stands in for the week. The removal then makes the program write the file itself.
+	renamed := s.readState("members")
+	s.write("home/forgotten", renamed)
+	for _, name := range []string{"members", "members.copy"} {
+		if err := os.RemoveAll(s.path("home/" + name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	home = s.startMember(maker, "home", lab.Settings{})
+	home.MustRun("nodes", "remove", removedID, "--yes")
+	home.Stop()
+	if written := s.readState("forgotten"); len(written) >= len(renamed) {
+		t.Fatalf("%s has not dropped the removed member from the file forgotten:\n%s", maker.name, written)
+	}
+	return s
+}
+
+// wantOpenedBy has another program open the state, and then the maker again.
+func (s forgottenState) wantOpenedBy(other release) {
+	s.t.Helper()
+	for _, r := range []release{other, s.maker} {
+		home := s.startMember(r, "home", lab.Settings{})
+		waitProblem(s.t, home, "serialspan nodes remove "+s.keptID)
+		home.Stop()
+	}
+}
