@@ -21,11 +21,11 @@ import (
 func (p *Publisher) Serve(ctx context.Context, conn net.Conn, peer identity.NodeID) error {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer func() { _ = conn.Close() }()
-	answered, err := p.pendingOpens.enter(ctx, peer)
+	pending, err := p.pendingOpens.enter(ctx, peer)
 	if err != nil {
 		return err
 	}
-	defer answered()
+	defer pending.Done()
 	frames := link.NewFrameReader(conn)
 	_ = conn.SetReadDeadline(time.Now().Add(link.HandshakeTimeout + link.LostRoundTrips*link.RoundTripOf(conn)))
 	open, err := readOpen(frames)
@@ -38,7 +38,7 @@ func (p *Publisher) Serve(ctx context.Context, conn net.Conn, peer identity.Node
 		why := session.CloseError{Code: session.CodeNotFound, Text: fmt.Sprintf("%q is not published here", open.Device)}
 		return link.Refuse(conn, why, &why)
 	}
-	return d.Serve(ctx, conn, frames, open, peer, answered)
+	return d.Serve(ctx, conn, frames, open, peer, pending)
 }
 
 func readOpen(frames *link.FrameReader) (session.Open, error) {
@@ -52,10 +52,15 @@ func readOpen(frames *link.FrameReader) (session.Open, error) {
 	return session.ParseOpen(f.Payload)
 }
 
-// maxOpening is how many session streams of one node are handled at a time until their OPEN
-// is answered. Further streams of that node wait. So at each device a stream of another
-// node waits behind 16 of them at most.
-const maxOpening = 16
+// Limits on the session streams of one node whose OPEN is not answered yet.
+const (
+	// maxOpening is how many are handled at a time. Further streams of that node wait. So a node's
+	// silent or slow streams delay only its own.
+	maxOpening = 16
+	// maxQueued is how many more may wait for a busy device. It is half of the streams that the mesh
+	// allows a node, so that the node can still open other devices.
+	maxQueued = 128
+)
 
 // pendingOpens counts the session streams of each node whose OPEN is not answered yet. The zero
 // value is ready for use.
@@ -66,17 +71,17 @@ type pendingOpens struct {
 
 // nodeStreams has the streams of one node.
 type nodeStreams struct {
-	places  chan struct{} // has a value for each stream that is being handled
-	streams int           // those that are handled and those that wait; guarded by opening.mu
+	opening chan struct{} // has a value for each stream that is being handled
+	queued  chan struct{} // has a value for each stream that waits for a busy device
+	streams int           // all of them, and those that wait to be handled; guarded by pendingOpens.mu
 }
 
-// enter waits until another stream of the node may be handled. Call leave when its OPEN is
-// answered; more calls do nothing.
-func (o *pendingOpens) enter(ctx context.Context, node identity.NodeID) (leave func(), err error) {
+// enter waits until another stream of the node may be handled. The caller must call Done on the result.
+func (o *pendingOpens) enter(ctx context.Context, node identity.NodeID) (*pendingOpen, error) {
 	o.mu.Lock()
 	from := o.nodes[node]
 	if from == nil {
-		from = &nodeStreams{places: make(chan struct{}, maxOpening)}
+		from = &nodeStreams{opening: make(chan struct{}, maxOpening), queued: make(chan struct{}, maxQueued)}
 		if o.nodes == nil {
 			o.nodes = map[identity.NodeID]*nodeStreams{}
 		}
@@ -84,23 +89,56 @@ func (o *pendingOpens) enter(ctx context.Context, node identity.NodeID) (leave f
 	}
 	from.streams++
 	o.mu.Unlock()
-	gone := func() {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		if from.streams--; from.streams == 0 {
-			delete(o.nodes, node)
-		}
-	}
 	select {
-	case from.places <- struct{}{}:
-		return sync.OnceFunc(func() {
-			<-from.places
-			gone()
-		}), nil
+	case from.opening <- struct{}{}:
+		return &pendingOpen{all: o, node: node, from: from, countedIn: from.opening}, nil
 	case <-ctx.Done():
-		gone()
+		o.leave(node, from)
 		return nil, context.Cause(ctx)
 	}
+}
+
+// leave forgets a stream of the node.
+func (o *pendingOpens) leave(node identity.NodeID, from *nodeStreams) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	from.streams--
+	if from.streams == 0 {
+		delete(o.nodes, node)
+	}
+}
+
+// pendingOpen is one stream whose OPEN is not answered yet. Only the stream's goroutine uses it.
+type pendingOpen struct {
+	all       *pendingOpens
+	node      identity.NodeID
+	from      *nodeStreams
+	countedIn chan struct{} // from.opening or from.queued; nil after Done
+}
+
+// Queue implements device.PendingOpen.
+func (p *pendingOpen) Queue() bool {
+	if p.countedIn == p.from.queued {
+		return true
+	}
+	select {
+	case p.from.queued <- struct{}{}:
+		<-p.from.opening
+		p.countedIn = p.from.queued
+		return true
+	default:
+		return false
+	}
+}
+
+// Done implements device.PendingOpen. Further calls do nothing.
+func (p *pendingOpen) Done() {
+	if p.countedIn == nil {
+		return
+	}
+	<-p.countedIn
+	p.countedIn = nil
+	p.all.leave(p.node, p.from)
 }
 
 // EndPeer ends all sessions of a consumer, monitors included, and tells it why. Bytes that

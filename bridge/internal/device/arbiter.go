@@ -35,7 +35,7 @@ type arbiter struct {
 // acquire gets the device for an OPEN. If another consumer has it and the rule says
 // "wait", it waits in the queue. It returns the lease that serves the OPEN, and the
 // answer for the consumer.
-func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID) (*lease, session.Accept, error) {
+func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (*lease, session.Accept, error) {
 	patience := time.NewTimer(waitPatience)
 	defer patience.Stop()
 	for {
@@ -59,13 +59,18 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		if !errors.Is(err, session.CodeBusy) || a.want().Rule.Busy != profile.BusyWait {
 			return nil, session.Accept{}, err
 		}
-		a.queue.enter(open.ID, peer, link.RoundTripOf(conn), isMetered(conn))
+		if !a.queue.enter(open.ID, peer, link.RoundTripOf(conn), isMetered(conn)) {
+			return nil, session.Accept{}, err
+		}
+		if busy, ok := errors.AsType[*session.CloseError](err); ok {
+			busy.KeepsPlace = isMetered(conn)
+		}
+		if !pending.Queue() {
+			return nil, session.Accept{}, err // the consumer keeps its place by asking again
+		}
 		select {
 		case <-changed:
 		case <-patience.C:
-			if busy, ok := errors.AsType[*session.CloseError](err); ok {
-				busy.KeepsPlace = isMetered(conn)
-			}
 			return nil, session.Accept{}, err
 		case <-ctx.Done():
 			return nil, session.Accept{}, ctx.Err()
@@ -316,9 +321,9 @@ func (a *arbiter) withoutHUPCL() identity.NodeID {
 }
 
 // serve implements Device.Serve.
-func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameReader, open session.Open, peer identity.NodeID, answered func()) error {
-	l, err := a.grant(ctx, conn, open, peer)
-	answered()
+func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameReader, open session.Open, peer identity.NodeID, pending PendingOpen) error {
+	l, err := a.grant(ctx, conn, open, peer, pending)
+	pending.Done()
 	if err != nil {
 		why, isRefusal := errors.AsType[*session.CloseError](err)
 		if !isRefusal {
@@ -386,8 +391,8 @@ func (a *arbiter) isFirstRefusal(peer identity.NodeID) bool {
 // grant gives the device to the peer and answers with ACCEPT. A *session.CloseError says
 // why the peer does not get the device. After any other error the session may exist, and
 // waits for the consumer to come back.
-func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID) (*lease, error) {
-	l, accept, err := a.acquire(ctx, conn, open, peer)
+func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (*lease, error) {
+	l, accept, err := a.acquire(ctx, conn, open, peer, pending)
 	if err != nil {
 		return nil, err
 	}

@@ -164,13 +164,22 @@ func (d *Device) replugSilent() error {
 	return d.config.Replug(d.name)
 }
 
+// PendingOpen counts an OPEN against the limits of its node, until it is answered.
+type PendingOpen interface {
+	// Queue is called before each wait for a busy device. From then on, the OPEN does not delay other
+	// streams of its node. Queue returns false if too many OPENs of that node are waiting.
+	Queue() bool
+	// Done is called when the device is granted or refused.
+	Done()
+}
+
 // Serve runs a session stream whose OPEN was read from frames. It gives the device to the
-// peer or refuses it, calls answered, and carries bytes until the stream ends. Then it
+// peer or refuses it, calls pending.Done, and carries bytes until the stream ends. Then it
 // closes conn. The session outlives the stream by the hold time, unless the consumer
 // closed it. Serve returns nil if the consumer closed the session, else why the session
 // or the stream ended.
-func (d *Device) Serve(ctx context.Context, conn net.Conn, frames *link.FrameReader, open session.Open, peer identity.NodeID, answered func()) error {
-	return d.arbiter.serve(ctx, conn, frames, open, peer, answered)
+func (d *Device) Serve(ctx context.Context, conn net.Conn, frames *link.FrameReader, open session.Open, peer identity.NodeID, pending PendingOpen) error {
+	return d.arbiter.serve(ctx, conn, frames, open, peer, pending)
 }
 
 // EndPeer ends all sessions of a peer, monitors included. After it returns, nothing from

@@ -20,6 +20,13 @@ const (
 	ticketLife = waitPatience + 2*link.MaxRedialPause
 )
 
+// How many places the queue of a device has. A consumer without a place is told that the device is busy,
+// and gets a place at a later attempt.
+const (
+	maxTicketsPerNode   = 256
+	maxTicketsPerDevice = 1024
+)
+
 // ticket is a consumer's place in the queue.
 type ticket struct {
 	id   session.ID
@@ -40,12 +47,15 @@ type queue struct {
 }
 
 // enter gives a session a place, or renews the place that it has. The refusal and the next OPEN
-// take roundTrip.
-func (q *queue) enter(id session.ID, peer identity.NodeID, roundTrip time.Duration, isMetered bool) {
+// take roundTrip. enter returns false if there is no room.
+func (q *queue) enter(id session.ID, peer identity.NodeID, roundTrip time.Duration, isMetered bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	at := slices.IndexFunc(q.tickets, func(t ticket) bool { return t.id == id })
 	if at < 0 {
+		if !q.hasRoomLocked(peer) {
+			return false
+		}
 		q.tickets = append(q.tickets, ticket{id: id, peer: peer})
 		at = len(q.tickets) - 1
 	}
@@ -54,6 +64,18 @@ func (q *queue) enter(id session.ID, peer identity.NodeID, roundTrip time.Durati
 	if isMetered { // the next OPEN needs handshakes first
 		t.kept, t.answerTime = t.ends.Add(session.PlaceKept), ticketLife+link.LostRoundTrips*roundTrip
 	}
+	return true
+}
+
+// hasRoomLocked reports whether the peer may have another place. mu is held.
+func (q *queue) hasRoomLocked(peer identity.NodeID) bool {
+	ofPeer := 0
+	for _, t := range q.tickets {
+		if t.peer == peer {
+			ofPeer++
+		}
+	}
+	return ofPeer < maxTicketsPerNode && len(q.tickets) < maxTicketsPerDevice
 }
 
 // noteRelease notes that the device may have become free.
