@@ -30,6 +30,10 @@ func (k Kind) IsKnown() bool {
 	return slices.Contains([]Kind{Outage, Hangup, Taken, Gap, Reset, Assist, Modbus}, k)
 }
 
+// MinOutage is the shortest outage that is reported. A change of the path replaces the stream within
+// milliseconds, and no program notices that.
+const MinOutage = time.Second
+
 // Incident is one thing that has happened. The code that notices it sets the first group of fields.
 // The use or the device that passes it on sets the second.
 type Incident struct {
