@@ -206,6 +206,9 @@ type Accept struct {
 	// An older owner sends neither.
 	Zigbee   bool   `cbor:"39,keyasint,omitempty"`
 	NoZigbee string `cbor:"40,keyasint,omitempty"`
+	// OutageMillis is for how long the device's bytes have waited before this resume, if that is a second or
+	// more. A consumer that only reads cannot measure that itself. Releases up to 0.6.0 neither send nor read it.
+	OutageMillis uint64 `cbor:"41,keyasint,omitempty"`
 }
 
 type closeBody struct {

@@ -23,9 +23,7 @@ type Incident = incident.Incident
 // IncidentKind is the kind of an Incident.
 type IncidentKind = incident.Kind
 
-// minOutage is the shortest outage that is reported. A change of the path replaces the stream within
-// milliseconds, and no program notices that.
-const minOutage = time.Second
+const minOutage = incident.MinOutage
 
 // reporter reports the incidents of one use, and follows its outages. An outage lasts from the first
 // failure until the use has a stream and its device again, or ends. It is safe for concurrent use, and
@@ -152,6 +150,17 @@ func (r *reporter) failed(cause error, lasted time.Duration) {
 		r.since, r.cause, r.causedAt = time.Now().Add(-lasted), cause, r.target
 	} else if isFromOwner(cause) && !isFromOwner(r.cause) || isSilence(cause) && isVague(r.cause) {
 		r.cause, r.causedAt = cause, r.target
+	}
+}
+
+// lastedAtLeast moves the start of a running outage back to what the owner has measured. A use that only
+// reads takes the silence for an idle device, and notices the outage only at its end.
+func (r *reporter) lastedAtLeast(measured time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	began := time.Now().Add(-measured)
+	if !r.since.IsZero() && began.Before(r.since) {
+		r.since = began
 	}
 }
 

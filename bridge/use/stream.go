@@ -203,6 +203,8 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	u.mu.Unlock()
 	u.notePower(lifecycle.Accepted{Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.lasted(), Program: u.programFacts()})
 	if !isAway {
+		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // no outage is older than its session
+		u.reporter.lastedAtLeast(time.Duration(outageMillis) * time.Millisecond)
 		u.reporter.flows(accept.Resumed)
 	}
 	if missed {

@@ -437,6 +437,9 @@ func (a *arbiter) accept(l *lease, conn net.Conn, open session.Open, resumed boo
 		Line: a.settings.inForce().String(), Capabilities: a.modem.capabilities(), StaleMillis: uint64(a.want().Rule.StaleLimitToDevice().Milliseconds()),
 		FollowsOpen: true, Raises: uint64(a.signals.outputsAtOpen()),
 	}
+	if outage := l.link.Outage(open.Next); resumed && outage >= incident.MinOutage {
+		accept.OutageMillis = uint64(outage.Milliseconds())
+	}
 	l.role.accept(open, &accept)
 	if open.Zigbee && !accept.Zigbee && !resumed {
 		accept.NoZigbee = cmp.Or(whyNoZigbeeAssist(a.want()), "the program is read-only; remove assist")
