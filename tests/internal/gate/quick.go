@@ -40,6 +40,7 @@ var quickTests = []string{
 	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZigbeeCost",
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
+	"TestPromiseWayBackFromHangup",
 }
 
 // quickRaced are the packages that run under the race detector for each change, with the packages below them.
