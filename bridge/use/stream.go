@@ -221,6 +221,14 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 		u.config.Opened(u.Device, withRuleLine(target, open, accept))
 	}
 	u.notifyChange()
+	if err := u.startStream(l, conn, accept, target); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// startStream gives the link the settings of the ACCEPT, and makes conn its stream.
+func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, target Target) error {
 	l.SetMaxStale(staleLimit(accept, target))
 	l.SetStamping()
 	if u.assist == nil && !accept.Modbus {
@@ -233,13 +241,13 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	before, _ := l.View()
 	if err := l.Connect(conn, accept.Next, accept.Window); err != nil {
 		u.endSession(session.CloseError{Code: session.CodeCannotResume})
-		return nil, err
+		return err
 	}
 	if now, _ := l.View(); now.Stale > before.Stale {
 		tellStale(u, now.Stale-before.Stale, incident.TooOld)
 	}
 	u.requests.connected()
-	return l, nil
+	return nil
 }
 
 // Up to version 0.2.0, the profiles in shortProfiles have a max_stale of shortLimit. Zigbee2MQTT never

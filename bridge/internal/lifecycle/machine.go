@@ -22,6 +22,7 @@ const (
 
 // Config describes the program of a use. The zero value is an ordinary program on an attachment.
 type Config struct {
+	// Hangup says when the program is hung up. Default: HangupOutage.
 	Hangup Hangup
 	// FailFast ends the use on a refusal before the first session, because a person waits for the result.
 	FailFast bool
