@@ -2,7 +2,6 @@ package attach_test
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -252,21 +251,33 @@ func TestLongWaitEndsWithItsProgram(t *testing.T) {
 // TestQueuedClientsShareOneHoldTime: scripts write and close in an outage. If each waited for a hold time of its
 // own behind the others, the last one's command would arrive minutes late.
 func TestQueuedClientsShareOneHoldTime(t *testing.T) {
-	onVirtualBench(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualBench) {
-		b.beginOutage()
-		for i := range 10 {
-			script := b.connect()
-			_, _ = fmt.Fprint(script, i)
-			_ = script.Close()
-			time.Sleep(time.Second)
+	const (
+		pause  = 2 * time.Second
+		latest = session.DefaultHold + time.Second // the last second is for this test's own steps
+	)
+	rfc2217 := client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0", Hangup: client.HangupNever}
+	for _, spec := range []client.AttachmentSpec{tcpPortWith(client.HangupNever), rfc2217} {
+		for _, scripts := range []int{5, 12, 22, 35} {
+			onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
+				b.beginOutage()
+				for i := range scripts {
+					script := b.connect()
+					_, _ = script.Write([]byte{'A' + byte(i)})
+					_ = script.Close()
+					time.Sleep(pause)
+				}
+				b.endOutage()
+				time.Sleep(time.Minute)
+				got := b.atDevice()
+				if got == "" {
+					t.Fatalf("%s, %d scripts: the device got nothing, want at least the last command", spec.Kind(), scripts)
+				}
+				if age := time.Duration(scripts-int(got[0]-'A')) * pause; age > latest {
+					t.Errorf("%s, %d scripts: the device got %q, which began %v late, want at most %v", spec.Kind(), scripts, got, age, latest)
+				}
+			})
 		}
-		time.Sleep(30 * time.Second)
-		b.endOutage()
-		time.Sleep(time.Minute)
-		if got, lost := b.atDevice(), b.status().Lost; got != "" || lost != 10 {
-			t.Errorf("the device got %q and %d bytes count as lost, want none and 10", got, lost)
-		}
-	})
+	}
 }
 
 // TestNeverRestoresSettings: an RFC 2217 client changes its settings during a long wait.

@@ -2,7 +2,6 @@ package use
 
 import (
 	"context"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
@@ -29,11 +28,9 @@ const (
 // Nothing enters the link during a long wait, because nothing limits how late the next session would deliver it.
 // Bytes are discarded, and the UART only remembers the settings for that session.
 type longWait struct {
-	since     time.Time // zero: the use is not in a long wait
-	discarded uint64    // bytes that the application has written since
+	isActive  bool
+	discarded uint64 // bytes that the application has written during it
 }
-
-func (w *longWait) isActive() bool { return !w.since.IsZero() }
 
 type longWaitKey struct{}
 
@@ -44,10 +41,8 @@ func IsLongWait(ctx context.Context) bool { return ctx.Value(longWaitKey{}) != n
 // startOver ends the session, drops the bytes that are queued with or without one, and begins a long wait.
 func (u *Use) startOver() {
 	u.mu.Lock()
-	isFirst := !u.longWait.isActive()
-	if isFirst {
-		u.longWait.since = time.Now()
-	}
+	isFirst := !u.longWait.isActive
+	u.longWait.isActive = true
 	u.mu.Unlock()
 	u.close(holdExpired, newID())
 	if isFirst {
@@ -61,14 +56,14 @@ func (u *Use) startOver() {
 func (u *Use) isInLongWait() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.longWait.isActive()
+	return u.longWait.isActive
 }
 
 // discard counts n bytes of the application as lost and returns true, if the use is in a long wait. All bytes of one
 // wait are one gap.
 func (u *Use) discard(n int) bool {
 	u.mu.Lock()
-	isWaiting := u.longWait.isActive()
+	isWaiting := u.longWait.isActive
 	if isWaiting {
 		if u.longWait.discarded == 0 {
 			u.ledger.lose(uint64(n))

@@ -18,7 +18,7 @@ import (
 func (u *Use) Await() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for (!u.open || u.accepting) && !u.over && !u.longWait.isActive() {
+	for (!u.open || u.accepting) && !u.over && !u.longWait.isActive {
 		u.changed.Wait()
 	}
 	if u.over {
@@ -59,7 +59,7 @@ func (u *Use) linkAfter(closed *link.Link) (*link.Link, error) {
 // catchUpLocked sends what the owner must get before anything else: the gap between the last session
 // and this one, and the wishes that the UART restates. A new link has room for them. mu is held.
 func (u *Use) catchUpLocked() {
-	if u.longWait.isActive() {
+	if u.longWait.isActive {
 		return
 	}
 	u.ledger.report(u.link)
@@ -174,9 +174,6 @@ func deliverRest(u *Use, limit time.Duration, next <-chan struct{}) bool {
 	u.reporter.hasClosed.Store(true)
 	u.program.End()
 	defer u.YieldTo(next)()
-	if u.Hangup == HangupNever && !u.HadSession() {
-		limit += u.HoldTime() // the use must reach its long wait, which tells the next application how long it has waited
-	}
 	if u.assist != nil {
 		limit = min(limit, maxFinish)
 	} else if u.IsUnhurried {

@@ -101,7 +101,7 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 	if c, call.err = u.uart.Prepare(c); c.Kind == 0 {
 		return call
 	}
-	if u.longWait.isActive() {
+	if u.longWait.isActive {
 		call.err = u.deferLocked(c)
 		return call
 	}

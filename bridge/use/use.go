@@ -126,8 +126,10 @@ type Options struct {
 	Driven, On line.ModemLines
 	// Hangup says when the application is hung up. HangupNever overrides FailFast, and does not suit Assist.
 	Hangup Hangup
-	// StartsInLongWait makes a use with HangupNever begin as if its hold time had expired. It is for an application
-	// that has already waited that long.
+	// Waited is how long the application has already waited for the device, with HangupNever. It counts towards
+	// the first hold time.
+	Waited time.Duration
+	// StartsInLongWait continues the long wait of the previous process, with HangupNever.
 	StartsInLongWait bool
 	// Previous is a use that has ended while the application stayed connected; it may be nil. A Zigbee stick may
 	// have lost power since, so this use can end with ErrStickRestarted when the stick returns.
@@ -192,6 +194,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	if o.Hangup == HangupNever {
 		o.FailFast = false
 	} else {
+		o.Waited = 0
 		o.StartsInLongWait = false
 	}
 	u := &Use{Options: o, config: config, log: log, to: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
@@ -208,9 +211,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.assist = u.newAssist()
 	u.locator = locator{use: u}
 	u.decider = newDecider(o, firstState(o))
-	if o.StartsInLongWait {
-		u.longWait.since = time.Now()
-	}
+	u.longWait.isActive = o.StartsInLongWait
 	if o.Gather > 0 {
 		u.gather = newGatherer(to, o.Gather)
 	}
@@ -332,7 +333,7 @@ func (u *Use) whyLostLocked() string {
 	if u.isAbandoned {
 		return "it had closed the port in an outage, and the next program would have received the response"
 	}
-	if u.longWait.isActive() && !u.open {
+	if u.longWait.isActive && !u.open {
 		return "it had no session within the hold time"
 	}
 	return "the session ended before they were acknowledged"

@@ -89,8 +89,8 @@ type View struct {
 	RoundTrip      time.Duration
 	Users          string
 	Line           line.Settings
-	// LongWaitSince is when the hold time expired with HangupNever; zero: it has not, or a session has begun since.
-	LongWaitSince time.Time
+	// IsInLongWait says that the hold time has expired with HangupNever, and that no session has begun since.
+	IsInLongWait bool
 }
 
 // View returns the present state of the use.
@@ -104,7 +104,7 @@ func (u *Use) View() View {
 		v.Add(totalsOf(stats))
 	}
 	v.RoundTrip = stats.RoundTrip
-	v.LongWaitSince = u.longWait.since
+	v.IsInLongWait = u.longWait.isActive
 	if away := u.uart.Away(); v.Failure == nil && away != "" {
 		v.Failure = &AwayError{Device: u.Device, Text: away}
 	}

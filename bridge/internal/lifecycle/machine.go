@@ -31,6 +31,8 @@ type Config struct {
 	IsJob bool
 	// ReadOnly says that the program cannot set its device up, so a loss of power is no reason to hang it up.
 	ReadOnly bool
+	// Waited is how much of the first hold time has passed before the use began. Default: none.
+	Waited time.Duration
 	// LongestPause is the longest pause of the use's backoff. A stream that lasts longer was a success.
 	LongestPause time.Duration
 }
@@ -66,13 +68,13 @@ type Machine struct {
 	failure      Ended         // the latest failure that said something about the owner; zero: there was none
 }
 
-// New returns a Machine whose hold time begins at its first Ready.
+// New returns a Machine for a use that begins at the time 0.
 func New(config Config, from State) *Machine {
 	return &Machine{
 		config:       config,
 		hadSession:   from.HadSession,
 		isInLongWait: from.IsInLongWait,
-		restartsHold: true,
+		holdBegan:    -config.Waited,
 		power: power{
 			hangup:          config.Hangup,
 			readOnly:        config.ReadOnly,

@@ -355,6 +355,10 @@ var hangupValues = []scene{
 		{0, notFound, "retry"},
 		{15, ready, "start over"},
 	}},
+	{rule: "the time behind other programs counts towards the hold time", config: Config{Hangup: HangupNever, Waited: 10 * time.Second}, steps: []step{
+		{0, ready, "connect within 5s"},
+		{5, ready, "start over"},
+	}},
 	{rule: "never continues the wait of the previous process", config: never, from: State{IsInLongWait: true}, steps: []step{
 		{0, ready, "connect politely within 15s"},
 	}},

@@ -55,8 +55,8 @@ type Attachment struct {
 	waitUntil time.Time // until when a new client may wait for the device; zero: it was never there
 	last      error     // why the last use ended, unless the application closed
 	use       *use.Use  // nil: no application
-	// expiredAt is when the last use began a long wait without ever having had a session; zero: it did not.
-	expiredAt time.Time
+	// servedUntil is when the last use that had a session ended.
+	servedUntil time.Time
 	// suggested is Status.SuggestedHangup while there is no use.
 	suggested use.Hangup
 	totals    use.Totals
@@ -156,7 +156,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		o.Hangup = use.HangupReplug
 	case client.HangupNever:
 		o.Hangup = use.HangupNever
-		o.StartsInLongWait = o.StartsInLongWait || a.hasExpiredAfter(app.UnreadSince)
+		o.Waited = a.waitedInVain(app.UnreadSince)
 	}
 	config, leave := a.Devices.useConfig(a.Spec.Device)
 	if opened := config.Opened; o.Frameless { // such a terminal shows the rule's line
@@ -182,9 +182,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		}
 		if u.HadSession() {
 			a.waitUntil = time.Now().Add(u.HoldTime())
-			a.expiredAt = time.Time{}
-		} else {
-			a.expiredAt = seen.LongWaitSince
+			a.servedUntil = time.Now()
 		}
 		a.suggested = use.HangupOutage
 		if u.Status().SuggestedHangup == use.HangupNever { // the other value is only for an application that still has its port open
@@ -201,12 +199,15 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 	return u
 }
 
-// hasExpiredAfter reports whether the hold time of the last use expired while an application already waited behind it.
-// That application's bytes must not wait for another hold time, or a queue of them would be delivered later and later.
-func (a *Attachment) hasExpiredAfter(unreadSince time.Time) bool {
+// waitedInVain returns how long an application has waited behind others that never got the device. That time counts
+// towards its hold time. Otherwise the commands of a queue of applications would be delivered later and later.
+func (a *Attachment) waitedInVain(unreadSince time.Time) time.Duration {
+	if unreadSince.IsZero() {
+		return 0
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return !unreadSince.IsZero() && unreadSince.Before(a.expiredAt)
+	return min(time.Since(unreadSince), time.Since(a.servedUntil))
 }
 
 // program names the attachment's application in incidents.

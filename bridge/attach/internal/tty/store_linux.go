@@ -172,7 +172,7 @@ func (t *Terminal) Leave(final record.Final, u *use.Use) {
 	r.Left = &final
 	if u != nil {
 		r.InUse, r.Session = true, final.Use.Session
-		r.IsInLongWait = isInLongWait(u)
+		r.IsInLongWait = u.View().IsInLongWait
 	}
 	t.writeLocked(r)
 	t.mu.Unlock()
@@ -217,12 +217,10 @@ func (t *Terminal) saveLocked() {
 	r := t.recordLocked()
 	if t.use != nil {
 		r.InUse, r.Session = true, t.use.Link().ID
-		r.IsInLongWait = isInLongWait(t.use)
+		r.IsInLongWait = t.use.View().IsInLongWait
 	}
 	t.writeLocked(r)
 }
-
-func isInLongWait(u *use.Use) bool { return !u.View().LongWaitSince.IsZero() }
 
 // recordLocked returns a record with the fields that belong to no use. mu is held.
 func (t *Terminal) recordLocked() record.Record {
