@@ -75,6 +75,29 @@ func TestNextProgramAfterOutage(t *testing.T) {
 	}
 }
 
+// TestTimeoutsInARow: the end of one program must not delay the next, or its wait would seem shorter than it was.
+func TestTimeoutsInARow(t *testing.T) {
+	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		b.beginOutage()
+		for _, request := range []string{"a", "b", "c"} {
+			program := b.connect()
+			_, _ = program.Write([]byte(request))
+			time.Sleep(2200 * time.Millisecond)
+			_ = program.Close()
+			time.Sleep(200 * time.Millisecond)
+		}
+		last := b.connect()
+		defer last.Close()
+		_, _ = last.Write([]byte("d"))
+		time.Sleep(500 * time.Millisecond)
+		b.endOutage()
+		time.Sleep(5 * time.Second)
+		if got := b.atDevice(); got != "d" {
+			t.Errorf("the device got %q, want d", got)
+		}
+	})
+}
+
 func TestRequestOfLastProgramIsDeliveredIfNoOtherFollows(t *testing.T) {
 	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
 		only := b.connect()

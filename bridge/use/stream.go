@@ -88,8 +88,14 @@ const answerTime = time.Second
 // owner's answer first, so that this side can close the session. Otherwise the owner would
 // hold it. Worse, QUIC streams have no order between them: the abandoned OPEN could arrive
 // after the OPEN of the application's next open, and take the device from it.
+//
+// An abandoned use does not wait, because its owner is silent and the next application's timeout is running.
+// That application's Open.Replaces ends this session instead.
 func (u *Use) interrupt(ctx context.Context, conn net.Conn, roundTrip time.Duration) {
-	if errors.Is(context.Cause(ctx), ErrLocalClosed) {
+	u.mu.Lock()
+	isAbandoned := u.isAbandoned
+	u.mu.Unlock()
+	if errors.Is(context.Cause(ctx), ErrLocalClosed) && !isAbandoned {
 		_ = conn.SetDeadline(time.Now().Add(answerTime + roundTrip))
 		return
 	}
