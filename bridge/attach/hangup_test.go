@@ -89,6 +89,15 @@ func TestHangupValues(t *testing.T) {
 			b.world.Set(func() { b.world.Down = false })
 		}
 	}
+	powerCut := func(b *virtualBench) {
+		b.beginOutage()
+		time.Sleep(11 * time.Second)
+		b.world.Set(func() { b.world.Down = true })
+		b.world.Cut()
+		b.world.RestartOwner(labOwner(profile.Rule{}))
+		b.world.Set(func() { b.world.Down = false })
+		b.endOutage()
+	}
 	remove := func(b *virtualBench) {
 		b.world.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeRemoved})
 	}
@@ -109,6 +118,7 @@ func TestHangupValues(t *testing.T) {
 		{"a replug after a minute", replug(time.Minute), "outage replug"},
 		{"a restart of the owner", restart(2 * time.Second), ""},
 		{"a quick reboot of the owner", restart(11 * time.Second), "replug"},
+		{"a power cut of 11 s", powerCut, "replug"},
 		{"a slow reboot of the owner", restart(time.Minute), "outage replug"},
 		{"a removal", remove, "outage replug never"},
 		{"denied access", deny, "outage replug never"},

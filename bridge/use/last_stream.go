@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// lastStream describes the latest stream of a use. Only the goroutine of the use reads and writes it.
+// lastStream describes the latest stream of a use, and at first the start of the use. Only the goroutine of the use reads and writes it.
 type lastStream struct {
 	began      time.Time
 	slept      time.Duration // Use.slept when the stream began

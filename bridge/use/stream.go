@@ -167,7 +167,8 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	if accept.ID != open.ID || accept.Resumed && !open.Resume || !accept.Resumed && accept.Next != 0 {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
-	if u.decider.handle(u.offerOf(accept)).Action == lifecycle.Decline {
+	offer := u.offerOf(accept)
+	if u.decider.handle(offer).Action == lifecycle.Decline {
 		return nil, link.Refuse(conn, session.CloseError{Code: session.CodeNormal}, errDeclined)
 	}
 	u.right.markGranted()
@@ -207,7 +208,9 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	isAway := u.uart.Away() != ""
 	u.changed.Broadcast()
 	u.mu.Unlock()
-	u.notePower(lifecycle.Accepted{Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.lasted(), Program: u.programFacts()})
+	u.notePower(lifecycle.Accepted{
+		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.lasted(), Silence: offer.Silence, Program: u.programFacts(),
+	})
 	if !isAway {
 		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // no outage is older than its session
 		u.reporter.lastedAtLeast(time.Duration(outageMillis) * time.Millisecond)

@@ -210,6 +210,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.program, u.plain.use = u.newOwnProgram(), u
 	u.assist = u.newAssist()
 	u.locator = locator{use: u}
+	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), heard: time.Now()}
 	u.decider = newDecider(o, firstState(o))
 	u.longWait.isActive = o.StartsInLongWait
 	if o.Gather > 0 {

@@ -81,7 +81,10 @@ type Accepted struct {
 	// Resumed says that the previous session continues. Otherwise a new one begins.
 	Resumed bool
 	// Outage is the length of the outage that ends now.
-	Outage  time.Duration
+	Outage time.Duration
+	// Silence is as in Offered. A program that only reads notices an outage late, so its Outage is too short.
+	// Silence is too long instead, by the time for which the session was idle before the outage.
+	Silence time.Duration
 	Program Program
 }
 

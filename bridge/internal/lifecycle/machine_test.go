@@ -325,6 +325,18 @@ var hangupValues = []scene{
 		{100, Accepted{Owner: shed, Resumed: true, Outage: 12 * time.Second}, "continue"},
 		{200, sessionAfter(12 * time.Second), "hang up: device lost power"},
 	}},
+	{rule: "replug hangs up a reader that has noticed a power cut late", config: replug, steps: []step{
+		{0, plainDevice, "continue"},
+		{0, newSession, "continue"},
+		{100, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second}, "hang up: device lost power"},
+	}},
+	{rule: "without replug, such a silence only leads to advice", steps: []step{
+		{0, plainDevice, "continue"},
+		{0, newSession, "continue"},
+		{100, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second}, "continue, suggest replug"},
+		{200, zigbeeStick, "continue"},
+		{200, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second}, "continue"},
+	}},
 	{rule: "replug exempts a gateway", config: replug, steps: []step{
 		{0, Found{IsGateway: true}, "continue"},
 		{13, pluggedIn, "continue"},

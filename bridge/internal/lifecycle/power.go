@@ -44,7 +44,15 @@ func (p *power) accepted(e Accepted, followsLostSession bool) Decision {
 	if p.hadDeviceBefore || (followsLostSession && mayHaveRestarted) {
 		return p.back(e.Program)
 	}
-	return Decision{}
+	// A long silence is weaker evidence, since a crash of the owner's agent can look the same. It suffices for
+	// HangupReplug, whose programs mostly only read, and lose little by a needless hang-up.
+	switch {
+	case !followsLostSession || e.Silence < shortestReboot:
+		return Decision{}
+	case p.hangup == HangupReplug:
+		return p.back(e.Program)
+	}
+	return Decision{SuggestsReplug: p.decide(e.Program).SuggestsReplug}
 }
 
 // back handles the return of a device that may have lost power.
