@@ -293,6 +293,9 @@ func (s *Set) attach(spec client.AttachmentSpec, who control.Caller) (client.Att
 		}
 	}
 	status := s.status(w)
+	if spec.Take == client.TakeForce && s.keepsProgramWaiting(w) {
+		status.Error = "" // it is from the last polite attempt
+	}
 	if fresh {
 		if spec.HasFreePort() {
 			w.spec.SetWhere(status.Where) // the same port after a restart
