@@ -227,9 +227,18 @@ func TestBreakOnSync(t *testing.T) {
 	}
 }
 
+func TestUnknownLine(t *testing.T) {
+	query, setDefault := wire(t, "IAC SB 44 1 0 0 0 0 IAC SE"), wire(t, "IAC SB 44 1 0 1 194 0 IAC SE")
+	m := active(t, rfc2217.Config{IsLineUnknown: true})
+	got := []int{len(feed(m, query)), len(feed(m, setDefault)), len(feed(m, setDefault))}
+	if want := []int{0, 1, 0}; !slices.Equal(got, want) {
+		t.Errorf("a query and two settings of 115200 baud made %v requests, want %v", got, want)
+	}
+}
+
 // TestConfig fails for a new field of Config until it has a test.
 func TestConfig(t *testing.T) {
-	exercised := []string{"Signature", "State", "Modem", "Grant", "BreakOnSync"}
+	exercised := []string{"Signature", "State", "IsLineUnknown", "Modem", "Grant", "BreakOnSync"}
 	var fields []string
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[rfc2217.Config]()) {
 		fields = append(fields, f.Name)
