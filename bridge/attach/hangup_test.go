@@ -98,6 +98,12 @@ func TestHangupValues(t *testing.T) {
 		b.world.Set(func() { b.world.Down = false })
 		b.endOutage()
 	}
+	restartWithoutClose := func(b *virtualBench) {
+		time.Sleep(8 * time.Second) // the next PING is due in a second
+		b.world.Set(func() { b.world.Down = true })
+		b.world.Cut()
+		restart(3 * time.Second)(b)
+	}
 	remove := func(b *virtualBench) {
 		b.world.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeRemoved})
 	}
@@ -117,6 +123,7 @@ func TestHangupValues(t *testing.T) {
 		{"a replug", replug(3 * time.Second), "replug"},
 		{"a replug after a minute", replug(time.Minute), "outage replug"},
 		{"a restart of the owner", restart(2 * time.Second), ""},
+		{"a restart whose CLOSE is lost", restartWithoutClose, ""},
 		{"a quick reboot of the owner", restart(11 * time.Second), "replug"},
 		{"a power cut of 11 s", powerCut, "replug"},
 		{"a slow reboot of the owner", restart(time.Minute), "outage replug"},

@@ -12,6 +12,7 @@ type lastStream struct {
 	began      time.Time
 	slept      time.Duration // Use.slept when the stream began
 	heard      time.Time     // when the owner's last frame was read
+	wasStalled bool          // the stream ended while a response of the owner was overdue
 	deviceAway bool          // the owner's last report was that the device is away
 }
 

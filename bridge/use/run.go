@@ -130,8 +130,9 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 		}
 	}()
 	err = l.Serve(conn, frames)
-	u.lastStream = lastStream{began: began, slept: slept, heard: time.Now().Add(-l.Silence()), deviceAway: u.UART().Away != ""}
-	if stalled := l.Stalled(); ctx.Err() == nil || stalled > 0 {
+	stalled := l.Stalled()
+	u.lastStream = lastStream{began: began, slept: slept, heard: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}
+	if ctx.Err() == nil || stalled > 0 {
 		u.reporter.failed(err, stalled)
 	}
 	if ctx.Err() == nil && !isClose(err) {

@@ -209,7 +209,8 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	u.changed.Broadcast()
 	u.mu.Unlock()
 	u.notePower(lifecycle.Accepted{
-		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.lasted(), Silence: offer.Silence, Program: u.programFacts(),
+		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.lasted(), Silence: offer.Silence,
+		WasStalled: u.lastStream.wasStalled, Program: u.programFacts(),
 	})
 	if !isAway {
 		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // no outage is older than its session

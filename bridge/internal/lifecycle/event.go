@@ -85,7 +85,10 @@ type Accepted struct {
 	// Silence is as in Offered. A program that only reads notices an outage late, so its Outage is too short.
 	// Silence is too long instead, by the time for which the session was idle before the outage.
 	Silence time.Duration
-	Program Program
+	// WasStalled says that the last stream ended while a response of the owner was overdue. An owner that stops in
+	// good order ends it before that, so Outage then covers the whole time.
+	WasStalled bool
+	Program    Program
 }
 
 // DeviceAway says that the device is unplugged or has failed. The session may end before the device returns.

@@ -328,14 +328,19 @@ var hangupValues = []scene{
 	{rule: "replug hangs up a reader that has noticed a power cut late", config: replug, steps: []step{
 		{0, plainDevice, "continue"},
 		{0, newSession, "continue"},
-		{100, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second}, "hang up: device lost power"},
+		{100, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second, WasStalled: true}, "hang up: device lost power"},
+	}},
+	{rule: "an idle time before a short restart of the owner is not a power cut", config: replug, steps: []step{
+		{0, plainDevice, "continue"},
+		{0, newSession, "continue"},
+		{100, Accepted{Owner: shed, Outage: 3 * time.Second, Silence: 12 * time.Second}, "continue"},
 	}},
 	{rule: "without replug, such a silence only leads to advice", steps: []step{
 		{0, plainDevice, "continue"},
 		{0, newSession, "continue"},
-		{100, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second}, "continue, suggest replug"},
+		{100, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second, WasStalled: true}, "continue, suggest replug"},
 		{200, zigbeeStick, "continue"},
-		{200, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second}, "continue"},
+		{200, Accepted{Owner: shed, Outage: 2 * time.Second, Silence: 12 * time.Second, WasStalled: true}, "continue"},
 	}},
 	{rule: "replug exempts a gateway", config: replug, steps: []step{
 		{0, Found{IsGateway: true}, "continue"},

@@ -47,7 +47,7 @@ func (p *power) accepted(e Accepted, followsLostSession bool) Decision {
 	// A long silence is weaker evidence, since a crash of the owner's agent can look the same. It suffices for
 	// HangupReplug, whose programs mostly only read, and lose little by a needless hang-up.
 	switch {
-	case !followsLostSession || e.Silence < shortestReboot:
+	case !followsLostSession, !e.WasStalled, e.Silence < shortestReboot:
 		return Decision{}
 	case p.hangup == HangupReplug:
 		return p.back(e.Program)
