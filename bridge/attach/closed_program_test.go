@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
 )
 
 // beginOutage makes the network drop everything in silence.
@@ -95,6 +97,25 @@ func TestTimeoutsInARow(t *testing.T) {
 		if got := b.atDevice(); got != "d" {
 			t.Errorf("the device got %q, want d", got)
 		}
+	})
+}
+
+// TestOwnSessionDoesNotBlockAfterManyTimeouts: the owner still holds the first program's session.
+func TestOwnSessionDoesNotBlockAfterManyTimeouts(t *testing.T) {
+	onVirtualBenchWith(t, profile.Rule{Busy: profile.BusyRefuse, Hold: time.Minute}, anyTCPPort, func(t *testing.T, b *virtualBench) {
+		program := b.connectForLong()
+		b.beginOutage()
+		for range 2 * session.MaxReplaces {
+			_, _ = program.Write([]byte("a"))
+			time.Sleep(3 * time.Second)
+			_ = program.Close()
+			program = b.connect()
+		}
+		defer program.Close()
+		time.Sleep(time.Second) // a silent client gets the device only after a moment
+		b.endOutage()
+		time.Sleep(time.Second)
+		b.wantFlow(program)
 	})
 }
 

@@ -11,10 +11,11 @@ import (
 // A kicked attachment loses the right until it gets the device again. session.TakeForce
 // counts only once.
 type Right struct {
-	mu     sync.Mutex
-	take   session.Take
-	kicked bool
-	opened []session.ID // latest sessions, the newest last
+	mu      sync.Mutex
+	take    session.Take
+	kicked  bool
+	opened  []session.ID // latest sessions, the newest last
+	granted session.ID   // the latest one that an owner has accepted
 }
 
 // NewRight returns the right that take says.
@@ -28,7 +29,8 @@ func (r *Right) addSession(id session.ID) (before []session.ID) {
 	defer r.mu.Unlock()
 	before = slices.DeleteFunc(slices.Clone(r.opened), func(o session.ID) bool { return o == id })
 	if len(before) > session.MaxReplaces {
-		before = before[1:]
+		oldest := slices.IndexFunc(before, func(o session.ID) bool { return o != r.granted }) // the owner most likely holds that one
+		before = slices.Delete(before, oldest, oldest+1)
 	}
 	r.opened = append(slices.Clip(before), id)
 	return before
@@ -59,11 +61,12 @@ func (r *Right) Force() {
 	r.take = session.TakeForce
 }
 
-// markGranted notes that the owner has given the device to this consumer.
-func (r *Right) markGranted() {
+// markGranted notes that the owner has given the device to this consumer, in session id.
+func (r *Right) markGranted(id session.ID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.kicked = false
+	r.granted = id
 	if r.take == session.TakeForce {
 		r.take = session.TakeNormal
 	}

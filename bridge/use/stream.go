@@ -171,7 +171,7 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	if u.decider.handle(offer).Action == lifecycle.Decline {
 		return nil, link.Refuse(conn, session.CloseError{Code: session.CodeNormal}, errDeclined)
 	}
-	u.right.markGranted()
+	u.right.markGranted(open.ID)
 	if open.Resume && !accept.Resumed {
 		u.close(session.CloseError{Code: session.CodeCannotResume}, open.ID)
 	}
