@@ -119,6 +119,27 @@ func TestOwnSessionDoesNotBlockAfterManyTimeouts(t *testing.T) {
 	})
 }
 
+func TestScriptsOnSharedPortLoseNothing(t *testing.T) {
+	shared := anyTCPPort
+	shared.Busy = profile.BusyShare
+	onVirtualBench(t, shared, func(t *testing.T, b *virtualBench) {
+		first := b.connectForLong()
+		b.beginOutage()
+		_, _ = first.Write([]byte("a"))
+		_ = first.Close()
+		time.Sleep(7 * time.Second)
+		second := b.connect()
+		_, _ = second.Write([]byte("b"))
+		_ = second.Close()
+		time.Sleep(time.Second)
+		b.endOutage()
+		time.Sleep(5 * time.Second)
+		if got := b.atDevice(); got != "ab" {
+			t.Errorf("the device got %q, want ab", got)
+		}
+	})
+}
+
 func TestRequestOfLastProgramIsDeliveredIfNoOtherFollows(t *testing.T) {
 	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
 		only := b.connect()

@@ -15,10 +15,11 @@ func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
 	l := u.Link()
 	stats, _ := l.View()
 	u.decider.handle(lifecycle.ProgramClosed{
-		Unanswered: l.Unanswered(),
-		Silence:    l.Silence(),
-		RoundTrip:  max(stats.RoundTrip, u.reporter.roundTrip()),
-		HasAssist:  u.assist != nil,
+		Unanswered:  l.Unanswered(),
+		Silence:     l.Silence(),
+		RoundTrip:   max(stats.RoundTrip, u.reporter.roundTrip()),
+		HasAssist:   u.assist != nil,
+		IsListening: u.listening.Load(),
 	})
 	stopped := make(chan struct{})
 	var watching sync.WaitGroup

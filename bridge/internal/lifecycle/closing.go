@@ -36,7 +36,8 @@ func (c *closing) programClosed(now time.Duration, e ProgramClosed) {
 	c.closedAt = now
 	silence := min(e.Silence, now-c.answeredAt)
 	limit := session.UnackedDeadAfter + e.RoundTrip
-	c.hasGivenUp = e.Unanswered >= limit && silence >= limit && !e.HasAssist
+	isExempt := e.HasAssist || e.IsListening
+	c.hasGivenUp = e.Unanswered >= limit && silence >= limit && !isExempt
 }
 
 func (c *closing) nextProgram(now time.Duration, e NextProgram) Decision {

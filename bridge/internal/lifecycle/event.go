@@ -106,6 +106,9 @@ type ProgramClosed struct {
 	RoundTrip time.Duration
 	// HasAssist says that this host has acknowledged the program's frames, so the program relies on their delivery.
 	HasAssist bool
+	// IsListening says that the program closed some time ago, and that this host has waited for a response since.
+	// Shared ports do that, so Unanswered says nothing about their programs.
+	IsListening bool
 }
 
 // NextProgram says that another program wants the device after ProgramClosed. The decision is Continue or Abandon.

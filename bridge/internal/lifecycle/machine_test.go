@@ -244,6 +244,10 @@ var lastBytes = []scene{
 		{0, gaveUp, "continue"},
 		{0, NextProgram{Silence: 5 * time.Second}, "continue"},
 	}},
+	{rule: "a shared port's own wait for a response is not a timeout", steps: []step{
+		{10, ProgramClosed{Unanswered: 5 * time.Second, Silence: 5 * time.Second, IsListening: true}, "continue"},
+		{11, NextProgram{Silence: 6 * time.Second}, "continue"},
+	}},
 	{rule: "frames that an assist has acknowledged are kept", steps: []step{
 		{10, ProgramClosed{Unanswered: 4 * time.Second, Silence: 5 * time.Second, HasAssist: true}, "continue"},
 		{11, NextProgram{Silence: 6 * time.Second}, "continue"},
