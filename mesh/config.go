@@ -108,8 +108,8 @@ type Config struct {
 	// KubeSpan follows the KubeSpan of this host; Run runs it. Default: none is
 	// looked for, and none used.
 	KubeSpan KubeSpan
-	// ForgetAfter is how long a member may be gone before it is forgotten;
-	// default DefaultForgetAfter.
+	// ForgetAfter is how long a member may be gone before it is forgotten, or on a hub
+	// becomes Member.Dormant; default DefaultForgetAfter.
 	ForgetAfter time.Duration
 	// OnBroadcast gets every message of Broadcast from other members, at least
 	// once each; it must not block or keep the message. Default: ignored.

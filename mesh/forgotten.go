@@ -1,9 +1,14 @@
 package mesh
 
-import "github.com/serialspan/serialspan/mesh/identity"
+import (
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+)
 
 // Forgotten returns up to eight members that were gone for Config.ForgetAfter, and whose addresses this node
-// still tries now and then. They are not among Members. Only ID, Name and State (Left or Dead) are set.
+// still tries now and then. They are not among Members, except on a hub. Only ID, Name and State (Left or Dead) are set.
 func (m *Mesh) Forgotten() (all []Member) {
 	for _, s := range m.members.Forgotten() {
 		record := s.Record()
@@ -12,6 +17,29 @@ func (m *Mesh) Forgotten() (all []Member) {
 			member.State = Left
 		}
 		all = append(all, member)
+	}
+	return all
+}
+
+// withDormant adds the dormant members that all lacks. all and the result are ordered by NodeID.
+func withDormant(m *Mesh, all []Member) []Member {
+	for _, d := range m.members.Dormant() {
+		i, isListed := slices.BinarySearchFunc(all, d.ID(), func(member Member, id identity.NodeID) int { return member.ID.Compare(id) })
+		if isListed {
+			continue
+		}
+		record := d.Record()
+		member := Member{
+			ID: d.ID(), Name: record.Name, State: Dead, Dormant: true, Verified: true, Heard: -1, Version: record.Version, Epoch: record.Epoch,
+			Address: m.Address(d.ID()), Endpoints: record.Endpoints, WebSocket: record.WebSocket, Metered: record.Metered, Hub: record.Hub, Stopped: record.Leaving,
+		}
+		if record.Leaving {
+			member.State = Left
+		}
+		if !d.HeardAt.IsZero() {
+			member.Heard = time.Since(d.HeardAt)
+		}
+		all = slices.Insert(all, i, member)
 	}
 	return all
 }

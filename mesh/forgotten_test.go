@@ -84,7 +84,10 @@ func TestFollowerFindsItsWayBack(t *testing.T) {
 		shed, other := net.Start("shed", o), net.Start("other", o)
 		net.WaitFor(30*time.Second, "the sites to join", allAlive(hub, shed, other))
 		net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
-		net.WaitFor(8*day+2*time.Minute, "both sides to forget", func() bool { return out(hub, shed)() && out(shed, hub, other)() })
+		net.WaitFor(8*day+2*time.Minute, "the site to forget, and the hub to stop looking", func() bool {
+			m, _ := hub.Member(shed)
+			return m.Dormant && out(hub, shed)() && out(shed, other)()
+		})
 		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
 		net.WaitFor(2*time.Minute, "the site to be back", allAlive(hub, shed, other))
 	})

@@ -57,11 +57,11 @@ func problems(n *meshtest.Node) string {
 	return all
 }
 
-// A member is away during 1 to 5 rotations, with the secret of before in its
+// A member is away during some rotations, with the secret of before in its
 // file and its state directory: it comes back as long as its secret is accepted,
 // then it is told that it is too old, and at last it is a stranger.
 func TestRotateWhileOneIsAway(t *testing.T) {
-	for rotations := uint32(1); rotations <= 5; rotations++ {
+	for _, rotations := range []uint32{1, 3, 8, 9, 13} {
 		t.Run(fmt.Sprint(rotations), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)

@@ -115,6 +115,10 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	if refused.Side == join.There && !c.cfg.Trust.Refused(refused) {
 		return
 	}
+	hasOldSecret := errors.Is(refused, join.ErrOldSecret) || errors.Is(refused, join.ErrNewcomer)
+	if refused.Side == join.Here && hasOldSecret {
+		c.outdated.add(c.now(), OutdatedHost{ID: refused.Node, Name: refused.Name, Where: refused.Where, Key: refused.Key})
+	}
 	if refused.Side == join.Here && errors.Is(refused, join.ErrRemoved) {
 		c.log.Debug("join handshake refused", "err", refused) // a removed node tries for ever
 	} else {

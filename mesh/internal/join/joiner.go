@@ -179,7 +179,7 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 		return nil, refused
 	}
 	if _, cause := m.checkNode(record, out.key); cause != nil {
-		return nil, &RefusedError{Addr: from, Node: record.ID(), Err: cause, Key: out.key.Number, Newest: m.keys[0].Number}
+		return nil, &RefusedError{Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: out.key.Number, Newest: m.keys[0].Number}
 	}
 	peer := &Peer{Record: record, Addr: from, SeenAs: decodeAddr(p.SeenAs), Initiator: true, Old: out.key.Use != UseCurrent}
 	held, err := roster.Parse(m.config.Secret.Cluster, p.Held)

@@ -74,7 +74,7 @@ func (m *Machine) answerFirst(now time.Duration, from netip.AddrPort, src *sourc
 		return m.refuse(nil, &RefusedError{Addr: m.triedAddr(id), Node: record.ID(), Err: ErrSelf})
 	}
 	if code, cause := m.checkNode(record, key); cause != nil {
-		return m.answerRefusal(h, id, code, &RefusedError{Addr: from, Node: record.ID(), Err: cause, Key: key.Number, Newest: m.keys[0].Number})
+		return m.answerRefusal(h, id, code, &RefusedError{Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: key.Number, Newest: m.keys[0].Number})
 	}
 	own, ok := m.ownRecord()
 	if !ok {

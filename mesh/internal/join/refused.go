@@ -69,6 +69,7 @@ type RefusedError struct {
 	Where           string          // Addr for people; empty: as it prints
 	Addr            netip.AddrPort  // the peer; for ErrSelf the address that was tried, if known
 	Node            identity.NodeID // the peer; zero if we have no record of it
+	Name            string          // in the peer's record, if this node refused to admit it
 	Side            Side            // who refused
 	Version         uint64          // the peer's protocol version, for ErrVersion
 	Key             uint32          // key number of the joiner's secret, for ErrOldSecret and ErrNewcomer

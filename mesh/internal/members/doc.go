@@ -8,6 +8,7 @@
 //
 // A member that is gone for Config.ForgetAfter is forgotten, and an ephemeral one much sooner. The
 // addresses of a few forgotten members are kept, in case it was this node that was cut off (forgotten.go).
+// A hub also keeps the record of each verified member that it takes out of the roster (dormant.go).
 //
 // # Two processes with one identity
 //

@@ -143,9 +143,14 @@ func (m *Members) makeRoom(verified bool) bool {
 }
 
 // Forget removes all that is known of a member.
-func (m *Members) Forget(id identity.NodeID) { m.do(func() { m.forget(id) }) }
+func (m *Members) Forget(id identity.NodeID) {
+	m.do(func() {
+		m.dormant.remove(id)
+		m.forget(id)
+	})
+}
 
-// forget removes all that is known of a member. That it is alive stays noted until gossip has
+// forget removes a member from the roster, the paths and gossip. That it is alive stays noted until gossip has
 // forgotten it too. mu is held.
 func (m *Members) forget(id identity.NodeID) {
 	m.cfg.Roster.Remove(id)
@@ -191,7 +196,11 @@ func (m *Members) forgetGone() {
 				if path.Verified {
 					m.forgotten.add(m.now(), s)
 				}
-				m.log.Info("member forgotten after being offline for too long", "node", s.Record().Name, "id", id.Short())
+				if path.Verified && m.keepDormant(s, path.Heard) {
+					m.log.Info("member has been offline for a long time, and is kept until it is removed", "node", s.Record().Name, "id", id.Short())
+				} else {
+					m.log.Info("member forgotten after being offline for too long", "node", s.Record().Name, "id", id.Short())
+				}
 				m.forget(id)
 			}
 		}

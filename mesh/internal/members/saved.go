@@ -28,11 +28,12 @@ const (
 	saveGapPerMember = 50 * time.Millisecond
 )
 
-// savedList is the state of File, DistantFile and ForgottenFile. Only Recall uses it, and later saveLoop.
+// savedList is the state of File, DistantFile, DormantFile and ForgottenFile. Only Recall uses it, and later saveLoop.
 type savedList struct {
 	texts     map[string]string // of each file, as last read or written; empty: unknown
 	records   []roster.Signed   // of File, as last read or passed to the store, by NodeID
 	distant   []roster.Signed   // the same of DistantFile
+	dormant   []roster.Signed   // the same of DormantFile
 	changes   uint64            // Members.Changes at the last check
 	notBefore time.Duration     // the earliest time for the next check
 }
@@ -41,6 +42,9 @@ type savedList struct {
 func (m *Members) Recall() {
 	records, forgotten := m.saved.read(&m.cfg, File), m.saved.read(&m.cfg, ForgottenFile)
 	m.saved.records, m.saved.distant = records, m.saved.read(&m.cfg, DistantFile)
+	if m.cfg.Own.Hub {
+		m.saved.dormant = m.saved.read(&m.cfg, DormantFile)
+	}
 	m.do(func() {
 		for _, r := range records {
 			m.merge(r, false)
@@ -52,6 +56,10 @@ func (m *Members) Recall() {
 		for _, r := range forgotten {
 			m.forgotten.add(0, r)
 		}
+		for _, r := range m.saved.dormant {
+			m.keepDormant(r, -1)
+		}
+		m.wakeReturned()
 	})
 }
 
@@ -133,16 +141,21 @@ func (m *Members) saveIfSetChanged() {
 	records, distant := m.verified(), m.saved.currentDistant(&m.cfg)
 	m.saved.changes = changes
 	m.saved.notBefore = m.now() + max(saveGap, time.Duration(len(records)+len(distant))*saveGapPerMember)
-	if slices.CompareFunc(records, m.saved.records, byID) != 0 || slices.CompareFunc(distant, m.saved.distant, byID) != 0 {
+	differ := func(a, b []roster.Signed) bool { return slices.CompareFunc(a, b, byID) != 0 }
+	if differ(records, m.saved.records) || differ(distant, m.saved.distant) || differ(m.dormant.records(), m.saved.dormant) {
 		m.save()
 	}
 }
 
-// save writes the lists. Members move from DistantFile to File to ForgottenFile, so it writes them in the
-// opposite order, and a crash cannot lose a member that has just moved.
+// save writes the lists. Members move from DistantFile to File to ForgottenFile and DormantFile, so it writes
+// them in the opposite order, and a crash cannot lose a member that has just moved.
 func (m *Members) save() {
 	m.saved.distant = m.saved.currentDistant(&m.cfg)
 	m.saved.records = m.verified()
+	m.saved.dormant = m.dormant.records()
+	if _, exists := m.saved.texts[DormantFile]; exists || len(m.saved.dormant) > 0 {
+		m.saved.write(&m.cfg, DormantFile, m.saved.dormant)
+	}
 	_, exists := m.saved.texts[ForgottenFile]
 	if forgotten := m.Forgotten(); exists || len(forgotten) > 0 {
 		m.saved.write(&m.cfg, ForgottenFile, forgotten)

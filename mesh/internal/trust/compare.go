@@ -78,7 +78,11 @@ func (t *Trust) holdings() holdings {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	h := holdings{keys: t.ring.Keys(), removals: t.removals.All()}
-	h.hello = admission.Hello{Version: admission.Version, Keys: admission.Tags(h.keys), Removals: t.removals.Digest()}
+	h.hello = admission.Hello{Version: admission.Version, Keys: admission.Tags(h.keys), Removals: t.removals.Digest(), Withholds: true}
+	for i, k := range h.keys {
+		isRotated := k.Secret.KeyNumber > 1
+		h.hello.Keys[i].WantsStatement = isRotated && !k.Statement.NamesOldest()
+	}
 	_, _ = rand.Read(h.hello.Nonce[:]) // never fails, crypto/rand
 	return h
 }
@@ -195,13 +199,13 @@ func receive[M admission.Hello | admission.Proof | admission.Gift](conn net.Conn
 }
 
 // giftFor returns what a member lacks of ours. A removed node gets nothing: the
-// removal may be in what it has just given us.
+// removal may be in what it has just given us. An excluded one gets only removals.
 func (t *Trust) giftFor(id identity.NodeID, ours holdings, theirs admission.Hello) admission.Gift {
 	if !t.Admits(id) {
 		return admission.Gift{}
 	}
 	var gift admission.Gift
-	if !t.cfg.Ephemeral {
+	if _, isExcluded := excludedBy(t, id); !isExcluded && !t.cfg.Ephemeral {
 		gift.Keys = admission.Missing(ours.keys, theirs)
 	}
 	if ours.hello.Removals != theirs.Removals {
@@ -238,14 +242,14 @@ func (t *Trust) takeGift(from identity.NodeID, gift admission.Gift) {
 	}
 	// Removals first: the secrets of a removed node do not count.
 	changed := t.addRemovals(statements)
-	var keys []keyring.Key
+	var keys, refused []keyring.Key
 	for _, g := range gift.Keys {
 		key, err := g.Key(cluster)
 		switch {
 		case err != nil:
 			t.log.Debug("secret not valid", "node", from.Short(), "err", err)
 		case !t.mayRotate(key.Statement.Issuer()):
-			t.refuseKey(key)
+			refused = append(refused, key)
 		default:
 			keys = append(keys, key)
 		}
@@ -253,6 +257,9 @@ func (t *Trust) takeGift(from identity.NodeID, gift admission.Gift) {
 	before := t.Secret()
 	if len(keys) > 0 && t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, keys) }) {
 		changed = true
+	}
+	for _, key := range refused { // last, because a newer key of this gift makes it harmless
+		t.refuseKey(key)
 	}
 	if t.Secret() != before && !t.cfg.Ephemeral {
 		t.planToPassOn()

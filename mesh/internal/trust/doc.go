@@ -22,7 +22,10 @@
 //
 // The member where Rotate was called first gives the new secret to every member
 // that it can reach. Then it puts the secret in use, and tells them so. A member
-// that was away gets the secret when it is back.
+// that was away gets the secret when it is back, if its own is still accepted.
+//
+// No member gives secrets to a node that the issuer of one of its secrets has removed, even
+// if it does not honour that removal (exclusion.go).
 //
 // # Removal
 //

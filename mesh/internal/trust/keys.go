@@ -70,6 +70,7 @@ func (t *Trust) changeKeys(edit func(*keyring.Ring) (changed bool)) (changed boo
 	delete(t.problems, secretOutdated)
 	if now != before {
 		clear(t.plan.keyNumbers)
+		delete(t.problems, secretRefused) // the next comparison reports it again if that key is still newer
 	}
 	t.mu.Unlock()
 	t.cfg.OnKeys()
@@ -192,13 +193,22 @@ type Keys struct {
 	Problems  []string          // Diagnosis as text
 }
 
+// oldestHeld is Ring.Oldest, unless the ring lacks the oldest keys that it would accept.
+func oldestHeld(ring *keyring.Ring) uint32 {
+	keys := ring.Keys()
+	if last := keys[len(keys)-1].Secret.KeyNumber; last > 1 {
+		return last
+	}
+	return ring.Oldest()
+}
+
 // Keys returns the state of the cluster secret on this node.
 func (t *Trust) Keys() Keys {
 	alive := t.cfg.Alive()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	current := t.ring.Current().Secret
-	k := Keys{Number: current.KeyNumber, Fingerprint: current.Fingerprint(), Oldest: t.ring.Oldest(), Rotation: t.rotationLocked()}
+	k := Keys{Number: current.KeyNumber, Fingerprint: current.Fingerprint(), Oldest: oldestHeld(t.ring), Rotation: t.rotationLocked()}
 	if next, ok := t.ring.Next(); ok {
 		k.Next = next.Secret.KeyNumber
 	}

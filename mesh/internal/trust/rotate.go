@@ -86,7 +86,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		// Newer than all that are known, those too that another member offers now.
 		number = ring.Keys()[0].Secret.KeyNumber + 1
 		var next keyring.Key
-		if next, err = t.nextKey(ring.Current().Secret, number, options); err != nil {
+		if next, err = t.nextKey(ring, number, options); err != nil {
 			return false
 		}
 		var added bool
@@ -103,16 +103,16 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 	return number, nil
 }
 
-// nextKey makes a secret that comes after another.
-func (t *Trust) nextKey(current identity.Secret, number uint32, options RotateOptions) (keyring.Key, error) {
+// nextKey makes a secret that comes after those of a ring.
+func (t *Trust) nextKey(ring *keyring.Ring, number uint32, options RotateOptions) (keyring.Key, error) {
 	if number == 0 {
 		return keyring.Key{}, errors.New("the key numbers are exhausted")
 	}
-	secret, err := current.Renewed(number)
+	secret, err := ring.Current().Secret.Renewed(number)
 	if err != nil {
 		return keyring.Key{}, err
 	}
-	oldest := uint32(0)
+	oldest := ring.OldestAfter(number)
 	if options.DropOld {
 		oldest = number
 	}
@@ -197,12 +197,14 @@ func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, pati
 		complete := len(missing) == 0
 		r.Has = slices.SortedFunc(maps.Keys(has), identity.NodeID.Compare)
 		r.Missing = missing
+		expectsOthers := !complete
 		for _, id := range t.cfg.Members() {
 			if missing[id] == "" && !has[id] && id != t.self {
-				r.Missing[id] = "away; it will receive the secret when it is back"
+				r.Missing[id] = whyAway(key)
+				expectsOthers = expectsOthers || !t.cfg.IsDormant(id)
 			}
 		}
-		alone := len(has) == 0 && len(r.Missing) > 0
+		alone := len(has) == 0 && expectsOthers
 		t.setRotation(*r)
 		if ctx.Err() != nil || stop() || complete && !alone || t.now()-began >= patience {
 			return
@@ -212,6 +214,15 @@ func (t *Trust) reachAll(ctx context.Context, key keyring.Key, r *Rotation, pati
 		case <-ctx.Done():
 		}
 	}
+}
+
+// whyAway is the text for an offline member. This node does not know which key that member has, or through
+// which host it will return.
+func whyAway(key keyring.Key) string {
+	if key.Statement.DropsOlder() {
+		return "away; older keys are dropped, so copy the new secret to it"
+	}
+	return "away; check that it rejoins when it is back"
 }
 
 // reachOnce compares with the members that are alive and do not have the key yet. It adds
@@ -246,11 +257,14 @@ func (t *Trust) reachOnce(ctx context.Context, key keyring.Key, has map[identity
 func (t *Trust) give(ctx context.Context, id identity.NodeID, key keyring.Key) error {
 	after, err := t.compare(ctx, id)
 	held, inUse := after.Holds(key)
+	remover, isExcluded := excludedBy(t, id)
 	switch {
 	case errors.Is(err, quicnet.ErrUnknownProtocol):
 		return errors.New("its version does not support rotation; update it")
 	case err != nil:
 		return err
+	case !held && isExcluded:
+		return fmt.Errorf("%s has removed it, so it is not given the secret", t.cfg.NameOf(remover))
 	case !held:
 		return errors.New("it refused the new secret; check cluster.admins on that host")
 	case key.InUse && !inUse:

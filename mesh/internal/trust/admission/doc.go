@@ -33,8 +33,10 @@
 // a Hello of another version ends the exchange.
 //
 //	1 Hello  1 version, 1 · 2 nonce, 16 bytes · 3 keys, newest first: maps of
-//	         1 number, 2 first 8 bytes of identity.Secret.Hash, 3 true: in use
-//	         · 4 removal.Set.Digest, 32 bytes
+//	         1 number, 2 first 8 bytes of identity.Secret.Hash, 3 true: in use,
+//	         4 true: wants a statement that names the oldest key
+//	         · 4 removal.Set.Digest, 32 bytes · 5 true: withholds keys from hosts
+//	         that a key's issuer has removed
 //	2 Proof  1 MAC, 32 bytes
 //	3 Gift   1 keys: maps of 1 identity.Secret.Text, 2 keyring.Statement, 3 true:
 //	         in use · 2 removals: removal.Statement each

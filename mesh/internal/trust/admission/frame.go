@@ -48,6 +48,8 @@ type KeyTag struct {
 	Number uint32       `cbor:"1,keyasint"`
 	Tag    [tagLen]byte `cbor:"2,keyasint"`
 	InUse  bool         `cbor:"3,keyasint,omitempty"`
+	// WantsStatement asks for a statement that names the oldest accepted key, because the sender's does not.
+	WantsStatement bool `cbor:"4,keyasint,omitempty"`
 }
 
 // Hello says what a member holds.
@@ -56,6 +58,9 @@ type Hello struct {
 	Nonce    [nonceLen]byte `cbor:"2,keyasint"`
 	Keys     []KeyTag       `cbor:"3,keyasint"`
 	Removals [32]byte       `cbor:"4,keyasint"`
+	// Withholds: the sender gives no keys to a host that the issuer of one of its keys has removed.
+	// Releases up to 0.6.0 do give them.
+	Withholds bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Proof shows that its sender holds the secret in common.

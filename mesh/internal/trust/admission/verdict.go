@@ -56,13 +56,21 @@ func Common(ours []keyring.Key, theirs Hello) (identity.Secret, bool) {
 	return identity.Secret{}, false
 }
 
-// Missing returns the secrets of ours that a Hello does not name, or does not
-// have in use although we have.
+// wantsStatement reports whether a Hello asks for a better statement of a secret.
+func (h Hello) wantsStatement(k keyring.Key) bool {
+	i := slices.IndexFunc(h.Keys, Tag(k).same)
+	return i >= 0 && h.Keys[i].WantsStatement
+}
+
+// Missing returns the secrets of ours that a Hello does not name, does not
+// have in use although we have, or wants our statement of.
 func Missing(ours []keyring.Key, theirs Hello) []GiftKey {
 	var gift []GiftKey
 	for _, k := range ours {
 		held, inUse := theirs.Holds(k)
-		if !held || k.InUse && !inUse {
+		lacksUse := k.InUse && !inUse
+		lacksStatement := k.Statement.NamesOldest() && theirs.wantsStatement(k)
+		if !held || lacksUse || lacksStatement {
 			gift = append(gift, GiftKey{Secret: k.Secret.Text(), Statement: k.Statement.Wire(), InUse: k.InUse})
 		}
 	}

@@ -7,7 +7,7 @@
 // # A rotation
 //
 //	secret:  offered ──everybody reachable has it──▶ in use ──newer one in use──▶ old
-//	age, in key numbers:   0 in use    1, 2 accepted    3, 4 answered "too old"    5 … no answer
+//	age, in key numbers:   0 in use    1 to 8 accepted    9 to 12 answered "too old"    13 … no answer
 //
 // An offered secret opens what others seal with it, and seals nothing yet. The
 // newest secret in use seals. Newer means: larger key number, then larger hash
@@ -18,7 +18,8 @@
 // A secret that is up to AcceptedAge key numbers older than the one in use lets in
 // whoever was known as a member while it was in use, and nobody else: members
 // that were away come back, but a copy of the old secret makes no new members.
-// A statement may say more strictly which key number is the oldest accepted.
+// Each statement says which key number is the oldest accepted, and the strictest one in use counts.
+// A rotation signs Ring.OldestAfter, or its own number to drop all older secrets.
 // Of older secrets, up to AnsweredAge, the ring keeps the join key alone, with
 // which a member can be told that its secret is too old. The holder of a still
 // older secret is a stranger and gets no answer.
@@ -32,11 +33,14 @@
 //	 1  version, 1
 //	 2  key number
 //	 3  identity.Secret.Hash, 32 bytes
-//	 4  oldest key number accepted once it is in use; absent or 0: see AcceptedAge
+//	 4  oldest key number accepted once it is in use; absent or 0: the key number minus 2
 //	 5  public identity key of who made it, 32 bytes
 //
 // The signature is over cluster ID ‖ map in the context "serialspan key statement
 // v1". Unknown keys are ignored.
+//
+// A host that reads a secret from its file signs a statement itself, without key 4. The statement
+// of the rotation replaces that one when it arrives.
 //
 // # The file
 //

@@ -45,6 +45,7 @@ func numbers(r *keyring.Ring) (all []uint32) {
 	return all
 }
 
+// Statements of 0.6.0 name no oldest key, so two old keys are accepted.
 func TestRotations(t *testing.T) {
 	r := keyring.New(made(t, 1, 0, 1, 0))
 	member := identity.NodeID{7}
@@ -81,8 +82,76 @@ func TestRotations(t *testing.T) {
 			t.Errorf("key %d has another join key", n.Number)
 		}
 	}
-	if !slices.Equal(tooOld, []uint32{4, 3}) {
+	if !slices.Equal(tooOld, []uint32{4, 3, 2, 1}) {
 		t.Errorf("too old: %v", tooOld)
+	}
+}
+
+// rotate adds the next key as a rotation signs it.
+func rotate(t *testing.T, r *keyring.Ring) {
+	t.Helper()
+	number := r.Current().Secret.KeyNumber + 1
+	mustAdd(t, r, inUse(made(t, number, 0, 1, r.OldestAfter(number))))
+}
+
+func mustAdd(t *testing.T, r *keyring.Ring, k keyring.Key) {
+	t.Helper()
+	if changed, err := r.Add(k); !changed || err != nil {
+		t.Fatalf("add key %d: changed %v, error %v", k.Secret.KeyNumber, changed, err)
+	}
+}
+
+func TestEightOldKeysAreAccepted(t *testing.T) {
+	r := keyring.New(made(t, 1, 0, 1, 0))
+	for number := 2; number <= 20; number++ {
+		rotate(t, r)
+		oldest := max(1, number-8)
+		if int(r.Oldest()) != oldest || len(r.Keys()) != number-oldest+1 || len(r.TooOld()) != min(oldest-1, 4) {
+			t.Fatalf("key %d: accepted %v, %d too old; want those from %d on", number, numbers(r), len(r.TooOld()), oldest)
+		}
+	}
+}
+
+func TestStatementCannotAcceptMoreThanEight(t *testing.T) {
+	r := keyring.New(made(t, 20, 0, 1, 1))
+	if r.Oldest() != 12 {
+		t.Errorf("oldest is %d, want 12", r.Oldest())
+	}
+}
+
+func TestDroppedKeyStaysDropped(t *testing.T) {
+	for name, oldest := range map[string]uint32{"by age in 0.6.0": 0, "by request": 4} {
+		t.Run(name, func(t *testing.T) {
+			r := keyring.New(made(t, 1, 0, 1, 0))
+			mustAdd(t, r, inUse(made(t, 4, 0, 1, oldest)))
+			for range 10 {
+				rotate(t, r)
+				newcomer := keyring.New(r.Current()) // it has only the latest statement
+				for _, ring := range []*keyring.Ring{r, newcomer} {
+					if _, err := ring.Add(inUse(made(t, 1, 0, 1, 0))); !errors.Is(err, keyring.ErrOld) {
+						t.Fatalf("with keys %v, adding key 1 gives %v, want ErrOld", numbers(ring), err)
+					}
+				}
+			}
+		})
+	}
+}
+
+// A host signs the secret in its file itself. The rotation's statement may be stricter or less strict.
+func TestRotationsStatementReplacesOwn(t *testing.T) {
+	for _, oldest := range []uint32{1, 6} {
+		r := keyring.New(made(t, 5, 0, 2, 0))
+		own, original := inUse(made(t, 6, 0, 2, 0)), inUse(made(t, 6, 0, 1, oldest))
+		mustAdd(t, r, own)
+		mustAdd(t, r, original)
+		for _, other := range []keyring.Key{own, inUse(made(t, 6, 0, 3, 2))} {
+			if changed, _ := r.Add(other); changed || r.Current() != original {
+				t.Errorf("oldest %d: the rotation's statement was replaced", oldest)
+			}
+		}
+		if want := max(oldest, 3); r.Oldest() != want { // key 5 implies 3
+			t.Errorf("oldest is %d, want %d", r.Oldest(), want)
+		}
 	}
 }
 

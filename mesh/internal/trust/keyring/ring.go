@@ -13,15 +13,18 @@ import (
 
 const (
 	// AcceptedAge is how many key numbers older than the one in use a secret may be
-	// and still let a former member in.
-	AcceptedAge = 2
+	// at most, and still let a former member in. The statements set the actual limit.
+	AcceptedAge = 8
+	// impliedAge is the limit of a statement that names no oldest key. Releases up to 0.6.0
+	// never accept more, so a larger value would revive keys that they have dropped.
+	impliedAge = 2
 	// AnsweredAge is up to which age the holder of a secret is told that it is too
-	// old. Holders of older ones get no answer.
-	AnsweredAge = 4
+	// old. Holders of older ones get no answer. Each further key is tried on every junk datagram.
+	AnsweredAge = 12
 
 	// maxAhead bounds how far a secret may be ahead of the newest one here:
 	// nobody can use up the key numbers in a few steps.
-	maxAhead = 8
+	maxAhead = AcceptedAge
 	// maxPerNumber bounds the secrets of one key number, made at the same time.
 	maxPerNumber = 3
 	// maxKnown bounds the former members remembered.
@@ -43,6 +46,19 @@ type Key struct {
 	Secret    identity.Secret
 	Statement Statement // says who made it
 	InUse     bool      // false: offered, so members have it but do not use it yet
+}
+
+// update takes over what another copy of the same secret adds, and reports whether there was anything.
+func (k *Key) update(other Key) (changed bool) {
+	if other.InUse && !k.InUse {
+		k.InUse = true
+		changed = true
+	}
+	if other.Statement.NamesOldest() && !k.Statement.NamesOldest() {
+		k.Statement = other.Statement
+		changed = true
+	}
+	return changed
 }
 
 // TooOldKey is what the ring keeps of a secret that is too old. It opens the join
@@ -103,20 +119,26 @@ func (r *Ring) Find(hash [sha256.Size]byte) (Key, bool) {
 
 // Oldest returns the smallest key number that is accepted.
 func (r *Ring) Oldest() uint32 {
-	oldest := uint32(0)
-	if n := r.Current().Secret.KeyNumber; n > AcceptedAge {
-		oldest = n - AcceptedAge
-	}
+	oldest := older(r.Current().Secret.KeyNumber, AcceptedAge)
 	for _, k := range r.keys {
 		if k.InUse {
-			oldest = max(oldest, k.Statement.oldest)
+			oldest = max(oldest, k.Statement.oldestAccepted())
 		}
 	}
 	return oldest
 }
 
+// OldestAfter returns the oldest key number that a rotation to number signs. It is never below
+// Oldest, so a key that was dropped stays dropped.
+func (r *Ring) OldestAfter(number uint32) uint32 {
+	return max(1, r.Oldest(), older(number, AcceptedAge))
+}
+
+// older returns the key number that is age rotations older than number, or 0 if there is none.
+func older(number, age uint32) uint32 { return number - min(number, age) }
+
 // Add adds a secret. If the ring has it as offered and k is in use, it is in use from now
-// on. changed reports whether the ring changed. The error wraps ErrCluster, ErrAhead,
+// on. A statement that names the oldest key replaces one that does not. changed reports whether the ring changed. The error wraps ErrCluster, ErrAhead,
 // ErrOld or ErrStatement.
 func (r *Ring) Add(k Key) (changed bool, err error) {
 	switch {
@@ -138,10 +160,9 @@ func (r *Ring) Add(k Key) (changed bool, err error) {
 func (r *Ring) add(k Key) (changed bool) {
 	i, found := slices.BinarySearchFunc(r.keys, k, func(a, b Key) int { return b.Secret.Compare(a.Secret) })
 	if found {
-		if r.keys[i].InUse || !k.InUse {
+		if !r.keys[i].update(k) {
 			return false
 		}
-		r.keys[i].InUse = true
 	} else {
 		r.keys = slices.Insert(r.keys, i, k)
 	}
@@ -172,7 +193,9 @@ func (r *Ring) trim() {
 	clear(perNumber)
 	r.tooOld = slices.DeleteFunc(r.tooOld, func(k TooOldKey) bool {
 		perNumber[k.Number]++
-		return k.Number >= oldest || current.KeyNumber-k.Number > AnsweredAge || perNumber[k.Number] > maxPerNumber
+		isAccepted := slices.ContainsFunc(r.keys, func(held Key) bool { return held.Secret.JoinKey() == k.JoinKey })
+		isAnswered := k.Number < current.KeyNumber && current.KeyNumber-k.Number <= AnsweredAge
+		return isAccepted || !isAnswered || perNumber[k.Number] > maxPerNumber
 	})
 	maps.DeleteFunc(r.known, func(_ identity.NodeID, n uint32) bool { return n < oldest })
 }

@@ -44,7 +44,7 @@ type statementBody struct {
 }
 
 // SignStatement states that id made secret. oldest is the smallest key number
-// that is to be accepted once the secret is in use; 0 means AcceptedAge.
+// that is to be accepted once the secret is in use; 0 means the two before it.
 func SignStatement(id *identity.Identity, secret identity.Secret, oldest uint32) (Statement, error) {
 	hash := secret.Hash()
 	body, err := encoder.Marshal(statementBody{
@@ -90,6 +90,21 @@ func ParseStatement(cluster identity.ClusterID, wire []byte) (Statement, error) 
 // Fits reports whether the statement is about secret.
 func (s Statement) Fits(secret identity.Secret) bool {
 	return s.wire != "" && s.number == secret.KeyNumber && s.hash == secret.Hash()
+}
+
+// NamesOldest reports whether the statement names the oldest accepted key. Only the member that made
+// the secret signs such a statement. Any host signs one without it for the secret in its file.
+func (s Statement) NamesOldest() bool { return s.oldest != 0 }
+
+// DropsOlder reports whether no older key is accepted once the secret is in use.
+func (s Statement) DropsOlder() bool { return s.oldest == s.number }
+
+// oldestAccepted returns the smallest key number that is accepted once the secret is in use.
+func (s Statement) oldestAccepted() uint32 {
+	if s.NamesOldest() {
+		return s.oldest
+	}
+	return older(s.number, impliedAge)
 }
 
 // Issuer returns who made the secret.

@@ -1,0 +1,100 @@
+package members
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/roster"
+)
+
+// DormantFile has the records of Members.Dormant in the state directory, in the format of File.
+const DormantFile = "dormant"
+
+// Dormant is a verified member that has been gone for Config.ForgetAfter. Only a hub has such members. It keeps
+// them until they return or are removed, so that they can rejoin with an older secret. They are in neither the
+// roster nor gossip, so they cause no more traffic than forgotten members.
+type Dormant struct {
+	roster.Signed
+	HeardAt time.Time // when data last came from it, with a monotonic reading; zero: not in this run
+}
+
+// dormantSet has at most roster.MaxRecords members. The zero value is ready, and safe for concurrent use.
+// Its lock is a leaf.
+type dormantSet struct {
+	mu      sync.Mutex
+	members map[identity.NodeID]Dormant
+}
+
+// add reports whether there was room. New members never displace saved ones.
+func (d *dormantSet) add(member Dormant) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, isKnown := d.members[member.ID()]; !isKnown && len(d.members) >= roster.MaxRecords {
+		return false
+	}
+	if d.members == nil {
+		d.members = make(map[identity.NodeID]Dormant)
+	}
+	d.members[member.ID()] = member
+	return true
+}
+
+func (d *dormantSet) remove(id identity.NodeID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	delete(d.members, id)
+}
+
+func (d *dormantSet) has(id identity.NodeID) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	_, has := d.members[id]
+	return has
+}
+
+// all returns the members by NodeID.
+func (d *dormantSet) all() []Dormant {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return slices.SortedFunc(maps.Values(d.members), func(a, b Dormant) int { return byID(a.Signed, b.Signed) })
+}
+
+// records returns the records for DormantFile, by NodeID.
+func (d *dormantSet) records() (records []roster.Signed) {
+	for _, member := range d.all() {
+		records = append(records, member.Signed)
+	}
+	return records
+}
+
+// Dormant returns the dormant members, by NodeID. One that has just returned is in the roster too.
+func (m *Members) Dormant() []Dormant { return m.dormant.all() }
+
+// IsDormant reports whether a member is among those of Dormant.
+func (m *Members) IsDormant(id identity.NodeID) bool { return m.dormant.has(id) }
+
+// keepDormant makes a verified member dormant if this node is a hub, and reports whether it did. heard is the time
+// since data last came from the member, or negative.
+func (m *Members) keepDormant(s roster.Signed, heard time.Duration) bool {
+	if !m.cfg.Own.Hub || s.IsEphemeral() || !m.cfg.Admits(s.ID()) {
+		return false
+	}
+	member := Dormant{Signed: s}
+	if heard >= 0 {
+		member.HeardAt = time.Now().Add(-heard)
+	}
+	return m.dormant.add(member)
+}
+
+// wakeReturned ends the dormancy of the members that are verified again, and so saved in File. mu is held.
+func (m *Members) wakeReturned() {
+	for _, member := range m.dormant.all() {
+		if _, isKnown := m.cfg.Roster.Get(member.ID()); isKnown && m.cfg.Paths.Status(member.ID()).Verified {
+			m.dormant.remove(member.ID())
+			m.Changed()
+		}
+	}
+}
