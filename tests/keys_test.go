@@ -157,7 +157,7 @@ func TestRotateAndRemove(t *testing.T) {
 	if out := shed.MustRun("nodes"); !strings.Contains(out, "removed") {
 		t.Errorf("nodes does not show the removed one:\n%s", out)
 	}
-	if out := third.MustRun("secret", "rotate", "--drop-old"); !strings.Contains(out, "key 3 is in use on 3 members; offline members can rejoin with key 3 or") {
+	if out := third.MustRun("secret", "rotate", "--drop-old"); !strings.Contains(out, "key 3 is in use on 3 members; offline members need key 3 or") {
 		t.Errorf("secret rotate --drop-old says:\n%s", out)
 	}
 	if out := third.MustRun("status", "--verbose"); !strings.Contains(out, "3 in use") {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -20,10 +21,11 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		Use:   "rotate",
 		Short: "Rotate the cluster secret on all members",
 		Long: "rotate generates a new key for the cluster secret. Members pass it on to each other and switch to it once every " +
-			"reachable member has it. Sessions are not interrupted. An offline member receives the key when it returns, unless it " +
-			"has missed more than two rotations. The rotation continues even if you interrupt this command or restart the " +
+			"reachable member has it. Sessions are not interrupted. An offline member can rejoin if it has missed at most " +
+			"eight rotations, and reaches a member that still knows it. The rotation continues even if you interrupt this command or restart the " +
 			"agent.\n\n" +
-			"Without cluster.admins, rotate refuses to start if a host you removed here has not been removed on the other members.",
+			"Without cluster.admins, rotate refuses to start if a host you removed here has not been removed on the other members. " +
+			"With it, rotate names the members that ignore a removal, and refuses to start if one of them could pass the new secret on.",
 		Args: cobra.NoArgs,
 	}
 	asJSON := jsonFlag(c)
@@ -39,7 +41,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		if !*asJSON {
 			fmt.Fprintf(a.out, "distributing key %d to the members\n", number)
 		}
-		key, err := a.followRotation(c.Context(), agent, number, *asJSON)
+		status, err := a.followRotation(c.Context(), agent, number, *asJSON)
 		switch {
 		case c.Context().Err() != nil:
 			a.note("the rotation continues in the background; \"serialspan status\" shows its progress")
@@ -47,27 +49,39 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		case err != nil:
 			return err
 		}
-		defer a.note("update any copies of the secret, such as in a vault or a worker's environment; \"serialspan secret show\" prints the new one")
+		defer noteAfterRotation(a, status)
 		if *asJSON {
-			return a.printJSON(client.KeyAnswer{API: client.Version, Key: key})
+			return a.printJSON(client.KeyAnswer{API: client.Version, Key: *status.Key})
 		}
-		a.printRotated(key)
+		a.printRotated(*status.Key)
 		return nil
 	}
 	return c
 }
 
-// followRotation prints which members got the new secret, until the rotation has ended.
-func (a *app) followRotation(ctx context.Context, agent *client.Client, number uint32, quiet bool) (client.Key, error) {
+// noteAfterRotation prints what is left for the operator to do.
+func noteAfterRotation(a *app, status client.Status) {
+	for _, p := range status.ProblemDetails {
+		if p.Code == problem.RemovalIncomplete {
+			a.note("%s; %s", naming.Printable(p.Cause), naming.Printable(p.Next))
+		}
+	}
+	a.note("update any copies of the secret, such as in a vault or a worker's environment; \"serialspan secret show\" prints the new one")
+	a.note("renew your backups of the state directory and the secret file, especially a hub's; an older backup trusts the old secret")
+}
+
+// followRotation prints which members got the new secret, until the rotation has ended. It returns the
+// status at that time, which has Key.Rotation.
+func (a *app) followRotation(ctx context.Context, agent *client.Client, number uint32, quiet bool) (client.Status, error) {
 	poll := time.Tick(rotatePoll)
 	said := map[string]bool{}
 	for {
 		status, err := agent.Status(ctx)
 		if err != nil {
-			return client.Key{}, err
+			return client.Status{}, err
 		}
 		if status.Key == nil || status.Key.Rotation == nil || status.Key.Rotation.Number != number {
-			return client.Key{}, client.Errorf(client.Stopping, "\"serialspan status\" shows the key in use", "follow rotation: the agent was restarted, or another rotation began")
+			return client.Status{}, client.Errorf(client.Stopping, "\"serialspan status\" shows the key in use", "follow rotation: the agent was restarted, or another rotation began")
 		}
 		r := status.Key.Rotation
 		for _, node := range r.Has {
@@ -77,10 +91,10 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 			said[node] = true
 		}
 		if r.Phase == "done" || r.Phase == "overtaken" {
-			return *status.Key, nil
+			return status, nil
 		}
 		if !chans.Wait(ctx, poll) {
-			return client.Key{}, ctx.Err()
+			return client.Status{}, ctx.Err()
 		}
 	}
 }
@@ -94,5 +108,5 @@ func (a *app) printRotated(key client.Key) {
 		fmt.Fprintf(a.out, "another member rotated at the same time and its key took precedence: key %d is in use\n", key.Number)
 		return
 	}
-	fmt.Fprintf(a.out, "key %d is in use on %d members; offline members can rejoin with key %d or newer\n", key.Number, len(r.Has)+1, max(key.Oldest, 1)) // keys count from 1
+	fmt.Fprintf(a.out, "key %d is in use on %d members; offline members need key %d or newer to rejoin\n", key.Number, len(r.Has)+1, max(key.Oldest, 1)) // keys count from 1
 }

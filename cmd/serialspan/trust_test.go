@@ -53,7 +53,7 @@ func TestSecretRotateTells(t *testing.T) {
 		code      int
 		out, err  string
 	}{
-		{"done", "done", nil, 0, "distributing key 2 to the members\ngarage has it\nshed does not have it: away\nkey 2 is in use on 2 members; offline members can rejoin with key 1 or newer\n", ""},
+		{"done", "done", nil, 0, "distributing key 2 to the members\ngarage has it\nshed does not have it: away\nkey 2 is in use on 2 members; offline members need key 1 or newer to rejoin\n", "renew your backups"},
 		{"overtaken", "overtaken", nil, 0, "another member rotated at the same time and its key took precedence: key 2 is in use\n", ""},
 		{"for programs", "done", []string{"--json"}, 0, `"phase": "done"`, ""},
 		{"refused", "done", []string{"--drop-old"}, 4, "", "not here"},

@@ -44,8 +44,9 @@ const (
 	SecretNotWritten   Code = "secret-not-written"
 	SecretOtherCluster Code = "secret-other-cluster"
 
-	RemovalIgnored  Code = "removal-ignored"
-	RemovalListFull Code = "removal-list-full"
+	RemovalIgnored    Code = "removal-ignored"
+	RemovalIncomplete Code = "removal-incomplete"
+	RemovalListFull   Code = "removal-list-full"
 
 	JoinNoAnswer    Code = "join-no-answer"
 	JoinFailed      Code = "join-failed"
@@ -54,6 +55,7 @@ const (
 	NoteWebSocket   Code = "note-websocket"
 	NoteHub         Code = "note-hub"
 	NoteJoinAddress Code = "note-join-address"
+	NoteHostRefused Code = "note-host-refused"
 
 	StateDamaged    Code = "state-damaged"
 	StateNotWritten Code = "state-not-written"

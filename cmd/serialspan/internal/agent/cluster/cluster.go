@@ -8,6 +8,7 @@
 //	ask.go        requests to members and their answers
 //	start.go      whether a new agent has heard enough to call something missing
 //	trust.go      invitations, rotation of the secret, removal of members; secret_file.go writes a new secret
+//	              removal_audit.go finds the members that ignore a removal
 //	copies.go     cloned and moved disks; board.go tells one board from another
 //	stand_in.go   a new identity in place of a restored one, and the way back
 //	use_news.go   when the members hear that a device is in use
@@ -50,6 +51,9 @@ const SessionProtocol = "serial/1"
 // it, so package reachability also uses it to find older members.
 const ReportProtocol = "report/1"
 
+// InspectProtocol asks a node for its problems, which it shows only to its admins. Package inspect serves it.
+const InspectProtocol = "inspect/1"
+
 // Config has the arguments of Open.
 type Config struct {
 	Settings  *settings.Settings // the configuration in use
@@ -90,6 +94,7 @@ type Cluster struct {
 	webSocket        mesh.WebSocket
 	secret           identity.Secret
 	hubs             knownHubs
+	audit            *removalAudit
 	standIn          *standIn
 	useNews          useNews
 
@@ -145,6 +150,7 @@ func (c *Cluster) openMesh(options Config) (err error) {
 	}
 	c.SecretFile = newSecretFile(config.Cluster.SecretFile, c.Store.Dir(), c.log)
 	c.hubs = openKnownHubs(c.Store.Dir(), c.log)
+	c.audit = openRemovalAudit(c)
 	var span mesh.KubeSpan
 	if config.Mesh.KubeSpan != "off" {
 		span = kubespan.New(kubespan.Config{Logger: c.log})
@@ -255,6 +261,7 @@ func (c *Cluster) Run(ctx context.Context) error {
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error { return c.Sync.Run(ctx) })
 	running.Go(func() error { c.followMembers(ctx); return nil })
+	running.Go(func() error { c.audit.run(ctx); return nil })
 	return running.Wait()
 }
 
@@ -352,5 +359,5 @@ func (f meshFiles) Problems() []problem.Problem { return f.store.Diagnose() }
 
 // Files returns the state files of this part.
 func (c *Cluster) Files() []state.AnyFile {
-	return []state.AnyFile{meshFiles{c.Mesh, c.Store}, c.Board.file, c.standIn.file, c.hubs.file}
+	return []state.AnyFile{meshFiles{c.Mesh, c.Store}, c.Board.file, c.standIn.file, c.hubs.file, c.audit.file}
 }

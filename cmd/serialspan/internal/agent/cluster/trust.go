@@ -48,6 +48,10 @@ func isOwnPublic(endpoint netip.AddrPort, advertised []netip.AddrPort, own []net
 
 // RotateSecret implements control.Cluster.
 func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest) (uint32, error) {
+	removed := c.audit.askBeforeRotation(ctx)
+	if err := ctx.Err(); err != nil { // members that were not asked must not pass as correct
+		return 0, err
+	}
 	if !request.Force {
 		if err := c.checkRemovals(); err != nil {
 			return 0, err
@@ -60,15 +64,16 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 	case err != nil:
 		return 0, control.APIError(err)
 	}
+	c.audit.noteRotated(removed)
 	c.log.Info("cluster secret is rotated on request", "user", control.CallerOf(ctx).User, "key", number)
 	return number, nil
 }
 
-// checkRemovals fails if a member would give a new secret to a node that this one has removed. With
-// administrators there is no such member: they alone rotate, and all members obey their removals.
+// checkRemovals fails if a member would give a new secret to a node that this one has removed. Without
+// administrators, each member has to sign the removal.
 func (c *Cluster) checkRemovals() error {
 	if len(c.settings.Admins()) > 0 {
-		return nil
+		return c.audit.check()
 	}
 	var causes, commands []string
 	for _, r := range c.Mesh.Removals() {
@@ -87,7 +92,8 @@ func (c *Cluster) checkRemovals() error {
 		"rotate cluster secret: a removed host could obtain the new secret, because %s", strings.Join(causes, ", and "))
 }
 
-// yetToRemove names the members that have not signed the removal of a node, "" if there are none.
+// yetToRemove names the members that have not signed the removal of a node, "" if there are none. It
+// omits dormant members, which a host other than a hub has forgotten.
 func (c *Cluster) yetToRemove(node identity.NodeID) string {
 	signed := map[identity.NodeID]bool{}
 	for _, r := range c.Mesh.Removals() {
@@ -95,7 +101,7 @@ func (c *Cluster) yetToRemove(node identity.NodeID) string {
 	}
 	var names []string
 	for _, m := range c.Mesh.Members() {
-		if !signed[m.ID] && !c.Mesh.IsRemoved(m.ID) {
+		if !signed[m.ID] && !m.Dormant && !c.Mesh.IsRemoved(m.ID) {
 			names = append(names, nameOr(m.Name, m.ID))
 		}
 	}
@@ -223,9 +229,23 @@ func nameOr(name string, id identity.NodeID) string {
 // maxShown is how many unfinished removals a status or an error names. Any member can make some.
 const maxShown = 3
 
+// outdatedNotes describes the hosts that this one refuses because of their old secret. The operator may have no
+// other way to see them.
+func outdatedNotes(hosts []mesh.OutdatedHost) (notes []problem.Problem) {
+	for _, h := range hosts {
+		notes = append(notes, problem.Problem{
+			Code: problem.NoteHostRefused, Object: "host " + nameOr(h.Name, h.ID),
+			Cause: fmt.Sprintf("it tries to join from %s, but is refused because its secret (key %d) is outdated", h.Where, h.Key),
+			Next: `if it is yours, give it the secret that "serialspan secret show" prints here and restart its agent, ` +
+				"otherwise run: serialspan nodes remove " + h.ID.String(),
+		})
+	}
+	return notes
+}
+
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
-	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster))
+	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster), c.audit.problems(), outdatedNotes(c.Mesh.OutdatedHosts()))
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {
 		all = append(all, mentions(config, n.ID)...)

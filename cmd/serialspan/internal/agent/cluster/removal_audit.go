@@ -1,0 +1,297 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+const (
+	// maxAudited is how many members are asked at once.
+	maxAudited = 16
+	// auditTimeout is the time limit for one member, without round trips. An admin gets that member's whole report.
+	auditTimeout = 2 * RequestTimeout
+	// reauditEvery is how often the members that ignore a removal are asked again. On a metered link, only
+	// every meteredReaudits-th request is sent.
+	reauditEvery    = time.Minute
+	meteredReaudits = 60
+)
+
+// removalAudit finds the members that ignore the removals of this admin, because their cluster.admins does not
+// list it. A removed host stays a member there. All members are asked at the first rotation after a removal.
+// After that, only those that ignore it are asked, until they stop.
+//
+// It is safe for concurrent use.
+type removalAudit struct {
+	cluster *Cluster
+	file    *state.File[auditState]
+}
+
+// auditState is the content of removal-audit.json.
+type auditState struct {
+	// Audited are the removed hosts that a rotation has followed.
+	Audited []identity.NodeID `json:"audited,omitempty"`
+	// Ignoring are the members that did not accept this host as an admin when they were last asked.
+	Ignoring map[identity.NodeID]auditResult `json:"ignoring,omitempty"`
+}
+
+// auditResult describes a member that does not accept this host as an admin.
+type auditResult struct {
+	// Withholds: it still gives no secret to a host that this one has removed. See mesh.Mesh.WithholdsSecret.
+	Withholds bool `json:"withholds,omitempty"`
+	// IsTooOld: its release lacks InspectProtocol, so its cluster.admins is unknown.
+	IsTooOld bool `json:"too_old,omitempty"`
+}
+
+// ignoringMember is a member that has not applied some removals.
+type ignoringMember struct {
+	mesh.Member
+	auditResult
+	removals []mesh.Removal
+}
+
+func openRemovalAudit(c *Cluster) *removalAudit {
+	const loss = "status does not name the members that ignore a removal until the next secret rotation"
+	return &removalAudit{cluster: c, file: state.Open[auditState](c.Store.Dir(), "removal-audit.json", loss, c.log)}
+}
+
+// askBeforeRotation asks the members that may ignore a removal. It returns the removed hosts, for noteRotated.
+func (a *removalAudit) askBeforeRotation(ctx context.Context) (removed []identity.NodeID) {
+	c, before := a.cluster, a.file.Get()
+	if !a.isAdmin() {
+		return nil
+	}
+	hasNewRemoval := false
+	for _, n := range c.RemovedNodes() {
+		removed = append(removed, n.ID)
+		hasNewRemoval = hasNewRemoval || !slices.Contains(before.Audited, n.ID)
+	}
+	if !hasNewRemoval && len(before.Ignoring) == 0 {
+		return removed
+	}
+	c.AwaitStart(ctx) // until then, few members count as online
+	removals := c.Mesh.Removals()
+	a.ask(ctx, func(m mesh.Member) bool {
+		_, isIgnoring := before.Ignoring[m.ID]
+		return (hasNewRemoval || isIgnoring) && len(unsignedBy(m.ID, removals)) > 0
+	})
+	return removed
+}
+
+// noteRotated notes that a rotation has followed the removal of these hosts. It waits for the disk.
+func (a *removalAudit) noteRotated(removed []identity.NodeID) {
+	a.file.Set(func(s auditState) (auditState, bool) {
+		changed := len(removed) > 0 && !slices.Equal(s.Audited, removed)
+		s.Audited = removed
+		return s, changed
+	})
+	a.file.Flush()
+}
+
+func (a *removalAudit) isAdmin() bool {
+	return slices.Contains(a.cluster.settings.Admins(), a.cluster.Mesh.Self())
+}
+
+// run asks the ignoring members again until ctx is done, so that their problem ends once they are repaired.
+func (a *removalAudit) run(ctx context.Context) {
+	for round := 1; chans.Sleep(ctx, reauditEvery); round++ {
+		ignoring := map[identity.NodeID]bool{}
+		for _, m := range a.ignoring() {
+			ignoring[m.ID] = true
+		}
+		if len(ignoring) > 0 {
+			mayPay := round%meteredReaudits == 0
+			a.ask(ctx, func(m mesh.Member) bool { return ignoring[m.ID] && (mayPay || !a.cluster.IsMetered(m.ID)) })
+		}
+	}
+}
+
+// ask asks the online permanent members that isWanted selects, and stores what they say. A member that does not
+// respond keeps its last result.
+func (a *removalAudit) ask(ctx context.Context, isWanted func(mesh.Member) bool) {
+	var (
+		mu      sync.Mutex
+		results = map[identity.NodeID]*auditResult{}
+		asking  errgroup.Group
+	)
+	asking.SetLimit(maxAudited)
+	for _, m := range a.cluster.Mesh.Members() {
+		isReachable := m.State == mesh.Alive && !m.Uncertain
+		if m.Self || m.Ephemeral || !isReachable || !isWanted(m) {
+			continue
+		}
+		asking.Go(func() error {
+			result, err := a.askMember(ctx, m.ID)
+			if err != nil {
+				a.cluster.log.Debug("member not asked whether it honours removals", "node", m.ID.Short(), "err", err)
+				return nil
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			results[m.ID] = result
+			return nil
+		})
+	}
+	_ = asking.Wait() // none of them returns an error
+	a.store(results)
+}
+
+// askMember returns nil if a member accepts this host as an admin.
+func (a *removalAudit) askMember(ctx context.Context, member identity.NodeID) (*auditResult, error) {
+	ctx, cancel := a.cluster.WithTimeoutFor(ctx, member, auditTimeout)
+	defer cancel()
+	var response struct {
+		Error client.Code `json:"error"`
+	}
+	err := a.cluster.Ask(ctx, member, InspectProtocol, struct{}{}, &response)
+	switch {
+	case errors.Is(err, mesh.ErrUnknownProtocol):
+		return &auditResult{IsTooOld: true}, nil
+	case err != nil:
+		return nil, err
+	case response.Error != client.Refused:
+		return nil, nil
+	}
+	withholds, _ := a.cluster.Mesh.WithholdsSecret(ctx, member) // without a response, it may run an older release
+	return &auditResult{Withholds: withholds}, nil
+}
+
+// store saves the results of ask, and drops the members that have been removed.
+func (a *removalAudit) store(results map[identity.NodeID]*auditResult) {
+	a.file.Set(func(s auditState) (auditState, bool) {
+		ignoring := map[identity.NodeID]auditResult{}
+		maps.Copy(ignoring, s.Ignoring)
+		for id, result := range results {
+			if result == nil {
+				delete(ignoring, id)
+			} else {
+				ignoring[id] = *result
+			}
+		}
+		maps.DeleteFunc(ignoring, func(id identity.NodeID, _ auditResult) bool { return a.cluster.Mesh.IsRemoved(id) })
+		changed := !maps.Equal(ignoring, s.Ignoring)
+		s.Ignoring = ignoring
+		return s, changed
+	})
+	a.cluster.Changes.Notify()
+}
+
+// ignoring returns the members that neither accept this admin nor have signed each removal themselves, by name.
+func (a *removalAudit) ignoring() (all []ignoringMember) {
+	results := a.file.Get().Ignoring
+	if len(results) == 0 || !a.isAdmin() {
+		return nil
+	}
+	removals := a.cluster.Mesh.Removals()
+	for _, m := range a.cluster.Mesh.Members() {
+		result, isIgnoring := results[m.ID]
+		if !isIgnoring || a.cluster.Mesh.IsRemoved(m.ID) {
+			continue
+		}
+		if unsigned := unsignedBy(m.ID, removals); len(unsigned) > 0 {
+			all = append(all, ignoringMember{m, result, unsigned})
+		}
+	}
+	slices.SortStableFunc(all, func(x, y ignoringMember) int { return strings.Compare(x.Name, y.Name) })
+	return all
+}
+
+// unsignedBy returns the removals that count here, of the hosts that a member has not removed itself.
+func unsignedBy(member identity.NodeID, removals []mesh.Removal) []mesh.Removal {
+	signed := map[identity.NodeID]bool{}
+	for _, r := range removals {
+		signed[r.ID] = signed[r.ID] || r.By == member
+	}
+	return slices.DeleteFunc(slices.Clone(removals), func(r mesh.Removal) bool { return !r.Honoured || signed[r.ID] })
+}
+
+// mayLeak reports whether the member could give a secret that issuer makes to a removed host. A member withholds
+// it only from the hosts that the issuer has removed, and not from those of another admin.
+func (m ignoringMember) mayLeak(issuer identity.NodeID) bool {
+	return !m.Withholds || len(unsignedBy(issuer, m.removals)) > 0
+}
+
+// check fails if a member could give this host's next secret to a removed host.
+func (a *removalAudit) check() error {
+	leaking := slices.DeleteFunc(a.ignoring(), func(m ignoringMember) bool { return m.Dormant || !m.mayLeak(a.cluster.Mesh.Self()) })
+	var causes, steps []string
+	for _, p := range a.describe(leaking) {
+		causes, steps = append(causes, p.Cause), append(steps, p.Next)
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	if slices.ContainsFunc(leaking, func(m ignoringMember) bool { return !m.Withholds && !m.IsTooOld }) {
+		causes = append(causes, "SerialSpan 0.6.0 may be running there")
+	}
+	return client.Errorf(client.Refused, strings.Join(steps, ", and ")+", or rotate anyway with --force",
+		"rotate cluster secret: a removed host could obtain the new secret, because %s", strings.Join(causes, ", and "))
+}
+
+// problems returns those for the status.
+func (a *removalAudit) problems() []problem.Problem { return a.describe(a.ignoring()) }
+
+// describe returns one problem for the members that have refused this admin, and one for those that are too old to ask.
+func (a *removalAudit) describe(members []ignoringMember) (all []problem.Problem) {
+	var refusing, tooOld []ignoringMember
+	for _, m := range members {
+		if m.IsTooOld {
+			tooOld = append(tooOld, m)
+		} else {
+			refusing = append(refusing, m)
+		}
+	}
+	if len(refusing) > 0 {
+		var admins []string
+		for _, id := range a.cluster.settings.Admins() {
+			admins = append(admins, id.String())
+		}
+		hosts, removed := namesIn(refusing)
+		all = append(all, problem.Problem{
+			Code: problem.RemovalIncomplete, Object: "removed hosts",
+			Cause: fmt.Sprintf("the removal of %s is ignored on %s, where cluster.admins does not list this host", removed, hosts),
+			Next:  fmt.Sprintf(`add "admins: [%s]" under "cluster:" in the configuration on %s, or extend the existing list`, strings.Join(admins, ", "), hosts),
+		})
+	}
+	if len(tooOld) > 0 {
+		hosts, removed := namesIn(tooOld)
+		all = append(all, problem.Problem{
+			Code: problem.RemovalIncomplete, Object: "removed hosts",
+			Cause: fmt.Sprintf("the removal of %s may be ignored on %s, where SerialSpan is too old to be asked", removed, hosts),
+			Next:  fmt.Sprintf("update SerialSpan on %s", hosts),
+		})
+	}
+	return all
+}
+
+// namesIn names all of the members, and the first few of the removed hosts that they have not removed.
+func namesIn(members []ignoringMember) (hosts, removed string) {
+	var hostNames, removedNames []string
+	for _, m := range members {
+		hostNames = append(hostNames, nameOr(m.Name, m.ID))
+		for _, r := range m.removals {
+			removedNames = append(removedNames, nameOr(r.Name, r.ID))
+		}
+	}
+	slices.Sort(removedNames)
+	removedNames = slices.Compact(removedNames)
+	removed = strings.Join(removedNames[:min(len(removedNames), maxShown)], ", ")
+	if more := len(removedNames) - maxShown; more > 0 {
+		removed += fmt.Sprintf(" and %d more", more)
+	}
+	return strings.Join(hostNames, ", "), removed
+}
