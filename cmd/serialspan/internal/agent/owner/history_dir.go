@@ -9,11 +9,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/system"
 )
 
 const (
@@ -25,7 +27,8 @@ const (
 // The publisher decides what is in them, and state.AppendFile when they are written.
 // It implements publish.HistoryFiles and state.AnyFile, and is safe for concurrent use.
 type HistoryDir struct {
-	path string
+	path     string
+	hasMoved atomic.Bool // see takeMoved
 
 	writing  mesh.WriteLock          // guards the next three fields; taken before mu
 	files    map[string]*historyFile // by device
@@ -86,11 +89,13 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 		d.deleteLocked()
 	}
 	moves := map[string]string{}
+	hasMoved := false
 	for device, f := range d.files {
 		name, isKept := devices[device]
 		if isKept && name == device {
 			continue
 		}
+		hasMoved = true
 		_, isStale := d.stale[device+historySuffix]
 		switch {
 		case isKept && !isStale:
@@ -121,7 +126,14 @@ func (d *HistoryDir) Retain(devices map[string]string) {
 			d.stale[name+historySuffix+".new"] = nil
 		}
 	}
+	if hasMoved {
+		_ = system.SyncDir(d.path) // before the new names are saved; if the disk has failed, that write reports it
+		d.hasMoved.Store(true)
+	}
 }
+
+// takeMoved reports whether Retain has renamed or deleted a file since the last call.
+func (d *HistoryDir) takeMoved() bool { return d.hasMoved.Swap(false) }
 
 func (d *HistoryDir) deleteLocked() {
 	for name := range d.stale {

@@ -202,8 +202,19 @@ func (o *Owner) serveSessions(ctx context.Context) error {
 	}
 }
 
+// keepOwnNames waits for the disk only if a stored history has changed its name or its stick. With the old names, the
+// next start would delete that history, or give it to a different stick.
 func (o *Owner) keepOwnNames(names []publish.Named) {
 	o.names.Set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
+	if o.histories.takeMoved() {
+		o.flushNames()
+	}
+}
+
+// flushNames waits until the names are saved. The status reports a failed write.
+func (o *Owner) flushNames() {
+	o.usbBuses.Flush() // first, because the sticks' port paths use these numbers
+	o.names.Flush()
 }
 
 // ForgetNames forgets the names of this host's sticks. The status reports a failed write.

@@ -89,7 +89,7 @@ func (o *Owner) Publish(ctx context.Context, request client.PublishRequest) (cli
 		return client.SerialPort{}, err
 	}
 	port, err := o.Publisher.Publish(ctx, request.Port, request.Choice())
-	return o.decided(request.Port, port, err)
+	return o.decided(ctx, request.Port, port, err)
 }
 
 // Unpublish implements control.Owner.
@@ -98,7 +98,7 @@ func (o *Owner) Unpublish(ctx context.Context, what string) (client.SerialPort, 
 		return client.SerialPort{}, err
 	}
 	port, err := o.Publisher.Unpublish(ctx, what)
-	return o.decided(what, port, err)
+	return o.decided(ctx, what, port, err)
 }
 
 // checkPermanent refuses a command about a port if this host is ephemeral.
@@ -121,7 +121,7 @@ func (o *Owner) otherOwners(query string) (hosts []string) {
 }
 
 // decided completes the publisher's answer to a command, whose argument was what.
-func (o *Owner) decided(what string, port client.SerialPort, err error) (client.SerialPort, error) {
+func (o *Owner) decided(ctx context.Context, what string, port client.SerialPort, err error) (client.SerialPort, error) {
 	o.cluster.Changes.Notify()
 	if wrong, ok := errors.AsType[*client.Error](err); ok && wrong.Code == client.NotFound {
 		if hosts := o.otherOwners(what); len(hosts) > 0 {
@@ -134,8 +134,32 @@ func (o *Owner) decided(what string, port client.SerialPort, err error) (client.
 	if err != nil {
 		return port, control.APIError(err)
 	}
-	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), port.Why)
+	if !o.awaitNames(ctx) {
+		return port, client.Errorf(client.Failed, "check `serialspan status`, and try again if needed",
+			"the change to %s is in effect, but a restart could undo it, because the disk has not finished saving it", what)
+	}
+	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), o.names.Problem(), port.Why)
 	return o.withPlace(port), nil
+}
+
+// saveTimeout is how long a command waits until the names are saved.
+const saveTimeout = 5 * time.Second
+
+// awaitNames reports whether flushNames has ended in time. Otherwise the write goes on, and closing the file waits for it.
+func (o *Owner) awaitNames(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, saveTimeout)
+	defer cancel()
+	saved := make(chan struct{})
+	go func() {
+		defer close(saved)
+		o.flushNames()
+	}()
+	select {
+	case <-saved:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 const (

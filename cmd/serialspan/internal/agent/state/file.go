@@ -132,9 +132,12 @@ func (f *File[T]) Put(value T) error {
 // isDirty reports whether the value needs a write. mu is held.
 func (f *File[T]) isDirty() bool { return f.dirty }
 
-// isDue is isDirty for an open file that has not had too many writes lately.
+// isPending is isDirty for an open file.
+func (f *File[T]) isPending() bool { return f.dirty && !f.isClosed }
+
+// isDue is isPending for a file that has not had too many writes lately.
 func (f *File[T]) isDue() bool {
-	return f.dirty && !f.isClosed && time.Until(f.refilled) <= (writeBurst-1)*writeGap
+	return f.isPending() && time.Until(f.refilled) <= (writeBurst-1)*writeGap
 }
 
 // writeIf waits for the current write. Then it writes the newest value if isNeeded, which it calls with mu held.
@@ -180,12 +183,13 @@ func (f *File[T]) lastError() error {
 	return f.err
 }
 
-// Flush waits until the result of Set is written, unless there were too many writes lately.
-func (f *File[T]) Flush() { f.writeIf(f.isDue) }
+// Flush waits until the result of Set is written, however many writes there were lately. It is for commands that
+// promise to have saved their change.
+func (f *File[T]) Flush() { f.writeIf(f.isPending) }
 
 // Retry writes what could not be written before. It waits for the disk.
 func (f *File[T]) Retry() {
-	f.Flush()
+	f.writeIf(f.isDue)
 	if f.lastError() == nil {
 		f.file.Retry() // the second copy, or a file that is restored from it
 	}

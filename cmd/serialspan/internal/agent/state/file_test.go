@@ -67,3 +67,20 @@ func TestOnlyPutWaitsForAWrite(t *testing.T) {
 		t.Errorf("kept %d, %v", have, err)
 	}
 }
+
+// Commands call Flush, so it must also write after many changes.
+func TestFlushIgnoresTheWriteLimit(t *testing.T) {
+	dir := t.TempDir()
+	f := Open[int](dir, "value.json", "it is lost", slog.New(slog.DiscardHandler))
+	defer f.Close()
+	f.refilled = time.Now().Add(writeBurst * writeGap)
+	f.Set(func(int) (int, bool) { return 7, true })
+	f.Retry()
+	if have, _ := Peek[int](filepath.Join(dir, "value.json")); have != 0 {
+		t.Errorf("Retry has written %d in spite of the limit", have)
+	}
+	f.Flush()
+	if have, _ := Peek[int](filepath.Join(dir, "value.json")); have != 7 {
+		t.Errorf("the file has %d after Flush, want 7", have)
+	}
+}
