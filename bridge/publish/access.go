@@ -160,7 +160,7 @@ func accessUnder(v *inventory, own int, s *stick) (a access) {
 		}
 	}
 	if v.policy.RulesLost {
-		a.limit = device.Limit{Cause: "its agent started with an empty configuration file"}
+		a.limit = device.Limit{Cause: "its agent started with an empty or missing configuration file"}
 	}
 	return a
 }

@@ -35,6 +35,8 @@ type real struct {
 	machine string                                       // empty: "this machine"
 	open    func(publish.PortSpec) (publish.Port, error) // nil: the tty
 	exists  func(path string) bool                       // nil: it is a tty
+
+	lacksFile bool // the agent is told that it has no file, whatever this machine has in /etc
 }
 
 // logBuffer collects what agents log.
@@ -96,6 +98,9 @@ func (r *real) make(machine string) error {
 	config, err := configs.Load(r.file)
 	if err != nil {
 		return err
+	}
+	if r.lacksFile {
+		config.File = ""
 	}
 	r.Agent, err = agent.New(agent.Options{
 		Config: config, MachineID: machine, Root: fstest.MapFS{}, // on a known board a copy would count as a backup

@@ -13,18 +13,24 @@ import (
 // An empty configuration file is valid, and opens all devices to every member. But a file also becomes empty by
 // accident: during "render | tee FILE", or when it is saved on a full disk. So a running agent rejects a file that
 // has become empty. An agent that starts with one is locked if the last valid file restricted access.
+// The same holds for an agent that finds no file at all, and starts because the environment has the secret.
 
 const (
 	accessFile = "access.json"
 	accessLoss = "the agent cannot tell whether the last valid configuration restricted access"
 	// nextEmpty is the next step for a user whose file is empty.
 	nextEmpty = "restore it, or put {} in it to use the defaults, which let every member open the devices"
+	// nextMissing is the next step for a user whose file is missing.
+	nextMissing = "restore it and restart the agent, or to run without a file, set SERIALSPAN_DEVICES_DEFAULT_ALLOW to all, none or a list of NodeIDs, which clears this lock for good"
 )
 
 // savedAccess is the content of accessFile. A host that has never restricted access has no such file.
 type savedAccess struct {
 	Version    int  `json:"version"`    // 1; 0: there is no file
 	Restricted bool `json:"restricted"` // by the last valid configuration file that was not empty
+	// File is the path of that file, if it restricted access. Restricted alone does not lock an agent without a file:
+	// up to 0.6.0 it stayed set on a host that had moved from a file to variables. Those releases ignore this key.
+	File string `json:"file,omitempty"`
 }
 
 // OpenState opens accessFile, and locks the devices if necessary. Call it before Policy and Reload.
@@ -33,20 +39,50 @@ func (s *Settings) OpenState(dir string, hadRestrictingRule bool) state.AnyFile 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.access = state.Open[savedAccess](dir, accessFile, accessLoss, s.log)
-	if !s.config.IsFileEmpty() {
+	switch {
+	case s.config.File == "":
+		s.startWithoutFile()
+	case s.config.IsFileEmpty():
+		s.startWithEmptyFile(hadRestrictingRule)
+	default:
 		s.recordAccess(s.config, s.policy)
-		return s.access
 	}
+	return s.access
+}
+
+// startWithoutFile locks the devices if the host has lost a file that restricted access. mu is held.
+func (s *Settings) startWithoutFile() {
+	saved := s.access.Get()
+	if s.access.WasLost() { // only a host that has had such a file has accessFile
+		saved = savedAccess{Version: 1, Restricted: true, File: configs.FileName}
+	}
+	if saved.File == "" {
+		return
+	}
+	if len(s.config.Devices.DefaultAllow) > 0 { // an empty variable may be a script's mistake
+		saved.File = ""
+	}
+	_ = s.access.Put(saved) // status reports a failed write
+	s.isLocked = saved.File != ""
+	if s.isLocked {
+		s.policy = locked(s.policy)
+		s.log.Error("configuration file is missing, nobody may open this host's devices", "path", saved.File)
+	}
+}
+
+// startWithEmptyFile locks the devices if the last valid file restricted access. mu is held.
+func (s *Settings) startWithEmptyFile(hadRestrictingRule bool) {
 	hasLostRules := hadRestrictingRule && len(s.policy.Rules) == 0 // otherwise they come from the environment
-	if hasLostRules && s.access.Get().Version == 0 || s.access.WasLost() {
-		_ = s.access.Put(savedAccess{Version: 1, Restricted: true}) // the next start can see neither; status reports a failed write
+	isOldState := hasLostRules && s.access.Get().Version == 0
+	if isOldState || s.access.WasLost() || s.access.Get().Restricted {
+		// The next start cannot see the first two reasons, and may find no file at all.
+		_ = s.access.Put(savedAccess{Version: 1, Restricted: true, File: s.config.File}) // status reports a failed write
 	}
 	s.isLocked = s.access.Get().Restricted || isRestrictedBeside(s.config.File)
 	if s.isLocked {
 		s.policy = locked(s.policy)
 		s.log.Error("configuration file is empty, nobody may open this host's devices", "path", s.config.File)
 	}
-	return s.access
 }
 
 // isRestrictedBeside reads accessFile in the state directory that "init --dir" puts beside the configuration file.
@@ -65,13 +101,20 @@ func (s *Settings) recordAccess(config configs.Config, policy profile.Policy) {
 	restricts := func(r profile.Rule) bool { return r.HasAllow() && r.Access != profile.AccessAll }
 	isRestricted := config.Cluster.Admission == "allowlist" || slices.ContainsFunc(policy.Rules, restricts) ||
 		restricts(profile.Rule{Allow: policy.DefaultAllow, Access: policy.DefaultAccess})
-	if isRestricted != s.access.Get().Restricted {
-		_ = s.access.Put(savedAccess{Version: 1, Restricted: isRestricted}) // status reports a failed write
+	switch { // status reports a failed write
+	case isRestricted:
+		_ = s.access.Put(savedAccess{Version: 1, Restricted: true, File: config.File})
+	case s.access.Get().Restricted:
+		_ = s.access.Put(savedAccess{Version: 1})
 	}
 }
 
-// lockProblem says why the devices are locked, given the configuration in use.
-func lockProblem(config configs.Config) problem.Problem {
+// lockProblem says why the devices are locked, given the configuration in use and the content of accessFile.
+func lockProblem(config configs.Config, saved savedAccess) problem.Problem {
+	if config.File == "" {
+		return problem.New(problem.ConfigEmpty, saved.File,
+			"the agent started without this file, which restricted access, so nobody may open this host's devices; "+nextMissing)
+	}
 	if config.IsFileEmpty() {
 		return problem.New(problem.ConfigEmpty, config.File,
 			"the file is empty, and the last valid one restricted access, so nobody may open this host's devices; "+nextEmpty)

@@ -2,8 +2,8 @@
 // change, applies what needs no restart, and reports the rest. A wrong file changes nothing.
 //
 // rules.go translates the section devices into a profile.Policy, profiles_dir.go notices changed
-// profiles, and admission.go answers who may be a member. empty_file.go keeps an emptied file from lifting
-// restrictions. Package configs has the schema.
+// profiles, and admission.go answers who may be a member. empty_file.go keeps an empty or missing file from
+// lifting restrictions. next_start.go checks the secret file. Package configs has the schema.
 //
 // It starts no goroutine. The agent runs WatchFile, and calls Reload and FollowProfiles.
 package settings
@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"log/slog"
 	"reflect"
@@ -32,6 +33,9 @@ import (
 
 // lookPause is how often the file is read if it cannot be watched.
 const lookPause = 3 * time.Second
+
+// errEmptied is why Reload rejects a file that has become empty.
+var errEmptied = errors.New("the file is empty")
 
 // liveKeys take effect without a restart.
 var liveKeys = []string{"node.labels", "cluster.nodes", "cluster.admins", "cluster.join", "mesh.metered_budget", "devices.publish", "devices.profiles_dir", "devices.rules", "attachments",
@@ -67,7 +71,7 @@ type Settings struct {
 	profiles [sha256.Size]byte // profilesSum at the last look
 
 	access   *state.File[savedAccess] // set by OpenState
-	isLocked bool                     // policy admits nobody, because the file was empty at the start
+	isLocked bool                     // policy admits nobody, because the file was empty or missing at the start
 }
 
 // New checks the first configuration, and reads the profiles that it names.
@@ -104,13 +108,17 @@ func (s *Settings) Policy() profile.Policy {
 	return s.policy
 }
 
-// Problems returns the problems of the present file.
+// Problems returns the problems of the present file, and of the secret file that it names.
 func (s *Settings) Problems() []problem.Problem {
+	return append(s.fileProblems(), secretProblems(s.Current())...) // reads the disk, so mu is not held
+}
+
+func (s *Settings) fileProblems() []problem.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all := fileNotes(s.config, s.policy.Profiles)
 	if s.isLocked {
-		all = append(all, lockProblem(s.config))
+		all = append(all, lockProblem(s.config, s.access.Get()))
 	}
 	if s.wrong != nil {
 		all = append(all, invalidProblems(s.wrong, s.config.File)...)
@@ -123,7 +131,10 @@ func (s *Settings) Problems() []problem.Problem {
 
 // invalidProblems returns one problem for each error that err joins. file is the configuration file.
 func invalidProblems(err error, file string) (all []problem.Problem) {
-	const kept = " (the last valid configuration stays in use)"
+	kept := " (the last valid configuration stays in use, but the agent cannot start again)"
+	if errors.Is(err, errEmptied) || errors.Is(err, configs.ErrNoConfig) { // it may start, but without its rules
+		kept = " (the last valid configuration stays in use only until the agent restarts)"
+	}
 	switch err := err.(type) {
 	case *configs.Problem:
 		place := configs.Problem{Source: err.Source, Line: err.Line, Key: err.Key}
@@ -178,7 +189,7 @@ func (s *Settings) Reload() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil && config.IsFileEmpty() && !s.config.IsFileEmpty() {
-		err = fmt.Errorf("%s: the file is empty; %s", config.File, nextEmpty)
+		err = fmt.Errorf("%s: %w; %s", config.File, errEmptied, nextEmpty)
 	}
 	var policy profile.Policy
 	if err == nil {

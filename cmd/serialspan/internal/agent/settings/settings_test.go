@@ -11,13 +11,28 @@ import (
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
+// defaultWithSecret returns a configuration with which an agent could start.
+func defaultWithSecret(t *testing.T) configs.Config {
+	config := configs.Default()
+	config.Cluster.SecretFile = filepath.Join(t.TempDir(), configs.SecretFileName)
+	secret, err := identity.NewSecret()
+	if err == nil {
+		err = identity.WriteSecretFile(config.Cluster.SecretFile, secret)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return config
+}
+
 // To open a named pipe blocks, and Reload holds the lock that each status needs.
 func TestNamedPipeIsNoProfile(t *testing.T) {
-	config := configs.Default()
+	config := defaultWithSecret(t)
 	config.Devices.ProfilesDir = t.TempDir()
 	s, err := settings.New(settings.Config{
 		Start: config, Reload: func() (configs.Config, error) { return config, nil }, Logger: slog.New(slog.DiscardHandler),
@@ -51,7 +66,7 @@ func TestStatusKeepsCauseAndAdviceApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	s, err := settings.New(settings.Config{
-		Start: configs.Default(), Reload: func() (configs.Config, error) { return configs.Load(file) }, Logger: slog.New(slog.DiscardHandler),
+		Start: defaultWithSecret(t), Reload: func() (configs.Config, error) { return configs.Load(file) }, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,46 @@
+package settings
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/spelling"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+const secretFileKey = "cluster.secret_file"
+
+// secretProblems reports a secret file that would stop the next start. A running agent does not need the file, so
+// the fault would otherwise stay unnoticed until a power cut.
+func secretProblems(config configs.Config) []problem.Problem {
+	_, err := identity.ReadSecretFile(config.Cluster.SecretFile)
+	if err == nil || isRewrittenAtStart(config, err) {
+		return nil
+	}
+	p := problem.New(problem.ConfigInvalid, secretFileKey, naming.Printable(err.Error()))
+	p.Cause = "the agent cannot start again: " + p.Cause
+	p.Location = secretFileKey
+	if !errors.Is(err, identity.ErrExposed) {
+		p.Next = "restore the file, or copy it from another member, and make it readable only by the agent's user"
+	}
+	return []problem.Problem{p}
+}
+
+// isRewrittenAtStart reports whether the next start would replace the secret file with the secret in the environment.
+// err says why the file cannot be read.
+func isRewrittenAtStart(config configs.Config, err error) bool {
+	isKeptInFile := config.File == "" || os.Getenv(configs.SecretFileVariable) != ""
+	if os.Getenv(configs.SecretVariable) == "" || !isKeptInFile {
+		return false
+	}
+	if errors.Is(err, identity.ErrSecret) {
+		mayLeave, _ := spelling.Bool(strings.TrimSpace(os.Getenv("SERIALSPAN_LEAVE")))
+		return mayLeave
+	}
+	return errors.Is(err, fs.ErrNotExist)
+}
