@@ -114,6 +114,10 @@ func Load(path string, settings ...Setting) (Config, error) {
 		}
 		return config, err
 	}
+	if _, isSet := os.LookupEnv(SecretVariable); isSet && errors.Is(err, ErrNoConfig) {
+		return Config{}, fmt.Errorf("find configuration: $%s is set but empty, and there is %w file; "+
+			"set the variable to the output of \"serialspan secret show\" on a member", SecretVariable, ErrNoConfig)
+	}
 	if err != nil {
 		return Config{}, err
 	}
