@@ -37,7 +37,9 @@
 // goes to another stick only if a person wants it, and only while the old stick is
 // unplugged. A person says so by Publisher.Publish, or by a rule with the literal name:
 // "door", not "{{.Node}}-{{.Kind}}". A rule gives the name only to a stick that has none
-// yet. The new stick also gets the choice and the restrictions of the old one (replacement.go).
+// yet. A template without the kind, such as "{{.Node}}-door", gives it only to a new stick of the same
+// model, in the USB port of the rule's only adapter. The new stick also gets the choice and the
+// restrictions of the old one (replacement.go).
 //
 // A stick with a serial number of its own brings its name along when it comes from another
 // node. This happens once. It does not happen if a rule gives the stick a literal name, or

@@ -56,6 +56,8 @@ type stick struct {
 	left           time.Time // when it was unplugged; zero: it is here
 	unseen         bool      // it has not been here since the process began
 	hasLiteralName bool      // its rule gives a literal name
+	isNew          bool      // this machine has so far neither named it, nor left it unpublished
+	isReplacement  bool      // it has its name from replacedAdapter
 	isPublished    bool      // the policy publishes it
 	isAutomatic    bool      // Config.OnlyAsked holds, and neither a rule nor a choice publishes it
 	isLogged       bool      // logUnasked has logged it
@@ -222,6 +224,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 		if s.isPublished = by != "" && !s.isAliasOf(v.here); s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
+		s.isNew = s.isNew && s.isPublished
 		if s.isHere() {
 			s.RulePath = w.Rule.Match.Path
 		}
@@ -242,6 +245,7 @@ func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[strin
 			waits = true
 			continue
 		}
+		s.isNew = false
 		v.logUnasked(s)
 		if s.elsewhere || v.isUnasked(s) {
 			continue
@@ -287,6 +291,7 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 				v.moveChoices(s.Candidate, c)
 			} else {
 				s = v.newStick()
+				s.isNew = true
 			}
 			delete(v.sticks, from)
 			v.sticks[k] = s
@@ -506,10 +511,19 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 		return true, nil
 	}
 	s.Opened = false
+	s.isReplacement = false
 	name := base
 	if !s.hasLiteralName {
 		if brought := v.nameFromOtherNode(s); brought != "" {
 			name, s.Opened = brought, true
+		} else if old := replacedAdapter(v, s, w.Rule, base); old != nil {
+			if old.unseen && !v.isSettled() {
+				return false, nil
+			}
+			v.config.Logger.Info("device name moved to a different stick by its rule", "device", old.Name, "path", s.Path)
+			name, s.Opened = old.Name, old.Opened
+			s.isReplacement = true
+			delete(v.sticks, v.keyOf(old.Candidate))
 		}
 	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isHere() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {
 		if v.sticks[holder].unseen && !v.isSettled() {

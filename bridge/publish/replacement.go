@@ -44,6 +44,53 @@ func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
 	return err
 }
 
+// replacedAdapter returns the unplugged stick whose name s inherits under a rule with a name template; nil: there is
+// none. base is the name that the rule gives.
+//
+// A template may name many sticks, so a swap must be unmistakable: s is new here, and has taken the USB port of the
+// rule's only adapter, which had the same USB IDs. An adapter with several ttys is several sticks, each of which
+// replaces its counterpart.
+func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *stick {
+	if !s.isNew || s.Hardware.Port == "" || !namesOnePurpose(rule) {
+		return nil
+	}
+	at := v.ruleOf(s)
+	var old []*stick
+	for _, other := range v.sticks {
+		isNewAdapter := other.isHere() && isInSamePlace(other, s)
+		isForgettable := !other.isHere() && other.Name == ""
+		if v.ruleOf(other) == at && !isNewAdapter && !isForgettable {
+			old = append(old, other)
+		}
+	}
+	var counterpart *stick
+	for _, other := range old {
+		if !isInSamePlace(other, s) || other.Hardware.Serial != old[0].Hardware.Serial {
+			return nil // the rule has a further adapter
+		}
+		if other.Hardware.Interface == s.Hardware.Interface {
+			counterpart = other
+		}
+	}
+	// A stick takes its name along to another node. A name from a command is not the rule's to give.
+	if counterpart == nil || counterpart.elsewhere || counterpart.Base != base {
+		return nil
+	}
+	return counterpart
+}
+
+// namesOnePurpose reports whether a rule has a name of its own that does not depend on the stick's kind.
+func namesOnePurpose(rule profile.Rule) bool {
+	one, _ := rule.Expand("node", "one") // the caller has expanded it without an error
+	other, _ := rule.Expand("node", "other")
+	return one == other
+}
+
+// isInSamePlace reports whether two sticks have the same USB IDs, and were last seen in the same USB port.
+func isInSamePlace(a, b *stick) bool {
+	return a.Hardware.VID == b.Hardware.VID && a.Hardware.PID == b.Hardware.PID && a.Hardware.Port == b.Hardware.Port
+}
+
 // estate is what a stick leaves to another one that gets its name.
 type estate struct {
 	name string
@@ -71,7 +118,10 @@ func passByRules(v *inventory, before map[*stick]estate) (passed bool) {
 			continue
 		}
 		s := v.sticks[v.holder(had.name)]
-		if s == nil || s == old || !s.hasLiteralName {
+		if s == nil || s == old {
+			continue
+		}
+		if !s.hasLiteralName && !s.isReplacement {
 			continue
 		}
 		passed = true
