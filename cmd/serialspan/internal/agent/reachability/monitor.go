@@ -1,6 +1,7 @@
 // Package reachability knows which members answer, and why the others don't.
 //
 //	silence.go             members that do not answer now; silence_problems.go has their problems
+//	last_seen.go           how long a member has been offline
 //	witness.go             asks other members whether they hear a silent one
 //	seeds.go               why a join fails; seed_book.go knows the member at each join address
 //	hubs.go                when to recommend a hub
@@ -79,6 +80,7 @@ func (mon *Monitor) Run(ctx context.Context) error {
 func (mon *Monitor) Nodes() []client.Node {
 	var all []client.Node
 	for _, m := range mon.mesh.Members() {
+		m.Heard = mon.Silence.lastSeen.heard(m)
 		n := mon.cluster.NodeOf(m)
 		if n.State == client.NodeAlive && mon.Silence.Of(m.ID) > 0 {
 			n.State = client.NodeSilent

@@ -83,6 +83,7 @@ type Silence struct {
 	relays map[identity.NodeID]identity.NodeID // the relay of each member's last path; see noteRelays
 
 	witnesses witnesses
+	lastSeen  lastSeen
 }
 
 // NewSilence returns a Silence for which no node is silent.

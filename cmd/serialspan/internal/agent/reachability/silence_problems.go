@@ -17,9 +17,13 @@ import (
 const maxNamed = 8
 
 // Problems returns one problem for each node that cannot be reached and is missed. A node is missed if it
-// has devices, if it is this node's hub, if one of the other problems says that it is offline, or if it was the relay to such a node.
+// has devices, if it is this node's hub, if both are hubs, if one of the other problems says that it is offline, or if it
+// was the relay to such a node.
 func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
-	members := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool { return m.Self })
+	members := s.config.Mesh.Members()
+	isHub := slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Hub })
+	members = slices.DeleteFunc(members, func(m mesh.Member) bool { return m.Self })
+	s.lastSeen.update(members)
 	devices := map[identity.NodeID][]string{}
 	for _, d := range s.config.Devices() {
 		devices[d.Owner] = append(devices[d.Owner], d.Device.Name)
@@ -47,6 +51,9 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 			lost[m.ID] = lost[m.ID] || m.Path == ""
 			missed[m.ID] = lost[m.ID]
 		}
+		if isHub && m.Hub && !isStarting { // often only a hub is monitored
+			missed[m.ID] = missed[m.ID] || isFailed || m.Stopped
+		}
 	}
 	hub := lostHub(members, lost)
 	for id, relay := range relayOf {
@@ -64,6 +71,8 @@ func (s *Silence) Problems(others []problem.Problem) (all []problem.Problem) {
 		}
 		if m.ID == hub {
 			p.Cause += ", and without this hub, hosts at other sites may be unreachable"
+		} else if isHub && m.Hub {
+			p.Cause += ", and the sites have one hub fewer"
 		}
 		if isRelayed {
 			p = p.HiddenBy(problem.OfNode(relay))
@@ -128,7 +137,7 @@ func (s *Silence) noteRelays(members []mesh.Member) map[identity.NodeID]identity
 func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []string, waited time.Duration) problem.Problem {
 	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and connected to the network"}
 	p.Affects = p.Object
-	lasted := max(waited, m.Heard, s.Of(m.ID))
+	lasted := max(waited, s.lastSeen.heard(m), s.Of(m.ID))
 	if p.Cause = "no response"; m.State != mesh.Alive {
 		p.Cause = "offline"
 	}

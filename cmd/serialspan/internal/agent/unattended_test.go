@@ -1,0 +1,167 @@
+package agent_test
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// restartWithoutFile restarts the agent with only its environment, and checks whether that locks the stick.
+func (r *real) restartWithoutFile(wantLocked bool) {
+	r.t.Helper()
+	r.stop()
+	r.write("")
+	r.lacksFile = true
+	r.start()
+	if p := r.problem("started without this file", "SERIALSPAN_DEVICES_DEFAULT_ALLOW"); (p != "") != wantLocked {
+		r.t.Fatalf("problem %q, want locked: %v", p, wantLocked)
+	}
+	r.wantOpen("access after a start without a file", !wantLocked)
+}
+
+func TestMissingConfiguration(t *testing.T) {
+	const variable = "SERIALSPAN_DEVICES_DEFAULT_ALLOW"
+	store := func(r *real, content string) {
+		r.stop()
+		for _, name := range []string{"access.json", "access.json.copy"} {
+			if err := os.WriteFile(r.expand("$DIR/var/"+name), []byte(content), 0o600); err != nil {
+				r.t.Fatal(err)
+			}
+		}
+	}
+	as060 := func(r *real) { store(r, `{"version": 1, "restricted": true}`) }
+	nothing := func(*real) {}
+	for name, row := range map[string]struct {
+		before   string
+		change   func(*real)
+		isLocked bool
+	}{
+		"default_allow":         {closedByDefault, nothing, true},
+		"allow":                 {closedByRule, nothing, true},
+		"no restriction":        {"{}", nothing, false},
+		"lifted restriction":    {closedByDefault, func(r *real) { r.write("{}"); r.wantOpen("{} is applied", true) }, false},
+		"state of 0.6.0":        {closedByDefault, as060, false},
+		"updated from 0.6.0":    {closedByDefault, func(r *real) { as060(r); r.start() }, true},
+		"emptied under 0.6.0":   {closedByDefault, func(r *real) { as060(r); r.restartEmpty(true) }, true},
+		"damaged state":         {closedByDefault, func(r *real) { store(r, "{") }, true},
+		"the variable":          {closedByDefault, func(r *real) { r.t.Setenv(variable, "all") }, false},
+		"the variable is empty": {closedByDefault, func(r *real) { r.t.Setenv(variable, "") }, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := startWithZWave(t, row.before)
+			row.change(r)
+			r.restartWithoutFile(row.isLocked)
+			if err := os.Unsetenv(variable); err != nil {
+				t.Fatal(err)
+			}
+			r.restartWithoutFile(row.isLocked)
+		})
+	}
+}
+
+// TestRenameIsSaved renames a stick more often than names.json is written in the background.
+func TestRenameIsSaved(t *testing.T) {
+	const rule = "devices: {rules: [{match: {vid: '0658'}, name: %s, history: 64kB, keep_history: true}]}"
+	r := startWithZWave(t, "{}")
+	isSaved := func(name string) bool {
+		saved, _ := os.ReadFile(r.expand("$DIR/var/names.json"))
+		return strings.Contains(string(saved), `"`+name+`"`)
+	}
+	for i := range 25 {
+		name := fmt.Sprint("stick", i)
+		if _, err := r.Publish(t.Context(), client.PublishRequest{Port: r.ttys[0].Path, Name: name}); err != nil || !isSaved(name) {
+			t.Fatalf("publish has returned %v, and names.json has %s: %v", err, name, isSaved(name))
+		}
+	}
+	r.write(fmt.Sprintf(rule, "one"))
+	r.ReloadNow()
+	if _, err := r.Unpublish(t.Context(), r.ttys[0].Path); err != nil || !isSaved("one") {
+		t.Fatalf("unpublish has returned %v, and names.json has the rule's name: %v", err, isSaved("one"))
+	}
+
+	r.write(fmt.Sprintf(rule, "two"))
+	wait.Until(t, "the rule renames the stick", func() bool { return strings.Join(r.deviceNames(), "") == "two" })
+	if !isSaved("two") {
+		t.Error("the history has a new name, which is not in names.json")
+	}
+}
+
+func TestStatusWarnsOfNextStart(t *testing.T) {
+	const warning = "the agent cannot start again"
+	r := startWithZWave(t, "{}")
+	path := r.expand("$DIR/cluster.secret")
+	secret, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		what   string
+		change func() error
+		want   string // in the warning; empty: there is none
+	}{
+		{"an open mode", func() error { return os.Chmod(path, 0o644) }, "chmod"},
+		{"a private mode", func() error { return os.Chmod(path, 0o600) }, ""},
+		{"a damaged secret", func() error { return os.WriteFile(path, secret[:20], 0o600) }, "restore the file"},
+		{"a missing secret", func() error { return os.Remove(path) }, "restore the file"},
+		{"a secret in the environment", func() error {
+			t.Setenv(configs.SecretVariable, string(secret))
+			t.Setenv(configs.SecretFileVariable, path)
+			return nil
+		}, ""},
+		{"an invalid file", func() error { r.write("typo: 1"); r.ReloadNow(); return nil }, "typo"},
+	} {
+		if err := step.change(); err != nil {
+			t.Fatal(err)
+		}
+		if p := r.problem(warning); (p == "") != (step.want == "") || !strings.Contains(p, step.want) {
+			t.Errorf("%s: the warning is %q, want %q", step.what, p, step.want)
+		}
+	}
+}
+
+func TestTimeOffline(t *testing.T) {
+	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
+		site := f.addSite(hostSpec{nat: meshtest.Cone})
+		time.Sleep(10 * time.Minute)
+		site.cutPower()
+		const offline = 12 * time.Minute
+		time.Sleep(offline)
+		isRight := func(have client.Seconds) bool { return (time.Duration(have) - offline).Abs() <= time.Minute }
+		if heard := hub.entryOf(site).Heard; heard == nil {
+			t.Error("the hub does not know when the site was last online")
+		} else if !isRight(*heard) {
+			t.Errorf("the site was last online %v ago, want %v", time.Duration(*heard), offline)
+		}
+		if s := statusOf(hub.node); len(s.Problems) != 1 || !strings.Contains(s.Problems[0], "offline for 12m") {
+			t.Errorf("the hub has the problems %q, want one that has lasted %v", s.Problems, offline)
+		}
+	})
+}
+
+func TestHubReportsOtherHub(t *testing.T) {
+	inHubFleet(t, func(t *testing.T, f *fleet, first *fleetHost) {
+		second := f.addServer(hostSpec{isHub: true})
+		isReported := func() bool {
+			all := problems(first.node)
+			return len(all) == 1 && strings.Contains(all[0], "host "+second.name)
+		}
+		for _, fail := range []func(){second.cutPower, second.shutDown} {
+			time.Sleep(30 * time.Second)
+			f.awaitNoProblems(time.Minute)
+			fail()
+			f.await(time.Minute, "the problem", isReported)
+			first.shutDown()
+			first.powerOn()
+			f.await(3*time.Minute, "the problem after a restart", isReported)
+			second.powerOn()
+		}
+		f.awaitNoProblems(time.Minute)
+	})
+}
