@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"reflect"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -17,15 +18,25 @@ func findings(all []problem.Problem) (found []finding) {
 	for _, p := range all {
 		switch p.Code {
 		case problem.ConfigInvalid:
-			p.Object, p.Cause, p.Next = cmp.Or(p.Location, "configuration"), "rejected, so the last valid configuration stays in use", "correct it, or "+seeStatus
+			p.Object = cmp.Or(p.Location, "configuration")
+			p.Cause, p.Next = "rejected, so the last valid configuration stays in use, and a restart may fail", "correct it, or "+seeStatus
 		case problem.AgentHTTP: // a token may have been pasted in place of its file's name
 			p.Cause, p.Next = "the web UI or its sign-in could not start", seeStatus
 		case problem.ModbusMisfit: // it quotes the device's data, which allow may deny to an admin
 			p.Cause, p.Next = "a response did not match its request, and was discarded", seeStatus
 		}
-		found = append(found, finding{Code: p.Code, Object: p.Object, Cause: p.Cause, Next: p.Next, Summary: p.Summary(), Since: client.Seconds(time.Since(p.Since))})
+		found = append(found, finding{
+			Code: p.Code, Object: p.Object, Cause: p.Cause, Next: p.Next, Summary: p.Summary(), Since: client.Seconds(time.Since(p.Since)),
+			IsRemoteDevice: isRemoteDevice(p.Subject),
+		})
 	}
 	return found
+}
+
+// isRemoteDevice reports whether a subject is problem.OfDevice of NAME@NODEID.
+func isRemoteDevice(subject problem.Subject) bool {
+	name, isDevice := strings.CutPrefix(string(subject), string(problem.OfDevice("")))
+	return isDevice && strings.Contains(name, "@")
 }
 
 // urlPath matches a WebSocket URL whose path or query may be a reverse proxy's token, without trailing punctuation.

@@ -3,6 +3,7 @@ package inspect
 import (
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -31,6 +32,26 @@ type finding struct {
 	Next    string         `json:"next"`
 	Summary string         `json:"summary"`
 	Since   client.Seconds `json:"since_s"`
+	// IsRemoteDevice says that it concerns a device of a third host. Release 0.6.0 does not send it.
+	IsRemoteDevice bool `json:"remote_device,omitempty"`
+}
+
+// codesOfOtherHosts are the problems that a host reports about other members.
+var codesOfOtherHosts = []problem.Code{
+	problem.NodeOffline, problem.NodeNameTwice, problem.PathMissing, problem.RemovalIgnored, problem.DeviceNameTwice,
+	problem.VersionTooOld, problem.VersionMetered, problem.VersionModbus, problem.VersionHUPCL, problem.AgentStrangeJoins,
+}
+
+// advice returns the next step with the name of the host that sent it. It says "on HOST" only if the step has to be
+// taken there.
+func (f finding) advice(host string) string {
+	switch {
+	case f.Next == "":
+		return ""
+	case f.IsRemoteDevice || slices.Contains(codesOfOtherHosts, f.Code):
+		return "advice from " + host + ": " + f.Next
+	}
+	return "on " + host + ": " + f.Next
 }
 
 // list decodes only its first maxItems. Otherwise each "{}" could cost a kilobyte of memory.
@@ -65,15 +86,9 @@ func (r *response) truncate() {
 // report escapes the text that host sent, and makes all advice name that host.
 func (r *response) report(host client.Node) client.HostReport {
 	mapStrings(reflect.ValueOf(r).Elem(), naming.Printable)
-	onHost := func(next string) string {
-		if next == "" {
-			return ""
-		}
-		return "on " + host.Name + ": " + next
-	}
 	details := func(found []finding) (all []client.Problem) {
 		for _, f := range found {
-			all = append(all, client.Problem{Code: f.Code, Object: f.Object, Cause: f.Cause, Next: onHost(f.Next), Summary: f.Summary, Since: f.Since})
+			all = append(all, client.Problem{Code: f.Code, Object: f.Object, Cause: f.Cause, Next: f.advice(host.Name), Summary: f.Summary, Since: f.Since})
 		}
 		return all
 	}
@@ -85,7 +100,7 @@ func (r *response) report(host client.Node) client.HostReport {
 		report.Problems = append(report.Problems, strings.TrimSuffix(p.Summary+"; "+p.Next, "; "))
 	}
 	for i, port := range report.Ports {
-		report.Ports[i].Next = onHost(port.Next)
+		report.Ports[i].Next = finding{Next: port.Next}.advice(host.Name)
 	}
 	return report
 }

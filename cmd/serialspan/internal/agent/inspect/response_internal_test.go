@@ -40,6 +40,28 @@ func TestRedact(t *testing.T) {
 	}
 }
 
+func TestAdviceNamesTheRightHost(t *testing.T) {
+	for _, test := range []struct {
+		code    problem.Code
+		subject problem.Subject
+		want    string
+	}{
+		{problem.NodeOffline, "", "advice from shed: check it"},
+		{problem.DeviceUnusable, problem.OfDevice("pump@aihaxwlx5smtstmb2br7e6vnyi"), "advice from shed: check it"},
+		{problem.DeviceUnusable, problem.OfDevice("meter"), "on shed: check it"},
+		{problem.StateNotWritten, "", "on shed: check it"},
+	} {
+		sent, err := json.Marshal(response{Problems: findings([]problem.Problem{{Code: test.code, Subject: test.subject, Next: "check it"}})})
+		var received response
+		if err != nil || json.Unmarshal(sent, &received) != nil {
+			t.Fatalf("cannot encode and decode %s: %v", sent, err)
+		}
+		if have := received.report(client.Node{Name: "shed"}).ProblemDetails[0].Next; have != test.want {
+			t.Errorf("%s about %q: the advice is %q, want %q", test.code, test.subject, have, test.want)
+		}
+	}
+}
+
 func TestTruncate(t *testing.T) {
 	for _, test := range []struct{ ports, size, want int }{{maxItems, 1, maxItems}, {maxItems + 1, 1, maxItems}, {100, 5000, 32}} {
 		r := response{Problems: make([]finding, 3), Ports: slices.Repeat([]client.SerialPort{{Why: strings.Repeat("x", test.size)}}, test.ports)}
@@ -69,7 +91,8 @@ func FuzzResponse(f *testing.F) {
 			if text := string(p.Code) + p.Object + p.Cause + p.Next + p.Summary; text != naming.Printable(text) {
 				t.Errorf("unescaped text: %q", text)
 			}
-			if len(p.Actions)+len(p.Hides) > 0 || p.Next != "" && !strings.HasPrefix(p.Next, "on site: ") {
+			namesHost := p.Next == "" || strings.HasPrefix(p.Next, "on site: ") || strings.HasPrefix(p.Next, "advice from site: ")
+			if len(p.Actions)+len(p.Hides) > 0 || !namesHost {
 				t.Errorf("advice for the wrong host: %+v", p)
 			}
 		}
