@@ -1,14 +1,27 @@
 # Alert rules for Prometheus. Add this file to rule_files in prometheus.yml. Each text says what is
-# wrong and what to do.
+# wrong and what to do. It needs Prometheus 2.42 or later, for keep_firing_for, which keeps alerts
+# from being resolved while a scraped agent restarts.
 groups:
 - name: serialspan
   rules:
-  # An offline host has no device series, so it raises only this alert. Agents forget it after 7 days.
+  # The devices of offline hosts, for which agents have no series. Once a host has been offline for
+  # 7 days, this rule continues its own result, so that no query has to read more than that.
+  - record: serialspan:offline_device
+    expr: |
+      (
+        max by (member, node_id, device) (max_over_time(serialspan_cluster_device_up[7d]))
+        or (
+          max_over_time(serialspan:offline_device[7d])
+          unless on (node_id) max_over_time(serialspan_cluster_member_online[7d]) == 1
+        )
+      )
+      and on (node_id) max by (node_id) (serialspan_cluster_member_online) == 0
   - alert: SerialSpanHostOffline
     expr: |
       max by (member, node_id) (serialspan_cluster_member_online) == 0
-      and on (node_id) max_over_time(serialspan_cluster_device_up[7d])
+      and on (node_id) serialspan:offline_device
     for: 5m
+    keep_firing_for: 5m
     labels: {severity: critical}
     annotations:
       summary: "host {{ $labels.member }} is offline"
@@ -19,6 +32,7 @@ groups:
       max by (member, node_id, device) (serialspan_cluster_device_up) == 0
       or on (device) serialspan_device_up == 0
     for: 2m
+    keep_firing_for: 5m
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.device }}{{ with $labels.member }} on {{ . }}{{ end }} is unplugged or cannot be opened"
@@ -28,13 +42,28 @@ groups:
       min by (member, node_id, device) (serialspan_cluster_device_silent) == 1
       or on (device) serialspan_device_silent == 1
     for: 2m
+    keep_firing_for: 5m
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.device }}{{ with $labels.member }} on {{ . }}{{ end }} is plugged in, but sends nothing"
       description: "The network is not the cause. Check its power and cable, or run `serialspan replug {{ $labels.device }}{{ with $labels.member }}@{{ . }}{{ end }}`."
+  # The devices that the alerts above cover. An offline host counts at once, because its alert may
+  # start a little later than that of an attachment.
+  - record: serialspan:alerted_device
+    expr: |
+      group by (member, node_id, device) (
+        serialspan:offline_device
+        or ALERTS{alertname=~"SerialSpanDevice(Away|Silent)", alertstate="firing"}
+      )
+  # An attachment's device is NAME, NAME@HOST or NAME@NODEID.
   - alert: SerialSpanAttachmentWaits
-    expr: serialspan_attachment_up == 0
+    expr: |
+      serialspan_attachment_up == 0
+      unless on (device) serialspan:alerted_device
+      unless on (device) label_join(serialspan:alerted_device, "device", "@", "device", "member")
+      unless on (device) label_join(serialspan:alerted_device, "device", "@", "device", "node_id")
     for: 5m
+    keep_firing_for: 5m
     labels: {severity: critical}
     annotations:
       summary: "{{ $labels.device }} cannot be used at {{ $labels.attachment }}"
@@ -55,6 +84,7 @@ groups:
   - alert: SerialSpanProblem
     expr: serialspan_problems > 0
     for: 15m
+    keep_firing_for: 5m
     labels: {severity: warning}
     annotations:
       summary: "problems at {{ $labels.instance }}: {{ $value }}"
@@ -62,6 +92,7 @@ groups:
   - alert: SerialSpanSlow
     expr: serialspan_attachment_round_trip_seconds > 0.5
     for: 10m
+    keep_firing_for: 5m
     labels: {severity: warning}
     annotations:
       summary: "the round trip from {{ $labels.instance }} to {{ $labels.device }} is {{ $value | humanizeDuration }}"

@@ -2,12 +2,13 @@
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
-- name: a stick is unplugged, and its consumer waits
+- name: a stick is unplugged, and another attachment waits for a different reason
   interval: 1m
   input_series:
   - {series: 'serialspan_device_up{device="zwave", instance="garage"}', values: '1x4 0x20'}
   - {series: 'serialspan_device_up{device="meter", instance="garage"}', values: '1 0 1x20'}
   - {series: 'serialspan_attachment_up{device="zwave", attachment="/run/zwave", instance="server"}', values: '1x4 0x20'}
+  - {series: 'serialspan_attachment_up{device="meter", attachment="/run/meter", instance="server"}', values: '1x4 0x20'}
   alert_rule_test:
   - {alertname: SerialSpanDeviceAway, eval_time: 4m, exp_alerts: []}
   - alertname: SerialSpanDeviceAway
@@ -21,9 +22,9 @@ tests:
   - alertname: SerialSpanAttachmentWaits
     eval_time: 12m
     exp_alerts:
-    - exp_labels: {device: zwave, attachment: /run/zwave, instance: server, severity: critical}
+    - exp_labels: {device: meter, attachment: /run/meter, instance: server, severity: critical}
       exp_annotations:
-        summary: zwave cannot be used at /run/zwave
+        summary: meter cannot be used at /run/meter
         description: "`serialspan status` on server says why, and what to do."
 - name: a meter hangs, and another pauses for a moment
   interval: 1m
@@ -85,13 +86,13 @@ tests:
 - name: two agents and the owner report the same faults, and two sites use the same device name
   interval: 1m
   input_series:
-  - {series: 'serialspan_cluster_device_up{device="lock", member="shed", node_id="s", instance="hub1"}', values: '1x4 0x5 1x5'}
-  - {series: 'serialspan_cluster_device_up{device="lock", member="shed", node_id="s", instance="hub2"}', values: '1x4 0x5 1x5'}
+  - {series: 'serialspan_cluster_device_up{device="lock", member="shed", node_id="s", instance="hub1"}', values: '1x4 0x5 1x10'}
+  - {series: 'serialspan_cluster_device_up{device="lock", member="shed", node_id="s", instance="hub2"}', values: '1x4 0x5 1x10'}
   - {series: 'serialspan_cluster_device_up{device="lock", member="barn", node_id="b", instance="hub1"}', values: '1x20'}
-  - {series: 'serialspan_device_up{device="lock", instance="shed:9646"}', values: '1x4 0x5 1x5'}
-  - {series: 'serialspan_cluster_device_silent{device="meter", member="shed", node_id="s", instance="hub1"}', values: '0x4 1x5 0x5'}
-  - {series: 'serialspan_cluster_device_silent{device="meter", member="shed", node_id="s", instance="hub2"}', values: '0x4 1x5 0x5'}
-  - {series: 'serialspan_device_silent{device="meter", instance="shed:9646"}', values: '0x4 1x5 0x5'}
+  - {series: 'serialspan_device_up{device="lock", instance="shed:9646"}', values: '1x4 0x5 1x10'}
+  - {series: 'serialspan_cluster_device_silent{device="meter", member="shed", node_id="s", instance="hub1"}', values: '0x4 1x5 0x10'}
+  - {series: 'serialspan_cluster_device_silent{device="meter", member="shed", node_id="s", instance="hub2"}', values: '0x4 1x5 0x10'}
+  - {series: 'serialspan_device_silent{device="meter", instance="shed:9646"}', values: '0x4 1x5 0x10'}
   alert_rule_test:
   - alertname: SerialSpanDeviceAway
     eval_time: 7m
@@ -107,8 +108,8 @@ tests:
       exp_annotations:
         summary: meter on shed is plugged in, but sends nothing
         description: "The network is not the cause. Check its power and cable, or run `serialspan replug meter@shed`."
-  - {alertname: SerialSpanDeviceAway, eval_time: 11m, exp_alerts: []}
-  - {alertname: SerialSpanDeviceSilent, eval_time: 11m, exp_alerts: []}
+  - {alertname: SerialSpanDeviceAway, eval_time: 16m, exp_alerts: []}
+  - {alertname: SerialSpanDeviceSilent, eval_time: 16m, exp_alerts: []}
 - name: a site with two devices stays off, a laptop leaves, and only one hub loses the barn
   interval: 4m
   input_series:
@@ -130,3 +131,46 @@ tests:
         summary: host shed is offline
         description: "Check its power, network and agent. If it is gone for good, run `serialspan nodes remove s`."
   - {alertname: SerialSpanDeviceAway, eval_time: 13m, exp_alerts: []}
+- name: each fault raises one alert in spite of attachments, and it lasts while the hub restarts in minutes 20 and 21
+  interval: 1m
+  input_series:
+  - {series: 'serialspan_cluster_member_online{member="shed", node_id="s"}', values: '1 1 0x17 stale _ 0x20'}
+  - {series: 'serialspan_cluster_device_up{device="meter", member="shed", node_id="s"}', values: '1 1 stale'}
+  - {series: 'serialspan_cluster_device_up{device="lock", member="barn", node_id="b"}', values: '1 0x18 stale _ 0x20'}
+  - {series: 'serialspan_cluster_device_silent{device="gas", member="barn", node_id="b"}', values: '0 1x18 stale _ 1x20'}
+  - {series: 'serialspan_attachment_up{device="meter", attachment="/run/a", instance="server"}', values: '1 0x18 stale _ 0x20'}
+  - {series: 'serialspan_attachment_up{device="meter@s", attachment="/run/b", instance="server"}', values: '1 0x18 stale _ 0x20'}
+  - {series: 'serialspan_attachment_up{device="lock@barn", attachment="/run/c", instance="server"}', values: '1 0x18 stale _ 0x20'}
+  - {series: 'serialspan_attachment_up{device="gas", attachment="/run/d", instance="server"}', values: '1 0x18 stale _ 0x20'}
+  - {series: 'serialspan_attachment_up{device="lock@mill", attachment="/run/e", instance="server"}', values: '1 0x18 stale _ 0x20'}
+  alert_rule_test:
+  - alertname: SerialSpanAttachmentWaits
+    eval_time: 6m
+    exp_alerts: &waits
+    - exp_labels: {device: lock@mill, attachment: /run/e, instance: server, severity: critical}
+      exp_annotations:
+        summary: lock@mill cannot be used at /run/e
+        description: "`serialspan status` on server says why, and what to do."
+  - {alertname: SerialSpanAttachmentWaits, eval_time: 23m, exp_alerts: *waits}
+  - {alertname: SerialSpanAttachmentWaits, eval_time: 35m, exp_alerts: *waits}
+  - alertname: SerialSpanHostOffline
+    eval_time: 23m
+    exp_alerts:
+    - exp_labels: {member: shed, node_id: s, severity: critical}
+      exp_annotations:
+        summary: host shed is offline
+        description: "Check its power, network and agent. If it is gone for good, run `serialspan nodes remove s`."
+  - alertname: SerialSpanDeviceAway
+    eval_time: 23m
+    exp_alerts:
+    - exp_labels: {device: lock, member: barn, node_id: b, severity: critical}
+      exp_annotations:
+        summary: lock on barn is unplugged or cannot be opened
+        description: "Check that it is plugged in. If it is, `serialspan ports` on its host (barn) says what is wrong."
+  - alertname: SerialSpanDeviceSilent
+    eval_time: 23m
+    exp_alerts:
+    - exp_labels: {device: gas, member: barn, node_id: b, severity: critical}
+      exp_annotations:
+        summary: gas on barn is plugged in, but sends nothing
+        description: "The network is not the cause. Check its power and cable, or run `serialspan replug gas@barn`."
