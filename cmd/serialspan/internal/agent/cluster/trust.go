@@ -161,7 +161,7 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	if r.RotateSecret {
 		note := "the removed host still has the cluster secret, and could join as a new member: run \"serialspan secret rotate\""
 		if elsewhere != "" {
-			note += " after all members have removed it: any other member would give it the new secret"
+			note += " after all members have removed it: any other member could give it the new secret"
 		}
 		r.Notes = append(r.Notes, note)
 	}
