@@ -36,24 +36,25 @@ func playManySites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.network.AddSiteAt(t, "server", lab.OneToOne, netip.MustParseAddr("203.0.113.10")).ForwardUDP(t, port, port)
-	server := &serviceHost{freshHost: newFreshHost(r, "server")}
+	server, spare := newServer(r, "server", serverAddress, port), newServer(r, "spare", spareAddress, port)
 	shed, garage, barn := newSite(r, "shed", "192.0.2.10"), newSite(r, "garage", "198.51.100.10"), newSite(r, "barn", "198.18.0.10")
-	shed.plug("ttyUSB0", newSiteMeter(t), ftdi, "P1 cable")
+	shed.plugNumbered("ttyUSB0", newSiteMeter(t), ftdi, "P1 cable", "BG00Q7KD")
 	garage.plug("ttyUSB0", newSiteMeter(t), ftdi, "P1 cable")
 	barn.plug("ttyUSB0", newSiteMeter(t), "067b:2303", "USB-Serial Controller")
 
 	r.run("init")
 	r.next("systemctl start")
 	server.boot()
-	nodeID := regexp.MustCompile(`"id": "(\w+)"`).FindStringSubmatch(r.runWith("nodes", nil))[1]
-	const writeConfig = `printf %s "$0" | sed "s/SERVER-NODEID/$1/" >"$2"`
-	server.must(writeConfig, r.texts("yaml config")[0], nodeID, "/etc/serialspan/serialspan.yaml")
+	serverID := firstNodeID.FindStringSubmatch(r.runWith("nodes", nil))[1]
+	spareID, seed := makeSpareIdentity(spare)
+	nodeIDs := strings.NewReplacer("SERVER-NODEID", serverID, "SPARE-NODEID", spareID)
+	const writeConfig = `printf %s "$0" >"$1"`
+	server.must(writeConfig, nodeIDs.Replace(r.texts("yaml config")[0]), "/etc/serialspan/serialspan.yaml")
 	r.next("systemctl restart")
 	server.stop(unix.SIGTERM)
 	server.boot()
 
-	shed.must(writeConfig, r.texts("yaml config")[1], nodeID, "site.yaml")
+	shed.must(writeConfig, nodeIDs.Replace(r.texts("yaml config")[1]), "site.yaml")
 	shed.must(`cp "$0/etc/serialspan/cluster.secret" .`, server.home)
 	r.run("install")
 	r.run("install")
@@ -84,6 +85,71 @@ func playManySites(t *testing.T) {
 
 	playJob(r, server, garage)
 	server.awaits("serialspan status", "nothing is wrong")
+
+	shed = replaceBoard(server, shed, worker)
+	replaceServer(server, serverID, spare, seed, shed, garage, barn)
+}
+
+// The public addresses of the server and of its replacement.
+const serverAddress, spareAddress = "203.0.113.10", "198.18.20.10"
+
+// firstNodeID finds a NodeID in the output of a command with --json.
+var firstNodeID = regexp.MustCompile(`"id": "(\w+)"`)
+
+// makeSpareIdentity returns the NodeID and the line that the page says to keep. The host then counts as a different machine.
+func makeSpareIdentity(h *serviceHost) (nodeID, seed string) {
+	h.must("serialspan init --name spare")
+	h.boot()
+	nodeID = firstNodeID.FindStringSubmatch(h.output("serialspan nodes --json"))[1]
+	seed = h.output("grep ^seed /var/lib/serialspan/identity")
+	h.stop(unix.SIGTERM)
+	h.must("rm -r /etc/serialspan /var/lib/serialspan; echo replacement >/etc/machine-id")
+	return nodeID, seed
+}
+
+// replaceBoard moves the site's adapter to a new board with the same image and hostname, and follows the server's advice.
+func replaceBoard(server, old *serviceHost, worker exampleWorker) *serviceHost {
+	old.stop(unix.SIGKILL)
+	board := newSite(server.r, "board", "198.18.30.10")
+	board.hostname = old.hostname
+	board.must(`cp -a "$0/etc/serialspan" /etc`, old.home)
+	board.plugNumbered("ttyUSB0", newSiteMeter(server.r.t), ftdi, "P1 cable", "BG00Q7KD")
+	board.boot()
+	var advice string
+	wait.For(server.r.t, "the command that removes the old member", func() error {
+		status := strings.Join(strings.Fields(server.output("serialspan status")), " ")
+		if advice = regexp.MustCompile(`serialspan nodes remove \w{26}`).FindString(status); advice == "" {
+			return fmt.Errorf("status prints %s", status)
+		}
+		return nil
+	})
+	server.must(advice + " --yes")
+	worker.awaitReadings(old.hostname)
+	server.awaits("serialspan status", "nothing is wrong")
+	return board
+}
+
+// replaceServer starts the spare identity at a different address, removes the old server, and rotates the secret.
+func replaceServer(old *serviceHost, oldID string, spare *serviceHost, seed string, sites ...*serviceHost) {
+	old.stop(unix.SIGKILL)
+	spare.must(`cp -a "$0/etc/serialspan" /etc; sed -i 's/name: server/name: spare/' /etc/serialspan/serialspan.yaml
+mkdir /var/lib/serialspan; umask 077; printf %s "$1" >/var/lib/serialspan/identity`, old.home, seed)
+	spare.boot()
+	for _, site := range sites {
+		site.resolveHubTo(spareAddress)
+	}
+	readAll := func() {
+		for _, site := range sites {
+			spare.awaits("serialspan run "+site.hostname+"-meter -- head -n2 {}", siteReading)
+		}
+	}
+	readAll()
+	spare.must("serialspan nodes remove --yes " + oldID)
+	for _, site := range sites {
+		spare.awaits("serialspan status "+site.hostname, "config-removed-node")
+	}
+	spare.must("serialspan secret rotate")
+	readAll()
 }
 
 // playJob runs the page's CI job as an ordinary user. Its program exchanges a line with the board.
@@ -104,13 +170,21 @@ func playJob(r *recipe, server, garage *serviceHost) {
 
 	const program = `#!/bin/sh
 exec 3<>"$1"; echo selftest >&3; read -r answer <&3; test "$answer" = "selftest passed"`
-	newSite(r, "ci", "198.19.0.10").must(`mkdir -m 777 /run/job; cd /run/job; install "$0" serialspan
-rm /dev/ptmx; mknod -m 666 /dev/ptmx c 5 2
-mount -t tmpfs tmpfs /tmp
-echo "$1" >test-firmware; chmod 755 test-firmware
-setpriv --reuid 65534 --regid 65534 --clear-groups env -i HOME=/run/job PATH=/run/job:/usr/bin:/bin SERIALSPAN_SECRET="$2" sh -ec "$3"`,
-		lab.Program(r.t), program, strings.TrimSpace(server.output("serialspan secret show")), r.texts("sh job")[0])
-	server.awaits(`serialspan nodes >nodes && ! grep -w ci nodes && echo is-unlisted`, "is-unlisted")
+	ci, secret := newSite(r, "ci", "198.19.0.10"), strings.TrimSpace(server.output("serialspan secret show"))
+	ci.must(`mkdir -m 777 /run/job /run/job/tmp; install "$0" /run/job/serialspan; rm /dev/ptmx; mknod -m 666 /dev/ptmx c 5 2`, lab.Program(r.t))
+	runJob := func(program string, wantCode int) {
+		ci.must(`cd /run/job; echo "$0" >test-firmware; chmod 755 test-firmware; code=0
+setpriv --reuid 65534 --regid 65534 --clear-groups env -i HOME=/run/job TMPDIR=/run/job/tmp PATH=/run/job:/usr/bin:/bin SERIALSPAN_SECRET="$1" \
+	sh -ec 'export JOB=$$; '"$2" || code=$?
+echo "the job has exited with $code, and left: $(ls tmp)"
+test $code = $3; test -z "$(find tmp -name cluster.secret)"`, program, secret, r.texts("sh job")[0], strconv.Itoa(wantCode))
+		server.awaits(`serialspan nodes >nodes && ! grep -w ci nodes && echo is-unlisted`, "is-unlisted")
+	}
+	runJob(program, 0)
+	runJob("#!/bin/sh\nexit 7", 7)
+	for _, signal := range []string{"INT", "TERM"} { // a CI system cancels the job
+		runJob("#!/bin/sh\nkill -"+signal+" $JOB; exec sleep 60", 1)
+	}
 }
 
 // texts returns the blocks with a label, in the page's order.
@@ -126,16 +200,34 @@ func (r *recipe) texts(label string) (texts []string) {
 // serviceHost has a hostname of its own, and a stand-in for the service.
 type serviceHost struct {
 	freshHost
-	agent *lab.Process
+	hostname string
+	agent    *lab.Process
+}
+
+func newServiceHost(r *recipe, name string) *serviceHost {
+	h := &serviceHost{freshHost: newFreshHost(r, name), hostname: name}
+	h.must(`echo "$0" >/etc/machine-id`, name)
+	h.resolveHubTo(serverAddress)
+	return h
+}
+
+// resolveHubTo stands in for the DNS record of the page's hub.
+func (h *serviceHost) resolveHubTo(address string) {
+	h.must(`echo "$0 hub.example.com" >/etc/hosts`, address)
+}
+
+func newServer(r *recipe, name, publicAddress string, port int) *serviceHost {
+	r.network.AddSiteAt(r.t, name, lab.OneToOne, netip.MustParseAddr(publicAddress)).ForwardUDP(r.t, port, port)
+	return newServiceHost(r, name)
 }
 
 func newSite(r *recipe, name, publicAddress string) *serviceHost {
 	r.network.AddSiteAt(r.t, name, lab.Symmetric, netip.MustParseAddr(publicAddress))
-	return &serviceHost{freshHost: newFreshHost(r, name)}
+	return newServiceHost(r, name)
 }
 
 func (h *serviceHost) boot() {
-	h.agent = lab.Run(h.r.t, h.host, "unshare", "--uts", "sh", "-ec", `hostname $0; exec "$1/serialspan" agent`, h.host.Name, h.home)
+	h.agent = lab.Run(h.r.t, h.host, "unshare", "--uts", "sh", "-ec", `hostname $0; exec "$1/serialspan" agent`, h.hostname, h.home)
 	h.must("serialspan wait --timeout 2m")
 }
 
