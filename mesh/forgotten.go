@@ -23,7 +23,7 @@ func (m *Mesh) Forgotten() (all []Member) {
 
 // withDormant adds the dormant members that all lacks. all and the result are ordered by NodeID.
 func withDormant(m *Mesh, all []Member) []Member {
-	for _, d := range m.members.Dormant() {
+	for _, d := range m.members.Dormant.All() {
 		i, isListed := slices.BinarySearchFunc(all, d.ID(), func(member Member, id identity.NodeID) int { return member.ID.Compare(id) })
 		if isListed {
 			continue

@@ -21,15 +21,15 @@ type Dormant struct {
 	HeardAt time.Time // when data last came from it, with a monotonic reading; zero: not in this run
 }
 
-// dormantSet has at most roster.MaxRecords members. The zero value is ready, and safe for concurrent use.
+// DormantSet has at most roster.MaxRecords members. The zero value is ready, and safe for concurrent use.
 // Its lock is a leaf.
-type dormantSet struct {
+type DormantSet struct {
 	mu      sync.Mutex
 	members map[identity.NodeID]Dormant
 }
 
 // add reports whether there was room. New members never displace saved ones.
-func (d *dormantSet) add(member Dormant) bool {
+func (d *DormantSet) add(member Dormant) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if _, isKnown := d.members[member.ID()]; !isKnown && len(d.members) >= roster.MaxRecords {
@@ -42,43 +42,38 @@ func (d *dormantSet) add(member Dormant) bool {
 	return true
 }
 
-func (d *dormantSet) remove(id identity.NodeID) {
+func (d *DormantSet) remove(id identity.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.members, id)
 }
 
-func (d *dormantSet) has(id identity.NodeID) bool {
+// Has reports whether a member is dormant.
+func (d *DormantSet) Has(id identity.NodeID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	_, has := d.members[id]
 	return has
 }
 
-// all returns the members by NodeID.
-func (d *dormantSet) all() []Dormant {
+// All returns the members by NodeID. One that has just returned is in the roster too.
+func (d *DormantSet) All() []Dormant {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return slices.SortedFunc(maps.Values(d.members), func(a, b Dormant) int { return byID(a.Signed, b.Signed) })
 }
 
 // records returns the records for DormantFile, by NodeID.
-func (d *dormantSet) records() (records []roster.Signed) {
-	for _, member := range d.all() {
+func (d *DormantSet) records() (records []roster.Signed) {
+	for _, member := range d.All() {
 		records = append(records, member.Signed)
 	}
 	return records
 }
 
-// Dormant returns the dormant members, by NodeID. One that has just returned is in the roster too.
-func (m *Members) Dormant() []Dormant { return m.dormant.all() }
-
-// IsDormant reports whether a member is among those of Dormant.
-func (m *Members) IsDormant(id identity.NodeID) bool { return m.dormant.has(id) }
-
 // keepDormant makes a verified member dormant if this node is a hub, and reports whether it did. heard is the time
 // since data last came from the member, or negative.
-func (m *Members) keepDormant(s roster.Signed, heard time.Duration) bool {
+func keepDormant(m *Members, s roster.Signed, heard time.Duration) bool {
 	if !m.cfg.Own.Hub || s.IsEphemeral() || !m.cfg.Admits(s.ID()) {
 		return false
 	}
@@ -86,14 +81,14 @@ func (m *Members) keepDormant(s roster.Signed, heard time.Duration) bool {
 	if heard >= 0 {
 		member.HeardAt = time.Now().Add(-heard)
 	}
-	return m.dormant.add(member)
+	return m.Dormant.add(member)
 }
 
 // wakeReturned ends the dormancy of the members that are verified again, and so saved in File. mu is held.
-func (m *Members) wakeReturned() {
-	for _, member := range m.dormant.all() {
+func wakeReturned(m *Members) {
+	for _, member := range m.Dormant.All() {
 		if _, isKnown := m.cfg.Roster.Get(member.ID()); isKnown && m.cfg.Paths.Status(member.ID()).Verified {
-			m.dormant.remove(member.ID())
+			m.Dormant.remove(member.ID())
 			m.Changed()
 		}
 	}

@@ -57,9 +57,9 @@ func (m *Members) Recall() {
 			m.forgotten.add(0, r)
 		}
 		for _, r := range m.saved.dormant {
-			m.keepDormant(r, -1)
+			keepDormant(m, r, -1)
 		}
-		m.wakeReturned()
+		wakeReturned(m)
 	})
 }
 
@@ -142,7 +142,7 @@ func (m *Members) saveIfSetChanged() {
 	m.saved.changes = changes
 	m.saved.notBefore = m.now() + max(saveGap, time.Duration(len(records)+len(distant))*saveGapPerMember)
 	differ := func(a, b []roster.Signed) bool { return slices.CompareFunc(a, b, byID) != 0 }
-	if differ(records, m.saved.records) || differ(distant, m.saved.distant) || differ(m.dormant.records(), m.saved.dormant) {
+	if differ(records, m.saved.records) || differ(distant, m.saved.distant) || differ(m.Dormant.records(), m.saved.dormant) {
 		m.save()
 	}
 }
@@ -152,7 +152,7 @@ func (m *Members) saveIfSetChanged() {
 func (m *Members) save() {
 	m.saved.distant = m.saved.currentDistant(&m.cfg)
 	m.saved.records = m.verified()
-	m.saved.dormant = m.dormant.records()
+	m.saved.dormant = m.Dormant.records()
 	if _, exists := m.saved.texts[DormantFile]; exists || len(m.saved.dormant) > 0 {
 		m.saved.write(&m.cfg, DormantFile, m.saved.dormant)
 	}

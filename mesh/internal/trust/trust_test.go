@@ -36,6 +36,7 @@ type node struct {
 	*trust.Trust
 	cluster *cluster
 	id      identity.NodeID
+	secret  identity.Secret // in its file
 	dialed  chan stream
 	files   files
 	admins  []identity.NodeID
@@ -94,7 +95,7 @@ func newCluster(t *testing.T) *cluster {
 func (c *cluster) start(prepare func(*node)) *node {
 	c.t.Helper()
 	identified := identity.FromSeed([32]byte{byte(len(c.nodes) + 1)})
-	n := &node{cluster: c, id: identified.ID(), dialed: make(chan stream), files: files{all: make(map[string]string)}}
+	n := &node{cluster: c, id: identified.ID(), secret: c.secret, dialed: make(chan stream), files: files{all: make(map[string]string)}}
 	if prepare != nil {
 		prepare(n)
 	}
@@ -107,7 +108,7 @@ func (c *cluster) start(prepare func(*node)) *node {
 	}
 	var err error
 	n.Trust, err = trust.New(trust.Config{
-		Identity: identified, Secret: c.secret, Files: &n.files, Logger: slog.New(slog.DiscardHandler),
+		Identity: identified, Secret: n.secret, Files: &n.files, Logger: slog.New(slog.DiscardHandler),
 		Admit:    func(identity.NodeID) bool { return true },
 		Admins:   func() []identity.NodeID { return n.admins },
 		Members:  func() []identity.NodeID { return c.ids(func(*node) bool { return true }) },
@@ -335,6 +336,40 @@ func TestRemovalDoesNotWaitForTheDisk(t *testing.T) {
 		time.Sleep(time.Minute)
 		if _, err := stalled.files.Read(trust.RemovalsFile); err != nil {
 			t.Errorf("the removal was not saved: %v", err)
+		}
+	})
+}
+
+// A host that joins with the secret file learns who made that secret and which keys are accepted, even from
+// a member that did not make it.
+func TestNewcomerGetsTheRotationsStatement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		admin, second, barn := c.start(nil), c.start(nil), c.start(nil)
+		if _, err := admin.Remove(barn.id, "barn"); err != nil {
+			t.Fatal(err)
+		}
+		rotateAndJoin := func(rotations int) *node {
+			admin.away.Store(false)
+			for range rotations {
+				if _, err := admin.Rotate(trust.RotateOptions{}); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Minute)
+			}
+			admin.away.Store(true)
+			secret := admin.Secret()
+			newcomer := c.start(func(n *node) { n.secret = secret })
+			if err := newcomer.Compare(t.Context(), second.id); err != nil {
+				t.Fatal(err)
+			}
+			return newcomer
+		}
+		if err := rotateAndJoin(1).Compare(t.Context(), barn.id); err != nil || barn.Secret().KeyNumber != 1 {
+			t.Errorf("the removed host has key %d after the comparison (%v), want 1", barn.Secret().KeyNumber, err)
+		}
+		if k := rotateAndJoin(4).Keys(); k.Number != 6 || k.Oldest != 1 {
+			t.Errorf("the newcomer accepts keys %d to %d, want 1 to 6", k.Oldest, k.Number)
 		}
 	})
 }
