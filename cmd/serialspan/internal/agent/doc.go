@@ -26,8 +26,9 @@
 //
 // The parts have these files in the state directory:
 //
-//	cluster     identity, epoch, members, distant, forgotten, keys, removed   files of mesh.Store
+//	cluster     identity, epoch, members, distant, dormant, forgotten, keys, removed   files of mesh.Store
 //	            hubs.json                  the hub at each address of cluster.join
+//	            removal-audit.json         the members that ignore this admin's removals
 //	            board.json                 the board on which the identity was first used
 //	            identity.from-another-machine             an identity that this host has set aside
 //	            stand-in.json              an identity that stands in for a restored one

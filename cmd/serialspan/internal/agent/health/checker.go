@@ -154,7 +154,7 @@ func (h *Checker) askDead(ctx context.Context) {
 	}
 	var dead []identity.NodeID
 	for _, m := range h.mesh.Members() {
-		isSpared := m.Distant || h.config.Monitor.Silence.IsSpared(m.ID)
+		isSpared := m.Distant || m.Dormant || h.config.Monitor.Silence.IsSpared(m.ID)
 		if named[m.ID] && m.State == mesh.Dead && !isSpared && len(dead) < reachability.MostAsked {
 			dead = append(dead, m.ID)
 		}

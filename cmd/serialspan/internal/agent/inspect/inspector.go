@@ -22,7 +22,7 @@ import (
 )
 
 // Protocol takes an empty JSON object, and returns a response. Releases up to 0.5.0 lack it.
-const Protocol = "inspect/1"
+const Protocol = cluster.InspectProtocol
 
 // timeout leaves time for the ports of a large site on a low-bandwidth link.
 const timeout = 2 * cluster.RequestTimeout

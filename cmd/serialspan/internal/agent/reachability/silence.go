@@ -259,8 +259,14 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 	return all[:min(len(all), MostAsked)]
 }
 
-// noteMissed keeps the nodes that are missed now.
+// noteMissed keeps the nodes that are missed now. It omits dormant ones, since asking witnesses about them
+// would cost the sites traffic for ever.
 func (s *Silence) noteMissed(now map[identity.NodeID]bool) {
+	for _, m := range s.config.Mesh.Members() {
+		if m.Dormant {
+			delete(now, m.ID)
+		}
+	}
 	missed := map[identity.NodeID]time.Time{}
 	s.mu.Lock()
 	defer s.mu.Unlock()

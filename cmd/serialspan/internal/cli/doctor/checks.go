@@ -151,7 +151,7 @@ func checkKey(p facts) []Finding {
 		return all
 	}
 	for _, m := range key.Rotation.Missing {
-		all = append(all, Finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("it has not received key %d: %s", key.Rotation.Number, m.Why), Do: "bring it back before you rotate the secret two more times; otherwise, copy the secret file to it", Hint: true})
+		all = append(all, Finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("it has not received key %d: %s", key.Rotation.Number, m.Why), Do: "bring it back soon; if it cannot rejoin, copy the secret file to it", Hint: true})
 	}
 	return all
 }

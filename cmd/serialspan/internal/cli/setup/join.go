@@ -353,6 +353,7 @@ const (
 	membersFile   = "members"
 	forgottenFile = "forgotten"
 	distantFile   = "distant"
+	dormantFile   = "dormant"
 	removedFile   = "removed"
 )
 
@@ -446,8 +447,10 @@ func previousSecret(config configs.Config) identity.Secret {
 // knownMembers returns how many other members of the secret's cluster the state directory lists.
 // It returns -1 if the list belongs to another cluster or cannot be read.
 func knownMembers(config configs.Config, secret identity.Secret) int {
-	if n := countRecords(filepath.Join(config.Node.StateDir, membersFile), secret); n != 0 {
-		return n
+	for _, file := range []string{membersFile, dormantFile} {
+		if n := countRecords(filepath.Join(config.Node.StateDir, file), secret); n != 0 {
+			return n
+		}
 	}
 	return countRecords(filepath.Join(config.Node.StateDir, forgottenFile), secret)
 }
@@ -477,5 +480,6 @@ func ForgetLeftCluster(config configs.Config) {
 		os.Remove(filepath.Join(config.Node.StateDir, membersFile))
 		os.Remove(filepath.Join(config.Node.StateDir, forgottenFile))
 		os.Remove(filepath.Join(config.Node.StateDir, distantFile))
+		os.Remove(filepath.Join(config.Node.StateDir, dormantFile))
 	}
 }
