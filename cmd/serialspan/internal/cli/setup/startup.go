@@ -140,8 +140,11 @@ func environmentSecret(config configs.Config) (secret identity.Secret, file stri
 	if file == "" && config.File == "" {
 		file = config.Cluster.SecretFile
 	}
-	if text == "" || file == "" {
+	if file == "" {
 		return secret, "", nil
+	}
+	if text == "" {
+		return secret, "", refuseEmptySecret(config.Cluster.SecretFile)
 	}
 	if secret, err = identity.ParseSecret(text); err != nil {
 		return secret, "", fmt.Errorf("read %s: %w", sourceOf(SecretVariable), err)
@@ -165,6 +168,16 @@ func environmentSecret(config configs.Config) (secret identity.Secret, file stri
 		err = client.Errorf(client.Exists, next, "%s belongs to a different cluster than $%s", file, SecretVariable)
 	}
 	return secret, "", err
+}
+
+// refuseEmptySecret is for an environment without a secret. It returns an error if the variable is set all the same,
+// and no secret has been saved in file.
+func refuseEmptySecret(file string) error {
+	_, isSet := os.LookupEnv(SecretVariable)
+	if _, err := os.Lstat(file); !isSet || !errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return fmt.Errorf("read %s: it is set but empty; set it to the output of \"serialspan secret show\" on a member", sourceOf(SecretVariable))
 }
 
 // LoadAgentConfig returns the configuration that an agent would start with.
