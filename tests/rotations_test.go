@@ -14,7 +14,7 @@ import (
 )
 
 // lastWithTwoOldKeys is 0.6.0. It accepts two old keys, and gives the secret to hosts whose removal it ignores.
-const lastWithTwoOldKeys = "6d440c9b506dc29e286176b0b288b84b88bb57bd"
+const lastWithTwoOldKeys = release060
 
 // startAdminHub starts "third" as the hub, and makes it the admin of the hosts that start later.
 func startAdminHub(t *testing.T, b *belongingHosts, secret string) *lab.Agent {
