@@ -129,6 +129,31 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 	})
 }
 
+// The laptop misses the first rotation's check. It ignores the removal, and that removal is not the issuer's.
+func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := startAdminHost(h, "server", nil)
+		office, barn, laptop := startAdminHost(h, "office", server), startAdminHost(h, "barn", server), startAdminHost(h, "laptop", server)
+		server.setAdmins(server, office)
+		office.setAdmins(server, office)
+		time.Sleep(15 * time.Second)
+		office.remove(barn.Status().ID)
+		laptop.crash()
+		server.rotate(client.RotateRequest{})
+		h.restart(server.node)
+		h.start(laptop.node)
+		time.Sleep(2 * time.Minute)
+		got := server.finding(problem.RemovalIncomplete)
+		if !strings.Contains(got, "ignored on laptop") || !strings.Contains(got, "rotate the secret again") {
+			t.Errorf("status has %q, want the laptop and the advice to rotate again", got)
+		}
+		if _, err := server.RotateSecret(t.Context(), client.RotateRequest{}); !errors.Is(err, client.Refused) {
+			t.Errorf("the next rotation returned %v, want a refusal", err)
+		}
+	})
+}
+
 // A member without cluster.admins withholds the secret only from hosts that its issuer has removed.
 func TestRotationAfterAnotherAdminsRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -33,7 +33,7 @@ const (
 
 // removalAudit finds the members that ignore the removals of this admin, because their cluster.admins does not
 // list it. A removed host stays a member there. All members are asked at the first rotation after a removal.
-// After that, only those that ignore it are asked, until they stop.
+// After that, only those that did not respond or that ignore it are asked, whenever they are online.
 //
 // It is safe for concurrent use.
 type removalAudit struct {
@@ -47,6 +47,14 @@ type auditState struct {
 	Audited []identity.NodeID `json:"audited,omitempty"`
 	// Ignoring are the members that did not accept this host as an admin when they were last asked.
 	Ignoring map[identity.NodeID]auditResult `json:"ignoring,omitempty"`
+	// Unasked are the members that have not responded since the latest removal.
+	Unasked []identity.NodeID `json:"unasked,omitempty"`
+}
+
+// isOpen reports whether a member still has to be asked.
+func (s auditState) isOpen(member identity.NodeID) bool {
+	_, isIgnoring := s.Ignoring[member]
+	return isIgnoring || slices.Contains(s.Unasked, member)
 }
 
 // auditResult describes a member that does not accept this host as an admin.
@@ -80,16 +88,30 @@ func (a *removalAudit) askBeforeRotation(ctx context.Context) (removed []identit
 		removed = append(removed, n.ID)
 		hasNewRemoval = hasNewRemoval || !slices.Contains(before.Audited, n.ID)
 	}
-	if !hasNewRemoval && len(before.Ignoring) == 0 {
+	if !hasNewRemoval && len(before.Ignoring) == 0 && len(before.Unasked) == 0 {
 		return removed
 	}
 	c.AwaitStart(ctx) // until then, few members count as online
-	removals := c.Mesh.Removals()
-	a.ask(ctx, func(m mesh.Member) bool {
-		_, isIgnoring := before.Ignoring[m.ID]
-		return (hasNewRemoval || isIgnoring) && len(unsignedBy(m.ID, removals)) > 0
-	})
+	if hasNewRemoval {
+		a.markAllUnasked()
+	}
+	a.ask(ctx, func(identity.NodeID) bool { return true })
 	return removed
+}
+
+// markAllUnasked begins a new audit of all permanent members.
+func (a *removalAudit) markAllUnasked() {
+	var members []identity.NodeID
+	for _, m := range a.cluster.Mesh.Members() {
+		if !m.Self && !m.Ephemeral {
+			members = append(members, m.ID)
+		}
+	}
+	a.file.Set(func(s auditState) (auditState, bool) {
+		changed := !slices.Equal(s.Unasked, members)
+		s.Unasked = members
+		return s, changed
+	})
 }
 
 // noteRotated notes that a rotation has followed the removal of these hosts. It waits for the disk.
@@ -106,23 +128,24 @@ func (a *removalAudit) isAdmin() bool {
 	return slices.Contains(a.cluster.settings.Admins(), a.cluster.Mesh.Self())
 }
 
-// run asks the ignoring members again until ctx is done, so that their problem ends once they are repaired.
+// run asks members again until ctx is done. So a member that was offline at the rotation is checked when it
+// returns, and a problem ends once its member is repaired.
 func (a *removalAudit) run(ctx context.Context) {
 	for round := 1; chans.Sleep(ctx, reauditEvery); round++ {
-		ignoring := map[identity.NodeID]bool{}
-		for _, m := range a.ignoring() {
-			ignoring[m.ID] = true
+		s := a.file.Get()
+		hasOpen := len(s.Ignoring) > 0 || len(s.Unasked) > 0
+		if !hasOpen || !a.isAdmin() {
+			continue
 		}
-		if len(ignoring) > 0 {
-			mayPay := round%meteredReaudits == 0
-			a.ask(ctx, func(m mesh.Member) bool { return ignoring[m.ID] && (mayPay || !a.cluster.IsMetered(m.ID)) })
-		}
+		mayPay := round%meteredReaudits == 0
+		a.ask(ctx, func(member identity.NodeID) bool { return mayPay || !a.cluster.IsMetered(member) })
 	}
 }
 
-// ask asks the online permanent members that isWanted selects, and stores what they say. A member that does not
-// respond keeps its last result.
-func (a *removalAudit) ask(ctx context.Context, isWanted func(mesh.Member) bool) {
+// ask asks the online members that are still open and that mayAsk allows, and stores what they say. It skips those
+// that have signed each removal themselves. A member that does not respond stays as it was.
+func (a *removalAudit) ask(ctx context.Context, mayAsk func(identity.NodeID) bool) {
+	before, removals := a.file.Get(), a.cluster.Mesh.Removals()
 	var (
 		mu      sync.Mutex
 		results = map[identity.NodeID]*auditResult{}
@@ -131,7 +154,7 @@ func (a *removalAudit) ask(ctx context.Context, isWanted func(mesh.Member) bool)
 	asking.SetLimit(maxAudited)
 	for _, m := range a.cluster.Mesh.Members() {
 		isReachable := m.State == mesh.Alive && !m.Uncertain
-		if m.Self || m.Ephemeral || !isReachable || !isWanted(m) {
+		if !isReachable || !before.isOpen(m.ID) || !mayAsk(m.ID) || len(unsignedBy(m.ID, removals)) == 0 {
 			continue
 		}
 		asking.Go(func() error {
@@ -183,11 +206,18 @@ func (a *removalAudit) store(results map[identity.NodeID]*auditResult) {
 			}
 		}
 		maps.DeleteFunc(ignoring, func(id identity.NodeID, _ auditResult) bool { return a.cluster.Mesh.IsRemoved(id) })
-		changed := !maps.Equal(ignoring, s.Ignoring)
+		unasked := slices.DeleteFunc(slices.Clone(s.Unasked), func(id identity.NodeID) bool {
+			_, hasResponded := results[id]
+			return hasResponded || a.cluster.Mesh.IsRemoved(id)
+		})
+		changed := !maps.Equal(ignoring, s.Ignoring) || len(unasked) != len(s.Unasked)
 		s.Ignoring = ignoring
+		s.Unasked = unasked
 		return s, changed
 	})
-	a.cluster.Changes.Notify()
+	if len(results) > 0 {
+		a.cluster.Changes.Notify()
+	}
 }
 
 // ignoring returns the members that neither accept this admin nor have signed each removal themselves, by name.
@@ -243,7 +273,20 @@ func (a *removalAudit) check() error {
 }
 
 // problems returns those for the status.
-func (a *removalAudit) problems() []problem.Problem { return a.describe(a.ignoring()) }
+func (a *removalAudit) problems() []problem.Problem {
+	members, audited := a.ignoring(), a.file.Get().Audited
+	all := a.describe(members)
+	hasRotatedSince := func(r mesh.Removal) bool { return slices.Contains(audited, r.ID) }
+	mayHaveLeaked := slices.ContainsFunc(members, func(m ignoringMember) bool {
+		return m.mayLeak(a.cluster.Mesh.Self()) && slices.ContainsFunc(m.removals, hasRotatedSince)
+	})
+	if mayHaveLeaked {
+		for i := range all {
+			all[i].Next += "; then rotate the secret again, because a removed host may have obtained the current one"
+		}
+	}
+	return all
+}
 
 // describe returns one problem for the members that have refused this admin, and one for those that are too old to ask.
 func (a *removalAudit) describe(members []ignoringMember) (all []problem.Problem) {

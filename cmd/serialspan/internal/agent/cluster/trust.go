@@ -231,13 +231,15 @@ const maxShown = 3
 
 // outdatedNotes describes the hosts that this one refuses because of their old secret. The operator may have no
 // other way to see them.
-func outdatedNotes(hosts []mesh.OutdatedHost) (notes []problem.Problem) {
-	for _, h := range hosts {
+func (c *Cluster) outdatedNotes() (notes []problem.Problem) {
+	for _, h := range c.Mesh.OutdatedHosts() {
+		next := `if it is yours, give it the secret that "serialspan secret show" prints here and restart its agent`
+		if !slices.Contains(c.settings.Admins(), h.ID) { // an admin has most likely been restored from a backup
+			next += ", otherwise run: serialspan nodes remove " + h.ID.String()
+		}
 		notes = append(notes, problem.Problem{
-			Code: problem.NoteHostRefused, Object: "host " + nameOr(h.Name, h.ID),
+			Code: problem.NoteHostRefused, Object: "host " + nameOr(h.Name, h.ID), Next: next,
 			Cause: fmt.Sprintf("it tries to join from %s, but is refused because its secret (key %d) is outdated", h.Where, h.Key),
-			Next: `if it is yours, give it the secret that "serialspan secret show" prints here and restart its agent, ` +
-				"otherwise run: serialspan nodes remove " + h.ID.String(),
 		})
 	}
 	return notes
@@ -245,7 +247,7 @@ func outdatedNotes(hosts []mesh.OutdatedHost) (notes []problem.Problem) {
 
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
-	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster), c.audit.problems(), outdatedNotes(c.Mesh.OutdatedHosts()))
+	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster), c.audit.problems(), c.outdatedNotes())
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {
 		all = append(all, mentions(config, n.ID)...)
