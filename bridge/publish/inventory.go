@@ -92,6 +92,8 @@ type Named struct {
 	// this is the main one among them; else 0. The saved choices have both; see identity.go.
 	TTY  uint8 `json:"-"`
 	TTYs int   `json:"-"`
+	// Replaced identifies the adapter whose name this one has inherited under a name template; empty: there is none.
+	Replaced string `json:"replaced,omitempty"`
 }
 
 // newInventory returns an inventory with the sticks of config.Names, none of which is plugged in
@@ -512,17 +514,25 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 	}
 	s.Opened = false
 	s.isReplacement = false
+	s.Replaced = ""
 	name := base
 	if !s.hasLiteralName {
+		old, isReturn := standInFor(v, s, base), true
+		if old == nil {
+			old, isReturn = replacedAdapter(v, s, w.Rule, base), false
+		}
 		if brought := v.nameFromOtherNode(s); brought != "" {
 			name, s.Opened = brought, true
-		} else if old := replacedAdapter(v, s, w.Rule, base); old != nil {
+		} else if old != nil {
 			if old.unseen && !v.isSettled() {
 				return false, nil
 			}
 			v.config.Logger.Info("device name moved to a different stick by its rule", "device", old.Name, "path", s.Path)
 			name, s.Opened = old.Name, old.Opened
 			s.isReplacement = true
+			if !isReturn {
+				s.Replaced = v.keyOf(old.Candidate)
+			}
 			delete(v.sticks, v.keyOf(old.Candidate))
 		}
 	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isHere() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {

@@ -79,6 +79,19 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 	return counterpart
 }
 
+// standInFor returns the unplugged stick that has inherited its name from s; nil: there is none. s then gets the name
+// back in any USB port, because the other stick may only have been a technician's cable. base is the name that the
+// rule gives to s.
+func standInFor(v *inventory, s *stick, base string) *stick {
+	for _, other := range v.sticks {
+		hasName := other.Name != "" && other.Base == base && !other.elsewhere
+		if hasName && !other.isHere() && other.Replaced == v.keyOf(s.Candidate) {
+			return other
+		}
+	}
+	return nil
+}
+
 // namesOnePurpose reports whether a rule has a name of its own that does not depend on the stick's kind.
 func namesOnePurpose(rule profile.Rule) bool {
 	one, _ := rule.Expand("node", "one") // the caller has expanded it without an error

@@ -29,6 +29,17 @@ func TestTemplateNamePassesToReplacement(t *testing.T) {
 		m.has("the new one", list(fresh), "garage-meter 1-1")
 		m.has("the old one again", list(old), "garage-meter 1-1")
 	})
+	onMeterHost(t, "a technician's cable gives it back", template, func(m *machine) {
+		m.has("the meter", list(old), "garage-meter 1-1")
+		m.has("the cable in its port", list(fresh), "garage-meter 1-1")
+		m.start()
+		moved := adapter(old.Hardware.Serial, "1-2")
+		m.has("the cable may still appear", list(moved), "garage-meter away")
+		time.Sleep(m.again)
+		m.has("the meter in the next port", list(moved), "garage-meter 1-2")
+		m.has("the meter in its own port", list(old), "garage-meter 1-1")
+		m.has("the cable in a third port", list(adapter(fresh.Hardware.Serial, "1-3")), "garage-meter away", "garage-meter-2 1-3")
+	})
 	onMeterHost(t, "while switched off", template, func(m *machine) {
 		m.has("the old one", list(old), "garage-meter 1-1")
 		m.start()
