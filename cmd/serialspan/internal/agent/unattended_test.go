@@ -108,6 +108,8 @@ func TestStatusWarnsOfNextStart(t *testing.T) {
 	}{
 		{"an open mode", func() error { return os.Chmod(path, 0o644) }, "chmod"},
 		{"a private mode", func() error { return os.Chmod(path, 0o600) }, ""},
+		{"an open identity", func() error { return os.Chmod(r.expand("$DIR/var/identity"), 0o644) }, "chmod"},
+		{"a private identity", func() error { return os.Chmod(r.expand("$DIR/var/identity"), 0o600) }, ""},
 		{"a damaged secret", func() error { return os.WriteFile(path, secret[:20], 0o600) }, "restore the file"},
 		{"a missing secret", func() error { return os.Remove(path) }, "restore the file"},
 		{"a secret in the environment", func() error {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -20,6 +21,9 @@ func findings(all []problem.Problem) (found []finding) {
 		case problem.ConfigInvalid:
 			p.Object = cmp.Or(p.Location, "configuration")
 			p.Cause, p.Next = "rejected, so the last valid configuration stays in use, and a restart may fail", "correct it, or "+seeStatus
+			if p.Location == settings.SecretFileLocation || p.Location == settings.IdentityFileLocation {
+				p.Cause, p.Next = "it is missing, damaged or readable by other users, so the agent cannot start again", seeStatus
+			}
 		case problem.AgentHTTP: // a token may have been pasted in place of its file's name
 			p.Cause, p.Next = "the web UI or its sign-in could not start", seeStatus
 		case problem.ModbusMisfit: // it quotes the device's data, which allow may deny to an admin

@@ -2,18 +2,25 @@ package settings
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
+	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-const secretFileKey = "cluster.secret_file"
+// The values of problem.Problem.Location for the private files that the next start must read.
+const (
+	SecretFileLocation   = "secret file"
+	IdentityFileLocation = "identity file"
+)
 
 // secretProblems reports a secret file that would stop the next start. A running agent does not need the file, so
 // the fault would otherwise stay unnoticed until a power cut.
@@ -22,13 +29,33 @@ func secretProblems(config configs.Config) []problem.Problem {
 	if err == nil || isRewrittenAtStart(config, err) {
 		return nil
 	}
-	p := problem.New(problem.ConfigInvalid, secretFileKey, naming.Printable(err.Error()))
-	p.Cause = "the agent cannot start again: " + p.Cause
-	p.Location = secretFileKey
+	p := cannotStart(SecretFileLocation, err)
 	if !errors.Is(err, identity.ErrExposed) {
 		p.Next = "restore the file, or copy it from another member, and make it readable only by the agent's user"
 	}
 	return []problem.Problem{p}
+}
+
+// identityProblems reports an identity file that others can read, which would stop the next start.
+func identityProblems(stateDir string) []problem.Problem {
+	path := filepath.Join(stateDir, "identity")
+	file, err := os.Open(path)
+	if err != nil {
+		return nil
+	}
+	defer file.Close()
+	err = system.CheckPrivate(file)
+	if !errors.Is(err, identity.ErrExposed) {
+		return nil
+	}
+	return []problem.Problem{cannotStart(IdentityFileLocation, fmt.Errorf("read identity %q: %w", path, err))}
+}
+
+func cannotStart(location string, err error) problem.Problem {
+	p := problem.New(problem.ConfigInvalid, location, naming.Printable(err.Error()))
+	p.Cause = "the agent cannot start again: " + p.Cause
+	p.Location = location
+	return p
 }
 
 // isRewrittenAtStart reports whether the next start would replace the secret file with the secret in the environment.

@@ -108,9 +108,10 @@ func (s *Settings) Policy() profile.Policy {
 	return s.policy
 }
 
-// Problems returns the problems of the present file, and of the secret file that it names.
+// Problems returns the problems of the present file, and of the private files that the next start needs.
 func (s *Settings) Problems() []problem.Problem {
-	return append(s.fileProblems(), secretProblems(s.Current())...) // reads the disk, so mu is not held
+	config := s.Current() // the checks read the disk, so mu is not held
+	return slices.Concat(s.fileProblems(), secretProblems(config), identityProblems(config.Node.StateDir))
 }
 
 func (s *Settings) fileProblems() []problem.Problem {
