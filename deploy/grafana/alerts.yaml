@@ -55,11 +55,15 @@ groups:
         serialspan:offline_device
         or ALERTS{alertname=~"SerialSpanDevice(Away|Silent)", alertstate="firing"}
       )
-  # An attachment's device is NAME, NAME@HOST or NAME@NODEID.
+  # An attachment's device is NAME, NAME@HOST or NAME@NODEID. An offline host does not explain
+  # the wait for a NAME that has since moved to a different host.
   - alert: SerialSpanAttachmentWaits
     expr: |
       serialspan_attachment_up == 0
-      unless on (device) serialspan:alerted_device
+      unless on (device) (
+        serialspan:alerted_device
+        unless (serialspan:offline_device and on (device) serialspan_cluster_device_up == 1)
+      )
       unless on (device) label_join(serialspan:alerted_device, "device", "@", "device", "member")
       unless on (device) label_join(serialspan:alerted_device, "device", "@", "device", "node_id")
     for: 5m

@@ -174,3 +174,19 @@ tests:
       exp_annotations:
         summary: gas on barn is plugged in, but sends nothing
         description: "The network is not the cause. Check its power and cable, or run `serialspan replug gas@barn`."
+- name: a former owner that is offline does not hide an attachment's fault
+  interval: 1m
+  input_series:
+  - {series: 'serialspan_cluster_member_online{member="pi", node_id="p"}', values: '1x10 0x40'}
+  - {series: 'serialspan_cluster_device_up{member="pi", node_id="p", device="zigbee"}', values: '1x4 stale'}
+  - {series: 'serialspan_cluster_member_online{member="shed", node_id="s"}', values: '1x50'}
+  - {series: 'serialspan_cluster_device_up{member="shed", node_id="s", device="zigbee"}', values: '_x5 1x45'}
+  - {series: 'serialspan_attachment_up{device="zigbee", attachment="/run/z", instance="server"}', values: '1x30 0x20'}
+  alert_rule_test:
+  - alertname: SerialSpanAttachmentWaits
+    eval_time: 45m
+    exp_alerts:
+    - exp_labels: {device: zigbee, attachment: /run/z, instance: server, severity: critical}
+      exp_annotations:
+        summary: zigbee cannot be used at /run/z
+        description: "`serialspan status` on server says why, and what to do."
