@@ -92,7 +92,8 @@ type Named struct {
 	// this is the main one among them; else 0. The saved choices have both; see identity.go.
 	TTY  uint8 `json:"-"`
 	TTYs int   `json:"-"`
-	// Replaced identifies the adapter whose name this one has inherited under a name template; empty: there is none.
+	// Replaced lists the adapters whose name this one has inherited under a name template: one key in each line,
+	// the earliest first. It is a string so that Named stays comparable.
 	Replaced string `json:"replaced,omitempty"`
 }
 
@@ -506,7 +507,9 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 		return false, err
 	}
 	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
-	if s.Name != "" {
+	// An adapter that has returned while its stand-in was still plugged in has a name such as "meter-2".
+	mayReclaim := !s.hasLiteralName && !s.Opened && standInFor(v, s, base) != nil
+	if s.Name != "" && !mayReclaim {
 		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
 			s.Name, s.Opened = name, true
 		}
@@ -517,10 +520,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 	s.Replaced = ""
 	name := base
 	if !s.hasLiteralName {
-		old, isReturn := standInFor(v, s, base), true
-		if old == nil {
-			old, isReturn = replacedAdapter(v, s, w.Rule, base), false
-		}
+		old := cmp.Or(standInFor(v, s, base), replacedAdapter(v, s, w.Rule, base))
 		if brought := v.nameFromOtherNode(s); brought != "" {
 			name, s.Opened = brought, true
 		} else if old != nil {
@@ -530,9 +530,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 			v.config.Logger.Info("device name moved to a different stick by its rule", "device", old.Name, "path", s.Path)
 			name, s.Opened = old.Name, old.Opened
 			s.isReplacement = true
-			if !isReturn {
-				s.Replaced = v.keyOf(old.Candidate)
-			}
+			s.Replaced = predecessorsAfter(v, old, s)
 			delete(v.sticks, v.keyOf(old.Candidate))
 		}
 	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isHere() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {

@@ -85,11 +85,33 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 func standInFor(v *inventory, s *stick, base string) *stick {
 	for _, other := range v.sticks {
 		hasName := other.Name != "" && other.Base == base && !other.elsewhere
-		if hasName && !other.isHere() && other.Replaced == v.keyOf(s.Candidate) {
+		if hasName && !other.isHere() && slices.Contains(other.predecessors(), v.keyOf(s.Candidate)) {
 			return other
 		}
 	}
 	return nil
+}
+
+// maxPredecessors bounds Named.Replaced.
+const maxPredecessors = 8
+
+// predecessors returns the keys in Named.Replaced.
+func (s *stick) predecessors() []string {
+	if s.Replaced == "" {
+		return nil
+	}
+	return strings.Split(s.Replaced, "\n")
+}
+
+// predecessorsAfter returns Named.Replaced for heir, which takes the name of old. If heir gets its own name back,
+// the sticks that had it in between are forgotten, so that a technician's cable cannot claim it again.
+func predecessorsAfter(v *inventory, old, heir *stick) string {
+	keys := old.predecessors()
+	if at := slices.Index(keys, v.keyOf(heir.Candidate)); at >= 0 {
+		return strings.Join(keys[:at], "\n")
+	}
+	keys = append(keys, v.keyOf(old.Candidate))
+	return strings.Join(keys[max(0, len(keys)-maxPredecessors):], "\n")
 }
 
 // namesOnePurpose reports whether a rule has a name of its own that does not depend on the stick's kind.

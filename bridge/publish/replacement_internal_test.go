@@ -40,6 +40,26 @@ func TestTemplateNamePassesToReplacement(t *testing.T) {
 		m.has("the meter in its own port", list(old), "garage-meter 1-1")
 		m.has("the cable in a third port", list(adapter(fresh.Hardware.Serial, "1-3")), "garage-meter away", "garage-meter-2 1-3")
 	})
+	moved := adapter(old.Hardware.Serial, "1-2")
+	onMeterHost(t, "the meter returns before the cable leaves", template, func(m *machine) {
+		m.has("the meter", list(old), "garage-meter 1-1")
+		m.has("the cable in its port", list(fresh), "garage-meter 1-1")
+		m.has("both", list(fresh, moved), "garage-meter 1-1", "garage-meter-2 1-2")
+		m.has("only the meter", list(moved), "garage-meter 1-2")
+	})
+	onMeterHost(t, "the old adapter is in use under its new name", template, func(m *machine) {
+		m.has("the old one", list(old), "garage-meter 1-1")
+		m.has("the new one", list(fresh), "garage-meter 1-1")
+		m.has("both", list(fresh, moved), "garage-meter 1-1", "garage-meter-2 1-2")
+		m.found.sticks[m.found.keyOf(moved)].Opened = true
+		m.has("only the old one", list(moved), "garage-meter away", "garage-meter-2 1-2")
+	})
+	onMeterHost(t, "two cables in a row", template, func(m *machine) {
+		m.has("the meter", list(old), "garage-meter 1-1")
+		m.has("a cable", list(fresh), "garage-meter 1-1")
+		m.has("another cable", list(adapter("C19D4F", "1-1")), "garage-meter 1-1")
+		m.has("the meter in the next port", list(moved), "garage-meter 1-2")
+	})
 	onMeterHost(t, "while switched off", template, func(m *machine) {
 		m.has("the old one", list(old), "garage-meter 1-1")
 		m.start()
