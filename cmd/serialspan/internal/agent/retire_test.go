@@ -151,6 +151,16 @@ func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 		if _, err := server.RotateSecret(t.Context(), client.RotateRequest{}); !errors.Is(err, client.Refused) {
 			t.Errorf("the next rotation returned %v, want a refusal", err)
 		}
+
+		laptop.setAdmins(server, office)
+		time.Sleep(time.Minute + time.Second)
+		if got := server.finding(problem.RemovalIncomplete); !strings.HasSuffix(got, "run: serialspan secret rotate") {
+			t.Errorf("after the repair, status has %q, want the advice to rotate", got)
+		}
+		server.rotate(client.RotateRequest{})
+		if got := server.finding(problem.RemovalIncomplete); got != "" {
+			t.Errorf("after the rotation, status has %q", got)
+		}
 	})
 }
 

@@ -49,6 +49,8 @@ type auditState struct {
 	Ignoring map[identity.NodeID]auditResult `json:"ignoring,omitempty"`
 	// Unasked are the members that have not responded since the latest removal.
 	Unasked []identity.NodeID `json:"unasked,omitempty"`
+	// ExposedKey is the number of the latest key that a member may have given to a removed host; 0: there is none.
+	ExposedKey uint32 `json:"exposed_key,omitempty"`
 }
 
 // isOpen reports whether a member still has to be asked.
@@ -121,6 +123,7 @@ func (a *removalAudit) noteRotated(removed []identity.NodeID) {
 		s.Audited = removed
 		return s, changed
 	})
+	a.noteExposure()
 	a.file.Flush()
 }
 
@@ -215,6 +218,7 @@ func (a *removalAudit) store(results map[identity.NodeID]*auditResult) {
 		s.Unasked = unasked
 		return s, changed
 	})
+	a.noteExposure()
 	if len(results) > 0 {
 		a.cluster.Changes.Notify()
 	}
@@ -274,18 +278,47 @@ func (a *removalAudit) check() error {
 
 // problems returns those for the status.
 func (a *removalAudit) problems() []problem.Problem {
-	members, audited := a.ignoring(), a.file.Get().Audited
-	all := a.describe(members)
-	hasRotatedSince := func(r mesh.Removal) bool { return slices.Contains(audited, r.ID) }
-	mayHaveLeaked := slices.ContainsFunc(members, func(m ignoringMember) bool {
-		return m.mayLeak(a.cluster.Mesh.Self()) && slices.ContainsFunc(m.removals, hasRotatedSince)
-	})
-	if mayHaveLeaked {
-		for i := range all {
-			all[i].Next += "; then rotate the secret again, because a removed host may have obtained the current one"
-		}
+	all := a.describe(a.ignoring())
+	exposed := a.file.Get().ExposedKey
+	if exposed == 0 || exposed != a.newestKey() {
+		return all
+	}
+	for i := range all {
+		all[i].Next += "; then rotate the secret again, because a removed host may have obtained the current one"
+	}
+	if len(all) == 0 {
+		all = append(all, problem.Problem{
+			Code: problem.RemovalIncomplete, Object: "removed hosts",
+			Cause: "a member ignored a removal, so a removed host may have obtained the current secret",
+			Next:  "run: serialspan secret rotate",
+		})
 	}
 	return all
+}
+
+// noteExposure notes the newest key if a member may have given it to a removed host. The repair of that member does
+// not take the key back, so the problem lasts until the next rotation.
+func (a *removalAudit) noteExposure() {
+	audited := a.file.Get().Audited
+	hasRotatedSince := func(r mesh.Removal) bool { return slices.Contains(audited, r.ID) }
+	mayHaveLeaked := slices.ContainsFunc(a.ignoring(), func(m ignoringMember) bool {
+		return m.mayLeak(a.cluster.Mesh.Self()) && slices.ContainsFunc(m.removals, hasRotatedSince)
+	})
+	if !mayHaveLeaked {
+		return
+	}
+	key := a.newestKey()
+	a.file.Set(func(s auditState) (auditState, bool) {
+		changed := s.ExposedKey != key
+		s.ExposedKey = key
+		return s, changed
+	})
+}
+
+// newestKey returns the number of the key in use, or of the one that is being handed out.
+func (a *removalAudit) newestKey() uint32 {
+	keys := a.cluster.Mesh.Keys()
+	return max(keys.Number, keys.Next)
 }
 
 // describe returns one problem for the members that have refused this admin, and one for those that are too old to ask.
