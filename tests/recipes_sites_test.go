@@ -174,7 +174,7 @@ exec 3<>"$1"; echo selftest >&3; read -r answer <&3; test "$answer" = "selftest 
 	ci.must(`mkdir -m 777 /run/job /run/job/tmp; install "$0" /run/job/serialspan; rm /dev/ptmx; mknod -m 666 /dev/ptmx c 5 2`, lab.Program(r.t))
 	runJob := func(program string, wantCode int) {
 		ci.must(`cd /run/job; echo "$0" >test-firmware; chmod 755 test-firmware; code=0
-setpriv --reuid 65534 --regid 65534 --clear-groups env -i HOME=/run/job TMPDIR=/run/job/tmp PATH=/run/job:/usr/bin:/bin SERIALSPAN_SECRET="$1" \
+setpriv --reuid 65534 --regid 65534 --clear-groups env -i --default-signal=INT HOME=/run/job TMPDIR=/run/job/tmp PATH=/run/job:/usr/bin:/bin SERIALSPAN_SECRET="$1" \
 	sh -ec 'export JOB=$$; '"$2" >log 2>&1 || code=$? # an agent that is left behind would keep a pipe open
 cat log; echo "the job has exited with $code, and left: $(ls tmp)"
 test $code = $3; test -z "$(find tmp -name cluster.secret)"`, program, secret, r.texts("sh job")[0], strconv.Itoa(wantCode))
