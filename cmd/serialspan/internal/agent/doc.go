@@ -41,6 +41,7 @@
 //	            published-options.json     their options that 0.2.0 lacks
 //	            restrictions.json          rules with allow, and the sticks that they have matched
 //	            access.json                whether the last valid configuration restricted access; settings writes it
+//	            restricting-file.json      the path of that configuration file; settings writes it
 //	            tty-rules.json             the first stick of each rule with a tty number
 //	            standby.json               hosts that keep this one from taking a gateway over
 //	            zigbee.json                the assist of Zigbee sticks, over a restart

@@ -36,7 +36,14 @@ func TestMissingConfiguration(t *testing.T) {
 			}
 		}
 	}
-	as060 := func(r *real) { store(r, `{"version": 1, "restricted": true}`) }
+	as060 := func(r *real) {
+		store(r, `{"version": 1, "restricted": true}`)
+		for _, name := range []string{"restricting-file.json", "restricting-file.json.copy"} {
+			if err := os.Remove(r.expand("$DIR/var/" + name)); err != nil {
+				r.t.Fatal(err)
+			}
+		}
+	}
 	nothing := func(*real) {}
 	for name, row := range map[string]struct {
 		before   string
@@ -50,6 +57,7 @@ func TestMissingConfiguration(t *testing.T) {
 		"state of 0.6.0":        {closedByDefault, as060, false},
 		"updated from 0.6.0":    {closedByDefault, func(r *real) { as060(r); r.start() }, true},
 		"emptied under 0.6.0":   {closedByDefault, func(r *real) { as060(r); r.restartEmpty(true) }, true},
+		"lifted under 0.6.0":    {closedByDefault, func(r *real) { store(r, `{"version": 1, "restricted": false}`) }, false},
 		"damaged state":         {closedByDefault, func(r *real) { store(r, "{") }, true},
 		"the variable":          {closedByDefault, func(r *real) { r.t.Setenv(variable, "all") }, false},
 		"the variable is empty": {closedByDefault, func(r *real) { r.t.Setenv(variable, "") }, true},

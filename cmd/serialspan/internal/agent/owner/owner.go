@@ -73,7 +73,7 @@ type Owner struct {
 	usbBuses     *state.File[[]publish.USBBus]
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
-	access       state.AnyFile // whether the configuration restricts access
+	access       []state.AnyFile // whether the configuration restricts access
 	ttyRules     *state.File[publish.TTYRules]
 	histories    *HistoryDir
 	zigbee       zigbeeState
@@ -233,5 +233,6 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 
 // Files returns the state files of this part.
 func (o *Owner) Files() []state.AnyFile {
-	return []state.AnyFile{o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.access, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
+	own := []state.AnyFile{o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
+	return append(own, o.access...)
 }

@@ -18,6 +18,8 @@ import (
 const (
 	accessFile = "access.json"
 	accessLoss = "the agent cannot tell whether the last valid configuration restricted access"
+	markFile   = "restricting-file.json"
+	markLoss   = "the agent assumes that the last configuration file restricted access"
 	// nextEmpty is the next step for a user whose file is empty.
 	nextEmpty = "restore it, or put {} in it to use the defaults, which let every member open the devices"
 	// nextMissing is the next step for a user whose file is missing.
@@ -28,17 +30,22 @@ const (
 type savedAccess struct {
 	Version    int  `json:"version"`    // 1; 0: there is no file
 	Restricted bool `json:"restricted"` // by the last valid configuration file that was not empty
-	// File is the path of that file, if it restricted access. Restricted alone does not lock an agent without a file:
-	// up to 0.6.0 it stayed set on a host that had moved from a file to variables. Those releases ignore this key.
-	File string `json:"file,omitempty"`
 }
 
-// OpenState opens accessFile, and locks the devices if necessary. Call it before Policy and Reload.
+// savedMark is the content of markFile. savedAccess.Restricted alone does not lock an agent that finds no file,
+// because up to 0.6.0 it stayed set on a host that had moved from a file to variables. Those releases ignore markFile.
+type savedMark struct {
+	Version int    `json:"version"` // 1; 0: there is no file
+	Path    string `json:"path"`    // of the last valid configuration file, if it restricted access
+}
+
+// OpenState opens accessFile and markFile, and locks the devices if necessary. Call it before Policy and Reload.
 // hadRestrictingRule says that the last run had a rule that restricted access. State from 0.4.0 shows only that.
-func (s *Settings) OpenState(dir string, hadRestrictingRule bool) state.AnyFile {
+func (s *Settings) OpenState(dir string, hadRestrictingRule bool) []state.AnyFile {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.access = state.Open[savedAccess](dir, accessFile, accessLoss, s.log)
+	s.mark = state.Open[savedMark](dir, markFile, markLoss, s.log)
 	switch {
 	case s.config.File == "":
 		s.startWithoutFile()
@@ -47,26 +54,39 @@ func (s *Settings) OpenState(dir string, hadRestrictingRule bool) state.AnyFile 
 	default:
 		s.recordAccess(s.config, s.policy)
 	}
-	return s.access
+	return []state.AnyFile{s.access, s.mark}
 }
 
 // startWithoutFile locks the devices if the host has lost a file that restricted access. mu is held.
 func (s *Settings) startWithoutFile() {
-	saved := s.access.Get()
-	if s.access.WasLost() { // only a host that has had such a file has accessFile
-		saved = savedAccess{Version: 1, Restricted: true, File: configs.FileName}
+	path := s.mark.Get().Path
+	if s.mark.WasLost() {
+		path = configs.FileName
 	}
-	if saved.File == "" {
+	isRestricted := s.access.Get().Restricted || s.access.WasLost() // 0.6.0 may have lifted the restriction since the mark
+	if path == "" || !isRestricted {
 		return
 	}
 	if len(s.config.Devices.DefaultAllow) > 0 { // an empty variable may be a script's mistake
-		saved.File = ""
+		s.clearMark()
+		return
 	}
-	_ = s.access.Put(saved) // status reports a failed write
-	s.isLocked = saved.File != ""
-	if s.isLocked {
-		s.policy = locked(s.policy)
-		s.log.Error("configuration file is missing, nobody may open this host's devices", "path", saved.File)
+	s.recordRestriction(path) // the next start cannot see that a file was damaged
+	s.isLocked = true
+	s.policy = locked(s.policy)
+	s.log.Error("configuration file is missing, nobody may open this host's devices", "path", path)
+}
+
+// recordRestriction stores that the configuration file at path restricts access. The status reports a failed write.
+func (s *Settings) recordRestriction(path string) {
+	_ = s.access.Put(savedAccess{Version: 1, Restricted: true})
+	_ = s.mark.Put(savedMark{Version: 1, Path: path})
+}
+
+// clearMark lets the agent start without a file. The status reports a failed write.
+func (s *Settings) clearMark() {
+	if s.mark.Get().Path != "" || s.mark.WasLost() {
+		_ = s.mark.Put(savedMark{Version: 1})
 	}
 }
 
@@ -76,7 +96,7 @@ func (s *Settings) startWithEmptyFile(hadRestrictingRule bool) {
 	isOldState := hasLostRules && s.access.Get().Version == 0
 	if isOldState || s.access.WasLost() || s.access.Get().Restricted {
 		// The next start cannot see the first two reasons, and may find no file at all.
-		_ = s.access.Put(savedAccess{Version: 1, Restricted: true, File: s.config.File}) // status reports a failed write
+		s.recordRestriction(s.config.File)
 	}
 	s.isLocked = s.access.Get().Restricted || isRestrictedBeside(s.config.File)
 	if s.isLocked {
@@ -101,18 +121,20 @@ func (s *Settings) recordAccess(config configs.Config, policy profile.Policy) {
 	restricts := func(r profile.Rule) bool { return r.HasAllow() && r.Access != profile.AccessAll }
 	isRestricted := config.Cluster.Admission == "allowlist" || slices.ContainsFunc(policy.Rules, restricts) ||
 		restricts(profile.Rule{Allow: policy.DefaultAllow, Access: policy.DefaultAccess})
-	switch { // status reports a failed write
-	case isRestricted:
-		_ = s.access.Put(savedAccess{Version: 1, Restricted: true, File: config.File})
-	case s.access.Get().Restricted:
-		_ = s.access.Put(savedAccess{Version: 1})
+	if isRestricted {
+		s.recordRestriction(config.File)
+		return
 	}
+	if s.access.Get().Restricted {
+		_ = s.access.Put(savedAccess{Version: 1}) // status reports a failed write
+	}
+	s.clearMark()
 }
 
-// lockProblem says why the devices are locked, given the configuration in use and the content of accessFile.
-func lockProblem(config configs.Config, saved savedAccess) problem.Problem {
+// lockProblem says why the devices are locked, given the configuration in use and the content of markFile.
+func lockProblem(config configs.Config, mark savedMark) problem.Problem {
 	if config.File == "" {
-		return problem.New(problem.ConfigEmpty, saved.File,
+		return problem.New(problem.ConfigEmpty, mark.Path,
 			"the agent started without this file, which restricted access, so nobody may open this host's devices; "+nextMissing)
 	}
 	if config.IsFileEmpty() {

@@ -71,6 +71,7 @@ type Settings struct {
 	profiles [sha256.Size]byte // profilesSum at the last look
 
 	access   *state.File[savedAccess] // set by OpenState
+	mark     *state.File[savedMark]   // set by OpenState
 	isLocked bool                     // policy admits nobody, because the file was empty or missing at the start
 }
 
@@ -119,7 +120,7 @@ func (s *Settings) fileProblems() []problem.Problem {
 	defer s.mu.Unlock()
 	all := fileNotes(s.config, s.policy.Profiles)
 	if s.isLocked {
-		all = append(all, lockProblem(s.config, s.access.Get()))
+		all = append(all, lockProblem(s.config, s.mark.Get()))
 	}
 	if s.wrong != nil {
 		all = append(all, invalidProblems(s.wrong, s.config.File)...)
