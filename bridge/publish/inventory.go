@@ -93,8 +93,8 @@ type Named struct {
 	TTY  uint8 `json:"-"`
 	TTYs int   `json:"-"`
 	// Replaced lists the adapters whose name this one has inherited under a name template: one key in each line,
-	// the earliest first. It is a string so that Named stays comparable.
-	Replaced string `json:"replaced,omitempty"`
+	// the earliest first. It is a string so that Named stays comparable. The caller must save it separately.
+	Replaced string `json:"-"`
 }
 
 // newInventory returns an inventory with the sticks of config.Names, none of which is plugged in
