@@ -92,6 +92,20 @@ func standInFor(v *inventory, s *stick, base string) *stick {
 	return nil
 }
 
+// waiveEarlierName notes that a program has opened the stick with this name. The stick has a purpose of its own then,
+// so it must not get back a name that another stick has inherited from it.
+func waiveEarlierName(v *inventory, name string) {
+	for key, used := range v.sticks {
+		if used.Name != name {
+			continue
+		}
+		for _, heir := range v.sticks {
+			others := slices.DeleteFunc(heir.predecessors(), func(k string) bool { return k == key })
+			heir.Replaced = strings.Join(others, "\n")
+		}
+	}
+}
+
 // maxPredecessors bounds Named.Replaced.
 const maxPredecessors = 8
 

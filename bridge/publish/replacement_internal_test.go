@@ -51,8 +51,11 @@ func TestTemplateNamePassesToReplacement(t *testing.T) {
 		m.has("the old one", list(old), "garage-meter 1-1")
 		m.has("the new one", list(fresh), "garage-meter 1-1")
 		m.has("both", list(fresh, moved), "garage-meter 1-1", "garage-meter-2 1-2")
-		m.found.sticks[m.found.keyOf(moved)].Opened = true
+		waiveEarlierName(m.found, "garage-meter-2")
 		m.has("only the old one", list(moved), "garage-meter away", "garage-meter-2 1-2")
+		m.start()
+		time.Sleep(settleTime)
+		m.has("after a restart", list(moved), "garage-meter away", "garage-meter-2 1-2")
 	})
 	onMeterHost(t, "two cables in a row", template, func(m *machine) {
 		m.has("the meter", list(old), "garage-meter 1-1")
