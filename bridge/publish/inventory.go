@@ -507,9 +507,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 		return false, err
 	}
 	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
-	// An adapter that has returned while its stand-in was still plugged in has a name such as "meter-2".
-	mayReclaim := !s.hasLiteralName && !s.Opened && standInFor(v, s, base) != nil
-	if s.Name != "" && !mayReclaim {
+	if s.Name != "" && !isBackInPlace(v, s, base) {
 		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
 			s.Name, s.Opened = name, true
 		}

@@ -92,6 +92,17 @@ func standInFor(v *inventory, s *stick, base string) *stick {
 	return nil
 }
 
+// isBackInPlace reports whether s, which has a name such as "meter-2" because it returned while its stand-in was still
+// plugged in, has now taken the stand-in's USB port. It then gets its earlier name back. The absence of the stand-in
+// alone is no reason: that may be a real replacement whose USB connection fails for a second.
+func isBackInPlace(v *inventory, s *stick, base string) bool {
+	if s.hasLiteralName || s.Opened || !s.isHere() {
+		return false
+	}
+	standIn := standInFor(v, s, base)
+	return standIn != nil && isInSamePlace(standIn, s)
+}
+
 // waiveEarlierName notes that a program has opened the stick with this name. The stick has a purpose of its own then,
 // so it must not get back a name that another stick has inherited from it.
 func waiveEarlierName(v *inventory, name string) {

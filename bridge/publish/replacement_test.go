@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestReplacedAdapterIsReused: a replaced adapter comes back in another port, and its replacement is unplugged.
+// TestReplacedAdapterIsReused: a replaced adapter comes back in another port, and later takes its replacement's port.
 // It gets the name back only if no program has opened it under its new name.
 func TestReplacedAdapterIsReused(t *testing.T) {
 	old := bridgetest.USB("/dev/ttyUSB0", "0403", "6001", "A53X7K", "1-1")
@@ -41,7 +41,7 @@ func TestReplacedAdapterIsReused(t *testing.T) {
 					w.DialOwner(*test.open).Close()
 					time.Sleep(time.Minute)
 				}
-				plug(reused)
+				plug(old)
 				if got := w.Device(test.want).Hardware.Serial; got != reused.Hardware.Serial {
 					t.Errorf("%s is the adapter %s, want the reused one; published: %q", test.want, got, w.Published())
 				}
