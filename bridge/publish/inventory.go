@@ -92,9 +92,6 @@ type Named struct {
 	// this is the main one among them; else 0. The saved choices have both; see identity.go.
 	TTY  uint8 `json:"-"`
 	TTYs int   `json:"-"`
-	// Replaced lists the adapters whose name this one has inherited under a name template: one key in each line,
-	// the earliest first. It is a string so that Named stays comparable. The caller must save it separately.
-	Replaced string `json:"-"`
 }
 
 // newInventory returns an inventory with the sticks of config.Names, none of which is plugged in
@@ -507,7 +504,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 		return false, err
 	}
 	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
-	if s.Name != "" && !isBackInPlace(v, s, base) {
+	if s.Name != "" {
 		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
 			s.Name, s.Opened = name, true
 		}
@@ -515,20 +512,17 @@ func (v *inventory) giveName(k string, s *stick, w device.Want) (named bool, err
 	}
 	s.Opened = false
 	s.isReplacement = false
-	s.Replaced = ""
 	name := base
 	if !s.hasLiteralName {
-		old := cmp.Or(standInFor(v, s, base), replacedAdapter(v, s, w.Rule, base))
 		if brought := v.nameFromOtherNode(s); brought != "" {
 			name, s.Opened = brought, true
-		} else if old != nil {
+		} else if old := replacedAdapter(v, s, w.Rule, base); old != nil {
 			if old.unseen && !v.isSettled() {
 				return false, nil
 			}
 			v.config.Logger.Info("device name moved to a different stick by its rule", "device", old.Name, "path", s.Path)
 			name, s.Opened = old.Name, old.Opened
 			s.isReplacement = true
-			s.Replaced = predecessorsAfter(v, old, s)
 			delete(v.sticks, v.keyOf(old.Candidate))
 		}
 	} else if holder := v.holder(base); holder != "" && holder != k && !v.sticks[holder].isHere() && !areOneMultiport(v.sticks[holder].Candidate, s.Candidate) {

@@ -320,9 +320,6 @@ func (p *Publisher) save() {
 		if d.HadWriter() {
 			p.inventory.noteOpened(name)
 		}
-		if d.HadSession() {
-			waiveEarlierName(p.inventory, name)
-		}
 	}
 	now, chosen, restricted := p.inventory.names(), p.inventory.savedChoices(), p.inventory.restrictions.saved()
 	ttyRules := p.inventory.ttyGuard.saved()

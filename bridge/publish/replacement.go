@@ -79,66 +79,6 @@ func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *st
 	return counterpart
 }
 
-// standInFor returns the unplugged stick that has inherited its name from s; nil: there is none. s then gets the name
-// back in any USB port, because the other stick may only have been a technician's cable. base is the name that the
-// rule gives to s.
-func standInFor(v *inventory, s *stick, base string) *stick {
-	for _, other := range v.sticks {
-		hasName := other.Name != "" && other.Base == base && !other.elsewhere
-		if hasName && !other.isHere() && slices.Contains(other.predecessors(), v.keyOf(s.Candidate)) {
-			return other
-		}
-	}
-	return nil
-}
-
-// isBackInPlace reports whether s, which has a name such as "meter-2" because it returned while its stand-in was still
-// plugged in, has now taken the stand-in's USB port. It then gets its earlier name back. The absence of the stand-in
-// alone is no reason: that may be a real replacement whose USB connection fails for a second.
-func isBackInPlace(v *inventory, s *stick, base string) bool {
-	if s.hasLiteralName || s.Opened || !s.isHere() {
-		return false
-	}
-	standIn := standInFor(v, s, base)
-	return standIn != nil && isInSamePlace(standIn, s)
-}
-
-// waiveEarlierName notes that a program has opened the stick with this name. The stick has a purpose of its own then,
-// so it must not get back a name that another stick has inherited from it.
-func waiveEarlierName(v *inventory, name string) {
-	for key, used := range v.sticks {
-		if used.Name != name {
-			continue
-		}
-		for _, heir := range v.sticks {
-			others := slices.DeleteFunc(heir.predecessors(), func(k string) bool { return k == key })
-			heir.Replaced = strings.Join(others, "\n")
-		}
-	}
-}
-
-// maxPredecessors bounds Named.Replaced.
-const maxPredecessors = 8
-
-// predecessors returns the keys in Named.Replaced.
-func (s *stick) predecessors() []string {
-	if s.Replaced == "" {
-		return nil
-	}
-	return strings.Split(s.Replaced, "\n")
-}
-
-// predecessorsAfter returns Named.Replaced for heir, which takes the name of old. If heir gets its own name back,
-// the sticks that had it in between are forgotten, so that a technician's cable cannot claim it again.
-func predecessorsAfter(v *inventory, old, heir *stick) string {
-	keys := old.predecessors()
-	if at := slices.Index(keys, v.keyOf(heir.Candidate)); at >= 0 {
-		return strings.Join(keys[:at], "\n")
-	}
-	keys = append(keys, v.keyOf(old.Candidate))
-	return strings.Join(keys[max(0, len(keys)-maxPredecessors):], "\n")
-}
-
 // namesOnePurpose reports whether a rule has a name of its own that does not depend on the stick's kind.
 func namesOnePurpose(rule profile.Rule) bool {
 	one, _ := rule.Expand("node", "one") // the caller has expanded it without an error

@@ -206,9 +206,6 @@ func (d *Device) Bootloader() profile.Candidate { return d.want().Bootloader }
 // HadWriter reports whether somebody has opened the device to write, however shortly.
 func (d *Device) HadWriter() bool { return d.leases.hadWriter.Load() }
 
-// HadSession reports whether somebody has opened the device, even if only to read.
-func (d *Device) HadSession() bool { return d.leases.hadLease.Load() }
-
 // IsGateway reports whether the device is behind a gateway.
 func (d *Device) IsGateway() bool { return d.want().isGateway() }
 

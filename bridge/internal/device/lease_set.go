@@ -18,8 +18,6 @@ type leaseSet struct {
 	workers sync.WaitGroup           // see spawn
 	// hadWriter says that a lease which may write was added. It may be gone again.
 	hadWriter atomic.Bool
-	// hadLease says the same of any lease.
-	hadLease atomic.Bool
 
 	mu      sync.Mutex
 	changed chan struct{}       // closed and replaced when list changes
@@ -61,7 +59,6 @@ func (s *leaseSet) add(l *lease) *session.CloseError {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed == nil {
-		s.hadLease.Store(true)
 		if !l.readOnly {
 			s.hadWriter.Store(true)
 		}

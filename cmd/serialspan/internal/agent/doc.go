@@ -36,7 +36,6 @@
 //	events      events-v1                  events
 //	reachability join-addresses.json       the member at each address of cluster.join
 //	owner       names.json                 the names of this machine's own sticks
-//	            replaced-adapters.json     the adapters whose names others have inherited
 //	            usb-buses.json             the bus number of each USB root hub
 //	            published.json             ports published and unpublished by command
 //	            published-options.json     their options that 0.2.0 lacks

@@ -70,7 +70,6 @@ type Owner struct {
 	began              time.Time
 
 	names        *state.File[[]publish.Named]
-	replaced     *state.File[savedReplacements]
 	usbBuses     *state.File[[]publish.USBBus]
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
@@ -93,7 +92,6 @@ func Open(config Config) *Owner {
 	}
 	o.openStandby()
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
-	o.replaced = state.Open[savedReplacements](dir, replacedFile, replacedLoss, log)
 	o.usbBuses = state.Open[[]publish.USBBus](dir, usbBusesFile, "sticks without a unique serial number may lose or swap their names", log)
 	o.choices = openChoiceFiles(dir, log)
 	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
@@ -113,7 +111,7 @@ func Open(config Config) *Owner {
 		Ports:        config.Ports,
 		OwnAddresses: config.OwnAddresses,
 		WhyNoDial:    o.whyNoDial,
-		Names:        o.replaced.Get().addTo(o.names.Get()),
+		Names:        o.names.Get(),
 		OnlyKnown:    c.Board.IsOther(),
 		OnNames:      o.keepOwnNames,
 		USBBuses:     o.usbBuses.Get(),
@@ -207,7 +205,6 @@ func (o *Owner) serveSessions(ctx context.Context) error {
 // keepOwnNames waits for the disk only if a stored history has changed its name or its stick. With the old names, the
 // next start would delete that history, or give it to a different stick.
 func (o *Owner) keepOwnNames(names []publish.Named) {
-	o.keepReplacements(names)
 	o.names.Set(func([]publish.Named) ([]publish.Named, bool) { return names, true })
 	if o.histories.takeMoved() {
 		o.flushNames()
@@ -236,6 +233,6 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 
 // Files returns the state files of this part.
 func (o *Owner) Files() []state.AnyFile {
-	own := []state.AnyFile{o.names, o.replaced, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
+	own := []state.AnyFile{o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
 	return append(own, o.access...)
 }
