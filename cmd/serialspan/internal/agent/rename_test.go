@@ -26,9 +26,9 @@ func renameStick(t *testing.T, how string) {
 	h, s := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()
 	garage := s.node("garage", nil)
 	garage.clock = (&hostClock{hasBattery: true}).boot()
+	s.plug("garage") // before the start, or it would be the event of a new device
 	h.start(garage)
 	server := h.start(&node{name: "server", join: []string{garage.addr.String()}, clock: (&hostClock{hasBattery: true}).boot()})
-	s.plug("garage")
 	h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
 	queries := []string{"stick", "stick@garage", "stick@" + garage.Status().ID.String()}
 	for _, query := range queries {
