@@ -142,7 +142,12 @@ func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []st
 		p.Cause = "offline"
 	}
 	if lasted > 0 {
-		p.Since, p.Cause = time.Now().Add(-lasted), fmt.Sprintf("%s for %v", p.Cause, lasted.Round(time.Second))
+		duration := lasted.Round(time.Second).String()
+		if m.State != mesh.Alive && s.lastSeen.heard(m) < 0 { // it may have failed long before this agent started
+			duration = "more than " + duration
+		}
+		p.Since = time.Now().Add(-lasted)
+		p.Cause += " for " + duration
 	}
 	namesake := slices.IndexFunc(members, func(o mesh.Member) bool {
 		return o.ID != m.ID && o.Name == m.Name && o.State == mesh.Alive && s.Of(o.ID) == 0
