@@ -22,7 +22,7 @@ func lastUsableAfter(previous *held, next *message) *message {
 	case isUsable(next.device.State):
 		return nil
 	case isUsable(previous.device.State):
-		return previous.message
+		return previous.shown()
 	}
 	return previous.lastUsable
 }

@@ -54,7 +54,7 @@ func (r *Registry) named(name string) []Status {
 
 func (r *Registry) status(h *held) Status {
 	s := Status{
-		Device: h.device.clone(), Owner: h.owner, OwnerName: r.nodeName(h.owner), OwnerAlive: r.isAlive(h.owner),
+		Device: h.shown().device.clone(), Owner: h.owner, OwnerName: r.nodeName(h.owner), OwnerAlive: r.isAlive(h.owner),
 		Version: h.version, unplugged: h.device.State == StateAway,
 	}
 	if standby := r.standbyOf(h.owner, h.device.Name); standby != nil && standby.Address == h.device.Hardware.Path {

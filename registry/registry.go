@@ -107,6 +107,8 @@ type held struct {
 	// lastUsable is the last entry in which the device was usable. It is nil if the device is usable
 	// now, or if this registry has had no such entry.
 	lastUsable *message
+	// unpublished is the newer state that ShowUnpublished has set, or nil. It is not signed and is never sent.
+	unpublished *message
 }
 
 // New returns an empty registry. It panics if cfg has no identity.

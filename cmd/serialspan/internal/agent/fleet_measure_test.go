@@ -24,6 +24,7 @@ const (
 	fleetWatchTime  = 4 * time.Minute  // two of WireGuard's key lifetimes
 	fleetDownTime   = 20 * time.Second // of a server that restarts
 	fleetSlowRate   = 500_000          // bit/s
+	fleetPollTime   = 3 * time.Second  // for which a poll keeps its device open
 )
 
 // measuredFleet has one server with an idle session to each site. All sites are behind symmetric NAT.
@@ -94,11 +95,30 @@ func (f *measuredFleet) measureOffline() time.Duration {
 	return time.Since(began)
 }
 
-// measureRestart restarts the server. It returns the time from the start until all devices respond, at most
-// fleetPatience. A site's bytes count from the stop until then, but at least until a minute after the start.
-func (f *measuredFleet) measureRestart() (bytes float64, back time.Duration) {
+// measurePolling replaces the server's idle sessions with one poll a minute of each ordinary site. It returns
+// the bytes per second of a polled site, and the bytes per day of the metered site, which is not polled.
+func (f *measuredFleet) measurePolling() (polled, metered float64) {
+	f.server.closeDevices()
+	for range 2 { // the first poll of each device is published
+		f.server.pollForAMinute(f.ordinary)
+	}
+	metered = meanTraffic([]*fleetHost{f.metered}, func() {
+		polled = meanTraffic(f.ordinary, func() {
+			for range fleetWatchTime / time.Minute {
+				f.server.pollForAMinute(f.ordinary)
+			}
+		})
+	})
+	f.server.openDevices(f.sites...)
+	return polled / fleetWatchTime.Seconds(), metered * 24 / fleetWatchTime.Hours()
+}
+
+// measureRestart restarts the server, after stop has stopped it. It returns the time from the start until all
+// devices respond, at most fleetPatience. A site's bytes count from the stop until then, but at least until a
+// minute after the start.
+func (f *measuredFleet) measureRestart(stop func()) (bytes float64, back time.Duration) {
 	bytes = meanTraffic(f.ordinary, func() {
-		f.server.shutDown()
+		stop()
 		time.Sleep(fleetDownTime)
 		f.server.powerOn()
 		began := time.Now()
@@ -115,10 +135,10 @@ func (f *measuredFleet) measureRestart() (bytes float64, back time.Duration) {
 }
 
 // measureSlowRestart is measureRestart with the server on a slow link.
-func (f *measuredFleet) measureSlowRestart() (bytes float64, back time.Duration) {
+func (f *measuredFleet) measureSlowRestart(stop func()) (bytes float64, back time.Duration) {
 	f.server.limitRate(fleetSlowRate)
 	defer f.server.limitRate(0)
-	return f.measureRestart()
+	return f.measureRestart(stop)
 }
 
 // fleetFigure is a result, with the JSON keys of a sample in tests/bench.
@@ -138,12 +158,20 @@ func (f *measuredFleet) measureAll(report func(fleetFigure)) {
 	f.settle()
 	report(fleetFigure{"offline", f.measureOffline().Seconds(), "s"})
 	f.settle()
-	bytes, back := f.measureRestart()
+	polled, metered := f.measurePolling()
+	report(fleetFigure{"polling", polled, "B/s"})
+	report(fleetFigure{"polling_metered_per_day", metered, "B"})
+	f.settle()
+	bytes, back := f.measureRestart(f.server.shutDown)
 	report(fleetFigure{"restart", bytes, "B"})
 	report(fleetFigure{"restart_back", back.Seconds(), "s"})
-	bytes, back = f.measureSlowRestart()
+	bytes, back = f.measureSlowRestart(f.server.shutDown)
 	report(fleetFigure{"slow_restart", bytes, "B"})
 	report(fleetFigure{"slow_restart_back", back.Seconds(), "s"})
+	f.settle()
+	bytes, back = f.measureSlowRestart(f.server.cutPower)
+	report(fleetFigure{"slow_crash", bytes, "B"})
+	report(fleetFigure{"slow_crash_back", back.Seconds(), "s"})
 }
 
 // TestFleetFigures prints the figures for the benchmark's part Fleet, as JSON lines. Without -fleet-sites it

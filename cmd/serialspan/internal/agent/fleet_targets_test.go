@@ -9,13 +9,16 @@ import (
 
 // fleetTargets are the upper limits for the figures of measureAll in a fleet with a hub, in their units.
 var fleetTargets = map[string]float64{
-	"idle":              150,
-	"metered_per_day":   6e6,
-	"flapping":          150e3,
-	"offline":           60,
-	"restart":           120e3,
-	"restart_back":      60,
-	"slow_restart_back": 60,
+	"idle":                    150,
+	"metered_per_day":         6e6,
+	"polling":                 150,
+	"polling_metered_per_day": 7e6,
+	"flapping":                150e3,
+	"offline":                 60,
+	"restart":                 120e3,
+	"restart_back":            60,
+	"slow_restart_back":       60,
+	"slow_crash_back":         60,
 }
 
 // With a hub, a site pays only for what it uses. With even seeds, all sites have met before.

@@ -171,7 +171,11 @@ func (o *Owner) SetPolicy(policy profile.Policy) {
 func (o *Owner) publishDevices(devices []registry.Device) {
 	o.busMark.follow(devices)
 	o.Standby.Update()
-	o.cluster.PublishDevices(devices)
+	sessions := map[string][]cluster.Session{}
+	for _, s := range o.Publisher.Sessions() {
+		sessions[s.Device] = append(sessions[s.Device], cluster.Session{ID: s.ID, Consumer: s.Peer, Began: time.Now().Add(-s.Age)})
+	}
+	o.cluster.PublishDevices(devices, sessions)
 }
 
 // SeeOthers tells the publisher the devices of other nodes, since a stick may have moved there.
@@ -197,6 +201,9 @@ func (o *Owner) serveSessions(ctx context.Context) error {
 				}
 				o.log.Debug("session ended", "node", from.Short(), "err", err)
 				o.noteRefusal(from, err)
+				if errors.Is(err, session.CodeBusy) || errors.Is(err, session.CodeFull) {
+					o.cluster.RevealPolls()
+				}
 			}
 		})
 	}

@@ -1,0 +1,178 @@
+package cluster
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+var lanHost, remoteHost, otherHost = identity.NodeID{1}, identity.NodeID{2}, identity.NodeID{3}
+
+// filterScene drives a useFilter with one device, and records what the members are told.
+type filterScene struct {
+	t         *testing.T
+	filter    useFilter
+	began     time.Time
+	device    registry.Device
+	sessions  []Session
+	opens     byte
+	published registry.Device
+	changes   []string
+}
+
+func newFilterScene(t *testing.T, hasHub bool) *filterScene {
+	s := &filterScene{t: t, began: time.Now(), device: registry.Device{Name: "meter"}}
+	s.published = s.device
+	s.filter.hasHub = func() bool { return hasHub }
+	s.filter.roundTrip = func(id identity.NodeID) time.Duration {
+		return map[identity.NodeID]time.Duration{remoteHost: lanRoundTrip}[id]
+	}
+	s.filter.publish = s.record
+	s.change(func(*registry.Device) {})
+	return s
+}
+
+func (s *filterScene) record(published, unpublished []registry.Device) {
+	if own := slices.Concat(unpublished, published)[0]; !reflect.DeepEqual(own, s.filter.latest[0]) {
+		s.t.Errorf("the owner sees %+v, want %+v", own, s.filter.latest[0])
+	}
+	if d := published[0]; !reflect.DeepEqual(d, s.published) {
+		s.published = d
+		s.changes = append(s.changes, fmt.Sprintf("%v %v%s%s", time.Since(s.began), d.State, d.Detail, d.Silent))
+	}
+}
+
+func (s *filterScene) change(edit func(*registry.Device)) {
+	edit(&s.device)
+	s.filter.set([]registry.Device{s.device}, map[string][]Session{"meter": slices.Clone(s.sessions)})
+}
+
+func (s *filterScene) add(consumer identity.NodeID) {
+	s.opens++
+	s.sessions = append(s.sessions, Session{ID: session.ID{s.opens}, Consumer: consumer, Began: time.Now()})
+}
+
+// open replaces all sessions with a writer that sets its own line settings.
+func (s *filterScene) open(consumer identity.NodeID) {
+	s.sessions = nil
+	s.add(consumer)
+	s.change(func(d *registry.Device) {
+		*d = registry.Device{Name: "meter", State: registry.StateInUse, User: consumer, Line: "300e71"}
+	})
+}
+
+func (s *filterScene) read(consumer identity.NodeID) {
+	s.add(consumer)
+	s.change(func(d *registry.Device) { d.Detail = fmt.Sprint(", sessions: ", len(s.sessions)) })
+}
+
+func (s *filterScene) closeAll() {
+	s.sessions = nil
+	s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter"} })
+}
+
+// use has a session for some seconds, and returns a minute after its start.
+func (s *filterScene) use(consumer identity.NodeID, length int) {
+	s.open(consumer)
+	sleep(length)
+	s.closeAll()
+	sleep(60 - length)
+}
+
+func sleep(seconds int) {
+	time.Sleep(time.Duration(seconds) * time.Second)
+	synctest.Wait()
+}
+
+func TestUseFilterWithoutAHub(t *testing.T) {
+	for name, test := range map[string]struct {
+		play func(s *filterScene)
+		want []string
+	}{
+		"a long remote session":  {func(s *filterScene) { s.use(remoteHost, 3) }, []string{"2s in-use", "3s available"}},
+		"a short remote session": {func(s *filterScene) { s.use(remoteHost, 1) }, nil},
+		"polls from the LAN": {
+			func(s *filterScene) { s.use(lanHost, 1); s.use(lanHost, 1) },
+			[]string{"0s in-use", "1s available", "1m0s in-use", "1m1s available"},
+		},
+		"unplugged": {func(s *filterScene) {
+			s.open(remoteHost)
+			sleep(1)
+			s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter", State: registry.StateAway} })
+		}, []string{"1s away"}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newFilterScene(t, false)
+			test.play(s)
+			sleep(60)
+			if !slices.Equal(s.changes, test.want) {
+				t.Errorf("%s: published %q, want %q", name, s.changes, test.want)
+			}
+		})
+	}
+}
+
+// Each scene follows a first poll by remoteHost, and its times count from a minute after that poll began.
+func TestUseFilterHidesPolls(t *testing.T) {
+	duringPoll := func(event func(s *filterScene)) func(s *filterScene) {
+		return func(s *filterScene) { s.open(remoteHost); sleep(3); event(s) }
+	}
+	becomes := func(state registry.State) func(s *filterScene) {
+		return duringPoll(func(s *filterScene) {
+			s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter", State: state} })
+		})
+	}
+	for name, test := range map[string]struct {
+		play func(s *filterScene)
+		want []string
+	}{
+		"further polls": {func(s *filterScene) { s.use(remoteHost, 3); s.use(remoteHost, 9) }, nil},
+		"a reader":      {func(s *filterScene) { s.read(remoteHost); sleep(3); s.closeAll() }, nil},
+		"a long session, and the poll after it": {
+			func(s *filterScene) { s.use(remoteHost, 11); s.use(remoteHost, 3); s.use(remoteHost, 3) },
+			[]string{"10s in-use", "11s available", "1m2s in-use", "1m3s available"},
+		},
+		"a different host, and then both in turns": {
+			func(s *filterScene) { s.use(otherHost, 3); s.use(remoteHost, 3); s.use(otherHost, 3) },
+			[]string{"0s in-use", "3s available"},
+		},
+		"19 minutes later": {func(s *filterScene) { sleep(19 * 60); s.use(remoteHost, 3) }, nil},
+		"20 minutes later": {func(s *filterScene) { sleep(20 * 60); s.use(remoteHost, 3) }, []string{"20m2s in-use", "20m3s available"}},
+		"beside a permanent reader": {func(s *filterScene) {
+			s.read(otherHost)
+			s.read(remoteHost)
+			sleep(3)
+			s.sessions = s.sessions[:1]
+			s.change(func(d *registry.Device) { d.Detail = ", sessions: 1" })
+		}, []string{"0s available, sessions: 1"}},
+		"a new reader during a poll": {duringPoll(func(s *filterScene) { s.read(otherHost) }), []string{"3s in-use, sessions: 2"}},
+		"taken":                      {duringPoll(func(s *filterScene) { s.open(otherHost) }), []string{"3s in-use"}},
+		"a consumer is refused":      {duringPoll(func(s *filterScene) { s.filter.revealPolls() }), []string{"3s in-use"}},
+		"unplugged":                  {becomes(registry.StateAway), []string{"3s away"}},
+		"faulty":                     {becomes(registry.StateFault), []string{"3s fault"}},
+		"held by a local program":    {becomes(registry.StateInUse), []string{"3s in-use"}},
+		"silent": {duringPoll(func(s *filterScene) {
+			s.change(func(d *registry.Device) { d.Silent = ", silent" })
+		}), []string{"3s in-use, silent"}},
+		"the agent stops": {duringPoll(func(s *filterScene) { s.filter.close() }), nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newFilterScene(t, true)
+			s.use(remoteHost, 3)
+			s.began = time.Now()
+			s.changes = nil
+			test.play(s)
+			sleep(60)
+			if !slices.Equal(s.changes, test.want) {
+				t.Errorf("%s: published %q, want %q", name, s.changes, test.want)
+			}
+		})
+	}
+}
