@@ -31,7 +31,7 @@ func FuzzReceive(f *testing.F) {
 			_, _, _ = to.WriteMsgUnix(packet.text, unix.UnixRights(slices.Repeat([]int{int(null.Fd())}, int(packet.files))...), nil)
 		}
 		_ = to.Close()
-		s := &Store{log: slog.New(slog.DiscardHandler), files: map[string][]int{}, untaken: map[string]bool{}}
+		s := &Store{log: slog.New(slog.DiscardHandler), files: map[string][]int{}, available: map[string]bool{}}
 		if err := s.receive(t.Context(), from); err == nil || s.socket != nil {
 			t.Error("taken over from one that does not say so")
 		}

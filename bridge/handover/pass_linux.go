@@ -18,15 +18,15 @@ const (
 	maxFiles   = 16 // files under one name
 )
 
-// give sends all files to a successor. If it returns no error, the successor uses them from now on.
-func (s *Store) give(to *net.UnixConn) error {
+// send sends all files to a successor. If it returns no error, the successor uses them from now on.
+func (s *Store) send(to *net.UnixConn) error {
 	defer func() { _ = to.Close() }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name := range s.files {
-		s.untaken[name] = true // if this fails, the attachments of this program take the files again
+		s.available[name] = true // if this fails, the attachments of this program take the files again
 	}
-	_ = to.SetDeadline(time.Now().Add(giveTimeout))
+	_ = to.SetDeadline(time.Now().Add(sendTimeout))
 	for name, fds := range s.files {
 		if _, _, err := to.WriteMsgUnix([]byte(name), unix.UnixRights(fds...), nil); err != nil {
 			return err
@@ -70,7 +70,7 @@ func (s *Store) receive(ctx context.Context, from *net.UnixConn) error {
 		case name == socketName:
 			return s.confirm(from, fds)
 		}
-		s.files[name], s.untaken[name] = append(s.files[name], fds...), true
+		s.files[name], s.available[name] = append(s.files[name], fds...), true
 	}
 }
 

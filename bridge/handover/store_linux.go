@@ -24,8 +24,8 @@ const (
 	// receiveTimeout is how long a successor waits for the next packet: before the first, the
 	// predecessor has to end its attachments.
 	receiveTimeout = 20 * time.Second
-	// giveTimeout is how long the handover may take for a predecessor, whose applications wait.
-	giveTimeout = 5 * time.Second
+	// sendTimeout is how long the handover may take for a predecessor, whose applications wait.
+	sendTimeout = 5 * time.Second
 	// retryPause is the pause after an error between the two programs.
 	retryPause = 200 * time.Millisecond
 )
@@ -35,15 +35,15 @@ type Store struct {
 	log    *slog.Logger
 	socket *net.UnixListener
 
-	mu      sync.Mutex
-	files   map[string][]int
-	untaken map[string]bool // names whose files were not taken since the last attachments ended
+	mu        sync.Mutex
+	files     map[string][]int
+	available map[string]bool // names whose files were not taken since the last attachments ended
 }
 
 // Open takes over the files of the program that listens at path. It waits for that program until ctx
 // is done. If no program listens, Open makes the socket. The caller then calls Run.
 func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
-	s := &Store{log: log, files: map[string][]int{}, untaken: map[string]bool{}}
+	s := &Store{log: log, files: map[string][]int{}, available: map[string]bool{}}
 	for {
 		conn, err := (&net.Dialer{}).DialContext(ctx, "unixpacket", path)
 		switch {
@@ -90,20 +90,20 @@ func (s *Store) Run(ctx context.Context, run func(context.Context) error) error 
 	defer s.close()
 	defer func() { _ = s.socket.Close() }()
 	for {
-		users, end := context.WithCancel(ctx)
-		asked := make(chan *net.UnixConn)
+		runCtx, end := context.WithCancel(ctx)
+		successors := make(chan *net.UnixConn)
 		go func() {
-			conn := s.await()
+			conn := s.awaitSuccessor()
 			end()
-			asked <- conn
+			successors <- conn
 		}()
-		err := run(users)
+		err := run(runCtx)
 		_ = s.socket.SetDeadline(time.Unix(1, 0)) // long ago: await returns
-		successor := <-asked
+		successor := <-successors
 		if successor == nil {
 			return err
 		}
-		if err = s.give(successor); err == nil {
+		if err = s.send(successor); err == nil {
 			s.log.Info("terminals handed over to the next program")
 			return nil
 		}
@@ -112,8 +112,8 @@ func (s *Store) Run(ctx context.Context, run func(context.Context) error) error 
 	}
 }
 
-// await returns the connection of a successor, or nil after the socket's deadline.
-func (s *Store) await() *net.UnixConn {
+// awaitSuccessor returns the connection of a successor, or nil after the socket's deadline.
+func (s *Store) awaitSuccessor() *net.UnixConn {
 	for {
 		conn, err := s.socket.AcceptUnix()
 		switch {
@@ -150,17 +150,17 @@ func checkPeer(conn *net.UnixConn) error {
 func (s *Store) Names() (names []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(maps.Keys(s.untaken))
+	return slices.Collect(maps.Keys(s.available))
 }
 
 // Take implements attach.FileStore.
 func (s *Store) Take(name string) (files []*os.File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.untaken[name] {
+	if !s.available[name] {
 		return nil
 	}
-	delete(s.untaken, name)
+	delete(s.available, name)
 	for _, fd := range s.files[name] {
 		if taken, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil { // otherwise the caller notices that a file is missing
 			files = append(files, os.NewFile(uintptr(taken), name))
@@ -192,7 +192,7 @@ func (s *Store) Drop(name string) error {
 	defer s.mu.Unlock()
 	closeAll(s.files[name])
 	delete(s.files, name)
-	delete(s.untaken, name)
+	delete(s.available, name)
 	return nil
 }
 
@@ -204,7 +204,7 @@ func (s *Store) close() {
 		closeAll(fds)
 	}
 	clear(s.files)
-	clear(s.untaken)
+	clear(s.available)
 }
 
 func closeAll(fds []int) {

@@ -88,8 +88,8 @@ func (c *Client) decode(b byte) {
 	switch {
 	case c.mode == modeOption:
 		c.mode = modeData
-		if answer := c.options.negotiate(c.verb, b); answer != 0 {
-			c.out = append(c.out, iac, answer, b)
+		if response := c.options.negotiate(c.verb, b); response != 0 {
+			c.out = append(c.out, iac, response, b)
 		}
 	case c.mode == modeValue && b == iac:
 		c.mode = modeValueIAC
@@ -102,7 +102,7 @@ func (c *Client) decode(b byte) {
 	case c.mode == modeValueIAC && b == se:
 		c.mode = modeData
 		if c.valueLen >= 2 && c.valueLen <= maxValue && c.value[0] == optionComPort {
-			c.take(command(c.value[1]%fromServer), c.value[2:c.valueLen]) // some servers do not add 100
+			c.handleCommand(command(c.value[1]%fromServer), c.value[2:c.valueLen]) // some servers do not add 100
 		}
 	case b == sb:
 		c.mode, c.valueLen = modeValue, 0
@@ -113,16 +113,16 @@ func (c *Client) decode(b byte) {
 	}
 }
 
-// take handles an answer or a notification of the server.
-func (c *Client) take(what command, value []byte) {
-	if what == commandSuspend || what == commandResume {
-		c.suspended = what == commandSuspend
+// handleCommand handles an answer or a notification of the server.
+func (c *Client) handleCommand(cmd command, value []byte) {
+	if cmd == commandSuspend || cmd == commandResume {
+		c.suspended = cmd == commandSuspend
 	}
 	if len(value) == 0 {
 		return
 	}
 	now, first := c.line, value[0]
-	switch what {
+	switch cmd {
 	case commandBaud:
 		if now.Baud = ciscoBaud(first); len(value) >= 4 {
 			now.Baud = binary.BigEndian.Uint32(value)
@@ -135,7 +135,7 @@ func (c *Client) take(what command, value []byte) {
 		choose(stopSizes[:], first, &now.StopBits)
 	case commandControl:
 		if !choose(flows[:], control(first), &now.Flow) {
-			c.takeOutput(control(first))
+			c.handleOutput(control(first))
 			return
 		}
 	case commandModemState:
@@ -151,12 +151,12 @@ func (c *Client) take(what command, value []byte) {
 	}
 	if now.Check() == nil {
 		c.line = now
-		c.awaited &^= 1 << what
+		c.awaited &^= 1 << cmd
 	}
 }
 
-// takeOutput handles an answer about DTR or RTS. Only the answer to the last command counts.
-func (c *Client) takeOutput(value control) {
+// handleOutput handles an answer about DTR or RTS. Only the answer to the last command counts.
+func (c *Client) handleOutput(value control) {
 	for i, controls := range outputControls {
 		if o := &c.outputs[i]; value == controls.on || value == controls.off {
 			if o.awaited = max(o.awaited-1, 0); o.awaited == 0 {
@@ -179,8 +179,8 @@ func (c *Client) Send(p []byte) {
 	}
 }
 
-func (c *Client) command(what command, value ...byte) {
-	c.out = append(c.out, iac, sb, optionComPort, byte(what))
+func (c *Client) command(cmd command, value ...byte) {
+	c.out = append(c.out, iac, sb, optionComPort, byte(cmd))
 	c.Send(value)
 	c.out = append(c.out, iac, se)
 }

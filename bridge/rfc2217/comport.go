@@ -22,7 +22,7 @@ func (m *Machine) subnegotiation() Request {
 		if len(value) > 0 {
 			return Request{Kind: KindSignature, Signature: string(value)}
 		}
-		m.answer(c, []byte(m.config.Signature)...)
+		m.sendCommand(c, []byte(m.config.Signature)...)
 	case commandBaud:
 		return m.setBaud(value)
 	case commandDataSize:
@@ -34,9 +34,9 @@ func (m *Machine) subnegotiation() Request {
 	case commandControl:
 		return m.control(control(first))
 	case commandLineState:
-		m.answer(c, 0) // the line state is not known
+		m.sendCommand(c, 0) // the line state is not known
 	case commandModemState:
-		m.tellModem(0xff)
+		m.sendModemState(0xff)
 	case commandSuspend, commandResume:
 		m.suspended = c == commandSuspend
 		if m.suspended {
@@ -51,8 +51,8 @@ func (m *Machine) subnegotiation() Request {
 	return Request{}
 }
 
-// answer appends a command of the server.
-func (m *Machine) answer(c command, value ...byte) {
+// sendCommand appends a command of the server.
+func (m *Machine) sendCommand(c command, value ...byte) {
 	m.out = append(m.out, iac, sb, optionComPort, byte(c)+fromServer)
 	for _, b := range value {
 		m.out = append(m.out, b)
@@ -82,7 +82,7 @@ func (m *Machine) setLine(c command, set func(*line.Settings) bool) Request {
 	if isSetting && wanted.Line != before {
 		m.grant(wanted)
 	}
-	m.tell(c)
+	m.sendSetting(c)
 	if m.state.Line != before || (isSetting && m.config.IsLineUnknown) {
 		m.config.IsLineUnknown = false
 		return Request{Kind: KindLine}
@@ -139,7 +139,7 @@ func (m *Machine) control(c control) Request {
 	case controlRTSQuery, controlRTSOn, controlRTSOff:
 		return m.setOutput(line.RTS, c-controlRTSQuery)
 	case controlInFlowQuery, controlInFlowNone, controlInFlowXONXOFF, controlInFlowHardware, controlInFlowDTR:
-		m.answer(commandControl, byte(inFlows[m.state.Line.Flow]))
+		m.sendCommand(commandControl, byte(inFlows[m.state.Line.Flow]))
 	}
 	return Request{}
 }
@@ -150,7 +150,7 @@ func (m *Machine) setBreak(c control) Request {
 	if c != controlBreakQuery {
 		m.grant(wanted)
 	}
-	m.tellBreak()
+	m.sendBreakState()
 	if c != controlBreakQuery && m.state.Break == wanted.Break {
 		return Request{Kind: KindBreak}
 	}
@@ -171,7 +171,7 @@ func (m *Machine) setOutput(output line.ModemLines, how control) Request {
 	if how != 0 {
 		m.grant(wanted)
 	}
-	m.tellOutput(output)
+	m.sendOutputState(output)
 	if how != 0 && (m.state.Outputs^wanted.Outputs)&output == 0 {
 		return Request{Kind: KindOutputs, Mask: output}
 	}
@@ -187,9 +187,9 @@ func (m *Machine) setMask(c command, value []byte) Request {
 		m.modemMask = ModemState(value[0])
 	}
 	if c == commandLineMask {
-		m.answer(c, m.lineMask)
+		m.sendCommand(c, m.lineMask)
 	} else {
-		m.answer(c, byte(m.modemMask))
+		m.sendCommand(c, byte(m.modemMask))
 	}
 	if len(value) == 0 {
 		return Request{}
@@ -201,9 +201,9 @@ func (m *Machine) setMask(c command, value []byte) Request {
 // unknown value.
 func (m *Machine) purge(p Purge) Request {
 	if p == 0 || p > PurgeBoth {
-		m.answer(commandPurge, 0)
+		m.sendCommand(commandPurge, 0)
 		return Request{}
 	}
-	m.answer(commandPurge, byte(p))
+	m.sendCommand(commandPurge, byte(p))
 	return Request{Kind: KindPurge, Purge: p}
 }

@@ -266,15 +266,15 @@ func (m *Machine) store(b byte) {
 }
 
 func (m *Machine) negotiate(verb, code byte) {
-	if answer := m.options.negotiate(verb, code); answer != 0 {
-		m.out = append(m.out, iac, answer, code)
+	if response := m.options.negotiate(verb, code); response != 0 {
+		m.out = append(m.out, iac, response, code)
 	}
 	o := m.options[ofComPort]
 	active := o.us == on || o.them == on
 	if active && !m.active {
 		m.active = true
 		m.modem = modemState(m.modemLines)
-		m.answer(commandModemState, byte(m.modem))
+		m.sendCommand(commandModemState, byte(m.modem))
 	}
 	m.active = active
 	if !active {

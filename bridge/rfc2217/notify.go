@@ -6,37 +6,37 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// tell sends the value in force that the SET command c is about. For SET-CONTROL that is
+// sendSetting sends the value in force that the SET command c is about. For SET-CONTROL that is
 // flow control.
-func (m *Machine) tell(c command) {
+func (m *Machine) sendSetting(c command) {
 	s := m.state.Line
 	switch c {
 	case commandBaud:
 		if m.cisco {
-			m.answer(c, ciscoCode(s.Baud))
+			m.sendCommand(c, ciscoCode(s.Baud))
 		} else {
-			m.answer(c, binary.BigEndian.AppendUint32(nil, s.Baud)...)
+			m.sendCommand(c, binary.BigEndian.AppendUint32(nil, s.Baud)...)
 		}
 	case commandDataSize:
-		m.answer(c, s.DataBits)
+		m.sendCommand(c, s.DataBits)
 	case commandParity:
-		m.answer(c, parities[s.Parity])
+		m.sendCommand(c, parities[s.Parity])
 	case commandStopSize:
-		m.answer(c, stopSizes[s.StopBits])
+		m.sendCommand(c, stopSizes[s.StopBits])
 	case commandControl:
-		m.answer(c, byte(flows[s.Flow]))
+		m.sendCommand(c, byte(flows[s.Flow]))
 	}
 }
 
-func (m *Machine) tellBreak() {
+func (m *Machine) sendBreakState() {
 	if m.state.Break {
-		m.answer(commandControl, byte(controlBreakOn))
+		m.sendCommand(commandControl, byte(controlBreakOn))
 	} else {
-		m.answer(commandControl, byte(controlBreakOff))
+		m.sendCommand(commandControl, byte(controlBreakOff))
 	}
 }
 
-func (m *Machine) tellOutput(output line.ModemLines) {
+func (m *Machine) sendOutputState(output line.ModemLines) {
 	value := controlDTROn
 	if output == line.RTS {
 		value = controlRTSOn
@@ -44,17 +44,17 @@ func (m *Machine) tellOutput(output line.ModemLines) {
 	if !m.state.Outputs.Has(output) {
 		value++
 	}
-	m.answer(commandControl, byte(value))
+	m.sendCommand(commandControl, byte(value))
 }
 
 // Correct sets the real state of the port. Call it if that is not what Grant has promised,
 // or if somebody else has changed it. The client is notified of each value that differs
 // from what it was last told. It may have asked for something else meanwhile; then call
 // Correct again.
-func (m *Machine) Correct(really State) {
+func (m *Machine) Correct(actual State) {
 	before := m.state
-	m.state = really
-	if really.Line.Check() != nil {
+	m.state = actual
+	if actual.Line.Check() != nil {
 		m.state.Line = before.Line
 	}
 	if !m.active {
@@ -72,15 +72,15 @@ func (m *Machine) Correct(really State) {
 		{was.Flow != is.Flow, commandControl},
 	} {
 		if field.differs {
-			m.tell(field.command)
+			m.sendSetting(field.command)
 		}
 	}
 	if before.Break != m.state.Break {
-		m.tellBreak()
+		m.sendBreakState()
 	}
 	for _, output := range [...]line.ModemLines{line.DTR, line.RTS} {
 		if (before.Outputs^m.state.Outputs)&output != 0 {
-			m.tellOutput(output)
+			m.sendOutputState(output)
 		}
 	}
 }
@@ -98,14 +98,14 @@ func (m *Machine) Modem(lines line.ModemLines) {
 	m.modemLines = lines
 	m.modem = now | marks | before&^(ModemCTS|ModemDSR|ModemRI|ModemCD)
 	if m.active && (changed|marks)&m.modemMask != 0 {
-		m.tellModem(m.modemMask)
+		m.sendModemState(m.modemMask)
 	}
 }
 
-// tellModem sends the bits of the modem state that are in mask, and clears those that mark
+// sendModemState sends the bits of the modem state that are in mask, and clears those that mark
 // a change. A client that asks for the state gets all bits.
-func (m *Machine) tellModem(mask ModemState) {
-	m.answer(commandModemState, byte(m.modem&mask))
+func (m *Machine) sendModemState(mask ModemState) {
+	m.sendCommand(commandModemState, byte(m.modem&mask))
 	m.modem = modemState(m.modemLines)
 }
 

@@ -12,39 +12,39 @@ const (
 
 // flight has what the limit follows.
 type flight struct {
-	rate      float64       // bytes/s between the last two looks at the backlog
-	shortest  time.Duration // round trip of the free line
-	isPatient bool          // see SetPatient
-	extended  time.Duration // see Extend
+	rate          float64       // bytes/s between the last two looks at the backlog
+	baseRoundTrip time.Duration // round trip of the free line
+	toleratesLoss bool          // see SetPatient
+	extendedUntil time.Duration // see Extend
 }
 
-// note takes the bytes that were written and acknowledged in a time, and the latest round trip.
-func (f *flight) note(written, carried uint64, lasted, roundTrip time.Duration, isFull bool) {
+// update takes the bytes that were written and acknowledged in a time, and the latest round trip.
+func (f *flight) update(written, carried uint64, lasted, roundTrip time.Duration, isCongested bool) {
 	if written < carried/8 { // the rest of a long write; else ACKs are a bad measure, since they jump after a loss
 		written = carried
 	}
 	f.rate = float64(written) / lasted.Seconds()
-	if !isFull {
-		f.shortest += f.shortest / 4 // slowly: the queue grows before there is a gap
+	if !isCongested {
+		f.baseRoundTrip += f.baseRoundTrip / 4 // slowly: the queue grows before there is a gap
 	}
-	f.measure(roundTrip)
+	f.noteRoundTrip(roundTrip)
 }
 
-// measure takes a round trip; 0: none is known.
-func (f *flight) measure(roundTrip time.Duration) {
-	if roundTrip > 0 && (f.shortest == 0 || roundTrip < f.shortest) {
-		f.shortest = roundTrip
+// noteRoundTrip takes a round trip; 0: none is known.
+func (f *flight) noteRoundTrip(roundTrip time.Duration) {
+	if roundTrip > 0 && (f.baseRoundTrip == 0 || roundTrip < f.baseRoundTrip) {
+		f.baseRoundTrip = roundTrip
 	}
 }
 
 // sendLimit is the offset up to which frames leave now. Bytes before a control or an ACK are not held up.
 func (e *End) sendLimit() uint64 {
 	s := &e.out
-	if !e.IsLineFull() || s.next < e.border || len(s.controls) > 0 && s.controls[len(s.controls)-1].Offset >= s.next {
+	if !e.IsLineFull() || s.next < e.ackBarrier || len(s.controls) > 0 && s.controls[len(s.controls)-1].Offset >= s.next {
 		return s.sendLimit()
 	}
-	rate := max(e.flight.rate, float64(s.end-e.thin.end)/max(thinLook, e.gather.wrote-e.thin.looked).Seconds())
-	if float64(s.next-s.base) >= max(minFlight, rate*(flightTime+2*e.flight.shortest).Seconds()) {
+	rate := max(e.flight.rate, float64(s.end-e.meter.end)/max(sampleInterval, e.batch.lastWrite-e.meter.sampledAt).Seconds())
+	if float64(s.next-s.base) >= max(minFlight, rate*(flightTime+2*e.flight.baseRoundTrip).Seconds()) {
 		return s.next
 	}
 	return s.sendLimit()
@@ -53,11 +53,11 @@ func (e *End) sendLimit() uint64 {
 // SetPatient makes the End wait longer for an ACK on a full line, because a resume would send the same bytes
 // again. It is only for an owner whose consumer has no age limit: a stream that is kept can still deliver
 // an old command.
-func (e *End) SetPatient() { e.flight.isPatient = true }
+func (e *End) SetPatient() { e.flight.toleratesLoss = true }
 
-// lossTime is how much longer an ACK may take, because a packet is lost twice on a full line.
-func (e *End) lossTime() time.Duration {
-	if !e.flight.isPatient || !e.IsLineFull() || e.out.maxStale > 0 {
+// lossAllowance is how much longer an ACK may take, because a packet is lost twice on a full line.
+func (e *End) lossAllowance() time.Duration {
+	if !e.flight.toleratesLoss || !e.IsLineFull() || e.out.maxStale > 0 {
 		return 0
 	}
 	return min(UnackedDeadAfter+2*e.trips.allowed, MaxRoundTrip)
@@ -71,6 +71,6 @@ const extendBy, maxExtended = 100 * time.Millisecond, 30 * time.Second
 // after Verify.
 func (e *End) Extend(now time.Duration) {
 	if e.out.maxStale == 0 && !e.verifying && e.Stalled(now) < maxExtended {
-		e.flight.extended = now + extendBy
+		e.flight.extendedUntil = now + extendBy
 	}
 }

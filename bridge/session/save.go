@@ -21,15 +21,15 @@ const maxSaved = 16 << 20
 
 // savedEnd is a saved End. Its times are on the clock of the methods of End.
 type savedEnd struct {
-	Base      uint64          `cbor:"1,keyasint"`
-	Kept      []byte          `cbor:"2,keyasint,omitempty"` // unacknowledged, from Base on; a control has one byte here
-	Controls  []placedControl `cbor:"3,keyasint,omitempty"`
-	Bursts    []burst         `cbor:"4,keyasint,omitempty"`
-	Skips     []offsetRange   `cbor:"5,keyasint,omitempty"`
-	Stale     time.Duration   `cbor:"6,keyasint,omitempty"`
-	Dropped   uint64          `cbor:"7,keyasint,omitempty"`
-	Delivered uint64          `cbor:"8,keyasint,omitempty"`
-	Writes    []uint64        `cbor:"9,keyasint,omitempty"` // where writes end
+	Base      uint64            `cbor:"1,keyasint"`
+	Kept      []byte            `cbor:"2,keyasint,omitempty"` // unacknowledged, from Base on; a control has one byte here
+	Controls  []bufferedControl `cbor:"3,keyasint,omitempty"`
+	Bursts    []burst           `cbor:"4,keyasint,omitempty"`
+	Skips     []offsetRange     `cbor:"5,keyasint,omitempty"`
+	Stale     time.Duration     `cbor:"6,keyasint,omitempty"`
+	Dropped   uint64            `cbor:"7,keyasint,omitempty"`
+	Delivered uint64            `cbor:"8,keyasint,omitempty"`
+	Writes    []uint64          `cbor:"9,keyasint,omitempty"` // where writes end
 }
 
 // savedDecoding bounds the lists to the longest that a sender can have.
@@ -46,9 +46,9 @@ func (e *End) Save() []byte {
 	s := &e.out
 	body := savedEnd{
 		Base: s.base, Controls: s.controls, Bursts: s.bursts, Skips: s.skips, Stale: s.maxStale,
-		Dropped: e.dropped, Delivered: e.in.delivered, Writes: s.writes,
+		Dropped: e.dropped, Delivered: e.in.delivered, Writes: s.writeEnds,
 	}
-	body.Kept = s.appendKept(nil, s.end)
+	body.Kept = s.appendBuffered(nil, s.end)
 	for _, c := range s.controls {
 		body.Kept[c.Offset-s.base] = 0 // the byte is unused; do not save an old one
 	}
@@ -78,11 +78,11 @@ func Restore(window int, saved []byte) (*End, error) {
 	s.base, s.next, s.end = body.Base, body.Base, body.Base
 	s.grow(len(body.Kept))
 	for rest := body.Kept; len(rest) > 0; {
-		n := copy(s.at(s.end, len(rest)), rest)
+		n := copy(s.chunkAt(s.end, len(rest)), rest)
 		rest = rest[n:]
 		s.end += uint64(n)
 	}
-	s.controls, s.writes, s.maxStale, s.bursts, s.skips = body.Controls, body.Writes, body.Stale, body.Bursts, body.Skips
+	s.controls, s.writeEnds, s.maxStale, s.bursts, s.skips = body.Controls, body.Writes, body.Stale, body.Bursts, body.Skips
 	return e, nil
 }
 

@@ -36,16 +36,16 @@ type offsetRange struct {
 
 // noteBurst adds n bytes, which were written now and end at s.end, to the last burst or to a
 // new one. Bytes with a patience are always a burst of their own.
-func (s *sender) noteBurst(now time.Duration, n int, patience time.Duration) {
+func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration) {
 	if i := len(s.bursts) - 1; i >= 0 {
 		b := &s.bursts[i]
-		joins := patience == 0 && b.Patience == 0 && now-b.Last <= burstPause && now-b.First <= maxBurst
+		joins := ageLimit == 0 && b.Patience == 0 && now-b.Last <= burstPause && now-b.First <= maxBurst
 		if joins || len(s.bursts) >= maxBursts {
 			b.Until, b.Last = s.end, now
 			return
 		}
 	}
-	s.bursts = append(s.bursts, burst{offsetRange{s.end - uint64(n), s.end}, now, now, patience})
+	s.bursts = append(s.bursts, burst{offsetRange{s.end - uint64(n), s.end}, now, now, ageLimit})
 }
 
 // isStale reports whether b is too old to be sent.
@@ -104,7 +104,7 @@ func (s *sender) alignBursts(offset uint64) {
 	if s.framing.Rest == nil || len(s.bursts) == 0 {
 		return
 	}
-	p := s.appendKept(slices.Clone(s.lastAcked), s.end)
+	p := s.appendBuffered(slices.Clone(s.lastAcked), s.end)
 	aligned := s.bursts[:0]
 	for _, b := range s.bursts {
 		from := max(b.From, offset)
@@ -131,14 +131,14 @@ func (s *sender) noteAcked(offset uint64) {
 	if s.framing.Rest == nil {
 		return
 	}
-	all := s.appendKept(s.lastAcked, offset)
+	all := s.appendBuffered(s.lastAcked, offset)
 	s.lastAcked = append(all[:0], all[max(0, len(all)-s.framing.MaxFrame):]...)
 }
 
-// appendKept appends the places from base to until.
-func (s *sender) appendKept(dst []byte, until uint64) []byte {
+// appendBuffered appends the places from base to until.
+func (s *sender) appendBuffered(dst []byte, until uint64) []byte {
 	for at := s.base; at < until; {
-		chunk := s.at(at, int(until-at))
+		chunk := s.chunkAt(at, int(until-at))
 		dst = append(dst, chunk...)
 		at += uint64(len(chunk))
 	}
@@ -154,9 +154,9 @@ func (s *sender) controlsIn(b offsetRange) (n int) {
 	return n
 }
 
-// skipped returns n, how many places from s.next on were dropped. If n is 0, until is where
+// nextSkip returns n, how many places from s.next on were dropped. If n is 0, until is where
 // the next dropped ones begin. limit bounds both.
-func (s *sender) skipped(limit uint64) (n, until uint64) {
+func (s *sender) nextSkip(limit uint64) (n, until uint64) {
 	for _, k := range s.skips {
 		switch {
 		case k.Until <= s.next:
@@ -170,14 +170,14 @@ func (s *sender) skipped(limit uint64) (n, until uint64) {
 	return 0, limit
 }
 
-// forget removes the entries of places before base from the lists.
-func (s *sender) forget() {
+// pruneAcked removes the entries of places before base from the lists.
+func (s *sender) pruneAcked() {
 	n := 0
-	for n < len(s.writes) && s.writes[n] <= s.base {
+	for n < len(s.writeEnds) && s.writeEnds[n] <= s.base {
 		n++
 	}
 	if n > 0 {
-		s.writes = append(s.writes[:0], s.writes[n:]...)
+		s.writeEnds = append(s.writeEnds[:0], s.writeEnds[n:]...)
 	}
 	n = 0
 	for n < len(s.bursts) && s.bursts[n].Until <= s.base {

@@ -21,9 +21,9 @@ const (
 
 // Loop accepts the connections of a listener. The zero value is ready. It is safe for concurrent use.
 type Loop struct {
-	mu       sync.Mutex
-	failed   error // of the last attempt; nil: it has worked
-	failedAt time.Time
+	mu          sync.Mutex
+	lastErr     error // of the last attempt; nil: it has worked
+	lastAttempt time.Time
 }
 
 // Run calls serve with each connection, one after the other, and closes the listener at its end. It
@@ -55,7 +55,7 @@ func (l *Loop) Run(ctx context.Context, from net.Listener, serve func(net.Conn))
 func (l *Loop) note(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.failed, l.failedAt = err, time.Now()
+	l.lastErr, l.lastAttempt = err, time.Now()
 }
 
 // Problem returns "cause; what to do" while attempts fail, and otherwise "". An attempt that waits
@@ -63,8 +63,8 @@ func (l *Loop) note(err error) {
 func (l *Loop) Problem() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.failed == nil || time.Since(l.failedAt) > 2*maxPause {
+	if l.lastErr == nil || time.Since(l.lastAttempt) > 2*maxPause {
 		return ""
 	}
-	return fmt.Sprintf("new clients have to wait: %v; check the agent's open file limit and the host's memory", l.failed)
+	return fmt.Sprintf("new clients have to wait: %v; check the agent's open file limit and the host's memory", l.lastErr)
 }

@@ -97,7 +97,7 @@ func (l *Link) await(ctx context.Context, isDone func() bool) error {
 type PurgeObserver interface{ PurgeAsked() }
 
 // StartPurge drops waiting bytes at both ends. bits are session.PurgeReceive and PurgeTransmit.
-func (l *Link) StartPurge(bits uint64) error { return l.Control(l.purgeHere(bits)) }
+func (l *Link) StartPurge(bits uint64) error { return l.Control(l.purgeLocal(bits)) }
 
 // Drop is StartPurge.
 //
@@ -105,13 +105,13 @@ func (l *Link) StartPurge(bits uint64) error { return l.Control(l.purgeHere(bits
 func (l *Link) Drop(bits uint64) error { return l.StartPurge(bits) }
 
 // Purge is StartPurge, but blocks until the peer has dropped its bytes, as Ask does.
-func (l *Link) Purge(ctx context.Context, bits uint64) error { return l.Ask(ctx, l.purgeHere(bits)) }
+func (l *Link) Purge(ctx context.Context, bits uint64) error { return l.Ask(ctx, l.purgeLocal(bits)) }
 
-// purgeHere drops waiting bytes here, and returns the control that makes the peer do the same.
-func (l *Link) purgeHere(bits uint64) session.Control {
+// purgeLocal drops waiting bytes here, and returns the control that makes the peer do the same.
+func (l *Link) purgeLocal(bits uint64) session.Control {
 	if bits&session.PurgeReceive != 0 {
 		l.Discard()
-		if to, ok := l.out.to.(PurgeObserver); ok {
+		if to, ok := l.out.sink.(PurgeObserver); ok {
 			to.PurgeAsked()
 		}
 	}
@@ -160,9 +160,9 @@ func (l *Link) Record(e capture.Event) {
 	}
 	t := &l.dropped
 	t.buf = t.buf[:0]
-	for of := capture.FromDevice; of <= capture.ToDevice; of++ {
-		if t.lost[of] > 0 || t.otherMissing {
-			t.buf = capture.Append(t.buf, capture.Event{At: e.At, Kind: capture.Gap, Direction: of, Lost: t.lost[of], Unknown: t.otherMissing})
+	for direction := capture.FromDevice; direction <= capture.ToDevice; direction++ {
+		if t.lost[direction] > 0 || t.otherMissing {
+			t.buf = capture.Append(t.buf, capture.Event{At: e.At, Kind: capture.Gap, Direction: direction, Lost: t.lost[direction], Unknown: t.otherMissing})
 		}
 	}
 	t.buf = capture.Append(t.buf, e)

@@ -45,9 +45,9 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 
 func (l *Link) sendClose(conn net.Conn, before []byte, why session.CloseError) {
 	_ = conn.SetWriteDeadline(time.Now().Add(closeTimeout)) // also ends a blocked write that holds turn
-	l.turn <- struct{}{}
+	l.writeLock <- struct{}{}
 	_, err := conn.Write(session.AppendClose(before, why))
-	<-l.turn
+	<-l.writeLock
 	if err != nil {
 		l.log.Debug("could not tell the peer that the session ended", "session", l.ID, "err", err)
 	}
@@ -61,9 +61,9 @@ func (l *Link) reportViolation(conn net.Conn, err error) error {
 		return err
 	}
 	_ = conn.SetWriteDeadline(time.Now().Add(closeTimeout))
-	l.turn <- struct{}{}
+	l.writeLock <- struct{}{}
 	_, _ = conn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeProtocol, Text: err.Error()}))
-	<-l.turn
+	<-l.writeLock
 	return err
 }
 
@@ -81,45 +81,45 @@ func (l *Link) Wait() {
 // Finish is WaitDelivered for a consumer whose application has closed; it tells the owner
 // that. When next is closed, it also tells the owner that another application waits. Then
 // the owner drops the bytes that the device does not take.
-func (l *Link) Finish(patience time.Duration, next <-chan struct{}) bool {
-	return finish(l, patience, next, false)
+func (l *Link) Finish(timeout time.Duration, next <-chan struct{}) bool {
+	return finish(l, timeout, next, false)
 }
 
 // FinishUnhurried is Link.Finish, but patience does not apply once there was a stream, unless the bytes can
 // become stale or another application waits. The caller must close the link after an outage.
-func FinishUnhurried(l *Link, patience time.Duration, next <-chan struct{}) bool {
-	return finish(l, patience, next, true)
+func FinishUnhurried(l *Link, timeout time.Duration, next <-chan struct{}) bool {
+	return finish(l, timeout, next, true)
 }
 
-func finish(l *Link, patience time.Duration, next <-chan struct{}, isUnhurried bool) bool {
+func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bool) bool {
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	settled := make(chan struct{})
 	defer close(settled)
-	waited, told, hadStream := false, -1, false
+	othersWait, sentBits, hadStream := false, -1, false
 	waiting.Go(func() {
 		select {
 		case <-next:
 			l.mu.Lock()
 			defer l.mu.Unlock()
-			waited = true
+			othersWait = true
 			l.changed.Broadcast()
 		case <-settled:
 		}
 	})
-	return l.waitDelivered(context.Background(), patience, func() (isEndless bool) {
+	return l.waitDelivered(context.Background(), timeout, func() (isEndless bool) {
 		bits := 0
-		if waited {
+		if othersWait {
 			bits = session.DoneOthersWait
 		}
-		if bits > told {
+		if bits > sentBits {
 			if ok, _ := l.end.Control(session.Control{Kind: session.KindDone, Bits: uint64(bits)}); ok {
-				told = bits
+				sentBits = bits
 				l.flushSoonLocked()
 			}
 		}
 		hadStream = hadStream || l.conn != nil
-		return isUnhurried && hadStream && l.maxStale == 0 && !waited
+		return isUnhurried && hadStream && l.maxStale == 0 && !othersWait
 	})
 }
 
@@ -128,33 +128,33 @@ func finish(l *Link, patience time.Duration, next <-chan struct{}, isUnhurried b
 // has acknowledged nothing more for patience. While there is a stream, patience is at most
 // session.DefaultHold: a longer hold time is meant for outages. The caller must not send
 // meanwhile.
-func (l *Link) WaitDelivered(ctx context.Context, patience time.Duration) bool {
-	return l.waitDelivered(ctx, patience, func() bool { return false })
+func (l *Link) WaitDelivered(ctx context.Context, timeout time.Duration) bool {
+	return l.waitDelivered(ctx, timeout, func() bool { return false })
 }
 
 // waitDelivered is WaitDelivered, but calls tell before each wait. tell may send controls; mu
 // is held. While it returns true, patience does not run.
-func (l *Link) waitDelivered(ctx context.Context, patience time.Duration, tell func() bool) bool {
+func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeWait func() bool) bool {
 	wake := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.changed.Broadcast()
 	}
 	defer context.AfterFunc(ctx, wake)()
-	timer := time.AfterFunc(patience, wake)
+	timer := time.AfterFunc(timeout, wake)
 	defer timer.Stop()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	confirmed, since := l.end.Acknowledged(), time.Now()
 	for l.end.Unacknowledged() > 0 && !l.closed && !l.suspended && ctx.Err() == nil {
-		if tell() {
+		if beforeWait() {
 			l.changed.Wait()
 			since = time.Now()
 			continue
 		}
-		left := patience - time.Since(since)
+		left := timeout - time.Since(since)
 		if l.conn != nil {
-			left = min(patience, session.DefaultHold) - time.Since(since)
+			left = min(timeout, session.DefaultHold) - time.Since(since)
 		}
 		if left <= 0 {
 			return false
@@ -261,8 +261,8 @@ func (l *Link) Suspend() {
 	if conn != nil {
 		_ = conn.Close()
 	}
-	l.reading <- struct{}{}
-	defer func() { <-l.reading }()
+	l.readLock <- struct{}{}
+	defer func() { <-l.readLock }()
 	controls := l.out.suspend()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -280,7 +280,7 @@ func (l *Link) Suspend() {
 
 // Save returns what Restore needs to go on with a suspended session: its End, and the time of
 // the machine's monotonic clock at which the session began. Nothing may be sent any more.
-func (l *Link) Save() (end []byte, born time.Duration) {
+func (l *Link) Save() (end []byte, startSinceBoot time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = true
@@ -299,24 +299,24 @@ func (o *outlet) suspend() (controls int) {
 	waiting := o.draining
 	o.mu.Unlock()
 	if waiting {
-		_ = o.to.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
 		o.drained.Wait()
 	}
 	o.stop()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.places
+	return o.span
 }
 
 // Restore returns a link that goes on with a saved session. The age of waiting bytes includes
 // the time of the restart.
-func Restore(id session.ID, window int, saved []byte, born time.Duration, to Sink, log *slog.Logger) (*Link, error) {
+func Restore(id session.ID, window int, saved []byte, startSinceBoot time.Duration, sink Sink, log *slog.Logger) (*Link, error) {
 	end, err := session.Restore(window, saved)
 	if err != nil {
 		return nil, err
 	}
-	l := New(id, window, to, log)
-	l.began, l.end = time.Now().Add(born-system.SinceBoot()), end
+	l := New(id, window, sink, log)
+	l.began, l.end = time.Now().Add(startSinceBoot-system.SinceBoot()), end
 	return l, nil
 }
 

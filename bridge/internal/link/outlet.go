@@ -45,7 +45,7 @@ const drainChunk = 4096
 //
 // A place is one byte or one control, as in package session.
 type outlet struct {
-	to Sink
+	sink Sink
 	// delivered is called with the number of places that were delivered. mu is not held.
 	delivered func(n int)
 	// applied replaces delivered when the peer waits for the ACK. That is so after a control, and
@@ -58,11 +58,11 @@ type outlet struct {
 	bytes        []byte // queue; the first head bytes are delivered already
 	head         int
 	pushed       uint64   // how many bytes were ever queued
-	ends         []uint64 // values of pushed where writes of the peer end, ascending; not all
-	whole        bool     // the last bytes that the drainer took end a write
+	writeEnds    []uint64 // values of pushed where writes of the peer end, ascending; not all
+	atWriteEnd   bool     // the last bytes that the drainer took end a write
 	controls     []queuedControl
 	unapplied    int  // controls of the peer that were not applied yet
-	places       int  // how many places controls count for, until they are applied
+	span         int  // how many places controls count for, until they are applied
 	applying     bool // the drainer applies a control
 	droppedAfter int  // bytes dropped after that control; they count once it is applied
 	draining     bool // the drainer runs
@@ -81,7 +81,7 @@ type outlet struct {
 // queuedControl is a control that is applied before the byte with number at.
 type queuedControl struct {
 	at      uint64
-	places  int  // how many places it counts for: itself, and dropped bytes after it
+	span    int  // how many places it counts for: itself, and dropped bytes after it
 	skipped bool // it is a gap that stands for a SKIP
 	c       session.Control
 }
@@ -109,14 +109,14 @@ func (o *outlet) deliver(p []byte, acknowledged uint64) {
 	n := 0
 	if !o.draining {
 		var err error
-		n, err = o.to.TryWrite(p)
+		n, err = o.sink.TryWrite(p)
 		if err != nil {
 			o.failed = true // whoever reads the local side gets an error too, and ends the use
 		}
 	}
 	if n < len(p) && !o.failed {
 		o.push(p[n:])
-		o.drain()
+		o.startDrainer()
 	}
 	o.mu.Unlock()
 	if n > 0 {
@@ -131,12 +131,12 @@ func (o *outlet) control(c session.Control) error {
 		o.purge(c)
 		return nil
 	}
-	return o.queue(queuedControl{places: 1, c: c})
+	return o.queue(queuedControl{span: 1, c: c})
 }
 
 // skip queues a gap of n bytes, which the peer dropped as too old.
 func (o *outlet) skip(n int) error {
-	return o.queue(queuedControl{places: n, skipped: true, c: session.Control{Kind: session.KindGap, Lost: uint64(n)}})
+	return o.queue(queuedControl{span: n, skipped: true, c: session.Control{Kind: session.KindGap, Lost: uint64(n)}})
 }
 
 func (o *outlet) queue(c queuedControl) error {
@@ -146,9 +146,9 @@ func (o *outlet) queue(c queuedControl) error {
 		return nil
 	}
 	c.at = o.pushed
-	o.places += c.places
+	o.span += c.span
 	if i := len(o.controls) - 1; i >= 0 && c.skipped && o.controls[i].skipped && o.controls[i].at == c.at {
-		o.controls[i].places += c.places
+		o.controls[i].span += c.span
 		o.controls[i].c.Lost += c.c.Lost
 		return nil
 	}
@@ -159,7 +159,7 @@ func (o *outlet) queue(c queuedControl) error {
 		return errFlood
 	}
 	o.controls = append(o.controls, c)
-	o.drain()
+	o.startDrainer()
 	return nil
 }
 
@@ -171,7 +171,7 @@ func (o *outlet) purge(c session.Control) {
 		o.dropWrite()
 	}
 	if !o.stopped {
-		o.to.Purge(c.Bits)
+		o.sink.Purge(c.Bits)
 	}
 	if drops {
 		o.discardAndUnlock()
@@ -188,7 +188,7 @@ func (o *outlet) purge(c session.Control) {
 func (o *outlet) dropWrite() {
 	if o.writing && !o.stopped {
 		o.purged = true
-		_ = o.to.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
 	}
 }
 
@@ -222,17 +222,17 @@ func (o *outlet) discardAndUnlock() int {
 	for i := len(o.controls) - 1; i >= 0; i-- {
 		c := &o.controls[i]
 		dropped := int(last - c.at)
-		c.places += dropped
-		o.places += dropped
+		c.span += dropped
+		o.span += dropped
 		last, c.at = c.at, start
 	}
 	dropped := int(last - start)
 	if o.applying {
 		o.droppedAfter += dropped
-		o.places += dropped
+		o.span += dropped
 		dropped = 0
 	}
-	o.bytes, o.head, o.ends, o.pushed = o.bytes[:0], 0, o.ends[:0], start
+	o.bytes, o.head, o.writeEnds, o.pushed = o.bytes[:0], 0, o.writeEnds[:0], start
 	o.mu.Unlock()
 	if dropped > 0 {
 		o.delivered(dropped)
@@ -248,20 +248,20 @@ func (o *outlet) push(p []byte) {
 	start := o.pushed - uint64(len(o.bytes)-o.head)
 	o.bytes = append(o.bytes, p...)
 	o.pushed += uint64(len(p))
-	if i := len(o.ends) - 1; i >= 0 {
+	if i := len(o.writeEnds) - 1; i >= 0 {
 		if i > 0 {
-			start = o.ends[i-1]
+			start = o.writeEnds[i-1]
 		}
 		if o.pushed-start <= drainChunk { // small writes count as one
-			o.ends[i] = o.pushed
+			o.writeEnds[i] = o.pushed
 			return
 		}
 	}
-	o.ends = append(o.ends, o.pushed)
+	o.writeEnds = append(o.writeEnds, o.pushed)
 }
 
-// drain starts the drainer, if it does not run. mu is held.
-func (o *outlet) drain() {
+// startDrainer starts the drainer, if it does not run. mu is held.
+func (o *outlet) startDrainer() {
 	if !o.draining {
 		o.draining = true
 		ctx, cancel := context.WithCancel(context.Background())
@@ -276,25 +276,25 @@ func (o *outlet) drain() {
 func (o *outlet) run(ctx context.Context) {
 	chunk := make([]byte, drainChunk)
 	for {
-		n, c, ok := o.take(chunk)
+		n, c, ok := o.dequeue(chunk)
 		if !ok {
 			return
 		}
 		if n == 0 {
-			o.to.Apply(ctx, c.c)
+			o.sink.Apply(ctx, c.c)
 			o.mu.Lock()
-			places := c.places + o.droppedAfter
+			span := c.span + o.droppedAfter
 			o.applying, o.droppedAfter = false, 0
-			o.places -= places
+			o.span -= span
 			if !c.skipped {
 				o.unapplied--
 			}
 			o.mu.Unlock()
-			o.applied(places)
+			o.applied(span)
 			continue
 		}
 		wanted := n
-		n, err := o.to.Write(chunk[:n])
+		n, err := o.sink.Write(chunk[:n])
 		o.mu.Lock()
 		o.writing = false
 		count := o.delivered
@@ -303,7 +303,7 @@ func (o *outlet) run(ctx context.Context) {
 			o.written.Broadcast()
 			count = o.applied // the peer waits for the purge's ACK, which also covers these bytes
 			if !o.stopped && !o.suspended {
-				_ = o.to.SetWriteDeadline(time.Time{})
+				_ = o.sink.SetWriteDeadline(time.Time{})
 			}
 			if errors.Is(err, os.ErrDeadlineExceeded) {
 				n, err = wanted, nil
@@ -319,16 +319,16 @@ func (o *outlet) run(ctx context.Context) {
 	}
 }
 
-// take copies the next queued bytes to chunk and returns their number. If a control is next,
+// dequeue copies the next queued bytes to chunk and returns their number. If a control is next,
 // it returns 0 and the control. It returns false when the drainer has to end.
-func (o *outlet) take(chunk []byte) (int, queuedControl, bool) {
+func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	waiting := len(o.bytes) - o.head
 	bytesFirst := waiting > 0 && (len(o.controls) == 0 || o.controls[0].at > o.pushed-uint64(waiting))
 	if o.stopped || o.failed || o.suspended && bytesFirst || waiting == 0 && len(o.controls) == 0 {
 		o.draining = false
-		o.bytes, o.head, o.controls, o.ends = nil, 0, nil, nil
+		o.bytes, o.head, o.controls, o.writeEnds = nil, 0, nil, nil
 		return 0, queuedControl{}, false
 	}
 	if len(o.controls) > 0 {
@@ -342,12 +342,12 @@ func (o *outlet) take(chunk []byte) (int, queuedControl, bool) {
 		waiting = min(waiting, until)
 	}
 	from := o.pushed - uint64(len(o.bytes)-o.head)
-	o.whole = false
-	most := from + uint64(min(waiting, len(chunk)))
-	for len(o.ends) > 0 && o.ends[0] <= most {
-		o.whole = true
-		waiting = int(o.ends[0] - from)
-		o.ends = o.ends[1:]
+	o.atWriteEnd = false
+	limit := from + uint64(min(waiting, len(chunk)))
+	for len(o.writeEnds) > 0 && o.writeEnds[0] <= limit {
+		o.atWriteEnd = true
+		waiting = int(o.writeEnds[0] - from)
+		o.writeEnds = o.writeEnds[1:]
 	}
 	n := copy(chunk, o.bytes[o.head:o.head+waiting])
 	o.head += n
@@ -359,7 +359,7 @@ func (o *outlet) take(chunk []byte) (int, queuedControl, bool) {
 func (o *outlet) isWhole() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.whole || len(o.bytes) == o.head
+	return o.atWriteEnd || len(o.bytes) == o.head
 }
 
 // stop drops the queue and joins the drainer. After it returns, nothing is written to the
@@ -371,9 +371,9 @@ func (o *outlet) stop() {
 	o.mu.Unlock()
 	if waiting {
 		o.interrupt()
-		_ = o.to.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
 		o.drained.Wait()
-		_ = o.to.SetWriteDeadline(time.Time{})
+		_ = o.sink.SetWriteDeadline(time.Time{})
 	}
 }
 

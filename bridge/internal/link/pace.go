@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// paceEvery is how often a busy link asks its stream about the line.
-	paceEvery = 20 * time.Millisecond
+	// pacePollInterval is how often a busy link asks its stream about the line.
+	pacePollInterval = 20 * time.Millisecond
 	// A round trip below nearTrip is that of a LAN on which nothing queues.
-	nearTrip = 10 * time.Millisecond
+	lanRoundTrip = 10 * time.Millisecond
 	// After a write to the stream has taken slowWrite, Send does not wait for the stream for slowFor.
 	// The bytes then wait in the window, where their age and their rate are known.
 	slowWrite, slowFor = 500 * time.Millisecond, 10 * time.Second
@@ -29,7 +29,7 @@ type pacing struct {
 	conn      pacedConn // nil: the stream knows nothing
 	metered   bool
 	extends   bool // see SetExtending
-	askAt     time.Duration
+	nextPoll  time.Duration
 	isGapDue  bool          // askPace has put askGap off
 	roundTrip time.Duration // 0: the stream does not know it
 	slowUntil time.Duration
@@ -84,39 +84,39 @@ func (l *Link) SetStamping() {
 func (l *Link) beginPacing(conn net.Conn) {
 	p := &l.pacing
 	p.conn, _ = conn.(pacedConn)
-	p.metered, p.askAt = p.conn != nil && p.conn.IsMetered(), 0
+	p.metered, p.nextPoll = p.conn != nil && p.conn.IsMetered(), 0
 	l.end.SetPace(session.Pace{})
-	l.askPace(l.now())
-	l.askGap()
+	l.pollPace(l.now())
+	l.pollGap()
 }
 
-// askPace asks the stream what it knows of its line, at most once in paceEvery. mu is held.
-func (l *Link) askPace(now time.Duration) {
+// pollPace asks the stream what it knows of its line, at most once in paceEvery. mu is held.
+func (l *Link) pollPace(now time.Duration) {
 	p := &l.pacing
-	if now < p.askAt {
+	if now < p.nextPoll {
 		return
 	}
-	p.askAt, p.roundTrip = now+paceEvery, RoundTripOf(l.conn)
+	p.nextPoll, p.roundTrip = now+pacePollInterval, RoundTripOf(l.conn)
 	p.isGapDue = p.conn != nil
 	// On a LAN, asking for the gap would add 2 % to a request after a pause. There the timer asks,
 	// and askBeforeWrite does for a stream.
-	if p.roundTrip == 0 || p.roundTrip >= nearTrip || l.end.IsLineFull() {
-		l.askGap()
+	if p.roundTrip == 0 || p.roundTrip >= lanRoundTrip || l.end.IsLineFull() {
+		l.pollGap()
 	}
 }
 
-// askGap gives the session the gap of its stream, if that is due. mu is held.
-func (l *Link) askGap() {
+// pollGap gives the session the gap of its stream, if that is due. mu is held.
+func (l *Link) pollGap() {
 	if p := &l.pacing; p.isGapDue {
 		p.isGapDue = false
 		l.end.SetPace(session.Pace{Gap: p.conn.Gap(), Metered: p.metered})
 	}
 }
 
-// askBeforeWrite makes up for an askGap that was put off, if earlier bytes are unacknowledged: they may be filling the line. mu is held.
-func (l *Link) askBeforeWrite() {
+// pollGapBeforeWrite makes up for an askGap that was put off, if earlier bytes are unacknowledged: they may be filling the line. mu is held.
+func (l *Link) pollGapBeforeWrite() {
 	if l.conn != nil && l.end.Unacknowledged() > 0 {
-		l.askGap()
+		l.pollGap()
 	}
 }
 
@@ -126,7 +126,7 @@ func (l *Link) isSlow(now time.Duration) bool { return l.end.IsLineFull() || now
 // output puts the frames that are due into buf. It returns a function that reports the bytes that were
 // too old, nil if there are none. turn and mu are held.
 func (l *Link) output(now time.Duration) (report func()) {
-	l.askPace(now)
+	l.pollPace(now)
 	before := l.end.Dropped()
 	l.buf = l.end.Output(now, l.buf[:0])
 	stale := l.end.Dropped() - before

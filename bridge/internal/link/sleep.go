@@ -6,14 +6,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// sleepEvery is how often a busy link asks whether its host was suspended. The kernel needs longer than that
+// sleepPollInterval is how often a busy link asks whether its host was suspended. The kernel needs longer than that
 // to suspend and resume, and the monotonic clock runs meanwhile.
-const sleepEvery = 10 * time.Millisecond
+const sleepPollInterval = 10 * time.Millisecond
 
 // sleep is what a Link knows of its host's suspends; Link.mu guards it.
 type sleep struct {
-	step  func() time.Duration // nil: the host never sleeps
-	askAt time.Duration
+	step     func() time.Duration // nil: the host never sleeps
+	nextPoll time.Duration
 }
 
 // WatchSleep makes waiting bytes age while the host is suspended. step returns how long the host has slept
@@ -37,8 +37,8 @@ func (s *sleep) addTo(end *session.End) {
 // catchUp calls addTo if that is due, and returns now. Call it before adding or receiving bytes, or
 // an earlier sleep would be added to the age of the new ones.
 func (s *sleep) catchUp(now time.Duration, end *session.End) time.Duration {
-	if now >= s.askAt {
-		s.askAt = now + sleepEvery
+	if now >= s.nextPoll {
+		s.nextPoll = now + sleepPollInterval
 		s.addTo(end)
 	}
 	return now

@@ -9,20 +9,20 @@ import (
 
 // expiry is the write deadline of one writer. The zero value is no deadline.
 type expiry struct {
-	mu    sync.Mutex
-	at    time.Time
-	timer *time.Timer
-	over  chan struct{} // closed when it passes
+	mu      sync.Mutex
+	at      time.Time
+	timer   *time.Timer
+	expired chan struct{} // closed when it passes
 }
 
 // passed returns a channel that is closed when the deadline passes.
 func (e *expiry) passed() <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.over == nil {
-		e.over = make(chan struct{})
+	if e.expired == nil {
+		e.expired = make(chan struct{})
 	}
-	return e.over
+	return e.expired
 }
 
 // deadline returns the time that was set last.
@@ -42,22 +42,22 @@ func (e *expiry) set(t time.Time) {
 		e.timer.Stop()
 		e.timer = nil
 	}
-	if e.over == nil || chans.IsClosed(e.over) {
-		e.over = make(chan struct{})
+	if e.expired == nil || chans.IsClosed(e.expired) {
+		e.expired = make(chan struct{})
 	}
 	if t.IsZero() {
 		return
 	}
-	over := e.over
+	expired := e.expired
 	if wait := time.Until(t); wait <= 0 {
-		close(over)
+		close(expired)
 	} else {
 		var timer *time.Timer
 		timer = time.AfterFunc(wait, func() {
 			e.mu.Lock()
 			defer e.mu.Unlock()
 			if e.timer == timer {
-				close(over)
+				close(expired)
 			}
 		})
 		e.timer = timer

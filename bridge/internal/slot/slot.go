@@ -37,9 +37,9 @@ type Slot struct {
 	waiting   []*Writer     // writers that wait for their turn, longest first
 	writing   Port          // the port, while turn blocks in its Write
 
-	taken            time.Time // when port last took a byte, or when it was put in
+	lastProgress     time.Time // when port last took a byte, or when it was put in
 	written, settled uint64    // bytes that port has taken; how many of them have surely left it
-	sentBefore       uint64    // how many of written had left the driver at the last tick
+	leftDriver       uint64    // how many of written had left the driver at the last tick
 	timer            *time.Timer
 	ticking          bool
 }
@@ -49,12 +49,12 @@ type Writer struct {
 	// Slept returns how long the host has been suspended so far, for WriteWithin. It may be nil. Set it before the first write.
 	Slept func() time.Duration
 
-	slot  *Slot
-	until expiry
+	slot   *Slot
+	expiry expiry
 
 	// Guarded by Slot.mu.
-	patience time.Duration // see SetPatience; 0: no limit
-	since    time.Time     // when it was set
+	stuckTimeout      time.Duration // see SetPatience; 0: no limit
+	stuckTimeoutSetAt time.Time     // when it was set
 }
 
 // ErrStuck ends a write when the port takes no bytes for too long; see SetPatience.
@@ -80,8 +80,8 @@ func (s *Slot) wakeLocked() {
 func (s *Slot) Put(port Port, lost func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.port, s.onFailure, s.taken = port, lost, time.Now()
-	s.written, s.settled, s.sentBefore = 0, 0, 0
+	s.port, s.onFailure, s.lastProgress = port, lost, time.Now()
+	s.written, s.settled, s.leftDriver = 0, 0, 0
 	s.wakeLocked()
 }
 
@@ -123,7 +123,7 @@ func (s *Slot) Current() Port {
 func (s *Slot) SinceWrite() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Since(s.taken)
+	return time.Since(s.lastProgress)
 }
 
 // IsDead reports whether there is a port whose driver no longer answers.
@@ -213,22 +213,22 @@ func (w *Writer) stopwatch() func() time.Duration {
 // WriteWithin is Write for bytes that must not wait for a lost port for longer than limit; 0: they may. It
 // returns ErrStale then. A port that is only slow still gets them.
 func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
-	s, over := w.slot, w.until.passed()
+	s, expired := w.slot, w.expiry.passed()
 	first, age := s.Current(), w.stopwatch()
 	for done := 0; ; {
-		port, changed, look := s.begin(w)
-		if chans.IsClosed(over) {
-			s.finish(w, port, 0, over, nil)
+		port, changed, check := s.begin(w)
+		if chans.IsClosed(expired) {
+			s.finish(w, port, 0, expired, nil)
 			return done, os.ErrDeadlineExceeded
 		}
 		if s.isStuck(w) {
-			s.finish(w, port, 0, over, nil)
+			s.finish(w, port, 0, expired, nil)
 			return done, ErrStuck
 		}
 		var stale <-chan time.Time
 		if now := s.Current(); limit > 0 && (now == nil || now != first) {
 			if age() >= limit {
-				s.finish(w, port, 0, over, nil)
+				s.finish(w, port, 0, expired, nil)
 				return done, ErrStale
 			}
 			stale = time.After(limit - age())
@@ -236,15 +236,15 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 		if port == nil {
 			select {
 			case <-changed:
-			case <-over:
+			case <-expired:
 			case <-stale:
-			case <-look:
+			case <-check:
 			}
 			continue
 		}
 		n, err := port.Write(p[done:])
 		done += n
-		s.finish(w, port, n, over, err)
+		s.finish(w, port, n, expired, err)
 		if done == len(p) {
 			return done, nil
 		}
@@ -253,7 +253,7 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 		}
 		select { // wait until the failed port is taken out
 		case <-changed:
-		case <-over:
+		case <-expired:
 		}
 	}
 }
@@ -265,10 +265,10 @@ func (w *Writer) SetPatience(d time.Duration) {
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.patience > 0 {
+	if w.stuckTimeout > 0 {
 		return
 	}
-	w.patience, w.since = d, time.Now()
+	w.stuckTimeout, w.stuckTimeoutSetAt = d, time.Now()
 	if s.turn == w && s.writing != nil {
 		_ = s.writing.SetWriteDeadline(time.Now()) // wakes Write, which then goes on with patience
 	}
@@ -279,45 +279,45 @@ func (w *Writer) SetPatience(d time.Duration) {
 func (s *Slot) isStuck(w *Writer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return w.patience > 0 && s.port != nil && min(time.Since(s.taken), time.Since(w.since)) >= w.patience
+	return w.stuckTimeout > 0 && s.port != nil && min(time.Since(s.lastProgress), time.Since(w.stuckTimeoutSetAt)) >= w.stuckTimeout
 }
 
 // begin returns the port if w may write now. Otherwise port is nil, w is among the
 // waiting writers until Leave, and changed is closed when it may try again. If w has a
 // patience, look fires when it must check that, and its write to the port gets a short
 // deadline: only after a write is it known how much the port took.
-func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, look <-chan time.Time) {
+func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, check <-chan time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.patience > 0 {
-		look = time.After(w.patience / checksPerPatience)
+	if w.stuckTimeout > 0 {
+		check = time.After(w.stuckTimeout / checksPerTimeout)
 	}
 	if !s.isTurn(w) {
 		if s.turn != w && !slices.Contains(s.waiting, w) {
 			s.waiting = append(s.waiting, w)
 		}
-		return nil, s.changed, look
+		return nil, s.changed, check
 	}
 	if len(s.waiting) > 0 && s.waiting[0] == w {
 		s.waiting = slices.Delete(s.waiting, 0, 1)
 	}
 	s.turn, s.writing = w, s.port
-	until := w.until.deadline()
-	if soon := time.Now().Add(w.patience / checksPerPatience); look != nil && (until.IsZero() || until.After(soon)) {
+	until := w.expiry.deadline()
+	if soon := time.Now().Add(w.stuckTimeout / checksPerTimeout); check != nil && (until.IsZero() || until.After(soon)) {
 		until = soon
 	}
 	if !until.IsZero() {
 		_ = s.port.SetWriteDeadline(until)
 	}
-	return s.port, s.changed, look
+	return s.port, s.changed, check
 }
 
-// checksPerPatience is how many times during its patience a writer checks whether the port takes
+// checksPerTimeout is how many times during its patience a writer checks whether the port takes
 // bytes.
-const checksPerPatience = 4
+const checksPerTimeout = 4
 
 // finish ends a write to port, which took n bytes.
-func (s *Slot) finish(w *Writer, port Port, n int, over <-chan struct{}, err error) {
+func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if port == nil {
@@ -327,8 +327,8 @@ func (s *Slot) finish(w *Writer, port Port, n int, over <-chan struct{}, err err
 	if s.turn != w || s.port != port {
 		s.wakeLocked() // w has called Leave meanwhile, or Remove waits
 	}
-	late := chans.IsClosed(over) || errors.Is(err, os.ErrDeadlineExceeded)
-	if late || w.patience > 0 || !w.until.deadline().IsZero() {
+	late := chans.IsClosed(expired) || errors.Is(err, os.ErrDeadlineExceeded)
+	if late || w.stuckTimeout > 0 || !w.expiry.deadline().IsZero() {
 		_ = port.SetWriteDeadline(time.Time{})
 	}
 	if s.port != port {
@@ -344,7 +344,7 @@ func (s *Slot) finish(w *Writer, port Port, n int, over <-chan struct{}, err err
 // SetDeadline makes writes of w end at t, also one that waits already. The zero time
 // means no deadline.
 func (w *Writer) SetDeadline(t time.Time) {
-	w.until.set(t)
+	w.expiry.set(t)
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -359,7 +359,7 @@ func (s *Slot) countLocked(n int) {
 		return
 	}
 	s.written += uint64(n)
-	s.taken = time.Now()
+	s.lastProgress = time.Now()
 	if _, ok := s.port.(Queuer); !ok {
 		s.settled = s.written // a PTY or a test's port has no driver that could lose them
 		return
@@ -398,9 +398,9 @@ func (s *Slot) settleLocked() bool {
 	if err != nil {
 		return false
 	}
-	s.settled = max(s.settled, s.sentBefore)
+	s.settled = max(s.settled, s.leftDriver)
 	if uint64(queued) <= s.written {
-		s.sentBefore = max(s.sentBefore, s.written-uint64(queued))
+		s.leftDriver = max(s.leftDriver, s.written-uint64(queued))
 	}
 	return true
 }

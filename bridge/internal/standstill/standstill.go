@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	beat = time.Second
+	tickInterval = time.Second
 	// Least is the shortest pause that is always noticed. It is no longer than the silence that ends a stream.
-	Least = 2 * beat
+	Least = 2 * tickInterval
 )
 
 // Pause is a time in which the process did not run. Began may be a second too early.
@@ -27,15 +27,15 @@ func (p Pause) Lasted() time.Duration { return p.Ended.Sub(p.Began) }
 
 // Watch remembers the last pause. The zero value is ready for use. It is safe for concurrent use.
 type Watch struct {
-	mu   sync.Mutex
-	woke time.Time // when Run last woke; zero: it does not run
-	last Pause
+	mu       sync.Mutex
+	lastWake time.Time // when Run last woke; zero: it does not run
+	last     Pause
 }
 
 // Run calls report with the length of each pause. It returns when ctx is done, or isNeeded returns false.
 func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.Duration)) {
 	hold, _ := ctx.Value(holdKey{}).(func())
-	tick := time.NewTimer(untilBeat())
+	tick := time.NewTimer(untilNextTick())
 	defer tick.Stop()
 	w.note(time.Now())
 	defer w.note(time.Time{})
@@ -48,37 +48,37 @@ func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.
 		if hold != nil {
 			hold()
 		}
-		tick.Reset(untilBeat())
+		tick.Reset(untilNextTick())
 		if p := w.note(time.Now()); p.Lasted() > 0 {
 			report(p.Lasted())
 		}
 	}
 }
 
-// untilBeat returns the time until the next full second. All watches wake then, so that many sessions wake the
+// untilNextTick returns the time until the next full second. All watches wake then, so that many sessions wake the
 // process no more often than one.
-func untilBeat() time.Duration { return beat - time.Duration(time.Now().Nanosecond()) }
+func untilNextTick() time.Duration { return tickInterval - time.Duration(time.Now().Nanosecond()) }
 
 // note sets woke, and returns the pause that ends now; zero: there is none.
 func (w *Watch) note(woke time.Time) (p Pause) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.isLateLocked() {
-		p = Pause{w.woke, time.Now()}
+		p = Pause{w.lastWake, time.Now()}
 		w.last = p
 	}
-	w.woke = woke
+	w.lastWake = woke
 	return p
 }
 
-func (w *Watch) isLateLocked() bool { return !w.woke.IsZero() && time.Since(w.woke) >= Least }
+func (w *Watch) isLateLocked() bool { return !w.lastWake.IsZero() && time.Since(w.lastWake) >= Least }
 
 // Last returns the last pause, also if its caller has woken before Run; zero: there was none.
 func (w *Watch) Last() Pause {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.isLateLocked() {
-		return Pause{w.woke, time.Now()}
+		return Pause{w.lastWake, time.Now()}
 	}
 	return w.last
 }

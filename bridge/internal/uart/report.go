@@ -13,30 +13,30 @@ import (
 
 // device is what the owner has reported.
 type device struct {
-	isAnswered   bool // this process has got an ACCEPT
+	isAccepted   bool // this process has got an ACCEPT
 	capabilities []string
 	isBus        bool
 	line         line.Settings // without the pending controls
 	known, on    line.ModemLines
 	changes      Changes
 
-	followsOpen bool
-	raises      line.ModemLines // the outputs that an open switches on
-	hasRaises   bool
+	followsOpen       bool
+	raisedByOpen      line.ModemLines // the outputs that an open switches on
+	knowsRaisedByOpen bool
 
-	away          string // why the device is not there; empty: it is
+	awayReason    string // why the device is not there; empty: it is
 	missedOutputs bool   // it was away for a control that sets outputs
 }
 
 func (d *device) accepted(a session.Accept) {
-	d.isAnswered, d.capabilities, d.isBus, d.followsOpen = true, a.Capabilities, a.Modbus, a.FollowsOpen
+	d.isAccepted, d.capabilities, d.isBus, d.followsOpen = true, a.Capabilities, a.Modbus, a.FollowsOpen
 	if a.FollowsOpen {
-		d.raises, d.hasRaises = line.ModemLines(a.Raises)&line.ModemOutputs, true
+		d.raisedByOpen, d.knowsRaisedByOpen = line.ModemLines(a.Raises)&line.ModemOutputs, true
 	}
 }
 
 func (d *device) hasSignals() bool {
-	return !d.isAnswered || slices.Contains(d.capabilities, session.CapabilityModem)
+	return !d.isAccepted || slices.Contains(d.capabilities, session.CapabilityModem)
 }
 
 // mayMoveOutputs reports whether a program can set DTR and RTS. On a Modbus bus only the rule can.
@@ -45,14 +45,14 @@ func (d *device) mayMoveOutputs() bool { return d.hasSignals() && !d.isBus }
 // Received takes a control from the owner, when it arrives. It returns the Kind 0 for a control that
 // changes nothing here.
 func (s *State) Received(c session.Control, acked uint64) Event {
-	s.settle(acked)
+	s.applyAcked(acked)
 	var e Event
 	switch {
 	case c.Kind == session.KindModem:
 		s.noteModem(line.ModemLines(c.Mask), line.ModemLines(c.Bits))
 		e.Kind = ModemReported
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
-		s.device.away = cmp.Or(c.Text, registry.DetailUnplugged)
+		s.device.awayReason = cmp.Or(c.Text, registry.DetailUnplugged)
 		e.Kind = Away
 	case c.Kind == session.KindPort:
 		s.noteBack()
@@ -75,8 +75,8 @@ func (s *State) noteModem(known, on line.ModemLines) {
 	d := &s.device
 	d.changes.count((d.on ^ on) & d.known & known)
 	d.known, d.on = known, on&known
-	if !d.hasRaises {
-		d.raises, d.hasRaises = on&line.ModemOutputs, true
+	if !d.knowsRaisedByOpen {
+		d.raisedByOpen, d.knowsRaisedByOpen = on&line.ModemOutputs, true
 		s.lowerForOlderOwner()
 	}
 }
@@ -86,12 +86,12 @@ func (s *State) noteModem(known, on line.ModemLines) {
 func (s *State) noteBack() {
 	w := s.wanted()
 	if s.device.missedOutputs && w.driven != 0 {
-		s.owed |= owesOutputs
+		s.pending |= pendingOutputs
 	}
 	if w.breaking {
-		s.owed |= owesBreak
+		s.pending |= pendingBreak
 	}
-	s.device.away, s.device.missedOutputs = "", false
+	s.device.awayReason, s.device.missedOutputs = "", false
 }
 
 func (s *State) noteChanged(c session.Control) EventKind {
@@ -100,17 +100,17 @@ func (s *State) noteChanged(c session.Control) EventKind {
 		return 0
 	}
 	isWanted := s.noteLine(now, s.line)
-	if s.lineEnd() == 0 { // else the owner applies ours after these
-		s.displaced = !isWanted
+	if s.unackedLineEnd() == 0 { // else the owner applies ours after these
+		s.isOverridden = !isWanted
 	}
 	return LineChanged
 }
 
-// failed returns the index of the pending control that a KindFailed answers; -1: none. The owner
+// indexOfFailed returns the index of the pending control that a KindFailed answers; -1: none. The owner
 // sends KindFailed after the ACK of all earlier controls. The ACK of the failed one can overtake it
 // at a resume.
-func (s *State) failed(isLine bool) int {
-	return slices.IndexFunc(s.pending, func(r *Request) bool { return (r.Control.Kind == session.KindLine) == isLine })
+func (s *State) indexOfFailed(isLine bool) int {
+	return slices.IndexFunc(s.unacked, func(r *Request) bool { return (r.Control.Kind == session.KindLine) == isLine })
 }
 
 func (s *State) noteLineFailure(c session.Control) Event {
@@ -118,31 +118,31 @@ func (s *State) noteLineFailure(c session.Control) Event {
 		return Event{}
 	}
 	r := &Request{Control: SetLine(s.line)}
-	if at := s.failed(true); at >= 0 {
-		r = s.pending[at]
-		s.pending = slices.Delete(s.pending, at, at+1)
+	if at := s.indexOfFailed(true); at >= 0 {
+		r = s.unacked[at]
+		s.unacked = slices.Delete(s.unacked, at, at+1)
 	}
 	now, _ := line.Parse(c.Line)
-	wanted, wrong := line.Parse(r.Control.Line)
+	wanted, parseErr := line.Parse(r.Control.Line)
 	if s.noteLine(now, wanted) {
 		return Event{} // an older owner reports a rounded rate
 	}
 	r.Err = &Refusal{Control: r.Control, InForce: now, Text: c.Text, IsBus: s.device.isBus}
-	if s.lineEnd() != 0 {
+	if s.unackedLineEnd() != 0 {
 		return Event{} // the program has replaced these settings
 	}
 	s.lineErr = r.Err
-	s.displaced = s.displaced || wrong == nil
+	s.isOverridden = s.isOverridden || parseErr == nil
 	return Event{Kind: Refused, Err: r.Err}
 }
 
 func (s *State) noteSignalFailure(c session.Control) Event {
 	mask := line.ModemLines(c.Mask) & s.device.known
 	s.device.on = s.device.on&^mask | line.ModemLines(c.Bits)&mask
-	isAway, at := c.Failure() == session.CauseAway, s.failed(false)
+	isAway, at := c.Failure() == session.CauseAway, s.indexOfFailed(false)
 	r := &Request{Control: session.Control{Kind: session.KindModem, Mask: c.Mask}, restated: true}
 	if at >= 0 {
-		r = s.pending[at]
+		r = s.unacked[at]
 	}
 	switch {
 	case isDrain(r.Control) && at >= 0, r.Control.AtOpen, r.Control.AtClose:
@@ -155,14 +155,14 @@ func (s *State) noteSignalFailure(c session.Control) Event {
 	default:
 		r.Err = &Refusal{Control: r.Control, Text: c.Text, IsBus: s.device.isBus, lacksSignals: !s.device.hasSignals()}
 		s.signalErr = r.Err
-		s.settled.breaking = false // the owner ends a break at each failure
+		s.ackedSignals.breaking = false // the owner ends a break at each failure
 	}
 	if at >= 0 {
-		s.pending = slices.Delete(s.pending, at, at+1)
+		s.unacked = slices.Delete(s.unacked, at, at+1)
 	}
 	if r.restated && r.Control.Kind == session.KindModem {
-		s.settled.driven &^= line.ModemLines(r.Control.Mask)
-		s.settled.levels &= s.settled.driven
+		s.ackedSignals.driven &^= line.ModemLines(r.Control.Mask)
+		s.ackedSignals.levels &= s.ackedSignals.driven
 	}
 	return Event{Kind: Refused, Err: r.Err}
 }

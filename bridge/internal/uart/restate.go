@@ -11,46 +11,46 @@ import (
 // set the line last also restates it by a control. When the owner of a shared device restarts, the
 // device then gets the settings of the last setter, whichever consumer comes back first.
 
-// start is what a session begins with.
-type start struct {
+// sessionStart is what a session begins with.
+type sessionStart struct {
 	line     line.Settings
 	unopened bool
 	restates line.ModemLines
 	// isResuming: an OPEN that resumes the session has no answer yet. missesOpen: the program has
 	// opened the port since that OPEN, so a new session in its place must raise the outputs.
-	isResuming, missesOpen bool
+	isResuming, openedDuringResume bool
 }
 
-// debt is a set of wishes that the owner must be told again. The lowest bit goes first.
-type debt uint8
+// pendingControls is a set of wishes that the owner must be told again. The lowest bit goes first.
+type pendingControls uint8
 
 const (
-	owesLine debt = 1 << iota
-	owesOpen
-	owesClose
-	owesOutputs
-	owesBreak
+	pendingLine pendingControls = 1 << iota
+	pendingOpen
+	pendingClose
+	pendingOutputs
+	pendingBreak
 )
 
-func (d *debt) set(what debt, is bool) {
-	*d &^= what
-	if is {
-		*d |= what
+func (d *pendingControls) set(control pendingControls, isPending bool) {
+	*d &^= control
+	if isPending {
+		*d |= control
 	}
 }
 
 // NewSession notes that the session has ended, and prepares the next. Offsets begin at 0 again.
 func (s *State) NewSession() {
-	s.settle(math.MaxUint64) // the wishes count, whether or not they have arrived
-	w, missesOpen := s.settled, s.start.missesOpen && s.settled.phase == phaseOpened
-	s.start = start{line: s.line, unopened: w.isLowered() || missesOpen}
-	s.device.away, s.device.missedOutputs = "", false
-	s.owed.set(owesLine, !s.line.IsZero() && !s.displaced)
-	s.owed.set(owesOpen, missesOpen)
-	s.owed.set(owesClose, w.phase == phaseClosed && s.device.mayMoveOutputs())
-	s.owed.set(owesOutputs, w.driven != 0 && s.device.mayMoveOutputs())
-	s.owed.set(owesBreak, w.breaking)
-	if s.owed&owesOutputs != 0 {
+	s.applyAcked(math.MaxUint64) // the wishes count, whether or not they have arrived
+	w, missesOpen := s.ackedSignals, s.start.openedDuringResume && s.ackedSignals.phase == phaseOpened
+	s.start = sessionStart{line: s.line, unopened: w.isLowered() || missesOpen}
+	s.device.awayReason, s.device.missedOutputs = "", false
+	s.pending.set(pendingLine, !s.line.IsZero() && !s.isOverridden)
+	s.pending.set(pendingOpen, missesOpen)
+	s.pending.set(pendingClose, w.phase == phaseClosed && s.device.mayMoveOutputs())
+	s.pending.set(pendingOutputs, w.driven != 0 && s.device.mayMoveOutputs())
+	s.pending.set(pendingBreak, w.breaking)
+	if s.pending&pendingOutputs != 0 {
 		s.start.restates = w.driven
 	}
 }
@@ -60,9 +60,9 @@ func (s *State) NewSession() {
 func (s *State) Defer(c session.Control) {
 	s.Sent(c, 0, 0)
 	s.device.line = s.lineAfter(s.device.line, c)
-	missesOpen := c.AtOpen || s.owed&owesOpen != 0 // an OPEN with Unopened may be in flight
+	missesOpen := c.AtOpen || s.pending&pendingOpen != 0 // an OPEN with Unopened may be in flight
 	s.NewSession()
-	s.owed.set(owesOpen, missesOpen && s.settled.phase == phaseOpened)
+	s.pending.set(pendingOpen, missesOpen && s.ackedSignals.phase == phaseOpened)
 }
 
 // Describe fills in the fields of an OPEN that are about the UART. Resume must be set before.
@@ -70,11 +70,11 @@ func (s *State) Describe(o *session.Open) {
 	begin := s.start
 	if o.Resume { // these count only if the owner has lost the session and begins a new one
 		w := s.wanted()
-		begin = start{line: s.line, unopened: w.isLowered()}
+		begin = sessionStart{line: s.line, unopened: w.isLowered()}
 		if s.device.mayMoveOutputs() {
 			begin.restates = w.driven
 		}
-		s.start.isResuming, s.start.missesOpen = true, false
+		s.start.isResuming, s.start.openedDuringResume = true, false
 	}
 	o.Line, o.Frameless = begin.line.String(), s.config.Frameless
 	o.Unopened, o.Restates = begin.unopened, uint64(begin.restates)
@@ -82,23 +82,23 @@ func (s *State) Describe(o *session.Open) {
 
 // Accepted notes the owner's answer to OPEN. If that refuses to resume, call NewSession first.
 func (s *State) Accepted(a session.Accept, acked uint64) {
-	s.settle(acked)
-	s.start.isResuming, s.start.missesOpen = false, false
-	isFirst := !s.device.isAnswered && !a.Resumed
+	s.applyAcked(acked)
+	s.start.isResuming, s.start.openedDuringResume = false, false
+	isFirst := !s.device.isAccepted && !a.Resumed
 	s.device.accepted(a)
 	now, _ := line.Parse(a.Line) // zero if it is empty
 	hasLine := s.noteLine(now, s.line)
 	// A frameless program that opens a shared device may find the frame of another consumer.
 	if hasLine && (!isFirst || s.line.WithFrameOf(now) == s.line) {
-		s.owed &^= owesLine
+		s.pending &^= pendingLine
 	}
 	if a.Resumed {
 		return
 	}
-	if s.owed&owesLine == 0 && s.lineEnd() == 0 {
-		s.displaced = !hasLine
+	if s.pending&pendingLine == 0 && s.unackedLineEnd() == 0 {
+		s.isOverridden = !hasLine
 	}
-	if s.device.hasRaises {
+	if s.device.knowsRaisedByOpen {
 		s.lowerForOlderOwner()
 	}
 }
@@ -106,27 +106,27 @@ func (s *State) Accepted(a session.Accept, acked uint64) {
 // lowerForOlderOwner undoes the start of a session at an owner that does not know Open.Unopened.
 func (s *State) lowerForOlderOwner() {
 	if !s.device.followsOpen && s.device.mayMoveOutputs() && s.wanted().phase == phaseUnopened {
-		s.owed |= owesClose
+		s.pending |= pendingClose
 	}
 }
 
 // IsDue reports whether Due has a control.
-func (s *State) IsDue() bool { return s.owed != 0 }
+func (s *State) IsDue() bool { return s.pending != 0 }
 
 // Due returns the next control that restates a wish, if IsDue.
 func (s *State) Due() session.Control {
-	switch s.owed & -s.owed {
-	case owesLine:
+	switch s.pending & -s.pending {
+	case pendingLine:
 		return SetLine(s.line)
-	case owesOpen:
+	case pendingOpen:
 		c := Opened()
 		if !s.device.followsOpen {
-			c.Mask, c.Bits = uint64(s.device.raises), uint64(s.device.raises)
+			c.Mask, c.Bits = uint64(s.device.raisedByOpen), uint64(s.device.raisedByOpen)
 		}
 		return c
-	case owesClose:
+	case pendingClose:
 		return Closed()
-	case owesOutputs:
+	case pendingOutputs:
 		w := s.wanted()
 		return Drive(w.driven, w.levels)
 	}
@@ -138,6 +138,6 @@ func (s *State) Due() session.Control {
 
 // Restated notes that the control of Due was sent, and ends at offset end.
 func (s *State) Restated(end uint64) {
-	s.pending = append(s.pending, &Request{Control: s.Due(), End: end, restated: true})
-	s.owed &= s.owed - 1
+	s.unacked = append(s.unacked, &Request{Control: s.Due(), End: end, restated: true})
+	s.pending &= s.pending - 1
 }

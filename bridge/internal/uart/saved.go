@@ -23,25 +23,25 @@ type SavedLine struct {
 // Save returns what the next process needs. The caller has sent all controls of Due before.
 func (s *State) Save() (SavedLine, Saved) {
 	w := s.wanted()
-	return SavedLine{Opening: s.start.line, Wanted: s.line, Displaced: s.displaced, End: s.lineEnd()}, Saved{
-		HasUse: true, Started: s.device.hasRaises, Dropped: w.isLowered(), Breaking: w.breaking,
-		AtStart: s.device.raises, Driven: w.driven, Levels: w.levels,
+	return SavedLine{Opening: s.start.line, Wanted: s.line, Displaced: s.isOverridden, End: s.unackedLineEnd()}, Saved{
+		HasUse: true, Started: s.device.knowsRaisedByOpen, Dropped: w.isLowered(), Breaking: w.breaking,
+		AtStart: s.device.raisedByOpen, Driven: w.driven, Levels: w.levels,
 		LineProblem: textOf(s.lineErr), SignalProblem: textOf(s.signalErr),
 	}
 }
 
 // Restore makes a new State go on with the session of a saved one. Nothing is due afterwards.
 func (s *State) Restore(l SavedLine, from Saved) {
-	s.line, s.displaced, s.start, s.owed = l.Wanted, l.Displaced, start{line: l.Opening}, 0
+	s.line, s.isOverridden, s.start, s.pending = l.Wanted, l.Displaced, sessionStart{line: l.Opening}, 0
 	if l.End != 0 {
-		s.pending = []*Request{{Control: SetLine(l.Wanted), End: l.End}}
+		s.unacked = []*Request{{Control: SetLine(l.Wanted), End: l.End}}
 	}
 	driven := from.Driven & line.ModemOutputs
-	s.settled = signals{driven: driven, levels: from.Levels & driven, breaking: from.Breaking}
+	s.ackedSignals = signals{driven: driven, levels: from.Levels & driven, breaking: from.Breaking}
 	if from.Dropped {
-		s.settled.phase = phaseClosed
+		s.ackedSignals.phase = phaseClosed
 	}
-	s.device.raises, s.device.hasRaises = from.AtStart&line.ModemOutputs, from.Started
+	s.device.raisedByOpen, s.device.knowsRaisedByOpen = from.AtStart&line.ModemOutputs, from.Started
 	s.lineErr, s.signalErr = errorOf(from.LineProblem), errorOf(from.SignalProblem)
 }
 

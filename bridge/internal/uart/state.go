@@ -42,25 +42,25 @@ type State struct {
 	config Config
 
 	// What the program wants.
-	line      line.Settings // the latest
-	displaced bool          // the device has other settings than line, so a new session does not insist on it
-	settled   signals       // without the controls in pending
-	pending   []*Request    // line settings and signals that the owner has not acknowledged, the oldest first
+	line         line.Settings // the latest
+	isOverridden bool          // the device has other settings than line, so a new session does not insist on it
+	ackedSignals signals       // without the controls in pending
+	unacked      []*Request    // line settings and signals that the owner has not acknowledged, the oldest first
 
-	device device
-	start  start // of the present session
-	owed   debt  // controls that Due returns
+	device  device
+	start   sessionStart    // of the present session
+	pending pendingControls // controls that Due returns
 
 	lineErr, signalErr error // why the latest wish of each kind is not in force
 }
 
 // NewState returns the State of a use before its first session.
 func NewState(c Config) *State {
-	s := &State{config: c, displaced: !c.SetsLine}
+	s := &State{config: c, isOverridden: !c.SetsLine}
 	if !c.ReadOnly {
-		s.line, s.settled = c.Line, signals{driven: c.Driven, levels: c.On & c.Driven}
+		s.line, s.ackedSignals = c.Line, signals{driven: c.Driven, levels: c.On & c.Driven}
 		if c.Unopened {
-			s.settled.phase = phaseUnopened
+			s.ackedSignals.phase = phaseUnopened
 		}
 	}
 	s.NewSession()
@@ -91,7 +91,7 @@ func (s *State) Prepare(c session.Control) (session.Control, error) {
 func (s *State) opened() session.Control {
 	c := Opened()
 	if w := s.wanted(); !s.device.followsOpen {
-		mask := s.device.raises
+		mask := s.device.raisedByOpen
 		if !w.isLowered() {
 			mask &= w.driven &^ w.levels
 		}
@@ -107,33 +107,33 @@ func (s *State) Sent(c session.Control, end, acked uint64) *Request {
 	switch {
 	case c.Kind == session.KindLine:
 		if wanted, err := line.Parse(c.Line); err == nil {
-			s.line, s.displaced = wanted, false
+			s.line, s.isOverridden = wanted, false
 		}
 		s.lineErr = nil
 	case !isSignal(c):
 		return r
 	case c.AtOpen:
-		s.start.missesOpen = s.start.isResuming
+		s.start.openedDuringResume = s.start.isResuming
 	case !c.AtClose && !isDrain(c):
 		s.signalErr = nil
 	}
-	s.settle(acked)
+	s.applyAcked(acked)
 	if end == 0 {
-		s.settled = s.settled.after(c, s.device.raises)
+		s.ackedSignals = s.ackedSignals.after(c, s.device.raisedByOpen)
 	} else {
-		s.pending = append(s.pending, r)
+		s.unacked = append(s.unacked, r)
 	}
 	return r
 }
 
 // HasPending reports whether c has the latest line settings, and these are not acknowledged yet.
 func (s *State) HasPending(c session.Control, acked uint64) bool {
-	return c == SetLine(s.line) && s.lineEnd() > acked
+	return c == SetLine(s.line) && s.unackedLineEnd() > acked
 }
 
-// lineEnd returns the end of the latest pending line settings; 0: there are none.
-func (s *State) lineEnd() uint64 {
-	for _, r := range slices.Backward(s.pending) {
+// unackedLineEnd returns the end of the latest pending line settings; 0: there are none.
+func (s *State) unackedLineEnd() uint64 {
+	for _, r := range slices.Backward(s.unacked) {
 		if r.Control.Kind == session.KindLine {
 			return r.End
 		}
@@ -141,25 +141,25 @@ func (s *State) lineEnd() uint64 {
 	return 0
 }
 
-// settle takes the acknowledged controls as carried out.
-func (s *State) settle(acked uint64) {
+// applyAcked takes the acknowledged controls as carried out.
+func (s *State) applyAcked(acked uint64) {
 	n := 0
-	for ; n < len(s.pending) && s.pending[n].End <= acked; n++ {
-		r := s.pending[n]
+	for ; n < len(s.unacked) && s.unacked[n].End <= acked; n++ {
+		r := s.unacked[n]
 		s.device.line = s.lineAfter(s.device.line, r.Control)
 		if !r.restated {
-			s.settled = s.settled.after(r.Control, s.device.raises)
+			s.ackedSignals = s.ackedSignals.after(r.Control, s.device.raisedByOpen)
 		}
 	}
-	s.pending = slices.Delete(s.pending, 0, n)
+	s.unacked = slices.Delete(s.unacked, 0, n)
 }
 
 // wanted returns the signals after all pending controls.
 func (s *State) wanted() signals {
-	w := s.settled
-	for _, r := range s.pending {
+	w := s.ackedSignals
+	for _, r := range s.unacked {
 		if !r.restated {
-			w = w.after(r.Control, s.device.raises)
+			w = w.after(r.Control, s.device.raisedByOpen)
 		}
 	}
 	return w
@@ -168,7 +168,7 @@ func (s *State) wanted() signals {
 // inForce returns the device's line settings after all pending controls.
 func (s *State) inForce() line.Settings {
 	now := s.device.line
-	for _, r := range s.pending {
+	for _, r := range s.unacked {
 		now = s.lineAfter(now, r.Control)
 	}
 	return now
@@ -183,11 +183,11 @@ func (s *State) lineAfter(now line.Settings, c session.Control) line.Settings {
 	if err != nil {
 		return now
 	}
-	return s.framed(wanted, now)
+	return s.withDeviceFrame(wanted, now)
 }
 
-// framed returns what a request for wanted means to a device that has now.
-func (s *State) framed(wanted, now line.Settings) line.Settings {
+// withDeviceFrame returns what a request for wanted means to a device that has now.
+func (s *State) withDeviceFrame(wanted, now line.Settings) line.Settings {
 	if s.config.Frameless && !wanted.IsZero() {
 		return wanted.WithFrameOf(now)
 	}
@@ -197,7 +197,7 @@ func (s *State) framed(wanted, now line.Settings) line.Settings {
 // noteLine notes line settings that the owner has reported, and returns whether they are the wanted
 // ones.
 func (s *State) noteLine(now, wanted line.Settings) bool {
-	wanted = s.framed(wanted, now)
+	wanted = s.withDeviceFrame(wanted, now)
 	isWanted := !wanted.IsZero() && wanted.Near(now)
 	s.device.line = now
 	if isWanted {
@@ -235,7 +235,7 @@ type signals struct {
 func (w signals) isLowered() bool { return w.phase == phaseUnopened || w.phase == phaseClosed }
 
 // after returns w after the control c. raises are the outputs that an open switches on.
-func (w signals) after(c session.Control, raises line.ModemLines) signals {
+func (w signals) after(c session.Control, raisedByOpen line.ModemLines) signals {
 	switch {
 	case c.Kind == session.KindBreak:
 		w.breaking = c.Millis == 0 && c.Bits != 0
@@ -245,7 +245,7 @@ func (w signals) after(c session.Control, raises line.ModemLines) signals {
 	case c.AtClose:
 		w.phase, w.driven = phaseClosed, 0
 	case c.AtOpen:
-		w.phase, w.driven = phaseOpened, w.driven&^raises
+		w.phase, w.driven = phaseOpened, w.driven&^raisedByOpen
 	default:
 		mask := line.ModemLines(c.Mask) & line.ModemOutputs
 		w.driven, w.levels = w.driven|mask, w.levels&^mask|line.ModemLines(c.Bits)&mask
@@ -254,10 +254,10 @@ func (w signals) after(c session.Control, raises line.ModemLines) signals {
 	return w
 }
 
-// over returns the reported modem lines, with the outputs replaced by those that the program wants.
-func (w signals) over(reported, raises line.ModemLines) line.ModemLines {
+// overlay returns the reported modem lines, with the outputs replaced by those that the program wants.
+func (w signals) overlay(reported, raisedByOpen line.ModemLines) line.ModemLines {
 	if w.phase == phaseOpened {
-		reported |= raises
+		reported |= raisedByOpen
 	}
 	return reported&^w.driven | w.levels
 }

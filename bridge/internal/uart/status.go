@@ -51,15 +51,15 @@ func (c *Changes) count(changed line.ModemLines) {
 func (s *State) Status() Status {
 	w, d := s.wanted(), &s.device
 	return Status{
-		IsAnswered: d.isAnswered, Capabilities: d.capabilities, HasSignals: d.hasSignals(),
+		IsAnswered: d.isAccepted, Capabilities: d.capabilities, HasSignals: d.hasSignals(),
 		Wanted: s.line, Line: s.inForce(),
-		Known: d.known, Reported: d.on, On: w.over(d.on, d.raises), Driven: w.driven, Changes: d.changes,
-		IsBreaking: w.breaking, Away: d.away, Problem: cmp.Or(s.lineErr, s.signalErr),
+		Known: d.known, Reported: d.on, On: w.overlay(d.on, d.raisedByOpen), Driven: w.driven, Changes: d.changes,
+		IsBreaking: w.breaking, Away: d.awayReason, Problem: cmp.Or(s.lineErr, s.signalErr),
 	}
 }
 
 // Away returns Status.Away, at less cost.
-func (s *State) Away() string { return s.device.away }
+func (s *State) Away() string { return s.device.awayReason }
 
 // EventKind says what the owner has reported.
 type EventKind uint8

@@ -11,13 +11,13 @@ import (
 const (
 	// The sender looks at its backlog every thinLook. The line is too thin if there was one for thinAfter,
 	// and a tenth more was written than acknowledged meanwhile.
-	thinLook, thinAfter = 2 * time.Second, 10 * time.Second
+	sampleInterval, minShortfallTime = 2 * time.Second, 10 * time.Second
 	// It must be seen at thinLooks looks in a row. After a pause of the process, one look spans any time.
-	thinLooks = 4
+	minShortfallSamples = 4
 	// A backlog has at least minBacklog unsent bytes, and as many as the line carries in half a thinLook.
 	minBacklog = 2 * fullPacket
 	// The sums are halved at thinMemory, so that the rates follow a change.
-	thinMemory = 30 * time.Second
+	rateHalvingTime = 30 * time.Second
 	// A THIN frame is repeated every thinRepeat, and counts for ThinLife.
 	thinRepeat, ThinLife = 5 * time.Second, 20 * time.Second
 
@@ -41,25 +41,25 @@ func ParseThin(f Frame) (s Shortfall, ok bool) {
 // DescribeThin returns "cause; next step" if the line to a node is too thin for the device's bytes or for
 // the program's, else "".
 func DescribeThin(node string, device, program Shortfall) string {
-	who, short := "the device sends", device
+	subject, short := "the device sends", device
 	if short == (Shortfall{}) {
-		who, short = "the program writes", program
+		subject, short = "the program writes", program
 	}
 	if short == (Shortfall{}) {
 		return ""
 	}
 	kbit := func(bytes uint32) float64 { return float64(bytes) * 8 / 1000 }
 	return fmt.Sprintf("the link to host %s is too slow: %s %.1f kbit/s, but the link carries only %.1f kbit/s, so the delay keeps growing; "+
-		"send less, or use a faster link (a mobile plan may be past its data cap)", node, who, kbit(short.Written), kbit(short.Carried))
+		"send less, or use a faster link (a mobile plan may be past its data cap)", node, subject, kbit(short.Written), kbit(short.Carried))
 }
 
-// finding is a Shortfall with its time.
-type finding struct {
+// timedShortfall is a Shortfall with its time.
+type timedShortfall struct {
 	Shortfall
 	at time.Duration
 }
 
-func (f finding) valid(now time.Duration) Shortfall {
+func (f timedShortfall) current(now time.Duration) Shortfall {
 	if now-f.at > ThinLife {
 		return Shortfall{}
 	}
@@ -74,76 +74,76 @@ type rate struct {
 
 func (r *rate) add(n uint64, d time.Duration) {
 	r.bytes, r.time = r.bytes+float64(n), r.time+d
-	if r.time >= thinMemory {
+	if r.time >= rateHalvingTime {
 		r.bytes, r.time = r.bytes/2, r.time/2
 	}
 }
 
 func (r *rate) perSecond() uint32 { return uint32(min(r.bytes/r.time.Seconds(), math.MaxUint32)) }
 
-// thinMeter compares what is written with what the line carries.
-type thinMeter struct {
-	looked             time.Duration
+// shortfallMeter compares what is written with what the line carries.
+type shortfallMeter struct {
+	sampledAt          time.Duration
 	end, base, dropped uint64 // of the sender, at that time
 	written, carried   rate   // since there is a backlog
-	looks              int    // that have found it
+	backlogSamples     int    // that have found it
 
-	own, peer, told finding
+	own, peer, reported timedShortfall
 }
 
 // Shortfalls returns by how much the line is too thin for this side's bytes, and for the peer's.
 func (e *End) Shortfalls(now time.Duration) (own, peer Shortfall) {
-	return e.thin.own.valid(now), e.thin.peer.valid(now)
+	return e.meter.own.current(now), e.meter.peer.current(now)
 }
 
-// restartLook leaves the time since the last look out of the rates.
-func (e *End) restartLook(now time.Duration) {
-	m := &e.thin
-	m.looked, m.end, m.base, m.dropped = now, e.out.end, e.out.base, e.dropped
+// restartSample leaves the time since the last look out of the rates.
+func (e *End) restartSample(now time.Duration) {
+	m := &e.meter
+	m.sampledAt, m.end, m.base, m.dropped = now, e.out.end, e.out.base, e.dropped
 }
 
-// lookAtBacklog is called when an ACK has come. Bytes that a slow reader has not acknowledged are no
+// sampleBacklog is called when an ACK has come. Bytes that a slow reader has not acknowledged are no
 // backlog: they were sent.
-func (e *End) lookAtBacklog(now time.Duration) {
-	m, s := &e.thin, &e.out
-	lasted := now - m.looked
-	if lasted < thinLook {
+func (e *End) sampleBacklog(now time.Duration) {
+	m, s := &e.meter, &e.out
+	lasted := now - m.sampledAt
+	if lasted < sampleInterval {
 		return
 	}
 	written, dropped := s.end-m.end, e.dropped-m.dropped
 	carried := s.base - m.base - min(dropped, s.base-m.base)
-	e.flight.note(written, carried, lasted, e.trips.allowed, e.IsLineFull())
-	e.restartLook(now)
+	e.flight.update(written, carried, lasted, e.trips.allowed, e.IsLineFull())
+	e.restartSample(now)
 	if dropped == 0 && s.sendLimit()-min(s.next, s.sendLimit()) < max(minBacklog, carried/2) {
-		m.written, m.carried, m.looks, m.own = rate{}, rate{}, 0, finding{}
+		m.written, m.carried, m.backlogSamples, m.own = rate{}, rate{}, 0, timedShortfall{}
 		return
 	}
 	if m.written.time == 0 || s.room() > s.limit/4 { // a full window slows the writer down
 		m.written.add(written, lasted)
 	}
 	m.carried.add(carried, lasted)
-	m.looks, m.own = m.looks+1, finding{}
+	m.backlogSamples, m.own = m.backlogSamples+1, timedShortfall{}
 	short := Shortfall{Written: m.written.perSecond(), Carried: m.carried.perSecond()}
-	if m.looks >= thinLooks && m.carried.time >= thinAfter && short.Carried < short.Written-short.Written/10 {
-		m.own = finding{short, now}
+	if m.backlogSamples >= minShortfallSamples && m.carried.time >= minShortfallTime && short.Carried < short.Written-short.Written/10 {
+		m.own = timedShortfall{short, now}
 	}
 }
 
 // appendThin appends a THIN frame, if one is due.
-func (m *thinMeter) appendThin(now time.Duration, dst []byte) []byte {
-	short := m.own.valid(now)
-	isThin, wasThin := short != Shortfall{}, m.told.Shortfall != Shortfall{}
-	if isThin == wasThin && (!isThin || now-m.told.at < thinRepeat) {
+func (m *shortfallMeter) appendThin(now time.Duration, dst []byte) []byte {
+	short := m.own.current(now)
+	isThin, wasThin := short != Shortfall{}, m.reported.Shortfall != Shortfall{}
+	if isThin == wasThin && (!isThin || now-m.reported.at < thinRepeat) {
 		return dst
 	}
-	m.told = finding{short, now}
+	m.reported = timedShortfall{short, now}
 	dst = binary.BigEndian.AppendUint32(appendHeader(dst, typeThin, thinSize), short.Written)
 	return binary.BigEndian.AppendUint32(dst, short.Carried)
 }
 
-// takeThin takes a THIN frame.
-func (m *thinMeter) takeThin(now time.Duration, f Frame) {
+// handleThin takes a THIN frame.
+func (m *shortfallMeter) handleThin(now time.Duration, f Frame) {
 	if short, ok := ParseThin(f); ok {
-		m.peer = finding{short, now}
+		m.peer = timedShortfall{short, now}
 	}
 }
