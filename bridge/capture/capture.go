@@ -156,7 +156,9 @@ func Decode(b []byte) (e Event, size int, err error) {
 func decodePayload(k Kind, p []byte) (Event, error) {
 	e := Event{Kind: k}
 	want := map[Kind]int{Modem: 2, Gap: 10, Purge: 1}[k]
-	if k == Port && len(p) == 0 || want != 0 && len(p) != want {
+	lacksPortState := k == Port && len(p) == 0
+	hasWrongSize := want != 0 && len(p) != want
+	if lacksPortState || hasWrongSize {
 		return Event{}, fmt.Errorf("decode record: %w: %v of %d bytes", ErrFormat, k, len(p))
 	}
 	switch k {
@@ -167,11 +169,14 @@ func decodePayload(k Kind, p []byte) (Event, error) {
 	case Modem:
 		e.Mask, e.On = line.ModemLines(p[0]), line.ModemLines(p[1])
 	case Gap:
-		e.Direction, e.Unknown, e.Lost = Kind(p[0]), p[1] != 0, binary.BigEndian.Uint64(p[2:])
+		e.Direction = Kind(p[0])
+		e.Unknown = p[1] != 0
+		e.Lost = binary.BigEndian.Uint64(p[2:])
 	case Purge:
 		e.Bits = p[0]
 	case Port:
-		e.Open, e.Text = p[0] != 0, string(p[1:])
+		e.Open = p[0] != 0
+		e.Text = string(p[1:])
 	}
 	return e, nil
 }

@@ -70,7 +70,8 @@ func (s *Store) receive(ctx context.Context, from *net.UnixConn) error {
 		case name == socketName:
 			return s.confirm(from, fds)
 		}
-		s.files[name], s.available[name] = append(s.files[name], fds...), true
+		s.files[name] = append(s.files[name], fds...)
+		s.available[name] = true
 	}
 }
 

@@ -173,7 +173,8 @@ func (s *Store) Take(name string) (files []*os.File) {
 func (s *Store) Keep(name string, files ...syscall.Conn) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if name == "" || name == socketName || len(name) > maxName || len(s.files[name])+len(files) > maxFiles {
+	isNameValid := name != "" && name != socketName && len(name) <= maxName
+	if !isNameValid || len(s.files[name])+len(files) > maxFiles {
 		return fmt.Errorf("keep files as %q: want up to %d files and a name of up to %d bytes", name, maxFiles, maxName)
 	}
 	for _, f := range files {

@@ -69,7 +69,9 @@ func (c *Client) Decode(dst, p []byte) []byte {
 	for len(p) > 0 {
 		if c.mode == modeData {
 			data, rest, found := bytes.Cut(p, []byte{iac})
-			if dst, p = append(dst, data...), rest; found {
+			dst = append(dst, data...)
+			p = rest
+			if found {
 				c.mode = modeCommand
 			}
 			continue
@@ -105,9 +107,11 @@ func (c *Client) decode(b byte) {
 			c.handleCommand(command(c.value[1]%fromServer), c.value[2:c.valueLen]) // some servers do not add 100
 		}
 	case b == sb:
-		c.mode, c.valueLen = modeValue, 0
+		c.mode = modeValue
+		c.valueLen = 0
 	case will <= b && b <= dont:
-		c.mode, c.verb = modeOption, b
+		c.mode = modeOption
+		c.verb = b
 	default:
 		c.mode = modeData
 	}
@@ -124,7 +128,8 @@ func (c *Client) handleCommand(cmd command, value []byte) {
 	now, first := c.line, value[0]
 	switch cmd {
 	case commandBaud:
-		if now.Baud = ciscoBaud(first); len(value) >= 4 {
+		now.Baud = ciscoBaud(first)
+		if len(value) >= 4 {
 			now.Baud = binary.BigEndian.Uint32(value)
 		}
 	case commandDataSize:
@@ -159,7 +164,8 @@ func (c *Client) handleCommand(cmd command, value []byte) {
 func (c *Client) handleOutput(value control) {
 	for i, controls := range outputControls {
 		if o := &c.outputs[i]; value == controls.on || value == controls.off {
-			if o.awaited = max(o.awaited-1, 0); o.awaited == 0 {
+			o.awaited = max(o.awaited-1, 0)
+			if o.awaited == 0 {
 				o.off = value == controls.off
 			}
 		}
@@ -175,7 +181,8 @@ func (c *Client) Send(p []byte) {
 			c.out = append(c.out, p...)
 			return
 		}
-		c.out, p = append(append(c.out, p[:n+1]...), iac), p[n+1:]
+		c.out = append(append(c.out, p[:n+1]...), iac)
+		p = p[n+1:]
 	}
 }
 
@@ -187,7 +194,8 @@ func (c *Client) command(cmd command, value ...byte) {
 
 // SetLine asks for line settings, which must pass their Check.
 func (c *Client) SetLine(s line.Settings) {
-	c.line, c.awaited = s, 1<<commandBaud|1<<commandDataSize|1<<commandParity|1<<commandStopSize
+	c.line = s
+	c.awaited = 1<<commandBaud | 1<<commandDataSize | 1<<commandParity | 1<<commandStopSize
 	if s.Flow != line.FlowNone { // a server without flow control may not answer
 		c.awaited |= 1 << commandControl
 	}

@@ -9,7 +9,8 @@ import (
 // subnegotiation handles the value between IAC SB and IAC SE. It ignores COM-PORT commands unless
 // COM-PORT is agreed (RFC 855).
 func (m *Machine) subnegotiation() Request {
-	if m.valueLen < 2 || m.valueLen > maxValue || m.value[0] != optionComPort || !m.active {
+	hasValidLength := m.valueLen >= 2 && m.valueLen <= maxValue
+	if !hasValidLength || m.value[0] != optionComPort || !m.active {
 		return Request{}
 	}
 	value := m.value[2:m.valueLen]

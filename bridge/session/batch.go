@@ -68,7 +68,8 @@ type batcher struct {
 // SetPace sets what is known of the line.
 func (e *End) SetPace(p Pace) {
 	p.Gap = min(p.Gap, maxGap)
-	e.batch.pace, e.out.isCongested = p, p.Gap > 0
+	e.batch.pace = p
+	e.out.isCongested = p.Gap > 0
 	e.in.ackSpacing = 0
 	if p.Gap > 0 {
 		e.in.ackSpacing = max(ackDelay, p.Gap*3/4)
@@ -87,14 +88,16 @@ func (e *End) IsLineFull() bool { return e.batch.pace.Gap > 0 }
 
 // StopGathering lets the bytes that wait for more leave at the next Output. It reports whether there are any.
 func (e *End) StopGathering() (waited bool) {
-	waited, e.batch.sendAt = e.batch.sendAt != 0, 0
+	waited = e.batch.sendAt != 0
+	e.batch.sendAt = 0
 	return waited
 }
 
 // write accepts bytes, and decides when they leave.
 func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration) int {
 	b, s := &e.batch, &e.out
-	isIdle, isFirst := s.buffered() == 0, s.next == s.end
+	isIdle := s.buffered() == 0
+	isFirst := s.next == s.end
 	if isIdle && now-e.meter.sampledAt >= sampleInterval {
 		e.restartSample(now) // a time of silence says nothing of the line
 	}
@@ -113,14 +116,16 @@ func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration) int {
 	if now-b.lastWrite > burstPause {
 		b.burstSince = now
 	}
+	continuesBurst := now-b.lastWrite <= burstPause && now-b.burstSince <= maxBurst
 	// The rest of a command follows its start however old it is, so it must not wait until a cut comes.
-	continuesCommand := s.maxStale > 0 && isFirst && now-b.lastWrite <= burstPause && now-b.burstSince <= maxBurst
+	continuesCommand := s.maxStale > 0 && isFirst && continuesBurst
 	b.lastWrite = now
 	switch {
 	case ageLimit > 0 || continuesCommand || s.end-s.next >= fullPacket:
 		b.sendAt = 0
 	case isFirst:
-		b.waitingSince, b.sendAt = 0, b.sendTime(now, isIdle, s.maxStale)
+		b.waitingSince = 0
+		b.sendAt = b.sendTime(now, isIdle, s.maxStale)
 		if b.sendAt != 0 {
 			b.waitingSince = now
 		}
@@ -157,7 +162,8 @@ func (e *End) noteFrame(now time.Duration, t Type) {
 	b := &e.batch
 	if t == TypeData {
 		if now-b.lastPeerData >= requestPause {
-			b.responseUntil, b.peerStreamSince = now+responseTime, now
+			b.responseUntil = now + responseTime
+			b.peerStreamSince = now
 		}
 		e.in.isMeteredStream = b.pace.Metered && now-b.peerStreamSince >= streamAfter
 		b.lastPeerData = now
@@ -165,8 +171,9 @@ func (e *End) noteFrame(now time.Duration, t Type) {
 	isSpaced := now-b.lastSent >= b.pace.Gap/2 || e.out.base == e.out.next
 	// If both sides stream, each would answer the other's packet at once.
 	isDuplex := now-b.lastPeerData < requestPause && now >= b.responseUntil
+	isTooSoon := b.pace.Metered && isDuplex && now-b.lastSent < meteredWait/2
 	switch {
-	case !isSpaced, b.pace.Metered && isDuplex && now-b.lastSent < meteredWait/2:
+	case !isSpaced, isTooSoon:
 	case b.pace.Gap == 0:
 		b.sendAt = min(b.sendAt, now+ackJoinWait)
 	default:
@@ -176,8 +183,11 @@ func (e *End) noteFrame(now time.Duration, t Type) {
 
 // isBatching reports whether bytes wait for gather.until. ACKs and PINGs that are due by time wait with them.
 func (e *End) isBatching() bool {
-	return e.batch.sendAt != 0 && e.out.next < e.sendLimit() && !e.pongDue && !e.pingWanted &&
-		e.in.delivered-e.in.acked < e.in.ackThreshold
+	if e.batch.sendAt == 0 || e.out.next >= e.sendLimit() {
+		return false
+	}
+	hasUrgentFrame := e.pongDue || e.pingWanted || e.in.delivered-e.in.acked >= e.in.ackThreshold
+	return !hasUrgentFrame
 }
 
 // isHeldBack reports whether nothing leaves now.
@@ -187,12 +197,15 @@ func (e *End) isHeldBack(now time.Duration) bool { return now < e.batch.sendAt &
 func (e *End) prepareSend(now time.Duration) {
 	b, s := &e.batch, &e.out
 	if b.waitingSince != 0 {
-		b.waited, b.waitedEnd = max(e.batchingDelay(), min(now-b.waitingSince, maxGap)), s.end
+		b.waited = max(e.batchingDelay(), min(now-b.waitingSince, maxGap))
+		b.waitedEnd = s.end
 	}
 	if (b.pace.Gap > 0 || b.waitingSince != 0) && s.hasStale(now) {
 		e.dropped += uint64(s.expire(now, s.next))
 	}
-	b.waitingSince, b.sendAt, b.lastSent = 0, 0, now
+	b.waitingSince = 0
+	b.sendAt = 0
+	b.lastSent = now
 }
 
 // batchingDelay is how much earlier a silent stream is given up, because bytes with an age limit have waited

@@ -53,7 +53,7 @@ func (t Take) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 // UnmarshalText implements encoding.TextUnmarshaler; no text is TakeNormal.
 func (t *Take) UnmarshalText(text []byte) error {
 	for i, word := range takeWords() {
-		if word == string(text) || i == 0 && len(text) == 0 {
+		if word == string(text) || (i == 0 && len(text) == 0) {
 			*t = Take(i)
 			return nil
 		}
@@ -264,7 +264,9 @@ func ParseOpen(payload []byte) (Open, error) {
 	if err := o.check(); err != nil {
 		return Open{}, fmt.Errorf("decode OPEN: %w: %w", ErrProtocol, err)
 	}
-	o.Kind, o.User, o.Claim = printable(o.Kind), printable(o.User), printable(o.Claim)
+	o.Kind = printable(o.Kind)
+	o.User = printable(o.User)
+	o.Claim = printable(o.Claim)
 	return o, nil
 }
 
@@ -305,7 +307,8 @@ func ParseControl(payload []byte) (offset uint64, c Control, err error) {
 	if c.Kind == 0 || len(c.Line) > MaxText || len(c.Text) > MaxText {
 		return 0, Control{}, fmt.Errorf("decode CONTROL: %w: kind %d, line settings of %d bytes, text of %d", ErrProtocol, c.Kind, len(c.Line), len(c.Text))
 	}
-	c.Line, c.Text = printable(c.Line), printable(c.Text)
+	c.Line = printable(c.Line)
+	c.Text = printable(c.Text)
 	return offset, c, nil
 }
 

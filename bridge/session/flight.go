@@ -40,11 +40,13 @@ func (f *flight) noteRoundTrip(roundTrip time.Duration) {
 // sendLimit is the offset up to which frames leave now. Bytes before a control or an ACK are not held up.
 func (e *End) sendLimit() uint64 {
 	s := &e.out
-	if !e.IsLineFull() || s.next < e.ackBarrier || len(s.controls) > 0 && s.controls[len(s.controls)-1].Offset >= s.next {
+	if !e.IsLineFull() || s.next < e.ackBarrier || s.hasUnsentControl() {
 		return s.sendLimit()
 	}
-	rate := max(e.flight.rate, float64(s.end-e.meter.end)/max(sampleInterval, e.batch.lastWrite-e.meter.sampledAt).Seconds())
-	if float64(s.next-s.base) >= max(minFlight, rate*(flightTime+2*e.flight.baseRoundTrip).Seconds()) {
+	sinceSample := max(sampleInterval, e.batch.lastWrite-e.meter.sampledAt)
+	rate := max(e.flight.rate, float64(s.end-e.meter.end)/sinceSample.Seconds())
+	maxInFlight := max(minFlight, rate*(flightTime+2*e.flight.baseRoundTrip).Seconds())
+	if float64(s.next-s.base) >= maxInFlight {
 		return s.next
 	}
 	return s.sendLimit()

@@ -38,7 +38,10 @@ var savedDecoding = canonical.Decoder(canonical.Limits{Levels: 4, Elements: 4 * 
 // PrepareSave makes Write and Control accept everything until Save, without a limit. So a
 // goroutine that waits for room can finish, and its bytes are saved too. Nothing more is
 // sent.
-func (e *End) PrepareSave() { e.connected, e.out.saving = false, true }
+func (e *End) PrepareSave() {
+	e.connected = false
+	e.out.saving = true
+}
 
 // Save returns what Restore needs to go on with the session. The End must not be used any
 // more: the restored one would repeat what it did after this.
@@ -73,16 +76,24 @@ func Restore(window int, saved []byte) (*End, error) {
 	}
 	e := NewEnd(window)
 	e.dropped = body.Dropped
-	e.in.acked, e.in.delivered, e.in.next = body.Delivered, body.Delivered, body.Delivered
+	e.in.acked = body.Delivered
+	e.in.delivered = body.Delivered
+	e.in.next = body.Delivered
 	s := &e.out
-	s.base, s.next, s.end = body.Base, body.Base, body.Base
+	s.base = body.Base
+	s.next = body.Base
+	s.end = body.Base
 	s.grow(len(body.Kept))
 	for rest := body.Kept; len(rest) > 0; {
 		n := copy(s.chunkAt(s.end, len(rest)), rest)
 		rest = rest[n:]
 		s.end += uint64(n)
 	}
-	s.controls, s.writeEnds, s.maxStale, s.bursts, s.skips = body.Controls, body.Writes, body.Stale, body.Bursts, body.Skips
+	s.controls = body.Controls
+	s.writeEnds = body.Writes
+	s.maxStale = body.Stale
+	s.bursts = body.Bursts
+	s.skips = body.Skips
 	return e, nil
 }
 

@@ -73,9 +73,11 @@ type rate struct {
 }
 
 func (r *rate) add(n uint64, d time.Duration) {
-	r.bytes, r.time = r.bytes+float64(n), r.time+d
+	r.bytes = r.bytes + float64(n)
+	r.time = r.time + d
 	if r.time >= rateHalvingTime {
-		r.bytes, r.time = r.bytes/2, r.time/2
+		r.bytes = r.bytes / 2
+		r.time = r.time / 2
 	}
 }
 
@@ -99,7 +101,10 @@ func (e *End) Shortfalls(now time.Duration) (own, peer Shortfall) {
 // restartSample leaves the time since the last look out of the rates.
 func (e *End) restartSample(now time.Duration) {
 	m := &e.meter
-	m.sampledAt, m.end, m.base, m.dropped = now, e.out.end, e.out.base, e.dropped
+	m.sampledAt = now
+	m.end = e.out.end
+	m.base = e.out.base
+	m.dropped = e.dropped
 }
 
 // sampleBacklog is called when an ACK has come. Bytes that a slow reader has not acknowledged are no
@@ -114,17 +119,23 @@ func (e *End) sampleBacklog(now time.Duration) {
 	carried := s.base - m.base - min(dropped, s.base-m.base)
 	e.flight.update(written, carried, lasted, e.trips.allowed, e.IsLineFull())
 	e.restartSample(now)
-	if dropped == 0 && s.sendLimit()-min(s.next, s.sendLimit()) < max(minBacklog, carried/2) {
-		m.written, m.carried, m.backlogSamples, m.own = rate{}, rate{}, 0, timedShortfall{}
+	unsent := s.sendLimit() - min(s.next, s.sendLimit())
+	if dropped == 0 && unsent < max(minBacklog, carried/2) {
+		m.written = rate{}
+		m.carried = rate{}
+		m.backlogSamples = 0
+		m.own = timedShortfall{}
 		return
 	}
 	if m.written.time == 0 || s.room() > s.limit/4 { // a full window slows the writer down
 		m.written.add(written, lasted)
 	}
 	m.carried.add(carried, lasted)
-	m.backlogSamples, m.own = m.backlogSamples+1, timedShortfall{}
+	m.backlogSamples = m.backlogSamples + 1
+	m.own = timedShortfall{}
 	short := Shortfall{Written: m.written.perSecond(), Carried: m.carried.perSecond()}
-	if m.backlogSamples >= minShortfallSamples && m.carried.time >= minShortfallTime && short.Carried < short.Written-short.Written/10 {
+	hasLasted := m.backlogSamples >= minShortfallSamples && m.carried.time >= minShortfallTime
+	if hasLasted && short.Carried < short.Written-short.Written/10 {
 		m.own = timedShortfall{short, now}
 	}
 }

@@ -39,9 +39,11 @@ type offsetRange struct {
 func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration) {
 	if i := len(s.bursts) - 1; i >= 0 {
 		b := &s.bursts[i]
-		joins := ageLimit == 0 && b.Patience == 0 && now-b.Last <= burstPause && now-b.First <= maxBurst
-		if joins || len(s.bursts) >= maxBursts {
-			b.Until, b.Last = s.end, now
+		hasOwnLimit := ageLimit != 0 || b.Patience != 0
+		continuesBurst := now-b.Last <= burstPause && now-b.First <= maxBurst
+		if (!hasOwnLimit && continuesBurst) || len(s.bursts) >= maxBursts {
+			b.Until = s.end
+			b.Last = now
 			return
 		}
 	}

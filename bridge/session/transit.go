@@ -42,7 +42,7 @@ func (t *transit) clock(now time.Duration) uint32 {
 // appendStamp appends a STAMP if one is due. hasBytes: DATA may follow. hasFrames: others leave now.
 func (e *End) appendStamp(now time.Duration, dst []byte, hasBytes, hasFrames bool) []byte {
 	t := &e.transit
-	isDue := hasBytes || hasFrames && now >= t.nextStampAt
+	isDue := hasBytes || (hasFrames && now >= t.nextStampAt)
 	if !t.isStamping || e.out.maxStale == 0 || !isDue {
 		return dst
 	}
@@ -62,10 +62,14 @@ func (e *End) handleStamp(now time.Duration, payload []byte) {
 	delay := time.Duration(int32(t.clock(now)-binary.BigEndian.Uint32(payload))) * time.Millisecond
 	limit := time.Duration(binary.BigEndian.Uint32(payload[4:])) * time.Millisecond
 	if t.deadline == 0 { // the peer's clock began when ACCEPT arrived
-		t.minDelay, t.minDelayAt = acceptRoundTrips*e.trips.allowed, now
+		t.minDelay = acceptRoundTrips * e.trips.allowed
+		t.minDelayAt = now
 	}
-	t.minDelay, t.minDelayAt = min(delay, t.minDelay+(now-t.minDelayAt)/maxDrift), now
-	t.deadline = max(1, now+limit-(delay-t.minDelay))
+	drift := (now - t.minDelayAt) / maxDrift
+	t.minDelay = min(delay, t.minDelay+drift)
+	t.minDelayAt = now
+	extraDelay := delay - t.minDelay
+	t.deadline = max(1, now+limit-extraDelay)
 }
 
 // addSleep advances the clock of the side that checks STAMPs. The sender's clock stays behind, so that its

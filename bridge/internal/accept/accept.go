@@ -55,7 +55,8 @@ func (l *Loop) Run(ctx context.Context, from net.Listener, serve func(net.Conn))
 func (l *Loop) note(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.lastErr, l.lastAttempt = err, time.Now()
+	l.lastErr = err
+	l.lastAttempt = time.Now()
 }
 
 // Problem returns "cause; what to do" while attempts fail, and otherwise "". An attempt that waits

@@ -174,7 +174,8 @@ func (l *Link) Record(e capture.Event) {
 		}
 		return
 	}
-	t.lost, t.otherMissing = [3]uint64{}, false
+	t.lost = [3]uint64{}
+	t.otherMissing = false
 	l.stats.Sent += uint64(l.end.Write(l.now(), t.buf))
 	l.flushSoonLocked()
 }

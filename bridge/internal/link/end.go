@@ -32,7 +32,8 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 		}
 		l.workers.Go(func() { l.sendClose(conn, last, why) })
 	}
-	l.closed, l.closeReason = true, why
+	l.closed = true
+	l.closeReason = why
 	l.setStream(nil)
 	if l.timer != nil {
 		l.timer.Stop()
@@ -96,7 +97,9 @@ func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bo
 	defer waiting.Wait()
 	settled := make(chan struct{})
 	defer close(settled)
-	othersWait, sentBits, hadStream := false, -1, false
+	othersWait := false
+	sentBits := -1
+	hadStream := false
 	waiting.Go(func() {
 		select {
 		case <-next:
@@ -119,7 +122,8 @@ func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bo
 			}
 		}
 		hadStream = hadStream || l.conn != nil
-		return isUnhurried && hadStream && l.maxStale == 0 && !othersWait
+		isUrgent := l.maxStale != 0 || othersWait
+		return isUnhurried && hadStream && !isUrgent
 	})
 }
 
@@ -146,7 +150,8 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	confirmed, since := l.end.Acknowledged(), time.Now()
-	for l.end.Unacknowledged() > 0 && !l.closed && !l.suspended && ctx.Err() == nil {
+	isCancelled := func() bool { return l.closed || l.suspended || ctx.Err() != nil }
+	for l.end.Unacknowledged() > 0 && !isCancelled() {
 		if beforeWait() {
 			l.changed.Wait()
 			since = time.Now()
@@ -316,7 +321,8 @@ func Restore(id session.ID, window int, saved []byte, startSinceBoot time.Durati
 		return nil, err
 	}
 	l := New(id, window, sink, log)
-	l.began, l.end = time.Now().Add(startSinceBoot-system.SinceBoot()), end
+	l.began = time.Now().Add(startSinceBoot - system.SinceBoot())
+	l.end = end
 	return l, nil
 }
 

@@ -147,10 +147,13 @@ func (o *outlet) queue(c queuedControl) error {
 	}
 	c.at = o.pushed
 	o.span += c.span
-	if i := len(o.controls) - 1; i >= 0 && c.skipped && o.controls[i].skipped && o.controls[i].at == c.at {
-		o.controls[i].span += c.span
-		o.controls[i].c.Lost += c.c.Lost
-		return nil
+	if c.skipped && len(o.controls) > 0 {
+		last := &o.controls[len(o.controls)-1]
+		if last.skipped && last.at == c.at {
+			last.span += c.span
+			last.c.Lost += c.c.Lost
+			return nil
+		}
 	}
 	if !c.skipped {
 		o.unapplied++
@@ -224,7 +227,8 @@ func (o *outlet) discardAndUnlock() int {
 		dropped := int(last - c.at)
 		c.span += dropped
 		o.span += dropped
-		last, c.at = c.at, start
+		last = c.at
+		c.at = start
 	}
 	dropped := int(last - start)
 	if o.applying {
@@ -232,7 +236,10 @@ func (o *outlet) discardAndUnlock() int {
 		o.span += dropped
 		dropped = 0
 	}
-	o.bytes, o.head, o.writeEnds, o.pushed = o.bytes[:0], 0, o.writeEnds[:0], start
+	o.bytes = o.bytes[:0]
+	o.head = 0
+	o.writeEnds = o.writeEnds[:0]
+	o.pushed = start
 	o.mu.Unlock()
 	if dropped > 0 {
 		o.delivered(dropped)
@@ -284,7 +291,8 @@ func (o *outlet) run(ctx context.Context) {
 			o.sink.Apply(ctx, c.c)
 			o.mu.Lock()
 			span := c.span + o.droppedAfter
-			o.applying, o.droppedAfter = false, 0
+			o.applying = false
+			o.droppedAfter = 0
 			o.span -= span
 			if !c.skipped {
 				o.unapplied--
@@ -326,9 +334,14 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 	defer o.mu.Unlock()
 	waiting := len(o.bytes) - o.head
 	bytesFirst := waiting > 0 && (len(o.controls) == 0 || o.controls[0].at > o.pushed-uint64(waiting))
-	if o.stopped || o.failed || o.suspended && bytesFirst || waiting == 0 && len(o.controls) == 0 {
+	isEmpty := waiting == 0 && len(o.controls) == 0
+	mustStop := o.stopped || o.failed || (o.suspended && bytesFirst)
+	if mustStop || isEmpty {
 		o.draining = false
-		o.bytes, o.head, o.controls, o.writeEnds = nil, 0, nil, nil
+		o.bytes = nil
+		o.head = 0
+		o.controls = nil
+		o.writeEnds = nil
 		return 0, queuedControl{}, false
 	}
 	if len(o.controls) > 0 {

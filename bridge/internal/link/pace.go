@@ -84,7 +84,8 @@ func (l *Link) SetStamping() {
 func (l *Link) beginPacing(conn net.Conn) {
 	p := &l.pacing
 	p.conn, _ = conn.(pacedConn)
-	p.metered, p.nextPoll = p.conn != nil && p.conn.IsMetered(), 0
+	p.metered = p.conn != nil && p.conn.IsMetered()
+	p.nextPoll = 0
 	l.end.SetPace(session.Pace{})
 	l.pollPace(l.now())
 	l.pollGap()
@@ -96,7 +97,8 @@ func (l *Link) pollPace(now time.Duration) {
 	if now < p.nextPoll {
 		return
 	}
-	p.nextPoll, p.roundTrip = now+pacePollInterval, RoundTripOf(l.conn)
+	p.nextPoll = now + pacePollInterval
+	p.roundTrip = RoundTripOf(l.conn)
 	p.isGapDue = p.conn != nil
 	// On a LAN, asking for the gap would add 2 % to a request after a pause. There the timer asks,
 	// and askBeforeWrite does for a stream.

@@ -80,8 +80,12 @@ func (s *Slot) wakeLocked() {
 func (s *Slot) Put(port Port, lost func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.port, s.onFailure, s.lastProgress = port, lost, time.Now()
-	s.written, s.settled, s.leftDriver = 0, 0, 0
+	s.port = port
+	s.onFailure = lost
+	s.lastProgress = time.Now()
+	s.written = 0
+	s.settled = 0
+	s.leftDriver = 0
 	s.wakeLocked()
 }
 
@@ -268,7 +272,8 @@ func (w *Writer) SetPatience(d time.Duration) {
 	if w.stuckTimeout > 0 {
 		return
 	}
-	w.stuckTimeout, w.stuckTimeoutSetAt = d, time.Now()
+	w.stuckTimeout = d
+	w.stuckTimeoutSetAt = time.Now()
 	if s.turn == w && s.writing != nil {
 		_ = s.writing.SetWriteDeadline(time.Now()) // wakes Write, which then goes on with patience
 	}
@@ -301,9 +306,11 @@ func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, check <-cha
 	if len(s.waiting) > 0 && s.waiting[0] == w {
 		s.waiting = slices.Delete(s.waiting, 0, 1)
 	}
-	s.turn, s.writing = w, s.port
+	s.turn = w
+	s.writing = s.port
 	until := w.expiry.deadline()
-	if soon := time.Now().Add(w.stuckTimeout / checksPerTimeout); check != nil && (until.IsZero() || until.After(soon)) {
+	soon := time.Now().Add(w.stuckTimeout / checksPerTimeout)
+	if check != nil && (until.IsZero() || until.After(soon)) {
 		until = soon
 	}
 	if !until.IsZero() {

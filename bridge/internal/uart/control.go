@@ -50,5 +50,7 @@ func isSignal(c session.Control) bool {
 // IsLasting reports whether c sets a state, which outlives a lost session and a replug. The other
 // controls are actions, which happen at most once.
 func IsLasting(c session.Control) bool {
-	return c.Kind == session.KindLine || c.Kind == session.KindModem && !isDrain(c) || c.Kind == session.KindBreak && c.Millis == 0
+	setsOutputs := c.Kind == session.KindModem && !isDrain(c)
+	beginsOrEndsBreak := c.Kind == session.KindBreak && c.Millis == 0
+	return c.Kind == session.KindLine || setsOutputs || beginsOrEndsBreak
 }

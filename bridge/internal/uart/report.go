@@ -29,9 +29,13 @@ type device struct {
 }
 
 func (d *device) accepted(a session.Accept) {
-	d.isAccepted, d.capabilities, d.isBus, d.followsOpen = true, a.Capabilities, a.Modbus, a.FollowsOpen
+	d.isAccepted = true
+	d.capabilities = a.Capabilities
+	d.isBus = a.Modbus
+	d.followsOpen = a.FollowsOpen
 	if a.FollowsOpen {
-		d.raisedByOpen, d.knowsRaisedByOpen = line.ModemLines(a.Raises)&line.ModemOutputs, true
+		d.raisedByOpen = line.ModemLines(a.Raises) & line.ModemOutputs
+		d.knowsRaisedByOpen = true
 	}
 }
 
@@ -74,9 +78,11 @@ func (s *State) Received(c session.Control, acked uint64) Event {
 func (s *State) noteModem(known, on line.ModemLines) {
 	d := &s.device
 	d.changes.count((d.on ^ on) & d.known & known)
-	d.known, d.on = known, on&known
+	d.known = known
+	d.on = on & known
 	if !d.knowsRaisedByOpen {
-		d.raisedByOpen, d.knowsRaisedByOpen = on&line.ModemOutputs, true
+		d.raisedByOpen = on & line.ModemOutputs
+		d.knowsRaisedByOpen = true
 		s.lowerForOlderOwner()
 	}
 }
@@ -91,7 +97,8 @@ func (s *State) noteBack() {
 	if w.breaking {
 		s.pending |= pendingBreak
 	}
-	s.device.awayReason, s.device.missedOutputs = "", false
+	s.device.awayReason = ""
+	s.device.missedOutputs = false
 }
 
 func (s *State) noteChanged(c session.Control) EventKind {
@@ -139,7 +146,8 @@ func (s *State) noteLineFailure(c session.Control) Event {
 func (s *State) noteSignalFailure(c session.Control) Event {
 	mask := line.ModemLines(c.Mask) & s.device.known
 	s.device.on = s.device.on&^mask | line.ModemLines(c.Bits)&mask
-	isAway, at := c.Failure() == session.CauseAway, s.indexOfFailed(false)
+	isAway := c.Failure() == session.CauseAway
+	at := s.indexOfFailed(false)
 	r := &Request{Control: session.Control{Kind: session.KindModem, Mask: c.Mask}, restated: true}
 	if at >= 0 {
 		r = s.unacked[at]
@@ -196,5 +204,5 @@ func (e *Refusal) Error() string {
 
 // Is reports whether target is one of the sentinels.
 func (e *Refusal) Is(target error) bool {
-	return target == ErrRefused || target == line.ErrNoSignals && e.lacksSignals
+	return target == ErrRefused || (target == line.ErrNoSignals && e.lacksSignals)
 }

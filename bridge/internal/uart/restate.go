@@ -42,9 +42,11 @@ func (d *pendingControls) set(control pendingControls, isPending bool) {
 // NewSession notes that the session has ended, and prepares the next. Offsets begin at 0 again.
 func (s *State) NewSession() {
 	s.applyAcked(math.MaxUint64) // the wishes count, whether or not they have arrived
-	w, missesOpen := s.ackedSignals, s.start.openedDuringResume && s.ackedSignals.phase == phaseOpened
+	w := s.ackedSignals
+	missesOpen := s.start.openedDuringResume && s.ackedSignals.phase == phaseOpened
 	s.start = sessionStart{line: s.line, unopened: w.isLowered() || missesOpen}
-	s.device.awayReason, s.device.missedOutputs = "", false
+	s.device.awayReason = ""
+	s.device.missedOutputs = false
 	s.pending.set(pendingLine, !s.line.IsZero() && !s.isOverridden)
 	s.pending.set(pendingOpen, missesOpen)
 	s.pending.set(pendingClose, w.phase == phaseClosed && s.device.mayMoveOutputs())
@@ -74,16 +76,20 @@ func (s *State) Describe(o *session.Open) {
 		if s.device.mayMoveOutputs() {
 			begin.restates = w.driven
 		}
-		s.start.isResuming, s.start.openedDuringResume = true, false
+		s.start.isResuming = true
+		s.start.openedDuringResume = false
 	}
-	o.Line, o.Frameless = begin.line.String(), s.config.Frameless
-	o.Unopened, o.Restates = begin.unopened, uint64(begin.restates)
+	o.Line = begin.line.String()
+	o.Frameless = s.config.Frameless
+	o.Unopened = begin.unopened
+	o.Restates = uint64(begin.restates)
 }
 
 // Accepted notes the owner's answer to OPEN. If that refuses to resume, call NewSession first.
 func (s *State) Accepted(a session.Accept, acked uint64) {
 	s.applyAcked(acked)
-	s.start.isResuming, s.start.openedDuringResume = false, false
+	s.start.isResuming = false
+	s.start.openedDuringResume = false
 	isFirst := !s.device.isAccepted && !a.Resumed
 	s.device.accepted(a)
 	now, _ := line.Parse(a.Line) // zero if it is empty

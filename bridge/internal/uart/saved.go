@@ -32,7 +32,10 @@ func (s *State) Save() (SavedLine, Saved) {
 
 // Restore makes a new State go on with the session of a saved one. Nothing is due afterwards.
 func (s *State) Restore(l SavedLine, from Saved) {
-	s.line, s.isOverridden, s.start, s.pending = l.Wanted, l.Displaced, sessionStart{line: l.Opening}, 0
+	s.line = l.Wanted
+	s.isOverridden = l.Displaced
+	s.start = sessionStart{line: l.Opening}
+	s.pending = 0
 	if l.End != 0 {
 		s.unacked = []*Request{{Control: SetLine(l.Wanted), End: l.End}}
 	}
@@ -41,8 +44,10 @@ func (s *State) Restore(l SavedLine, from Saved) {
 	if from.Dropped {
 		s.ackedSignals.phase = phaseClosed
 	}
-	s.device.raisedByOpen, s.device.knowsRaisedByOpen = from.AtStart&line.ModemOutputs, from.Started
-	s.lineErr, s.signalErr = errorOf(from.LineProblem), errorOf(from.SignalProblem)
+	s.device.raisedByOpen = from.AtStart & line.ModemOutputs
+	s.device.knowsRaisedByOpen = from.Started
+	s.lineErr = errorOf(from.LineProblem)
+	s.signalErr = errorOf(from.SignalProblem)
 }
 
 func textOf(err error) string {

@@ -58,7 +58,8 @@ type State struct {
 func NewState(c Config) *State {
 	s := &State{config: c, isOverridden: !c.SetsLine}
 	if !c.ReadOnly {
-		s.line, s.ackedSignals = c.Line, signals{driven: c.Driven, levels: c.On & c.Driven}
+		s.line = c.Line
+		s.ackedSignals = signals{driven: c.Driven, levels: c.On & c.Driven}
 		if c.Unopened {
 			s.ackedSignals.phase = phaseUnopened
 		}
@@ -90,7 +91,8 @@ func (s *State) Prepare(c session.Control) (session.Control, error) {
 // opened returns the control for an open. For an older owner it names the outputs.
 func (s *State) opened() session.Control {
 	c := Opened()
-	if w := s.wanted(); !s.device.followsOpen {
+	w := s.wanted()
+	if !s.device.followsOpen {
 		mask := s.device.raisedByOpen
 		if !w.isLowered() {
 			mask &= w.driven &^ w.levels
@@ -107,7 +109,8 @@ func (s *State) Sent(c session.Control, end, acked uint64) *Request {
 	switch {
 	case c.Kind == session.KindLine:
 		if wanted, err := line.Parse(c.Line); err == nil {
-			s.line, s.isOverridden = wanted, false
+			s.line = wanted
+			s.isOverridden = false
 		}
 		s.lineErr = nil
 	case !isSignal(c):
@@ -243,12 +246,15 @@ func (w signals) after(c session.Control, raisedByOpen line.ModemLines) signals 
 		w.driven = 0 // the recipe decides how the outputs stand
 	case c.Kind != session.KindModem:
 	case c.AtClose:
-		w.phase, w.driven = phaseClosed, 0
+		w.phase = phaseClosed
+		w.driven = 0
 	case c.AtOpen:
-		w.phase, w.driven = phaseOpened, w.driven&^raisedByOpen
+		w.phase = phaseOpened
+		w.driven = w.driven &^ raisedByOpen
 	default:
 		mask := line.ModemLines(c.Mask) & line.ModemOutputs
-		w.driven, w.levels = w.driven|mask, w.levels&^mask|line.ModemLines(c.Bits)&mask
+		w.driven = w.driven | mask
+		w.levels = w.levels&^mask | line.ModemLines(c.Bits)&mask
 	}
 	w.levels &= w.driven
 	return w
