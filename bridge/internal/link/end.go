@@ -310,7 +310,7 @@ func (o *outlet) suspend() (controls int) {
 	o.stop()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.span
+	return o.controlSpan
 }
 
 // Restore returns a link that goes on with a saved session. The age of waiting bytes includes

@@ -62,7 +62,7 @@ type outlet struct {
 	atWriteEnd   bool     // the last bytes that the drainer took end a write
 	controls     []queuedControl
 	unapplied    int  // controls of the peer that were not applied yet
-	span         int  // how many places controls count for, until they are applied
+	controlSpan  int  // how many places controls count for, until they are applied
 	applying     bool // the drainer applies a control
 	droppedAfter int  // bytes dropped after that control; they count once it is applied
 	draining     bool // the drainer runs
@@ -146,7 +146,7 @@ func (o *outlet) queue(c queuedControl) error {
 		return nil
 	}
 	c.at = o.pushed
-	o.span += c.span
+	o.controlSpan += c.span
 	if c.skipped && len(o.controls) > 0 {
 		last := &o.controls[len(o.controls)-1]
 		if last.skipped && last.at == c.at {
@@ -226,14 +226,14 @@ func (o *outlet) discardAndUnlock() int {
 		c := &o.controls[i]
 		dropped := int(last - c.at)
 		c.span += dropped
-		o.span += dropped
+		o.controlSpan += dropped
 		last = c.at
 		c.at = start
 	}
 	dropped := int(last - start)
 	if o.applying {
 		o.droppedAfter += dropped
-		o.span += dropped
+		o.controlSpan += dropped
 		dropped = 0
 	}
 	o.bytes = o.bytes[:0]
@@ -293,7 +293,7 @@ func (o *outlet) run(ctx context.Context) {
 			span := c.span + o.droppedAfter
 			o.applying = false
 			o.droppedAfter = 0
-			o.span -= span
+			o.controlSpan -= span
 			if !c.skipped {
 				o.unapplied--
 			}
