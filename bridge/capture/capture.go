@@ -36,14 +36,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// SessionKind is the kind that a monitor gives in its OPEN. Such a session is
-// read-only, and its data are records of this package.
+// SessionKind is the session.Open.Kind of a monitor. Such a session is read-only, and its data consists
+// of this package's records.
 const SessionKind = "monitor"
 
-// RestartNote begins the Note that a stored history has between two runs of its device. A new name begins a run too.
+// RestartNote starts the text of the Note that separates two runs of a device in a stored history. A new
+// run begins when the agent restarts or publishes the device again, for example under a new name.
 const RestartNote = "the agent has restarted, or has published the device anew"
 
-// Kind tells events apart. Numbers are append-only.
+// Kind is the type of an event. Numbers are never changed or reused.
 type Kind uint8
 
 // The kinds of events; see the package comment.
@@ -70,33 +71,32 @@ func (k Kind) String() string {
 
 const (
 	headerSize = 11
-	// MaxPayload is the most bytes in a record.
+	// MaxPayload is the maximum size of a record's payload, in bytes.
 	MaxPayload = 1<<16 - 1
 )
 
 // ErrFormat is wrapped by the errors of Decode and Reader.
 var ErrFormat = errors.New("not a capture")
 
-// Event is something that happened at a device. Each field names the kinds that
-// use it; other kinds ignore it.
+// Event is something that happened at a device. Apart from At and Kind, each field is used only by the
+// kinds that its comment names.
 type Event struct {
-	At   time.Duration // since the capture began, on the owner's monotonic clock
+	At   time.Duration // time since the capture began, on the owner's monotonic clock
 	Kind Kind
-	Data []byte // FromDevice, ToDevice
-	Text string // Line, Port, Note
-	// Modem: Mask has the lines that the event is about, On those that are on.
+	Data []byte // the bytes of a FromDevice or ToDevice event
+	Text string // the settings of a Line event, the reason of a Port event, or the text of a Note
+	// Mask holds the modem lines that a Modem event reports, and On holds those that are on.
 	Mask, On line.ModemLines
-	// Gap: Lost bytes are missing from Direction, which is FromDevice or ToDevice.
-	// With Unknown more may be missing.
+	// In a Gap event, Lost is the number of missing bytes, and Direction is FromDevice or ToDevice.
+	// Unknown means that more bytes may be missing.
 	Direction Kind
 	Lost      uint64
 	Unknown   bool
-	Bits      uint8 // Purge
-	Open      bool  // Port
+	Bits      uint8 // the directions that a Purge event dropped; see the package comment
+	Open      bool  // in a Port event, whether the port is open or unavailable
 }
 
-// Append appends the record of e to dst. Data and text beyond MaxPayload are
-// cut.
+// Append appends the record of e to dst. It truncates the payload to MaxPayload bytes.
 func Append(dst []byte, e Event) []byte {
 	at := len(dst)
 	dst = append(dst, byte(e.Kind))
@@ -181,9 +181,9 @@ func decodePayload(k Kind, p []byte) (Event, error) {
 	return e, nil
 }
 
-// Files are pcap with nanoseconds, little endian
-// (https://www.ietf.org/archive/id/draft-ietf-opsawg-pcap-04.html): one header for
-// the file, and one for each record in it.
+// Capture files use the little-endian pcap format with nanosecond timestamps
+// (https://www.ietf.org/archive/id/draft-ietf-opsawg-pcap-04.html). A file has one file header, and a
+// packet header before each record.
 const (
 	pcapMagic    = 0xa1b23c4d
 	pcapLink     = 147 // LINKTYPE_USER0

@@ -1,32 +1,32 @@
-// Package handover passes terminals from a program to the program that replaces it, while both run,
-// as in a rolling update of Kubernetes. (For a restarted program, the service manager keeps the
-// terminals instead.) Both programs use a Store as their attach.FileStore.
+// Package handover passes PTYs from a running process to the process that replaces it, as in a
+// Kubernetes rolling update. (When a process is restarted instead, the service manager keeps its PTYs.)
+// Both processes use a Store as their attach.FileStore.
 // This package is part of the agent, and is not designed for use in other programs.
 //
 //	successor                                          predecessor
-//	Open   connect to the socket ──────────────────▶   Run ends its attachments: their
-//	                                                   sessions are suspended
+//	Open   connect to the socket ──────────────────▶   Run stops its attachments, which
+//	                                                   suspends their sessions
 //	       ◀────────── name + its files, for each name
 //	       ◀────────── "." + the socket itself
 //	       "taken" ────────────────────────────────▶
-//	       ◀──────────────────────────────── "yours"   Run returns, the program may end
-//	Run    its attachments go on
+//	       ◀──────────────────────────────── "yours"   Run returns, and the process may exit
+//	Run    its attachments continue
 //
-// The socket is a UNIX socket for packets. Each arrow above is one packet; SCM_RIGHTS (unix(7))
-// carries the files. Each side checks that the other runs as the same user or as root.
+// The socket is a UNIX socket of type SOCK_SEQPACKET. Each message above is one packet, and SCM_RIGHTS
+// (unix(7)) carries the files. Each side checks that the other runs as the same user or as root.
 //
-// # When one of them dies
+// # If a process dies
 //
-// The program that uses the terminals listens at the socket, and no other does.
+// Only the process that currently uses the PTYs listens on the socket.
 //
-//   - The successor dies before "yours": the predecessor's attachments go on, as after a
+//   - If the successor dies before "yours", the predecessor's attachments continue, as after a
 //     restart.
-//   - The predecessor is killed during the handover: the successor connects again, finds that
-//     nobody listens, and goes on with the terminals that it has received.
-//   - The predecessor is killed before the handover, or ends without a successor: its terminals
-//     close. Their applications are hung up, and the successor makes new terminals.
+//   - If the predecessor is killed during the handover, the successor reconnects and finds no
+//     listener. It continues with the PTYs that it has received.
+//   - If the predecessor is killed before the handover, or exits without a successor, its PTYs
+//     close. Their programs are hung up, and the successor creates new PTYs.
 //
 // # Goroutines
 //
-// Run has one goroutine that waits for a successor, and joins it.
+// Run starts one goroutine that waits for a successor. That goroutine has finished when Run returns.
 package handover

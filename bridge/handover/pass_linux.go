@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	socketName = "." // name in the last packet, which has the socket
+	socketName = "." // reserved name of the last packet, which carries the listening socket
 	maxName    = 255
-	maxFiles   = 16 // files under one name
+	maxFiles   = 16 // maximum number of files under one name
 )
 
-// send sends all files to a successor. If it returns no error, the successor uses them from now on.
+// send sends all files to a successor. If it succeeds, the successor uses them from now on.
 func (s *Store) send(to *net.UnixConn) error {
 	defer func() { _ = to.Close() }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name := range s.files {
-		s.available[name] = true // if this fails, the attachments of this program take the files again
+		s.available[name] = true // if the handover fails, this process's attachments need the files again
 	}
 	_ = to.SetDeadline(time.Now().Add(sendTimeout))
 	for name, fds := range s.files {
@@ -47,8 +47,8 @@ func (s *Store) send(to *net.UnixConn) error {
 	return err
 }
 
-// receive receives the files of a predecessor. After an error the caller must not use them, unless
-// the predecessor has ended.
+// receive reads the files that a predecessor sends. After an error, the caller may use the received
+// files only if the predecessor has exited.
 func (s *Store) receive(ctx context.Context, from *net.UnixConn) error {
 	defer func() { _ = from.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = from.Close() })()
@@ -75,7 +75,8 @@ func (s *Store) receive(ctx context.Context, from *net.UnixConn) error {
 	}
 }
 
-// confirm takes the socket, which comes last, and confirms to the predecessor that all has arrived.
+// confirm completes the handover after the last packet, whose fds hold the listening socket. It sends
+// "taken" to the predecessor and waits for "yours".
 func (s *Store) confirm(from *net.UnixConn, fds []int) error {
 	file := os.NewFile(uintptr(fds[0]), "socket")
 	closeAll(fds[1:])

@@ -21,12 +21,13 @@ import (
 )
 
 const (
-	// receiveTimeout is how long a successor waits for the next packet: before the first, the
-	// predecessor has to end its attachments.
+	// receiveTimeout is how long a successor waits for each packet. It is long because the predecessor
+	// must stop its attachments before it sends the first one.
 	receiveTimeout = 20 * time.Second
-	// sendTimeout is how long the handover may take for a predecessor, whose applications wait.
+	// sendTimeout is the predecessor's timeout for the whole handover. Programs that use the PTYs are
+	// stalled during this time.
 	sendTimeout = 5 * time.Second
-	// retryPause is the pause after an error between the two programs.
+	// retryPause is the pause before retrying a failed handover or accept.
 	retryPause = 200 * time.Millisecond
 )
 
@@ -36,12 +37,12 @@ type Store struct {
 	socket *net.UnixListener
 
 	mu        sync.Mutex
-	files     map[string][]int
-	available map[string]bool // names whose files were not taken since the last attachments ended
+	files     map[string][]int // file descriptors by name
+	available map[string]bool  // names that Take has not returned since the last handover or attempted handover
 }
 
-// Open takes over the files of the program that listens at path. It waits for that program until ctx
-// is done. If no program listens, Open makes the socket. The caller then calls Run.
+// Open takes over the files of the process that listens at path. It retries until that succeeds or ctx
+// is done. If no process is listening, Open creates the socket. The caller must then call Run.
 func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
 	s := &Store{log: log, files: map[string][]int{}, available: map[string]bool{}}
 	for {
@@ -57,7 +58,7 @@ func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
 			s.close()
 			return nil, fmt.Errorf("open terminal store: %w", err)
 		}
-		s.close() // files of a failed attempt: the predecessor uses them again
+		s.close() // drop any files from a failed attempt, since the predecessor is using them again
 		err = s.receive(ctx, conn.(*net.UnixConn))
 		if err == nil {
 			log.Info("terminals taken over from the previous program", "path", path)
@@ -68,7 +69,7 @@ func Open(ctx context.Context, path string, log *slog.Logger) (*Store, error) {
 	}
 }
 
-// listen makes the socket. It removes that of a program that has ended.
+// listen creates the socket, replacing one that an exited process has left behind.
 func (s *Store) listen(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -77,15 +78,15 @@ func (s *Store) listen(path string) error {
 	if err != nil {
 		return err
 	}
-	l.SetUnlinkOnClose(false) // a successor may use it then
+	l.SetUnlinkOnClose(false) // a successor keeps using the socket after this process closes it
 	s.socket = l
 	return os.Chmod(path, 0o600)
 }
 
-// Run calls run, whose attachments keep their terminals in the Store. It ends run when ctx is done,
-// or when a successor connects. Then it hands over the terminals and returns. If the successor
-// fails to take them, Run calls run again. After Run has returned, this program has no terminals
-// any more.
+// Run calls run, which must run the attachments that keep their PTYs in the Store. It cancels run's
+// context when ctx is done or a successor connects. It then hands the PTYs over to the successor, if
+// there is one, and returns. If the handover fails, Run calls run again. When Run returns, the Store's
+// files are closed.
 func (s *Store) Run(ctx context.Context, run func(context.Context) error) error {
 	defer s.close()
 	defer func() { _ = s.socket.Close() }()
@@ -98,7 +99,7 @@ func (s *Store) Run(ctx context.Context, run func(context.Context) error) error 
 			successors <- conn
 		}()
 		err := run(runCtx)
-		_ = s.socket.SetDeadline(time.Unix(1, 0)) // long ago: await returns
+		_ = s.socket.SetDeadline(time.Unix(1, 0)) // a deadline in the past makes awaitSuccessor return
 		successor := <-successors
 		if successor == nil {
 			return err
@@ -112,14 +113,14 @@ func (s *Store) Run(ctx context.Context, run func(context.Context) error) error 
 	}
 }
 
-// awaitSuccessor returns the connection of a successor, or nil after the socket's deadline.
+// awaitSuccessor returns the connection of a successor, or nil once the socket's deadline has passed.
 func (s *Store) awaitSuccessor() *net.UnixConn {
 	for {
 		conn, err := s.socket.AcceptUnix()
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return nil
-		case err != nil: // for example too many open files: no reason to end the attachments
+		case err != nil: // an error such as EMFILE is not a reason to stop the attachments
 			s.log.Warn("no other program can take over the terminals now", "err", err)
 			<-time.After(retryPause)
 			continue
@@ -162,7 +163,8 @@ func (s *Store) Take(name string) (files []*os.File) {
 	}
 	delete(s.available, name)
 	for _, fd := range s.files[name] {
-		if taken, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil { // otherwise the caller notices that a file is missing
+		// A file that cannot be duplicated is left out. The caller notices that it is missing.
+		if taken, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0); err == nil {
 			files = append(files, os.NewFile(uintptr(taken), name))
 		}
 	}

@@ -23,7 +23,8 @@ const (
 // ModemOutputs are the lines that a host drives.
 const ModemOutputs = DTR | RTS
 
-// ErrNoSignals is wrapped when a port has no modem lines and no break, as a PTY.
+// ErrNoSignals is wrapped by the errors of a port that has no modem lines and cannot send a break, such
+// as a PTY.
 var ErrNoSignals = errors.New("the port has no modem lines and cannot send a break")
 
 var modemNames = [...]string{"dtr", "rts", "cts", "dsr", "dcd", "ri"}

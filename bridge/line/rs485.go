@@ -7,8 +7,8 @@ import "time"
 // settings stay.
 type RS485 struct {
 	On bool
-	// RTSOnSend and RTSAfterSend are the states of RTS while sending and otherwise. Unchanged
-	// means on while sending, and off otherwise.
+	// RTSOnSend is the level of RTS while sending, and RTSAfterSend is its level at other times. With
+	// DriveUnchanged, RTS is on while sending and off at other times.
 	RTSOnSend, RTSAfterSend Drive
 	// BeforeSend and AfterSend are the times between a change of RTS and the data, in whole
 	// milliseconds.

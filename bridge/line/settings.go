@@ -212,14 +212,15 @@ const (
 	stopPattern   = `(?P<stop>1\.5|\d)`
 	// In stty's -rtscts the dash means off, so one after a space is no gap.
 	flowPattern = `(?:(?:[\s\x{a0},;:/_]+|-)(?:(?P<hard>c?rts[/_-]?cts|hardware)|(?P<soft>xon[/_-]?xoff|software)|none))?`
-	// framePattern is 8N1, 8-N-1, N81, N,8,1 or 8,1,N.
+	// framePattern matches the data bits, parity and stop bits, written as 8N1, 8-N-1, N81, N,8,1 or
+	// 8,1,N.
 	framePattern = `(?:` + dataPattern + gapPattern + `*` + parityPattern + gapPattern + `*` + stopPattern +
 		`|` + parityPattern + gapPattern + `*` + dataPattern + gapPattern + `*` + stopPattern +
 		`|` + dataPattern + gapPattern + `+` + stopPattern + gapPattern + `+` + parityPattern + `)`
 )
 
-// spellings matches the baud rate before or after the frame. A digit of the frame never touches
-// the baud rate: 96008n1 could also be 96008 baud.
+// spellings matches a baud rate before or after a framePattern. It does not allow a digit of the frame
+// directly next to the baud rate, because that is ambiguous: 96008n1 could also mean 96008 baud.
 var spellings = regexp.MustCompile(`^(?:` +
 	baudPattern + `(?:` + gapPattern + `+` + framePattern + `|` + parityPattern + dataPattern + stopPattern + `)?` +
 	`|` + framePattern + gapPattern + `+` + baudPattern + `)` + flowPattern + `$`)

@@ -7,41 +7,42 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Client is the client side of one connection. Make it with NewClient, and write what Output
-// returns after each call of another method. It is not safe for concurrent use.
+// Client is the client side of one connection. Create it with NewClient. After calling any other method,
+// send what Output returns. It is not safe for concurrent use.
 //
-// The client asks for BINARY, and passes CR and NUL unchanged whatever the answer is: some
-// gateways refuse every option but COM-PORT and are transparent all the same.
+// The client requests BINARY, but passes CR and NUL unchanged even if the server refuses. Some gateways
+// refuse every option except COM-PORT, and are transparent nevertheless.
 type Client struct {
 	options options
 	mode    mode
-	verb    byte // of modeOption
+	verb    byte // in modeOption, the WILL, WONT, DO or DONT that was received
 
 	value    [maxValue]byte
-	valueLen int // above maxValue: the value is too long
+	valueLen int // length of the subnegotiation in value; maxValue+1 if it is too long
 
-	out []byte // that Output has not returned yet
+	out []byte // bytes for the server that Output has not returned yet
 
-	line      line.Settings // as asked for, corrected by the server's answers
-	awaited   uint8         // bit n: command n of the last SetLine has no answer yet
+	line      line.Settings // the requested settings, corrected by the server's responses
+	awaited   uint8         // bit n is set while command n of the last SetLine awaits its response
 	inputs    line.ModemLines
-	outputs   [2]output // DTR, RTS
+	outputs   [2]output // the state of DTR and RTS, in that order
 	suspended bool
 }
 
-// output is the state of DTR or RTS. Both are taken to be on at first, as after an open on Linux.
+// output is the state of DTR or RTS. Both are assumed to be on initially, as after an open on Linux.
 type output struct {
 	wantedOff, off bool
-	awaited        int // commands without an answer
+	awaited        int // number of commands that await a response
 }
 
-// outputControls has the line and the values of SET-CONTROL for each of Client.outputs.
+// outputControls maps each index of Client.outputs to its modem line and its SET-CONTROL values.
 var outputControls = [2]struct {
 	line    line.ModemLines
 	on, off control
 }{{line.DTR, controlDTROn, controlDTROff}, {line.RTS, controlRTSOn, controlRTSOff}}
 
-// NewClient returns the Client for a new connection. Output has its first bytes.
+// NewClient returns the Client for a new connection. The first call of Output returns the opening
+// negotiation.
 func NewClient() *Client {
 	return &Client{
 		options: options{
@@ -56,15 +57,15 @@ func NewClient() *Client {
 	}
 }
 
-// ComPort reports whether the server has answered the offer of COM-PORT, and whether it agrees.
+// ComPort reports whether the server has responded to the offer of COM-PORT, and whether it agreed.
 func (c *Client) ComPort() (answered, agreed bool) {
 	o := c.options[ofComPort]
 	agreed = o.us == on || o.them == on
 	return agreed || o.us != asked, agreed
 }
 
-// Decode appends the data in p, which came from the server, to dst: at most one byte for each.
-// Afterwards Output has the answers, at most 3 bytes for each byte of p.
+// Decode extracts the serial data from p, which came from the server, and appends it to dst. It appends
+// at most len(p) bytes. Output then returns any responses, which take at most 3 bytes per byte of p.
 func (c *Client) Decode(dst, p []byte) []byte {
 	for len(p) > 0 {
 		if c.mode == modeData {
@@ -104,7 +105,7 @@ func (c *Client) decode(b byte) {
 	case c.mode == modeValueIAC && b == se:
 		c.mode = modeData
 		if c.valueLen >= 2 && c.valueLen <= maxValue && c.value[0] == optionComPort {
-			c.handleCommand(command(c.value[1]%fromServer), c.value[2:c.valueLen]) // some servers do not add 100
+			c.handleCommand(command(c.value[1]%fromServer), c.value[2:c.valueLen]) // some servers do not add 100 to the command number
 		}
 	case b == sb:
 		c.mode = modeValue
@@ -117,7 +118,7 @@ func (c *Client) decode(b byte) {
 	}
 }
 
-// handleCommand handles an answer or a notification of the server.
+// handleCommand handles a response or a notification from the server.
 func (c *Client) handleCommand(cmd command, value []byte) {
 	if cmd == commandSuspend || cmd == commandResume {
 		c.suspended = cmd == commandSuspend
@@ -160,7 +161,8 @@ func (c *Client) handleCommand(cmd command, value []byte) {
 	}
 }
 
-// handleOutput handles an answer about DTR or RTS. Only the answer to the last command counts.
+// handleOutput handles a response about DTR or RTS. Only the response to the last command changes the
+// state.
 func (c *Client) handleOutput(value control) {
 	for i, controls := range outputControls {
 		if o := &c.outputs[i]; value == controls.on || value == controls.off {
@@ -172,8 +174,8 @@ func (c *Client) handleOutput(value control) {
 	}
 }
 
-// Send encodes data for the device: at most 2 bytes for each. The caller must not send data while
-// Suspended.
+// Send escapes p and queues it for the device. The result is at most twice as long as p. The caller must
+// not send data while Suspended is true.
 func (c *Client) Send(p []byte) {
 	for {
 		n := bytes.IndexByte(p, iac)
@@ -192,11 +194,11 @@ func (c *Client) command(cmd command, value ...byte) {
 	c.out = append(c.out, iac, se)
 }
 
-// SetLine asks for line settings, which must pass their Check.
+// SetLine requests the line settings s, which must pass line.Settings.Check.
 func (c *Client) SetLine(s line.Settings) {
 	c.line = s
 	c.awaited = 1<<commandBaud | 1<<commandDataSize | 1<<commandParity | 1<<commandStopSize
-	if s.Flow != line.FlowNone { // a server without flow control may not answer
+	if s.Flow != line.FlowNone { // a server without flow control may not respond to FlowNone
 		c.awaited |= 1 << commandControl
 	}
 	c.command(commandBaud, binary.BigEndian.AppendUint32(nil, s.Baud)...)
@@ -206,11 +208,12 @@ func (c *Client) SetLine(s line.Settings) {
 	c.command(commandControl, byte(flows[s.Flow]))
 }
 
-// Line returns the line settings of the last SetLine, corrected by the server's answers. confirmed
-// is false while an answer is missing.
+// Line returns the line settings of the last SetLine, corrected by the server's responses. confirmed is
+// false until all responses have arrived.
 func (c *Client) Line() (s line.Settings, confirmed bool) { return c.line, c.awaited == 0 }
 
-// SetOutputs asks for the outputs in the mask to get their state in on.
+// SetOutputs asks the server to set the outputs in mask. Those that are also in on are raised, and the
+// others are lowered.
 func (c *Client) SetOutputs(mask, on line.ModemLines) {
 	for i, controls := range outputControls {
 		if !mask.Has(controls.line) {
@@ -225,11 +228,11 @@ func (c *Client) SetOutputs(mask, on line.ModemLines) {
 	}
 }
 
-// WatchInputs asks the server to notify all changes of the modem inputs.
+// WatchInputs asks the server to report every change of the modem inputs.
 func (c *Client) WatchInputs() { c.command(commandModemMask, 0xff) }
 
-// Modem returns the modem lines that are on, and the outputs that the server has in another state
-// than SetOutputs asked for.
+// Modem returns the modem lines that are on. refused holds the outputs whose state at the server differs
+// from what SetOutputs requested.
 func (c *Client) Modem() (on, refused line.ModemLines) {
 	on = c.inputs
 	for i, o := range c.outputs {
@@ -243,7 +246,7 @@ func (c *Client) Modem() (on, refused line.ModemLines) {
 	return on, refused
 }
 
-// SetBreak begins (on) or ends (off) a break.
+// SetBreak begins a break for line.DriveOn, and ends it otherwise.
 func (c *Client) SetBreak(to line.Drive) {
 	value := controlBreakOff
 	if to == line.DriveOn {
@@ -258,7 +261,7 @@ func (c *Client) Purge(p Purge) { c.command(commandPurge, byte(p)) }
 // Suspended reports whether the server wants no data at the moment.
 func (c *Client) Suspended() bool { return c.suspended }
 
-// Output appends the bytes for the server to dst.
+// Output appends the pending bytes for the server to dst.
 func (c *Client) Output(dst []byte) []byte {
 	dst = append(dst, c.out...)
 	c.out = c.out[:0]

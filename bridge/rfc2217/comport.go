@@ -52,7 +52,7 @@ func (m *Machine) subnegotiation() Request {
 	return Request{}
 }
 
-// sendCommand appends a command of the server.
+// sendCommand queues a COM-PORT response or notification for the client.
 func (m *Machine) sendCommand(c command, value ...byte) {
 	m.out = append(m.out, iac, sb, optionComPort, byte(c)+fromServer)
 	for _, b := range value {
@@ -64,7 +64,7 @@ func (m *Machine) sendCommand(c command, value ...byte) {
 	m.out = append(m.out, iac, se)
 }
 
-// grant makes wanted the state in force, or what Config.Grant allows of it.
+// grant changes the current state to wanted, as far as Config.Grant allows.
 func (m *Machine) grant(wanted State) {
 	if m.config.Grant != nil {
 		wanted = m.config.Grant(m.state, wanted)
@@ -75,8 +75,9 @@ func (m *Machine) grant(wanted State) {
 	m.state = wanted
 }
 
-// setLine changes the line settings by set, and answers with the field that command c is about. set
-// returns false for a query or an unknown value.
+// setLine handles the command c, which sets or queries one line setting, and responds with the resulting
+// value. set applies the client's value to the settings. It returns false for a query or an unknown
+// value.
 func (m *Machine) setLine(c command, set func(*line.Settings) bool) Request {
 	before, wanted := m.state.Line, m.state
 	isSetting := set(&wanted.Line) && wanted.Line.Check() == nil
@@ -117,7 +118,7 @@ func setDataSize(s *line.Settings, size byte) bool {
 	return size != 0
 }
 
-// choose sets to to the index of value in values. It returns false if value is not there.
+// choose looks value up in values, and stores its index in *to. It returns false if value is not found.
 func choose[V, T ~uint8](values []V, value V, to *T) bool {
 	for i, v := range values {
 		if v == value {
@@ -198,8 +199,8 @@ func (m *Machine) setMask(c command, value []byte) Request {
 	return Request{Kind: KindMasks, LineMask: m.lineMask, ModemMask: m.modemMask}
 }
 
-// purge handles PURGE-DATA. The answer has the buffers that will be emptied, and 0 for an
-// unknown value.
+// purge handles PURGE-DATA. The response names the buffers that will be emptied, or is 0 for an unknown
+// value.
 func (m *Machine) purge(p Purge) Request {
 	if p == 0 || p > PurgeBoth {
 		m.sendCommand(commandPurge, 0)

@@ -18,31 +18,31 @@ const (
 	DefaultSignature = "SerialSpan"
 )
 
-// State is the state of a port, in force or wanted.
+// State is the actual or requested state of a port.
 type State struct {
 	Line    line.Settings
-	Outputs line.ModemLines // DTR and RTS, those that are on
+	Outputs line.ModemLines // which of DTR and RTS are on
 	Break   bool            // a break is being sent
 }
 
 // Config configures a Machine. The zero value works.
 type Config struct {
-	// Signature is the answer to SIGNATURE, cut to 24 bytes. Default: DefaultSignature.
+	// Signature is the response to SIGNATURE, truncated to 24 bytes. The default is DefaultSignature.
 	Signature string
 	// State is the initial state of the port. Line is 115200n81 by default.
 	State State
-	// IsLineUnknown says that the port may not have State.Line. The client's first line setting is then a
-	// request even if it changes nothing.
+	// IsLineUnknown means that the port's actual settings may differ from State.Line. The client's first
+	// line setting then produces a Request even if it matches State.Line.
 	IsLineUnknown bool
-	// Modem are the modem inputs that are on initially.
+	// Modem holds the modem inputs that are initially on.
 	Modem line.ModemLines
-	// Grant decides what a client gets. inForce is the present state, and wanted what the
-	// client asks for. Grant returns wanted if the device can do it, otherwise inForce or
-	// something between. wanted.Line is always valid.
+	// Grant decides which of a client's requested changes to allow. inForce is the current state, and
+	// wanted is the requested one. Grant returns wanted if the device supports it, and otherwise inForce
+	// or a mix of the two. wanted.Line is always valid. A nil Grant allows everything.
 	//
-	// Next calls Grant. So Grant must answer at once, without asking the device, and must not
-	// call the Machine. Nil allows everything. Allow DTR and RTS where possible: pyserial sets
-	// both at every open, and gives up if one is refused.
+	// Next calls Grant, so Grant must return immediately, without waiting for the device, and must not
+	// call the Machine. Allow DTR and RTS where possible, because pyserial sets both at every open and
+	// fails if either is refused.
 	Grant func(inForce, wanted State) State
 	// BreakOnSync sends a break for a Telnet Synch (IAC DM), as some terminal servers do.
 	BreakOnSync bool
@@ -51,8 +51,8 @@ type Config struct {
 // Kind is the kind of a Request.
 type Kind uint8
 
-// The kinds of requests. Carry out each one after the data before it, and before the data
-// behind it.
+// The kinds of requests. The caller must carry out commands and data in the order in which Next returns
+// them.
 const (
 	// KindNone: do nothing.
 	KindNone Kind = iota
@@ -60,13 +60,14 @@ const (
 	KindData
 	// KindLine: set the line settings State.Line.
 	KindLine
-	// KindOutputs: set the outputs of Mask as State.Outputs says, and leave the others.
+	// KindOutputs: set the outputs in Mask to their levels in State.Outputs, and leave the others
+	// unchanged.
 	KindOutputs
-	// KindBreak: begin or end a break, as State.Break says.
+	// KindBreak: begin a break if State.Break is true, and end it otherwise.
 	KindBreak
 	// KindTimedBreak: send a break of 250 ms.
 	KindTimedBreak
-	// KindPurge: empty the buffers that Purge says.
+	// KindPurge: empty the buffers that Purge selects.
 	KindPurge
 	// KindSuspend: the client wants no data until KindResume; see Machine.Suspended.
 	KindSuspend
@@ -79,17 +80,17 @@ const (
 	KindSignature
 )
 
-// Request is data or a command of the client. The comment of its Kind says which fields it
-// uses. State is always the state after the request.
+// Request is data or a command from the client. The comment on each Kind names the fields that it uses.
+// State is always the state after the request.
 type Request struct {
 	Kind      Kind
-	Data      []byte // aliases what was given to Next
+	Data      []byte // aliases the slice passed to Next
 	State     State
 	Mask      line.ModemLines
 	Purge     Purge
-	LineMask  byte // the line state is never reported
+	LineMask  byte // has no effect, because the Machine never reports line state changes
 	ModemMask ModemState
-	Signature string // at most 78 bytes; the client may send anything
+	Signature string // at most 78 bytes of arbitrary content
 }
 
 // mode is the state of the decoder.
@@ -99,36 +100,37 @@ const (
 	modeData     mode = iota
 	modeCR            // after CR, without BINARY
 	modeCommand       // after IAC
-	modeOption        // after IAC WILL and the like
+	modeOption        // after IAC WILL, WONT, DO or DONT
 	modeValue         // after IAC SB
 	modeValueIAC      // after IAC within a subnegotiation
 )
 
-// Machine is the server side of one connection. Make it with New when the client has
-// connected, and first write what Output returns. It is not safe for concurrent use.
+// Machine is the server side of one connection. Create it with New when a client has connected, and
+// start by sending what Output returns. It is not safe for concurrent use.
 type Machine struct {
 	config  Config
 	options options
 	mode    mode
-	verb    byte // of modeOption
+	verb    byte // in modeOption, the WILL, WONT, DO or DONT that was received
 
 	value    [maxValue]byte
-	valueLen int // above maxValue: the value is too long
+	valueLen int // length of the subnegotiation in value; maxValue+1 if it is too long
 
-	out []byte // answers that Output has not returned yet
+	out []byte // responses that Output has not returned yet
 
 	state     State
-	active    bool // see Active
-	suspended bool // see Suspended
+	active    bool // COM-PORT has been negotiated
+	suspended bool // the client has asked the server to stop sending data
 	cisco     bool // the client uses Cisco's codes for baud rates
 
 	lineMask   byte
-	modem      ModemState // levels, and changes that the client was not told yet
+	modem      ModemState // current levels, and the change bits not yet sent to the client
 	modemMask  ModemState
 	modemLines line.ModemLines
 }
 
-// New returns the Machine for a new connection. Output has its first bytes.
+// New returns the Machine for a new connection. The first call of Output returns the opening
+// negotiation.
 func New(config Config) *Machine {
 	config.Signature = cmp.Or(config.Signature, DefaultSignature)
 	config.Signature = config.Signature[:min(len(config.Signature), maxSignature)]
@@ -144,8 +146,8 @@ func New(config Config) *Machine {
 	}
 }
 
-// Next decodes bytes of the client. It returns the first request in p, and how many bytes it
-// has used: at least one if p is not empty. Call it again with the rest until nothing is left:
+// Next decodes bytes from the client. It returns the first request in p, and the number of bytes that it
+// consumed, which is at least one unless p is empty. Call it again with the rest until nothing is left:
 //
 //	for len(p) > 0 {
 //		request, n := m.Next(p)
@@ -153,7 +155,7 @@ func New(config Config) *Machine {
 //		…
 //	}
 //
-// Afterwards Output has the answers: at most 8 bytes for each byte used, and a signature.
+// Output then returns the responses. They take at most 8 bytes per consumed byte, plus a signature.
 func (m *Machine) Next(p []byte) (Request, int) {
 	for n := 0; n < len(p); {
 		switch {
@@ -181,13 +183,13 @@ func (m *Machine) Next(p []byte) (Request, int) {
 	return m.request(Request{}), len(p)
 }
 
-// request returns r with the state in force.
+// request returns r with its State set to the current state.
 func (m *Machine) request(r Request) Request {
 	r.State = m.state
 	return r
 }
 
-// data returns how many bytes at the begin of p are unescaped data.
+// data returns the number of plain data bytes at the start of p.
 func (m *Machine) data(p []byte) int {
 	n := bytes.IndexByte(p, iac)
 	if n < 0 {
@@ -246,7 +248,8 @@ func (m *Machine) command(b byte) Request {
 		m.mode = modeOption
 		m.verb = b
 	case ayt:
-		// RFC 854 wants some visible evidence, but that would be in the data.
+		// RFC 854 asks for a visible response to AYT, but that would corrupt the serial data. Send NOP
+		// instead.
 		m.out = append(m.out, iac, nop)
 	case brk:
 		return Request{Kind: KindTimedBreak}
@@ -282,16 +285,16 @@ func (m *Machine) negotiate(verb, code byte) {
 	}
 }
 
-// Output appends the waiting answers and notifications to dst. They are whole sequences: data
-// from AppendData may be sent before or after them, not between.
+// Output appends the pending responses and notifications to dst. They are complete Telnet sequences. The
+// caller may send data from AppendData before or after them, but not in the middle.
 func (m *Machine) Output(dst []byte) []byte {
 	dst = append(dst, m.out...)
 	m.out = m.out[:0]
 	return dst
 }
 
-// AppendData encodes data of the device for the client, and appends it to dst: at most 2 bytes for
-// each. dst and p must not overlap. The caller must not send data while Suspended.
+// AppendData escapes the device's data p for the client, and appends it to dst. The result is at most
+// twice as long as p. dst and p must not overlap. The caller must not send data while Suspended is true.
 func (m *Machine) AppendData(dst, p []byte) []byte {
 	if m.options[ofBinary].us != on {
 		return appendNVT(dst, p)
@@ -306,8 +309,8 @@ func (m *Machine) AppendData(dst, p []byte) []byte {
 	}
 }
 
-// appendNVT is AppendData without BINARY. A CR at the end of p becomes CR NUL, even if the
-// next data begin with LF. The client understands CR NUL LF too, and so no byte has to wait
+// appendNVT implements AppendData when BINARY has not been negotiated. A CR at the end of p becomes CR
+// NUL, even if the next data starts with LF. Clients understand CR NUL LF too, so the CR need not wait
 // for the next data.
 func appendNVT(dst, p []byte) []byte {
 	for i, b := range p {
@@ -328,5 +331,5 @@ func (m *Machine) Active() bool { return m.active }
 // Suspended reports whether the client wants no data at the moment.
 func (m *Machine) Suspended() bool { return m.suspended }
 
-// State returns the state of the port, as the client was last told.
+// State returns the state of the port, as last reported to the client.
 func (m *Machine) State() State { return m.state }

@@ -6,8 +6,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// sendSetting sends the value in force that the SET command c is about. For SET-CONTROL that is
-// flow control.
+// sendSetting sends the current value of the setting that the SET command c controls. For SET-CONTROL,
+// it sends the flow control setting.
 func (m *Machine) sendSetting(c command) {
 	s := m.state.Line
 	switch c {
@@ -47,10 +47,9 @@ func (m *Machine) sendOutputState(output line.ModemLines) {
 	m.sendCommand(commandControl, byte(value))
 }
 
-// Correct sets the real state of the port. Call it if that is not what Grant has promised,
-// or if somebody else has changed it. The client is notified of each value that differs
-// from what it was last told. It may have asked for something else meanwhile; then call
-// Correct again.
+// Correct sets the actual state of the port. Call it if the state differs from what Grant returned, or
+// if another user has changed it. The client is notified of each value that differs from the one last
+// reported. If the client has requested another change in the meantime, call Correct again.
 func (m *Machine) Correct(actual State) {
 	before := m.state
 	m.state = actual
@@ -85,9 +84,9 @@ func (m *Machine) Correct(actual State) {
 	}
 }
 
-// Modem sets which modem inputs are on; it ignores outputs in lines. It notifies the client
-// if one of the bits in the client's mask has changed. These are the levels, and the bits
-// that mark a change. The notification has only bits of the mask.
+// Modem sets which modem inputs are on, and ignores any outputs in lines. It notifies the client if a
+// changed level or a newly set change bit is in the client's mask. The notification contains only the
+// bits in that mask.
 func (m *Machine) Modem(lines line.ModemLines) {
 	before, now := m.modem, modemState(lines)
 	changed := (before ^ now) & (ModemCTS | ModemDSR | ModemRI | ModemCD)
@@ -102,23 +101,23 @@ func (m *Machine) Modem(lines line.ModemLines) {
 	}
 }
 
-// sendModemState sends the bits of the modem state that are in mask, and clears those that mark
-// a change. A client that asks for the state gets all bits.
+// sendModemState sends the bits of the modem state that are in mask, and then clears the change bits.
+// When the client polls the state, mask has all bits set.
 func (m *Machine) sendModemState(mask ModemState) {
 	m.sendCommand(commandModemState, byte(m.modem&mask))
 	m.modem = modemState(m.modemLines)
 }
 
-// Outputs sets the state of the outputs in mask, which must be those that the client has
-// not set. It does not notify the client: pyserial would take a SET-CONTROL for the answer
-// to its own request, and give up if the values differ.
+// Outputs records the levels of the outputs in mask, which must not include outputs that the client has
+// set. It does not notify the client, because pyserial would mistake a SET-CONTROL for the response to
+// its own request, and fail if the values differ.
 func (m *Machine) Outputs(mask, on line.ModemLines) {
 	mask &= line.ModemOutputs
 	m.state.Outputs = m.state.Outputs&^mask | on&mask
 }
 
-// SetLine sets the line settings that somebody else has put in force. Like Outputs it does not notify
-// the client. Zero settings change nothing.
+// SetLine records line settings that another user of the device has applied. Like Outputs, it does not
+// notify the client. It ignores zero settings.
 func (m *Machine) SetLine(s line.Settings) {
 	if !s.IsZero() {
 		m.state.Line = s

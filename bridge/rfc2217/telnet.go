@@ -23,27 +23,28 @@ const (
 	optionComPort = 44
 )
 
-// agreement is the state of one side of an option, as in RFC 1143. It needs no queue of
-// requests, because this server never changes its wishes.
+// agreement is the negotiation state of an option for one side, as in RFC 1143. The RFC's request queue
+// is not needed, because this package never changes which options it wants.
 type agreement uint8
 
 const (
-	refused agreement = iota // off, and the server refuses it
-	off                      // off, and the server agrees if the client asks
-	asked                    // the server has asked, and has no answer yet
+	refused agreement = iota // off, and we refuse it if the peer asks
+	off                      // off, but we agree if the peer asks
+	asked                    // we have asked for it, and the peer has not responded yet
 	on
 )
 
-// option is the state of an option: us for the server's side, them for the client's.
+// option is the state of a Telnet option. us is the state for this side, and them is the state for the
+// peer.
 type option struct {
 	code     byte
 	us, them agreement
 }
 
-// options are the options that the server knows.
+// options holds the state of the four options that this package supports.
 type options [4]option
 
-// Indexes of options.
+// Indexes into options.
 const (
 	ofBinary = iota
 	ofEcho
@@ -51,14 +52,14 @@ const (
 	ofComPort
 )
 
-// opening is what the server sends first. WILL COM-PORT is not in it, because the client
-// sends the commands (RFC 2217 section 2).
+// opening is the negotiation that the server sends first. It omits WILL COM-PORT, because it is the
+// client that sends the commands (RFC 2217 section 2).
 var opening = []byte{
 	iac, will, optionSGA, iac, do, optionSGA, iac, will, optionEcho,
 	iac, do, optionBinary, iac, will, optionBinary, iac, do, optionComPort,
 }
 
-// openingOptions returns the state after opening.
+// openingOptions returns the server's option states after it has sent opening.
 func openingOptions() options {
 	return options{
 		ofBinary:  {optionBinary, asked, asked},
@@ -68,7 +69,7 @@ func openingOptions() options {
 	}
 }
 
-// negotiate handles "IAC verb code", and returns the verb of the answer; 0: no answer.
+// negotiate handles "IAC verb code". It returns the verb to respond with, or 0 if no response is needed.
 func (o *options) negotiate(verb, code byte) byte {
 	var us, them *agreement
 	for i := range o {
@@ -92,7 +93,8 @@ func (o *options) negotiate(verb, code byte) byte {
 	}
 }
 
-// enable handles a client that asks for the option, or agrees to it.
+// enable handles a peer that requests the option or agrees to it. It returns the response: yes, no, or 0
+// for none.
 func (a *agreement) enable(yes, no byte) byte {
 	switch *a {
 	case refused:
@@ -106,7 +108,8 @@ func (a *agreement) enable(yes, no byte) byte {
 	return 0
 }
 
-// disable handles a client that ends the option, or refuses it.
+// disable handles a peer that turns the option off or refuses it. It returns the response: no, or 0 for
+// none.
 func (a *agreement) disable(no byte) byte {
 	switch *a {
 	case asked:

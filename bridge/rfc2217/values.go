@@ -2,7 +2,7 @@ package rfc2217
 
 import "github.com/serialspan/serialspan/bridge/line"
 
-// command is a COM-PORT command of the client. The number of the server's answer is 100
+// command is the number of a client's COM-PORT command. The number of the server's response is 100
 // higher (RFC 2217 section 3).
 type command byte
 
@@ -54,8 +54,8 @@ func modemState(lines line.ModemLines) ModemState {
 	return s
 }
 
-// Purge says which buffers to empty: that of bytes from the device (PurgeReceive), that of
-// bytes to the device (PurgeTransmit), or both.
+// Purge selects the buffers to empty: bytes from the device (PurgeReceive), bytes to the device
+// (PurgeTransmit), or both.
 type Purge uint8
 
 // The values of PURGE-DATA.
@@ -91,8 +91,8 @@ const (
 	controlFlowDSR
 )
 
-// The values of SET-PARITY, SET-STOPSIZE, and flow control in SET-CONTROL. The index is the
-// same setting in package line.
+// These tables map the constants of package line to the values of SET-PARITY, SET-STOPSIZE and
+// SET-CONTROL (flow control).
 var (
 	parities  = [...]byte{line.ParityNone: 1, line.ParityOdd: 2, line.ParityEven: 3, line.ParityMark: 4, line.ParitySpace: 5}
 	stopSizes = [...]byte{line.StopOne: 1, line.StopTwo: 2, line.StopOneAndHalf: 3}
@@ -100,13 +100,12 @@ var (
 	inFlows   = [...]control{line.FlowNone: controlInFlowNone, line.FlowXONXOFF: controlInFlowXONXOFF, line.FlowRTSCTS: controlInFlowHardware}
 )
 
-// ciscoBauds has the baud rates of Cisco IOS's one-byte codes for SET-BAUDRATE. The index
-// is the code; 0: there is no such code.
+// ciscoBauds maps the one-byte SET-BAUDRATE codes of Cisco IOS to baud rates. Unused codes map to 0.
 var ciscoBauds = [...]uint32{
 	3: 300, 4: 600, 5: 1200, 6: 2400, 7: 4800, 8: 9600, 10: 19200, 12: 38400, 13: 57600, 14: 115200, 15: 230400,
 }
 
-// ciscoBaud returns the baud rate of a code; 0: there is no such code.
+// ciscoBaud returns the baud rate of a Cisco code, or 0 if the code is unknown.
 func ciscoBaud(code byte) uint32 {
 	if int(code) < len(ciscoBauds) {
 		return ciscoBauds[code]
@@ -114,7 +113,7 @@ func ciscoBaud(code byte) uint32 {
 	return 0
 }
 
-// ciscoCode returns the code of a baud rate; 0: it has none.
+// ciscoCode returns the Cisco code of a baud rate, or 0 if the rate has none.
 func ciscoCode(baud uint32) byte {
 	for code, b := range ciscoBauds {
 		if b == baud && b != 0 {

@@ -5,32 +5,34 @@ import (
 	"time"
 )
 
-// When bytes wait for one another; see the package comment.
+// These constants control the batching of small writes; see the package comment.
 const (
-	// On a metered line, bytes wait for meteredWait if their stream has run for streamAfter without a
-	// pause of streamPause. On a full line, an answer becomes a stream after streamAfter.
+	// Data counts as continuous once it has flowed for streamAfter without a pause of streamPause. On a
+	// metered link, continuous data is batched for meteredWait. On a congested link, a request or
+	// response is exempt from batching for its first streamAfter.
 	meteredWait = 100 * time.Millisecond
 	streamAfter = time.Second
 	streamPause = 50 * time.Millisecond
-	// Bytes of the peer after a pause of requestPause are a request. What is written within answerTime
-	// after it may be the answer, and does not wait for a metered line.
+	// Data that the peer sends after a pause of requestPause counts as a request. Bytes written within
+	// responseTime after that may be the response, so they are exempt from batching for a metered link.
 	requestPause = 250 * time.Millisecond
 	responseTime = 100 * time.Millisecond
 
-	// QUIC waits 25 ms for data that its acknowledgement can join. joinAck lets one more piece come.
+	// ackJoinWait is how long a batch may still wait after a frame has arrived. QUIC delays its
+	// acknowledgement by 25 ms, so the batch can collect one more write and still share that packet.
 	ackJoinWait = 17 * time.Millisecond
 
-	// fullPacket bytes do not wait for more. With the next write, they still fit into the 1024 bytes
-	// that the mesh sends as one datagram on every path.
+	// fullPacket is the size at which a batch is sent without further waiting. It leaves room for one
+	// more write within the 1024 bytes that the mesh sends as one datagram on every path.
 	fullPacket = 800
-	// maxGap bounds Pace.Gap.
+	// maxGap is the upper limit of Pace.Gap.
 	maxGap = time.Second
 )
 
-// Pace is what a sender knows of the line to its peer. The zero value is a free line.
+// Pace describes the network link to the peer. The zero value is an uncongested, unmetered link.
 type Pace struct {
-	Gap     time.Duration // the line is full, and small packets should be that far apart
-	Metered bool          // the line is paid by the byte
+	Gap     time.Duration // time to leave between small packets; 0 unless the link is congested
+	Metered bool          // the link is paid for by the byte
 }
 
 // paceSize is the size of the payload of a PACE frame.
@@ -45,27 +47,29 @@ func AppendPace(dst []byte, p Pace) []byte {
 	return append(dst, 0)
 }
 
-// batcher decides how long written bytes wait for more.
+// batcher decides how long written bytes wait so that they can be sent together with later ones.
 type batcher struct {
 	pace Pace
 
-	waitingSince time.Duration // when the unsent bytes began to wait; 0: they have not waited
-	sendAt       time.Duration // when they leave; 0: at once
-	lastSent     time.Duration // when bytes last left
+	waitingSince time.Duration // when the current batch began to wait; 0 if it has not waited
+	sendAt       time.Duration // when the current batch is sent; 0 means immediately
+	lastSent     time.Duration // when bytes were last sent
 
-	streamSince, lastWrite time.Duration // the first and the last write without a pause of streamPause
-	burstSince             time.Duration // the first write without a pause of burstPause
-	lastPeerData           time.Duration // when bytes of the peer last came
-	peerStreamSince        time.Duration // when they first came without a pause of requestPause
-	responseUntil          time.Duration
-	exchangeUntil          time.Duration // until then the bytes of a request or answer do not wait for a full line
+	// streamSince is when this side began to write continuously, and lastWrite is its latest write.
+	streamSince, lastWrite time.Duration
+	burstSince             time.Duration // when the current burst began
+	lastPeerData           time.Duration // when the last DATA frame arrived
+	peerStreamSince        time.Duration // when the peer began to send without a pause of requestPause
+	responseUntil          time.Duration // writes before this time are not batched for a metered link
+	exchangeUntil          time.Duration // writes before this time are not batched for a congested link
 
-	// Bytes before offset waitedEnd have waited for up to waited.
+	// waited is the longest time that the bytes before offset waitedEnd spent in a batch. See
+	// End.batchingDelay.
 	waited    time.Duration
 	waitedEnd uint64
 }
 
-// SetPace sets what is known of the line.
+// SetPace tells the End whether the link is congested or metered.
 func (e *End) SetPace(p Pace) {
 	p.Gap = min(p.Gap, maxGap)
 	e.batch.pace = p
@@ -76,38 +80,39 @@ func (e *End) SetPace(p Pace) {
 	}
 }
 
-// handlePace takes the payload of a PACE frame. Later versions may append fields.
+// handlePace applies a PACE frame. It ignores extra payload bytes, so that later versions can append
+// fields.
 func (e *End) handlePace(payload []byte) {
 	if len(payload) >= paceSize {
 		e.SetPace(Pace{Gap: time.Duration(binary.BigEndian.Uint32(payload)) * time.Millisecond, Metered: payload[4]&1 != 0})
 	}
 }
 
-// IsLineFull reports whether the pace has a gap.
+// IsLineFull reports whether the network link is congested, which means that Pace.Gap is not 0.
 func (e *End) IsLineFull() bool { return e.batch.pace.Gap > 0 }
 
-// StopGathering lets the bytes that wait for more leave at the next Output. It reports whether there are any.
+// StopGathering makes the next Output send the current batch. It reports whether a batch was waiting.
 func (e *End) StopGathering() (waited bool) {
 	waited = e.batch.sendAt != 0
 	e.batch.sendAt = 0
 	return waited
 }
 
-// write accepts bytes, and decides when they leave.
+// write buffers p, and decides when the unsent bytes are sent. It returns how many bytes it accepted.
 func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration) int {
 	b, s := &e.batch, &e.out
 	isIdle := s.buffered() == 0
-	isFirst := s.next == s.end
+	isFirst := s.next == s.end // no earlier bytes are waiting to be sent
 	if isIdle && now-e.meter.sampledAt >= sampleInterval {
-		e.restartSample(now) // a time of silence says nothing of the line
+		e.restartSample(now) // an idle period says nothing about the link's capacity
 	}
 	n := s.append(now, p, ageLimit)
 	if n == 0 {
 		return 0
 	}
-	changesDirection := isIdle && b.lastPeerData >= b.lastWrite // a request after an answer, or the reverse
+	changesDirection := isIdle && b.lastPeerData >= b.lastWrite // a request follows a response, or the reverse
 	isAfterPause := now-b.lastWrite >= streamPause
-	if changesDirection && isAfterPause && b.lastPeerData > 0 { // without a pause, both sides stream
+	if changesDirection && isAfterPause && b.lastPeerData > 0 { // without a pause, both sides are sending continuously
 		b.exchangeUntil = now + streamAfter
 	}
 	if changesDirection || isAfterPause {
@@ -117,7 +122,8 @@ func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration) int {
 		b.burstSince = now
 	}
 	continuesBurst := now-b.lastWrite <= burstPause && now-b.burstSince <= maxBurst
-	// The rest of a command follows its start however old it is, so it must not wait until a cut comes.
+	// Once the start of a command has been sent, its rest is never dropped as stale. So send the rest
+	// immediately. If it waited and the stream broke, it would arrive late after the resume.
 	continuesCommand := s.maxStale > 0 && isFirst && continuesBurst
 	b.lastWrite = now
 	switch {
@@ -133,8 +139,8 @@ func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration) int {
 	return n
 }
 
-// sendTime returns until when a byte that is written now waits; 0: it does not. isIdle: the peer has
-// acknowledged everything, so this side has nothing in a queue.
+// sendTime returns when a batch that starts now should be sent, or 0 to send it immediately. isIdle
+// means that the peer has acknowledged everything, so this side has no packets in the link's queue.
 func (b *batcher) sendTime(now time.Duration, isIdle bool, maxStale time.Duration) (at time.Duration) {
 	if b.pace.Gap > 0 && !isIdle && now >= b.exchangeUntil {
 		at = b.lastSent + b.pace.Gap
@@ -143,7 +149,7 @@ func (b *batcher) sendTime(now time.Duration, isIdle bool, maxStale time.Duratio
 		at = max(at, now+meteredWait)
 	}
 	if maxStale > 0 {
-		at = min(at, now+maxStale/2) // waiting alone makes no byte stale
+		at = min(at, now+maxStale/2) // batching alone must not make bytes stale
 	}
 	if at <= now {
 		return 0
@@ -155,8 +161,9 @@ func (b *batcher) isMeteredStream(now time.Duration) bool {
 	return b.pace.Metered && now-b.streamSince >= streamAfter && now >= b.responseUntil
 }
 
-// noteFrame is called after a frame of the peer. QUIC acknowledges each packet by one of its own, unless
-// data leaves at that moment. So waiting bytes leave now, if that makes no more packets in the end.
+// noteFrame updates the batching state after a frame has arrived. QUIC acknowledges the peer's packet
+// with a packet of its own, unless it can add the acknowledgement to outgoing data. So noteFrame sends
+// the current batch early, as long as that does not increase the total number of packets.
 func (e *End) noteFrame(now time.Duration, t Type) {
 	e.flight.noteRoundTrip(e.trips.allowed)
 	b := &e.batch
@@ -169,7 +176,8 @@ func (e *End) noteFrame(now time.Duration, t Type) {
 		b.lastPeerData = now
 	}
 	isSpaced := now-b.lastSent >= b.pace.Gap/2 || e.out.base == e.out.next
-	// If both sides stream, each would answer the other's packet at once.
+	// If both sides send continuously, each packet would trigger an immediate packet from the other
+	// side, and nothing would be batched.
 	isDuplex := now-b.lastPeerData < requestPause && now >= b.responseUntil
 	isTooSoon := b.pace.Metered && isDuplex && now-b.lastSent < meteredWait/2
 	switch {
@@ -181,7 +189,8 @@ func (e *End) noteFrame(now time.Duration, t Type) {
 	}
 }
 
-// isBatching reports whether bytes wait for gather.until. ACKs and PINGs that are due by time wait with them.
+// isBatching reports whether unsent bytes are waiting for batch.sendAt. ACKs and PINGs whose timers
+// expire wait with them. A PONG, a requested PING, or an ACK for ackThreshold bytes ends the wait.
 func (e *End) isBatching() bool {
 	if e.batch.sendAt == 0 || e.out.next >= e.sendLimit() {
 		return false
@@ -190,10 +199,11 @@ func (e *End) isBatching() bool {
 	return !hasUrgentFrame
 }
 
-// isHeldBack reports whether nothing leaves now.
+// isHeldBack reports whether batching prevents all output at this time.
 func (e *End) isHeldBack(now time.Duration) bool { return now < e.batch.sendAt && e.isBatching() }
 
-// prepareSend is called before unsent bytes leave. It drops those that have become stale behind a full line.
+// prepareSend ends the current batch, just before its bytes are sent. It drops bytes that became stale
+// in the batch or while waiting for a congested link.
 func (e *End) prepareSend(now time.Duration) {
 	b, s := &e.batch, &e.out
 	if b.waitingSince != 0 {
@@ -208,8 +218,9 @@ func (e *End) prepareSend(now time.Duration) {
 	b.lastSent = now
 }
 
-// batchingDelay is how much earlier a silent stream is given up, because bytes with an age limit have waited
-// before they left. So gathering does not let them arrive older after an outage.
+// batchingDelay returns how long unacknowledged bytes waited in a batch, or 0 without max_stale. A
+// silent stream is abandoned that much earlier. Batching then does not increase the age at which bytes
+// can still arrive after an outage.
 func (e *End) batchingDelay() time.Duration {
 	if e.out.maxStale == 0 || e.out.base >= e.batch.waitedEnd {
 		return 0

@@ -13,9 +13,9 @@ import (
 
 // Limits of texts in CBOR bodies, in bytes.
 const (
-	// MaxName bounds a device's name, NAME@NODE included.
+	// MaxName is the maximum length of a device name, including any @NODE suffix.
 	MaxName = 128
-	// MaxText bounds every other text. AppendClose cuts a longer text.
+	// MaxText is the maximum length of every other text. AppendClose truncates a longer text.
 	MaxText = 256
 )
 
@@ -32,9 +32,9 @@ type Take uint8
 
 // The values of key 6 of OPEN.
 const (
-	TakeNormal Take = 0 // the device's busy rule decides
-	TakePolite Take = 1 // it never takes the device from its holder
-	TakeForce  Take = 2 // it takes the device against the rule: a person asked for it
+	TakeNormal Take = 0 // the device's busy setting decides
+	TakePolite Take = 1 // never take the device from the consumer that holds it
+	TakeForce  Take = 2 // take the device regardless of the busy setting, at a user's request
 )
 
 func takeWords() []string { return []string{"normal", "polite", "force"} }
@@ -50,7 +50,7 @@ func (t Take) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (t Take) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler; no text is TakeNormal.
+// UnmarshalText implements encoding.TextUnmarshaler. An empty text means TakeNormal.
 func (t *Take) UnmarshalText(text []byte) error {
 	for i, word := range takeWords() {
 		if word == string(text) || (i == 0 && len(text) == 0) {
@@ -61,7 +61,8 @@ func (t *Take) UnmarshalText(text []byte) error {
 	return fmt.Errorf("parse take %q: use normal, polite or force", text)
 }
 
-// Open is the body of OPEN, the consumer's first frame on a stream: it asks for a device.
+// Open is the body of OPEN, with which a consumer requests a device. It is the consumer's first frame on
+// a stream.
 type Open struct {
 	Protocol uint64 `cbor:"1,keyasint"`
 	// Device is the name by which its owner publishes the device.
@@ -74,14 +75,15 @@ type Open struct {
 	Take Take   `cbor:"6,keyasint"`
 	// Window is how many bytes past the last ACK the consumer accepts.
 	Window uint64 `cbor:"7,keyasint"`
-	// Line are the wanted line settings, "115200n81". Empty: the device keeps its own.
+	// Line holds the requested line settings, such as "115200n81". If it is empty, the device keeps its
+	// current settings.
 	Line string `cbor:"8,keyasint"`
 	// Kind is the kind of attachment or program: "pty", "tcp", "console".
 	Kind string `cbor:"9,keyasint"`
-	// ReadOnly asks to read along while another consumer has the device. The owner ignores
-	// the consumer's bytes. If the consumer reads too slowly, the owner drops bytes, as a
-	// counted gap. With Kind "monitor", DATA from the owner are records of package
-	// bridge/capture: both directions, with their time.
+	// ReadOnly requests read-only access, which is possible while another consumer has the device. The
+	// owner ignores the consumer's bytes. If the consumer reads too slowly, the owner drops bytes and
+	// reports a gap. With Kind "monitor", the owner's DATA frames carry records of package
+	// bridge/capture, which show both directions with timestamps.
 	ReadOnly bool `cbor:"10,keyasint"`
 	// Replaces lists earlier sessions of the same consumer, at most MaxReplaces. The owner
 	// ends them, and refuses an OPEN for one of them that arrives later.
@@ -89,37 +91,39 @@ type Open struct {
 	// Attempt numbers the consumer's OPENs for a session. The owner ignores an OPEN that
 	// arrives after one with a higher number. 0: not numbered.
 	Attempt uint64 `cbor:"12,keyasint,omitempty"`
-	// User is the user of the consumer's machine who opened the device, as that machine's
-	// agent reports it. It is only shown to people. Empty: the agent itself.
+	// User is the name of the user who opened the device on the consumer's host, as reported by that
+	// host's agent. It is only for display. It is empty if the agent itself opened the device.
 	User string `cbor:"13,keyasint,omitempty"`
-	// Frameless: the owner ignores data bits and parity, in Line and in each KindLine. The
-	// device gets those of its rule.
+	// Frameless makes the owner ignore the data bits and parity in Line and in each KindLine. The device
+	// uses the data bits and parity of its rule instead.
 	Frameless bool `cbor:"14,keyasint,omitempty"`
-	// Claim names the user to which an outside scheduler has given the device, for example
-	// the Kubernetes pod "home/zwave-js-ui". Until the session ends, only a consumer with
-	// another claim can take the device. The owner keeps the session for ClaimHold at least.
-	// Empty: no scheduler was involved.
+	// Claim names the workload to which an external scheduler has assigned the device, for example the
+	// Kubernetes pod "home/zwave-js-ui". Until the session ends, only a consumer with another claim can
+	// take the device. The owner's hold time is then at least ClaimHold. Claim is empty if no scheduler
+	// was involved.
 	Claim string `cbor:"15,keyasint,omitempty"`
 	// Assist asks the owner for help with the protocol of a Z-Wave stick.
 	Assist Assist `cbor:"16,keyasint,omitempty"`
-	// SinceMillis asks for the device's history of the last so many milliseconds, if the
-	// owner keeps one; for monitors only. The owner sends the old records, then the record
-	// capture.Live, then new records. Time 0 of the records is that many milliseconds ago.
-	// The owner drops no record because the consumer is slow. 0: no history.
+	// SinceMillis requests this many milliseconds of the device's history, if the owner keeps one. It is
+	// for monitors only, and 0 means no history. The owner sends the old records, then the record
+	// capture.Live, then new records. Record times count from the start of the requested period. The
+	// owner drops no records, even if the consumer is slow.
 	SinceMillis uint64 `cbor:"17,keyasint,omitempty"`
-	// Modbus: the consumer can send KindRequest, if the device is a Modbus bus.
+	// Modbus means that the consumer can send KindRequest if the device is a Modbus bus.
 	Modbus bool `cbor:"18,keyasint,omitempty"`
-	// HUPCL: the consumer of Kind "pty" follows CapabilityHUPCL, or that of Kind "rfc2217" CapabilityHUPCLRFC2217.
+	// HUPCL means that the consumer reports a program's close. It does so according to CapabilityHUPCL
+	// for Kind "pty", and according to CapabilityHUPCLRFC2217 for Kind "rfc2217".
 	HUPCL bool `cbor:"25,keyasint,omitempty"`
-	// PingMillis is the longest interval of PINGs at rest that the consumer accepts. 0: PingAfter.
+	// PingMillis is the longest idle ping interval that the consumer accepts. 0 means PingAfter.
 	PingMillis uint64 `cbor:"20,keyasint,omitempty"`
-	// Unopened: no program has the consumer's port open yet. A new session then begins with DTR and
-	// RTS as after a close, until a KindModem with AtOpen.
+	// Unopened means that no program has opened the consumer's port yet. A new session then keeps DTR
+	// and RTS as they are after a close, until the consumer sends a KindModem with AtOpen.
 	Unopened bool `cbor:"26,keyasint,omitempty"`
-	// Restates are the outputs (line.ModemLines) that the first controls of a new session set. The
-	// owner does not move them before, so that they make no pulse.
+	// Restates holds the outputs (line.ModemLines) that the consumer will set with the first controls of
+	// a new session. The owner leaves these outputs alone until then, to avoid a pulse on them.
 	Restates uint64 `cbor:"27,keyasint,omitempty"`
-	// Zigbee asks the owner to end ASH for a Zigbee stick of Silicon Labs; see KindZigbeeOn.
+	// Zigbee asks the owner to terminate the ASH protocol of a Silicon Labs Zigbee stick; see
+	// KindZigbeeOn.
 	Zigbee bool `cbor:"39,keyasint,omitempty"`
 }
 
@@ -129,40 +133,40 @@ type Assist uint8
 
 // The values of key 16 of OPEN and key 10 of ACCEPT.
 const (
-	AssistNone Assist = 0 // nothing: all bytes pass unchanged
+	AssistNone Assist = 0 // all bytes pass unchanged
 	// AssistStick: the owner acknowledges the frames of the stick.
 	AssistStick Assist = 1
-	// AssistBoth: the owner also repeats the program's frames until the stick takes them.
-	// It has to: the consumer has already acknowledged them to the program.
+	// AssistBoth: the owner also retransmits the program's frames until the stick acknowledges them.
+	// This is necessary because the consumer has already acknowledged them to the program.
 	AssistBoth Assist = 2
-	// AssistZigbee is the assist for a Zigbee stick, in the options of a consumer. OPEN asks for it by
-	// Open.Zigbee, since an older owner refuses an unknown value here.
+	// AssistZigbee selects the Zigbee assist in a consumer's options. It is never sent in Open.Assist,
+	// because an older owner refuses unknown values there. Open.Zigbee is sent instead.
 	AssistZigbee Assist = 3
 )
 
-// AssistHold is the shortest hold time of a session with an Assist. A Z-Wave program whose
-// frames are acknowledged survives a minute of silence; if it had to open the device again,
-// it would lose more.
+// AssistHold is the minimum hold time of a session with an Assist. A Z-Wave program survives a minute of
+// silence as long as its frames are acknowledged. Reopening the device would disrupt it more.
 const AssistHold = 2 * time.Minute
 
-// ClaimHold is the shortest hold time of a session with a Claim: long enough for an update
-// of the consumer that has to download an image.
+// ClaimHold is the minimum hold time of a session with a Claim. It is long enough to update the
+// consumer, including the download of a container image.
 const ClaimHold = 5 * time.Minute
 
-// HistoryHold is the shortest hold time of a session with SinceMillis: a reader of history
-// prefers to wait for the connection.
+// HistoryHold is the minimum hold time of a session with SinceMillis. For a consumer that reads the
+// history, waiting for the connection is better than losing the session.
 const HistoryHold = 10 * time.Minute
 
-// MaxSince bounds Open.SinceMillis.
+// MaxSince is the longest period that Open.SinceMillis may request.
 const MaxSince = 10 * 365 * 24 * time.Hour
 
-// MaxClaim bounds Open.Claim, in bytes.
+// MaxClaim is the maximum length of Open.Claim, in bytes.
 const MaxClaim = 128
 
-// MaxReplaces bounds Open.Replaces.
+// MaxReplaces is the maximum number of entries in Open.Replaces.
 const MaxReplaces = 4
 
-// Accept is the body of ACCEPT, the owner's first frame on a stream: it grants the device.
+// Accept is the body of ACCEPT, with which the owner grants the device. It is the owner's first frame on
+// a stream.
 type Accept struct {
 	Protocol uint64 `cbor:"1,keyasint"`
 	ID       ID     `cbor:"2,keyasint"`
@@ -173,41 +177,44 @@ type Accept struct {
 	Next uint64 `cbor:"4,keyasint"`
 	// Window is how many bytes past the last ACK the owner accepts.
 	Window uint64 `cbor:"5,keyasint"`
-	// Line are the line settings in force; empty if the port has none.
+	// Line holds the port's current line settings. It is empty if the port has none.
 	Line string `cbor:"6,keyasint"`
-	// Capabilities are those of the registry entry; see CapabilityModem and its neighbours.
+	// Capabilities lists the device's capabilities, as in its registry entry. See CapabilityModem and
+	// the related constants.
 	Capabilities []string `cbor:"7,keyasint"`
 	// HoldMillis is how long the owner keeps the session without a stream, at most 24 hours.
 	HoldMillis uint64 `cbor:"8,keyasint"`
-	// StaleMillis is max_stale: when a session is resumed, the consumer drops whole bursts that
-	// are older. At most 24 hours; 0: never.
+	// StaleMillis is max_stale, at most 24 hours. When a session is resumed, the consumer drops the
+	// bursts that are older than this. 0 means no limit.
 	StaleMillis uint64 `cbor:"9,keyasint,omitempty"`
-	// Assist is the part of Open.Assist that the owner grants. It grants AssistNone if its
-	// version is older, if several consumers may write to the device, or if this consumer
-	// only reads along.
+	// Assist is the part of Open.Assist that the owner grants. It is AssistNone if the owner's version
+	// is too old, if several consumers may write to the device, or if this consumer is read-only.
 	Assist Assist `cbor:"10,keyasint,omitempty"`
-	// Modbus grants Open.Modbus. ClockMillis then is the owner's monotonic clock, since the begin
-	// of the session.
+	// Modbus is true if the owner grants Open.Modbus. ClockMillis then holds the owner's monotonic
+	// clock, counted from the start of the session.
 	Modbus      bool   `cbor:"11,keyasint,omitempty"`
 	ClockMillis uint64 `cbor:"12,keyasint,omitempty"`
-	// BusMillis is how long a Modbus unit may take to answer; 0: an owner of 0.2.0. BusBits: see
-	// BusUnitZero.
+	// BusMillis is how long a Modbus unit may take to respond. An owner running 0.2.0 leaves it 0.
+	// BusBits holds the flags BusUnitZero and BusServer.
 	BusMillis uint64 `cbor:"21,keyasint,omitempty"`
 	BusBits   uint64 `cbor:"22,keyasint,omitempty"`
-	// WaitMillis is for how much longer the owner rejects all Modbus requests. Owners up to 0.4.0 omit it.
+	// WaitMillis is the remaining time during which the owner rejects all Modbus requests. Owners up to
+	// 0.4.0 omit it.
 	WaitMillis uint64 `cbor:"23,keyasint,omitempty"`
-	// PingMillis is the interval of PINGs at rest, at most Open.PingMillis. 0: PingAfter.
+	// PingMillis is the idle ping interval, at most Open.PingMillis. 0 means PingAfter.
 	PingMillis uint64 `cbor:"15,keyasint,omitempty"`
-	// FollowsOpen: the owner knows Open.Unopened and Control.AtOpen.
+	// FollowsOpen means that the owner supports Open.Unopened and Control.AtOpen.
 	FollowsOpen bool `cbor:"16,keyasint,omitempty"`
-	// Raises are the outputs (line.ModemLines) that a KindModem with AtOpen switches on.
+	// Raises holds the outputs (line.ModemLines) that a KindModem with AtOpen switches on.
 	Raises uint64 `cbor:"17,keyasint,omitempty"`
-	// Zigbee grants Open.Zigbee, with ClockMillis as for Modbus. Otherwise NoZigbee is "cause; next step".
-	// An older owner sends neither.
+	// Zigbee is true if the owner grants Open.Zigbee. ClockMillis is then set as for Modbus. If the
+	// owner refuses, NoZigbee gives the reason in the form "cause; next step". An older owner sends
+	// neither field.
 	Zigbee   bool   `cbor:"39,keyasint,omitempty"`
 	NoZigbee string `cbor:"40,keyasint,omitempty"`
-	// OutageMillis is for how long the device's bytes have waited before this resume, if that is a second or
-	// more. A consumer that only reads cannot measure that itself. Releases up to 0.6.0 neither send nor read it.
+	// OutageMillis is how long the device's bytes waited before this resume, if that was a second or
+	// more. A consumer that only reads cannot measure this itself. Releases up to 0.6.0 neither send nor
+	// read it.
 	OutageMillis uint64 `cbor:"41,keyasint,omitempty"`
 }
 
@@ -217,15 +224,15 @@ type closeBody struct {
 	KeepsPlace bool   `cbor:"3,keyasint,omitempty"`
 }
 
-// encoding is the deterministic one of RFC 8949 section 4.2.1: equal bodies have equal
+// encoding is the deterministic CBOR encoding of RFC 8949 section 4.2.1, so equal bodies encode to equal
 // bytes.
 var encoding = canonical.Encoder()
 
-// decoding bounds nesting and lists far above what a correct peer sends.
+// decoding limits the nesting depth and the length of lists. The limits are far above what a correct
+// peer sends.
 var decoding = canonical.Decoder(canonical.Limits{Levels: 4, Elements: 32, Pairs: 32})
 
-// AppendOpen appends an OPEN frame to dst. It fails on a name or text beyond
-// its limit.
+// AppendOpen appends an OPEN frame to dst. It fails if a field is invalid or too long.
 func AppendOpen(dst []byte, o Open) ([]byte, error) {
 	if err := o.check(); err != nil {
 		return dst, fmt.Errorf("encode OPEN: %w", err)
@@ -233,8 +240,7 @@ func AppendOpen(dst []byte, o Open) ([]byte, error) {
 	return appendBody(dst, TypeOpen, o)
 }
 
-// AppendAccept appends an ACCEPT frame to dst. It fails on a text beyond its
-// limit.
+// AppendAccept appends an ACCEPT frame to dst. It fails if a field is invalid or too long.
 func AppendAccept(dst []byte, a Accept) ([]byte, error) {
 	if err := a.check(); err != nil {
 		return dst, fmt.Errorf("encode ACCEPT: %w", err)
@@ -242,7 +248,7 @@ func AppendAccept(dst []byte, a Accept) ([]byte, error) {
 	return appendBody(dst, TypeAccept, a)
 }
 
-// AppendClose appends a CLOSE frame to dst; a longer text is cut to MaxText.
+// AppendClose appends a CLOSE frame to dst. It truncates the text to MaxText bytes.
 func AppendClose(dst []byte, e CloseError) []byte {
 	text := e.Text
 	for len(text) > MaxText || !validText(text) {
@@ -250,7 +256,7 @@ func AppendClose(dst []byte, e CloseError) []byte {
 	}
 	out, err := appendBody(dst, TypeClose, closeBody{Code: e.Code, Text: text, KeepsPlace: e.KeepsPlace})
 	if err != nil {
-		panic(err) // a number and a bounded valid text always encode
+		panic(err) // encoding a number and a short, valid text cannot fail
 	}
 	return out
 }
@@ -283,7 +289,7 @@ func ParseAccept(payload []byte) (Accept, error) {
 	return a, nil
 }
 
-// ParseClose reads the payload of a CLOSE frame; Remote is set.
+// ParseClose reads the payload of a CLOSE frame. The result has Remote set.
 func ParseClose(payload []byte) (*CloseError, error) {
 	var body closeBody
 	if err := parseBody(TypeClose, payload, &body); err != nil {
@@ -343,13 +349,13 @@ const (
 	CapabilityHUPCL   = "hupcl"   // at a program's last close, the consumer switches DTR and RTS off (Control.AtClose)
 	CapabilityModbus  = "modbus"  // the owner queues Modbus requests (Open.Modbus)
 	CapabilityModem   = "modem"   // consumers can set DTR, RTS and break, and read CTS, DSR, DCD and RI
-	CapabilityReset   = "reset:"  // prefix; the name of a reset recipe follows
+	CapabilityReset   = "reset:"  // this prefix is followed by the name of a reset recipe
 
-	CapabilityHUPCLRFC2217 = "hupcl-rfc2217" // as CapabilityHUPCL, at the orderly close of an RFC 2217 client
+	CapabilityHUPCLRFC2217 = "hupcl-rfc2217" // like CapabilityHUPCL, but for the orderly close of an RFC 2217 client
 )
 
-// maxAge is the longest hold and max_stale in ACCEPT, as in the configuration. An owner
-// must not make an application wait for weeks.
+// maxAge is the upper limit of hold and max_stale in ACCEPT. The configuration has the same limit. It
+// keeps an owner from making a program wait for weeks.
 const maxAge = 24 * time.Hour
 
 func (o Open) check() error {
@@ -411,10 +417,11 @@ func (a Accept) check() error {
 	return nil
 }
 
-// validText reports whether s is a CBOR text (RFC 8949 section 3.1, major type 3).
+// validText reports whether s is valid as a CBOR text string (RFC 8949 section 3.1, major type 3).
 func validText(s string) bool { return utf8.ValidString(s) }
 
-// printable replaces characters of a peer's text that could control a person's terminal.
+// printable replaces non-graphic characters with spaces, so that a peer's text cannot control the user's
+// terminal.
 func printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsGraphic(r) {

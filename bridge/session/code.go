@@ -2,27 +2,27 @@ package session
 
 import "fmt"
 
-// Code says why a session ended, or did not begin. It is an error, so that a caller can
-// test errors.Is(err, session.CodeBusy). Numbers are append-only. Unknown codes are kept
+// Code says why a session ended or was refused. It implements error, so that a caller can test
+// errors.Is(err, session.CodeBusy). Numbers are never changed or reused. Unknown codes are kept
 // unchanged.
 type Code uint64
 
 // The codes of CLOSE.
 const (
-	CodeNormal       Code = 1  // the other side needs the session no more
+	CodeNormal       Code = 1  // the other side no longer needs the session
 	CodeNotFound     Code = 2  // the owner has no device of that name
 	CodeBusy         Code = 3  // another consumer holds the device; the text says which
 	CodeKicked       Code = 4  // another consumer took the device; the text says which
 	CodeGone         Code = 5  // the device is unplugged or failed
 	CodeRefused      Code = 6  // this consumer may not open the device
 	CodeProtocol     Code = 7  // the receiver of this CLOSE has violated the protocol
-	CodeShuttingDown Code = 8  // the other side's agent stops
-	CodeCannotResume Code = 9  // the session is unknown, or cannot go on from these offsets
-	CodeMoved        Code = 10 // the device is plugged into another node now; the text says which
-	CodeRemoved      Code = 11 // one of the two nodes was removed from the cluster
+	CodeShuttingDown Code = 8  // the other side's agent is stopping
+	CodeCannotResume Code = 9  // the session is unknown, or cannot continue from these offsets
+	CodeMoved        Code = 10 // the device is now plugged into another host; the text says which
+	CodeRemoved      Code = 11 // one of the two hosts was removed from the cluster
 	CodeWithdrawn    Code = 12 // the owner's configuration does not publish the device any more
 	CodeFull         Code = 13 // the owner has too many sessions; the text names the limit
-	CodeOccupied     Code = 14 // another program on the owner's machine has the port open; the text says which
+	CodeOccupied     Code = 14 // another program on the owner's host has the port open; the text says which
 )
 
 var codeTexts = map[Code]string{
@@ -58,10 +58,12 @@ type CloseError struct {
 	Text string
 	// Remote is true when the other side ended the session. It is not on the wire.
 	Remote bool
-	// KeepsPlace says, with CodeBusy, that the consumer's host keeps its place in the queue for PlaceKept
-	// without asking. It must ask within some seconds when the device becomes free.
+	// KeepsPlace applies to CodeBusy. It means that the owner keeps the consumer's place in the queue
+	// for PlaceKept, even if the consumer does not retry. When the device becomes free, the consumer
+	// must send an OPEN within a few seconds.
 	KeepsPlace bool
-	// Device is the name by which the consumer asked, if the owner refused the OPEN. It is not on the wire.
+	// Device is the device name that the consumer requested. It is set only if the owner refused the
+	// OPEN, and is not on the wire.
 	Device string
 }
 

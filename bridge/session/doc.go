@@ -1,152 +1,197 @@
-// Package session is the protocol between the owner of a device and one consumer: frames,
-// offsets, acknowledgements, and resuming after a broken stream. It is a pure machine:
-// bytes in, bytes out; callers pass in the monotonic time. It has no sockets, goroutines or
-// logging; package bridge/internal/link runs it over QUIC streams. Package
+// Package session implements the protocol between the owner of a device and one consumer: frames,
+// offsets, acknowledgements, and resuming after a broken stream. It is a pure state machine. The caller
+// passes in frames and the monotonic time, and gets back the bytes to send. The package has no sockets,
+// goroutines or logging. Package bridge/internal/link runs it over QUIC streams, and package
 // bridge/internal/device decides who may open a device.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-// # Wire
+// A session lasts from the consumer's open to its close. A stream is one network connection that carries
+// the session. When a stream breaks, the consumer opens another one and resumes the session. Each side
+// keeps its state in an End, which outlives the streams.
 //
-// One stream carries one connection of one session. Numbers are big endian.
+// # Wire format
+//
+// Numbers are big endian. Sizes are in bytes.
 //
 //	frame    type (1) | length (2) | payload (length)
 //
-//	OPEN     1   CBOR Open                   consumer, first frame
-//	ACCEPT   2   CBOR Accept                 owner, first frame (or CLOSE)
+//	OPEN     1   CBOR Open                   the consumer's first frame
+//	ACCEPT   2   CBOR Accept                 the owner's first frame (or CLOSE, to refuse)
 //	DATA     3   offset (8) | 1..16384 bytes
-//	ACK      4   offset (8)                  everything before it was delivered
-//	CONTROL  5   offset (8) | CBOR Control   in order with the data
+//	ACK      4   offset (8)                  everything before the offset was delivered
+//	CONTROL  5   offset (8) | CBOR Control   ordered with the data
 //	CLOSE    6   CBOR {1: code, 2: text}     last frame of the session; key 3 is CloseError.KeepsPlace
 //	PING     7   token (8)
-//	PONG     8   token (8)                   answers the PING with this token
+//	PONG     8   token (8)                   the response to the PING with this token
 //	SKIP     9   offset (8) | count (4)      the sender dropped these bytes as too old (max_stale)
-//	PACE     128 gap, ms (4) | metered (1)   from an agent to a program of its host, see Pace
-//	THIN     129 written (4) | carried (4)   bytes/s, while the line is too thin; zeros end that
-//	STAMP    130 clock (4) | limit (4)       ms; the DATA that follows may be held up for so long
+//	PACE     128 gap, ms (4) | metered (1)   from an agent to a program on its host; see Pace
+//	THIN     129 written (4) | carried (4)   bytes/s, while the link is too slow; zeros when it recovers
+//	STAMP    130 clock (4) | limit (4)       ms; the DATA that follows may be delayed by at most limit
 //
-// A receiver skips unknown types from 128 on, and ends the session on an unknown type below
-// 128. So a newer version can add frames that older ones may ignore. Unknown CBOR keys and
-// unknown kinds of CONTROL are ignored too.
+// A receiver skips unknown types from 128 on, and ends the session on an unknown type below 128. So a
+// newer version can add frames that older ones may ignore. Unknown CBOR keys and unknown kinds of
+// CONTROL are ignored too.
 //
-// Each direction counts its own offsets from 0 at the start of the session. Each byte takes
-// one place. A CONTROL takes one place too, as SYN and FIN do in TCP (RFC 9293 section 3.4).
-// So the same offsets acknowledge, replay and order it, and it is neither lost nor applied
-// twice.
+// # Offsets and acknowledgements
 //
-// A DATA frame holds whole writes of its sender, or a piece of one that is longer than 16384
-// bytes. If a device has several consumers, they take turns at the ends of frames, so that
-// no write interrupts another.
+// Each direction counts its own offsets, from 0 at the start of the session. Each byte occupies one
+// offset. A CONTROL occupies one offset too, as SYN and FIN do in TCP (RFC 9293 section 3.4). So
+// controls are acknowledged, resent and ordered like bytes, and none is lost or applied twice.
 //
-// A side may write before there is a stream, and then more than the receiver's window. It
-// sends no more than that window at a time.
+// An ACK means that the bytes were delivered: handed to the serial driver, to the PTY, or to the
+// client's socket. The sender keeps all unacknowledged bytes in a buffer. It never has more of them in
+// flight than the receiver's window (Open.Window, Accept.Window). So the receiver has room for
+// everything that arrives, and never has to stop reading the stream. A side may buffer more than that
+// window before the first stream, when it does not know the window yet.
 //
-// ACK means delivered: handed to the serial driver, to the PTY, or to the client's socket.
-// A sender keeps unacknowledged bytes, never more than the receiver's window (key 7 of OPEN,
-// key 5 of ACCEPT). So the receiver has room for all that arrives, and never has to stop
-// reading the stream. A CONTROL takes one place but can have a thousand bytes. So a sender
-// has at most 256 unacknowledged controls, and a receiver ends the session if there are
-// more. The last 16 places are reserved for controls that can end a jam, such as a purge.
+// A CONTROL occupies one offset, but can be a thousand bytes long. So a sender has at most 256
+// unacknowledged controls, and a receiver ends the session if there are more. The last 16 controls and
+// offsets are reserved for controls that can unblock a full window, such as a purge.
 //
-// The ACK of bytes may wait 200 ms, to travel with data. The ACK of a CONTROL is sent at
-// once, because the sender may wait for its effect. The ACK of a purge of received bytes
-// follows all bytes from before the purge, and precedes all later ones. An owner of 0.1.0 may
-// send it earlier.
+// The ACK of bytes may be delayed by 200 ms, so that it can share a packet with data. The ACK of a
+// CONTROL is sent immediately, because the sender may be waiting for the control's effect. The ACK of a
+// purge of received bytes follows all bytes from before the purge, and precedes all later ones. An owner
+// running 0.1.0 may send it earlier.
 //
-// An owner that does not have the session of a resuming OPEN begins a new one with the same ID. If
-// that ACCEPT is lost, the consumer's next OPEN still means the old session. So the owner begins anew
-// once more if it has received no frame of the new session, and the OPEN has the same offset.
+// A DATA frame holds whole writes of its sender. A write is split if it is longer than 16384 bytes (2048
+// on a congested link), or if the window ends inside it. If a device has several consumers, they take
+// turns at the ends of frames, so that no write interrupts another.
 //
-// # Stale bytes
-//
-// With max_stale (key 9 of ACCEPT), a sender drops old bytes at the start of each stream:
-// those that the receiver lacks and that were read longer ago, on the sender's monotonic
-// clock. It drops whole bursts, so that no frame of the device's protocol is cut. It sends a
-// SKIP in their place, and later offsets do not change. The receiver counts a gap. Controls
-// are kept. Bytes written by End.WriteWithin have their own age limit instead.
-//
-// Key 9 is the consumer's limit. The owner's may be another: it drops nothing of a Zigbee stick.
-// With End.SetFraming, a burst ends where a frame ends, and not just at a pause.
-//
-// The TCP of a WebSocket, or a proxy, delivers what it has kept when an outage ends. So a consumer with max_stale
-// sends a STAMP before its bytes, with the age of the stream on its own clock. The owner compares that with its own
-// clock. If a STAMP is later than the fastest one by more than its limit, the owner gives up the stream at the next
-// DATA. The limit is max_stale, but at least the time after which the consumer gives up a silent stream.
-//
-// # Full and metered lines
-//
-// On a free line, bytes leave at once. While Pace has a gap, bytes wait until that long after the last
-// ones, unless the peer has acknowledged everything. The first second of a request or answer does not wait either:
-// pauses would tear it, and the queue may be that of others. On a metered line, the bytes of a stream wait for up
-// to 100 ms. A full packet, a control and bytes of End.WriteWithin never wait, and take earlier bytes
-// along. ACKs and PINGs wait with the bytes. The receiver needs to know nothing of this. With a gap, a sender
-// also limits its unacknowledged bytes (flight.go), and an owner waits longer for an ACK if no bytes have an age limit.
-// End.Extend keeps such a stream for up to 30 s, while the transport hears the peer.
-//
-// Bytes wait for half of max_stale at most, and not at all if their command has begun to leave. Those that become stale behind a full line are dropped, as at
-// the start of a stream. If they have waited, a silent stream is given up that much earlier.
-//
-// A sender whose unsent bytes pile up for 10 s tells the peer both rates by THIN.
-//
-// # A program's close
-//
-// If ACCEPT has CapabilityHUPCL, the consumer sends a KindModem with AtClose when a program has
-// closed its PTY. Key 25 of OPEN says that it will. The owner ignores that control while another
-// program shares the device, and switches the lines on again at the start of the next session.
-// With CapabilityHUPCLRFC2217 the same holds for the orderly close of an RFC 2217 client.
-// A consumer that plays a UART sends the control at each last close with HUPCL, with an empty Mask.
-//
-// # A program's open
-//
-// A consumer can take a device before its program opens the port: OPEN has key 26 then. The owner
-// begins that session with the outputs off that a close switches off. It leaves them alone while
-// another program shares the device, or if a program's open has raised them and no close has dropped
-// them. At each first open the consumer sends a KindModem with AtOpen. An owner without key 16 in
-// ACCEPT knows neither, and begins each session with the outputs on.
-//
-// # Failed controls
-//
-// The owner answers a control that it did not carry out with KindFailed, before the ACK of that
-// control. Key 14 says whether the device has refused or is away. The same kind reports line
-// settings that another consumer or the rule has made. A baud rate that the driver has only rounded
-// is no failure.
-//
-// # Modbus
-//
-// If the device is a Modbus bus and OPEN has key 18, ACCEPT has key 11. Requests and answers then
-// travel as controls (KindRequest, KindAnswer). The owner ignores DATA, which the consumer may have
-// written before it knew. ACCEPT and each answer carry the owner's monotonic clock. From the latest
-// of them the consumer works out each request's deadline on that clock, so that the time in the
-// network counts too. Keys 21 and 22 of ACCEPT, which each answer repeats, tell the bus's timeout and
-// kind. Without key 18 the owner finds the requests in DATA, and answers by DATA.
-//
-// # Zigbee
-//
-// If OPEN and ACCEPT have key 39, both sides end ASH for a Zigbee stick; see KindZigbeeOn. Commands
-// have deadlines on the owner's clock, as Modbus requests do. Key 40 of ACCEPT says why an owner refuses.
-//
-// # Liveness
-//
-// A side that has received nothing for the ping interval sends a PING, and gives up the
-// stream 4 s later. The consumer offers the longest interval that it accepts (key 20 of OPEN).
-// The owner chooses 10 s, or 25 s on a metered line (key 15 of ACCEPT), and itself waits 1 s
-// longer. Without these keys the interval is 2 s. While the peer has not acknowledged all its
-// bytes, a side sends a PING after 500 ms and gives up after 2 s. Both deadlines are one round trip
-// longer, and on a slow path these PINGs are up to 1 s apart. The hold time starts at the deadline.
-//
-// # States of a session
+// # Resuming a session
 //
 //	        OPEN ⇄ ACCEPT              stream broken
 //	(none) ──────────────▶ connected ────────────────▶ held
 //	                        │     ▲                     │  │
-//	                  CLOSE │     │ OPEN(resume, next)  │  │ hold is over
+//	                  CLOSE │     │ OPEN(resume, next)  │  │ hold expires
 //	                        │     │ ⇄ ACCEPT(next)      │  │
 //	                        ▼     └─────────────────────┘  ▼
 //	                     (none)                         (none): unacknowledged
 //	                                                    bytes are a gap
 //
-// OPEN and ACCEPT of a resumed session carry the next offset that each side expects. Each
-// sender continues from the other side's offset. The receiver ignores bytes that it already
-// has. If the owner does not know the session any more, it begins a new one (resumed: false,
-// offsets from 0) or refuses (CLOSE 9). Then the consumer drops its unacknowledged bytes and
-// counts them as a gap: the device never gets a byte twice.
+// To resume, each side tells the other the next offset that it expects, and each sender continues from
+// that offset. For example, a stream breaks in this state:
+//
+//	consumer to owner   100 bytes written, 80 received, 60 delivered and acknowledged
+//	owner to consumer    30 bytes written, 20 received, 20 delivered and acknowledged
+//
+// The consumer's buffer holds offsets 60 to 99, and the owner's holds 20 to 29. Then:
+//
+//  1. Each side notices the break, by a read error or because End.Check returns ErrSilent. It calls
+//     End.Disconnect. Write still accepts bytes until the buffer is full. The owner keeps the session
+//     for the hold time (Accept.HoldMillis).
+//  2. The consumer opens a new stream. It sends OPEN with the same ID, with Resume set, and with
+//     Next = 20, which it gets from End.Next.
+//  3. The owner finds the session by its ID. It stops reading the old stream, if that is still open,
+//     so that its own End.Next cannot change. It sends ACCEPT with Resumed set and Next = 80.
+//  4. Each side calls End.Connect with the peer's Next. The consumer sends offsets 80 to 99, and the
+//     owner sends 20 to 29. Each side also repeats its last ACK, which may have been lost.
+//  5. The owner already has offsets 60 to 79 queued for the device, so the consumer does not resend
+//     them. They stay in the consumer's buffer until the owner has delivered and acknowledged them.
+//
+// No byte is lost or delivered twice, and the program notices only a delay. If a receiver does get an
+// offset a second time, it ignores the duplicate.
+//
+// With max_stale, step 4 differs. Suppose that offsets 80 to 89 are one command, which is now older than
+// max_stale. The consumer then sends SKIP(80, 10) and DATA for 90 to 99. The owner counts a gap of 10
+// bytes, and the device never gets the old command.
+//
+// The resume fails if the owner no longer has the session, because the hold time expired or the owner
+// restarted. The owner then either refuses (CodeCannotResume), or begins a new session with the same ID.
+// In that case Accept.Resumed is false, and offsets start from 0. The consumer cannot know which of its
+// unacknowledged bytes reached the device. It drops them and counts them as a gap, so the device never
+// gets a byte twice.
+//
+// The ACCEPT of such a new session can be lost too. The consumer's next OPEN then still refers to the
+// old session. The owner recognises this case: it has received no frame of the new session, and the OPEN
+// has the same Next as before. It begins a new session once more.
+//
+// # Stale bytes
+//
+// With max_stale, a sender drops old bytes at the start of each stream. It drops only bytes that the
+// receiver does not have yet. Their age counts from End.Write, on the sender's monotonic clock. The
+// sender drops whole bursts (bytes written without a pause), so that no frame of the device's protocol
+// is cut. With End.SetFraming, it also moves the end of each burst to the end of such a frame. It sends
+// a SKIP in place of the bytes, so later offsets do not change, and the receiver counts a gap. Controls
+// are never dropped. Bytes written with End.WriteWithin have their own age limit.
+//
+// Accept.StaleMillis is the consumer's limit. The owner's limit may differ. For example, the owner drops
+// nothing that a Zigbee stick has sent.
+//
+// Bytes can also grow old in the network. The TCP connection of a WebSocket, or a proxy, buffers them
+// during an outage and delivers them afterwards. So a consumer with max_stale sends a STAMP before its
+// bytes, from which the owner works out how long they were delayed. If the delay is too long, the owner
+// abandons the stream, and the resume drops the stale bytes. See transit.go.
+//
+// # Congested and metered links
+//
+// On an uncongested, unmetered link, bytes are sent immediately. Otherwise the sender batches small
+// writes into larger packets (batch.go). The receiver needs no support for this.
+//
+//   - On a congested link, bytes wait until Pace.Gap after the previous send, unless the peer has
+//     acknowledged everything. The first second of a request or response does not wait either. Pauses
+//     would break it apart, and other traffic may be the cause of the congestion.
+//   - On a metered link, continuously flowing data waits for up to 100 ms.
+//   - A full packet, a control and bytes of End.WriteWithin never wait. Earlier bytes are sent with them.
+//   - ACKs and PINGs wait with the bytes.
+//   - With max_stale, bytes wait for at most half of it. They do not wait at all if the start of their
+//     command has been sent. If they have waited, a silent stream is abandoned that much earlier.
+//
+// Bytes that become stale while they wait for a congested link are dropped, as at the start of a stream.
+//
+// On a congested link, a sender also limits its bytes in flight (flight.go). If no bytes have an age
+// limit, an owner waits longer for an ACK there. End.Extend keeps such a stream for up to 30 s, while
+// the transport still receives packets from the peer.
+//
+// If a sender's unsent bytes pile up for 10 s, it sends a THIN frame. The frame reports how fast the
+// sender writes, and how much the link carries (shortfall.go).
+//
+// # A program's close
+//
+// If ACCEPT has CapabilityHUPCL, the consumer sends a KindModem with AtClose when a program has closed
+// its PTY. The consumer announces this with Open.HUPCL. The owner ignores that control while another
+// program shares the device, and raises the lines again at the start of the next session. With
+// CapabilityHUPCLRFC2217, the same applies to the orderly close of an RFC 2217 client. A consumer that
+// emulates a UART sends the control, with an empty Mask, at each last close with HUPCL.
+//
+// # A program's open
+//
+// A consumer can acquire a device before its program opens the port. It then sets Open.Unopened, and the
+// owner begins the session with the outputs as they are after a close. The owner leaves the outputs
+// alone while another program shares the device. It also does so if a program's open has raised them and
+// no close has lowered them. At each first open, the consumer sends a KindModem with AtOpen. An owner
+// that does not set Accept.FollowsOpen supports neither, and begins each session with the outputs on.
+//
+// # Failed controls
+//
+// If the owner does not carry out a control, it sends KindFailed before the ACK of that control.
+// Control.Cause says whether the device refused or is unavailable. KindFailed also reports line settings
+// that another consumer or the rule has applied. A baud rate that the driver has only rounded is not a
+// failure.
+//
+// # Modbus
+//
+// If the device is a Modbus bus and Open.Modbus is set, the owner sets Accept.Modbus. Requests and
+// responses then travel as controls (KindRequest, KindAnswer). The owner ignores DATA, which the
+// consumer may have written before it received the ACCEPT. ACCEPT and each response carry the owner's
+// monotonic clock. The consumer uses the latest reading to express each request's deadline on that
+// clock, so the time in the network counts too. Accept.BusMillis and Accept.BusBits give the bus's
+// timeout and kind, and each response repeats them. Without Open.Modbus, the owner parses requests from
+// DATA, and sends responses as DATA.
+//
+// # Zigbee
+//
+// If Open.Zigbee and Accept.Zigbee are set, each side terminates the ASH protocol of a Zigbee stick
+// locally; see KindZigbeeOn. Commands have deadlines on the owner's clock, as Modbus requests do. If the
+// owner refuses, Accept.NoZigbee says why.
+//
+// # Liveness
+//
+// A side that has received nothing for the ping interval sends a PING, and abandons the stream 4 s
+// later. The consumer offers the longest interval that it accepts (Open.PingMillis). The owner chooses
+// 10 s, or 25 s on a metered link (Accept.PingMillis), and waits 1 s longer before its own PING. Without
+// these fields, the interval is 2 s.
+//
+// A side with unacknowledged bytes sends a PING after 500 ms of silence, and abandons the stream after 2
+// s. On a slow path, these PINGs are up to 1 s apart. One round trip is added to both deadlines. The
+// hold time starts when the stream is abandoned.
 package session

@@ -2,42 +2,49 @@ package session
 
 import "time"
 
-// On a full line a sender limits its unacknowledged bytes. More would only overflow the line's queue, and
-// each lost packet holds up the stream for seconds there. The limit is what is written or carried in
-// flightTime and two round trips of the free line, so a lost packet does not stop the sender.
+// On a congested link, a sender limits its bytes in flight. More bytes would only overflow the link's
+// queue, and on such a link each lost packet stalls the stream for seconds. The limit is the recent data
+// rate multiplied by flightTime plus two uncongested round trips. That is enough to keep sending after a
+// packet loss. The limit is never below minFlight bytes.
 const (
 	flightTime = 1500 * time.Millisecond
 	minFlight  = 2 * fullPacket
 )
 
-// flight has what the limit follows.
+// flight holds the measurements and settings for sending on a congested link.
 type flight struct {
-	rate          float64       // bytes/s between the last two looks at the backlog
-	baseRoundTrip time.Duration // round trip of the free line
-	toleratesLoss bool          // see SetPatient
-	extendedUntil time.Duration // see Extend
+	rate          float64       // data rate in bytes/s during the last sample; see End.sampleBacklog
+	baseRoundTrip time.Duration // estimated round trip of the link without congestion
+	toleratesLoss bool          // wait longer for an ACK; see SetPatient
+	extendedUntil time.Duration // a silent stream is kept until this time; see Extend
 }
 
-// update takes the bytes that were written and acknowledged in a time, and the latest round trip.
+// update records one sample. written and carried are the bytes that were written and acknowledged during
+// the period lasted. roundTrip is the latest round trip.
 func (f *flight) update(written, carried uint64, lasted, roundTrip time.Duration, isCongested bool) {
-	if written < carried/8 { // the rest of a long write; else ACKs are a bad measure, since they jump after a loss
+	// The write rate is normally the better measure, because ACKs jump after a packet loss. The
+	// exception is the tail of a long write, when the link carries much but little is written.
+	if written < carried/8 {
 		written = carried
 	}
 	f.rate = float64(written) / lasted.Seconds()
 	if !isCongested {
-		f.baseRoundTrip += f.baseRoundTrip / 4 // slowly: the queue grows before there is a gap
+		// Let the estimate rise only slowly, because the link's queue grows before congestion is
+		// reported.
+		f.baseRoundTrip += f.baseRoundTrip / 4
 	}
 	f.noteRoundTrip(roundTrip)
 }
 
-// noteRoundTrip takes a round trip; 0: none is known.
+// noteRoundTrip lowers baseRoundTrip if roundTrip is shorter. It ignores 0, which means unknown.
 func (f *flight) noteRoundTrip(roundTrip time.Duration) {
 	if roundTrip > 0 && (f.baseRoundTrip == 0 || roundTrip < f.baseRoundTrip) {
 		f.baseRoundTrip = roundTrip
 	}
 }
 
-// sendLimit is the offset up to which frames leave now. Bytes before a control or an ACK are not held up.
+// sendLimit returns the offset up to which frames may be sent now. On a congested link it applies the
+// limit on bytes in flight, unless a control or an ordered ACK is waiting behind the bytes.
 func (e *End) sendLimit() uint64 {
 	s := &e.out
 	if !e.IsLineFull() || s.next < e.ackBarrier || s.hasUnsentControl() {
@@ -52,12 +59,13 @@ func (e *End) sendLimit() uint64 {
 	return s.sendLimit()
 }
 
-// SetPatient makes the End wait longer for an ACK on a full line, because a resume would send the same bytes
-// again. It is only for an owner whose consumer has no age limit: a stream that is kept can still deliver
-// an old command.
+// SetPatient makes the End wait longer for an ACK on a congested link, where a resume would only send
+// the same bytes again. Use it only for an owner whose consumer has no age limit, because a stream that
+// stays open can still deliver an old command.
 func (e *End) SetPatient() { e.flight.toleratesLoss = true }
 
-// lossAllowance is how much longer an ACK may take, because a packet is lost twice on a full line.
+// lossAllowance returns the extra time to wait for an ACK on a congested link. It allows for a packet
+// that is lost twice.
 func (e *End) lossAllowance() time.Duration {
 	if !e.flight.toleratesLoss || !e.IsLineFull() || e.out.maxStale > 0 {
 		return 0
@@ -65,12 +73,14 @@ func (e *End) lossAllowance() time.Duration {
 	return min(UnackedDeadAfter+2*e.trips.allowed, MaxRoundTrip)
 }
 
-// Each Extend keeps a stream for extendBy, until it has stalled for maxExtended.
+// Each call of Extend keeps the stream for another extendBy, until the stream has been stalled for
+// maxExtended.
 const extendBy, maxExtended = 100 * time.Millisecond, 30 * time.Second
 
-// Extend keeps a silent stream for a moment longer. Call it while the transport still hears the peer across a full
-// line: a new stream would wait behind the old one's packets. Extend does nothing if bytes have an age limit, or
-// after Verify.
+// Extend keeps a silent stream open for a moment longer. Call it while the link is congested and the
+// transport still receives packets from the peer. A new stream would not help then, because it would
+// queue behind the old stream's packets. Extend does nothing if the End has a max_stale, or while a
+// Verify is pending.
 func (e *End) Extend(now time.Duration) {
 	if e.out.maxStale == 0 && !e.verifying && e.Stalled(now) < maxExtended {
 		e.flight.extendedUntil = now + extendBy

@@ -13,16 +13,16 @@ const Protocol = 1
 const (
 	// HeaderSize is the size of type and length.
 	HeaderSize = 3
-	// MaxData bounds the data in one DATA frame: large enough that the cost per frame does
-	// not matter, small enough that an ACK never waits long behind it.
+	// MaxData is the most data in one DATA frame. It is large enough that the overhead per frame does
+	// not matter, and small enough that an ACK never waits long behind a frame.
 	MaxData = 16384
 	// MaxFrame is the longest frame: header, offset and MaxData.
 	MaxFrame = HeaderSize + offsetSize + MaxData
 
 	offsetSize = 8
 	countSize  = 4
-	// maxBody bounds a CBOR body: the longest OPEN (device name, line
-	// settings and kind at their limits) is below 512.
+	// maxBody is the size limit of a CBOR body. An OPEN whose device name, line settings and kind are
+	// all at their limits needs less than 512 bytes.
 	maxBody = 1024
 )
 
@@ -41,8 +41,7 @@ const (
 	TypePong    Type = 8
 	TypeSkip    Type = 9
 
-	// typeIgnorable is the first type that a receiver skips if it does not
-	// know it.
+	// typeIgnorable is the lowest type that a receiver skips if it does not know the type.
 	typeIgnorable Type = 128
 
 	typePace  Type = 128
@@ -50,7 +49,7 @@ const (
 	typeStamp Type = 130
 )
 
-// String returns the name of the type in the package comment.
+// String returns the name of the type, such as "OPEN".
 func (t Type) String() string {
 	names := [...]string{"0", "OPEN", "ACCEPT", "DATA", "ACK", "CONTROL", "CLOSE", "PING", "PONG", "SKIP"}
 	if int(t) < len(names) {
@@ -59,8 +58,8 @@ func (t Type) String() string {
 	return fmt.Sprintf("type %d", uint8(t))
 }
 
-// ErrProtocol is wrapped by every error that is the peer's fault: it sent bytes that no
-// correct peer sends. The session cannot go on; tell the peer by CodeProtocol.
+// ErrProtocol is wrapped by every error that reports a protocol violation by the peer. The session
+// cannot continue, and the caller should close it with CodeProtocol.
 var ErrProtocol = errors.New("the peer violated the protocol")
 
 // Frame is one decoded frame. Payload aliases the decoded buffer.
@@ -88,7 +87,8 @@ func Decode(b []byte) (f Frame, size int, err error) {
 	return Frame{Type: t, Payload: b[HeaderSize : HeaderSize+length]}, HeaderSize + length, nil
 }
 
-// lengths returns the bounds of a type's payload; highest is -1 for an invalid type.
+// lengths returns the minimum and maximum payload length of a frame type. highest is -1 for an invalid
+// type.
 func lengths(t Type) (lowest, highest int) {
 	switch t {
 	case TypeOpen, TypeAccept, TypeClose:
@@ -114,7 +114,7 @@ func appendHeader(dst []byte, t Type, length int) []byte {
 	return binary.BigEndian.AppendUint16(dst, uint16(length))
 }
 
-// appendNumber appends a frame whose payload is one number: ACK, PING, PONG.
+// appendNumber appends an ACK, PING or PONG frame, whose payload is the number n.
 func appendNumber(dst []byte, t Type, n uint64) []byte {
 	return binary.BigEndian.AppendUint64(appendHeader(dst, t, offsetSize), n)
 }

@@ -5,32 +5,38 @@ import "time"
 // MaxAnswerWithin is the longest time that a request waits in the owner's queue.
 const MaxAnswerWithin = time.Minute
 
-// In a session with Accept.Modbus, requests and answers are controls, and the owner ignores DATA.
+// In a session with Accept.Modbus, requests and responses travel as controls, and the owner ignores
+// DATA.
 const (
-	// KindRequest, from the consumer: Frame is a request, and Number identifies it. The owner
-	// sends it to the device within Millis from its arrival and before its clock shows
-	// ClockMillis, or never. Replaces is the number of a request whose answer nobody waits for any
-	// more; 0: none. Without a Frame, it only cancels that request. Client numbers the consumer's
-	// programs, which take turns.
-	// A request that has arrived in time may wait for Mask milliseconds more.
+	// KindRequest carries a Modbus request from the consumer:
+	//   - Frame is the request, and Number identifies it.
+	//   - Millis and ClockMillis are two deadlines. Millis counts from the request's arrival, and
+	//     ClockMillis is on the owner's clock. The owner never sends an expired request to the device.
+	//   - Mask is how many more milliseconds the request may wait if it arrived in time.
+	//   - Replaces is the number of an earlier request whose response is no longer wanted, or 0. A
+	//     control without a Frame only cancels that request.
+	//   - Client identifies the program on the consumer's host. Programs take turns on the bus.
 	KindRequest Kind = 13
-	// KindAnswer, from the owner: the end of the request with this Number. Frame is the device's
-	// answer; empty: there is none. Bits: AnswerUnsent and its neighbours. ClockMillis is the owner's
-	// clock now. Millis and Mask are Accept.BusMillis and Accept.BusBits as they are now, and
-	// WaitMillis is Accept.WaitMillis.
+	// KindAnswer carries the result of the request with this Number, from the owner:
+	//   - Frame is the device's response. It is empty if there is none.
+	//   - Bits holds AnswerUnsent and the related flags.
+	//   - ClockMillis is the current reading of the owner's clock.
+	//   - Millis, Mask and WaitMillis are the current values of Accept.BusMillis, Accept.BusBits and
+	//     Accept.WaitMillis.
 	KindAnswer Kind = 14
 )
 
-// RequestHurry is a bit of KindRequest: its program may wait for only 1 s, and needs an exception by then.
+// RequestHurry is a flag in Bits of KindRequest. It means that the program may time out after only 1 s,
+// so it needs a response or a Modbus exception by then.
 const RequestHurry = 1
 
-// Bits of KindAnswer. An owner of 0.2.0 sets only the first.
+// Flags in Bits of KindAnswer. An owner running 0.2.0 sets only AnswerUnsent.
 const (
 	AnswerUnsent = 1 // the request has not reached the device, and never will
-	AnswerFinal  = 2 // with AnswerUnsent: the cause is not its deadline, so it must not be sent again
-	AnswerDown   = 4 // the unit has not answered its last requests
-	// AnswerCancelled: a later request has replaced this one, or has cancelled it. It comes without
-	// AnswerUnsent, to which a consumer of 0.2.0 reacts by sending the request again.
+	AnswerFinal  = 2 // with AnswerUnsent: the cause was not the deadline, so the consumer must not resend
+	AnswerDown   = 4 // the unit did not respond to its most recent requests
+	// AnswerCancelled means that a later request has replaced or cancelled this one. The owner does not
+	// set AnswerUnsent with it, because a consumer running 0.2.0 would then resend the request.
 	AnswerCancelled = 8
 )
 
@@ -40,8 +46,8 @@ const (
 	BusServer   = 2 // the device is a Modbus TCP server
 )
 
-// ModbusKind is Open.Kind for Modbus TCP clients. An owner refuses it for a device that is no
-// Modbus bus.
+// ModbusKind is the Open.Kind of Modbus TCP clients. An owner refuses it if the device is not a Modbus
+// bus.
 const ModbusKind = "modbus"
 
 // ModbusFrame is a whole Modbus RTU frame, with its CRC. In CBOR it is a byte string.

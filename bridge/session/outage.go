@@ -2,8 +2,9 @@ package session
 
 import "time"
 
-// Outage returns for how long bytes for the peer have waited without a frame from the peer. next is the
-// offset that the peer expects on a new stream. Call it before Connect, which may drop those bytes.
+// Outage returns how long bytes have been waiting for the peer while no frame arrived from it. next is
+// the offset that the peer expects on the new stream. Call Outage before Connect, which may drop those
+// bytes.
 //
 // Bytes that the peer has received do not count, because its program may just be slow to read them. The
 // result is 0 if the peer has all bytes.

@@ -9,42 +9,42 @@ import (
 	"github.com/serialspan/serialspan/mesh/canonical"
 )
 
-// A process that stops can save an End, and the next process restores it. The saved form is
-// not part of the wire protocol.
+// A process can save an End when it stops, and the next process can restore it. The saved form is not
+// part of the wire protocol.
 //
-// It does not contain received bytes that were not delivered: they were not acknowledged
-// either, so the peer still has them. After Restore, Next asks for them again.
+// The saved form omits bytes that were received but not delivered. They have not been acknowledged, so
+// the peer still has them. After Restore, Next requests them again.
 
-// maxSaved bounds the unacknowledged bytes of a saved End: far above every window, so that
-// a damaged length does not take all memory.
+// maxSaved is the maximum number of unacknowledged bytes in a saved End. It is far above any window, and
+// only keeps corrupt data from using up all memory.
 const maxSaved = 16 << 20
 
-// savedEnd is a saved End. Its times are on the clock of the methods of End.
+// savedEnd is the stored form of an End. Its times use the clock that the caller passes to End's
+// methods.
 type savedEnd struct {
 	Base      uint64            `cbor:"1,keyasint"`
-	Kept      []byte            `cbor:"2,keyasint,omitempty"` // unacknowledged, from Base on; a control has one byte here
+	Kept      []byte            `cbor:"2,keyasint,omitempty"` // unacknowledged bytes from Base on, with a placeholder byte for each control
 	Controls  []bufferedControl `cbor:"3,keyasint,omitempty"`
 	Bursts    []burst           `cbor:"4,keyasint,omitempty"`
 	Skips     []offsetRange     `cbor:"5,keyasint,omitempty"`
 	Stale     time.Duration     `cbor:"6,keyasint,omitempty"`
 	Dropped   uint64            `cbor:"7,keyasint,omitempty"`
 	Delivered uint64            `cbor:"8,keyasint,omitempty"`
-	Writes    []uint64          `cbor:"9,keyasint,omitempty"` // where writes end
+	Writes    []uint64          `cbor:"9,keyasint,omitempty"` // end offsets of the writes
 }
 
-// savedDecoding bounds the lists to the longest that a sender can have.
+// savedDecoding limits the length of lists, with enough room for any valid sender.
 var savedDecoding = canonical.Decoder(canonical.Limits{Levels: 4, Elements: 4 * maxBursts, Pairs: 32})
 
-// PrepareSave makes Write and Control accept everything until Save, without a limit. So a
-// goroutine that waits for room can finish, and its bytes are saved too. Nothing more is
-// sent.
+// PrepareSave stops all sending, and makes Write and Control accept everything without a limit. A
+// goroutine that is waiting for room can then finish, and Save includes its bytes.
 func (e *End) PrepareSave() {
 	e.connected = false
 	e.out.saving = true
 }
 
-// Save returns what Restore needs to go on with the session. The End must not be used any
-// more: the restored one would repeat what it did after this.
+// Save returns the state that Restore needs to continue the session. Do not use the End afterwards,
+// because the restored End would repeat anything that it did after the call.
 func (e *End) Save() []byte {
 	s := &e.out
 	body := savedEnd{
@@ -53,19 +53,18 @@ func (e *End) Save() []byte {
 	}
 	body.Kept = s.appendBuffered(nil, s.end)
 	for _, c := range s.controls {
-		body.Kept[c.Offset-s.base] = 0 // the byte is unused; do not save an old one
+		body.Kept[c.Offset-s.base] = 0 // clear the placeholder, which may hold old data
 	}
 	raw, err := encoding.Marshal(body)
 	if err != nil {
-		panic(err) // numbers and bytes always encode
+		panic(err) // encoding numbers and bytes cannot fail
 	}
 	return raw
 }
 
-// Restore returns the End that Save saved. window is as for NewEnd. The End has no stream,
-// and its clock must go on from that of the saved End. Next may be lower than before: the
-// End asks again for received bytes that were not delivered. It fails if saved is not what
-// Save returned.
+// Restore rebuilds an End from the result of Save, and fails if saved is invalid. window is as for
+// NewEnd. The End has no stream, and the caller's clock must continue from that of the saved End. Next
+// may be lower than before, because the End requests the undelivered bytes again.
 func Restore(window int, saved []byte) (*End, error) {
 	var body savedEnd
 	if err := savedDecoding.Unmarshal(saved, &body); err != nil {
@@ -97,7 +96,7 @@ func Restore(window int, saved []byte) (*End, error) {
 	return e, nil
 }
 
-// check checks the invariants of a sender.
+// check verifies that the saved state satisfies the invariants of a sender.
 func (b *savedEnd) check() error {
 	end := b.Base + uint64(len(b.Kept))
 	if len(b.Kept) > maxSaved || b.Base > math.MaxInt64 || b.Delivered > math.MaxInt64 || b.Stale < 0 {
@@ -128,7 +127,7 @@ func (b *savedEnd) check() error {
 		spans = append(spans, burst.offsetRange)
 	}
 	for _, list := range [][]offsetRange{spans, b.Skips} {
-		last := uint64(0) // the first may have begun before what is kept
+		last := uint64(0) // the first range may start before Base
 		for _, k := range list {
 			if k.From < last || k.Until <= k.From || k.Until > end {
 				return fmt.Errorf("bytes %d to %d of up to %d", k.From, k.Until, end)

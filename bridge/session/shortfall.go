@@ -7,25 +7,29 @@ import (
 	"time"
 )
 
-// When a line counts as too thin; see the package comment.
+// These constants decide when a link is reported as too slow for the data that is written to it.
 const (
-	// The sender looks at its backlog every thinLook. The line is too thin if there was one for thinAfter,
-	// and a tenth more was written than acknowledged meanwhile.
+	// The sender samples its backlog every sampleInterval. The link is too slow if a backlog has lasted
+	// for minShortfallTime, and less than 90 % of the bytes written in that time were acknowledged.
 	sampleInterval, minShortfallTime = 2 * time.Second, 10 * time.Second
-	// It must be seen at thinLooks looks in a row. After a pause of the process, one look spans any time.
+	// minShortfallSamples is how many consecutive samples must show the backlog. Time alone is not
+	// enough, because one sample can be arbitrarily long if the process was paused.
 	minShortfallSamples = 4
-	// A backlog has at least minBacklog unsent bytes, and as many as the line carries in half a thinLook.
+	// minBacklog is the smallest number of unsent bytes that counts as a backlog. A backlog must also be
+	// at least half of what the link carried during the sample.
 	minBacklog = 2 * fullPacket
-	// The sums are halved at thinMemory, so that the rates follow a change.
+	// rateHalvingTime is the measured time at which a rate's sums are halved, so that the rate follows
+	// changes.
 	rateHalvingTime = 30 * time.Second
-	// A THIN frame is repeated every thinRepeat, and counts for ThinLife.
+	// A THIN frame is repeated every thinRepeat. A reported shortfall expires after ThinLife.
 	thinRepeat, ThinLife = 5 * time.Second, 20 * time.Second
 
 	// thinSize is the size of the payload of a THIN frame.
 	thinSize = 4 + 4
 )
 
-// Shortfall says that a line carries less than one side writes. The zero value: it carries all.
+// Shortfall describes a link that carries less data than one side writes. The zero value means that the
+// link keeps up.
 type Shortfall struct {
 	Written, Carried uint32 // bytes/s, without any headers
 }
@@ -38,8 +42,8 @@ func ParseThin(f Frame) (s Shortfall, ok bool) {
 	return Shortfall{Written: binary.BigEndian.Uint32(f.Payload), Carried: binary.BigEndian.Uint32(f.Payload[4:])}, true
 }
 
-// DescribeThin returns "cause; next step" if the line to a node is too thin for the device's bytes or for
-// the program's, else "".
+// DescribeThin describes a link to the host node that is too slow, in the form "cause; next step".
+// device and program are the shortfalls of the two directions. It returns "" if both are zero.
 func DescribeThin(node string, device, program Shortfall) string {
 	subject, short := "the device sends", device
 	if short == (Shortfall{}) {
@@ -53,12 +57,13 @@ func DescribeThin(node string, device, program Shortfall) string {
 		"send less, or use a faster link (a mobile plan may be past its data cap)", node, subject, kbit(short.Written), kbit(short.Carried))
 }
 
-// timedShortfall is a Shortfall with its time.
+// timedShortfall is a Shortfall with the time at which it was measured, received or sent.
 type timedShortfall struct {
 	Shortfall
 	at time.Duration
 }
 
+// current returns the shortfall, or the zero value if it has expired.
 func (f timedShortfall) current(now time.Duration) Shortfall {
 	if now-f.at > ThinLife {
 		return Shortfall{}
@@ -66,7 +71,7 @@ func (f timedShortfall) current(now time.Duration) Shortfall {
 	return f.Shortfall
 }
 
-// rate sums bytes over time.
+// rate computes an average data rate in which recent samples weigh more.
 type rate struct {
 	bytes float64
 	time  time.Duration
@@ -83,22 +88,25 @@ func (r *rate) add(n uint64, d time.Duration) {
 
 func (r *rate) perSecond() uint32 { return uint32(min(r.bytes/r.time.Seconds(), math.MaxUint32)) }
 
-// shortfallMeter compares what is written with what the line carries.
+// shortfallMeter compares the rate at which this side writes with the rate that the link carries.
 type shortfallMeter struct {
-	sampledAt          time.Duration
-	end, base, dropped uint64 // of the sender, at that time
-	written, carried   rate   // since there is a backlog
-	backlogSamples     int    // that have found it
+	sampledAt          time.Duration // when the current sample began
+	end, base, dropped uint64        // sender.end, sender.base and End.dropped at sampledAt
+	written, carried   rate          // average rates since the backlog began
+	backlogSamples     int           // number of consecutive samples with a backlog
 
+	// own is the shortfall that this side measured, and peer is the one in the peer's last THIN frame.
+	// reported is the one in this side's last THIN frame.
 	own, peer, reported timedShortfall
 }
 
-// Shortfalls returns by how much the line is too thin for this side's bytes, and for the peer's.
+// Shortfalls returns the current shortfall of the outgoing direction (own) and of the incoming direction
+// (peer).
 func (e *End) Shortfalls(now time.Duration) (own, peer Shortfall) {
 	return e.meter.own.current(now), e.meter.peer.current(now)
 }
 
-// restartSample leaves the time since the last look out of the rates.
+// restartSample begins a new sample, and discards the one in progress.
 func (e *End) restartSample(now time.Duration) {
 	m := &e.meter
 	m.sampledAt = now
@@ -107,8 +115,9 @@ func (e *End) restartSample(now time.Duration) {
 	m.dropped = e.dropped
 }
 
-// sampleBacklog is called when an ACK has come. Bytes that a slow reader has not acknowledged are no
-// backlog: they were sent.
+// sampleBacklog runs after each ACK, and updates the rates and the shortfall once per sampleInterval.
+// Only unsent bytes that fit in the peer's window count as a backlog. So a slow reader at the peer is
+// not mistaken for a slow link.
 func (e *End) sampleBacklog(now time.Duration) {
 	m, s := &e.meter, &e.out
 	lasted := now - m.sampledAt
@@ -127,7 +136,8 @@ func (e *End) sampleBacklog(now time.Duration) {
 		m.own = timedShortfall{}
 		return
 	}
-	if m.written.time == 0 || s.room() > s.limit/4 { // a full window slows the writer down
+	// A nearly full window slows the writer down, so such samples would understate its rate.
+	if m.written.time == 0 || s.room() > s.limit/4 {
 		m.written.add(written, lasted)
 	}
 	m.carried.add(carried, lasted)
@@ -152,7 +162,7 @@ func (m *shortfallMeter) appendThin(now time.Duration, dst []byte) []byte {
 	return binary.BigEndian.AppendUint32(dst, short.Carried)
 }
 
-// handleThin takes a THIN frame.
+// handleThin stores the shortfall from the peer's THIN frame.
 func (m *shortfallMeter) handleThin(now time.Duration, f Frame) {
 	if short, ok := ParseThin(f); ok {
 		m.peer = timedShortfall{short, now}

@@ -7,24 +7,25 @@ import (
 	"time"
 )
 
-// A burst is a guess at one frame of the device's protocol: an application writes it at
-// once, and the driver returns it in a few pieces.
+// A burst approximates one frame of the device's protocol. A program usually writes such a frame in one
+// call, and the driver returns it in a few reads that follow each other closely.
 const (
-	// burstPause without a write ends a burst. It is longer than the 16 ms of an FTDI
-	// chip's latency timer.
+	// burstPause is the pause between writes that ends a burst. It is longer than the 16 ms latency
+	// timer of an FTDI chip.
 	burstPause = 20 * time.Millisecond
-	// maxBurst ends the burst of a writer that never pauses.
+	// maxBurst is the longest duration of a burst. It matters for a writer that never pauses.
 	maxBurst = 250 * time.Millisecond
-	// maxBursts bounds the list of bursts. Further writes extend the last burst.
+	// maxBursts is the maximum number of buffered bursts. Further writes extend the last burst.
 	maxBursts = 1024
 )
 
-// burst is a range of bytes that were written without a pause, with the controls among them.
+// burst is a range of bytes that were written without a pause. The range may include controls.
 type burst struct {
 	offsetRange
 	First time.Duration `cbor:"3,keyasint"` // time of its first write
 	Last  time.Duration `cbor:"4,keyasint"` // time of its last write
-	// Patience is the age from which this burst is dropped; 0: as the sender's maxStale says.
+	// Patience is this burst's own age limit, from End.WriteWithin. If it is 0, the sender's maxStale
+	// applies.
 	Patience time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
@@ -34,8 +35,8 @@ type offsetRange struct {
 	Until uint64 `cbor:"2,keyasint"`
 }
 
-// noteBurst adds n bytes, which were written now and end at s.end, to the last burst or to a
-// new one. Bytes with a patience are always a burst of their own.
+// noteBurst adds the n bytes that were just written to the last burst, or starts a new burst with them.
+// Bytes with their own age limit get a separate burst, unless the list is full.
 func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration) {
 	if i := len(s.bursts) - 1; i >= 0 {
 		b := &s.bursts[i]
@@ -56,15 +57,16 @@ func (s *sender) isStale(b burst, now time.Duration) bool {
 	return limit > 0 && now-b.Last > limit
 }
 
-// hasStale reports whether a burst that was not begun is too old.
+// hasStale reports whether any completely unsent burst is too old.
 func (s *sender) hasStale(now time.Duration) bool {
 	return slices.ContainsFunc(s.bursts, func(b burst) bool { return b.From >= s.next && s.isStale(b, now) })
 }
 
-// expire drops the bursts that are too old, and returns how many bytes they have. offset is
-// the next one that the receiver expects. If the receiver already has a part of a burst, the
-// rest is sent, however old it is: half a command is worse than a late one. Offsets do not
-// change: frame sends a SKIP for the dropped bytes. Controls among them are kept.
+// expire drops the bursts that are too old, and returns the number of dropped bytes. offset is the next
+// offset that the receiver expects. If the receiver already has part of a burst, the rest is sent
+// however old it is, because half a command is worse than a late one. Offsets do not change, because
+// appendFrame sends a SKIP in place of the dropped bytes. Controls within a dropped burst are still
+// sent.
 func (s *sender) expire(now time.Duration, offset uint64) (dropped int) {
 	s.alignBursts(offset)
 	first := 0
@@ -81,27 +83,28 @@ func (s *sender) expire(now time.Duration, offset uint64) (dropped int) {
 		s.skips = append(s.skips, b.offsetRange)
 	}
 	s.bursts = kept
-	// A later burst with less patience may have been dropped before.
+	// An earlier call may have dropped a later burst that had a shorter age limit.
 	slices.SortFunc(s.skips, func(a, b offsetRange) int { return cmp.Compare(a.From, b.From) })
 	return dropped
 }
 
-// Framing tells a sender where the frames of the device's protocol end. The zero value knows none.
+// Framing tells a sender where the frames of the device's protocol end. With the zero value, the sender
+// relies on pauses alone.
 type Framing struct {
 	// MaxFrame is the length of the longest frame, in bytes.
 	MaxFrame int
-	// Rest returns how many bytes of p from border on belong to a frame that begins before border.
-	// found is false if the byte before border is in no whole frame.
+	// Rest finds the frame that contains p[border-1], and returns how many of its bytes lie at or after
+	// border. found is false if that byte is not part of a complete frame.
 	Rest func(p []byte, border int) (n int, found bool)
 }
 
-// SetFraming makes a later Connect drop only whole frames, also those that were written with a pause
-// in them. Save does not keep it.
+// SetFraming makes the End drop stale bytes only in whole frames, even if a frame was written with a
+// pause in it. Save does not store this setting.
 func (e *End) SetFraming(f Framing) { e.out.framing = f }
 
-// alignBursts moves each border between bursts that is inside a frame to the end of that frame. So
-// the rest of a frame is sent or dropped with its start. The receiver has the places before offset.
-// The rest of a frame that begins there belongs to no burst, and is always sent.
+// alignBursts moves each burst boundary that falls inside a frame to the end of that frame. The rest of
+// a frame is then sent or dropped together with its start. The receiver already has everything before
+// offset. If it has the start of a frame, the rest of that frame is never dropped.
 func (s *sender) alignBursts(offset uint64) {
 	if s.framing.Rest == nil || len(s.bursts) == 0 {
 		return
@@ -111,7 +114,7 @@ func (s *sender) alignBursts(offset uint64) {
 	for _, b := range s.bursts {
 		from := max(b.From, offset)
 		if from >= b.Until {
-			aligned = append(aligned, b) // a receiver that restarts may ask for it again
+			aligned = append(aligned, b) // keep it: a receiver that restarts may request it again
 			continue
 		}
 		if rest, found := s.framing.Rest(p, len(s.lastAcked)+int(from-s.base)); found {
@@ -128,7 +131,8 @@ func (s *sender) alignBursts(offset uint64) {
 	s.bursts = aligned
 }
 
-// noteAcked keeps the last bytes before offset, which the peer has acknowledged, for alignBursts.
+// noteAcked saves the last acknowledged bytes before offset. alignBursts needs them to find the start of
+// a frame.
 func (s *sender) noteAcked(offset uint64) {
 	if s.framing.Rest == nil {
 		return
@@ -137,7 +141,7 @@ func (s *sender) noteAcked(offset uint64) {
 	s.lastAcked = append(all[:0], all[max(0, len(all)-s.framing.MaxFrame):]...)
 }
 
-// appendBuffered appends the places from base to until.
+// appendBuffered appends the contents of the ring from base up to offset until.
 func (s *sender) appendBuffered(dst []byte, until uint64) []byte {
 	for at := s.base; at < until; {
 		chunk := s.chunkAt(at, int(until-at))
@@ -156,8 +160,8 @@ func (s *sender) controlsIn(b offsetRange) (n int) {
 	return n
 }
 
-// nextSkip returns n, how many places from s.next on were dropped. If n is 0, until is where
-// the next dropped ones begin. limit bounds both.
+// nextSkip returns the number n of dropped offsets that start at s.next. If n is 0, until is the start
+// of the next dropped range. Neither result extends past limit.
 func (s *sender) nextSkip(limit uint64) (n, until uint64) {
 	for _, k := range s.skips {
 		switch {
@@ -172,7 +176,7 @@ func (s *sender) nextSkip(limit uint64) (n, until uint64) {
 	return 0, limit
 }
 
-// pruneAcked removes the entries of places before base from the lists.
+// pruneAcked removes the writes, bursts and skips that are completely acknowledged.
 func (s *sender) pruneAcked() {
 	n := 0
 	for n < len(s.writeEnds) && s.writeEnds[n] <= s.base {
@@ -197,8 +201,9 @@ func (s *sender) pruneAcked() {
 	}
 }
 
-// AddSleep adds a time in which the caller's clock has stood still to the age of the waiting bytes, and of
-// those that the network holds for this side. The timers that watch the stream are unchanged.
+// AddSleep accounts for a suspend of the host, during which the caller's monotonic clock was stopped. It
+// adds slept to the age of the buffered bytes, and to the age of incoming bytes that are still in the
+// network. The liveness timers do not change.
 func AddSleep(e *End, slept time.Duration) {
 	for i := range e.out.bursts {
 		e.out.bursts[i].First -= slept
@@ -207,7 +212,7 @@ func AddSleep(e *End, slept time.Duration) {
 	e.transit.addSleep(slept)
 }
 
-// GiveUp ends the patience of all bytes that WriteWithin has accepted so far.
+// GiveUp marks all bytes that WriteWithin has accepted so far as stale, so that a resume drops them.
 func (e *End) GiveUp() {
 	for i, b := range e.out.bursts {
 		e.out.bursts[i].Patience = min(b.Patience, time.Nanosecond)

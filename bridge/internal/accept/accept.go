@@ -1,4 +1,4 @@
-// Package accept has the accept loop of the bridge's listeners. It starts no goroutine.
+// Package accept provides the accept loop for the bridge's listeners. It starts no goroutines.
 package accept
 
 import (
@@ -22,14 +22,13 @@ const (
 // Loop accepts the connections of a listener. The zero value is ready. It is safe for concurrent use.
 type Loop struct {
 	mu          sync.Mutex
-	lastErr     error // of the last attempt; nil: it has worked
+	lastErr     error // result of the last call of Accept
 	lastAttempt time.Time
 }
 
-// Run calls serve with each connection, one after the other, and closes the listener at its end. It
-// returns nil when ctx is done, and an error when the listener does not listen any more. After any
-// other error, such as a lack of descriptors, it pauses and tries again. The kernel keeps new clients
-// meanwhile.
+// Run calls serve for each connection in turn, and closes the listener when it returns. It returns nil
+// when ctx is done, and an error if the listener has stopped listening. After any other error, such as
+// running out of file descriptors, it pauses and retries. The kernel queues new clients in the meantime.
 func (l *Loop) Run(ctx context.Context, from net.Listener, serve func(net.Conn)) error {
 	defer func() { _ = from.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = from.Close() })()
@@ -44,7 +43,7 @@ func (l *Loop) Run(ctx context.Context, from net.Listener, serve func(net.Conn))
 			serve(conn)
 		case ctx.Err() != nil:
 			return nil
-		case errors.Is(err, net.ErrClosed), errors.Is(err, syscall.EINVAL): // accept(2): it does not listen
+		case errors.Is(err, net.ErrClosed), errors.Is(err, syscall.EINVAL): // EINVAL: the socket is not listening; see accept(2)
 			return fmt.Errorf("accept client: %w", err)
 		default:
 			pause.Wait(ctx, 0, nil)
@@ -59,8 +58,8 @@ func (l *Loop) note(err error) {
 	l.lastAttempt = time.Now()
 }
 
-// Problem returns "cause; what to do" while attempts fail, and otherwise "". An attempt that waits
-// for a client has not failed.
+// Problem returns a message of the form "cause; next step" while Accept keeps failing, and "" otherwise.
+// An Accept that is blocked waiting for a client does not count as failing.
 func (l *Loop) Problem() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// Backoff gives growing pauses between attempts. The first lasts First, each next
-// one twice as long, up to Most. Each is shortened at random by up to a half:
-// nodes that lost the same member shall not all return at the same moment.
-// Only one goroutine may use a Backoff.
+// Backoff implements exponential backoff with jitter. The first pause is First, and each later one
+// doubles, up to Most. Each pause is shortened at random by up to half, so that hosts that lost the same
+// peer do not all retry at the same moment. It is not safe for concurrent use.
 type Backoff struct {
 	First, Most time.Duration
-	// Least is the part of each pause that Wait never cuts short. Default: none.
+	// Least is the initial part of each pause that Wait does not shorten for spent or wake. The default
+	// is 0.
 	Least time.Duration
 	pause time.Duration
 }
 
-// Reset makes the next pause as short as the first.
+// Reset makes the next pause start from First again.
 func (b *Backoff) Reset() { b.pause = 0 }
 
 // Next returns the length of the next pause, for callers that wait themselves.
@@ -27,8 +27,8 @@ func (b *Backoff) Next() time.Duration {
 	return b.pause - rand.N(b.pause/2+1)
 }
 
-// Wait waits for the next pause, of which spent has passed already. It returns
-// early when ctx is done or wake is ready; wake may be nil.
+// Wait sleeps for the next pause, less the time spent that has already passed. It returns early when ctx
+// is done or it can receive from wake. wake may be nil.
 func (b *Backoff) Wait(ctx context.Context, spent time.Duration, wake <-chan struct{}) {
 	pause := b.Next()
 	least := min(pause, b.Least)

@@ -1,7 +1,7 @@
-// Package incident describes what has happened to a program or a device, at the moment when the
-// consumer or the owner notices it. The agent makes an event of each Incident.
+// Package incident describes things that happen to a program or a device, at the moment when the
+// consumer or the owner notices them. The agent turns each Incident into an event.
 //
-// It has only values. Package client gives them a public name.
+// The package contains only data types and texts. Package client exports them under public names.
 package incident
 
 import (
@@ -14,14 +14,14 @@ import (
 // Kind is the kind of the event, as in `serialspan events --json`.
 type Kind string
 
-// The kinds. Add a new one to IsKnown too.
+// The kinds of incidents. When you add one, add it to IsKnown too.
 const (
 	Outage Kind = "outage" // bytes did not flow for a time, and the program was not hung up
-	Hangup Kind = "hangup" // a program was hung up or refused, or its session was given up
-	Taken  Kind = "taken"  // a program took the device from another
+	Hangup Kind = "hangup" // a program was hung up or refused, or its session was abandoned
+	Taken  Kind = "taken"  // a program took the device from another program
 	Gap    Kind = "gap"    // bytes were lost
 	Reset  Kind = "reset"  // the device was reset or replugged
-	Assist Kind = "assist" // an assist has answered for a program or a device, or has stopped doing so
+	Assist Kind = "assist" // an assist responded on behalf of a program or a device, or stopped doing so
 	Modbus Kind = "modbus" // something happened on a Modbus bus
 )
 
@@ -30,36 +30,42 @@ func (k Kind) IsKnown() bool {
 	return slices.Contains([]Kind{Outage, Hangup, Taken, Gap, Reset, Assist, Modbus}, k)
 }
 
-// MinOutage is the shortest outage that is reported. A change of the path replaces the stream within
-// milliseconds, and no program notices that.
+// MinOutage is the shortest outage that is reported. A change of path replaces the stream within
+// milliseconds, which no program notices.
 const MinOutage = time.Second
 
-// Incident is one thing that has happened. The code that notices it sets the first group of fields.
-// The use or the device that passes it on sets the second.
+// Incident describes one occurrence, such as an outage or a gap. The code that detects it sets the
+// fields from Kind to Direction. The use.Use or the device that forwards it sets the remaining fields.
 type Incident struct {
 	Kind Kind `json:"kind"`
-	// Text is a sentence that follows the device's name: "cause" or "cause; next step". Incidents
-	// with the same Text are counted as repeats of one event. So numbers that change stand in it as
-	// {time} for Lasted and {count} for Count. {program} stands for Program.
+	// Text is shown after the device's name, and has the form "cause" or "cause; next step". Incidents
+	// with the same Text are counted as repeats of one event, so Text uses placeholders for values that
+	// vary: {time} for Lasted, {count} for Count, and {program} for Program.
 	Text   string        `json:"text"`
-	Wrong  bool          `json:"wrong,omitempty"`     // a person should do something about it
-	Lasted time.Duration `json:"lasted_ns,omitempty"` // repeats show the shortest and the longest
-	Count  uint64        `json:"count,omitempty"`     // such as bytes; repeats show the sum
-	// Direction is that of the lost bytes of a Gap.
+	Wrong  bool          `json:"wrong,omitempty"`     // the incident needs an operator's attention
+	Lasted time.Duration `json:"lasted_ns,omitempty"` // its duration; a repeated event shows the shortest and the longest
+	Count  uint64        `json:"count,omitempty"`     // a quantity, such as lost bytes; a repeated event shows the sum
+	// Direction is the direction in which bytes were lost, if Kind is Gap.
 	Direction Direction `json:"direction,omitempty"`
 
-	Device  string          `json:"device"`            // its name at the owner, or the name that was asked for
-	Owner   identity.NodeID `json:"owner,omitzero"`    // zero: this node for the owner's incidents, else not known
-	Program string          `json:"program,omitempty"` // "the program at /run/serialspan/lock"
-	Way     string          `json:"way,omitempty"`     // the kind of its session: "pty", "console"
-	// Consumer is the program's node, in the owner's incidents about a session.
+	// Device is the name under which the owner publishes the device, or else the name that the consumer
+	// requested.
+	Device string `json:"device"`
+	// Owner is the device's host. Zero means this host if the owner reports the incident, and unknown
+	// otherwise.
+	Owner identity.NodeID `json:"owner,omitzero"`
+	// Program describes the affected program, for example "the program at /run/serialspan/lock".
+	Program string `json:"program,omitempty"`
+	// Way is the kind of the program's session, such as "pty" or "console".
+	Way string `json:"way,omitempty"`
+	// Consumer is the program's host. It is set when an owner reports an incident about a session.
 	Consumer identity.NodeID `json:"-"`
 }
 
-// Direction says which bytes a gap has.
+// Direction is the direction in which the bytes of a gap were travelling.
 type Direction string
 
-// The directions.
+// The values of Direction.
 const (
 	ToDevice   Direction = "to_device"
 	FromDevice Direction = "from_device"
@@ -69,13 +75,16 @@ const (
 // TooOld is the reason for a gap of bytes that were dropped as stale.
 const TooOld = "they were too old after an outage"
 
-// TooOldBehindLine is the cause of a gap by max_stale on a full line.
+// TooOldBehindLine is the reason for a gap of bytes that exceeded max_stale while waiting for a
+// congested link.
 const TooOldBehindLine = "they were too old after waiting on a congested link"
 
-// StoodStill follows the name of a host on which SerialSpan has not run for a time.
+// StoodStill is the text for a host on which SerialSpan was paused. The caller puts a description of the
+// host in front of it.
 const StoodStill = " was suspended for {time}, or SerialSpan was paused there"
 
-// Lost returns the incident for a gap of up to n bytes; 0: the number is not known. why may be empty.
+// Lost returns the incident for a gap of up to n bytes. n is 0 if the number is unknown. The reason why
+// may be empty.
 func Lost(d Direction, n uint64, why string) Incident {
 	text := "up to {count} bytes "
 	if n == 0 {

@@ -29,7 +29,7 @@ func explain(err error, errno syscall.Errno, text string) error {
 	return err
 }
 
-// limitError replaces the text of its cause.
+// limitError wraps an error, and replaces its message with text.
 type limitError struct {
 	text  string
 	cause error

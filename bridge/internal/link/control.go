@@ -13,8 +13,8 @@ func (l *Link) Control(c session.Control) error {
 	return err
 }
 
-// Ask is Control, but blocks until the peer has acknowledged c. Bytes sent later do not
-// prolong the wait. ErrClosed: the session ended before. ctx ends the wait.
+// Ask sends c and blocks until the peer has acknowledged it, or until ctx is done. Bytes that are sent
+// later do not prolong the wait. It returns ErrClosed if the session ends first.
 func (l *Link) Ask(ctx context.Context, c session.Control) error {
 	until, err := l.sendControl(c)
 	if err != nil {
@@ -36,8 +36,8 @@ func (l *Link) sendControl(c session.Control) (end uint64, err error) {
 	return end, err
 }
 
-// Place gives c the next place in the session, and returns the offset after it; 0: there is no room.
-// It never blocks, so a caller can note the control under its own lock. The caller then calls Flush or
+// Place queues c and returns the offset after it, or 0 if there is no room. It never blocks, so the
+// caller can record the control while holding its own lock. The caller must then call Flush or
 // FlushSoon.
 func (l *Link) Place(c session.Control) (end uint64, err error) {
 	l.mu.Lock()
@@ -51,25 +51,27 @@ func (l *Link) Place(c session.Control) (end uint64, err error) {
 	return l.end.Sent(), nil
 }
 
-// FlushSoon is Flush on another goroutine. The stream's reader may call it.
+// FlushSoon runs Flush on another goroutine. It is safe to call from the goroutine that runs Serve.
 func (l *Link) FlushSoon() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.flushSoonLocked()
 }
 
-// AwaitRoom blocks until a control of this kind fits. ErrClosed: the session has ended.
+// AwaitRoom blocks until there is room for a control of this kind. It returns ErrClosed if the session
+// ends first.
 func (l *Link) AwaitRoom(ctx context.Context, kind session.Kind) error {
 	return l.await(ctx, func() bool { return !l.closed && l.end.HasRoomFor(kind) })
 }
 
-// AwaitAcknowledged blocks until the peer has acknowledged everything before offset until. ErrClosed:
-// the session has ended before.
+// AwaitAcknowledged blocks until the peer has acknowledged everything before offset until. It returns
+// ErrClosed if the session ends first.
 func (l *Link) AwaitAcknowledged(ctx context.Context, until uint64) error {
 	return l.await(ctx, func() bool { return l.end.Acknowledged() >= until })
 }
 
-// await blocks until isDone, which it calls with mu held.
+// await blocks until isDone returns true, the session ends, or ctx is done. It calls isDone with mu
+// held.
 func (l *Link) await(ctx context.Context, isDone func() bool) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,21 +95,23 @@ func (l *Link) await(ctx context.Context, isDone func() bool) error {
 	return nil
 }
 
-// PurgeObserver is a Sink that learns when this side drops its input by StartPurge or Purge.
+// PurgeObserver is an optional interface of a Sink. PurgeAsked is called when this side drops its
+// received bytes with StartPurge or Purge.
 type PurgeObserver interface{ PurgeAsked() }
 
-// StartPurge drops waiting bytes at both ends. bits are session.PurgeReceive and PurgeTransmit.
+// StartPurge drops buffered bytes at both ends, without waiting for the peer's ACK. bits holds
+// session.PurgeReceive, session.PurgeTransmit or both.
 func (l *Link) StartPurge(bits uint64) error { return l.Control(l.purgeLocal(bits)) }
 
-// Drop is StartPurge.
+// Drop calls StartPurge.
 //
 // Deprecated: Use StartPurge.
 func (l *Link) Drop(bits uint64) error { return l.StartPurge(bits) }
 
-// Purge is StartPurge, but blocks until the peer has dropped its bytes, as Ask does.
+// Purge is like StartPurge, but blocks until the peer has acknowledged the purge.
 func (l *Link) Purge(ctx context.Context, bits uint64) error { return l.Ask(ctx, l.purgeLocal(bits)) }
 
-// purgeLocal drops waiting bytes here, and returns the control that makes the peer do the same.
+// purgeLocal drops this side's waiting bytes, and returns the control that makes the peer do the same.
 func (l *Link) purgeLocal(bits uint64) session.Control {
 	if bits&session.PurgeReceive != 0 {
 		l.Discard()
@@ -117,7 +121,7 @@ func (l *Link) purgeLocal(bits uint64) session.Control {
 	}
 	if bits&session.PurgeTransmit != 0 {
 		l.mu.Lock()
-		l.purges++ // a Send that waits for room drops its bytes
+		l.purges++ // makes a blocked Send drop its bytes
 		l.changed.Broadcast()
 		l.mu.Unlock()
 	}
@@ -129,7 +133,7 @@ func (l *Link) purgeLocal(bits uint64) session.Control {
 func (l *Link) receivePurged() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.purges++ // a Send that waits for room has old bytes
+	l.purges++ // makes a blocked Send drop its bytes, which predate the purge
 	l.end.AckAfterWritten()
 	l.changed.Broadcast()
 }
@@ -138,16 +142,16 @@ func (l *Link) receivePurged() {
 // an ACK for them.
 func (l *Link) Discard() int { return l.out.discard() }
 
-// DiscardUntil is Discard for a local side that then empties its own buffer: when it returns, no
-// Write with earlier bytes runs any more. Bytes are also dropped as they arrive, until the peer has
+// DiscardUntil is like Discard, for a local side that is about to empty its own buffer. When it returns,
+// no Write of earlier bytes is in progress. It also drops newly arriving bytes until the peer has
 // acknowledged everything before offset. The Sink's methods must not call it.
 func (l *Link) DiscardUntil(offset uint64) { l.out.discardUntil(offset) }
 
-// droppedRecords counts the records of a monitor for which there was no room. Before the next
-// record that fits, the link sends a gap for them.
+// droppedRecords counts the monitor records that did not fit in the window. The link reports them as a
+// gap before the next record that fits.
 type droppedRecords struct {
-	buf          []byte    // for encoding
-	lost         [3]uint64 // bytes; the index is capture.FromDevice or capture.ToDevice
+	buf          []byte    // scratch buffer for encoding
+	lost         [3]uint64 // dropped bytes, indexed by capture.FromDevice and capture.ToDevice
 	otherMissing bool      // an event without data was dropped
 }
 

@@ -1,21 +1,23 @@
-// Package link connects one side of a session, a session.End, with its present stream and
-// with its local side, a Sink: a port, a PTY, a TCP client. Owners and consumers use it
-// alike. Their packages dial the streams and decide how long a session lives without one.
+// Package link connects one side of a session (a session.End) to its current stream and to its local
+// side. The local side is a Sink, such as a serial port, a PTY or a TCP client. Owners and consumers
+// both use this package. They open the streams, and decide how long a session survives without one.
 //
 //	local side                Link                         stream
 //	Read  ──▶ Send, Offer ──▶ End.Write ─▶ End.Output ──▶ Write
 //	Sink  ◀── outlet      ◀── End.Input ◀─ FrameReader ◀── Read
 //
-// A Link outlives its streams. Connect gives it a stream after OPEN and ACCEPT, and Serve
-// reads the stream until it breaks. The next Connect sends again what the peer lacks. Bytes
-// sent before the first stream wait for it too. Close ends the session and tells the peer.
-// Suspend and Save keep the session for the next process, which goes on with Restore.
+// A Link outlives its streams. For each stream, the caller exchanges OPEN and ACCEPT, using Next for the
+// offset to resume from. It then calls Connect, which resends what the peer is missing, and Serve, which
+// reads the stream until it breaks. Bytes that are sent while there is no stream are buffered. Package
+// session has an example of a resume.
+//
+// Close ends the session and notifies the peer. Suspend and Save preserve the session for the next
+// process, which continues it with Restore.
 //
 // # Goroutines
 //
-// Serve runs on its caller's goroutine. A Link starts short ones for two purposes. They
-// write to the stream in place of its reader, because the readers of both ends could
-// otherwise wait for each other. And they write to a local side that does not keep up (the
-// outlet's drainer). Close and Suspend end them, Wait joins them. All methods are safe for
-// concurrent use.
+// Serve runs on its caller's goroutine. A Link starts short-lived goroutines for two purposes. One kind
+// writes to the stream on behalf of Serve, because the two ends could deadlock if their readers wrote
+// directly. The other kind, the outlet's drainer, writes to a local side that is not keeping up. Close
+// and Suspend stop these goroutines, and Wait waits for them. All methods are safe for concurrent use.
 package link

@@ -13,10 +13,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Close ends the session. After it returns, the local side gets nothing more. If there is a
-// stream, a goroutine sends the reason to the peer, for at most closeTimeout; Wait joins it.
-// Close returns how many bytes the peer has not acknowledged: at most that many are lost. A
-// second call does nothing and returns 0.
+// Close ends the session. After it returns, nothing more is delivered to the local side. If there is a
+// stream, a goroutine sends the reason to the peer, with a timeout of closeTimeout. Wait waits for that
+// goroutine.
+//
+// Close returns the number of unacknowledged bytes, which is the most that can have been lost. A second
+// call does nothing and returns 0.
 func (l *Link) Close(why session.CloseError) (lost int) {
 	l.mu.Lock()
 	if l.closed {
@@ -27,7 +29,7 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 	conn := l.conn
 	if conn != nil {
 		last := l.lastFrames()
-		if last == nil && l.end.Due(l.now()) { // such as the count of a loss
+		if last == nil && l.end.Due(l.now()) { // for example, a control that reports lost bytes
 			last = l.end.Output(l.now(), nil)
 		}
 		l.workers.Go(func() { l.sendClose(conn, last, why) })
@@ -45,7 +47,7 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 }
 
 func (l *Link) sendClose(conn net.Conn, before []byte, why session.CloseError) {
-	_ = conn.SetWriteDeadline(time.Now().Add(closeTimeout)) // also ends a blocked write that holds turn
+	_ = conn.SetWriteDeadline(time.Now().Add(closeTimeout)) // also interrupts a blocked write that holds writeLock
 	l.writeLock <- struct{}{}
 	_, err := conn.Write(session.AppendClose(before, why))
 	<-l.writeLock
@@ -55,8 +57,7 @@ func (l *Link) sendClose(conn net.Conn, before []byte, why session.CloseError) {
 	_ = conn.Close()
 }
 
-// reportViolation sends CLOSE to the peer if err says that it violated the protocol. It
-// returns err.
+// reportViolation sends CLOSE to the peer if err is a protocol violation. It returns err unchanged.
 func (l *Link) reportViolation(conn net.Conn, err error) error {
 	if !errors.Is(err, session.ErrProtocol) {
 		return err
@@ -68,8 +69,8 @@ func (l *Link) reportViolation(conn net.Conn, err error) error {
 	return err
 }
 
-// Wait joins the link's goroutines, if the session is closed or suspended. Otherwise it
-// returns at once.
+// Wait waits for the link's goroutines to finish. It returns immediately unless the session is closed or
+// suspended.
 func (l *Link) Wait() {
 	l.mu.Lock()
 	over := l.closed || l.suspended
@@ -79,15 +80,17 @@ func (l *Link) Wait() {
 	}
 }
 
-// Finish is WaitDelivered for a consumer whose application has closed; it tells the owner
-// that. When next is closed, it also tells the owner that another application waits. Then
-// the owner drops the bytes that the device does not take.
+// Finish is like WaitDelivered, for a consumer whose program has closed the port. While bytes are
+// unacknowledged, it reports the close to the owner with session.KindDone. When the channel next is
+// closed, it also reports that another program is waiting. The owner then drops the bytes that the
+// device does not accept.
 func (l *Link) Finish(timeout time.Duration, next <-chan struct{}) bool {
 	return finish(l, timeout, next, false)
 }
 
-// FinishUnhurried is Link.Finish, but patience does not apply once there was a stream, unless the bytes can
-// become stale or another application waits. The caller must close the link after an outage.
+// FinishUnhurried is like Link.Finish, but ignores the timeout once the link has had a stream. The
+// timeout still applies if the bytes can become stale, or if another program is waiting. The caller must
+// close the link after an outage, or the call may never return.
 func FinishUnhurried(l *Link, timeout time.Duration, next <-chan struct{}) bool {
 	return finish(l, timeout, next, true)
 }
@@ -127,17 +130,16 @@ func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bo
 	})
 }
 
-// WaitDelivered blocks until the peer has acknowledged everything, and returns true. It
-// returns false when the session is closed or suspended, when ctx is done, or when the peer
-// has acknowledged nothing more for patience. While there is a stream, patience is at most
-// session.DefaultHold: a longer hold time is meant for outages. The caller must not send
-// meanwhile.
+// WaitDelivered blocks until the peer has acknowledged everything, and then returns true. It returns
+// false if the session is closed or suspended, if ctx is done, or if the peer makes no progress for
+// timeout. While there is a stream, the timeout is at most session.DefaultHold, because a longer hold
+// time is meant only for outages. The caller must not send during the call.
 func (l *Link) WaitDelivered(ctx context.Context, timeout time.Duration) bool {
 	return l.waitDelivered(ctx, timeout, func() bool { return false })
 }
 
-// waitDelivered is WaitDelivered, but calls tell before each wait. tell may send controls; mu
-// is held. While it returns true, patience does not run.
+// waitDelivered implements WaitDelivered. Before each wait it calls beforeWait, with mu held. beforeWait
+// may send controls. The timeout does not apply while beforeWait returns true.
 func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeWait func() bool) bool {
 	wake := func() {
 		l.mu.Lock()
@@ -173,17 +175,18 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 	return l.end.Unacknowledged() == 0 && !l.closed
 }
 
-// Stats are the counters of a session since it began. Of controls, only Modbus frames
-// count as bytes.
+// Stats holds the counters of a session since it began. Controls do not count as bytes, except for the
+// Modbus or Zigbee frame that they carry.
 type Stats struct {
-	Sent, Received uint64 // to and from the peer
+	Sent, Received uint64 // bytes sent to and received from the peer
 	Resumed        int
-	// Stale is how many bytes for the peer were dropped as too old, in StaleGaps gaps.
+	// Stale is the number of outgoing bytes that were dropped as too old. StaleGaps is the number of
+	// times that this happened.
 	Stale     uint64
 	StaleGaps int
-	// RoundTrip is that to the peer; 0: not measured yet.
+	// RoundTrip is the round-trip time to the peer, or 0 if it has not been measured yet.
 	RoundTrip time.Duration
-	// ThinOut and ThinIn say by how much the line is too thin for the bytes to the peer, and from it.
+	// ThinOut and ThinIn are set if the network is too slow for the outgoing or the incoming data.
 	ThinOut, ThinIn session.Shortfall
 }
 
@@ -197,9 +200,8 @@ func (l *Link) View() (stats Stats, connected bool) {
 	return stats, l.conn != nil
 }
 
-// Next returns the next offset that this side expects, for OPEN or ACCEPT on conn, the next
-// stream. It closes the present stream, because bytes that still arrive there would change
-// the offset.
+// Next returns the next offset that this side expects, for the OPEN or ACCEPT on the new stream conn. It
+// closes the current stream, because bytes that still arrived there would change the offset.
 func (l *Link) Next(conn net.Conn) uint64 {
 	l.mu.Lock()
 	old, next := l.conn, l.end.Next()
@@ -212,7 +214,8 @@ func (l *Link) Next(conn net.Conn) uint64 {
 	return next
 }
 
-// SetMaxStale sets the age from which bytes are not sent at a resume. 0: no limit.
+// SetMaxStale sets the age beyond which bytes are dropped instead of resent after a resume. 0 means no
+// limit.
 func (l *Link) SetMaxStale(age time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -220,7 +223,8 @@ func (l *Link) SetMaxStale(age time.Duration) {
 	l.end.SetMaxStale(age)
 }
 
-// SetKind names the kind of the device. Of a Zigbee coordinator's bytes, only whole frames are dropped as stale.
+// SetKind tells the link the kind of the device. For a Zigbee coordinator, the link then drops stale
+// bytes only in whole frames.
 func (l *Link) SetKind(kind string) {
 	if kind != "zigbee" {
 		return
@@ -230,7 +234,7 @@ func (l *Link) SetKind(kind string) {
 	l.end.SetFraming(session.Framing{MaxFrame: zigbeeframe.MaxFrame, Rest: zigbeeframe.Rest})
 }
 
-// Resumes counts one more resume and returns their number.
+// Resumes increments the count of resumes, and returns the new count.
 func (l *Link) Resumes() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -238,26 +242,27 @@ func (l *Link) Resumes() int {
 	return l.stats.Resumed
 }
 
-// Refuse sends CLOSE with why on a stream that has no session. It returns err.
+// Refuse sends CLOSE with the reason why on a stream that has no session. It returns err unchanged.
 func Refuse(conn net.Conn, why session.CloseError, err error) error {
 	_ = conn.SetWriteDeadline(time.Now().Add(closeTimeout))
 	_, _ = conn.Write(session.AppendClose(nil, why))
 	return err
 }
 
-// GiveUp expires all bytes that SendWithin has accepted so far: after an outage, they are not sent any more.
+// GiveUp marks all bytes that SendWithin has accepted so far as stale, so that they are not sent after
+// an outage.
 func (l *Link) GiveUp() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end.GiveUp()
 }
 
-// Suspend ends the use of the session in this process, for Save. It closes the stream without
-// telling the peer, and the local side gets nothing more. Send and Control still accept
-// everything, at once.
+// Suspend stops the session in this process, in preparation for Save. It closes the stream without
+// notifying the peer, and stops delivery to the local side. Send and Control then accept everything
+// without blocking.
 //
-// The order of the steps matters. The stream's reader may be delivering bytes, and the outlet
-// may be about to count delivered ones. Both must end before Save.
+// The order of the steps matters. Serve may be delivering bytes, and the outlet may be about to count
+// bytes as delivered. Both must finish before Save.
 func (l *Link) Suspend() {
 	l.mu.Lock()
 	conn := l.conn
@@ -283,8 +288,9 @@ func (l *Link) Suspend() {
 	l.changed.Broadcast()
 }
 
-// Save returns what Restore needs to go on with a suspended session: its End, and the time of
-// the machine's monotonic clock at which the session began. Nothing may be sent any more.
+// Save returns the state that Restore needs to continue a suspended session. end is the encoded
+// session.End, and startSinceBoot is when the session began, on the clock of system.SinceBoot. The link
+// is closed afterwards.
 func (l *Link) Save() (end []byte, startSinceBoot time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -293,9 +299,9 @@ func (l *Link) Save() (end []byte, startSinceBoot time.Duration) {
 	return l.end.Save(), system.SinceBoot() - l.now()
 }
 
-// suspend applies the controls that have no undelivered bytes before them, and then stops the outlet. Everything
-// before some offset is then delivered and nothing after it, even if a purge dropped bytes in between. So the next
-// process can ask the peer to go on from that offset.
+// suspend applies the controls at the front of the queue, and then stops the outlet. Afterwards
+// everything before one offset has been delivered and nothing after it, even if a purge dropped bytes in
+// between. So the next process can ask the peer to continue from that offset.
 //
 // It returns how many of the undelivered offsets belong to controls.
 func (o *outlet) suspend() (controls int) {
@@ -304,7 +310,7 @@ func (o *outlet) suspend() (controls int) {
 	waiting := o.draining
 	o.mu.Unlock()
 	if waiting {
-		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // a deadline in the past interrupts Write
 		o.drained.Wait()
 	}
 	o.stop()
@@ -313,8 +319,8 @@ func (o *outlet) suspend() (controls int) {
 	return o.controlSpan
 }
 
-// Restore returns a link that goes on with a saved session. The age of waiting bytes includes
-// the time of the restart.
+// Restore returns a link that continues a saved session. The duration of the restart counts towards the
+// age of buffered bytes.
 func Restore(id session.ID, window int, saved []byte, startSinceBoot time.Duration, sink Sink, log *slog.Logger) (*Link, error) {
 	end, err := session.Restore(window, saved)
 	if err != nil {
@@ -326,5 +332,5 @@ func Restore(id session.ID, window int, saved []byte, startSinceBoot time.Durati
 	return l, nil
 }
 
-// Age is the time since the session began, with the pauses of restarts.
+// Age returns the time since the session began, including the duration of any restarts.
 func (l *Link) Age() time.Duration { return l.now() }

@@ -7,24 +7,23 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// FrameReader cuts a stream into frames. It is not safe for concurrent use.
+// FrameReader splits a stream into frames. It is not safe for concurrent use.
 type FrameReader struct {
 	from       io.Reader
 	buf        []byte
-	start, end int // of what was read and not yet returned
+	start, end int // buf[start:end] has been read but not yet returned
 }
 
 // readAhead is extra room in the buffer, so that one Read of a bulk stream gets several
 // frames.
 const readAhead = 4096
 
-// NewFrameReader returns a FrameReader for a stream that nobody has read yet.
+// NewFrameReader returns a FrameReader for a stream that has not been read from yet.
 func NewFrameReader(from io.Reader) *FrameReader {
 	return &FrameReader{from: from, buf: make([]byte, session.MaxFrame+readAhead)}
 }
 
-// Next returns the next frame; its payload is valid until the next call. It
-// blocks as the stream's Read does.
+// Next blocks until it can return the next frame. The frame's payload is valid until the next call.
 func (r *FrameReader) Next() (session.Frame, error) {
 	for {
 		f, size, err := session.Decode(r.buf[r.start:r.end])

@@ -12,10 +12,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Sink is where a session delivers received bytes and controls: a port, a PTY, a TCP client,
-// a console. TryWrite writes what fits now, without blocking. Write blocks until it has
-// written everything, or until the deadline. A link never calls two methods at the same time,
-// except SetWriteDeadline.
+// Sink is the local side to which a session delivers received bytes and controls, such as a serial port,
+// a PTY, a TCP client or a console. TryWrite writes as much as fits without blocking. Write blocks until
+// it has written everything, or until the deadline. A link never calls two methods concurrently, except
+// SetWriteDeadline.
 type Sink interface {
 	io.Writer
 	TryWrite(p []byte) (int, error)
@@ -23,78 +23,82 @@ type Sink interface {
 	// Apply carries out a control. It may block until the device has sent the bytes written
 	// before, or until ctx is done.
 	Apply(ctx context.Context, c session.Control)
-	// Purge drops bytes that the local side buffers. bits are session.PurgeReceive and
-	// PurgeTransmit. It does not block.
+	// Purge drops bytes that the local side has buffered, without blocking. bits holds
+	// session.PurgeReceive, session.PurgeTransmit or both.
 	Purge(bits uint64)
 }
 
-// ArrivalObserver is a Sink that also sees each control when it arrives. That may be long
-// before Apply, which waits for the bytes before the control. It does not block.
+// ArrivalObserver is an optional interface of a Sink. ControlArrived is called as soon as a control
+// arrives, and must not block. Apply may be called much later, because it waits for the bytes before the
+// control.
 type ArrivalObserver interface {
 	ControlArrived(c session.Control)
 }
 
-// drainChunk is how many bytes the drainer gives to a blocking Write at once. A purge or a
-// kick cannot take them back.
+// drainChunk is the most bytes that the drainer passes to one blocking Write. A purge or a kick cannot
+// recall bytes that the sink has accepted.
 const drainChunk = 4096
 
-// outlet delivers received bytes and controls to the local side, in order. While the local
-// side keeps up, deliver writes directly. Bytes that do not fit wait in a queue, which the
-// session's window bounds. A goroutine, the drainer, empties the queue and then ends. stop
-// ends it earlier and joins it.
+// outlet delivers received bytes and controls to the local side, in order. While the local side keeps
+// up, deliver writes to it directly. Bytes that do not fit wait in a queue, whose size the session's
+// window limits. A goroutine, the drainer, empties the queue and then exits. stop ends the drainer early
+// and waits for it.
 //
-// A place is one byte or one control, as in package session.
+// As in package session, each byte and each control occupies one offset.
 type outlet struct {
 	sink Sink
-	// delivered is called with the number of places that were delivered. mu is not held.
+	// delivered is called with the number of offsets that were delivered. mu is not held.
 	delivered func(n int)
-	// applied replaces delivered when the peer waits for the ACK. That is so after a control, and
-	// after a purge has interrupted a write.
+	// applied is called instead of delivered if the peer is waiting for the ACK. That is the case after
+	// a control, and after a purge has interrupted a write.
 	applied func(n int)
-	// purge calls receivePurged after the local side has dropped its input. mu is not held.
+	// receivePurged is called after a PurgeReceive from the peer has been applied to the local side. mu
+	// is not held.
 	receivePurged func()
 
 	mu           sync.Mutex
-	bytes        []byte // queue; the first head bytes are delivered already
+	bytes        []byte // bytes[head:] is the queue of undelivered bytes
 	head         int
-	pushed       uint64   // how many bytes were ever queued
-	writeEnds    []uint64 // values of pushed where writes of the peer end, ascending; not all
-	atWriteEnd   bool     // the last bytes that the drainer took end a write
+	pushed       uint64   // position of the end of the queue, counted in queued bytes
+	writeEnds    []uint64 // positions where the peer's writes end, ascending; small writes are merged
+	atWriteEnd   bool     // the last chunk that the drainer dequeued ends one of the peer's writes
 	controls     []queuedControl
-	unapplied    int  // controls of the peer that were not applied yet
-	controlSpan  int  // how many places controls count for, until they are applied
-	applying     bool // the drainer applies a control
-	droppedAfter int  // bytes dropped after that control; they count once it is applied
-	draining     bool // the drainer runs
+	unapplied    int  // number of the peer's controls that have not been applied yet
+	controlSpan  int  // sum of the spans of all unapplied controls, including droppedAfter
+	applying     bool // the drainer is applying a control
+	droppedAfter int  // dropped bytes that count as delivered once that control is applied
+	draining     bool // the drainer is running
 	stopped      bool
-	writing      bool // the drainer writes bytes
-	purged       bool // a purge has dropped the bytes that the drainer writes
-	suspended    bool // no more bytes are delivered, see suspend
-	failed       bool // the local side accepts nothing any more
+	writing      bool // the drainer is in a call of Write
+	purged       bool // a purge has cancelled the drainer's current Write
+	suspended    bool // no more bytes may be delivered; see suspend
+	failed       bool // a write to the local side has failed, so nothing more is delivered
 	drained      sync.WaitGroup
-	written      sync.Cond // signals that purged is false again
-	staleUntil   uint64    // deliver drops bytes until the peer has acknowledged this offset
+	written      sync.Cond // broadcast when purged is cleared
+	staleUntil   uint64    // arriving bytes are dropped until the peer has acknowledged this offset
 
-	interrupt context.CancelFunc // ends an Apply of the drainer
+	interrupt context.CancelFunc // cancels the drainer's call of Apply
 }
 
-// queuedControl is a control that is applied before the byte with number at.
+// queuedControl is a control that waits in the outlet. It is applied before the byte at queue position
+// at.
 type queuedControl struct {
 	at      uint64
-	span    int  // how many places it counts for: itself, and dropped bytes after it
-	skipped bool // it is a gap that stands for a SKIP
+	span    int  // offsets to acknowledge once it is applied: its own, and dropped bytes after it
+	skipped bool // the outlet created this KindGap control for a SKIP frame
 	c       session.Control
 }
 
-// maxQueued bounds the waiting controls, gaps for skipped bytes included. There can be one
-// such gap for each broken stream, while the local side accepts nothing.
+// maxQueued is the maximum number of queued controls, including the gaps for SKIP frames. While the
+// local side is blocked, each broken stream can add such a gap.
 const maxQueued = 16 * session.MaxControls
 
 // errFlood ends a session whose peer sends more controls than the protocol allows.
 var errFlood = fmt.Errorf("%w: more than %d unacknowledged controls", session.ErrProtocol, session.MaxControls)
 
-// deliver delivers p, the data of one frame, or queues a copy. It never blocks. The peer had
-// acknowledged everything before offset acknowledged when it sent p.
+// deliver writes the data of one frame to the local side, and queues a copy of what does not fit. It
+// never blocks. acknowledged is the offset up to which the peer had acknowledged our bytes when it sent
+// p.
 func (o *outlet) deliver(p []byte, acknowledged uint64) {
 	o.mu.Lock()
 	if o.stopped || o.failed {
@@ -111,7 +115,7 @@ func (o *outlet) deliver(p []byte, acknowledged uint64) {
 		var err error
 		n, err = o.sink.TryWrite(p)
 		if err != nil {
-			o.failed = true // whoever reads the local side gets an error too, and ends the use
+			o.failed = true // the reader of the local side also gets an error, and ends the session
 		}
 	}
 	if n < len(p) && !o.failed {
@@ -124,8 +128,8 @@ func (o *outlet) deliver(p []byte, acknowledged uint64) {
 	}
 }
 
-// control queues c, to be applied after the bytes before it. It never blocks. errFlood: the
-// peer has sent too many controls.
+// control queues c, to be applied after the bytes before it. A purge is applied immediately instead.
+// control never blocks. It returns errFlood if the peer has sent too many controls.
 func (o *outlet) control(c session.Control) error {
 	if c.Kind == session.KindPurge {
 		o.purge(c)
@@ -166,10 +170,10 @@ func (o *outlet) queue(c queuedControl) error {
 	return nil
 }
 
-// purge drops bytes at once, without waiting for its turn. Other controls stay in the queue.
+// purge applies a purge control immediately, ahead of the queue. Other controls stay in the queue.
 func (o *outlet) purge(c session.Control) {
 	drops := c.Bits&session.PurgeTransmit != 0
-	o.mu.Lock() // until all is dropped, so that no queued control is applied in between
+	o.mu.Lock() // held until the bytes are dropped, so that no queued control is applied in between
 	if drops {
 		o.dropWrite()
 	}
@@ -187,15 +191,15 @@ func (o *outlet) purge(c session.Control) {
 	o.applied(1)
 }
 
-// dropWrite makes the drainer drop the rest of the bytes that it writes. mu is held.
+// dropWrite interrupts the drainer's current Write, and makes it drop the unwritten bytes. mu is held.
 func (o *outlet) dropWrite() {
 	if o.writing && !o.stopped {
 		o.purged = true
-		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // a deadline in the past interrupts Write
 	}
 }
 
-// discardUntil is Link.DiscardUntil.
+// discardUntil implements Link.DiscardUntil.
 func (o *outlet) discardUntil(offset uint64) {
 	o.mu.Lock()
 	o.staleUntil = max(o.staleUntil, offset)
@@ -208,19 +212,20 @@ func (o *outlet) discardUntil(offset uint64) {
 	}
 }
 
-// discard drops the queued bytes and returns how many. They count as delivered. Dropped bytes
-// after a queued control count only once it is applied: an ACK covers everything before its
-// offset, so counting them earlier would acknowledge the control. Then the peer could send
-// more controls than may wait here.
+// discard drops the queued bytes and returns how many there were. They count as delivered, but bytes
+// behind a queued control do so only once that control is applied. An ACK covers everything before its
+// offset, so counting them earlier would acknowledge the control too. The peer could then send more
+// controls than the queue allows.
 func (o *outlet) discard() int {
 	o.mu.Lock()
 	return o.discardAndUnlock()
 }
 
-// discardAndUnlock is discard for a caller that holds mu. It unlocks mu before it calls delivered.
+// discardAndUnlock implements discard for a caller that holds mu. It unlocks mu before it calls
+// delivered.
 func (o *outlet) discardAndUnlock() int {
 	waiting := len(o.bytes) - o.head
-	last := o.pushed // end of the bytes that belong to no control yet
+	last := o.pushed // end of the bytes not yet added to a control's span
 	start := last - uint64(waiting)
 	for i := len(o.controls) - 1; i >= 0; i-- {
 		c := &o.controls[i]
@@ -267,7 +272,7 @@ func (o *outlet) push(p []byte) {
 	o.writeEnds = append(o.writeEnds, o.pushed)
 }
 
-// startDrainer starts the drainer, if it does not run. mu is held.
+// startDrainer starts the drainer, unless it is already running. mu is held.
 func (o *outlet) startDrainer() {
 	if !o.draining {
 		o.draining = true
@@ -280,6 +285,7 @@ func (o *outlet) startDrainer() {
 	}
 }
 
+// run is the drainer. It delivers queued bytes and controls until dequeue tells it to stop.
 func (o *outlet) run(ctx context.Context) {
 	chunk := make([]byte, drainChunk)
 	for {
@@ -327,8 +333,8 @@ func (o *outlet) run(ctx context.Context) {
 	}
 }
 
-// dequeue copies the next queued bytes to chunk and returns their number. If a control is next,
-// it returns 0 and the control. It returns false when the drainer has to end.
+// dequeue copies the next queued bytes to chunk and returns their number. If a control is next, it
+// returns 0 and the control. It returns false when the drainer must exit.
 func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -368,14 +374,14 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 	return n, queuedControl{}, true
 }
 
-// isWhole reports whether the delivered bytes end where a write of the peer ends.
+// isWhole implements Link.IsWhole.
 func (o *outlet) isWhole() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.atWriteEnd || len(o.bytes) == o.head
 }
 
-// stop drops the queue and joins the drainer. After it returns, nothing is written to the
+// stop drops the queue and waits for the drainer to exit. After it returns, nothing is written to the
 // local side.
 func (o *outlet) stop() {
 	o.mu.Lock()
@@ -384,13 +390,13 @@ func (o *outlet) stop() {
 	o.mu.Unlock()
 	if waiting {
 		o.interrupt()
-		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // long ago: Write returns at once
+		_ = o.sink.SetWriteDeadline(time.Unix(1, 0)) // a deadline in the past interrupts Write
 		o.drained.Wait()
 		_ = o.sink.SetWriteDeadline(time.Time{})
 	}
 }
 
-// waiting is how many bytes are queued.
+// waiting returns the number of queued bytes.
 func (o *outlet) waiting() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()

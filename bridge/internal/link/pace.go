@@ -8,58 +8,60 @@ import (
 )
 
 const (
-	// pacePollInterval is how often a busy link asks its stream about the line.
+	// pacePollInterval is how often a busy Link polls its stream for the round trip and for congestion.
 	pacePollInterval = 20 * time.Millisecond
-	// A round trip below nearTrip is that of a LAN on which nothing queues.
+	// A round trip below lanRoundTrip indicates an uncongested LAN.
 	lanRoundTrip = 10 * time.Millisecond
-	// After a write to the stream has taken slowWrite, Send does not wait for the stream for slowFor.
-	// The bytes then wait in the window, where their age and their rate are known.
+	// If a write to the stream takes slowWrite or longer, Send leaves the writing to another goroutine
+	// for the next slowFor. Bytes then queue in the session's buffer, where their age and rate can be
+	// measured.
 	slowWrite, slowFor = 500 * time.Millisecond, 10 * time.Second
 )
 
-// pacedConn is a stream that knows its line, as those of the mesh do. A program's stream to its agent
-// does not; PACE frames tell the session there.
+// pacedConn is a stream that knows whether the network is congested or metered. The mesh's streams
+// implement it. A program's stream to its local agent does not, so the agent sends PACE frames there.
 type pacedConn interface {
 	Gap() time.Duration
 	IsMetered() bool
 }
 
-// pacing is what a Link knows of the line; Link.mu guards it.
+// pacing holds a Link's view of the network conditions. Link.mu guards it.
 type pacing struct {
-	conn      pacedConn // nil: the stream knows nothing
+	conn      pacedConn // nil if the stream does not implement pacedConn
 	metered   bool
-	extends   bool // see SetExtending
+	extends   bool // SetExtending has been called
 	nextPoll  time.Duration
-	isGapDue  bool          // askPace has put askGap off
-	roundTrip time.Duration // 0: the stream does not know it
+	isGapDue  bool          // pollPace has postponed a call of pollGap
+	roundTrip time.Duration // the stream's round trip, or 0 if it is unknown
 	slowUntil time.Duration
 	onStale   func(n uint64)
 }
 
-// OnStale sets a function that is called when n bytes were dropped, because they became too old
-// behind a full line.
+// OnStale sets the function to call when n bytes are dropped because they became stale while waiting for
+// a congested network.
 func (l *Link) OnStale(f func(n uint64)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pacing.onStale = f
 }
 
-// SetPatient is session.End.SetPatient.
+// SetPatient makes the link wait longer for an ACK on a congested network. See session.End.SetPatient.
 func (l *Link) SetPatient() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end.SetPatient()
 }
 
-// SetExtending keeps a silent stream while its line is full and the peer is still heard. It is for sessions whose
-// commands have no deadline.
+// SetExtending keeps a silent stream open while the network is congested and the transport still
+// receives packets from the peer. Use it only for sessions whose commands have no deadline.
 func (l *Link) SetExtending() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pacing.extends = true
 }
 
-// isSilent reports whether the stream must be given up. mu is held.
+// isSilent reports whether the peer has been silent for so long that the stream must be closed. mu is
+// held.
 func (l *Link) isSilent(now time.Duration) bool {
 	if l.end.Check(now) == nil {
 		return false
@@ -73,14 +75,14 @@ func (l *Link) isSilent(now time.Duration) bool {
 	return l.end.Check(now) != nil
 }
 
-// SetStamping is session.End.SetStamping.
+// SetStamping lets the peer reject data that the network has delayed. See session.End.SetStamping.
 func (l *Link) SetStamping() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end.SetStamping()
 }
 
-// beginPacing is called with each new stream. mu is held.
+// beginPacing resets the network conditions for a new stream. mu is held.
 func (l *Link) beginPacing(conn net.Conn) {
 	p := &l.pacing
 	p.conn, _ = conn.(pacedConn)
@@ -91,7 +93,8 @@ func (l *Link) beginPacing(conn net.Conn) {
 	l.pollGap()
 }
 
-// pollPace asks the stream what it knows of its line, at most once in paceEvery. mu is held.
+// pollPace reads the stream's round trip and, where needed, its Pace.Gap. It does so at most once per
+// pacePollInterval. mu is held.
 func (l *Link) pollPace(now time.Duration) {
 	p := &l.pacing
 	if now < p.nextPoll {
@@ -100,14 +103,14 @@ func (l *Link) pollPace(now time.Duration) {
 	p.nextPoll = now + pacePollInterval
 	p.roundTrip = RoundTripOf(l.conn)
 	p.isGapDue = p.conn != nil
-	// On a LAN, asking for the gap would add 2 % to a request after a pause. There the timer asks,
-	// and askBeforeWrite does for a stream.
+	// On a LAN, polling the gap here would add 2 % to the latency of a request that follows a pause. So
+	// leave it to the timer, or to pollGapBeforeWrite if data flows continuously.
 	if p.roundTrip == 0 || p.roundTrip >= lanRoundTrip || l.end.IsLineFull() {
 		l.pollGap()
 	}
 }
 
-// pollGap gives the session the gap of its stream, if that is due. mu is held.
+// pollGap passes the stream's current Pace to the session, if a poll is due. mu is held.
 func (l *Link) pollGap() {
 	if p := &l.pacing; p.isGapDue {
 		p.isGapDue = false
@@ -115,7 +118,8 @@ func (l *Link) pollGap() {
 	}
 }
 
-// pollGapBeforeWrite makes up for an askGap that was put off, if earlier bytes are unacknowledged: they may be filling the line. mu is held.
+// pollGapBeforeWrite runs a postponed pollGap if earlier bytes are still unacknowledged, because they
+// may be congesting the network. mu is held.
 func (l *Link) pollGapBeforeWrite() {
 	if l.conn != nil && l.end.Unacknowledged() > 0 {
 		l.pollGap()
@@ -125,8 +129,8 @@ func (l *Link) pollGapBeforeWrite() {
 // isSlow reports whether a write to the stream may take long. mu is held.
 func (l *Link) isSlow(now time.Duration) bool { return l.end.IsLineFull() || now < l.pacing.slowUntil }
 
-// output puts the frames that are due into buf. It returns a function that reports the bytes that were
-// too old, nil if there are none. turn and mu are held.
+// output puts the frames that are due into buf. If stale bytes were dropped, it returns a function that
+// reports them, and otherwise nil. writeLock and mu are held.
 func (l *Link) output(now time.Duration) (report func()) {
 	l.pollPace(now)
 	before := l.end.Dropped()
@@ -146,8 +150,9 @@ func (l *Link) output(now time.Duration) (report func()) {
 	}
 }
 
-// lastFrames returns frames with bytes that Send has accepted and that still wait, so that they leave
-// before CLOSE. On a free line there are none: Send has written them. mu is held.
+// lastFrames returns frames for the bytes that Send has accepted but not yet written, so that they are
+// sent before CLOSE. It returns nil if no batch is waiting and the network is fast, because Send has
+// then written everything. mu is held.
 func (l *Link) lastFrames() []byte {
 	now := l.now()
 	if !l.end.StopGathering() && !l.isSlow(now) {

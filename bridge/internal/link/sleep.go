@@ -6,25 +6,26 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// sleepPollInterval is how often a busy link asks whether its host was suspended. The kernel needs longer than that
-// to suspend and resume, and the monotonic clock runs meanwhile.
+// sleepPollInterval is how often a busy link checks whether its host was suspended. The monotonic clock
+// runs for longer than this while the kernel suspends and resumes, so a check is always due after a
+// suspend.
 const sleepPollInterval = 10 * time.Millisecond
 
-// sleep is what a Link knows of its host's suspends; Link.mu guards it.
+// sleep tracks suspends of the host for a Link. Link.mu guards it.
 type sleep struct {
-	step     func() time.Duration // nil: the host never sleeps
+	step     func() time.Duration // returns the time suspended since its last call; nil unless WatchSleep was called
 	nextPoll time.Duration
 }
 
-// WatchSleep makes waiting bytes age while the host is suspended. step returns how long the host has slept
-// since its last call.
+// WatchSleep makes the time that the host is suspended count towards the age of buffered bytes. step
+// must return how long the host has been suspended since step was last called.
 func WatchSleep(l *Link, step func() time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sleep.step = step
 }
 
-// addTo adds any new sleep to the age of the bytes that wait in end.
+// addTo adds the time suspended since the last check to the age of the bytes that end has buffered.
 func (s *sleep) addTo(end *session.End) {
 	if s.step == nil {
 		return
@@ -34,8 +35,8 @@ func (s *sleep) addTo(end *session.End) {
 	}
 }
 
-// catchUp calls addTo if that is due, and returns now. Call it before adding or receiving bytes, or
-// an earlier sleep would be added to the age of the new ones.
+// catchUp calls addTo at most once per sleepPollInterval, and returns now unchanged. Call it before
+// writing or receiving bytes. Otherwise an earlier suspend would be added to the age of the new bytes.
 func (s *sleep) catchUp(now time.Duration, end *session.End) time.Duration {
 	if now >= s.nextPoll {
 		s.nextPoll = now + sleepPollInterval

@@ -12,7 +12,7 @@ type expiry struct {
 	mu      sync.Mutex
 	at      time.Time
 	timer   *time.Timer
-	expired chan struct{} // closed when it passes
+	expired chan struct{} // closed when the deadline passes
 }
 
 // passed returns a channel that is closed when the deadline passes.
@@ -32,8 +32,7 @@ func (e *expiry) deadline() time.Time {
 	return e.at
 }
 
-// set changes the deadline, also for a write that waits already. The zero time means no
-// deadline.
+// set changes the deadline, even for a write that is already blocked. The zero time means no deadline.
 func (e *expiry) set(t time.Time) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -11,23 +11,22 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Port is an opened local serial port. Read blocks until bytes arrive; it fails when the
-// device is gone or the port was closed, and then always. Write blocks until the driver
-// took everything or the write deadline passed. TryWrite writes only what the driver
-// takes at once. Read, one of the writes, and the other methods may run at the same time.
+// Port is an open local serial port. Read blocks until bytes arrive. Once the device is gone or the port
+// is closed, every Read fails. Write blocks until the driver has accepted everything, or until the write
+// deadline. TryWrite writes only what the driver accepts without blocking. One Read, one write and the
+// other methods may run concurrently.
 type Port interface {
 	io.ReadWriteCloser
 	TryWrite(p []byte) (int, error)
 	SetWriteDeadline(t time.Time) error
 	// Drain waits until the driver has sent what was written.
 	Drain(ctx context.Context) error
-	// SetLine changes the line settings at once.
+	// SetLine changes the line settings immediately.
 	SetLine(s line.Settings) error
-	// Line returns the line settings in force; the zero value where the
-	// port has none.
+	// Line returns the current line settings, or the zero value if the port has none.
 	Line() line.Settings
-	// PurgeInput drops what arrived and was not read, PurgeOutput what was
-	// written and not sent.
+	// PurgeInput drops received bytes that have not been read. PurgeOutput drops written bytes that have
+	// not been sent.
 	PurgeInput() error
 	PurgeOutput() error
 }

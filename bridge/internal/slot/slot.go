@@ -10,10 +10,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
-// settleTick is how often the driver is asked how many bytes it still has, until it has
-// none. Behind the driver the chip has a buffer too. Bytes that had left the driver one
-// tick ago are taken to have left the chip as well: the largest common buffer, the 384
-// bytes of the FT232R, takes 250 ms at 15,360 bit/s.
+// settleTick is how often the slot polls the driver's output queue, until all written bytes have been
+// sent. The UART chip has its own buffer behind that queue. Bytes that had left the driver one tick ago
+// are assumed to have left the chip too. The largest common buffer, the FT232R's 384 bytes, empties in
+// 250 ms at 15,360 bit/s.
 const settleTick = 250 * time.Millisecond
 
 // Queuer is a Port that knows how many bytes its driver has not sent yet.
@@ -21,25 +21,24 @@ type Queuer interface {
 	Queued() (int, error)
 }
 
-// Slot holds a device's port. While there is none, writers wait. Bytes that the driver
-// has taken are not written again: if the port is then lost, they may or may not have
-// reached the device, and the slot counts them.
+// Slot holds a device's port. While there is no port, writers block. Bytes that the driver has accepted
+// are never written again. If the port is lost, they may or may not have reached the device, and Remove
+// reports their number.
 //
-// Several writers take turns. A turn lasts until a whole write is done, so that no write
-// is cut by another's. Then the writer that has waited longest has its turn. So a writer
-// that always has more to write can't keep the others out.
+// Several writers take turns. A turn lasts for a whole write, so that writes do not interleave. The next
+// turn goes to the writer that has waited longest, so a busy writer cannot starve the others.
 type Slot struct {
 	mu        sync.Mutex
 	changed   chan struct{} // closed and replaced when port or turn change
-	port      Port          // nil: there is none
+	port      Port          // nil while the slot is empty
 	onFailure func()        // called when a write to port fails
-	turn      *Writer       // the writer whose turn it is; nil: nobody is writing
-	waiting   []*Writer     // writers that wait for their turn, longest first
-	writing   Port          // the port, while turn blocks in its Write
+	turn      *Writer       // the writer whose turn it is, or nil
+	waiting   []*Writer     // writers that are waiting for their turn, oldest first
+	writing   Port          // the port on which a Write is in progress, or nil
 
-	lastProgress     time.Time // when port last took a byte, or when it was put in
-	written, settled uint64    // bytes that port has taken; how many of them have surely left it
-	leftDriver       uint64    // how many of written had left the driver at the last tick
+	lastProgress     time.Time // when the port last accepted a byte, or when Put was called
+	written, settled uint64    // bytes that the port has accepted, and how many of them have certainly been sent
+	leftDriver       uint64    // how many of the written bytes had left the driver at the last poll
 	timer            *time.Timer
 	ticking          bool
 }
@@ -53,30 +52,29 @@ type Writer struct {
 	expiry expiry
 
 	// Guarded by Slot.mu.
-	stuckTimeout      time.Duration // see SetPatience; 0: no limit
-	stuckTimeoutSetAt time.Time     // when it was set
+	stuckTimeout      time.Duration // the timeout from SetPatience; 0 means no limit
+	stuckTimeoutSetAt time.Time
 }
 
-// ErrStuck ends a write when the port takes no bytes for too long; see SetPatience.
+// ErrStuck is returned by a write when the port has accepted no bytes for too long; see SetPatience.
 var ErrStuck = errors.New("the device is not accepting data")
 
-// ErrStale ends a write whose bytes have become too old without a port; see WriteWithin.
+// ErrStale is returned by WriteWithin when the bytes have become too old while waiting for a lost port.
 var ErrStale = errors.New("the bytes are too old")
 
-// NewWriter returns another writer. It need not be closed.
+// NewWriter returns a new writer for the slot. The writer need not be closed.
 func (s *Slot) NewWriter() *Writer { return &Writer{slot: s} }
 
 // New returns an empty slot.
 func New() *Slot { return &Slot{changed: make(chan struct{})} }
 
-// wakeLocked wakes all writers that wait. mu is held.
+// wakeLocked wakes all blocked writers. mu is held.
 func (s *Slot) wakeLocked() {
 	close(s.changed)
 	s.changed = make(chan struct{})
 }
 
-// Put gives the slot its port. lost is called when a write to it fails, and must not
-// block.
+// Put installs port in the slot. lost is called when a write to the port fails, and must not block.
 func (s *Slot) Put(port Port, lost func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -89,10 +87,10 @@ func (s *Slot) Put(port Port, lost func()) {
 	s.wakeLocked()
 }
 
-// Remove removes the port. Call it before the port is closed. It returns how many bytes, at most, are lost with
-// the port: its driver has taken them, and they may not have reached the device.
+// Remove empties the slot. Call it before closing the port. It returns the number of bytes that the
+// driver has accepted but that may not have reached the device.
 //
-// Remove interrupts a write that is under way and waits for it, so that the count is complete.
+// Remove interrupts a write in progress and waits for it, so that the count is complete.
 func (s *Slot) Remove() (uncertain uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -123,14 +121,14 @@ func (s *Slot) Current() Port {
 	return s.port
 }
 
-// SinceWrite returns the time since the port last took a byte, or was put in.
+// SinceWrite returns the time since the port last accepted a byte, or since Put if that is later.
 func (s *Slot) SinceWrite() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return time.Since(s.lastProgress)
 }
 
-// IsDead reports whether there is a port whose driver no longer answers.
+// IsDead reports whether the slot has a port whose driver no longer responds.
 func (s *Slot) IsDead() bool {
 	q, ok := s.Current().(Queuer)
 	if !ok {
@@ -140,7 +138,7 @@ func (s *Slot) IsDead() bool {
 	return err != nil
 }
 
-// Leave ends the turn of w, or its place among the waiting writers.
+// Leave ends the turn of w, or removes w from the queue of waiting writers.
 func (w *Writer) Leave() {
 	s := w.slot
 	s.mu.Lock()
@@ -157,7 +155,7 @@ func (w *Writer) Leave() {
 	s.wakeLocked()
 }
 
-// Yield ends the turn of w if another writer waits.
+// Yield ends the turn of w if another writer is waiting.
 func (w *Writer) Yield() {
 	s := w.slot
 	s.mu.Lock()
@@ -179,8 +177,8 @@ func (s *Slot) isTurn(w *Writer) bool {
 	return len(s.waiting) == 0 || s.waiting[0] == w
 }
 
-// TryWrite writes what the driver takes at once and returns how many bytes that were. It
-// writes nothing if another writer has its turn.
+// TryWrite writes as much as the driver accepts without blocking, and returns the number of bytes. It
+// writes nothing if there is no port, or if it is another writer's turn.
 func (w *Writer) TryWrite(p []byte) int {
 	s := w.slot
 	s.mu.Lock()
@@ -199,12 +197,13 @@ func (w *Writer) TryWrite(p []byte) int {
 	return n
 }
 
-// Write writes all of p. It waits for a port, for its turn, and for the driver. It
-// returns os.ErrDeadlineExceeded at the deadline of w, and ErrStuck when its patience is
-// over.
+// Write writes all of p. It blocks until there is a port, it is this writer's turn, and the driver has
+// accepted the bytes. It returns os.ErrDeadlineExceeded when the writer's deadline passes, and ErrStuck
+// when the timeout from SetPatience expires.
 func (w *Writer) Write(p []byte) (int, error) { return w.WriteWithin(p, 0) }
 
-// stopwatch returns a function that tells the time since the call, including any suspend.
+// stopwatch returns a function that reports the time elapsed since this call, including time that the
+// host was suspended.
 func (w *Writer) stopwatch() func() time.Duration {
 	began := time.Now()
 	if w.Slept == nil {
@@ -214,8 +213,8 @@ func (w *Writer) stopwatch() func() time.Duration {
 	return func() time.Duration { return time.Since(began) + w.Slept() - before }
 }
 
-// WriteWithin is Write for bytes that must not wait for a lost port for longer than limit; 0: they may. It
-// returns ErrStale then. A port that is only slow still gets them.
+// WriteWithin is like Write, but returns ErrStale if the port is missing or was replaced, and the call
+// has lasted for limit. A port that is merely slow still gets the bytes. A limit of 0 means no limit.
 func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 	s, expired := w.slot, w.expiry.passed()
 	first, age := s.Current(), w.stopwatch()
@@ -253,18 +252,18 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 			return done, nil
 		}
 		if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			continue // and check the deadline and the patience
+			continue // the next pass checks the deadline and the stuck timeout
 		}
-		select { // wait until the failed port is taken out
+		select { // wait until the failed port is removed
 		case <-changed:
 		case <-expired:
 		}
 	}
 }
 
-// SetPatience makes the writes of w end with ErrStuck when the port has taken no byte,
-// from any writer, for the time d. The time begins now at the earliest, and again when a
-// new port is put in. A second call changes nothing.
+// SetPatience makes the writes of w fail with ErrStuck once the port has accepted no byte from any
+// writer for the duration d. The timeout starts no earlier than this call, and restarts when Put
+// installs a new port. Later calls have no effect.
 func (w *Writer) SetPatience(d time.Duration) {
 	s := w.slot
 	s.mu.Lock()
@@ -275,22 +274,23 @@ func (w *Writer) SetPatience(d time.Duration) {
 	w.stuckTimeout = d
 	w.stuckTimeoutSetAt = time.Now()
 	if s.turn == w && s.writing != nil {
-		_ = s.writing.SetWriteDeadline(time.Now()) // wakes Write, which then goes on with patience
+		_ = s.writing.SetWriteDeadline(time.Now()) // interrupt Write, so that it retries with the new timeout
 	}
 	s.wakeLocked()
 }
 
-// isStuck reports whether the patience of w is over.
+// isStuck reports whether the stuck timeout of w has expired.
 func (s *Slot) isStuck(w *Writer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return w.stuckTimeout > 0 && s.port != nil && min(time.Since(s.lastProgress), time.Since(w.stuckTimeoutSetAt)) >= w.stuckTimeout
 }
 
-// begin returns the port if w may write now. Otherwise port is nil, w is among the
-// waiting writers until Leave, and changed is closed when it may try again. If w has a
-// patience, look fires when it must check that, and its write to the port gets a short
-// deadline: only after a write is it known how much the port took.
+// begin returns the port if w may write now. Otherwise it returns a nil port and queues w, and changed
+// is closed when w should try again. w stays queued until it gets its turn or calls Leave.
+//
+// If w has a stuck timeout, check fires when w must test it. The write to the port then also gets a
+// short deadline, because progress is only known once the write returns.
 func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, check <-chan time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -319,11 +319,11 @@ func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, check <-cha
 	return s.port, s.changed, check
 }
 
-// checksPerTimeout is how many times during its patience a writer checks whether the port takes
+// checksPerTimeout is how many times per stuck timeout a writer checks whether the port is accepting
 // bytes.
 const checksPerTimeout = 4
 
-// finish ends a write to port, which took n bytes.
+// finish completes a write that begin allowed. n is the number of bytes that port accepted.
 func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -332,7 +332,7 @@ func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err 
 	}
 	s.writing = nil
 	if s.turn != w || s.port != port {
-		s.wakeLocked() // w has called Leave meanwhile, or Remove waits
+		s.wakeLocked() // w has called Leave in the meantime, or Remove is waiting for this write
 	}
 	late := chans.IsClosed(expired) || errors.Is(err, os.ErrDeadlineExceeded)
 	if late || w.stuckTimeout > 0 || !w.expiry.deadline().IsZero() {
@@ -348,19 +348,19 @@ func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err 
 	}
 }
 
-// SetDeadline makes writes of w end at t, also one that waits already. The zero time
-// means no deadline.
+// SetDeadline sets the deadline for the writes of w, including one that is already blocked. The zero
+// time means no deadline.
 func (w *Writer) SetDeadline(t time.Time) {
 	w.expiry.set(t)
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.turn == w && s.writing != nil && s.port != nil { // without a port, the deadline is that of Remove
+	if s.turn == w && s.writing != nil && s.port != nil { // if the port is being removed, keep the deadline that Remove set
 		_ = s.writing.SetWriteDeadline(t)
 	}
 }
 
-// countLocked counts n bytes that the driver took. mu is held.
+// countLocked records that the driver accepted n bytes. mu is held.
 func (s *Slot) countLocked(n int) {
 	if n <= 0 {
 		return
@@ -382,7 +382,8 @@ func (s *Slot) countLocked(n int) {
 	}
 }
 
-// tick runs on the timer's own goroutine.
+// tick polls the driver, and repeats until all written bytes have been sent. It runs on the timer's
+// goroutine.
 func (s *Slot) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -394,8 +395,8 @@ func (s *Slot) tick() {
 	s.timer.Reset(settleTick)
 }
 
-// settleLocked asks the driver how many bytes it has and updates settled. It reports
-// whether the driver answered. mu is held.
+// settleLocked reads the length of the driver's output queue and updates settled. It reports whether the
+// query succeeded. mu is held.
 func (s *Slot) settleLocked() bool {
 	q, ok := s.port.(Queuer)
 	if !ok {

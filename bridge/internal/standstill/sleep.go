@@ -5,19 +5,21 @@ import (
 	"time"
 )
 
-// SleepClock returns a function that tells how long this host has been suspended since the call. Go's monotonic
-// clock lacks that time. The function is safe for concurrent use, costs a system call, and never goes back.
-// It always returns 0 in virtual time, and on systems other than Linux.
+// SleepClock returns a function that reports how long this host has been suspended since SleepClock was
+// called. Go's monotonic clock does not include that time. The function is safe for concurrent use and
+// costs one system call. Its result never decreases. The result is always 0 in virtual time, and on
+// systems other than Linux.
 func SleepClock() func() time.Duration {
-	// In a synctest bubble, a Time has no monotonic reading for Round to strip.
+	// Detect a synctest bubble. There a Time has no monotonic reading, so Round(0) leaves it unchanged.
 	if now := time.Now(); now == now.Round(0) {
 		return func() time.Duration { return 0 }
 	}
 	return sleepClock(bootTime)
 }
 
-// sleepClock compares Go's clock with boot, which runs on during a suspend. The order of the readings
-// ensures that a delay between two of them never counts as sleep.
+// sleepClock measures suspends as the difference between boot, which keeps running during a suspend, and
+// Go's monotonic clock. The clocks are read in such an order that a delay between two readings never
+// counts as a suspend.
 func sleepClock(boot func() time.Duration) func() time.Duration {
 	began := time.Now()
 	first := boot()
@@ -32,8 +34,8 @@ func sleepClock(boot func() time.Duration) func() time.Duration {
 	}
 }
 
-// SleepSteps returns a function that tells how far a SleepClock has advanced since the function's last call.
-// The function is not safe for concurrent use.
+// SleepSteps returns a function that reports how far clock, a SleepClock, has advanced since the
+// previous call. The function is not safe for concurrent use.
 func SleepSteps(clock func() time.Duration) func() time.Duration {
 	seen := clock()
 	return func() time.Duration {

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bootTime reads CLOCK_BOOTTIME. It returns 0 if that fails, and then no sleep is noticed. Unlike
-// unix.ClockGettime, a raw system call does not wake the runtime's monitor thread.
+// bootTime reads CLOCK_BOOTTIME. If that fails, it returns 0, and suspends are not detected. It uses a
+// raw system call, because unix.ClockGettime would wake the runtime's monitor thread.
 func bootTime() time.Duration {
 	var t unix.Timespec
 	_, _, _ = unix.RawSyscall(unix.SYS_CLOCK_GETTIME, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&t)), 0)

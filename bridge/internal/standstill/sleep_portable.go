@@ -4,5 +4,5 @@ package standstill
 
 import "time"
 
-// bootTime is constant, so no sleep is noticed.
+// bootTime always returns 0 on this platform, so suspends are not detected.
 func bootTime() time.Duration { return 0 }

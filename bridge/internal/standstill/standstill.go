@@ -1,10 +1,13 @@
-// Package standstill notices that this process has not run for a while, as when its virtual machine was
-// paused for a backup. Every deadline has then passed at once, and none of them says anything about a peer.
+// Package standstill detects that this process has not run for a while, for example because its virtual
+// machine was paused for a backup. After such a pause, all deadlines expire together, and that does not
+// mean that a peer has failed.
 //
-// A Watch wakes once a second, and compares the monotonic clock. It misses a pause in which that clock stands
-// still too, but no deadline passes in such a pause. Watch.Run uses its caller's goroutine.
+// A Watch wakes once a second, and checks how far the monotonic clock has advanced. Watch.Run uses its
+// caller's goroutine.
 //
-// A suspend is such a pause. Waiting commands still grow older in it, so SleepClock measures it.
+// A Watch misses a pause during which the monotonic clock stops too, such as a suspend of the host. No
+// deadline expires in such a pause. Buffered commands still grow older, though, so SleepClock measures
+// it.
 package standstill
 
 import (
@@ -15,11 +18,12 @@ import (
 
 const (
 	tickInterval = time.Second
-	// Least is the shortest pause that is always noticed. It is no longer than the silence that ends a stream.
+	// Least is the shortest pause that is always detected. It is no longer than the timeout for a silent
+	// stream, so a pause that breaks a stream is detected.
 	Least = 2 * tickInterval
 )
 
-// Pause is a time in which the process did not run. Began may be a second too early.
+// Pause is a period in which the process did not run. Began may be up to a second too early.
 type Pause struct{ Began, Ended time.Time }
 
 // Lasted returns the length of the pause.
@@ -28,7 +32,7 @@ func (p Pause) Lasted() time.Duration { return p.Ended.Sub(p.Began) }
 // Watch remembers the last pause. The zero value is ready for use. It is safe for concurrent use.
 type Watch struct {
 	mu       sync.Mutex
-	lastWake time.Time // when Run last woke; zero: it does not run
+	lastWake time.Time // when Run last woke; zero if Run is not running
 	last     Pause
 }
 
@@ -55,11 +59,12 @@ func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.
 	}
 }
 
-// untilNextTick returns the time until the next full second. All watches wake then, so that many sessions wake the
-// process no more often than one.
+// untilNextTick returns the time until the next full second. All watches wake at that moment, so many
+// sessions cause no more wakeups than a single one.
 func untilNextTick() time.Duration { return tickInterval - time.Duration(time.Now().Nanosecond()) }
 
-// note sets woke, and returns the pause that ends now; zero: there is none.
+// note sets lastWake to woke. It returns the pause that has just ended, or the zero Pause if there was
+// none.
 func (w *Watch) note(woke time.Time) (p Pause) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -73,7 +78,8 @@ func (w *Watch) note(woke time.Time) (p Pause) {
 
 func (w *Watch) isLateLocked() bool { return !w.lastWake.IsZero() && time.Since(w.lastWake) >= Least }
 
-// Last returns the last pause, also if its caller has woken before Run; zero: there was none.
+// Last returns the most recent pause, or the zero Pause if there was none. This includes a pause that
+// has just ended and that Run has not seen yet.
 func (w *Watch) Last() Pause {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -83,13 +89,14 @@ func (w *Watch) Last() Pause {
 	return w.last
 }
 
-// Left returns how much is left of a time that began anew at the end of the last pause. It may be negative.
+// Left returns how much remains of the timeout d, counted from the end of the last pause. The result is
+// negative if the timeout has expired.
 func (w *Watch) Left(d time.Duration) time.Duration { return d - time.Since(w.Last().Ended) }
 
 type holdKey struct{}
 
-// WithHold returns a context with which Run calls hold each time that it wakes. A test in virtual time cannot
-// stop a process, so it plays a pause by blocking there.
+// WithHold returns a context that makes Run call hold each time it wakes. It is for tests in virtual
+// time, which cannot stop the process. They simulate a pause by blocking in hold.
 func WithHold(ctx context.Context, hold func()) context.Context {
 	return context.WithValue(ctx, holdKey{}, hold)
 }

@@ -1,19 +1,21 @@
-// Package uart has what a program wants of a remote UART, and what the device's owner reports of
-// it. State is a pure machine: controls in, controls and events out. Data does not pass through it.
+// Package uart tracks the settings that a program has requested for a remote UART, and the state that
+// the device's owner reports. State is a pure state machine. It consumes controls, and produces controls
+// and events. Data does not pass through it.
 //
-// Each use.Use owns one State, so a front end (PTY, virtual USB stick, RFC 2217, run, the Go port,
-// ESPHome) keeps no state of the UART itself and never reads KindFailed:
+// Each use.Use owns one State. So a front end (PTY, virtual USB stick, RFC 2217, run, the Go port,
+// ESPHome) keeps no UART state itself, and never has to interpret KindFailed:
 //
-//	to                        call
-//	change something          Use.Control(c), which does not wait, or Use.Do(ctx, c), which returns the refusal
-//	read the present state    Use.UART, which returns a Status
-//	learn of a change         Options.OnEvent, which gets an Event with the Status
-//	go on in the next process Use.Save and Use.Resume, whose record has a Saved
+//	to                           call
+//	change something             Use.Control(c), which does not wait, or Use.Do(ctx, c), which returns any refusal
+//	read the current state       Use.UART, which returns a Status
+//	be notified of a change      Options.OnEvent, which receives an Event with the Status
+//	continue in the next process Use.Save and Use.Resume, whose record contains a Saved
 //
-// The functions of this package make the controls:
+// The functions of this package create the controls. If a session is lost, the State restates the
+// program's settings, which means that it sends them again in the new session:
 //
 //	the program         control        a new session
-//	sets termios        SetLine        restates it, unless another consumer has set the line since
+//	sets termios        SetLine        restates it, unless another consumer has changed the settings since
 //	sets DTR or RTS     Drive          restates it
 //	opens               Opened         begins with the outputs on
 //	closes, with HUPCL  Closed         begins with the outputs off
@@ -21,20 +23,22 @@
 //	sends a break       Break          does not repeat it
 //	drains              Drain          does not repeat it
 //
-// Each control acts after the bytes that the use has sent before it.
+// Each control takes effect after the bytes that were sent before it.
 //
 // # Failures
 //
-// The device may refuse a control: then the State drops the wish, and Status.Problem says why. Only
-// refused line settings stay wanted, since the device may have taken a part of them. A device that is
-// away refuses nothing that a new session would restate: it gets that when it is back. Settings that
-// another consumer has made are an Event, and no failure. A baud rate that line.Settings.Near calls
-// the wanted one is the wanted one.
+// If the device refuses a control, the State forgets the request, and Status.Problem says why. Refused
+// line settings are the exception. They remain the requested settings, because the device may have
+// applied some of them.
+//
+// While a device is unavailable, controls that a new session would restate do not fail. They are applied
+// when the device is back. A change of settings by another consumer is reported as an Event, not as a
+// failure. A baud rate counts as the requested one if line.Settings.Near accepts it.
 //
 // # Fixed lines
 //
-// An open and a close do not move a line that the device's rule or profile fixes, so the owner
-// chooses the lines for both. An owner of 0.2.0 knows only the close, and raises the lines at the start
-// of each session. For its sake the State remembers the outputs of the first report, and raises
-// those at an open.
+// A device's rule or profile can fix DTR or RTS at one level, and an open or close must not change such
+// a line. So the owner decides which lines an open raises and a close lowers. An owner running 0.2.0
+// supports only the close, and raises the lines at the start of each session. For such an owner, the
+// State remembers which outputs were on in the first report, and raises those at an open.
 package uart

@@ -11,21 +11,21 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// device is what the owner has reported.
+// device holds the state of the device, as its owner has reported it.
 type device struct {
-	isAccepted   bool // this process has got an ACCEPT
+	isAccepted   bool // this process has received an ACCEPT
 	capabilities []string
-	isBus        bool
-	line         line.Settings // without the pending controls
-	known, on    line.ModemLines
+	isBus        bool            // the device is a Modbus bus
+	line         line.Settings   // the device's settings, not counting unacknowledged controls
+	known, on    line.ModemLines // the modem lines that were reported, and those of them that are on
 	changes      Changes
 
-	followsOpen       bool
-	raisedByOpen      line.ModemLines // the outputs that an open switches on
+	followsOpen       bool            // the owner supports Open.Unopened and Control.AtOpen
+	raisedByOpen      line.ModemLines // the outputs that a program's open raises
 	knowsRaisedByOpen bool
 
-	awayReason    string // why the device is not there; empty: it is
-	missedOutputs bool   // it was away for a control that sets outputs
+	awayReason    string // why the device is unavailable; empty if it is available
+	missedOutputs bool   // a control that sets outputs failed because the device was unavailable
 }
 
 func (d *device) accepted(a session.Accept) {
@@ -43,11 +43,12 @@ func (d *device) hasSignals() bool {
 	return !d.isAccepted || slices.Contains(d.capabilities, session.CapabilityModem)
 }
 
-// mayMoveOutputs reports whether a program can set DTR and RTS. On a Modbus bus only the rule can.
+// mayMoveOutputs reports whether a program can set DTR and RTS. On a Modbus bus, only the device's rule
+// sets them.
 func (d *device) mayMoveOutputs() bool { return d.hasSignals() && !d.isBus }
 
-// Received takes a control from the owner, when it arrives. It returns the Kind 0 for a control that
-// changes nothing here.
+// Received handles a control from the owner. Call it as soon as the control arrives. The returned Event
+// has Kind 0 if there is nothing to report.
 func (s *State) Received(c session.Control, acked uint64) Event {
 	s.applyAcked(acked)
 	var e Event
@@ -87,8 +88,9 @@ func (s *State) noteModem(known, on line.ModemLines) {
 	}
 }
 
-// noteBack restates what a device does not get by itself when it is back. An older owner forgets
-// outputs whose control has met a failing port.
+// noteBack handles the return of the device, and schedules the controls that the owner does not reapply
+// by itself. These are a break in progress, and outputs that were set while the port was failing, which
+// an older owner forgets.
 func (s *State) noteBack() {
 	w := s.wanted()
 	if s.device.missedOutputs && w.driven != 0 {
@@ -107,15 +109,16 @@ func (s *State) noteChanged(c session.Control) EventKind {
 		return 0
 	}
 	isWanted := s.noteLine(now, s.line)
-	if s.unackedLineEnd() == 0 { // else the owner applies ours after these
+	if s.unackedLineEnd() == 0 { // otherwise the owner will still apply our settings after these
 		s.isOverridden = !isWanted
 	}
 	return LineChanged
 }
 
-// indexOfFailed returns the index of the pending control that a KindFailed answers; -1: none. The owner
-// sends KindFailed after the ACK of all earlier controls. The ACK of the failed one can overtake it
-// at a resume.
+// indexOfFailed returns the index in s.unacked of the control that a KindFailed refers to, or -1. isLine
+// selects between line settings and signals. The owner sends KindFailed after the ACKs of all earlier
+// controls, so the failed control is the oldest of its group. After a resume, its ACK can arrive before
+// the KindFailed, and the control is then no longer in the list.
 func (s *State) indexOfFailed(isLine bool) int {
 	return slices.IndexFunc(s.unacked, func(r *Request) bool { return (r.Control.Kind == session.KindLine) == isLine })
 }
@@ -132,11 +135,11 @@ func (s *State) noteLineFailure(c session.Control) Event {
 	now, _ := line.Parse(c.Line)
 	wanted, parseErr := line.Parse(r.Control.Line)
 	if s.noteLine(now, wanted) {
-		return Event{} // an older owner reports a rounded rate
+		return Event{} // an older owner reports a rounded baud rate as a failure
 	}
 	r.Err = &Refusal{Control: r.Control, InForce: now, Text: c.Text, IsBus: s.device.isBus}
 	if s.unackedLineEnd() != 0 {
-		return Event{} // the program has replaced these settings
+		return Event{} // the program has since requested other settings
 	}
 	s.lineErr = r.Err
 	s.isOverridden = s.isOverridden || parseErr == nil
@@ -154,7 +157,7 @@ func (s *State) noteSignalFailure(c session.Control) Event {
 	}
 	switch {
 	case isDrain(r.Control) && at >= 0, r.Control.AtOpen, r.Control.AtClose:
-		return Event{} // on a cable these calls do not fail for the modem lines
+		return Event{} // on a local port, modem lines never make a drain, open or close fail
 	case isAway && (at < 0 || IsLasting(r.Control)):
 		s.device.missedOutputs = s.device.missedOutputs || r.Control.Kind == session.KindModem
 		return Event{}
@@ -163,7 +166,7 @@ func (s *State) noteSignalFailure(c session.Control) Event {
 	default:
 		r.Err = &Refusal{Control: r.Control, Text: c.Text, IsBus: s.device.isBus, lacksSignals: !s.device.hasSignals()}
 		s.signalErr = r.Err
-		s.ackedSignals.breaking = false // the owner ends a break at each failure
+		s.ackedSignals.breaking = false // the owner ends any break when a signal fails
 	}
 	if at >= 0 {
 		s.unacked = slices.Delete(s.unacked, at, at+1)
@@ -178,14 +181,14 @@ func (s *State) noteSignalFailure(c session.Control) Event {
 // ErrRefused is wrapped by the error for a control that the device did not carry out.
 var ErrRefused = errors.New("the device refused")
 
-// Refusal says that the device or its rule did not carry out a control. It unwraps to ErrRefused, and
-// for a device without modem lines also to line.ErrNoSignals.
+// Refusal is the error for a control that the device or its rule rejected. It matches ErrRefused with
+// errors.Is. If the device has no modem lines, it also matches line.ErrNoSignals.
 type Refusal struct {
 	Control session.Control
-	InForce line.Settings // after refused line settings
+	InForce line.Settings // the device's actual settings, if line settings were refused
 	Text    string        // the owner's reason; may be empty
-	// IsBus: the device is a Modbus bus, whose rule sets the port. Most programs work with that, so
-	// their calls should not fail.
+	// IsBus means that the device is a Modbus bus, whose settings come from its rule. Most programs work
+	// with those settings, so their calls should not fail.
 	IsBus bool
 
 	lacksSignals bool
@@ -202,7 +205,7 @@ func (e *Refusal) Error() string {
 	return fmt.Sprintf("%v the line settings %s and is using %v", ErrRefused, e.Control.Line, e.InForce)
 }
 
-// Is reports whether target is one of the sentinels.
+// Is implements errors.Is for ErrRefused and line.ErrNoSignals.
 func (e *Refusal) Is(target error) bool {
 	return target == ErrRefused || (target == line.ErrNoSignals && e.lacksSignals)
 }

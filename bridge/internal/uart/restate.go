@@ -7,21 +7,23 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// An owner applies the line settings in OPEN only if the device has no other writer. So a use that has
-// set the line last also restates it by a control. When the owner of a shared device restarts, the
-// device then gets the settings of the last setter, whichever consumer comes back first.
+// An owner applies the line settings in OPEN only if the device has no other writer. So the consumer
+// that changed the settings last also restates them with a control. After the owner of a shared device
+// restarts, the device then gets the most recent settings, whichever consumer reconnects first.
 
-// sessionStart is what a session begins with.
+// sessionStart holds the UART state with which a session begins.
 type sessionStart struct {
 	line     line.Settings
-	unopened bool
-	restates line.ModemLines
-	// isResuming: an OPEN that resumes the session has no answer yet. missesOpen: the program has
-	// opened the port since that OPEN, so a new session in its place must raise the outputs.
+	unopened bool            // the value of Open.Unopened
+	restates line.ModemLines // the value of Open.Restates
+	// isResuming is true while an OPEN that resumes the session awaits its response. openedDuringResume
+	// is true if the program has opened the port since that OPEN was sent. If the owner begins a new
+	// session instead of resuming, the outputs must then be raised.
 	isResuming, openedDuringResume bool
 }
 
-// pendingControls is a set of wishes that the owner must be told again. The lowest bit goes first.
+// pendingControls is a bit set of the controls that still have to be sent to restate the program's
+// settings. They are sent in order, from the lowest bit up.
 type pendingControls uint8
 
 const (
@@ -39,9 +41,9 @@ func (d *pendingControls) set(control pendingControls, isPending bool) {
 	}
 }
 
-// NewSession notes that the session has ended, and prepares the next. Offsets begin at 0 again.
+// NewSession records that the session has ended, and prepares the next one. Offsets start from 0 again.
 func (s *State) NewSession() {
-	s.applyAcked(math.MaxUint64) // the wishes count, whether or not they have arrived
+	s.applyAcked(math.MaxUint64) // keep every request, whether or not it reached the owner
 	w := s.ackedSignals
 	missesOpen := s.start.openedDuringResume && s.ackedSignals.phase == phaseOpened
 	s.start = sessionStart{line: s.line, unopened: w.isLowered() || missesOpen}
@@ -57,8 +59,8 @@ func (s *State) NewSession() {
 	}
 }
 
-// Defer notes a program's line settings or signals while there is no session, instead of Sent. The next session
-// begins with them. No control of Due may have been sent since NewSession.
+// Defer records a program's line settings or signals for the next session. Call it instead of Sent while
+// there is no session. No control from Due may have been sent since NewSession.
 func (s *State) Defer(c session.Control) {
 	s.Sent(c, 0, 0)
 	s.device.line = s.lineAfter(s.device.line, c)
@@ -67,10 +69,10 @@ func (s *State) Defer(c session.Control) {
 	s.pending.set(pendingOpen, missesOpen && s.ackedSignals.phase == phaseOpened)
 }
 
-// Describe fills in the fields of an OPEN that are about the UART. Resume must be set before.
+// Describe fills in the UART fields of an OPEN. The caller must set o.Resume first.
 func (s *State) Describe(o *session.Open) {
 	begin := s.start
-	if o.Resume { // these count only if the owner has lost the session and begins a new one
+	if o.Resume { // the owner uses these fields only if it has lost the session and begins a new one
 		w := s.wanted()
 		begin = sessionStart{line: s.line, unopened: w.isLowered()}
 		if s.device.mayMoveOutputs() {
@@ -85,7 +87,8 @@ func (s *State) Describe(o *session.Open) {
 	o.Restates = uint64(begin.restates)
 }
 
-// Accepted notes the owner's answer to OPEN. If that refuses to resume, call NewSession first.
+// Accepted records the owner's ACCEPT. If the owner began a new session instead of resuming, call
+// NewSession first.
 func (s *State) Accepted(a session.Accept, acked uint64) {
 	s.applyAcked(acked)
 	s.start.isResuming = false
@@ -94,7 +97,9 @@ func (s *State) Accepted(a session.Accept, acked uint64) {
 	s.device.accepted(a)
 	now, _ := line.Parse(a.Line) // zero if it is empty
 	hasLine := s.noteLine(now, s.line)
-	// A frameless program that opens a shared device may find the frame of another consumer.
+	// The settings need not be restated if the device already has them. The first session is an
+	// exception if the data bits or parity differ. With Frameless, those of a shared device may come
+	// from another consumer.
 	if hasLine && (!isFirst || s.line.WithFrameOf(now) == s.line) {
 		s.pending &^= pendingLine
 	}
@@ -109,19 +114,20 @@ func (s *State) Accepted(a session.Accept, acked uint64) {
 	}
 }
 
-// lowerForOlderOwner undoes the start of a session at an owner that does not know Open.Unopened.
+// lowerForOlderOwner schedules a close control if no program has opened the port yet, and the owner does
+// not support Open.Unopened. Such an owner raises the outputs at the start of every session.
 func (s *State) lowerForOlderOwner() {
 	if !s.device.followsOpen && s.device.mayMoveOutputs() && s.wanted().phase == phaseUnopened {
 		s.pending |= pendingClose
 	}
 }
 
-// IsDue reports whether Due has a control.
+// IsDue reports whether a control is pending, which Due then returns.
 func (s *State) IsDue() bool { return s.pending != 0 }
 
-// Due returns the next control that restates a wish, if IsDue.
+// Due returns the next pending control. Call it only if IsDue is true.
 func (s *State) Due() session.Control {
-	switch s.pending & -s.pending {
+	switch s.pending & -s.pending { // the lowest bit that is set
 	case pendingLine:
 		return SetLine(s.line)
 	case pendingOpen:
@@ -136,14 +142,14 @@ func (s *State) Due() session.Control {
 		w := s.wanted()
 		return Drive(w.driven, w.levels)
 	}
-	if !s.wanted().breaking { // the device has refused it meanwhile
+	if !s.wanted().breaking { // the device has refused the break in the meantime
 		return EndBreak()
 	}
 	return BeginBreak()
 }
 
-// Restated notes that the control of Due was sent, and ends at offset end.
+// Restated records that the control from Due has been sent. end is the offset after it.
 func (s *State) Restated(end uint64) {
 	s.unacked = append(s.unacked, &Request{Control: s.Due(), End: end, restated: true})
-	s.pending &= s.pending - 1
+	s.pending &= s.pending - 1 // clear the lowest bit that is set
 }

@@ -6,21 +6,23 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Saved are the signals of a State, for the next process. The names of the fields are keys in a record.
+// Saved holds the modem line and break state of a State, for the next process. Its field names are keys
+// in a stored record, so they must not change.
 type Saved struct {
 	HasUse, Started, Dropped, Breaking bool
 	AtStart, Driven, Levels            line.ModemLines
 	LineProblem, SignalProblem         string
 }
 
-// SavedLine are the line settings of a State, for the next process.
+// SavedLine holds the line settings of a State, for the next process.
 type SavedLine struct {
-	Opening, Wanted line.Settings // at the start of the session, and the latest
-	Displaced       bool          // the device has other settings than Wanted
-	End             uint64        // offset after the control for Wanted; 0: it is acknowledged
+	Opening, Wanted line.Settings // the settings at the start of the session, and the latest request
+	Displaced       bool          // the device's settings differ from Wanted
+	End             uint64        // offset after the control that sets Wanted; 0 once it is acknowledged
 }
 
-// Save returns what the next process needs. The caller has sent all controls of Due before.
+// Save returns the state that Restore needs in the next process. The caller must first send all controls
+// from Due.
 func (s *State) Save() (SavedLine, Saved) {
 	w := s.wanted()
 	return SavedLine{Opening: s.start.line, Wanted: s.line, Displaced: s.isOverridden, End: s.unackedLineEnd()}, Saved{
@@ -30,7 +32,7 @@ func (s *State) Save() (SavedLine, Saved) {
 	}
 }
 
-// Restore makes a new State go on with the session of a saved one. Nothing is due afterwards.
+// Restore makes a new State continue the session of a saved one. No controls are pending afterwards.
 func (s *State) Restore(l SavedLine, from Saved) {
 	s.line = l.Wanted
 	s.isOverridden = l.Displaced

@@ -7,51 +7,50 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Config says how a State begins. The zero value works.
+// Config holds the initial settings of a State. The zero value is valid.
 type Config struct {
-	Line line.Settings // wanted at the start; zero: the device keeps its own
-	// SetsLine applies Line also if other consumers share the device.
+	Line line.Settings // initial line settings; if zero, the device keeps its own
+	// SetsLine applies Line even if other consumers share the device.
 	SetsLine bool
-	// Frameless: the owner ignores data bits and parity of the wanted settings.
+	// Frameless makes the owner ignore the data bits and parity of the requested settings.
 	Frameless bool
-	// ReadOnly: the program changes nothing.
+	// ReadOnly means that the program cannot change line settings or signals.
 	ReadOnly bool
-	// Unopened: the outputs stay off until the control Opened.
+	// Unopened keeps the outputs off until the control from Opened is sent.
 	Unopened bool
-	// Driven are outputs that the program has set before, and On those of them that are on.
+	// Driven holds the outputs that the program has already set, and On holds those of them that are on.
 	Driven, On line.ModemLines
 }
 
-// Request is a control on its way to the owner.
+// Request tracks a control until the owner has acknowledged it.
 type Request struct {
 	Control session.Control
-	// End is the offset after the control in its session; 0: it was not sent.
+	// End is the session offset after the control, or 0 if the control was not sent.
 	End uint64
 	// Err is why the control was not carried out. It is final when the owner has acknowledged End.
 	Err error
 
-	restated bool // the State has made it, from wishes that it has already
+	restated bool // the control came from Due, and only repeats an earlier request
 }
 
-// State is the UART of one use, over all its sessions. It is not safe for concurrent use.
+// State tracks the UART of one use.Use across all its sessions. It is not safe for concurrent use.
 //
-// The caller sends each control that Due returns before anything else. It passes a program's control
-// through Prepare, and reports each sent one by Sent or Restated, in the order of the session. An
-// argument named acked is the offset before which the owner has acknowledged everything.
+// The caller must send all controls from Due before anything else, and must pass each of the program's
+// controls through Prepare. It reports every control that it sends with Sent or Restated, in the order
+// of sending. A parameter named acked is the offset before which the owner has acknowledged everything.
 type State struct {
 	config Config
 
-	// What the program wants.
-	line         line.Settings // the latest
-	isOverridden bool          // the device has other settings than line, so a new session does not insist on it
-	ackedSignals signals       // without the controls in pending
+	line         line.Settings // the line settings that the program requested last
+	isOverridden bool          // the device's settings differ from line, so a new session does not restate line
+	ackedSignals signals       // the requested signals, not counting the controls in unacked
 	unacked      []*Request    // line settings and signals that the owner has not acknowledged, the oldest first
 
 	device  device
-	start   sessionStart    // of the present session
-	pending pendingControls // controls that Due returns
+	start   sessionStart    // the state with which the current session began
+	pending pendingControls // the controls that Due has yet to return
 
-	lineErr, signalErr error // why the latest wish of each kind is not in force
+	lineErr, signalErr error // why the latest request of each kind failed, or nil
 }
 
 // NewState returns the State of a use before its first session.
@@ -68,8 +67,8 @@ func NewState(c Config) *State {
 	return s
 }
 
-// Prepare returns the control to send for a program's control c. Its Kind is 0 if there is nothing
-// to send. The error is line.ErrNoSignals, for outputs of a device that has none.
+// Prepare returns the control to send for the program's control c. The result has Kind 0 if there is
+// nothing to send. Prepare returns line.ErrNoSignals if c sets outputs and the device has none.
 func (s *State) Prepare(c session.Control) (session.Control, error) {
 	switch {
 	case s.config.ReadOnly && isDrain(c), isDrain(c) && !s.device.hasSignals():
@@ -88,7 +87,8 @@ func (s *State) Prepare(c session.Control) (session.Control, error) {
 	return c, nil
 }
 
-// opened returns the control for an open. For an older owner it names the outputs.
+// opened returns the control for a program's open. An older owner does not support AtOpen, so the
+// control then lists the outputs to raise.
 func (s *State) opened() session.Control {
 	c := Opened()
 	w := s.wanted()
@@ -102,8 +102,8 @@ func (s *State) opened() session.Control {
 	return c
 }
 
-// Sent notes a program's control, whose place in the session ends at offset end. With end 0 the State
-// only notes the outputs that c sets.
+// Sent records that a program's control was sent. end is the session offset after it. If end is 0, the
+// control was not sent, and the State records the request without waiting for an ACK.
 func (s *State) Sent(c session.Control, end, acked uint64) *Request {
 	r := &Request{Control: c, End: end}
 	switch {
@@ -129,12 +129,13 @@ func (s *State) Sent(c session.Control, end, acked uint64) *Request {
 	return r
 }
 
-// HasPending reports whether c has the latest line settings, and these are not acknowledged yet.
+// HasPending reports whether c repeats the latest line settings while they are still unacknowledged.
 func (s *State) HasPending(c session.Control, acked uint64) bool {
 	return c == SetLine(s.line) && s.unackedLineEnd() > acked
 }
 
-// unackedLineEnd returns the end of the latest pending line settings; 0: there are none.
+// unackedLineEnd returns the offset after the latest unacknowledged line settings, or 0 if there are
+// none.
 func (s *State) unackedLineEnd() uint64 {
 	for _, r := range slices.Backward(s.unacked) {
 		if r.Control.Kind == session.KindLine {
@@ -144,7 +145,7 @@ func (s *State) unackedLineEnd() uint64 {
 	return 0
 }
 
-// applyAcked takes the acknowledged controls as carried out.
+// applyAcked removes the acknowledged controls from s.unacked, and records them as carried out.
 func (s *State) applyAcked(acked uint64) {
 	n := 0
 	for ; n < len(s.unacked) && s.unacked[n].End <= acked; n++ {
@@ -157,7 +158,7 @@ func (s *State) applyAcked(acked uint64) {
 	s.unacked = slices.Delete(s.unacked, 0, n)
 }
 
-// wanted returns the signals after all pending controls.
+// wanted returns the requested signals, including the effect of unacknowledged controls.
 func (s *State) wanted() signals {
 	w := s.ackedSignals
 	for _, r := range s.unacked {
@@ -168,7 +169,8 @@ func (s *State) wanted() signals {
 	return w
 }
 
-// inForce returns the device's line settings after all pending controls.
+// inForce returns the line settings that the device will have once it has applied all unacknowledged
+// controls.
 func (s *State) inForce() line.Settings {
 	now := s.device.line
 	for _, r := range s.unacked {
@@ -177,7 +179,7 @@ func (s *State) inForce() line.Settings {
 	return now
 }
 
-// lineAfter returns the settings of a device that has now, after it has carried out c.
+// lineAfter returns the device's line settings after the control c. now holds its settings before c.
 func (s *State) lineAfter(now line.Settings, c session.Control) line.Settings {
 	if c.Kind != session.KindLine {
 		return now
@@ -189,7 +191,8 @@ func (s *State) lineAfter(now line.Settings, c session.Control) line.Settings {
 	return s.withDeviceFrame(wanted, now)
 }
 
-// withDeviceFrame returns what a request for wanted means to a device that has now.
+// withDeviceFrame returns the settings that a request for wanted results in. With Config.Frameless, the
+// data bits and parity come from the device's current settings, now.
 func (s *State) withDeviceFrame(wanted, now line.Settings) line.Settings {
 	if s.config.Frameless && !wanted.IsZero() {
 		return wanted.WithFrameOf(now)
@@ -197,8 +200,8 @@ func (s *State) withDeviceFrame(wanted, now line.Settings) line.Settings {
 	return wanted
 }
 
-// noteLine notes line settings that the owner has reported, and returns whether they are the wanted
-// ones.
+// noteLine records the line settings now, which the owner has reported. It returns whether they match
+// wanted, allowing for a rounded baud rate.
 func (s *State) noteLine(now, wanted line.Settings) bool {
 	wanted = s.withDeviceFrame(wanted, now)
 	isWanted := !wanted.IsZero() && wanted.Near(now)
@@ -209,7 +212,7 @@ func (s *State) noteLine(now, wanted line.Settings) bool {
 	return isWanted
 }
 
-// Problem returns why the latest wish of the same kind as c is not in force; nil: it is.
+// Problem returns why the latest request of the same kind as c failed, or nil if it did not.
 func (s *State) Problem(c session.Control) error {
 	if c.Kind == session.KindLine {
 		return s.lineErr
@@ -217,33 +220,33 @@ func (s *State) Problem(c session.Control) error {
 	return s.signalErr
 }
 
-// phase says what a program's opens and closes have done to the outputs.
+// phase records how a program's opens and closes have affected the outputs.
 type phase uint8
 
 const (
-	phaseSession  phase = iota // nothing: the start of the session has raised them
+	phaseSession  phase = iota // no open or close yet; the start of the session raised the outputs
 	phaseUnopened              // no program has opened the port yet
-	phaseOpened                // an open has raised them
-	phaseClosed                // a close has lowered them
+	phaseOpened                // an open has raised the outputs
+	phaseClosed                // a close has lowered the outputs
 )
 
-// signals are the outputs and the break that a program wants.
+// signals holds the state of the outputs and of the break that a program has requested.
 type signals struct {
 	phase    phase
 	driven   line.ModemLines // outputs that the program has set since its open
-	levels   line.ModemLines // those of driven that are on
+	levels   line.ModemLines // the outputs in driven that are on
 	breaking bool
 }
 
 func (w signals) isLowered() bool { return w.phase == phaseUnopened || w.phase == phaseClosed }
 
-// after returns w after the control c. raises are the outputs that an open switches on.
+// after returns w with the control c applied. raisedByOpen holds the outputs that an open raises.
 func (w signals) after(c session.Control, raisedByOpen line.ModemLines) signals {
 	switch {
 	case c.Kind == session.KindBreak:
 		w.breaking = c.Millis == 0 && c.Bits != 0
 	case c.Kind == session.KindReset:
-		w.driven = 0 // the recipe decides how the outputs stand
+		w.driven = 0 // the reset recipe determines the outputs
 	case c.Kind != session.KindModem:
 	case c.AtClose:
 		w.phase = phaseClosed
@@ -260,7 +263,8 @@ func (w signals) after(c session.Control, raisedByOpen line.ModemLines) signals 
 	return w
 }
 
-// overlay returns the reported modem lines, with the outputs replaced by those that the program wants.
+// overlay returns the reported modem lines, with the outputs replaced by the levels that the program has
+// requested.
 func (w signals) overlay(reported, raisedByOpen line.ModemLines) line.ModemLines {
 	if w.phase == phaseOpened {
 		reported |= raisedByOpen

@@ -6,37 +6,40 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// Status is a State at one moment.
+// Status is a snapshot of a State.
 type Status struct {
-	// IsAnswered is false until an owner has accepted the use in this process. Capabilities are empty
+	// IsAnswered is false until this process has received an ACCEPT from an owner. Capabilities is empty
 	// until then.
 	IsAnswered   bool
-	Capabilities []string // must not be changed
-	// HasSignals says that the device has modem lines and can send a break. It is true until the owner
-	// has answered.
+	Capabilities []string // the caller must not modify this slice
+	// HasSignals means that the device has modem lines and can send a break. It is assumed to be true
+	// until the owner has responded.
 	HasSignals bool
 
-	// Wanted are the program's latest line settings; zero: it has set none. Line are the device's, once
-	// it has all controls so far; zero: not known. If the driver has only rounded the wanted rate, Line
-	// has the wanted one.
+	// Wanted holds the line settings that the program requested last, or zero if it has requested none.
+	// Line holds the settings that the device will have after all controls sent so far, or zero if they
+	// are unknown. If the driver has only rounded the baud rate, Line shows the requested rate.
 	Wanted, Line line.Settings
 
-	// Known are the modem lines that the owner has reported, and Reported those of them that are on. On
-	// is Reported with the outputs as the program has set them, even if the owner does not have them yet.
+	// Known holds the modem lines whose state the owner has reported, and Reported holds those that are
+	// on. On is like Reported, but shows the outputs as the program has set them, even if the owner has
+	// not applied that yet.
 	Known, Reported, On line.ModemLines
-	// Driven are the outputs that the program has set since its open.
+	// Driven holds the outputs that the program has set since it opened the port.
 	Driven  line.ModemLines
 	Changes Changes
 	// IsBreaking says that the program has begun a break and not ended it.
 	IsBreaking bool
 
-	// Away is why the device is not there, while its owner keeps the session; empty: it is there.
+	// Away says why the device is unavailable while the owner keeps the session. It is empty if the
+	// device is available.
 	Away string
-	// Problem is why a wish of the program is not in force; nil: all are.
+	// Problem says why the program's latest line settings or signals were not applied. It is nil if both
+	// were.
 	Problem error
 }
 
-// Changes count how often each modem input has changed.
+// Changes counts how often each modem input has changed.
 type Changes struct{ CTS, DSR, DCD, RI uint32 }
 
 func (c *Changes) count(changed line.ModemLines) {
@@ -47,7 +50,7 @@ func (c *Changes) count(changed line.ModemLines) {
 	}
 }
 
-// Status returns the present state.
+// Status returns a snapshot of the current state.
 func (s *State) Status() Status {
 	w, d := s.wanted(), &s.device
 	return Status{
@@ -58,7 +61,7 @@ func (s *State) Status() Status {
 	}
 }
 
-// Away returns Status.Away, at less cost.
+// Away returns Status.Away without the cost of building a Status.
 func (s *State) Away() string { return s.device.awayReason }
 
 // EventKind says what the owner has reported.
@@ -67,20 +70,20 @@ type EventKind uint8
 // The kinds of events.
 const (
 	Answered      EventKind = 1 // the owner has begun or resumed a session
-	ModemReported EventKind = 2 // at the start of a session, and at each change of a modem line
-	LineChanged   EventKind = 3 // another consumer or the rule has set the line
+	ModemReported EventKind = 2 // the owner reported the modem lines, at the start of a session or after a change
+	LineChanged   EventKind = 3 // another consumer or the rule has changed the line settings
 	// Refused: a control was not carried out. There is no event for line settings that the program has
 	// replaced since.
 	Refused EventKind = 4
 	Away    EventKind = 5 // the device is unplugged or has failed
-	Back    EventKind = 6 // it is there again
+	Back    EventKind = 6 // the device is available again
 )
 
-// Event is a report of the owner, with the state after it.
+// Event describes a report from the owner, together with the resulting Status.
 type Event struct {
 	Kind   EventKind
 	Status Status
-	// Err belongs to Refused. It is a *Refusal, or wraps session.CodeGone for a break or a reset that
-	// met no device.
+	// Err is set if Kind is Refused. It is usually a *Refusal. For a break or a reset that failed
+	// because the device was unavailable, it wraps session.CodeGone instead.
 	Err error
 }
