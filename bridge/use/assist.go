@@ -42,12 +42,12 @@ type assist interface {
 	// sessionBegins follows accepted for a new session, when send can use it.
 	sessionBegins()
 	sessionEnds()
-	// takesGap is asked about the gap between two sessions. True: the assist reports it, if it loses anything.
-	takesGap() bool
+	// handlesGap is asked about the gap between two sessions. True: the assist reports it, if it loses anything.
+	handlesGap() bool
 	// status returns the state, and for AssistOff and AssistRefused the reason.
 	status() (AssistState, string)
-	// doubt says that the application has used the device before, and that the state of that time is lost.
-	doubt()
+	// noteStateLost says that the application has used the device before, and that the state of that time is lost.
+	noteStateLost()
 	// start is called when the use starts. After stop, the application gets nothing from a timer.
 	start() (stop func())
 	save(to *Saved)
@@ -75,6 +75,6 @@ func (u *Use) restoreAssist(from *Saved) {
 		u.Assist, u.assist = session.AssistZigbee, h
 		h.restore(from.Zigbee)
 	case u.Assist == session.AssistBoth:
-		u.assist.doubt()
+		u.assist.noteStateLost()
 	}
 }

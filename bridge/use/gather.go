@@ -149,7 +149,7 @@ func (u *Use) sink() consumerSink {
 	if u.gather != nil {
 		return consumerSink{u.gather, u}
 	}
-	return consumerSink{u.to, u}
+	return consumerSink{u.programSink, u}
 }
 
 // stopGathering ends the gatherer. The owner counts its bytes as delivered, so the next process
@@ -159,6 +159,6 @@ func (u *Use) stopGathering() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if lost > 0 && u.suspended {
-		u.ledger.count(uint64(lost))
+		u.counters.countGap(uint64(lost))
 	}
 }

@@ -66,9 +66,9 @@ func (u *Use) discard(n int) bool {
 	isWaiting := u.longWait.isActive
 	if isWaiting {
 		if u.longWait.discarded == 0 {
-			u.ledger.lose(uint64(n))
+			u.counters.countLoss(uint64(n))
 		} else {
-			u.ledger.loseMore(uint64(n))
+			u.counters.extendLoss(uint64(n))
 		}
 		u.longWait.discarded += uint64(n)
 	}

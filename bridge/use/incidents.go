@@ -29,22 +29,22 @@ const minOutage = incident.MinOutage
 // failure until the use has a stream and its device again, or ends. It is safe for concurrent use, and
 // takes no other lock.
 type reporter struct {
-	report       func(Incident) // nil: nobody listens
-	program, way string
-	pauses       standstill.Watch
-	hasClosed    atomic.Bool // the program has closed, and the use only delivers its last bytes
+	report        func(Incident) // nil: nobody listens
+	program, kind string
+	pauses        standstill.Watch
+	hasClosed     atomic.Bool // the program has closed, and the use only delivers its last bytes
 
-	mu       sync.Mutex
-	target   Target    // the last one that was found; at first only the name
-	since    time.Time // of the outage; zero: there is none
-	cause    error     // of the outage
-	causedAt Target    // where the device was then; it may have another owner by now
-	hasBegun bool      // bytes could flow before
+	mu           sync.Mutex
+	target       Target    // the last one that was found; at first only the name
+	outageStart  time.Time // of the outage; zero: there is none
+	cause        error     // of the outage
+	outageTarget Target    // where the device was then; it may have another owner by now
+	hadDevice    bool      // bytes could flow before
 }
 
 func newReporter(config *Config, o Options) *reporter {
 	name, _, _ := strings.Cut(o.Device, "@")
-	return &reporter{report: config.Report, program: o.Program, way: o.Kind, target: Target{Device: name}}
+	return &reporter{report: config.Report, program: o.Program, kind: o.Kind, target: Target{Device: name}}
 }
 
 // Report passes an incident of this use on to Config.Report, with its device and program. It does not
@@ -52,11 +52,11 @@ func newReporter(config *Config, o Options) *reporter {
 func (u *Use) Report(i Incident) { u.reporter.add(i) }
 
 // reportEnd reports why the use has ended. isOwn: no caller has cancelled it.
-func (u *Use) reportEnd(err error, isOwn bool) {
+func (u *Use) reportEnd(err error, endedItself bool) {
 	if u.IsSuspended() || u.FailFast && u.Program == "" && !u.HadSession() {
 		return // the next process goes on, or a person has got the error
 	}
-	u.reporter.ended(err, isClose(err) || isOwn && !errors.Is(err, ErrLocalClosed))
+	u.reporter.reportEnd(err, isClose(err) || endedItself && !errors.Is(err, ErrLocalClosed))
 }
 
 func (r *reporter) add(i Incident) {
@@ -64,7 +64,7 @@ func (r *reporter) add(i Incident) {
 		return
 	}
 	r.mu.Lock()
-	i.Device, i.Owner, i.Program, i.Way = r.target.Device, r.target.Owner, r.program, r.way
+	i.Device, i.Owner, i.Program, i.Way = r.target.Device, r.target.Owner, r.program, r.kind
 	r.mu.Unlock()
 	r.report(i)
 }
@@ -100,14 +100,14 @@ func (r *reporter) roundTrip() time.Duration {
 	return min(r.target.RoundTrip, session.MaxRoundTrip)
 }
 
-func (r *reporter) found(t Target) {
+func (r *reporter) noteTarget(t Target) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if t.Owner != r.target.Owner || t.Node != "" {
 		r.target = t
 	}
-	if t.Owner == r.causedAt.Owner {
-		r.causedAt.Node = r.target.Node
+	if t.Owner == r.outageTarget.Owner {
+		r.outageTarget.Node = r.target.Node
 	}
 }
 
@@ -125,7 +125,7 @@ func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession boo
 	if r.target.Owner == owner {
 		past.Node = r.target.Node
 	}
-	if lasted := time.Since(r.since); r.cause != nil && (!hasSession || lasted >= minOutage && !isFromOwner(r.cause)) {
+	if lasted := time.Since(r.outageStart); r.cause != nil && (!hasSession || lasted >= minOutage && !isFromOwner(r.cause)) {
 		past.Cause, past.Since = r.describeLocked(), age-lasted
 	}
 	return past
@@ -135,43 +135,43 @@ func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession boo
 func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.target, r.hasBegun = Target{Owner: past.Owner, Node: past.Node, Device: cmp.Or(device, r.target.Device)}, true
+	r.target, r.hadDevice = Target{Owner: past.Owner, Node: past.Node, Device: cmp.Or(device, r.target.Device)}, true
 	if past.Cause != "" {
-		r.since, r.cause = time.Now().Add(past.Since-age), savedCause(past.Cause)
+		r.outageStart, r.cause = time.Now().Add(past.Since-age), savedCause(past.Cause)
 	}
 }
 
-// failed begins an outage, which has lasted for some time already. A running outage keeps its cause,
+// noteFailure begins an outage, which has lasted for some time already. A running outage keeps its cause,
 // unless the new one says more.
-func (r *reporter) failed(cause error, lasted time.Duration) {
+func (r *reporter) noteFailure(cause error, lasted time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.since.IsZero() {
-		r.since, r.cause, r.causedAt = time.Now().Add(-lasted), cause, r.target
+	if r.outageStart.IsZero() {
+		r.outageStart, r.cause, r.outageTarget = time.Now().Add(-lasted), cause, r.target
 	} else if isFromOwner(cause) && !isFromOwner(r.cause) || isSilence(cause) && isVague(r.cause) {
-		r.cause, r.causedAt = cause, r.target
+		r.cause, r.outageTarget = cause, r.target
 	}
 }
 
-// lastedAtLeast moves the start of a running outage back to what the owner has measured. A use that only
+// extendOutage moves the start of a running outage back to what the owner has measured. A use that only
 // reads takes the silence for an idle device, and notices the outage only at its end.
-func (r *reporter) lastedAtLeast(measured time.Duration) {
+func (r *reporter) extendOutage(measured time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	began := time.Now().Add(-measured)
-	if !r.since.IsZero() && began.Before(r.since) {
-		r.since = began
+	if !r.outageStart.IsZero() && began.Before(r.outageStart) {
+		r.outageStart = began
 	}
 }
 
-// lasted returns the length of the outage so far; 0: there is none.
-func (r *reporter) lasted() time.Duration {
+// outageLength returns the length of the outage so far; 0: there is none.
+func (r *reporter) outageLength() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.since.IsZero() {
+	if r.outageStart.IsZero() {
 		return 0
 	}
-	return time.Since(r.since)
+	return time.Since(r.outageStart)
 }
 
 func isFromOwner(err error) bool { return isClose(err) || errors.Is(err, session.CodeGone) }
@@ -194,64 +194,64 @@ const recoveryTime = 10 * time.Second
 // describeLocked says why the running outage has begun. mu is held.
 func (r *reporter) describeLocked() string {
 	pause := r.pauses.Last()
-	if !isFromOwner(r.cause) && pause.Began.Sub(r.since) < standstill.Least && time.Since(pause.Ended) < recoveryTime {
+	if !isFromOwner(r.cause) && pause.Began.Sub(r.outageStart) < standstill.Least && time.Since(pause.Ended) < recoveryTime {
 		return "its own host was paused"
 	}
-	return describe(r.cause, r.causedAt)
+	return describe(r.cause, r.outageTarget)
 }
 
-// end ends the outage, and returns its length and cause. The length is 0 if there was none.
-func (r *reporter) end() (lasted time.Duration, cause string, hadBegun bool) {
+// endOutage ends the outage, and returns its length and cause. The length is 0 if there was none.
+func (r *reporter) endOutage() (lasted time.Duration, cause string, hadDevice bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.since.IsZero() {
-		lasted, cause = time.Since(r.since), r.describeLocked()
+	if !r.outageStart.IsZero() {
+		lasted, cause = time.Since(r.outageStart), r.describeLocked()
 	}
-	hadBegun, r.hasBegun = r.hasBegun, true
-	r.since, r.cause = time.Time{}, nil
-	return lasted, cause, hadBegun
+	hadDevice, r.hadDevice = r.hadDevice, true
+	r.outageStart, r.cause = time.Time{}, nil
+	return lasted, cause, hadDevice
 }
 
-// flows ends an outage well. isSame: the session is still the one from before the outage.
-func (r *reporter) flows(isSame bool) {
+// noteRecovery ends an outage well. isSame: the session is still the one from before the outage.
+func (r *reporter) noteRecovery(isSameSession bool) {
 	r.mu.Lock()
-	mayHaveStarted := r.target.isZigbeeStick() && (!isSame || errors.Is(r.cause, session.CodeGone))
+	mayHaveStarted := r.target.isZigbeeStick() && (!isSameSession || errors.Is(r.cause, session.CodeGone))
 	r.mu.Unlock()
-	lasted, cause, hadBegun := r.end()
+	lasted, cause, hadDevice := r.endOutage()
 	text := "{program} had an outage of {time}, and its session resumed: "
 	switch {
 	case lasted < minOutage:
 		return
-	case !hadBegun:
+	case !hadDevice:
 		text = "{program} waited {time} for the device: "
 	case mayHaveStarted: // a hang-up or a reset of the stick may follow
 		text = "{program} had an outage of {time}: "
-	case !isSame:
+	case !isSameSession:
 		text = "{program} had an outage of {time}, and continued with a new session: "
 	}
 	cause = problem.New("", "", cause).Cause // no step is needed any more
 	r.add(Incident{Kind: incident.Outage, Text: text + cause, Lasted: lasted})
 }
 
-// ended reports the end of the use, unless its program has closed a working device. isHungUp: the use
+// reportEnd reports the end of the use, unless its program has closed a working device. isHungUp: the use
 // has ended by itself, with err.
-func (r *reporter) ended(err error, isHungUp bool) {
-	lasted, cause, hadBegun := r.end()
-	if cause == "" || isHungUp && !errors.Is(err, errHoldOver) {
+func (r *reporter) reportEnd(err error, isHungUp bool) {
+	lasted, cause, hadDevice := r.endOutage()
+	if cause == "" || isHungUp && !errors.Is(err, errHoldExpired) {
 		r.mu.Lock()
 		cause = describe(err, r.target)
 		r.mu.Unlock()
 	}
 	i, what := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}, "was hung up"
-	staysConnected := r.way == session.ModbusKind || r.way == "esphome" && !errors.Is(err, ErrStickRestarted)
+	staysConnected := r.kind == session.ModbusKind || r.kind == "esphome" && !errors.Is(err, ErrStickRestarted)
 	if staysConnected {
 		i.Kind, what = incident.Outage, "lost its session"
 	}
 	hasClosed := r.hasClosed.Load()
-	switch isHungUp = isHungUp && (!hasClosed || !hadBegun); {
-	case isHungUp && hadBegun && lasted >= minOutage:
+	switch isHungUp = isHungUp && (!hasClosed || !hadDevice); {
+	case isHungUp && hadDevice && lasted >= minOutage:
 		i.Text = "{program} " + what + " after an outage of {time}: " + cause
-	case isHungUp && hadBegun:
+	case isHungUp && hadDevice:
 		i.Text = "{program} " + what + ": " + cause
 	case isHungUp && lasted >= minOutage && !hasClosed && i.Kind == incident.Hangup:
 		i.Text = "{program} was hung up after waiting {time} for the device: " + cause

@@ -18,10 +18,10 @@ import (
 func (u *Use) Await() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for (!u.open || u.accepting) && !u.over && !u.longWait.isActive {
+	for (!u.hasSession || u.isAccepting) && !u.isOver && !u.longWait.isActive {
 		u.changed.Wait()
 	}
-	if u.over {
+	if u.isOver {
 		return link.ErrClosed
 	}
 	return nil
@@ -38,7 +38,7 @@ func (u *Use) Link() *link.Link {
 func (u *Use) HasSession() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return u.open
+	return u.hasSession
 }
 
 // linkAfter returns the link to send on. If the caller found a link closed, it passes that
@@ -46,23 +46,23 @@ func (u *Use) HasSession() bool {
 func (u *Use) linkAfter(closed *link.Link) (*link.Link, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for u.link == closed && !u.over {
+	for u.link == closed && !u.isOver {
 		u.changed.Wait()
 	}
-	if u.over {
+	if u.isOver {
 		return nil, link.ErrClosed
 	}
-	u.catchUpLocked()
+	u.sendPendingControlsLocked()
 	return u.link, nil
 }
 
-// catchUpLocked sends what the owner must get before anything else: the gap between the last session
+// sendPendingControlsLocked sends what the owner must get before anything else: the gap between the last session
 // and this one, and the wishes that the UART restates. A new link has room for them. mu is held.
-func (u *Use) catchUpLocked() {
+func (u *Use) sendPendingControlsLocked() {
 	if u.longWait.isActive {
 		return
 	}
-	u.ledger.report(u.link)
+	u.counters.sendGap(u.link)
 	for u.uart.IsDue() {
 		end, _ := u.link.Place(u.uart.Due())
 		if end == 0 {
@@ -89,37 +89,37 @@ func (u *Use) sendBytes(p []byte) error {
 	return u.send(p, 0)
 }
 
-// readsWithin is how long the reader of an application needs for the bytes that wait for it.
-const readsWithin = 100 * time.Millisecond
+// backlogReadTime is how long the reader of an application needs for the bytes that wait for it.
+const backlogReadTime = 100 * time.Millisecond
 
 // dropAfterPause reports whether n bytes of the application may be too old, and counts them as lost then. An
 // application goes on writing while only this process is paused, and nobody knows when in that time it wrote.
 func dropAfterPause(u *Use, n int) bool {
 	pause := u.reporter.pauses.Last()
-	if pause.Ended.IsZero() || time.Since(pause.Ended) > readsWithin {
+	if pause.Ended.IsZero() || time.Since(pause.Ended) > backlogReadTime {
 		return false
 	}
 	u.mu.Lock()
 	isStale := u.staleLimit > 0 && pause.Lasted() > u.staleLimit
 	if isStale {
-		u.ledger.lose(uint64(n))
+		u.counters.countLoss(uint64(n))
 	}
 	u.mu.Unlock()
 	if isStale {
-		tellStale(u, uint64(n), incident.TooOld)
+		reportStale(u, uint64(n), incident.TooOld)
 	}
 	return isStale
 }
 
-// tellStale tells the application and the events that n bytes for the device were dropped for their age.
-func tellStale(u *Use, n uint64, why string) {
+// reportStale tells the application and the events that n bytes for the device were dropped for their age.
+func reportStale(u *Use, n uint64, why string) {
 	u.observers.bytesLost(n)
 	u.Report(incident.Lost(incident.ToDevice, n, why))
 }
 
 // send is Send without assist. The bytes are useless after patience, because the application
 // waits no longer for their effect; 0: unknown.
-func (u *Use) send(p []byte, patience time.Duration) error {
+func (u *Use) send(p []byte, maxAge time.Duration) error {
 	for l := (*link.Link)(nil); len(p) > 0; {
 		var err error
 		if l, err = u.linkAfter(l); err != nil {
@@ -128,7 +128,7 @@ func (u *Use) send(p []byte, patience time.Duration) error {
 		if u.discard(len(p)) {
 			return nil
 		}
-		n, _ := l.SendWithin(p, patience) // the next link gets what a closed one did not accept
+		n, _ := l.SendWithin(p, maxAge) // the next link gets what a closed one did not accept
 		p = p[n:]
 	}
 	return nil
@@ -214,11 +214,11 @@ func (s consumerSink) Write(p []byte) (int, error) {
 
 func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 	if c.Kind == session.KindAnswer {
-		s.use.requests.answered(c)
+		s.use.requests.handleResponse(c)
 		return
 	}
 	if c.Kind == session.KindGap {
-		if s.use.assist != nil && s.use.assist.takesGap() {
+		if s.use.assist != nil && s.use.assist.handlesGap() {
 			return
 		}
 		s.use.noteControl(c)
@@ -251,21 +251,21 @@ func (u *Use) noteControl(c session.Control) {
 	_, acked := u.link.Offsets()
 	event := u.uart.Received(c, acked)
 	if u.uart.IsDue() {
-		u.catchUpLocked()
+		u.sendPendingControlsLocked()
 	}
 	switch {
 	case c.Kind == session.KindGap:
-		u.ledger.count(c.Lost)
+		u.counters.countGap(c.Lost)
 		u.Report(incident.Lost(directionOf(c.Unknown && c.Bits&session.GapBothWays != 0), knownLoss(c), ""))
 		u.log.Warn("bytes from the device were lost", "lost", c.Lost, "unknown", c.Unknown)
 	case c.Kind == session.KindLoss:
-		u.ledger.count(c.Lost)
+		u.counters.countGap(c.Lost)
 		u.Report(incident.Lost(incident.ToDevice, knownLoss(c), ""))
 		u.log.Warn("bytes for the device may not have reached it", "lost", c.Lost, "unknown", c.Unknown)
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
-		u.reporter.failed(&AwayError{Device: u.Device, Text: u.uart.Away()}, 0)
+		u.reporter.noteFailure(&AwayError{Device: u.Device, Text: u.uart.Away()}, 0)
 	case c.Kind == session.KindPort:
-		u.reporter.flows(true)
+		u.reporter.noteRecovery(true)
 	case c.Kind == session.KindUsers:
 		u.users = c.Text
 		if c.Text != "" {
@@ -291,7 +291,7 @@ func (u *Use) withFailure(err error) error {
 // setFailure notes how an attempt or a stream has ended; nil: there is a stream now.
 func (u *Use) setFailure(err error) {
 	u.mu.Lock()
-	u.failure, u.accepting = err, false
+	u.failure, u.isAccepting = err, false
 	u.changed.Broadcast()
 	u.mu.Unlock()
 	u.observers.statusChanged()

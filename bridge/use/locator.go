@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// maxLookPause is the longest pause between two calls of Config.Look. A change of the registry ends a pause early.
-const maxLookPause = 5 * time.Second
+// maxLookupPause is the longest pause between two calls of Config.Look. A change of the registry ends a pause early.
+const maxLookupPause = 5 * time.Second
 
 // locator finds the device of a use, and passes what the registry says about it to each part that depends on that.
 // A resumed use begins with only the owner and the name of its device. Its session may go on before the registry has
@@ -30,36 +30,36 @@ type locator struct {
 func (f *locator) find(ctx context.Context) (target Target, moved bool, err error) {
 	u := f.use
 	if target, err = u.config.Resolve(ctx, u.Device); err == nil {
-		f.learn(target)
+		f.applyLookup(target)
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
 	case err == nil:
-		return target, u.open && u.target.Owner != target.Owner, nil
-	case u.open:
+		return target, u.hasSession && u.target.Owner != target.Owner, nil
+	case u.hasSession:
 		return u.target, false, nil
 	}
 	return Target{}, false, &TargetError{err}
 }
 
-// learn takes the result of a lookup.
-func (f *locator) learn(t Target) {
+// applyLookup takes the result of a lookup.
+func (f *locator) applyLookup(t Target) {
 	u := f.use
 	f.isFound = true
 	u.mu.Lock()
-	if u.open && u.target.isSameDevice(t) {
+	if u.hasSession && u.target.isSameDevice(t) {
 		u.target = t
 		u.link.SetKind(t.Kind)
 	}
 	u.mu.Unlock()
-	u.reporter.found(t)
+	u.reporter.noteTarget(t)
 	u.notePower(lifecycle.Found{IsZigbee: t.Kind == "zigbee", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts()})
 }
 
-// catchUp looks the device of the session up until it is found, unless it was found before. The caller must call
+// lookUpInBackground looks the device of the session up until it is found, unless it was found before. The caller must call
 // stop before any other method.
-func (f *locator) catchUp(ctx context.Context) (stop func()) {
+func (f *locator) lookUpInBackground(ctx context.Context) (stop func()) {
 	u := f.use
 	if f.isFound || u.config.Look == nil {
 		return func() {}
@@ -72,10 +72,10 @@ func (f *locator) catchUp(ctx context.Context) (stop func()) {
 	looking.Go(func() {
 		changes, unwatch := u.config.Watch()
 		defer unwatch()
-		pause := backoff.Backoff{First: firstRedialPause, Most: maxLookPause, Least: minRedialPause}
+		pause := backoff.Backoff{First: firstRedialPause, Most: maxLookupPause, Least: minRedialPause}
 		for ctx.Err() == nil {
 			if t, err := u.config.Look(ctx, u.Device); err == nil && t.isSameDevice(inUse) {
-				f.learn(t)
+				f.applyLookup(t)
 				return
 			}
 			pause.Wait(ctx, 0, changes)

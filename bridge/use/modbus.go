@@ -15,14 +15,14 @@ type ModbusRecord = consumer.Record
 type ModbusCounts = consumer.Counts
 
 // IsModbus reports whether the owner has said that the device is a Modbus bus.
-func (u *Use) IsModbus() bool { return u.requests.grant.Load() == granted }
+func (u *Use) IsModbus() bool { return u.requests.mode.Load() == modeModbus }
 
 // IsModbusServer reports whether the owner has said that the device of u is a Modbus TCP server.
-func IsModbusServer(u *Use) bool { return u.requests.known().Server }
+func IsModbusServer(u *Use) bool { return u.requests.currentBus().Server }
 
 // AskModbus is ModbusClient.Ask, for a use that has only one client.
-func (u *Use) AskModbus(frame []byte, done func(answer []byte)) {
-	u.requests.askNumbered(&request{frame: frame}, done)
+func (u *Use) AskModbus(frame []byte, done func(response []byte)) {
+	u.requests.submitTCP(&request{frame: frame}, done)
 }
 
 // ModbusClient is a Modbus TCP client. It takes turns on the bus with all other programs. The zero value is
@@ -34,26 +34,26 @@ type ModbusClient struct {
 // Ask sends a Modbus RTU request, with its CRC, and returns at once. Later another goroutine calls done,
 // which must not block. It gets the unit's answer; or exception 0A if nothing was sent; or else 0B. For a
 // broadcast it gets nil.
-func (c *ModbusClient) Ask(u *Use, frame []byte, done func(answer []byte)) {
-	u.requests.askNumbered(&request{frame: frame, client: c.ensureNumber()}, done)
+func (c *ModbusClient) Ask(u *Use, frame []byte, done func(response []byte)) {
+	u.requests.submitTCP(&request{frame: frame, client: c.ensureNumber()}, done)
 }
 
 func (c *ModbusClient) ensureNumber() uint64 {
-	c.number.CompareAndSwap(0, clientNumber())
+	c.number.CompareAndSwap(0, newClientNumber())
 	return c.number.Load()
 }
 
-// askNumbered sends the request of a Modbus TCP client.
-func (q *requests) askNumbered(r *request, done func(answer []byte)) {
+// submitTCP sends the request of a Modbus TCP client.
+func (q *requests) submitTCP(r *request, done func(response []byte)) {
 	r.way = consumer.Numbered
-	r.asked = time.Now()
+	r.writtenAt = time.Now()
 	r.done = func(ended result) {
 		q.count(ended)
 		switch {
 		case ended.bus.IsBroadcast(r.frame):
 			done(nil)
-		case ended.answer != nil:
-			done(ended.answer)
+		case ended.response != nil:
+			done(ended.response)
 		case ended.end == consumer.Unanswered:
 			done(modbus.Exception(r.frame, modbus.NoAnswer))
 		case r.isReplaced: // the client could mistake an exception for the response to its retry
@@ -62,7 +62,7 @@ func (q *requests) askNumbered(r *request, done func(answer []byte)) {
 			done(modbus.Exception(r.frame, modbus.PathUnavailable))
 		}
 	}
-	q.ask(r)
+	q.submit(r)
 }
 
 // Leave cancels the client's reads that are not sent yet. Its writes stay. A Modbus TCP server may get the
@@ -83,9 +83,9 @@ type ModbusConnection struct {
 
 // Ask is ModbusClient.Ask. In addition, a write replaces an identical unsent one, if that is the connection's only
 // outstanding request and the client has waited for 450 ms. The done of the replaced write gets nil.
-func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(answer []byte)) {
+func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(response []byte)) {
 	r := &request{frame: frame, client: c.client.ensureNumber(), followsTimeout: mayHaveTimedOut(u, c.latest)}
-	u.requests.askNumbered(r, done)
+	u.requests.submitTCP(r, done)
 	c.latest = time.Now()
 }
 

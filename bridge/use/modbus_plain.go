@@ -48,10 +48,10 @@ func (m *plainModbus) updateNote() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	notes, dropsInTime := consumer.NotesOf(u.requests.record), u.staleLimit > 0 && u.staleLimit < safeStale
-	switch grant := u.requests.grant.Load(); {
-	case grant == granted, dropsInTime:
+	switch mode := u.requests.mode.Load(); {
+	case mode == modeModbus, dropsInTime:
 		notes.SetPlain(consumer.PlainDevice{})
-	case grant == notGranted && m.matched.Load() == plainWrites:
+	case mode == modePlain && m.matched.Load() == plainWrites:
 		notes.SetPlain(consumer.PlainDevice{Name: u.target.Device, Host: u.target.node(), Line: u.uart.Status().Line})
 	}
 }

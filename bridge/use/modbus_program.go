@@ -19,25 +19,25 @@ const (
 // byte. Use.Send has a Program already; a use that several applications share needs one for each.
 // It is safe for concurrent use.
 type Program struct {
-	use    *Use
-	write  func(answer []byte)
-	began  time.Time
-	client uint64
-	isPTY  bool
-	opens  func() int // how often the PTY is open; nil: not known
+	use       *Use
+	write     func(response []byte)
+	began     time.Time
+	client    uint64
+	isPTY     bool
+	openCount func() int // how often the PTY is open; nil: not known
 
-	mu        sync.Mutex
-	splitter  modbus.Splitter
-	handover  *consumer.Handover // nil: each answer is written whole
-	timer     *time.Timer        // for the splitter and the handover; nil: not needed so far
-	latest    *request
-	waits     bool // for the answer to latest
-	isOpen    bool // latest has not ended
-	isMet     bool // the application has got the answer to latest
-	wasUnmet  bool // it has gone on without an answer at least once
-	hasGoneOn bool // it has written since latest
-	flushed   bool // since latest
-	sentTCP   bool // its last bytes have the form of Modbus TCP
+	mu                  sync.Mutex
+	splitter            modbus.Splitter
+	handover            *consumer.Handover // nil: each answer is written whole
+	timer               *time.Timer        // for the splitter and the handover; nil: not needed so far
+	latest              *request
+	isWaiting           bool // for the answer to latest
+	isInFlight          bool // latest has not ended
+	gotResponse         bool // the application has got the answer to latest
+	hasMissedResponse   bool // it has gone on without an answer at least once
+	wroteAfterRequest   bool // it has written since latest
+	flushedAfterRequest bool // since latest
+	sentTCP             bool // its last bytes have the form of Modbus TCP
 	// lastWrite is when the application's latest bytes were read; zero: it has closed the port since. Unlike
 	// request.asked it ignores backlogAge, because the close may have waited just as long.
 	lastWrite time.Time
@@ -46,19 +46,19 @@ type Program struct {
 }
 
 // NewProgram returns a Program. write hands an answer to the application, and must not block.
-func (u *Use) NewProgram(write func(answer []byte)) *Program {
-	return &Program{use: u, write: write, began: time.Now(), client: clientNumber()}
+func (u *Use) NewProgram(write func(response []byte)) *Program {
+	return &Program{use: u, write: write, began: time.Now(), client: newClientNumber()}
 }
 
 // newOwnProgram returns the Program of Send. An answer_within of the user says how long it waits.
 func (u *Use) newOwnProgram() *Program {
-	p := u.NewProgram(func(answer []byte) { _, _ = u.to.TryWrite(answer) }) // a program without room reads no answers
-	terminal, isPTY := u.to.(consumer.Terminal)
+	p := u.NewProgram(func(response []byte) { _, _ = u.programSink.TryWrite(response) }) // a program without room reads no answers
+	terminal, isPTY := u.programSink.(consumer.Terminal)
 	if p.isPTY = isPTY; isPTY && u.AnswerWithin == 0 {
 		p.handover = &consumer.Handover{Terminal: terminal, Write: p.write}
 	}
-	if counted, ok := u.to.(interface{ Opens() int }); ok {
-		p.opens = counted.Opens
+	if counted, ok := u.programSink.(interface{ Opens() int }); ok {
+		p.openCount = counted.Opens
 	}
 	return p
 }
@@ -66,11 +66,11 @@ func (u *Use) newOwnProgram() *Program {
 // Send is Use.Send for this application.
 func (p *Program) Send(b []byte) error {
 	// Until an owner answers, the bytes go both ways. The owner of a bus ignores the plain ones.
-	grant := p.use.requests.grant.Load()
-	if grant != notGranted && len(b) > 0 {
+	mode := p.use.requests.mode.Load()
+	if mode != modePlain && len(b) > 0 {
 		p.split(b)
 	}
-	if grant == granted {
+	if mode == modeModbus {
 		_, err := p.use.linkAfter(nil)
 		return err
 	}
@@ -81,8 +81,8 @@ func (p *Program) Send(b []byte) error {
 func (p *Program) Flush() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.waits, p.flushed = false, true; p.handover != nil {
-		p.handover.Flushed()
+	if p.isWaiting, p.flushedAfterRequest = false, true; p.handover != nil {
+		p.handover.NoteFlush()
 	}
 }
 
@@ -90,7 +90,7 @@ func (p *Program) Flush() {
 func (p *Program) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.waits = false; p.handover != nil {
+	if p.isWaiting = false; p.handover != nil {
 		p.handover.Stop()
 	}
 }
@@ -98,7 +98,7 @@ func (p *Program) stop() {
 // End says that the application sends no more. Its last request then waits for no silence. End includes NoteClosed.
 func (p *Program) End() {
 	p.noteClosed()
-	p.take(func(time.Duration) ([][]byte, int) { return p.splitter.End() })
+	p.process(func(time.Duration) ([][]byte, int) { return p.splitter.End() })
 }
 
 // NoteClosed says that the application of u has just closed the port. If it has waited for 450 ms since its latest
@@ -130,51 +130,51 @@ func (u *Use) NoteUnread(d time.Duration) {
 
 // split sends the requests in b. b is empty for a call of the timer.
 func (p *Program) split(b []byte) {
-	p.take(func(now time.Duration) ([][]byte, int) {
+	p.process(func(now time.Duration) ([][]byte, int) {
 		if len(b) > 0 {
 			p.backlogEnd = min(p.backlogEnd, now+backlogTime)
 			p.lastWrite = time.Now()
-			p.wroteLocked(now, b)
+			p.noteWriteLocked(now, b)
 		}
 		return p.splitter.Split(now, b)
 	})
 }
 
-// wroteLocked notes that the application has begun its next request. If its last read had no answer, that
+// noteWriteLocked notes that the application has begun its next request. If its last read had no answer, that
 // shows how long it waits.
-func (p *Program) wroteLocked(now time.Duration, b []byte) {
+func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	_, _, size, _ := modbus.ParseTCP(b)
 	p.sentTCP = size > 0 && modbus.BeginsWithRequest(b) == 0
 	if p.handover != nil {
-		p.handover.Wrote(now)
+		p.handover.NoteWrite(now)
 	}
-	givesUp := p.latest != nil && !p.isMet && !p.hasGoneOn && modbus.IsRead(p.latest.frame)
-	if p.waits, p.hasGoneOn = false, true; !givesUp || !p.use.IsModbus() {
+	givesUpRead := p.latest != nil && !p.gotResponse && !p.wroteAfterRequest && modbus.IsRead(p.latest.frame)
+	if p.isWaiting, p.wroteAfterRequest = false, true; !givesUpRead || !p.use.IsModbus() {
 		return
 	}
-	q, waited := p.use.requests, time.Since(p.latest.asked)
-	switch _, deadline := q.known().Deadlines(p.latest.way, p.latest.frame); {
+	q, waited := p.use.requests, time.Since(p.latest.writtenAt)
+	switch _, deadline := q.currentBus().Deadlines(p.latest.way, p.latest.frame); {
 	case waited < consumer.Overlap:
-		if p.isPTY && p.isOpen {
+		if p.isPTY && p.isInFlight {
 			q.record.NoteOverlap()
 		}
 	case p.handover != nil:
-		p.handover.GaveUp(waited)
-	case waited < deadline && !p.flushed:
+		p.handover.NoteTimeout(waited)
+	case waited < deadline && !p.flushedAfterRequest:
 		q.record.NoteImpatient(waited)
 	}
 }
 
-// take calls find with mu held, and sends the requests that it returns.
-func (p *Program) take(find func(now time.Duration) (frames [][]byte, dropped int)) {
+// process calls find with mu held, and sends the requests that it returns.
+func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped int)) {
 	p.mu.Lock()
 	now := time.Since(p.began)
 	frames, dropped := find(now)
 	for _, frame := range frames {
-		p.askLocked(now, frame)
+		p.submitLocked(now, frame)
 	}
 	if _, unfinished := p.splitter.Deadline(); unfinished {
-		p.waits = false // a newer request has begun
+		p.isWaiting = false // a newer request has begun
 	}
 	p.stepLocked(now)
 	sentTCP := p.sentTCP && (dropped > 0 || len(frames) == 0 && p.splitter.IsStuck())
@@ -187,30 +187,30 @@ func (p *Program) take(find func(now time.Duration) (frames [][]byte, dropped in
 	}
 	if dropped > 0 {
 		p.use.requests.record.NoteNoRequest()
-		p.use.noteNoRequest(uint64(dropped))
+		p.use.noteInvalidBytes(uint64(dropped))
 	}
 }
 
-func (p *Program) askLocked(now time.Duration, frame []byte) {
-	r := &request{frame: frame, client: p.client, asked: p.began.Add(now)}
+func (p *Program) submitLocked(now time.Duration, frame []byte) {
+	r := &request{frame: frame, client: p.client, writtenAt: p.began.Add(now)}
 	r.isKept = p.lastWrite.IsZero() // the splitter has held it until after the close
 	if now < p.backlogEnd {
-		r.asked = r.asked.Add(-p.backlogAge)
+		r.writtenAt = r.writtenAt.Add(-p.backlogAge)
 	}
 	if p.handover != nil {
 		r.way = consumer.PTY
-		p.handover.Asked(r.asked.Sub(p.began))
+		p.handover.NoteRequest(r.writtenAt.Sub(p.began))
 	}
 	if p.latest != nil {
-		r.replaces, p.wasUnmet = p.latest.number, p.wasUnmet || !p.isMet
+		r.replaces, p.hasMissedResponse = p.latest.number, p.hasMissedResponse || !p.gotResponse
 	}
 	// Once two programs both wait, they can take turns in reading each other's answers without any overlap.
-	if p.wasUnmet && p.opens != nil && p.opens() > 1 && p.use.IsModbus() {
+	if p.hasMissedResponse && p.openCount != nil && p.openCount() > 1 && p.use.IsModbus() {
 		p.use.requests.record.NoteOverlap()
 	}
-	r.done = func(ended result) { p.answer(r, ended) }
-	p.latest, p.waits, p.isOpen, p.isMet, p.hasGoneOn, p.flushed = r, true, true, false, false, false
-	p.use.requests.ask(r)
+	r.done = func(ended result) { p.handleResult(r, ended) }
+	p.latest, p.isWaiting, p.isInFlight, p.gotResponse, p.wroteAfterRequest, p.flushedAfterRequest = r, true, true, false, false, false
+	p.use.requests.submit(r)
 }
 
 // stepLocked lets the handover look at the PTY, and sets the timer.
@@ -232,46 +232,46 @@ func (p *Program) stepLocked(now time.Duration) {
 	}
 }
 
-// answer takes the end of a request. It writes under mu, so that no newer request comes between the check
+// handleResult takes the end of a request. It writes under mu, so that no newer request comes between the check
 // and the write.
-func (p *Program) answer(r *request, ended result) {
+func (p *Program) handleResult(r *request, ended result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	q, took := p.use.requests, time.Since(r.asked)
+	q, took := p.use.requests, time.Since(r.writtenAt)
 	if p.latest == r {
-		p.isOpen = false
+		p.isInFlight = false
 	}
-	if ended.answer == nil {
+	if ended.response == nil {
 		q.count(ended)
 		return
 	}
-	done := func(isGiven bool) {
-		if isGiven {
-			p.isMet = true
+	done := func(isDelivered bool) {
+		if isDelivered {
+			p.gotResponse = true
 		} else if ended.end = consumer.Late; took >= consumer.Overlap { // else the program did not want it
 			q.record.NoteLate(took)
 		}
 		q.count(ended)
 	}
 	_, deadline := ended.bus.Deadlines(r.way, r.frame)
-	switch asked := r.asked.Sub(p.began); {
-	case !p.waits || p.latest != r || took >= deadline:
+	switch asked := r.writtenAt.Sub(p.began); {
+	case !p.isWaiting || p.latest != r || took >= deadline:
 		done(false)
 	case p.handover == nil:
-		p.write(ended.answer)
+		p.write(ended.response)
 		done(true)
 	default:
 		_, blind := ended.bus.Deadlines(consumer.Stream, r.frame)
-		wire := ended.bus.WireTime(len(r.frame) + len(ended.answer))
-		p.handover.Offer(consumer.Answer{Frame: ended.answer, Wire: wire, Until: asked + deadline, Blind: asked + blind, Done: done})
+		wire := ended.bus.WireTime(len(r.frame) + len(ended.response))
+		p.handover.Offer(consumer.Response{Frame: ended.response, WireTime: wire, Until: asked + deadline, BlindUntil: asked + blind, Done: done})
 		p.stepLocked(time.Since(p.began))
 	}
 }
 
-// noteNoRequest counts bytes of an application that were dropped.
-func (u *Use) noteNoRequest(n uint64) {
+// noteInvalidBytes counts bytes of an application that were dropped.
+func (u *Use) noteInvalidBytes(n uint64) {
 	u.mu.Lock()
-	u.ledger.count(n)
+	u.counters.countGap(n)
 	u.mu.Unlock()
 	u.observers.bytesLost(n)
 	u.log.Warn("dropped bytes that are not a Modbus RTU request", "lost", n)

@@ -23,43 +23,43 @@ const stallLimit = 700 * time.Millisecond
 
 // The values of requests.grant.
 const (
-	grantUnknown = iota // no owner has answered yet
-	granted             // the device is a Modbus bus
-	notGranted
+	modeUnknown = iota // no owner has answered yet
+	modeModbus         // the device is a Modbus bus
+	modePlain
 )
 
-// clientNumber returns a number for request.client.
-func clientNumber() uint64 { return uint64(rand.Uint32()) + 1 }
+// newClientNumber returns a number for request.client.
+func newClientNumber() uint64 { return uint64(rand.Uint32()) + 1 }
 
 // requests are the Modbus requests of a use that have not ended. A request goes into the link only while
 // there is a stream, and at most once unless the owner returns it unsent.
 type requests struct {
-	record *consumer.Record
-	isCut  func() bool          // reports whether the use has no stream, or its device is away; it takes Use.mu
-	slept  func() time.Duration // see Config.Slept
-	grant  atomic.Int32         // from the latest ACCEPT; changed under mu
+	record     *consumer.Record
+	isInOutage func() bool          // reports whether the use has no stream, or its device is away; it takes Use.mu
+	slept      func() time.Duration // see Config.Slept
+	mode       atomic.Int32         // from the latest ACCEPT; changed under mu
 
-	mu          sync.Mutex
-	first, last uint64 // the numbers of this process's requests
-	lastCut     uint64 // the highest number of one that has ended in an outage
-	waiting     []*request
-	link        *link.Link // of the latest ACCEPT
-	bus         consumer.Bus
+	mu                sync.Mutex
+	first, last       uint64 // the numbers of this process's requests
+	lastEndedInOutage uint64 // the highest number of one that has ended in an outage
+	waiting           []*request
+	link              *link.Link // of the latest ACCEPT
+	bus               consumer.Bus
 	// ownerStart is when, at the latest, the owner's clock showed 0. The delay of the network makes
 	// it later, so a deadline on that clock is never too late.
-	ownerStart time.Time
-	isPrompt   bool // the last answer came within consumer.Patience
-	over       bool
+	ownerStart          time.Time
+	lastResponseWasFast bool // the last answer came within consumer.Patience
+	isClosed            bool
 }
 
 // request is a Modbus request that has not ended.
 type request struct {
-	frame    []byte
-	way      consumer.Way
-	client   uint64
-	replaces uint64       // the number of its program's request before
-	asked    time.Time    // when its program may have sent it, at the earliest
-	done     func(result) // is called once; no lock is held
+	frame     []byte
+	way       consumer.Way
+	client    uint64
+	replaces  uint64       // the number of its program's request before
+	writtenAt time.Time    // when its program may have sent it, at the earliest
+	done      func(result) // is called once; no lock is held
 	// followsTimeout says that a Modbus TCP client may have timed out before it sent this request.
 	followsTimeout bool
 
@@ -68,7 +68,7 @@ type request struct {
 	timer      *time.Timer
 	link       *link.Link // that has it; nil: none yet
 	ownerStart time.Time  // as it was when the request went into link
-	mayReturn  bool       // it is sent again if the owner returns it unsent
+	mayResend  bool       // it is sent again if the owner returns it unsent
 	isGivenUp  bool       // its program has replaced it, or has left
 	isReplaced bool       // a later request of its program takes its place, if it is still unsent
 
@@ -81,14 +81,14 @@ type request struct {
 // result is the end of a request.
 type result struct {
 	end       consumer.End
-	answer    []byte // nil: there is none, as for a broadcast
+	response  []byte // nil: there is none, as for a broadcast
 	isExcused bool   // it has failed for a cause that the owner reports, or by an outage
 	bus       consumer.Bus
 }
 
-func newRequests(o Options, slept func() time.Duration, isCut func() bool) *requests {
+func newRequests(o Options, slept func() time.Duration, isInOutage func() bool) *requests {
 	first := rand.Uint64()>>33 + 1 // a resumed session may bring answers for the previous process
-	q := &requests{record: o.ModbusRecord, isCut: isCut, slept: slept, first: first, last: first - 1, bus: consumer.Bus{AnswerWithin: o.AnswerWithin}}
+	q := &requests{record: o.ModbusRecord, isInOutage: isInOutage, slept: slept, first: first, last: first - 1, bus: consumer.Bus{AnswerWithin: o.AnswerWithin}}
 	if q.record == nil {
 		q.record = new(consumer.Record)
 	}
@@ -97,7 +97,7 @@ func newRequests(o Options, slept func() time.Duration, isCut func() bool) *requ
 
 // count counts a result, unless the device is no bus. Bytes for such a device may look like requests.
 func (q *requests) count(r result) {
-	if q.grant.Load() == notGranted {
+	if q.mode.Load() == modePlain {
 		return
 	}
 	if q.record.Count(r.end); r.isExcused {
@@ -105,19 +105,19 @@ func (q *requests) count(r result) {
 	}
 }
 
-// known returns what is known of the bus.
-func (q *requests) known() consumer.Bus {
+// currentBus returns what is known of the bus.
+func (q *requests) currentBus() consumer.Bus {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bus
 }
 
-// ask numbers a request and sends it.
-func (q *requests) ask(r *request) {
+// submit numbers a request and sends it.
+func (q *requests) submit(r *request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.last++
-	r.number, r.mayReturn = q.last, true
+	r.number, r.mayResend = q.last, true
 	if !modbus.IsRead(r.frame) {
 		r.slept = q.slept()
 	}
@@ -130,7 +130,7 @@ func (q *requests) ask(r *request) {
 	}
 	r.timer = time.AfterFunc(q.nextCheckLocked(r), func() { q.check(r) })
 	q.waiting = append(q.waiting, r)
-	if q.over || q.grant.Load() == notGranted || len(q.waiting) > maxRequests {
+	if q.isClosed || q.mode.Load() == modePlain || len(q.waiting) > maxRequests {
 		q.endSoonLocked(r, consumer.Unsent)
 	}
 	q.withdrawLocked()
@@ -149,7 +149,7 @@ func (q *requests) replaceLocked(r *request) {
 		return
 	}
 	old.isGivenUp, old.isReplaced = true, true
-	old.mayReturn = false
+	old.mayResend = false
 	if old.link == nil {
 		r.replaces = old.replaces // which the owner may still have
 		q.endSoonLocked(old, consumer.Cancelled)
@@ -171,12 +171,12 @@ func (q *requests) removeLocked(r *request) {
 // endSoonLocked ends a request without an answer. The caller may hold the lock of its program.
 func (q *requests) endSoonLocked(r *request, end consumer.End) {
 	q.removeLocked(r)
-	ended := result{end: end, isExcused: q.over, bus: q.bus}
+	ended := result{end: end, isExcused: q.isClosed, bus: q.bus}
 	time.AfterFunc(0, func() { r.done(ended) })
 }
 
-// unknownEnd is the end of a request of which the owner has said nothing.
-func (r *request) unknownEnd() consumer.End {
+// endWithoutResponse is the end of a request of which the owner has said nothing.
+func (r *request) endWithoutResponse() consumer.End {
 	if r.link == nil {
 		return consumer.Unsent
 	}
@@ -186,37 +186,37 @@ func (r *request) unknownEnd() consumer.End {
 // nextCheckLocked returns the time until check has to look at a request. Its deadlines change with what
 // is known of the bus.
 func (q *requests) nextCheckLocked(r *request) time.Duration {
-	send, answer := q.bus.Deadlines(r.way, r.frame)
-	age := time.Since(r.asked)
+	send, response := q.bus.Deadlines(r.way, r.frame)
+	age := time.Since(r.writtenAt)
 	if age < send {
-		answer = send
+		response = send
 	}
-	return min(answer-age, consumer.Patience)
+	return min(response-age, consumer.TypicalTimeout)
 }
 
 // check ends a request whose time is over. In an outage a Modbus TCP client gets its exception early.
 func (q *requests) check(r *request) {
-	isCut := q.isCut()
+	isInOutage := q.isInOutage()
 	q.mu.Lock()
 	if q.findLocked(r.number) == nil {
 		q.mu.Unlock()
 		return
 	}
-	send, answer := q.bus.Deadlines(r.way, r.frame)
-	age := time.Since(r.asked)
-	isOver := age >= answer || r.link == nil && age >= q.bus.Arrival(r.way, r.frame)
-	if r.way == consumer.Numbered && q.bus.AnswerWithin == 0 && (isCut && !q.isConnectedLocked() || q.isStalledLocked()) {
-		isCut, isOver = true, r.link == nil || age >= send || modbus.IsRead(r.frame) // a write must not follow its exception
+	send, response := q.bus.Deadlines(r.way, r.frame)
+	age := time.Since(r.writtenAt)
+	isOver := age >= response || r.link == nil && age >= q.bus.Arrival(r.way, r.frame)
+	if r.way == consumer.Numbered && q.bus.AnswerWithin == 0 && (isInOutage && !q.isConnectedLocked() || q.isStalledLocked()) {
+		isInOutage, isOver = true, r.link == nil || age >= send || modbus.IsRead(r.frame) // a write must not follow its exception
 	}
 	if !isOver {
 		r.timer.Reset(q.nextCheckLocked(r))
 		q.mu.Unlock()
 		return
 	}
-	if q.removeLocked(r); isCut {
-		q.lastCut = max(q.lastCut, r.number)
+	if q.removeLocked(r); isInOutage {
+		q.lastEndedInOutage = max(q.lastEndedInOutage, r.number)
 	}
-	ended := result{end: r.unknownEnd(), isExcused: isCut, bus: q.bus}
+	ended := result{end: r.endWithoutResponse(), isExcused: isInOutage, bus: q.bus}
 	q.mu.Unlock()
 	r.done(ended)
 }
@@ -225,7 +225,7 @@ func (q *requests) check(r *request) {
 // and libmodbus fails for ever after one answer that is later than its timeout. The clients of a Modbus TCP
 // server wait longer.
 func (q *requests) isStalledLocked() bool {
-	return q.isPrompt && !q.bus.Server && q.link != nil && q.link.Stalled() >= stallLimit
+	return q.lastResponseWasFast && !q.bus.Server && q.link != nil && q.link.Stalled() >= stallLimit
 }
 
 // cancelReads cancels the unsent reads of a client that has left.
@@ -243,7 +243,7 @@ func (q *requests) cancelReads(client uint64) {
 // tell the owner.
 func (q *requests) cancelLocked(r *request) bool {
 	r.isGivenUp = true
-	r.mayReturn = false
+	r.mayResend = false
 	if r.link == nil {
 		q.endSoonLocked(r, consumer.Cancelled)
 		return true
@@ -272,7 +272,7 @@ func (q *requests) arriveByLocked(r *request) time.Time {
 	if !modbus.IsRead(r.frame) {
 		within -= q.slept() - r.slept
 	}
-	return r.asked.Add(within)
+	return r.writtenAt.Add(within)
 }
 
 // sendLocked puts the requests into the link that it does not have yet, in their order.
@@ -303,25 +303,25 @@ func (q *requests) sendLocked() {
 	}
 }
 
-// accepted takes the owner's ACCEPT, before the link has its stream. The requests that wait go
+// handleAccept takes the owner's ACCEPT, before the link has its stream. The requests that wait go
 // into the link now, so that Finish waits for them too.
-func (q *requests) accepted(l *link.Link, a session.Accept) {
+func (q *requests) handleAccept(l *link.Link, a session.Accept) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.noteWait(a.WaitMillis)
 	if !a.Modbus {
-		q.grant.Store(notGranted)
+		q.mode.Store(modePlain)
 	}
 	for _, r := range slices.Clone(q.waiting) {
 		if !a.Modbus || r.link != nil && r.link != l { // it was lost with its session
-			q.endSoonLocked(r, r.unknownEnd())
+			q.endSoonLocked(r, r.endWithoutResponse())
 		}
 	}
 	if !a.Modbus {
 		q.link = nil
 		return
 	}
-	q.grant.Store(granted)
+	q.mode.Store(modeModbus)
 	settings, _ := line.Parse(a.Line) // zero if the port has none
 	q.link, q.bus.Baud = l, int(settings.Baud)
 	q.noteOwnerLocked(a.ClockMillis, a.BusMillis, a.BusBits)
@@ -340,7 +340,7 @@ func (q *requests) connected() {
 func (q *requests) noteOwnerLocked(clock, timeout, bits uint64) {
 	q.ownerStart = time.Now().Add(-time.Duration(min(clock, uint64(session.MaxSince.Milliseconds()))) * time.Millisecond)
 	q.bus.Timeout = time.Duration(min(timeout, uint64(session.MaxAnswerWithin.Milliseconds()))) * time.Millisecond
-	q.bus.UnitZero, q.bus.Server, q.bus.IsOld = bits&session.BusUnitZero != 0, bits&session.BusServer != 0, timeout == 0
+	q.bus.UnitZero, q.bus.Server, q.bus.IsOldOwner = bits&session.BusUnitZero != 0, bits&session.BusServer != 0, timeout == 0
 }
 
 // noteWait takes session.Accept.WaitMillis. It affects only the status.
@@ -351,33 +351,33 @@ func (q *requests) noteWait(millis uint64) {
 // mayResendLocked reports whether a request that the owner has returned is sent again. Its deadline may
 // have come from an old reading of the owner's clock. A later write with a better one must not be passed.
 func (q *requests) mayResendLocked(r *request) bool {
-	return r.mayReturn && time.Until(q.arriveByLocked(r)) > time.Millisecond && !slices.ContainsFunc(q.waiting, func(later *request) bool {
+	return r.mayResend && time.Until(q.arriveByLocked(r)) > time.Millisecond && !slices.ContainsFunc(q.waiting, func(later *request) bool {
 		return later.number > r.number && later.client == r.client && later.link != nil && !modbus.IsRead(later.frame) && !later.ownerStart.Equal(r.ownerStart)
 	})
 }
 
-// answered takes a KindAnswer.
-func (q *requests) answered(c session.Control) {
-	answer := []byte(c.Frame)
+// handleResponse takes a KindAnswer.
+func (q *requests) handleResponse(c session.Control) {
+	response := []byte(c.Frame)
 	q.mu.Lock()
 	q.noteOwnerLocked(c.ClockMillis, c.Millis, c.Mask)
 	q.noteWait(c.WaitMillis)
-	r, isOwn, wasCut := q.findLocked(c.Number), c.Number >= q.first && c.Number <= q.last, c.Number <= q.lastCut
+	r, isOwn, endedInOutage := q.findLocked(c.Number), c.Number >= q.first && c.Number <= q.last, c.Number <= q.lastEndedInOutage
 	ended := result{end: consumer.Unanswered, isExcused: c.Bits&(session.AnswerDown|session.AnswerFinal) != 0, bus: q.bus}
-	if len(answer) > 0 {
-		q.isPrompt = r != nil && time.Since(r.asked) < consumer.Patience
+	if len(response) > 0 {
+		q.lastResponseWasFast = r != nil && time.Since(r.writtenAt) < consumer.TypicalTimeout
 	}
 	switch {
 	case r == nil:
 	case c.Bits&^session.AnswerDown == session.AnswerUnsent && q.mayResendLocked(r):
-		r.link, r.mayReturn = nil, false
+		r.link, r.mayResend = nil, false
 		r = nil
 	case c.Bits&session.AnswerCancelled != 0:
 		ended.end = consumer.Cancelled
 	case c.Bits&session.AnswerUnsent != 0:
 		ended.end = consumer.Unsent
-	case modbus.IsFrame(answer):
-		ended.end, ended.answer = consumer.Answered, answer
+	case modbus.IsFrame(response):
+		ended.end, ended.response = consumer.Answered, response
 	case q.bus.IsBroadcast(r.frame):
 		ended.end = consumer.Answered
 	default:
@@ -392,8 +392,8 @@ func (q *requests) answered(c session.Control) {
 	switch {
 	case r != nil:
 		r.done(ended)
-	case !isOwn, wasCut: // no setting helps against an outage
-	case len(answer) > 0:
+	case !isOwn, endedInOutage: // no setting helps against an outage
+	case len(response) > 0:
 		q.record.NoteLate(0)
 	case ended.isExcused || c.Bits == 0:
 		q.record.Excuse()
@@ -404,8 +404,8 @@ func (q *requests) answered(c session.Control) {
 func (q *requests) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.over = true
+	q.isClosed = true
 	for _, r := range slices.Clone(q.waiting) {
-		q.endSoonLocked(r, r.unknownEnd())
+		q.endSoonLocked(r, r.endWithoutResponse())
 	}
 }

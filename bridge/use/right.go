@@ -36,8 +36,8 @@ func (r *Right) addSession(id session.ID) (before []session.ID) {
 	return before
 }
 
-// takeNow is the right for the next OPEN.
-func (r *Right) takeNow() session.Take {
+// nextTake is the right for the next OPEN.
+func (r *Right) nextTake() session.Take {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.kicked {

@@ -38,7 +38,7 @@ func (u *Use) run(ctx context.Context) error {
 	}
 	defer u.program.stop()
 	defer u.requests.close()
-	defer u.finished()
+	defer u.shutDown()
 	l := loop{use: u, changes: changes, backoff: backoff.Backoff{First: firstRedialPause, Most: link.MaxRedialPause, Least: minRedialPause}}
 	for {
 		if err := l.step(ctx); err != nil {
@@ -62,7 +62,7 @@ func (l *loop) step(ctx context.Context) error {
 		u.mu.Lock()
 		u.advice.wasHungUpAtHold = isOpen
 		u.mu.Unlock()
-		return u.withFailure(errHoldOver)
+		return u.withFailure(errHoldExpired)
 	}
 
 	attemptCtx, cancel := context.WithTimeout(ctx, attempt.Limit)
@@ -111,12 +111,12 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	conn, frames, l, err := u.connect(dialCtx, isPolite)
 	if err != nil {
 		if ctx.Err() == nil {
-			u.reporter.failed(err, time.Since(dialed))
+			u.reporter.noteFailure(err, time.Since(dialed))
 		}
 		return 0, err
 	}
 	u.setFailure(nil)
-	defer u.locator.catchUp(ctx)()
+	defer u.locator.lookUpInBackground(ctx)()
 	began, slept := time.Now(), u.slept()
 	// When ctx ends, closeOrSuspend also ends the stream, and so Serve.
 	dropped := make(chan struct{})
@@ -131,9 +131,9 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	}()
 	err = l.Serve(conn, frames)
 	stalled := l.Stalled()
-	u.lastStream = lastStream{began: began, slept: slept, heard: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}
+	u.lastStream = lastStream{began: began, slept: slept, lastFrameAt: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}
 	if ctx.Err() == nil || stalled > 0 {
-		u.reporter.failed(err, stalled)
+		u.reporter.noteFailure(err, stalled)
 	}
 	if ctx.Err() == nil && !isClose(err) {
 		u.log.Info("stream to the device broke; its session is kept", "session", l.ID, "err", err)

@@ -30,7 +30,7 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 	defer cancel()
 	if moved {
 		u.log.Info("device has moved to a different host", "node", target.Owner)
-		noteUnsettled(u)
+		noteUnreportedLoss(u)
 		u.endSession(session.CloseError{Code: session.CodeNormal})
 	}
 	conn, err := u.config.Dial(ctx, target.Owner)
@@ -60,7 +60,7 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 		return nil, nil, nil, ctx.Err()
 	}
 	if isClose(err) {
-		noteUnsettled(u)
+		noteUnreportedLoss(u)
 	}
 	if err != nil {
 		if l != nil {
@@ -72,17 +72,17 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 	return conn, frames, l, nil
 }
 
-// noteUnsettled notes that the session, if there is one, cannot be resumed. Its owner can then not tell what it
+// noteUnreportedLoss notes that the session, if there is one, cannot be resumed. Its owner can then not tell what it
 // has lost of the bytes for the device.
-func noteUnsettled(u *Use) {
+func noteUnreportedLoss(u *Use) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.ledger.isUnsettled = u.ledger.isUnsettled || u.open && !u.ReadOnly
+	u.counters.mayHaveUnreportedLoss = u.counters.mayHaveUnreportedLoss || u.hasSession && !u.ReadOnly
 }
 
-// answerTime is how long to wait for the owner's answer to OPEN after the application has
+// openResponseTime is how long to wait for the owner's answer to OPEN after the application has
 // closed, besides the round trip.
-const answerTime = time.Second
+const openResponseTime = time.Second
 
 // interrupt ends a handshake whose ctx is done. If the application closed, it waits for the
 // owner's answer first, so that this side can close the session. Otherwise the owner would
@@ -96,14 +96,14 @@ func (u *Use) interrupt(ctx context.Context, conn net.Conn, roundTrip time.Durat
 	isAbandoned := u.isAbandoned
 	u.mu.Unlock()
 	if errors.Is(context.Cause(ctx), ErrLocalClosed) && !isAbandoned {
-		_ = conn.SetDeadline(time.Now().Add(answerTime + roundTrip))
+		_ = conn.SetDeadline(time.Now().Add(openResponseTime + roundTrip))
 		return
 	}
 	_ = conn.Close()
 }
 
 func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target, isPolite bool) (*link.Link, error) {
-	open := u.request(conn, target.Device, isPolite)
+	open := u.nextOpen(conn, target.Device, isPolite)
 	frame, err := session.AppendOpen(nil, open)
 	if err != nil {
 		return nil, err
@@ -128,18 +128,18 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target, 
 		if err != nil {
 			return nil, err
 		}
-		return u.accepted(conn, open, accept, target)
+		return u.handleAccept(conn, open, accept, target)
 	}
 	return nil, fmt.Errorf("read ACCEPT: %w: received %v", session.ErrProtocol, f.Type)
 }
 
-// request returns the OPEN to send on conn.
-func (u *Use) request(conn net.Conn, device string, isPolite bool) session.Open {
+// nextOpen returns the OPEN to send on conn.
+func (u *Use) nextOpen(conn net.Conn, device string, isPolite bool) session.Open {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.attempts++
 	o := session.Open{
-		Protocol: session.Protocol, Device: device, ID: u.link.ID, Take: u.right.takeNow(),
+		Protocol: session.Protocol, Device: device, ID: u.link.ID, Take: u.right.nextTake(),
 		Window: uint64(u.config.Window), Kind: u.Kind,
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
 		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
@@ -154,7 +154,7 @@ func (u *Use) request(conn net.Conn, device string, isPolite bool) session.Open 
 	if u.assist != nil {
 		u.assist.describe(&o)
 	}
-	if u.open {
+	if u.hasSession {
 		o.Resume, o.Next = true, u.link.Next(conn)
 	}
 	u.uart.Describe(&o)
@@ -162,8 +162,8 @@ func (u *Use) request(conn net.Conn, device string, isPolite bool) session.Open 
 	return o
 }
 
-// accepted continues the old session or begins a new one, as ACCEPT says.
-func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, target Target) (*link.Link, error) {
+// handleAccept continues the old session or begins a new one, as ACCEPT says.
+func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Accept, target Target) (*link.Link, error) {
 	if accept.ID != open.ID || accept.Resumed && !open.Resume || !accept.Resumed && accept.Next != 0 {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
@@ -175,56 +175,56 @@ func (u *Use) accepted(conn net.Conn, open session.Open, accept session.Accept, 
 	if open.Resume && !accept.Resumed {
 		u.close(session.CloseError{Code: session.CodeCannotResume}, open.ID)
 	}
-	isBridged := false
+	assistHandlesGap := false
 	if u.assist != nil {
 		u.assist.accepted(accept, target)
-		isBridged = !open.Resume && u.assist.takesGap()
+		assistHandlesGap = !open.Resume && u.assist.handlesGap()
 	}
 	u.mu.Lock()
 	l := u.link
 	hadSession := u.hadSession
-	missed := hadSession && !open.Resume && !isBridged // after a failed resume, the owner reports the gap itself
+	hasGap := hadSession && !open.Resume && !assistHandlesGap // after a failed resume, the owner reports the gap itself
 	if accept.Resumed {
 		u.log.Info("session resumed", "session", open.ID, "node", target.Owner, "offset", accept.Next, "resumed", l.Resumes())
 	} else {
-		u.open, u.accepting, u.hadSession, u.target = true, true, true, target
+		u.hasSession, u.isAccepting, u.hadSession, u.target = true, true, true, target
 		u.log.Info("session started", "session", open.ID, "node", target.Owner)
 	}
-	if missed {
-		u.ledger.count(0)
+	if hasGap {
+		u.counters.countGap(0)
 		u.log.Warn("new session started; bytes that the device sent since the last session were lost", "unknown", true)
 	}
 	u.endLongWaitLocked()
 	_, acked := l.Offsets()
 	u.uart.Accepted(accept, acked)
-	u.catchUpLocked()
-	answered := Event{Kind: uart.Answered, Status: u.uart.Status()}
+	u.sendPendingControlsLocked()
+	acceptEvent := Event{Kind: uart.Answered, Status: u.uart.Status()}
 	if hold := time.Duration(accept.HoldMillis) * time.Millisecond; hold > 0 {
 		u.hold = hold
 	}
 	u.staleLimit = staleLimit(accept, target)
-	direction := directionOf(u.ledger.isUnsettled)
-	u.ledger.isUnsettled = false
+	direction := directionOf(u.counters.mayHaveUnreportedLoss)
+	u.counters.mayHaveUnreportedLoss = false
 	isAway := u.uart.Away() != ""
 	u.changed.Broadcast()
 	u.mu.Unlock()
 	u.notePower(lifecycle.Accepted{
-		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.lasted(), Silence: offer.Silence,
+		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.outageLength(), Silence: offer.Silence,
 		WasStalled: u.lastStream.wasStalled, Program: u.programFacts(),
 	})
 	if !isAway {
 		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // no outage is older than its session
-		u.reporter.lastedAtLeast(time.Duration(outageMillis) * time.Millisecond)
-		u.reporter.flows(accept.Resumed)
+		u.reporter.extendOutage(time.Duration(outageMillis) * time.Millisecond)
+		u.reporter.noteRecovery(accept.Resumed)
 	}
-	if missed {
+	if hasGap {
 		u.Report(incident.Lost(direction, 0, "it was temporarily without a session"))
 	}
-	u.requests.accepted(l, accept)
+	u.requests.handleAccept(l, accept)
 	u.plain.updateNote()
-	u.notifyEvent(answered)
+	u.notifyEvent(acceptEvent)
 	if !accept.Resumed {
-		u.observers.sessionBegins(missed)
+		u.observers.sessionBegins(hasGap)
 		if u.assist != nil {
 			u.assist.sessionBegins()
 		}
@@ -244,7 +244,7 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 	if u.assist == nil && !accept.Modbus {
 		l.SetExtending()
 	}
-	l.OnStale(func(n uint64) { tellStale(u, n, incident.TooOldBehindLine) })
+	l.OnStale(func(n uint64) { reportStale(u, n, incident.TooOldBehindLine) })
 	l.SetKind(target.Kind)
 	l.SetRoundTrip(u.roundTrip)
 	l.SetPingAfter(session.AgreedPing(accept.PingMillis, session.MeteredPing))
@@ -254,7 +254,7 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 		return err
 	}
 	if now, _ := l.View(); now.Stale > before.Stale {
-		tellStale(u, now.Stale-before.Stale, incident.TooOld)
+		reportStale(u, now.Stale-before.Stale, incident.TooOld)
 	}
 	u.requests.connected()
 	return nil

@@ -98,7 +98,7 @@ func (u *Use) Save() *Saved {
 	state := u.decider.state()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.catchUpLocked()
+	u.sendPendingControlsLocked()
 	settings, signals := u.uart.Save()
 	r := &Saved{
 		Session: u.link.ID, Owner: u.target.Owner, Device: u.target.Device, Hold: u.hold,
@@ -106,8 +106,8 @@ func (u *Use) Save() *Saved {
 		Assist: assist.Assist, Zigbee: assist.Zigbee, Displaced: settings.Displaced, LineUntil: settings.End, UART: &signals,
 	}
 	if u.hadSession {
-		r.Past = u.reporter.save(state.Owner, u.link.Age(), u.open)
-		r.Past.IsUnsettled = u.ledger.isUnsettled
+		r.Past = u.reporter.save(state.Owner, u.link.Age(), u.hasSession)
+		r.Past.IsUnsettled = u.counters.mayHaveUnreportedLoss
 		r.Past.WasOff = state.MayHaveLostPower
 	}
 	r.End, r.Born = u.link.Save()
@@ -123,12 +123,12 @@ func (u *Use) Resume(from *Saved) error {
 	}
 	link.WatchSleep(l, standstill.SleepSteps(u.slept))
 	u.link, u.target = l, Target{Owner: from.Owner, Device: from.Device}
-	u.open = from.Owner != identity.NodeID{}
+	u.hasSession = from.Owner != identity.NodeID{}
 	u.hadSession, u.attempts = from.Begun, from.Attempts
 	if from.Begun {
-		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner, IsUnsettled: !u.open})
-		u.ledger.isUnsettled = past.IsUnsettled
-		if !u.open {
+		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner, IsUnsettled: !u.hasSession})
+		u.counters.mayHaveUnreportedLoss = past.IsUnsettled
+		if !u.hasSession {
 			past.Cause = cmp.Or(past.Cause, "its session had ended") // and the next one was prepared at that time
 		}
 		u.reporter.restore(past, from.Device, l.Age())
@@ -155,10 +155,10 @@ func (u *Use) Replace(id session.ID) {
 	if id != (session.ID{}) {
 		u.right.addSession(id) // goes into Open.Replaces
 	}
-	u.ledger.gap = session.Control{Kind: session.KindGap, Unknown: true}
+	u.counters.pendingGap = session.Control{Kind: session.KindGap, Unknown: true}
 	u.Report(incident.Lost(incident.Both, 0, "its session did not survive the agent's exit"))
 	if u.assist != nil {
-		u.assist.doubt()
+		u.assist.noteStateLost()
 	}
 	u.NoteUnread(unknownPause)
 }

@@ -97,7 +97,7 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	call := Call{use: u, link: u.link}
-	u.catchUpLocked()
+	u.sendPendingControlsLocked()
 	if c, call.err = u.uart.Prepare(c); c.Kind == 0 {
 		return call
 	}
@@ -178,23 +178,23 @@ func (u *Use) LowerOutputsAtClose(ctx context.Context) {
 		u.changed.Broadcast()
 	})()
 	u.mu.Lock()
-	for u.awaitsAnswerLocked() && !u.over && ctx.Err() == nil {
+	for u.awaitsAcceptLocked() && !u.isOver && ctx.Err() == nil {
 		u.changed.Wait()
 	}
-	lowers := u.open && slices.Contains(u.uart.Status().Capabilities, session.CapabilityHUPCL)
+	lowers := u.hasSession && slices.Contains(u.uart.Status().Capabilities, session.CapabilityHUPCL)
 	u.mu.Unlock()
 	if lowers {
 		u.LowerOutputs()
 	}
 }
 
-// awaitsAnswerLocked reports whether the application reaches the device in a session whose
+// awaitsAcceptLocked reports whether the application reaches the device in a session whose
 // capabilities are not known yet. mu is held.
-func (u *Use) awaitsAnswerLocked() bool {
+func (u *Use) awaitsAcceptLocked() bool {
 	if u.assist != nil { // Finish gives up early, and a radio has no use for the wait
 		return false
 	}
-	if u.open {
+	if u.hasSession {
 		return !u.uart.Status().IsAnswered // the previous process began the session
 	}
 	sent, _ := u.link.Offsets()

@@ -33,7 +33,7 @@ const (
 )
 
 var (
-	errHoldOver = errors.New("device was out of reach for longer than the hold time")
+	errHoldExpired = errors.New("device was out of reach for longer than the hold time")
 	// errBroke is wrapped by the error of an attempt whose stream broke before the owner
 	// answered.
 	errBroke = errors.New("stream broke before the owner responded")
@@ -140,17 +140,17 @@ type Options struct {
 // it: run, which also reads the stream, and the one that reads the application and calls Send.
 type Use struct {
 	Options
-	config    *Config
-	log       *slog.Logger
-	to        link.Sink
-	observers observers
-	reporter  *reporter
-	right     *Right    // to take the device from another consumer
-	assist    assist    // nil: all bytes pass unchanged
-	gather    *gatherer // nil: bytes pass at once
-	decider   *decider
-	locator   locator
-	slept     func() time.Duration // Config.Slept or its default
+	config      *Config
+	log         *slog.Logger
+	programSink link.Sink
+	observers   observers
+	reporter    *reporter
+	right       *Right    // to take the device from another consumer
+	assist      assist    // nil: all bytes pass unchanged
+	gather      *gatherer // nil: bytes pass at once
+	decider     *decider
+	locator     locator
+	slept       func() time.Duration // Config.Slept or its default
 
 	listening  atomic.Bool   // see SetListening
 	roundTrip  time.Duration // to the owner, as the last attempt knew it; only run uses it
@@ -168,17 +168,17 @@ type Use struct {
 	changed     *sync.Cond // signals changes of link, open and over
 	link        *link.Link // of the present session, or of the next
 	uart        *uart.State
-	ledger      ledger
+	counters    counters
 	longWait    longWait
 	advice      hangupAdvice
-	open        bool          // the owner has accepted link: there is a session
-	accepting   bool          // open was just set, and the observers and the stream are still to follow
+	hasSession  bool          // the owner has accepted link: there is a session
+	isAccepting bool          // open was just set, and the observers and the stream are still to follow
 	target      Target        // of link, if open
 	hold        time.Duration // from the owner's ACCEPT; before that from Config
 	staleLimit  time.Duration // from the owner's ACCEPT; 0: there is none
 	attempts    uint64        // how many OPENs were sent
 	hadSession  bool          // there was a session
-	over        bool
+	isOver      bool
 	isAbandoned bool   // the bytes of the closed application were dropped; see YieldTo
 	suspended   bool   // see Save
 	failure     error  // why there is no stream now
@@ -197,7 +197,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		o.Waited = 0
 		o.StartsInLongWait = false
 	}
-	u := &Use{Options: o, config: config, log: log, to: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
+	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
 	u.Previous = nil // or a long outage would keep a chain of ended uses in memory
 	u.slept = config.Slept
 	if u.slept == nil {
@@ -210,7 +210,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.program, u.plain.use = u.newOwnProgram(), u
 	u.assist = u.newAssist()
 	u.locator = locator{use: u}
-	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), heard: time.Now()}
+	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), lastFrameAt: time.Now()}
 	u.decider = newDecider(o, firstState(o))
 	u.longWait.isActive = o.StartsInLongWait
 	if o.Gather > 0 {
@@ -235,7 +235,7 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 		defer close(u.done)
 		err := u.run(ctx)
 		u.reportEnd(err, ctx.Err() == nil || isLossOfPower(err))
-		if errors.Is(err, errHoldOver) && u.reporter.hasClosed.Load() && u.HadSession() {
+		if errors.Is(err, errHoldExpired) && u.reporter.hasClosed.Load() && u.HadSession() {
 			err = ErrLocalClosed // there is nobody to hang up
 		}
 		cancel(err)
@@ -307,14 +307,14 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	u.mu.Lock()
 	u.users = ""
 	u.uart.NewSession()
-	if !u.countsLocked() {
+	if !u.countsBytesLocked() {
 		lost = 0
 	}
-	u.ledger.lose(uint64(lost))
+	u.counters.countLoss(uint64(lost))
 	whyLost := u.whyLostLocked()
 	if next != (session.ID{}) {
-		u.ledger.totals.Add(totalsOf(stats))
-		u.link, u.open, u.target = link.New(next, u.config.Window, u.sink(), u.log), false, Target{}
+		u.counters.totals.Add(totalsOf(stats))
+		u.link, u.hasSession, u.target = link.New(next, u.config.Window, u.sink(), u.log), false, Target{}
 		link.WatchSleep(u.link, standstill.SleepSteps(u.slept))
 		u.changed.Broadcast()
 	}
@@ -334,19 +334,19 @@ func (u *Use) whyLostLocked() string {
 	if u.isAbandoned {
 		return "it had closed the port in an outage, and the next program would have received the response"
 	}
-	if u.longWait.isActive && !u.open {
+	if u.longWait.isActive && !u.hasSession {
 		return "it had no session within the hold time"
 	}
 	return "the session ended before they were acknowledged"
 }
 
-// countsLocked reports whether the application's bytes count as sent or lost. They do not if
+// countsBytesLocked reports whether the application's bytes count as sent or lost. They do not if
 // FailFast ends the use before its first session: the application gets an error then. mu is
 // held.
-func (u *Use) countsLocked() bool { return u.hadSession || !u.FailFast || u.isAbandoned }
+func (u *Use) countsBytesLocked() bool { return u.hadSession || !u.FailFast || u.isAbandoned }
 
-// finished ends the use and wakes a caller that waits in Send. A suspended use stays as it is.
-func (u *Use) finished() {
+// shutDown ends the use and wakes a caller that waits in Send. A suspended use stays as it is.
+func (u *Use) shutDown() {
 	u.mu.Lock()
 	u.reportDiscardedLocked()
 	u.mu.Unlock()
@@ -354,11 +354,11 @@ func (u *Use) finished() {
 		return
 	}
 	u.mu.Lock()
-	if u.ledger.isUnsettled { // no next session will count this gap
-		u.ledger.count(0)
+	if u.counters.mayHaveUnreportedLoss { // no next session will count this gap
+		u.counters.countGap(0)
 		u.Report(incident.Lost(incident.ToDevice, 0, "its session could not be resumed"))
 	}
-	u.over = true
+	u.isOver = true
 	u.changed.Broadcast()
 	u.mu.Unlock()
 	u.close(session.CloseError{Code: session.CodeNormal}, session.ID{})

@@ -74,7 +74,7 @@ type Status struct {
 func (u *Use) current() (session.ID, identity.NodeID) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !u.open {
+	if !u.hasSession {
 		return session.ID{}, identity.NodeID{}
 	}
 	return u.link.ID, u.target.Owner
@@ -97,10 +97,10 @@ type View struct {
 func (u *Use) View() View {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	v := View{Totals: u.ledger.totals, Has: u.open, Over: u.over, Failure: u.failure, Users: u.users, Line: u.uart.Status().Line}
+	v := View{Totals: u.counters.totals, Has: u.hasSession, Over: u.isOver, Failure: u.failure, Users: u.users, Line: u.uart.Status().Line}
 	var stats link.Stats
 	stats, v.Connected = u.link.View()
-	if u.countsLocked() {
+	if u.countsBytesLocked() {
 		v.Add(totalsOf(stats))
 	}
 	v.RoundTrip = stats.RoundTrip
@@ -113,21 +113,21 @@ func (u *Use) View() View {
 
 // Status returns the use's status for people.
 func (u *Use) Status() Status {
-	seen := u.View()
+	view := u.View()
 	s := Status{
-		Device: u.Device, Kind: u.Kind, Err: seen.Failure, RoundTrip: seen.RoundTrip, Users: seen.Users, Line: seen.Line,
-		Sent: seen.Sent, Received: seen.Received, Resumed: seen.Resumed, Gaps: seen.Gaps, Lost: seen.Lost,
-		Refusals: seen.Refusals,
+		Device: u.Device, Kind: u.Kind, Err: view.Failure, RoundTrip: view.RoundTrip, Users: view.Users, Line: view.Line,
+		Sent: view.Sent, Received: view.Received, Resumed: view.Resumed, Gaps: view.Gaps, Lost: view.Lost,
+		Refusals: view.Refusals,
 	}
 	if u.assist != nil {
 		s.Assist, s.AssistReason = u.assist.status()
 	}
 	switch {
-	case seen.Connected && seen.Failure == nil:
+	case view.Connected && view.Failure == nil:
 		s.State = Connected
 	case u.right.IsKicked():
 		s.State = Kicked
-	case seen.Has:
+	case view.Has:
 		s.State = Holding
 	default:
 		s.State = Waiting
@@ -135,7 +135,7 @@ func (u *Use) Status() Status {
 	s.Session, s.Owner = u.current()
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	s.SuggestedHangup = u.advice.suggestion(seen.Received)
+	s.SuggestedHangup = u.advice.suggestion(view.Received)
 	return s
 }
 
@@ -174,37 +174,37 @@ func totalsOf(s link.Stats) Totals {
 	return Totals{Sent: s.Sent, Received: s.Received, Resumed: s.Resumed, Gaps: s.StaleGaps, Lost: s.Stale}
 }
 
-// ledger counts the bytes of a use's ended sessions, and all its gaps.
-type ledger struct {
-	totals Totals
-	gap    session.Control // bytes lost before the present link, not yet reported to the owner; zero: none
-	// isUnsettled: the owner of the last session may have lost bytes for the device without telling of them.
-	isUnsettled bool
+// counters counts the bytes of a use's ended sessions, and all its gaps.
+type counters struct {
+	totals     Totals
+	pendingGap session.Control // bytes lost before the present link, not yet reported to the owner; zero: none
+	// mayHaveUnreportedLoss: the owner of the last session may have lost bytes for the device without telling of them.
+	mayHaveUnreportedLoss bool
 }
 
-// count counts a gap of at most n bytes; 0: its size is not known.
-func (g *ledger) count(n uint64) { g.totals.Add(Totals{Gaps: 1, Lost: n}) }
+// countGap counts a gap of at most n bytes; 0: its size is not known.
+func (g *counters) countGap(n uint64) { g.totals.Add(Totals{Gaps: 1, Lost: n}) }
 
-// lose counts n bytes for the device that were lost when their session ended. It does nothing if n is 0.
-func (g *ledger) lose(n uint64) {
+// countLoss counts n bytes for the device that were lost when their session ended. It does nothing if n is 0.
+func (g *counters) countLoss(n uint64) {
 	if n > 0 {
-		g.count(n)
-		g.gap.Kind = session.KindGap
-		g.gap.Lost += n
+		g.countGap(n)
+		g.pendingGap.Kind = session.KindGap
+		g.pendingGap.Lost += n
 	}
 }
 
-// loseMore adds n bytes to the gap of the last call of lose.
-func (g *ledger) loseMore(n uint64) {
+// extendLoss adds n bytes to the gap of the last call of lose.
+func (g *counters) extendLoss(n uint64) {
 	g.totals.Lost += n
-	g.gap.Lost += n
+	g.pendingGap.Lost += n
 }
 
-// report tells the owner about the bytes that were lost before the new link l. Nothing else was sent on l, so the
+// sendGap tells the owner about the bytes that were lost before the new link l. Nothing else was sent on l, so the
 // control fits.
-func (g *ledger) report(l *link.Link) {
-	if g.gap.Kind != 0 {
-		_ = l.Control(g.gap)
-		g.gap = session.Control{}
+func (g *counters) sendGap(l *link.Link) {
+	if g.pendingGap.Kind != 0 {
+		_ = l.Control(g.pendingGap)
+		g.pendingGap = session.Control{}
 	}
 }

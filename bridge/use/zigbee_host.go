@@ -60,8 +60,8 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 		return err
 	}
 	now := time.Since(h.began)
-	seen := h.use.View()
-	h.near.IsConnected = seen.Connected && seen.Failure == nil
+	view := h.use.View()
+	h.near.IsConnected = view.Connected && view.Failure == nil
 	h.near.AddSleep(now, h.sleepStep())
 	f(now)
 	h.near.Flush(now, l)
@@ -90,8 +90,8 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	return nil
 }
 
-// takesGap: the owner has kept the frames that it had acknowledged, and the stick repeats the others.
-func (h *zigbeeHost) takesGap() bool {
+// handlesGap: the owner has kept the frames that it had acknowledged, and the stick repeats the others.
+func (h *zigbeeHost) handlesGap() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.near.IsAdopting() {
@@ -107,7 +107,7 @@ func (h *zigbeeHost) settleGap(now time.Duration) {
 	case !h.near.IsOn():
 		h.gapUntil = 0
 		u.mu.Lock()
-		u.ledger.count(0)
+		u.counters.countGap(0)
 		u.mu.Unlock()
 		u.Report(incident.Lost(incident.FromDevice, 0, "it was temporarily without a session"))
 	case h.gapUntil == ash.Never && !h.near.IsAdopting():
@@ -119,7 +119,7 @@ func (h *zigbeeHost) count(refusals int, reset bool) {
 	u := h.use
 	if refusals > 0 {
 		u.mu.Lock()
-		u.ledger.totals.Refusals += refusals
+		u.counters.totals.Refusals += refusals
 		u.mu.Unlock()
 		u.Report(incident.Incident{Kind: incident.Assist, Wrong: true, Text: "the assist refused a command from {program}, since the stick did not respond in time"})
 	}
@@ -210,7 +210,7 @@ func (h *zigbeeHost) reportsLostStick() bool {
 	return h.refused == "" && h.near.ReportsLostStick()
 }
 
-func (h *zigbeeHost) doubt() { h.near.Doubt() }
+func (h *zigbeeHost) noteStateLost() { h.near.Doubt() }
 
 func (h *zigbeeHost) start() (stop func()) {
 	_ = h.step(func(time.Duration) {}) // frames of the previous process may wait
@@ -237,7 +237,7 @@ func (h *zigbeeHost) restore(from *SavedZigbee) {
 	if err != nil {
 		h.use.log.Info("cannot resume the previous process's assist", "err", err)
 		h.use.Link().OfferControl(session.Control{Kind: session.KindZigbeeOff})
-		h.doubt()
+		h.noteStateLost()
 		return
 	}
 	h.mu.Lock()

@@ -43,7 +43,7 @@ func newZWaveHost(u *Use, from *SavedAssist) *zwaveHost {
 }
 
 func (h *zwaveHost) apply(session.Control) {}
-func (h *zwaveHost) takesGap() bool        { return false }
+func (h *zwaveHost) handlesGap() bool      { return false }
 func (h *zwaveHost) start() (stop func())  { return func() {} }
 
 func (h *zwaveHost) describe(o *session.Open) {
@@ -71,8 +71,8 @@ func (h *zwaveHost) state() AssistState {
 func (h *zwaveHost) fromProgram(to link.Sink, p []byte, reach zwave.Reach) (forward [][]byte, patience []time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	answer, forward := h.host.FromProgram(time.Since(h.began), p, reach)
-	h.answerLocked(to, answer)
+	response, forward := h.host.FromProgram(time.Since(h.began), p, reach)
+	h.respondLocked(to, response)
 	patience = make([]time.Duration, len(forward))
 	for i, part := range forward {
 		if i < len(forward)-1 || !h.host.IsOff() {
@@ -82,10 +82,10 @@ func (h *zwaveHost) fromProgram(to link.Sink, p []byte, reach zwave.Reach) (forw
 	return forward, patience
 }
 
-// answerLocked gives the application an answer of this node. It does not block. mu is held.
-func (h *zwaveHost) answerLocked(to link.Sink, answer []byte) {
-	if len(h.pending)+len(answer) <= maxPending {
-		h.pending = append(h.pending, answer...)
+// respondLocked gives the application an answer of this node. It does not block. mu is held.
+func (h *zwaveHost) respondLocked(to link.Sink, response []byte) {
+	if len(h.pending)+len(response) <= maxPending {
+		h.pending = append(h.pending, response...)
 	}
 	if len(h.pending) > 0 && !h.writing {
 		n, _ := to.TryWrite(h.pending) // after an error, the reader of the application ends the use
@@ -104,7 +104,7 @@ func (h *zwaveHost) sessionEnds() {
 func (h *zwaveHost) sessionBegins() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.answerLocked(h.use.to, h.host.SessionBegins(time.Since(h.began)))
+	h.respondLocked(h.use.programSink, h.host.SessionBegins(time.Since(h.began)))
 }
 
 func (h *zwaveHost) gaveUp() bool {
@@ -157,8 +157,8 @@ func (h *zwaveHost) save(to *Saved) {
 	to.Assist = &SavedAssist{Host: h.host.State(), Pending: h.pending, Refused: h.refused}
 }
 
-// doubt lets all bytes pass unchanged: nobody knows which answers the application waits for.
-func (h *zwaveHost) doubt() { h.host.SwitchOff() }
+// noteStateLost lets all bytes pass unchanged: nobody knows which answers the application waits for.
+func (h *zwaveHost) noteStateLost() { h.host.SwitchOff() }
 
 // reach returns whether the stick can be reached: it is Missing only if its owner said so.
 func (h *zwaveHost) reach() zwave.Reach {
@@ -166,7 +166,7 @@ func (h *zwaveHost) reach() zwave.Reach {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {
-	case u.uart.Away() != "" || !u.open && u.failure != nil:
+	case u.uart.Away() != "" || !u.hasSession && u.failure != nil:
 		return zwave.Missing
 	case u.failure != nil:
 		return zwave.Cut
@@ -181,7 +181,7 @@ func (h *zwaveHost) send(p []byte) error {
 		return err
 	}
 	before := h.state()
-	forward, patience := h.fromProgram(u.to, p, h.reach())
+	forward, patience := h.fromProgram(u.programSink, p, h.reach())
 	h.noteOff(before)
 	if h.gaveUp() {
 		l.GiveUp()

@@ -12,9 +12,9 @@ import (
 // for a response, and then closed, has given up. If its request were delivered, the next program would read the
 // response. The wait must be long enough to prove an outage, because a slow device also leaves bytes unacknowledged.
 type closing struct {
-	// answeredAt is when the owner last responded to an OPEN, and at first the start of the use. A use that
+	// respondedAt is when the owner last responded to an OPEN, and at first the start of the use. A use that
 	// continues one of the previous process cannot tell how long its program had waited.
-	answeredAt time.Duration
+	respondedAt time.Duration
 
 	isClosed    bool
 	closedAt    time.Duration
@@ -22,9 +22,9 @@ type closing struct {
 	isAbandoned bool // the decision was Abandon
 }
 
-// ownerAnswered notes an ACCEPT or a CLOSE.
-func (c *closing) ownerAnswered(now time.Duration) {
-	c.answeredAt = now
+// ownerResponded notes an ACCEPT or a CLOSE.
+func (c *closing) ownerResponded(now time.Duration) {
+	c.respondedAt = now
 	c.hasGivenUp = false
 }
 
@@ -34,7 +34,7 @@ func (c *closing) programClosed(now time.Duration, e ProgramClosed) {
 	}
 	c.isClosed = true
 	c.closedAt = now
-	silence := min(e.Silence, now-c.answeredAt)
+	silence := min(e.Silence, now-c.respondedAt)
 	limit := session.UnackedDeadAfter + e.RoundTrip
 	isExempt := e.HasAssist || e.IsListening
 	c.hasGivenUp = e.Unanswered >= limit && silence >= limit && !isExempt

@@ -113,7 +113,7 @@ func (m *Machine) Handle(now time.Duration, event Event) Decision {
 	case DeviceAway:
 		m.power.isAway = true
 	case DeviceBack:
-		return m.power.back(e.Program)
+		return m.power.deviceBack(e.Program)
 	case ProgramClosed:
 		m.closing.programClosed(now, e)
 	case NextProgram:
@@ -155,7 +155,7 @@ func (m *Machine) offered(now time.Duration, e Offered) Decision {
 	if m.closing.isAbandoned {
 		return Decision{Action: Decline} // the session would deliver the abandoned bytes
 	}
-	m.closing.ownerAnswered(now)
+	m.closing.ownerResponded(now)
 
 	// The owner starts the hold time after its last frame, or when the device goes away. If it has lost
 	// the session sooner, it has restarted, and the waiting jobs yield to this one.
@@ -176,13 +176,13 @@ func (m *Machine) accepted(e Accepted) Decision {
 
 // ended decides what follows a failed attempt or a stream.
 func (m *Machine) ended(now time.Duration, e Ended) Decision {
-	if m.saysNothing(e) {
+	if m.isInconclusive(e) {
 		return Decision{Action: Retry, KeepsFailure: true}
 	}
 	previous := m.failure
 	m.failure = e
 	if e.Cause == Closed {
-		m.closing.ownerAnswered(now)
+		m.closing.ownerResponded(now)
 	}
 
 	d := Decision{Action: Retry, EndsSession: e.Cause == Closed || e.Cause == Violation || e.Cause == Declined}
@@ -215,8 +215,8 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 	return d
 }
 
-// saysNothing reports whether the end of the hold time has cut an attempt too short to replace the previous failure.
-func (m *Machine) saysNothing(e Ended) bool {
+// isInconclusive reports whether the end of the hold time has cut an attempt too short to replace the previous failure.
+func (m *Machine) isInconclusive(e Ended) bool {
 	wasCutShort := e.TimedOut && e.Streamed == 0 && e.Cause != Closed && e.Cause != Declined
 	if !wasCutShort || m.failure.Cause == 0 {
 		return false

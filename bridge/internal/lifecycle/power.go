@@ -42,7 +42,7 @@ func (p *power) accepted(e Accepted, followsLostSession bool) Decision {
 	p.owner = e.Owner
 	mayHaveRestarted := hasMoved || p.isAway || e.Outage >= shortestReboot
 	if p.hadDeviceBefore || (followsLostSession && mayHaveRestarted) {
-		return p.back(e.Program)
+		return p.deviceBack(e.Program)
 	}
 	// A long silence is weaker evidence, since a crash of the owner's agent can look the same. It suffices for
 	// HangupReplug, whose programs mostly only read, and lose little by a needless hang-up.
@@ -50,13 +50,13 @@ func (p *power) accepted(e Accepted, followsLostSession bool) Decision {
 	case !followsLostSession, !e.WasStalled, e.Silence < shortestReboot:
 		return Decision{}
 	case p.hangup == HangupReplug:
-		return p.back(e.Program)
+		return p.deviceBack(e.Program)
 	}
 	return Decision{SuggestsReplug: p.decide(e.Program).SuggestsReplug}
 }
 
-// back handles the return of a device that may have lost power.
-func (p *power) back(program Program) Decision {
+// deviceBack handles the return of a device that may have lost power.
+func (p *power) deviceBack(program Program) Decision {
 	p.isAway = false
 	p.hadDeviceBefore = false
 	p.isUndecided = !p.isFound || program.IsSuspended

@@ -57,9 +57,9 @@ type Bus[C comparable] struct {
 	ignored  ignoredReads
 	report   Report[C]
 
-	current    *entry[C]     // under way; nil: none
-	sent, left time.Duration // when the port took it, and when it last held bytes of it
-	notBefore  time.Duration // see Suspect
+	current               *entry[C]     // under way; nil: none
+	sentAt, transmittedAt time.Duration // when the port took it, and when it last held bytes of it
+	notBefore             time.Duration // see Suspect
 }
 
 func (b *Bus[C]) wire() Wire {
@@ -74,40 +74,40 @@ func (b *Bus[C]) wire() Wire {
 // older request is cancelled. During a server's wait, the request ends at once.
 func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
 	if left := b.serverWait(now); left > 0 {
-		b.finish(now, Result[C]{Request: r, Outcome: Unsent, Wait: left})
+		b.reportResult(now, Result[C]{Request: r, Outcome: Unsent, Wait: left})
 		return
 	}
-	e := &entry[C]{Request: r, isRead: IsRead(r.Frame), queued: now}
-	b.schedule.unitOf(e).asked = now
-	if b.current != nil && (e.replaces(b.current) || b.asksAgain(e)) {
+	e := &entry[C]{Request: r, isRead: IsRead(r.Frame), queuedAt: now}
+	b.schedule.unitOf(e).lastQueuedAt = now
+	if b.current != nil && (e.replaces(b.current) || b.abandonsCurrent(e)) {
 		b.current.isAbandoned = true
 	}
 	if !b.schedule.add(e) {
-		b.finish(now, Result[C]{Request: e.Request, Outcome: Unsent})
+		b.reportResult(now, Result[C]{Request: e.Request, Outcome: Unsent})
 	}
-	b.drop(now, Cancelled, func(old *entry[C]) bool {
+	b.dropWaiting(now, Cancelled, func(old *entry[C]) bool {
 		return old != e && (e.replaces(old) && old.isRead || e.repeats(old) && !b.Config.IsBroadcast(old.Frame))
 	})
 }
 
-// asksAgain reports whether a new request shows that a Modbus TCP client has given up the one under way. Client 0
+// abandonsCurrent reports whether a new request shows that a Modbus TCP client has given up the one under way. Client 0
 // may be several programs.
-func (b *Bus[C]) asksAgain(e *entry[C]) bool {
-	return e.Client != 0 && e.client() == b.current.client() && e.queued >= b.current.queued+LeastPatience &&
+func (b *Bus[C]) abandonsCurrent(e *entry[C]) bool {
+	return e.Client != 0 && e.client() == b.current.client() && e.queuedAt >= b.current.queuedAt+LeastPatience &&
 		!slices.ContainsFunc(b.schedule.waiting, func(other *entry[C]) bool { return other.client() == e.client() })
 }
 
 // Cancel ends the waiting requests for which is returns true. Nobody waits for such a request that is under way.
-func (b *Bus[C]) Cancel(now time.Duration, is func(Request[C]) bool) {
-	if b.current != nil && is(b.current.Request) {
+func (b *Bus[C]) Cancel(now time.Duration, matches func(Request[C]) bool) {
+	if b.current != nil && matches(b.current.Request) {
 		b.current.isAbandoned = true
 	}
-	b.drop(now, Cancelled, func(e *entry[C]) bool { return is(e.Request) })
+	b.dropWaiting(now, Cancelled, func(e *entry[C]) bool { return matches(e.Request) })
 }
 
 // Expire ends the requests that were queued before this time, as Unsent.
 func (b *Bus[C]) Expire(now, before time.Duration) {
-	b.drop(now, Unsent, func(e *entry[C]) bool { return e.queued < before })
+	b.dropWaiting(now, Unsent, func(e *entry[C]) bool { return e.queuedAt < before })
 }
 
 // AddSleep adds a time in which the caller's clock has stood still to the age of the waiting writes. Doubts do
@@ -122,21 +122,21 @@ func (b *Bus[C]) AddSleep(slept time.Duration) {
 
 // Bequeath gives the waiting requests of a consumer to another one, as those of one client.
 func (b *Bus[C]) Bequeath(now time.Duration, from, heir C) {
-	for _, e := range b.schedule.take(func(e *entry[C]) bool { return e.From == from }) {
+	for _, e := range b.schedule.remove(func(e *entry[C]) bool { return e.From == from }) {
 		if e.From, e.Client, e.Replaces = heir, 0, 0; !b.schedule.add(e) {
-			b.finish(now, Result[C]{Request: e.Request, Outcome: Unsent})
+			b.reportResult(now, Result[C]{Request: e.Request, Outcome: Unsent})
 		}
 	}
 }
 
-// drop ends the waiting requests for which is returns true.
-func (b *Bus[C]) drop(now time.Duration, outcome Outcome, is func(*entry[C]) bool) {
-	for _, e := range b.schedule.take(is) {
+// dropWaiting ends the waiting requests for which is returns true.
+func (b *Bus[C]) dropWaiting(now time.Duration, outcome Outcome, matches func(*entry[C]) bool) {
+	for _, e := range b.schedule.remove(matches) {
 		result := Result[C]{Request: e.Request, Outcome: outcome}
 		if len(e.resentFor) > 0 { // it was sent once
 			result.Outcome = TimedOut
 		}
-		b.finish(now, result)
+		b.reportResult(now, result)
 	}
 }
 
@@ -159,18 +159,18 @@ func (b *Bus[C]) Receive(now time.Duration, p []byte) { b.wire().Receive(now, p)
 
 // Delay says that the port has not passed the last request on yet. Its timeout begins again.
 func (b *Bus[C]) Delay(now time.Duration) {
-	b.left = now
+	b.transmittedAt = now
 	b.wire().Delay(now)
 }
 
 // Reopen says that the port was opened again. The request under way gets no answer, but a server gets a
 // read once more.
 func (b *Bus[C]) Reopen(now time.Duration) {
-	if b.listen(now); b.current != nil && b.Wire == nil {
+	if b.pollWire(now); b.current != nil && b.Wire == nil {
 		b.giveUp(now)
 	}
 	b.wire().Reopen(now)
-	b.listen(now)
+	b.pollWire(now)
 }
 
 // SettledAt returns from when on no answer can come any more. It is Never while a request is under way.
@@ -194,11 +194,11 @@ func (b *Bus[C]) Faults(now time.Duration) []Fault {
 // last call, and when to call it again. That time may be Never, and it is not after now if send has
 // failed. Call Step after each other method too.
 func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C], wake time.Duration) {
-	b.listen(now)
+	b.pollWire(now)
 	if b.current != nil && now >= b.giveUpAt() {
 		b.giveUp(now)
 	}
-	b.drop(now, Unsent, func(e *entry[C]) bool { return b.schedule.expiresAt(e) <= now })
+	b.dropWaiting(now, Unsent, func(e *entry[C]) bool { return b.schedule.expiresAt(e) <= now })
 	if b.current == nil {
 		b.skipIgnored(now)
 	}
@@ -206,7 +206,7 @@ func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C],
 	if b.current == nil && len(b.schedule.waiting) > 0 {
 		wake = b.sendNext(now, send)
 	}
-	if wake = min(wake, b.listen(now)); b.current != nil {
+	if wake = min(wake, b.pollWire(now)); b.current != nil {
 		wake = min(wake, b.giveUpAt())
 	}
 	for _, e := range b.schedule.waiting {
@@ -218,18 +218,18 @@ func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C],
 }
 
 func (b *Bus[C]) giveUpAt() time.Duration {
-	return max(b.schedule.giveUpAt(b.Config, b.wire(), b.current, b.left), b.wire().BusyUntil())
+	return max(b.schedule.giveUpAt(b.Config, b.wire(), b.current, b.transmittedAt), b.wire().BusyUntil())
 }
 
 func (b *Bus[C]) giveUp(now time.Duration) {
 	if b.Config.Server && b.current.isRead {
-		b.ignored.missed(now, b.sent, b.current.Frame)
+		b.ignored.noteMiss(now, b.sentAt, b.current.Frame)
 	}
 	outcome := b.wire().GiveUp(now)
 	if b.Wire != nil {
-		b.listen(now) // a partial frame is the request's misfit
+		b.pollWire(now) // a partial frame is the request's misfit
 	}
-	b.end(now, outcome, nil)
+	b.endCurrent(now, outcome, nil)
 }
 
 // resend puts the read under way back to the head of the queue, once for each cause. It ends any other request.
@@ -237,10 +237,10 @@ func (b *Bus[C]) resend(now time.Duration, cause HeardKind) {
 	e := b.current
 	mayResend := e.isRead && !slices.Contains(e.resentFor, cause)
 	if mayResend { // that is no fault so far
-		e.misfit = Heard{}
+		e.rejected = Heard{}
 	}
 	if !mayResend || e.isAbandoned {
-		b.end(now, TimedOut, nil)
+		b.endCurrent(now, TimedOut, nil)
 		return
 	}
 	e.resentFor = append(e.resentFor, cause)
@@ -261,43 +261,43 @@ func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake tim
 		return now
 	}
 	w.Begin(now, e.Frame)
-	b.schedule.take(func(other *entry[C]) bool { return other == e })
-	b.current, b.sent, b.left, b.report.Sent, b.schedule.lastWrote = e, now, now, &e.Request, !e.isRead
+	b.schedule.remove(func(other *entry[C]) bool { return other == e })
+	b.current, b.sentAt, b.transmittedAt, b.report.Sent, b.schedule.lastWasWrite = e, now, now, &e.Request, !e.isRead
 	if !b.Config.IsBroadcast(e.Frame) {
 		return Never
 	}
-	b.end(now, Broadcast, nil)
+	b.endCurrent(now, Broadcast, nil)
 	_, wake = b.schedule.next(now, b.Config, w) // the wire is silent after a broadcast
 	return wake
 }
 
-// listen takes what the wire has heard, and returns when to call it again.
-func (b *Bus[C]) listen(now time.Duration) time.Duration {
+// pollWire takes what the wire has heard, and returns when to call it again.
+func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 	all, wake := b.wire().Listen(now)
 	for _, h := range all {
-		b.evidence.heard(now, b.Config, h)
+		b.evidence.noteHeard(now, b.Config, h)
 		if h.Why != "" && b.current != nil {
-			b.current.misfit = h
+			b.current.rejected = h
 		}
 		switch {
 		case (h.Kind == HeardUnsure || h.Kind == HeardClose) && b.current != nil:
 			b.resend(now, h.Kind)
 		case h.Kind == HeardAnswer && b.current != nil:
-			b.end(now, Answered, h.Frame)
+			b.endCurrent(now, Answered, h.Frame)
 		case h.Kind == HeardDamage && b.current != nil:
-			b.end(now, Damaged, nil)
+			b.endCurrent(now, Damaged, nil)
 		case h.Kind == HeardNoise && len(h.Frame) > maxStray:
-			b.schedule.units.noise(now)
+			b.schedule.units.noteNoise(now)
 		case h.Kind == HeardLate && !isTooLate(b.Config, h):
-			b.learn(h.Frame[0], func() { b.schedule.units.answered(h.Frame[0], h.Took) })
+			b.updateUnit(h.Frame[0], func() { b.schedule.units.noteResponse(h.Frame[0], h.Took) })
 		}
 	}
 	b.report.Heard = append(b.report.Heard, all...)
 	return wake
 }
 
-// learn calls change, and reports it if the unit has fallen asleep or woken up by that.
-func (b *Bus[C]) learn(address byte, change func()) {
+// updateUnit calls change, and reports it if the unit has fallen asleep or woken up by that.
+func (b *Bus[C]) updateUnit(address byte, change func()) {
 	u := &b.schedule.units.all[address]
 	before := u.isAsleep()
 	if change(); u.isAsleep() != before {
@@ -305,58 +305,58 @@ func (b *Bus[C]) learn(address byte, change func()) {
 	}
 }
 
-// end ends the request under way. Its client gets behind all that wait now.
-func (b *Bus[C]) end(now time.Duration, outcome Outcome, answer []byte) {
+// endCurrent ends the request under way. Its client gets behind all that wait now.
+func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte) {
 	e, s, c := b.current, &b.schedule, b.Config
 	b.current = nil
 	s.endTurn(e.client())
-	if outcome != Answered && e.misfit.Why != "" {
-		b.evidence.misfit(now, e.Frame, e.misfit)
+	if outcome != Answered && e.rejected.Why != "" {
+		b.evidence.noteMisfit(now, e.Frame, e.rejected)
 	}
-	address, u, took := e.Frame[0], s.unitOf(e), now-b.left
-	b.learn(address, func() {
+	address, u, took := e.Frame[0], s.unitOf(e), now-b.transmittedAt
+	b.updateUnit(address, func() {
 		switch {
-		case outcome == TimedOut, outcome == Answered && c.Server && isGatewayFailure(answer):
+		case outcome == TimedOut, outcome == Answered && c.Server && isGatewayFailure(response):
 			cost := took
-			if !u.needsTime { // any longer wait was while nobody else needed the bus
-				cost = min(took, s.expectedIn(c, e))
+			if !u.needsFullTimeout { // any longer wait was while nobody else needed the bus
+				cost = min(took, s.expectedDuration(c, e))
 			}
 			if outcome == TimedOut && took < c.AnswerTimeout() {
-				u.cutUntil = b.left + c.AnswerTimeout() + c.WireTime(2*maxFrame)
+				u.cutShortUntil = b.transmittedAt + c.AnswerTimeout() + c.WireTime(2*maxFrame)
 			}
-			s.units.missed(now, address, cost, !e.isRead)
+			s.units.noteMiss(now, address, cost, !e.isRead)
 		case outcome == Answered:
-			s.units.answered(address, took)
+			s.units.noteResponse(address, took)
 			s.noteServed(now, e.client())
-			b.ignored.answered(e.Frame)
+			b.ignored.noteResponse(e.Frame)
 		case outcome == Damaged:
-			s.units.noise(now)
+			s.units.noteNoise(now)
 		}
 	})
-	result := Result[C]{Request: e.Request, Outcome: outcome, Answer: slices.Clone(answer), Took: now - b.sent}
+	result := Result[C]{Request: e.Request, Outcome: outcome, Answer: slices.Clone(response), Took: now - b.sentAt}
 	// A program that repeats a read gets the answer to its first try, as on a cable.
 	if outcome == Answered && e.isRead {
-		for _, repeat := range s.take(func(next *entry[C]) bool { return next.repeats(e) }) {
-			b.finish(now, Result[C]{Request: result.Request, Outcome: Cancelled})
+		for _, repeat := range s.remove(func(next *entry[C]) bool { return next.repeats(e) }) {
+			b.reportResult(now, Result[C]{Request: result.Request, Outcome: Cancelled})
 			result.Request = repeat.Request
 		}
 	}
-	b.finish(now, result)
+	b.reportResult(now, result)
 }
 
 // isGatewayFailure reports whether a gateway has answered in place of a unit that it does not reach.
-func isGatewayFailure(answer []byte) bool {
-	return isException(answer) && (answer[2] == PathUnavailable || answer[2] == NoAnswer)
+func isGatewayFailure(response []byte) bool {
+	return isException(response) && (response[2] == PathUnavailable || response[2] == NoAnswer)
 }
 
-func (b *Bus[C]) finish(now time.Duration, r Result[C]) {
+func (b *Bus[C]) reportResult(now time.Duration, r Result[C]) {
 	r.IsDown = b.schedule.units.all[r.Frame[0]].isDown()
 	outcome := r.Outcome
 	if outcome == Answered && b.Config.Server && isGatewayFailure(r.Answer) {
 		outcome = TimedOut
 	}
 	if !b.Config.IsBroadcast(r.Frame) && now >= b.notBefore {
-		b.evidence.ended(now, r.Frame[0], outcome, r.IsDown)
+		b.evidence.noteResult(now, r.Frame[0], outcome, r.IsDown)
 	}
 	b.report.Ended = append(b.report.Ended, r)
 }

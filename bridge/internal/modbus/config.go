@@ -16,10 +16,10 @@ const (
 	defaultTimeout = time.Second
 	// serverTimeout is the default for a Modbus TCP server. Inverters take several seconds.
 	serverTimeout = 10 * time.Second
-	// leastPause is the standard's silence between frames above 19,200 bit/s.
-	leastPause = 1750 * time.Microsecond
-	// piecePause is the longest pause within a frame: an FTDI chip passes bytes on every 16 ms.
-	piecePause = 20 * time.Millisecond
+	// minFramePause is the standard's silence between frames above 19,200 bit/s.
+	minFramePause = 1750 * time.Microsecond
+	// maxPauseInFrame is the longest pause within a frame: an FTDI chip passes bytes on every 16 ms.
+	maxPauseInFrame = 20 * time.Millisecond
 	// settleTime is the silence after a damaged answer, so that its rest can arrive. It also gives
 	// units the time to carry out a broadcast.
 	settleTime = 100 * time.Millisecond
@@ -66,7 +66,9 @@ func (c Config) WireTime(n int) time.Duration {
 	return time.Duration(n) * 11 * time.Second / time.Duration(c.Baud)
 }
 
-func (c Config) pause() time.Duration { return max(c.Pause, c.WireTime(7)/2, leastPause) }
+func (c Config) pauseBeforeRequest() time.Duration {
+	return max(c.Pause, c.WireTime(7)/2, minFramePause)
+}
 
-// frameEnd returns the silence after which no more bytes of a frame come.
-func (c Config) frameEnd() time.Duration { return max(c.WireTime(7)/2, piecePause) }
+// frameEndSilence returns the silence after which no more bytes of a frame come.
+func (c Config) frameEndSilence() time.Duration { return max(c.WireTime(7)/2, maxPauseInFrame) }

@@ -52,7 +52,7 @@ func DescribeRequest(frame []byte) string {
 // DescribeAnswer returns an answer as text for people, without its unit.
 func DescribeAnswer(frame []byte) string {
 	data := frame[2 : len(frame)-crcSize]
-	if answerSize(frame) == len(frame) {
+	if responseSize(frame) == len(frame) {
 		switch frame[1] {
 		case 1, 2:
 			return "bits" + octets(data[1:])
@@ -68,14 +68,14 @@ func DescribeAnswer(frame []byte) string {
 	return "data" + octets(data)
 }
 
-// whyUnfit returns "cause; next step" for an answer that does not count for a request.
-func whyUnfit(request, answer []byte) string {
+// describeMismatch returns "cause; next step" for an answer that does not count for a request.
+func describeMismatch(request, response []byte) string {
 	switch {
-	case !hasFunctionOf(request, answer):
+	case !hasFunctionOf(request, response):
 		return "has a different function code; disconnect the other masters or clients"
-	case answer[0] != request[0]:
-		return fmt.Sprintf("has the address of unit %d, and may have come from that unit; poll that unit instead, and disconnect the other masters or clients", answer[0])
-	case hasOtherAddress(request, answer):
+	case response[0] != request[0]:
+		return fmt.Sprintf("has the address of unit %d, and may have come from that unit; poll that unit instead, and disconnect the other masters or clients", response[0])
+	case hasOtherAddress(request, response):
 		return "confirms a different address, and may belong to another write; read the register to check it, and disconnect the other masters or clients"
 	}
 	return "has an unexpected size or value, and may belong to another request; request the size that the unit returns"

@@ -42,36 +42,36 @@ type Fault struct {
 	Answer  Heard  // for Misfit
 }
 
-// sign is the last evidence for something. The zero value says that there was none.
-type sign struct{ until time.Duration }
+// observation is the last evidence for something. The zero value says that there was none.
+type observation struct{ until time.Duration }
 
-func (s *sign) note(now time.Duration)         { s.until = now + FaultMemory }
-func (s sign) isRecent(now time.Duration) bool { return now < s.until }
+func (s *observation) note(now time.Duration)         { s.until = now + FaultMemory }
+func (s observation) isRecent(now time.Duration) bool { return now < s.until }
 
 // unitEvidence is the evidence about one unit.
 type unitEvidence struct {
-	late, atZero sign
-	lateTook     time.Duration
-	misfit       sign
-	lastMisfit   *Fault
-	skipped      sign
-	lastSkipped  []byte
+	late, atZero     observation
+	lateResponseTime time.Duration
+	misfit           observation
+	lastMisfit       *Fault
+	skipped          observation
+	lastSkipped      []byte
 
-	isFailing    bool          // no request was answered since failingSince
-	failingSince time.Duration // the end of the first of them
-	failed       sign          // the last of them
-	failedLong   bool          // that was FailingLimit after the first
-	cause        FaultKind     // Silent, Garbled or Starved
+	isFailing     bool          // no request was answered since failingSince
+	failingSince  time.Duration // the end of the first of them
+	failed        observation   // the last of them
+	hasFailedLong bool          // that was FailingLimit after the first
+	cause         FaultKind     // Silent, Garbled or Starved
 }
 
 // evidence collects what speaks for faults. It decides nothing about requests.
 type evidence struct {
-	hasAnswered bool
-	unanswered  int // requests that were sent, until hasAnswered
-	failed      sign
-	echo, noise sign
-	anyMisfit   sign
-	units       [256]unitEvidence
+	hasResponded bool
+	unanswered   int // requests that were sent, until hasAnswered
+	failed       observation
+	echo, noise  observation
+	anyMisfit    observation
+	units        [256]unitEvidence
 }
 
 // isTooLate reports whether a HeardLate has come after the timeout. Otherwise the bus gave up early.
@@ -79,7 +79,7 @@ func isTooLate(c Config, h Heard) bool {
 	return h.Took > c.AnswerTimeout()+c.WireTime(minFrame+len(h.Frame))
 }
 
-func (e *evidence) heard(now time.Duration, c Config, h Heard) {
+func (e *evidence) noteHeard(now time.Duration, c Config, h Heard) {
 	switch {
 	case h.Kind == HeardEcho && !c.Echo:
 		e.echo.note(now)
@@ -90,33 +90,33 @@ func (e *evidence) heard(now time.Duration, c Config, h Heard) {
 	case h.Kind == HeardLate && isTooLate(c, h):
 		u := &e.units[h.Frame[0]]
 		u.late.note(now)
-		e.hasAnswered, u.lateTook = true, h.Took
+		e.hasResponded, u.lateResponseTime = true, h.Took
 	case h.Kind == HeardLate:
-		e.hasAnswered, e.units[h.Frame[0]].isFailing = true, false
+		e.hasResponded, e.units[h.Frame[0]].isFailing = true, false
 	}
 }
 
-// misfit notes a frame that has not counted for a request, which has then failed.
-func (e *evidence) misfit(now time.Duration, request []byte, h Heard) {
+// noteMisfit notes a frame that has not counted for a request, which has then failed.
+func (e *evidence) noteMisfit(now time.Duration, request []byte, h Heard) {
 	u := &e.units[request[0]]
 	u.lastMisfit = &Fault{Kind: Misfit, Unit: request[0], Request: request, Answer: h}
 	u.misfit.note(now)
 	e.anyMisfit.note(now)
 }
 
-// skipped notes a read that was not sent because the server ignores it.
-func (e *evidence) skipped(now time.Duration, request []byte) {
+// noteSkipped notes a read that was not sent because the server ignores it.
+func (e *evidence) noteSkipped(now time.Duration, request []byte) {
 	u := &e.units[request[0]]
 	u.lastSkipped = request
 	u.skipped.note(now)
 }
 
-// ended notes the end of a request to one unit.
-func (e *evidence) ended(now time.Duration, address byte, outcome Outcome, isDown bool) {
+// noteResult notes the end of a request to one unit.
+func (e *evidence) noteResult(now time.Duration, address byte, outcome Outcome, isDown bool) {
 	u := &e.units[address]
 	switch outcome {
 	case Answered:
-		e.hasAnswered, u.isFailing = true, false
+		e.hasResponded, u.isFailing = true, false
 		return
 	case TimedOut, Damaged:
 		e.unanswered++
@@ -133,7 +133,7 @@ func (e *evidence) ended(now time.Duration, address byte, outcome Outcome, isDow
 		u.isFailing, u.failingSince = true, now
 	}
 	u.failed.note(now)
-	u.failedLong = now >= u.failingSince+FailingLimit
+	u.hasFailedLong = now >= u.failingSince+FailingLimit
 }
 
 // faults returns one fault for each cause: a bus that has never answered hides its silent units.
@@ -141,7 +141,7 @@ func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 	if e.echo.isRecent(now) {
 		all = append(all, Fault{Kind: Echoes})
 	}
-	if !e.hasAnswered && e.unanswered >= unansweredLimit && e.failed.isRecent(now) && !e.anyMisfit.isRecent(now) {
+	if !e.hasResponded && e.unanswered >= unansweredLimit && e.failed.isRecent(now) && !e.anyMisfit.isRecent(now) {
 		return append(all, Fault{Kind: NeverAnswered, Count: e.unanswered, Noise: e.noise.isRecent(now)})
 	}
 	for i := range e.units {
@@ -149,17 +149,17 @@ func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 		case u.atZero.isRecent(now):
 			all = append(all, Fault{Kind: AnswersAtZero, Unit: address})
 		case u.late.isRecent(now):
-			all = append(all, Fault{Kind: AnswersLate, Unit: address, Took: u.lateTook})
+			all = append(all, Fault{Kind: AnswersLate, Unit: address, Took: u.lateResponseTime})
 		case u.misfit.isRecent(now):
 			all = append(all, *u.lastMisfit)
 		case u.skipped.isRecent(now) && !units.all[i].isDown():
 			all = append(all, Fault{Kind: Ignores, Unit: address, Request: u.lastSkipped})
 		case !u.isFailing || !u.failed.isRecent(now):
-		case u.cause == Silent && units.all[i].hasAnswered:
+		case u.cause == Silent && units.all[i].hasResponded:
 			if units.all[i].isAsleep() {
 				all = append(all, Fault{Kind: Asleep, Unit: address})
 			}
-		case u.failedLong:
+		case u.hasFailedLong:
 			all = append(all, Fault{Kind: u.cause, Unit: address})
 		}
 	}

@@ -23,7 +23,7 @@ const (
 
 const (
 	broadcast    = 0    // the unit that means all units
-	direct       = 255  // the server itself, as is unit 0 (Messaging on TCP/IP Implementation Guide V1.0b, 4.4.1.2)
+	directUnit   = 255  // the server itself, as is unit 0 (Messaging on TCP/IP Implementation Guide V1.0b, 4.4.1.2)
 	acknowledge  = 5    // the first of the exception codes that say nothing about the request itself
 	exceptionBit = 0x80 // in the function of an answer
 	readDeviceID = 14   // the first byte of data of function 43
@@ -31,8 +31,8 @@ const (
 
 // Results of requestSize and answerSize that are no size.
 const (
-	sizeLater   = 0  // more bytes will tell
-	sizeUnknown = -1 // only the CRC and silence tell
+	sizeIncomplete = 0  // more bytes will tell
+	sizeUnknown    = -1 // only the CRC and silence tell
 )
 
 func crc(p []byte) uint16 {
@@ -65,7 +65,7 @@ func Exception(request []byte, code byte) []byte {
 // requestSize returns the size of the request that p begins with.
 func requestSize(p []byte) int {
 	if len(p) < minFrame {
-		return sizeLater
+		return sizeIncomplete
 	}
 	switch p[1] {
 	case 7, 11, 12, 17:
@@ -77,11 +77,11 @@ func requestSize(p []byte) int {
 	case 22:
 		return 10
 	case 20, 21:
-		return counted(p, 2)
+		return countedSize(p, 2)
 	case 15, 16:
-		return counted(p, 6)
+		return countedSize(p, 6)
 	case 23:
-		return counted(p, 10)
+		return countedSize(p, 10)
 	case 43:
 		if p[2] == readDeviceID {
 			return 7
@@ -90,10 +90,10 @@ func requestSize(p []byte) int {
 	return sizeUnknown
 }
 
-// answerSize returns the size of the answer that p begins with.
-func answerSize(p []byte) int {
+// responseSize returns the size of the answer that p begins with.
+func responseSize(p []byte) int {
 	if len(p) < minFrame {
-		return sizeLater
+		return sizeIncomplete
 	}
 	if p[1]&exceptionBit != 0 {
 		return 5
@@ -106,9 +106,9 @@ func answerSize(p []byte) int {
 	case 22:
 		return 10
 	case 1, 2, 3, 4, 12, 17, 20, 21, 23:
-		return counted(p, 2)
+		return countedSize(p, 2)
 	case 24:
-		return counted(p, 3)
+		return countedSize(p, 3)
 	case 43:
 		if p[2] == readDeviceID {
 			return deviceIDSize(p)
@@ -117,10 +117,10 @@ func answerSize(p []byte) int {
 	return sizeUnknown
 }
 
-// counted returns the size of a frame whose byte at this offset counts the data after it.
-func counted(p []byte, offset int) int {
+// countedSize returns the size of a frame whose byte at this offset counts the data after it.
+func countedSize(p []byte, offset int) int {
 	if len(p) <= offset {
-		return sizeLater
+		return sizeIncomplete
 	}
 	return offset + 1 + int(p[offset]) + crcSize
 }
@@ -129,27 +129,27 @@ func counted(p []byte, offset int) int {
 func deviceIDSize(p []byte) int {
 	const head = 8 // its last byte counts the objects
 	if len(p) < head {
-		return sizeLater
+		return sizeIncomplete
 	}
 	size := head
 	for range p[head-1] {
 		if len(p) < size+2 {
-			return sizeLater
+			return sizeIncomplete
 		}
 		size += 2 + int(p[size+1])
 	}
 	return size + crcSize
 }
 
-// AnswerSize returns the size in bytes of the usual answer to a request. If the request does not
+// ExpectedResponseSize returns the size in bytes of the usual answer to a request. If the request does not
 // tell, that is the size of the longest frame.
-func AnswerSize(request []byte) int {
+func ExpectedResponseSize(request []byte) int {
 	if requestSize(request) == len(request) {
 		switch request[1] {
 		case 1, 2, 3, 4, 23:
 			return min(3+byteCount(request)+crcSize, maxFrame)
 		case 5, 6, 7, 11, 15, 16, 22:
-			return answerSize(request)
+			return responseSize(request)
 		}
 	}
 	return maxFrame
@@ -178,7 +178,7 @@ func word(p []byte, offset int) int { return int(binary.BigEndian.Uint16(p[offse
 const (
 	fileReference = 6 // the first byte of each part
 	filePart      = 7 // the size of a part
-	mostRecords   = 0x7c
+	maxRecords    = 0x7c
 )
 
 // IsRead reports whether a request changes nothing in any unit. Many units search their input for a
@@ -200,7 +200,7 @@ func IsRead(request []byte) bool {
 // isFileRead reports whether the data of function 20 have the standard's form.
 func isFileRead(data []byte) bool {
 	for part := range slices.Chunk(data, filePart) {
-		if len(part) < filePart || part[0] != fileReference || word(part, 5) > mostRecords {
+		if len(part) < filePart || part[0] != fileReference || word(part, 5) > maxRecords {
 			return false
 		}
 	}
@@ -234,54 +234,56 @@ func hasFrame(p []byte) bool {
 	return false
 }
 
-// fit says how well a frame answers a request.
-type fit uint8
+// match says how well a frame answers a request.
+type match uint8
 
 const (
-	noFit    fit = iota
-	oddFit       // unit and function are right, but the byte count, the written value or its address is unusual
-	exactFit     // also an exception
+	noMatch      match = iota
+	partialMatch       // unit and function are right, but the byte count, the written value or its address is unusual
+	exactMatch         // also an exception
 )
 
-// isGeneral reports whether a unit's address can stand for any other.
-func isGeneral(unit byte) bool { return unit == broadcast || unit == direct }
+// isWildcardUnit reports whether a unit's address can stand for any other.
+func isWildcardUnit(unit byte) bool { return unit == broadcast || unit == directUnit }
 
-// mayName reports whether the answer to a request for one unit may name the other.
-func mayName(asked, named byte) bool { return asked == named || isGeneral(asked) || isGeneral(named) }
-
-func hasFunctionOf(request, answer []byte) bool {
-	return answer[1]|exceptionBit == request[1]|exceptionBit
+// mayRespondAs reports whether the answer to a request for one unit may name the other.
+func mayRespondAs(requested, responding byte) bool {
+	return requested == responding || isWildcardUnit(requested) || isWildcardUnit(responding)
 }
 
-// isVendors reports whether the standard does not know a function.
-func isVendors(function byte) bool {
-	return function != 8 && function != 43 && answerSize([]byte{0, function, 0, 0}) == sizeUnknown
+func hasFunctionOf(request, response []byte) bool {
+	return response[1]|exceptionBit == request[1]|exceptionBit
 }
 
-// fitOf compares a request with p, which has at least minFrame bytes of an answer.
-func fitOf(request, p []byte) fit {
+// isVendorFunction reports whether the standard does not know a function.
+func isVendorFunction(function byte) bool {
+	return function != 8 && function != 43 && responseSize([]byte{0, function, 0, 0}) == sizeUnknown
+}
+
+// matchOf compares a request with p, which has at least minFrame bytes of an answer.
+func matchOf(request, p []byte) match {
 	function := request[1]
 	switch {
-	case !mayName(request[0], p[0]), !hasFunctionOf(request, p):
-		return noFit
+	case !mayRespondAs(request[0], p[0]), !hasFunctionOf(request, p):
+		return noMatch
 	case p[1] != function, requestSize(request) != len(request):
-		return exactFit
+		return exactMatch
 	}
 	switch function {
 	case 1, 2, 3, 4, 23:
 		if int(p[2]) != byteCount(request) {
-			return oddFit
+			return partialMatch
 		}
 	case 5, 6, 15, 16, 22:
-		n := min(len(p), AnswerSize(request)-crcSize)
+		n := min(len(p), ExpectedResponseSize(request)-crcSize)
 		switch isMoved, isChanged := hasOtherAddress(request, p), !bytes.Equal(p[4:n], request[4:n]); {
 		case isMoved && isChanged:
-			return noFit
+			return noMatch
 		case isMoved || isChanged:
-			return oddFit
+			return partialMatch
 		}
 	}
-	return exactFit
+	return exactMatch
 }
 
 // hasOtherAddress reports whether p confirms a write with another address than that of the request.
@@ -289,8 +291,8 @@ func hasOtherAddress(request, p []byte) bool {
 	return slices.Contains([]byte{5, 6, 15, 16, 22}, p[1]) && p[1] == request[1] && word(p, 2) != word(request, 2)
 }
 
-// mayMirror reports whether the answer to a request can be equal to it, and so look like an echo.
-func mayMirror(request []byte) bool {
+// responseMayEqualRequest reports whether the answer to a request can be equal to it, and so look like an echo.
+func responseMayEqualRequest(request []byte) bool {
 	switch request[1] {
 	case 5, 6, 21, 22:
 		return true
@@ -298,7 +300,7 @@ func mayMirror(request []byte) bool {
 	return requestSize(request) != len(request)
 }
 
-func isException(answer []byte) bool { return answer[1]&exceptionBit != 0 }
+func isException(response []byte) bool { return response[1]&exceptionBit != 0 }
 
 // tcpHeader is the size of transaction, protocol and length.
 const tcpHeader = 6

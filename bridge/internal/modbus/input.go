@@ -15,8 +15,8 @@ const (
 // input has the bytes from a serial bus that belong to no frame so far. It also learns whether the line
 // adds a byte 0 after frames. That byte leaves the CRC right, so it would lengthen a frame of unknown size.
 type input struct {
-	bytes []byte
-	last  time.Duration // when the last byte came
+	bytes      []byte
+	lastByteAt time.Duration // when the last byte came
 
 	afterFrame bool // no byte has come since a frame ended
 	addsZero   bool // the byte after the last frame was 0
@@ -26,19 +26,19 @@ type input struct {
 
 // add appends bytes, and returns the oldest ones if there are too many.
 func (in *input) add(now time.Duration, p []byte) (dropped []byte) {
-	in.bytes, in.last = append(in.bytes, p...), now
-	in.noteFollower()
-	return in.take(max(len(in.bytes)-maxInput, 0))
+	in.bytes, in.lastByteAt = append(in.bytes, p...), now
+	in.noteTrailingByte()
+	return in.consume(max(len(in.bytes)-maxInput, 0))
 }
 
-func (in *input) noteFollower() {
+func (in *input) noteTrailingByte() {
 	if in.afterFrame && len(in.bytes) > 0 {
 		in.afterFrame, in.addsZero = false, in.bytes[0] == 0 && len(in.bytes) <= maxStray
 	}
 }
 
-// take removes the first n bytes, and returns them.
-func (in *input) take(n int) []byte {
+// consume removes the first n bytes, and returns them.
+func (in *input) consume(n int) []byte {
 	if n == 0 {
 		return nil
 	}
@@ -47,16 +47,16 @@ func (in *input) take(n int) []byte {
 	return p
 }
 
-// takeFrame is take for a frame.
-func (in *input) takeFrame(n int) []byte {
-	frame := in.take(n)
+// consumeFrame is take for a frame.
+func (in *input) consumeFrame(n int) []byte {
+	frame := in.consume(n)
 	in.afterFrame = true
-	in.noteFollower()
+	in.noteTrailingByte()
 	return frame
 }
 
-// drop removes all bytes, and returns them.
-func (in *input) drop() []byte { return in.take(len(in.bytes)) }
+// consumeAll removes all bytes, and returns them.
+func (in *input) consumeAll() []byte { return in.consume(len(in.bytes)) }
 
 // sizeByCRC returns the size of the frame that p consists of, but for stray bytes at its end; 0: there is
 // none. If two sizes fit, it takes the shorter one on a line that adds a 0, or if the last such answer or

@@ -235,7 +235,7 @@ func (w *wire) judge(t try) (is tally) {
 	case t.answer == nil, t.answer[1] >= 0x80 && t.answer[2] >= modbus.PathUnavailable:
 		is.failed++
 	case !bytes.Equal(t.answer, right):
-		if is.wrong++; len(t.answer) != modbus.AnswerSize(t.request) && t.answer[1] < 0x80 && w.plan.isControl {
+		if is.wrong++; len(t.answer) != modbus.ExpectedResponseSize(t.request) && t.answer[1] < 0x80 && w.plan.isControl {
 			return tally{failed: 1} // masters notice another size
 		}
 	case !modbus.IsRead(t.request) && !w.done[string(t.request)] && (!w.plan.Echoes || w.plan.KnowsEcho):

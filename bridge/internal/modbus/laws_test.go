@@ -140,7 +140,7 @@ func (w *world) checkAnswers(t *testing.T) (all tally) {
 
 // checkWrites: each attempt of a write is performed at most once and in time, and never if it got exception 0A.
 func (w *world) checkWrites(t *testing.T) {
-	limit := consumer.Patience + ms
+	limit := consumer.TypicalTimeout + ms
 	if w.plan.Gateway {
 		limit += 300 * ms // it gets a moment to acknowledge a write that was sent at its deadline
 	}

@@ -186,7 +186,7 @@ func (w *wire) serve(request []byte) {
 // meetsFirstSilence reports whether a write was due while the bus waited for a unit that had always answered. The
 // manual allows it to expire then.
 func (w *wire) meetsFirstSilence(t try) bool {
-	due := t.at.Add(consumer.Patience)
+	due := t.at.Add(consumer.TypicalTimeout)
 	return slices.ContainsFunc(w.units, func(u simUnit) bool {
 		return due.After(u.fellSilent) && due.Before(u.fellSilent.Add(modbus.Config{}.AnswerTimeout()+100*ms))
 	})

@@ -31,13 +31,13 @@ type client[C comparable] struct {
 // entry is a request in the queue.
 type entry[C comparable] struct {
 	Request[C]
-	isRead bool
-	queued time.Duration
-	turn   uint64 // the same for all requests of a client; the lowest is next
+	isRead   bool
+	queuedAt time.Duration
+	turn     uint64 // the same for all requests of a client; the lowest is next
 
 	// While it is under way:
 	isAbandoned bool        // its client has left, or has asked again
-	misfit      Heard       // the last answer that did not count for it
+	rejected    Heard       // the last answer that did not count for it
 	resentFor   []HeardKind // why it was put back into the queue
 }
 
@@ -78,16 +78,16 @@ func (q *queue[C]) add(e *entry[C]) bool {
 	return count < maxQueue
 }
 
-// take removes the requests for which is returns true, and returns them.
-func (q *queue[C]) take(is func(*entry[C]) bool) (taken []*entry[C]) {
+// remove removes the requests for which is returns true, and returns them.
+func (q *queue[C]) remove(matches func(*entry[C]) bool) (removed []*entry[C]) {
 	q.waiting = slices.DeleteFunc(q.waiting, func(e *entry[C]) bool {
-		if !is(e) {
+		if !matches(e) {
 			return false
 		}
-		taken = append(taken, e)
+		removed = append(removed, e)
 		return true
 	})
-	return taken
+	return removed
 }
 
 // endTurn puts a client behind all that wait now.

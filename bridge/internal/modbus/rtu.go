@@ -10,34 +10,34 @@ import (
 // rtu is the Wire of a serial bus. Its answers have no number, so it keeps the requests whose answers
 // may still come, and gives a frame to the request under way only if it can be no other's.
 type rtu struct {
-	config *Config
-	input  input
-	doubts doubts
-	heard  []Heard
-	took   [256]time.Duration // by unit: see slower
+	config       *Config
+	input        input
+	unanswered   unansweredRequests
+	heard        []Heard
+	responseTime [256]time.Duration // by unit: see slower
 
-	asked    doubt         // the last own request
-	underWay bool          // it waits for its answer
-	left     time.Duration // when the port last held bytes of it
-	echoDue  bool          // its echo was not heard yet
-	echoes   bool          // the adapter was heard to echo
+	last          unansweredRequest // the last own request
+	inFlight      bool              // it waits for its answer
+	transmittedAt time.Duration     // when the port last held bytes of it
+	isEchoPending bool              // its echo was not heard yet
+	adapterEchoes bool              // the adapter was heard to echo
 
-	answer   []byte        // the last one to an own request
-	answered time.Duration // when it came
+	lastResponse   []byte        // the last one to an own request
+	lastResponseAt time.Duration // when it came
 
-	// likely is the answer to asked, unless another one comes before likelyUntil. Then the first
+	// tentative is the answer to asked, unless another one comes before likelyUntil. Then the first
 	// was that of an overdue doubt.
-	likely      []byte
-	likelyUntil time.Duration
+	tentative      []byte
+	tentativeUntil time.Duration
 
-	quietUntil  time.Duration // no request before that
-	othersUntil time.Duration // another master waits for its answer
-	hasOthers   bool          // another master was heard
+	quietUntil       time.Duration // no request before that
+	otherMasterUntil time.Duration // another master waits for its answer
+	hasOtherMaster   bool          // another master was heard
 }
 
 // FreeAt implements Wire.
 func (r *rtu) FreeAt(now time.Duration, request []byte) time.Duration {
-	return max(r.quietUntil, r.othersUntil, r.doubts.holdUntil(now, request))
+	return max(r.quietUntil, r.otherMasterUntil, r.unanswered.holdUntil(now, request))
 }
 
 // Encode implements Wire.
@@ -45,61 +45,61 @@ func (r *rtu) Encode(request []byte) []byte { return request }
 
 // Begin implements Wire.
 func (r *rtu) Begin(now time.Duration, request []byte) {
-	r.noise(r.input.drop())
-	r.asked, r.left, r.echoDue = doubt{request: request, sent: now}, now, true
-	if r.underWay = !r.config.IsBroadcast(request); r.underWay {
+	r.reportNoise(r.input.consumeAll())
+	r.last, r.transmittedAt, r.isEchoPending = unansweredRequest{request: request, sentAt: now}, now, true
+	if r.inFlight = !r.config.IsBroadcast(request); r.inFlight {
 		return
 	}
-	r.quietUntil = now + r.config.WireTime(len(request)) + max(settleTime, r.config.pause())
-	d := r.askedDoubt()
+	r.quietUntil = now + r.config.WireTime(len(request)) + max(settleTime, r.config.pauseBeforeRequest())
+	d := r.lastAsUnanswered()
 	if !IsRead(request) { // ordinary, so it holds nothing back
-		d.until, d.forget = now, d.until
+		d.liveUntil, d.forgetAt = now, d.liveUntil
 	}
-	r.doubts.add(now, d)
+	r.unanswered.add(now, d)
 }
 
-// askedDoubt returns the doubt that the last request leaves if it gets no answer.
-func (r *rtu) askedDoubt() doubt { return r.lasting(r.asked, r.left) }
+// lastAsUnanswered returns the doubt that the last request leaves if it gets no answer.
+func (r *rtu) lastAsUnanswered() unansweredRequest { return r.withDeadlines(r.last, r.transmittedAt) }
 
-// lasting gives a doubt its times. Its request has left at this time.
-func (r *rtu) lasting(d doubt, left time.Duration) doubt {
-	d.until = left + r.config.LateLimit() + r.config.WireTime(len(d.request)+AnswerSize(d.request))
-	d.forget = d.until + doubtMemory
+// withDeadlines gives a doubt its times. Its request has left at this time.
+func (r *rtu) withDeadlines(d unansweredRequest, transmittedAt time.Duration) unansweredRequest {
+	d.liveUntil = transmittedAt + r.config.LateLimit() + r.config.WireTime(len(d.request)+ExpectedResponseSize(d.request))
+	d.forgetAt = d.liveUntil + overdueRetention
 	return d
 }
 
 // Receive implements Wire.
 func (r *rtu) Receive(now time.Duration, p []byte) {
-	r.search(now) // the silence before p may have ended a frame
-	r.noise(r.input.add(now, p))
-	if !r.underWay {
-		r.keepQuiet(now, r.config.frameEnd())
+	r.scanInput(now) // the silence before p may have ended a frame
+	r.reportNoise(r.input.add(now, p))
+	if !r.inFlight {
+		r.keepQuiet(now, r.config.frameEndSilence())
 	}
-	r.search(now)
+	r.scanInput(now)
 }
 
 // keepQuiet makes the next request wait for this time, and at least for the pause.
 func (r *rtu) keepQuiet(now, d time.Duration) {
-	r.quietUntil = max(r.quietUntil, now+max(d, r.config.pause()))
+	r.quietUntil = max(r.quietUntil, now+max(d, r.config.pauseBeforeRequest()))
 }
 
 // Listen implements Wire.
 func (r *rtu) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
-	r.search(now)
-	if r.likely != nil && now >= r.likelyUntil {
-		r.accept(now, r.likely, r.doubts.claimsOn(now, r.likely, r.asked.request, oddFit).isLive)
+	r.scanInput(now)
+	if r.tentative != nil && now >= r.tentativeUntil {
+		r.accept(now, r.tentative, r.unanswered.candidatesFor(now, r.tentative, r.last.request, partialMatch).hasLive)
 	}
-	if !r.underWay && now >= r.input.last+max(settleTime, r.config.frameEnd()) {
-		r.noise(r.input.drop())
+	if !r.inFlight && now >= r.input.lastByteAt+max(settleTime, r.config.frameEndSilence()) {
+		r.reportNoise(r.input.consumeAll())
 	}
 	wake = Never
-	if r.likely != nil {
-		wake = r.likelyUntil
+	if r.tentative != nil {
+		wake = r.tentativeUntil
 	}
-	if silent := r.input.last + r.config.frameEnd(); len(r.input.bytes) > 0 && silent > now {
+	if silent := r.input.lastByteAt + r.config.frameEndSilence(); len(r.input.bytes) > 0 && silent > now {
 		wake = min(wake, silent)
-	} else if len(r.input.bytes) > 0 && !r.underWay {
-		wake = r.input.last + max(settleTime, r.config.frameEnd())
+	} else if len(r.input.bytes) > 0 && !r.inFlight {
+		wake = r.input.lastByteAt + max(settleTime, r.config.frameEndSilence())
 	}
 	heard, r.heard = r.heard, nil
 	return heard, wake
@@ -108,24 +108,24 @@ func (r *rtu) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
 // BusyUntil implements Wire. An answer that has begun may end, but noise must not stop the bus for ever.
 func (r *rtu) BusyUntil() time.Duration {
 	switch c := r.config; {
-	case r.likely != nil:
-		return r.likelyUntil
+	case r.tentative != nil:
+		return r.tentativeUntil
 	case len(r.input.bytes) > 0:
-		return min(r.input.last+max(settleTime, c.frameEnd()), r.left+2*c.AnswerTimeout()+c.WireTime(2*maxFrame))
+		return min(r.input.lastByteAt+max(settleTime, c.frameEndSilence()), r.transmittedAt+2*c.AnswerTimeout()+c.WireTime(2*maxFrame))
 	}
 	return 0
 }
 
 // GiveUp implements Wire.
 func (r *rtu) GiveUp(now time.Duration) Outcome {
-	if !r.underWay { // the device has got another address
+	if !r.inFlight { // the device has got another address
 		return TimedOut
 	}
-	r.underWay, r.likely = false, nil
-	r.doubts.add(now, r.askedDoubt())
+	r.inFlight, r.tentative = false, nil
+	r.unanswered.add(now, r.lastAsUnanswered())
 	r.keepQuiet(now, 0)
-	rest := r.input.drop()
-	if r.noise(rest); len(rest) >= minFrame {
+	rest := r.input.consumeAll()
+	if r.reportNoise(rest); len(rest) >= minFrame {
 		return Damaged
 	}
 	return TimedOut
@@ -133,201 +133,201 @@ func (r *rtu) GiveUp(now time.Duration) Outcome {
 
 // Delay implements Wire. A gateway that does not take a request holds its answers back too.
 func (r *rtu) Delay(now time.Duration) {
-	r.doubts.prolong(r.left, now-r.left)
-	r.left = now
+	r.unanswered.prolong(r.transmittedAt, now-r.transmittedAt)
+	r.transmittedAt = now
 }
 
 // Reopen implements Wire. The doubts stay: a gateway sends an answer to whoever is connected then. Another
 // master may have sent a request that was not heard.
 func (r *rtu) Reopen(now time.Duration) {
-	if r.noise(r.input.drop()); r.hasOthers {
+	if r.reportNoise(r.input.consumeAll()); r.hasOtherMaster {
 		r.keepQuiet(now, r.config.LateLimit())
 	}
 }
 
 // SettledAt implements Wire.
-func (r *rtu) SettledAt() time.Duration { return r.doubts.settledAt() }
+func (r *rtu) SettledAt() time.Duration { return r.unanswered.settledAt() }
 
-func (r *rtu) noise(p []byte) {
+func (r *rtu) reportNoise(p []byte) {
 	if len(p) > 0 {
 		r.heard = append(r.heard, Heard{Kind: HeardNoise, Frame: p})
 	}
 }
 
-// takeEcho takes a frame that is equal to the last request.
-func (r *rtu) takeEcho(frame []byte) {
-	r.echoDue, r.echoes = false, true
+// handleEcho takes a frame that is equal to the last request.
+func (r *rtu) handleEcho(frame []byte) {
+	r.isEchoPending, r.adapterEchoes = false, true
 	r.heard = append(r.heard, Heard{Kind: HeardEcho, Frame: frame})
 }
 
-// takeRequest takes a request of another master, whose exchange may end before the next own request.
-func (r *rtu) takeRequest(now time.Duration, request []byte) {
-	if isVendors(request[1]) && !r.hasOthers { // its doubt keeps an answer to it from an own request of that function
+// handleOtherRequest takes a request of another master, whose exchange may end before the next own request.
+func (r *rtu) handleOtherRequest(now time.Duration, request []byte) {
+	if isVendorFunction(request[1]) && !r.hasOtherMaster { // its doubt keeps an answer to it from an own request of that function
 		r.heard = append(r.heard, Heard{Kind: HeardStray, Frame: request})
-		r.doubts.add(now, r.lasting(doubt{request: request, sent: now, isOthers: true}, now))
+		r.unanswered.add(now, r.withDeadlines(unansweredRequest{request: request, sentAt: now, isFromOtherMaster: true}, now))
 		return
 	}
-	r.heard, r.hasOthers = append(r.heard, Heard{Kind: HeardOtherRequest, Frame: request}), true
-	if r.underWay && r.doubts.hasSameTarget(r.asked.request, request) { // nobody knows which one the unit has got first
-		r.underWay, r.likely = false, nil
-		r.doubts.add(now, r.askedDoubt())
+	r.heard, r.hasOtherMaster = append(r.heard, Heard{Kind: HeardOtherRequest, Frame: request}), true
+	if r.inFlight && r.unanswered.hasSameTarget(r.last.request, request) { // nobody knows which one the unit has got first
+		r.inFlight, r.tentative = false, nil
+		r.unanswered.add(now, r.lastAsUnanswered())
 		r.heard = append(r.heard, Heard{Kind: HeardDamage})
 	}
 	wait := r.config.AnswerTimeout()
 	if r.config.IsBroadcast(request) {
 		r.keepQuiet(now, settleTime)
 		return
-	} else if r.doubts.hasOthers(now, request[0]) { // else a master that polls a dead unit has the whole bus
+	} else if r.unanswered.otherMasterWaitsFor(now, request[0]) { // else a master that polls a dead unit has the whole bus
 		wait /= 4
 	}
-	r.othersUntil = now + wait + r.config.WireTime(AnswerSize(request))
-	r.doubts.add(now, r.lasting(doubt{request: request, sent: now, isOthers: true}, now))
+	r.otherMasterUntil = now + wait + r.config.WireTime(ExpectedResponseSize(request))
+	r.unanswered.add(now, r.withDeadlines(unansweredRequest{request: request, sentAt: now, isFromOtherMaster: true}, now))
 }
 
-// ownFit says how well p begins with the answer to the request under way. One with another unit or address
+// matchInFlight says how well p begins with the answer to the request under way. One with another unit or address
 // counts only when it is whole, and while no other master was heard.
-func (r *rtu) ownFit(p []byte) fit {
-	if !r.underWay {
-		return noFit
+func (r *rtu) matchInFlight(p []byte) match {
+	if !r.inFlight {
+		return noMatch
 	}
-	asked := r.asked.request
-	own, isRenamed := fitOf(asked, p), p[0] != asked[0] && asked[0] != broadcast
-	if own == noFit || !isRenamed && !hasOtherAddress(asked, p) {
-		return own
+	sent := r.last.request
+	ownMatch, hasOtherUnit := matchOf(sent, p), p[0] != sent[0] && sent[0] != broadcast
+	if ownMatch == noMatch || !hasOtherUnit && !hasOtherAddress(sent, p) {
+		return ownMatch
 	}
-	if size := answerSize(p); size > 0 && size <= len(p) {
+	if size := responseSize(p); size > 0 && size <= len(p) {
 		p = p[:size]
 	}
-	isUsual := isRenamed && r.doubts.nameOf(asked[0]) == p[0] || !isRenamed && r.doubts.odd[asked[0]]
-	isCopy := !isUsual && r.asked.sent < r.answered+copyTime && bytes.Equal(p, r.answer)
-	if r.hasOthers || isRenamed && own != exactFit || !IsFrame(p) || isCopy {
-		return noFit
+	isUsual := hasOtherUnit && r.unanswered.respondingUnit(sent[0]) == p[0] || !hasOtherUnit && r.unanswered.hasOddResponses[sent[0]]
+	isDuplicate := !isUsual && r.last.sentAt < r.lastResponseAt+duplicateWindow && bytes.Equal(p, r.lastResponse)
+	if r.hasOtherMaster || hasOtherUnit && ownMatch != exactMatch || !IsFrame(p) || isDuplicate {
+		return noMatch
 	}
-	return own
+	return ownMatch
 }
 
-// takeStray takes an answer that belongs to no known request.
-func (r *rtu) takeStray(answer []byte) {
-	h := Heard{Kind: HeardStray, Frame: answer}
-	if asked := r.asked.request; r.underWay && hasFunctionOf(asked, answer) {
-		if h.Why = whyUnfit(asked, answer); r.hasOthers && fitOf(asked, answer) == exactFit {
-			r.doubts.noteName(asked, answer) // its next such answer may be late
+// handleStray takes an answer that belongs to no known request.
+func (r *rtu) handleStray(response []byte) {
+	h := Heard{Kind: HeardStray, Frame: response}
+	if sent := r.last.request; r.inFlight && hasFunctionOf(sent, response) {
+		if h.Why = describeMismatch(sent, response); r.hasOtherMaster && matchOf(sent, response) == exactMatch {
+			r.unanswered.noteRespondingUnit(sent, response) // its next such answer may be late
 		}
 	}
 	r.heard = append(r.heard, h)
 }
 
-// takeAnswer finds the request that an answer belongs to.
-func (r *rtu) takeAnswer(now time.Duration, answer []byte) {
-	if now < r.othersUntil {
-		if d, ok := r.doubts.takeOthers(now, answer); ok {
-			r.took[answer[0]] = slower(r.took[answer[0]], now-d.sent)
-			r.othersUntil, r.heard = 0, append(r.heard, Heard{Kind: HeardOtherAnswer, Frame: answer, Took: now - d.sent})
+// handleResponse finds the request that an answer belongs to.
+func (r *rtu) handleResponse(now time.Duration, response []byte) {
+	if now < r.otherMasterUntil {
+		if d, ok := r.unanswered.removeForOtherMaster(now, response); ok {
+			r.responseTime[response[0]] = decayingMax(r.responseTime[response[0]], now-d.sentAt)
+			r.otherMasterUntil, r.heard = 0, append(r.heard, Heard{Kind: HeardOtherAnswer, Frame: response, Took: now - d.sentAt})
 			return
 		}
 	}
-	own := r.ownFit(answer)
-	c := r.doubts.claimsOn(now, answer, r.asked.request, exactFit)
-	switch isOdd := r.doubts.odd[answer[0]]; {
-	case isOdd || c.oldest < 0 && own != exactFit:
-		c = r.doubts.claimsOn(now, answer, r.asked.request, oddFit)
-	case own == oddFit:
-		own = noFit // it is the usual answer to a doubt
+	ownMatch := r.matchInFlight(response)
+	c := r.unanswered.candidatesFor(now, response, r.last.request, exactMatch)
+	switch isOdd := r.unanswered.hasOddResponses[response[0]]; {
+	case isOdd || c.oldest < 0 && ownMatch != exactMatch:
+		c = r.unanswered.candidatesFor(now, response, r.last.request, partialMatch)
+	case ownMatch == partialMatch:
+		ownMatch = noMatch // it is the usual answer to a doubt
 	}
 	switch {
-	case own == noFit && c.oldest < 0:
-		r.takeStray(answer)
-	case own == noFit:
-		if d := r.takeLate(now, c.oldest, answer); !d.isOthers { // an own request may have reached the wire after it
-			r.doubts.settleBefore(d, answer)
+	case ownMatch == noMatch && c.oldest < 0:
+		r.handleStray(response)
+	case ownMatch == noMatch:
+		if d := r.handleLate(now, c.oldest, response); !d.isFromOtherMaster { // an own request may have reached the wire after it
+			r.unanswered.removeSkipped(d, response)
 		}
-	case c.isLiveRival:
-		r.asked.isStrict = true
-		r.takeLate(now, c.oldest, answer)
-	case c.isRival:
-		r.likely, r.likelyUntil = answer, now+r.nextAnswerIn(answer[0])
-		if r.config.IsBroadcast(r.doubts.take(c.oldest).request) { // few units answer one
-			r.likelyUntil = now + settleTime
+	case c.hasLiveDifferent:
+		r.last.blocksAll = true
+		r.handleLate(now, c.oldest, response)
+	case c.hasDifferent:
+		r.tentative, r.tentativeUntil = response, now+r.nextResponseWithin(response[0])
+		if r.config.IsBroadcast(r.unanswered.remove(c.oldest).request) { // few units answer one
+			r.tentativeUntil = now + settleTime
 		}
 	case c.oldest >= 0: // the same request was sent before, so one of the two answers may still come
-		r.doubts.take(c.oldest)
-		if !c.isLive {
-			r.doubts.add(now, doubt{request: r.asked.request, sent: r.asked.sent, until: now, forget: now + doubtMemory})
+		r.unanswered.remove(c.oldest)
+		if !c.hasLive {
+			r.unanswered.add(now, unansweredRequest{request: r.last.request, sentAt: r.last.sentAt, liveUntil: now, forgetAt: now + overdueRetention})
 		}
-		r.accept(now, answer, c.isLive)
+		r.accept(now, response, c.hasLive)
 	default:
-		r.accept(now, answer, false)
+		r.accept(now, response, false)
 	}
 }
 
-// nextAnswerIn returns how long after one answer a unit may need for that to its next request.
-func (r *rtu) nextAnswerIn(unit byte) time.Duration {
-	return min(max(cmp.Or(2*r.took[unit], r.config.AnswerTimeout()/4), settleTime), r.config.AnswerTimeout())
+// nextResponseWithin returns how long after one answer a unit may need for that to its next request.
+func (r *rtu) nextResponseWithin(unit byte) time.Duration {
+	return min(max(cmp.Or(2*r.responseTime[unit], r.config.AnswerTimeout()/4), settleTime), r.config.AnswerTimeout())
 }
 
-// takeLate gives an answer to a doubt.
-func (r *rtu) takeLate(now time.Duration, i int, answer []byte) doubt {
-	d, kind := r.doubts.take(i), HeardLate
+// handleLate gives an answer to a doubt.
+func (r *rtu) handleLate(now time.Duration, i int, response []byte) unansweredRequest {
+	d, kind := r.unanswered.remove(i), HeardLate
 	switch {
-	case d.isOthers && !r.hasOthers:
+	case d.isFromOtherMaster && !r.hasOtherMaster:
 		kind = HeardStray
-	case d.isOthers:
+	case d.isFromOtherMaster:
 		kind = HeardOtherAnswer
 	case r.config.IsBroadcast(d.request):
 		kind = HeardAtZero
-	case d.request[0] == direct && d.until > now:
-		r.doubts.noteName(d.request, answer)
+	case d.request[0] == directUnit && d.liveUntil > now:
+		r.unanswered.noteRespondingUnit(d.request, response)
 	}
-	r.noteSize(d.request, answer)
-	r.heard = append(r.heard, Heard{Kind: kind, Frame: answer, Took: now - d.sent})
+	r.noteSize(d.request, response)
+	r.heard = append(r.heard, Heard{Kind: kind, Frame: response, Took: now - d.sentAt})
 	return d
 }
 
 // accept ends the request under way. With mayComeAgain it leaves a doubt nevertheless.
-func (r *rtu) accept(now time.Duration, answer []byte, mayComeAgain bool) {
-	if mayComeAgain {
-		d := r.askedDoubt()
+func (r *rtu) accept(now time.Duration, response []byte, mayRespondAgain bool) {
+	if mayRespondAgain {
+		d := r.lastAsUnanswered()
 		d.isRepeat = true
-		r.doubts.add(now, d)
+		r.unanswered.add(now, d)
 	} else {
-		r.doubts.settleBefore(r.asked, answer)
+		r.unanswered.removeSkipped(r.last, response)
 	}
-	if r.likely == nil {
-		r.took[answer[0]] = slower(r.took[answer[0]], now-r.left)
+	if r.tentative == nil {
+		r.responseTime[response[0]] = decayingMax(r.responseTime[response[0]], now-r.transmittedAt)
 	}
-	if r.echoDue && !mayMirror(r.asked.request) {
-		r.echoDue, r.echoes = false, false
+	if r.isEchoPending && !responseMayEqualRequest(r.last.request) {
+		r.isEchoPending, r.adapterEchoes = false, false
 	}
-	r.noteSize(r.asked.request, answer)
-	r.doubts.noteName(r.asked.request, answer)
-	r.underWay, r.likely, r.answer, r.answered = false, nil, answer, now
+	r.noteSize(r.last.request, response)
+	r.unanswered.noteRespondingUnit(r.last.request, response)
+	r.inFlight, r.tentative, r.lastResponse, r.lastResponseAt = false, nil, response, now
 	r.keepQuiet(now, 0)
-	r.heard = append(r.heard, Heard{Kind: HeardAnswer, Frame: answer})
+	r.heard = append(r.heard, Heard{Kind: HeardAnswer, Frame: response})
 }
 
-func (r *rtu) noteSize(request, answer []byte) {
-	if fitOf(request, answer) == oddFit || answerSize(answer) > 0 && answerSize(answer) != len(answer) {
-		r.doubts.odd[answer[0]] = true
+func (r *rtu) noteSize(request, response []byte) {
+	if matchOf(request, response) == partialMatch || responseSize(response) > 0 && responseSize(response) != len(response) {
+		r.unanswered.hasOddResponses[response[0]] = true
 	}
 }
 
-// takeDamage ends the request under way, whose answer has come with a wrong CRC.
-func (r *rtu) takeDamage(now time.Duration, head []byte) {
-	if r.doubts.expects(now, head) || r.echoDue && r.expectsEcho() { // it may have been another frame
-		r.doubts.add(now, r.askedDoubt())
+// handleDamage ends the request under way, whose answer has come with a wrong CRC.
+func (r *rtu) handleDamage(now time.Duration, head []byte) {
+	if r.unanswered.expects(now, head) || r.isEchoPending && r.expectsEcho() { // it may have been another frame
+		r.unanswered.add(now, r.lastAsUnanswered())
 	}
-	r.underWay = false
-	r.noise(r.input.drop())
-	r.keepQuiet(r.input.last, settleTime)
+	r.inFlight = false
+	r.reportNoise(r.input.consumeAll())
+	r.keepQuiet(r.input.lastByteAt, settleTime)
 	r.heard = append(r.heard, Heard{Kind: HeardDamage})
 }
 
-func (r *rtu) expectsEcho() bool { return r.config.Echo || r.echoes }
+func (r *rtu) expectsEcho() bool { return r.config.Echo || r.adapterEchoes }
 
-// search takes the frames in the input. It skips bytes before a frame, such as the noise of a
+// scanInput takes the frames in the input. It skips bytes before a frame, such as the noise of a
 // transceiver that switches on.
-func (r *rtu) search(now time.Duration) {
-	silent := now >= r.input.last+r.config.frameEnd()
+func (r *rtu) scanInput(now time.Duration) {
+	silent := now >= r.input.lastByteAt+r.config.frameEndSilence()
 	var damaged []byte
 	for at := 0; at+minFrame <= len(r.input.bytes); at++ {
 		p := r.input.bytes[at:]
@@ -341,19 +341,19 @@ func (r *rtu) search(now time.Duration) {
 		case noFrame:
 			continue
 		}
-		r.noise(r.input.take(at))
-		switch frame := r.input.takeFrame(size); kind {
+		r.reportNoise(r.input.consume(at))
+		switch frame := r.input.consumeFrame(size); kind {
 		case echoFrame:
-			r.takeEcho(frame)
+			r.handleEcho(frame)
 		case requestFrame:
-			r.takeRequest(now, frame)
+			r.handleOtherRequest(now, frame)
 		default:
-			r.takeAnswer(now, frame)
+			r.handleResponse(now, frame)
 		}
 		at, damaged = -1, nil
 	}
-	if damaged != nil && silent && r.likely == nil {
-		r.takeDamage(now, slices.Clone(damaged))
+	if damaged != nil && silent && r.tentative == nil {
+		r.handleDamage(now, slices.Clone(damaged))
 	}
 }
 
@@ -364,25 +364,25 @@ const (
 	wrongCRC // the answer to the request under way
 	echoFrame
 	requestFrame
-	answerFrame
+	responseFrame
 )
 
 // frameAt says what p begins with. silent: no more bytes of the same frame follow.
 func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int) {
-	if asked := r.asked.request; r.mayBeEcho(now) && bytes.HasPrefix(p, asked) {
-		return echoFrame, len(asked)
-	} else if r.mayBeEcho(now) && bytes.HasPrefix(asked, p) && !(silent && IsFrame(p)) {
+	if sent := r.last.request; r.mayBeEcho(now) && bytes.HasPrefix(p, sent) {
+		return echoFrame, len(sent)
+	} else if r.mayBeEcho(now) && bytes.HasPrefix(sent, p) && !(silent && IsFrame(p)) {
 		return unfinished, 0
 	}
-	own, size, request := r.ownFit(p), answerSize(p), BeginsWithRequest(p)
+	ownMatch, size, request := r.matchInFlight(p), responseSize(p), BeginsWithRequest(p)
 	isWhole := size > 0 && size <= len(p)
-	isExpected := own == exactFit || r.doubts.expects(now, p)
+	isExpected := ownMatch == exactMatch || r.unanswered.expects(now, p)
 	switch {
-	case isWhole && IsFrame(p[:size]) && (isExpected || request == 0 || own == oddFit && !r.hasOthers):
-		return answerFrame, size
+	case isWhole && IsFrame(p[:size]) && (isExpected || request == 0 || ownMatch == partialMatch && !r.hasOtherMaster):
+		return responseFrame, size
 	case request > 0 && (!isExpected || isWhole || silent):
 		return requestFrame, request
-	case own == noFit && !isExpected:
+	case ownMatch == noMatch && !isExpected:
 		if silent && len(p) == len(r.input.bytes) && requestSize(p) == sizeUnknown && !isException(p) && IsFrame(p) {
 			return requestFrame, len(p)
 		}
@@ -392,12 +392,12 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	}
 	// Only the CRC tells the size of an unknown function's answer, or of one with a wrong byte count. A
 	// frame that ends with the byte 0 has a right CRC without that byte too.
-	switch found := r.input.sizeByCRC(p, r.asked.request); {
+	switch found := r.input.sizeByCRC(p, r.last.request); {
 	case found > 0 && found != size-1:
-		return answerFrame, found
+		return responseFrame, found
 	case isExpected && size != sizeUnknown && !isWhole:
 		return unfinished, 0
-	case own == exactFit && isWhole:
+	case ownMatch == exactMatch && isWhole:
 		return wrongCRC, 0
 	}
 	return noFrame, 0
@@ -406,6 +406,6 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 // mayBeEcho reports whether a copy of the last request is its echo. If it can be the answer too, it is the
 // echo only on an adapter that is known to echo, or if the first copy has passed for the answer.
 func (r *rtu) mayBeEcho(now time.Duration) bool {
-	return r.echoDue && now < r.left+r.config.AnswerTimeout()+r.config.WireTime(len(r.asked.request)) &&
-		(r.expectsEcho() || !mayMirror(r.asked.request) || !r.underWay && !r.doubts.expects(now, r.asked.request) || r.config.IsBroadcast(r.asked.request))
+	return r.isEchoPending && now < r.transmittedAt+r.config.AnswerTimeout()+r.config.WireTime(len(r.last.request)) &&
+		(r.expectsEcho() || !responseMayEqualRequest(r.last.request) || !r.inFlight && !r.unanswered.expects(now, r.last.request) || r.config.IsBroadcast(r.last.request))
 }

@@ -12,12 +12,12 @@ const (
 	thinkTime = 250 * time.Millisecond
 	// writeLead is how long before its deadline a write stops waiting for others.
 	writeLead = 100 * time.Millisecond
-	// overtakenFor is how long writes in a row may keep a read waiting.
-	overtakenFor = 300 * time.Millisecond
+	// maxOvertakeTime is how long writes in a row may keep a read waiting.
+	maxOvertakeTime = 300 * time.Millisecond
 )
 
-// service is the end of a client's request to a unit that is up.
-type service[C comparable] struct {
+// servedClient is the end of a client's request to a unit that is up.
+type servedClient[C comparable] struct {
 	client client[C]
 	until  time.Duration // the end and thinkTime
 }
@@ -25,9 +25,9 @@ type service[C comparable] struct {
 // schedule decides which request is next, and how long the bus waits for its answer.
 type schedule[C comparable] struct {
 	queue[C]
-	units     units
-	served    [2]service[C] // the latest, and the latest of another client
-	lastWrote bool          // the last request was a write
+	units        units
+	served       [2]servedClient[C] // the latest, and the latest of another client
+	lastWasWrite bool               // the last request was a write
 }
 
 func (s *schedule[C]) unitOf(e *entry[C]) *unit { return &s.units.all[e.Frame[0]] }
@@ -37,7 +37,7 @@ func (s *schedule[C]) noteServed(now time.Duration, c client[C]) {
 	if s.served[0].client != c {
 		s.served[1] = s.served[0]
 	}
-	s.served[0] = service[C]{c, now + thinkTime}
+	s.served[0] = servedClient[C]{c, now + thinkTime}
 }
 
 // next returns the request to send now. If there is none, wake is when there may be one.
@@ -66,15 +66,15 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 		switch {
 		case own >= 0 && s.hasTimeFor(now, c, write, ready[own]):
 			// A write to a server may wait for seconds. Its client's backlog of reads must not block all others that long.
-			isOverdue := c.Server && now >= read.queued+overtakenFor
-			if isOverdue && s.hasTimeFor(now+s.expectedIn(c, ready[own]), c, write, read) {
+			isOverdue := c.Server && now >= read.queuedAt+maxOvertakeTime
+			if isOverdue && s.hasTimeFor(now+s.expectedDuration(c, ready[own]), c, write, read) {
 				continue
 			}
 			return ready[own], wake
 		case read == nil || !s.hasTimeFor(now, c, write, read):
 			return write, wake
 		case now < s.unitOf(write).nextWrite: // a program that writes to a dead unit again and again
-		case s.lastWrote && now >= read.queued+overtakenFor:
+		case s.lastWasWrite && now >= read.queuedAt+maxOvertakeTime:
 		default:
 			return write, wake
 		}
@@ -93,12 +93,12 @@ func (s *schedule[C]) expiresAt(e *entry[C]) time.Duration {
 
 // hasTimeFor reports whether a write is still in time if the read goes first.
 func (s *schedule[C]) hasTimeFor(now time.Duration, c Config, write, read *entry[C]) bool {
-	return now+s.expectedIn(c, read)+writeLead < write.Until
+	return now+s.expectedDuration(c, read)+writeLead < write.Until
 }
 
-// expectedIn returns the time from the begin of a request in which its whole answer is expected.
-func (s *schedule[C]) expectedIn(c Config, e *entry[C]) time.Duration {
-	return s.unitOf(e).expectedIn(c.AnswerTimeout()) + c.WireTime(len(e.Frame)+AnswerSize(e.Frame))
+// expectedDuration returns the time from the begin of a request in which its whole answer is expected.
+func (s *schedule[C]) expectedDuration(c Config, e *entry[C]) time.Duration {
+	return s.unitOf(e).expectedResponseTime(c.AnswerTimeout()) + c.WireTime(len(e.Frame)+ExpectedResponseSize(e.Frame))
 }
 
 // mayOvertake reports whether a request to a server need not wait for the one under way. Only the first
@@ -106,23 +106,23 @@ func (s *schedule[C]) expectedIn(c Config, e *entry[C]) time.Duration {
 // connection, and gains nothing for a read that would be held back then.
 func (s *schedule[C]) mayOvertake(w Wire, e, current *entry[C]) bool {
 	u, a, b := s.unitOf(current), e.Frame, current.Frame
-	looksAlike := bytes.HasPrefix(a, b[:2]) && AnswerSize(a) == AnswerSize(b) && !bytes.Equal(a, b)
+	looksAlike := bytes.HasPrefix(a, b[:2]) && ExpectedResponseSize(a) == ExpectedResponseSize(b) && !bytes.Equal(a, b)
 	server, isServer := w.(*ServerWire)
-	return isServer && current.isAbandoned && current.isRead && u.hasAnswered && u.misses == 0 && !(server.LacksNumbers() && looksAlike)
+	return isServer && current.isAbandoned && current.isRead && u.hasResponded && u.misses == 0 && !(server.LacksNumbers() && looksAlike)
 }
 
 // giveUpAt returns when the wait for a request ends that has left at this time. That is at its timeout,
 // or sooner if its answer is not expected any more and another request needs the bus.
-func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], left time.Duration) time.Duration {
-	at, expected, u := left+c.WireTime(len(current.Frame))+c.AnswerTimeout(), left+s.expectedIn(c, current), s.unitOf(current)
-	if current.Hurry > 0 && !u.needsTime && (u.isDown() || left <= current.queued+writeLead) {
+func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], transmittedAt time.Duration) time.Duration {
+	at, expected, u := transmittedAt+c.WireTime(len(current.Frame))+c.AnswerTimeout(), transmittedAt+s.expectedDuration(c, current), s.unitOf(current)
+	if current.Hurry > 0 && !u.needsFullTimeout && (u.isDown() || transmittedAt <= current.queuedAt+writeLead) {
 		at = min(at, max(expected, current.Hurry))
 	}
 	for _, e := range s.waiting {
 		switch {
 		case !e.isRead && (u.isDown() || u.misses > 0 && !c.Server):
-			at = min(at, expected, max(e.Until-writeLead, left+c.WireTime(len(current.Frame))))
-		case u.isDown() && !u.needsTime && !s.unitOf(e).isDown():
+			at = min(at, expected, max(e.Until-writeLead, transmittedAt+c.WireTime(len(current.Frame))))
+		case u.isDown() && !u.needsFullTimeout && !s.unitOf(e).isDown():
 			at = min(at, expected)
 		case s.mayOvertake(w, e, current): // two owed answers could not be told apart
 			settled := w.SettledAt()
@@ -133,7 +133,7 @@ func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], left time.Du
 		case c.Server:
 		case e.replaces(current):
 			at = min(at, expected)
-		case !e.isRead && (current.isRead || !u.hasAnswered): // a unit may need long for a write
+		case !e.isRead && (current.isRead || !u.hasResponded): // a unit may need long for a write
 			at = min(at, max(expected, e.Until-writeLead))
 		}
 	}

@@ -17,9 +17,9 @@ const whyUnsure = "may be a late response to an earlier read; check why the serv
 type numbering uint8
 
 const (
-	notSeen  numbering = iota // no answer has had it so far
-	repeated                  // as the standard says
-	swapped                   // its two bytes change places
+	numberingUnknown numbering = iota // no answer has had it so far
+	numberingEchoed                   // as the standard says
+	numberingSwapped                  // its two bytes change places
 )
 
 // ServerWire is the Wire to a Modbus TCP server. It gives each request a transaction number. Once the server
@@ -28,21 +28,21 @@ const (
 type ServerWire struct {
 	ConnectPause time.Duration // from Reopen to the first request
 
-	config     *Config
-	number     uint16         // of the latest request
-	sent       []*transaction // oldest first
-	open       *transaction   // under way; nil: none
-	nextAt     time.Duration  // the end of the last request, and Config.Pause
-	took       [256]time.Duration
-	numbering  numbering
-	unnumbered unnumbered // in use while numbering is notSeen
-	connection connection
-	heard      []Heard
+	config       *Config
+	number       uint16         // of the latest request
+	sent         []*transaction // oldest first
+	current      *transaction   // under way; nil: none
+	nextAt       time.Duration  // the end of the last request, and Config.Pause
+	responseTime [256]time.Duration
+	numbering    numbering
+	unnumbered   unnumbered // in use while numbering is notSeen
+	connection   connection
+	heard        []Heard
 
-	rest []byte // the begin of a frame
-	// isLost: bytes came that are no frame, such as a gateway's heartbeat. Any bytes may look like a
+	partial []byte // the begin of a frame
+	// isOutOfSync: bytes came that are no frame, such as a gateway's heartbeat. Any bytes may look like a
 	// header then, so only one that belongs to a request counts.
-	isLost bool
+	isOutOfSync bool
 }
 
 // NewServerWire returns a wire that follows config, and numbers its requests from after number.
@@ -54,42 +54,44 @@ func NewServerWire(config *Config, number uint16) *ServerWire {
 type transaction struct {
 	number     uint16
 	request    []byte
-	began      time.Duration
+	sentAt     time.Duration
 	isAnswered bool
 	// Before owedUntil its answer may still come with the number of a later request. Before holdUntil
 	// it also holds back the reads of its unit and function.
-	owedUntil, holdUntil time.Duration
-	mayHideOthers        bool // the answer to one of its rivals may come before its own
-	metClose             bool // it is owed only because a connection has ended, so the server was never slow
-	followsPause         bool // its doubt has outlasted a long pause, in which only a buffer keeps a response
-	isOnlyBuffered       bool // its doubt stems from one overdue request, so no response is on its way
-	size                 int  // of the values that it has got from an equal read; 0: none
-	lag                  lag
+	pendingUntil, holdUntil time.Duration
+	othersMayComeFirst      bool // the answer to one of its rivals may come before its own
+	isCausedByClose         bool // it is owed only because a connection has ended, so the server was never slow
+	followsPause            bool // its doubt has outlasted a long pause, in which only a buffer keeps a response
+	isOnlyBuffered          bool // its doubt stems from one overdue request, so no response is on its way
+	knownSize               int  // of the values that it has got from an equal read; 0: none
+	lag                     lag
 }
 
 // isAnsweredBy checks function and unit too, because simple gateways give the latest number to whatever
 // their bus sends next.
-func (t *transaction) isAnsweredBy(answer []byte) bool {
-	if answer[0] == t.request[0] || isGeneral(t.request[0]) {
-		return hasFunctionOf(t.request, answer)
+func (t *transaction) isAnsweredBy(response []byte) bool {
+	if response[0] == t.request[0] || isWildcardUnit(t.request[0]) {
+		return hasFunctionOf(t.request, response)
 	}
-	return fitOf(t.request, answer) == exactFit
+	return matchOf(t.request, response) == exactMatch
 }
 
 // NeedsRedial reports whether the connection is of no more use. The wire sends nothing until Reopen.
-func (w *ServerWire) NeedsRedial() bool { return w.connection.isSpent }
+func (w *ServerWire) NeedsRedial() bool { return w.connection.needsRedial }
 
 // LacksNumbers reports whether an answer does not say which request it belongs to.
-func (w *ServerWire) LacksNumbers() bool { return w.numbering == notSeen && w.unnumbered.isSuspected }
+func (w *ServerWire) LacksNumbers() bool {
+	return w.numbering == numberingUnknown && w.unnumbered.isSuspected
+}
 
 // FreeAt implements Wire.
 func (w *ServerWire) FreeAt(now time.Duration, request []byte) time.Duration {
-	at := max(w.nextAt, w.connection.opened+w.ConnectPause, w.connection.freeAt(request))
+	at := max(w.nextAt, w.connection.openedAt+w.ConnectPause, w.connection.freeAt(request))
 	if w.LacksNumbers() {
 		return max(at, w.unnumbered.freeAt(now, request))
 	}
 	for _, t := range w.sent {
-		if t.request[1] == request[1] && mayName(t.request[0], request[0]) {
+		if t.request[1] == request[1] && mayRespondAs(t.request[0], request[0]) {
 			at = max(at, t.holdUntil)
 		}
 	}
@@ -111,106 +113,106 @@ func (w *ServerWire) Encode(request []byte) []byte { return TCP(w.nextNumber(), 
 // Begin implements Wire.
 func (w *ServerWire) Begin(now time.Duration, request []byte) {
 	w.number = w.nextNumber()
-	w.open = &transaction{number: w.number, request: request, began: now, lag: lag{since: now}}
-	if w.sent = append(w.sent, w.open); len(w.sent) > maxTransactions {
+	w.current = &transaction{number: w.number, request: request, sentAt: now, lag: lag{since: now}}
+	if w.sent = append(w.sent, w.current); len(w.sent) > maxTransactions {
 		w.sent = slices.Delete(w.sent, 0, 1)
 	}
 	w.connection.noteRequest(now)
-	if w.numbering == notSeen {
+	if w.numbering == numberingUnknown {
 		w.unnumbered.begin(now, request)
 	}
 }
 
 // find returns the request whose number an answer has; nil: there is none.
 func (w *ServerWire) find(number uint16) *transaction {
-	maySwap := w.numbering == swapped || w.numbering == notSeen && !w.unnumbered.isSuspected
+	maySwap := w.numbering == numberingSwapped || w.numbering == numberingUnknown && !w.unnumbered.isSuspected
 	for _, t := range slices.Backward(w.sent) {
-		if t.number == number && w.numbering != swapped || t.number == bits.ReverseBytes16(number) && maySwap {
+		if t.number == number && w.numbering != numberingSwapped || t.number == bits.ReverseBytes16(number) && maySwap {
 			return t
 		}
 	}
 	return nil
 }
 
-// take takes a whole frame, with its header.
-func (w *ServerWire) take(now time.Duration, frame []byte) {
-	number, answer := uint16(word(frame, 0)), Seal(slices.Clone(frame[tcpHeader:]))
+// handleFrame takes a whole frame, with its header.
+func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
+	number, response := uint16(word(frame, 0)), Seal(slices.Clone(frame[tcpHeader:]))
 	why := ""
 	switch t := w.find(number); {
-	case t == nil && w.numbering == notSeen:
+	case t == nil && w.numbering == numberingUnknown:
 		before := w.unnumbered.held
-		why = w.unnumbered.take(received{number, answer, now})
+		why = w.unnumbered.handleResponse(received{number, response, now})
 		if held := w.unnumbered.held; held != nil && held != before {
-			w.connection.noteAnswer(now)
+			w.connection.noteResponse(now)
 		}
-	case t == nil && w.open != nil && w.open.isAnsweredBy(answer):
+	case t == nil && w.current != nil && w.current.isAnsweredBy(response):
 		why = fmt.Sprintf("does not have the request's transaction ID %04x, although the server normally echoes IDs; disconnect the server's other clients, or restart the agent if the server was replaced", w.number)
 	case t == nil, t.isAnswered:
 		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: frame})
-	case !t.isAnsweredBy(answer) || w.confirmsAnother(now, t, answer):
-		why = whyUnfit(t.request, answer)
-		w.checkMisfit(now, t, answer)
+	case !t.isAnsweredBy(response) || w.confirmsAnother(now, t, response):
+		why = describeMismatch(t.request, response)
+		w.checkMisfit(now, t, response)
 	default:
-		if w.numbering = repeated; number != t.number {
-			w.numbering = swapped
+		if w.numbering = numberingEchoed; number != t.number {
+			w.numbering = numberingSwapped
 		}
-		w.unnumbered.held, w.unnumbered.bus.likely = nil, nil
-		w.takeAnswer(now, t, answer)
+		w.unnumbered.held, w.unnumbered.bus.tentative = nil, nil
+		w.handleResponse(now, t, response)
 	}
 	if why != "" {
 		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: frame, Why: why})
 	}
 }
 
-// rivals returns the requests before t that were given up, and that an answer fits at least as well as least.
-func (w *ServerWire) rivals(now time.Duration, t *transaction, answer []byte, least fit) []*transaction {
+// pendingMatches returns the requests before t that were given up, and that an answer fits at least as well as least.
+func (w *ServerWire) pendingMatches(now time.Duration, t *transaction, response []byte, minMatch match) []*transaction {
 	return slices.DeleteFunc(slices.Clone(w.sent[:slices.Index(w.sent, t)]), func(old *transaction) bool {
-		hasOtherSize := old.size != 0 && old.size != len(answer) && !isException(answer)
-		return old.owedUntil <= now || fitOf(old.request, answer) < least || hasOtherSize
+		hasOtherSize := old.knownSize != 0 && old.knownSize != len(response) && !isException(response)
+		return old.pendingUntil <= now || matchOf(old.request, response) < minMatch || hasOtherSize
 	})
 }
 
 // confirmsAnother reports whether the answer to a write fits one that was given up better.
-func (w *ServerWire) confirmsAnother(now time.Duration, t *transaction, answer []byte) bool {
-	isOdd := !IsRead(t.request) && fitOf(t.request, answer) != exactFit
-	return isOdd && (len(w.rivals(now, t, answer, exactFit)) > 0 || w.mayBeBuffered(now, t, answer))
+func (w *ServerWire) confirmsAnother(now time.Duration, t *transaction, response []byte) bool {
+	isOdd := !IsRead(t.request) && matchOf(t.request, response) != exactMatch
+	return isOdd && (len(w.pendingMatches(now, t, response, exactMatch)) > 0 || w.mayBeBuffered(now, t, response))
 }
 
-// takeAnswer takes an answer that has the number of t.
-func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte) {
-	h := Heard{Kind: HeardAnswer, Frame: answer, Took: now - t.began}
-	if t != w.open {
+// handleResponse takes an answer that has the number of t.
+func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response []byte) {
+	h := Heard{Kind: HeardAnswer, Frame: response, Took: now - t.sentAt}
+	if t != w.current {
 		h.Kind = HeardLate
 	}
-	switch rivals := w.rivals(now, t, answer, oddFit); {
-	case len(rivals) == 0 && IsRead(t.request) && w.mayBeBuffered(now, t, answer):
-		if t != w.open {
-			w.overdue(now, t, answer)[0].owedUntil = 0
-		} else if !w.resolve(now, t, nil, answer) {
+	switch earlier := w.pendingMatches(now, t, response, partialMatch); {
+	case len(earlier) == 0 && IsRead(t.request) && w.mayBeBuffered(now, t, response):
+		if t != w.current {
+			w.overdueMatches(now, t, response)[0].pendingUntil = 0
+		} else if !w.resolveAmbiguous(now, t, nil, response) {
 			h.Kind, h.Why = HeardUnsure, whyUnsure
 		}
-	case len(rivals) == 0, !IsRead(t.request):
-		t.isAnswered, t.owedUntil, t.holdUntil = true, 0, 0
+	case len(earlier) == 0, !IsRead(t.request):
+		t.isAnswered, t.pendingUntil, t.holdUntil = true, 0, 0
 		for _, old := range w.sent[:slices.Index(w.sent, t)] { // the unit has skipped its earlier reads
-			if len(rivals) == 0 && !isException(answer) && old.request[0] == t.request[0] && IsRead(old.request) {
-				old.owedUntil = 0
+			if len(earlier) == 0 && !isException(response) && old.request[0] == t.request[0] && IsRead(old.request) {
+				old.pendingUntil = 0
 			}
 		}
-	case isException(answer) && answer[2] >= acknowledge: // it is no value, and the unit may still be at work
-		t.owedUntil = t.began + w.config.LateLimit()
-	case t != w.open:
-		rivals[0].owedUntil = 0
-	case !w.resolve(now, t, rivals, answer):
+	case isException(response) && response[2] >= acknowledge: // it is no value, and the unit may still be at work
+		t.pendingUntil = t.sentAt + w.config.LateLimit()
+	case t != w.current:
+		earlier[0].pendingUntil = 0
+	case !w.resolveAmbiguous(now, t, earlier, response):
 		h.Kind, h.Why = HeardUnsure, whyUnsure
-	case !isException(answer):
-		t.size = len(answer)
+	case !isException(response):
+		t.knownSize = len(response)
 	}
-	w.took[t.request[0]] = slower(w.took[t.request[0]], h.Took)
-	w.connection.noteAnswer(now)
-	w.pass(now, t, h)
+	w.responseTime[t.request[0]] = decayingMax(w.responseTime[t.request[0]], h.Took)
+	w.connection.noteResponse(now)
+	w.deliver(now, t, h)
 }
 
-// resolve is for a read whose answer may be that of a rival. It reports whether the answer is right in either case.
+// resolveAmbiguous is for a read whose answer may be that of a rival. It reports whether the answer is right in either case.
 //
 // The read's own answer may still follow, so it becomes the rival of the next one. Of several rivals only that one
 // stays, and the next such reads wait for the others: a moment for each if the answer has come in the usual time,
@@ -219,74 +221,74 @@ func (w *ServerWire) takeAnswer(now time.Duration, t *transaction, answer []byte
 //
 // A gateway may also keep the other responses in a buffer, where no wait removes them. So several rivals end the
 // connection too. They are no rivals after the wait, so each unanswered request causes that at most once.
-func (w *ServerWire) resolve(now time.Duration, t *transaction, rivals []*transaction, answer []byte) (isRight bool) {
-	rivals = append(w.overdue(now, t, answer), rivals...)
-	usual := w.usualTime(t)
-	isPrompt := now <= t.began+usual
-	t.metClose = !slices.ContainsFunc(rivals, func(old *transaction) bool { return !old.metClose })
-	if len(rivals) > 1 && !t.metClose {
-		w.connection.isSpent = true
+func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier []*transaction, response []byte) (isValid bool) {
+	earlier = append(w.overdueMatches(now, t, response), earlier...)
+	usual := w.promptLimit(t)
+	isPrompt := now <= t.sentAt+usual
+	t.isCausedByClose = !slices.ContainsFunc(earlier, func(old *transaction) bool { return !old.isCausedByClose })
+	if len(earlier) > 1 && !t.isCausedByClose {
+		w.connection.needsRedial = true
 	}
 	// A slow answer after the wait may mean that the gateway has stalled again before it caught up.
-	isStillBehind := rivals[0].mayHideOthers && !isPrompt && !t.metClose
-	t.mayHideOthers = len(rivals) > 1 || isStillBehind
-	if t.mayHideOthers || t.metClose && isPrompt {
+	isStillBehind := earlier[0].othersMayComeFirst && !isPrompt && !t.isCausedByClose
+	t.othersMayComeFirst = len(earlier) > 1 || isStillBehind
+	if t.othersMayComeFirst || t.isCausedByClose && isPrompt {
 		timeout := w.config.AnswerTimeout()
-		caughtUp := now + min(usual*time.Duration(len(rivals)), timeout)
+		caughtUp := now + min(usual*time.Duration(len(earlier)), timeout)
 		if isPrompt {
-			t.holdUntil = min(t.began+timeout, caughtUp)
+			t.holdUntil = min(t.sentAt+timeout, caughtUp)
 		} else { // a stall may end just before the timeout
-			t.holdUntil = max(t.began+timeout, caughtUp)
+			t.holdUntil = max(t.sentAt+timeout, caughtUp)
 		}
 	}
 	if isStillBehind { // nobody knows how many answers follow, so none of them ends the wait
-		rivals[0].holdUntil = t.holdUntil
+		earlier[0].holdUntil = t.holdUntil
 	}
 	// After a long pause, even the response to an equal read is too old.
-	isAfterPause := w.isAfterPause(t, rivals)
-	t.followsPause = isAfterPause || rivals[0].followsPause
-	t.isOnlyBuffered = len(rivals) == 1 && (rivals[0].owedUntil <= now || rivals[0].isOnlyBuffered)
-	isTooOld := isAfterPause || len(rivals) == 1 && w.mayBeOnePollOld(now, t, rivals[0])
-	isRight = !isTooOld
-	for _, old := range rivals {
-		old.owedUntil = min(old.owedUntil, t.holdUntil)
-		isRight = isRight && bytes.Equal(old.request, t.request) && (isPrompt || !old.mayHideOthers)
+	isAfterPause := w.isAfterPause(t, earlier)
+	t.followsPause = isAfterPause || earlier[0].followsPause
+	t.isOnlyBuffered = len(earlier) == 1 && (earlier[0].pendingUntil <= now || earlier[0].isOnlyBuffered)
+	isTooOld := isAfterPause || len(earlier) == 1 && w.mayBeOnePollOld(now, t, earlier[0])
+	isValid = !isTooOld
+	for _, old := range earlier {
+		old.pendingUntil = min(old.pendingUntil, t.holdUntil)
+		isValid = isValid && bytes.Equal(old.request, t.request) && (isPrompt || !old.othersMayComeFirst)
 	}
-	rivals[0].owedUntil = 0
-	if !isRight || !isPrompt || t.mayHideOthers || !t.metClose {
-		t.owedUntil = t.began + w.config.LateLimit()
+	earlier[0].pendingUntil = 0
+	if !isValid || !isPrompt || t.othersMayComeFirst || !t.isCausedByClose {
+		t.pendingUntil = t.sentAt + w.config.LateLimit()
 	}
-	if !t.mayHideOthers && !t.metClose {
-		w.followLag(now, t, rivals[0], answer)
+	if !t.othersMayComeFirst && !t.isCausedByClose {
+		w.trackLag(now, t, earlier[0], response)
 	}
-	return isRight
+	return isValid
 }
 
-// usualTime returns the time within which a response to t counts as prompt.
-func (w *ServerWire) usualTime(t *transaction) time.Duration {
-	return max(2*w.took[t.request[0]], settleTime)
+// promptLimit returns the time within which a response to t counts as prompt.
+func (w *ServerWire) promptLimit(t *transaction) time.Duration {
+	return max(2*w.responseTime[t.request[0]], settleTime)
 }
 
-// pass gives an answer the unit of its request, and passes it to the Bus.
-func (w *ServerWire) pass(now time.Duration, t *transaction, h Heard) {
+// deliver gives an answer the unit of its request, and passes it to the Bus.
+func (w *ServerWire) deliver(now time.Duration, t *transaction, h Heard) {
 	if h.Frame = h.Frame[:len(h.Frame)-crcSize]; h.Kind != HeardUnsure {
 		h.Frame = Seal(append([]byte{t.request[0]}, h.Frame[1:]...))
 	}
 	w.heard = append(w.heard, h)
-	if t == w.open {
-		w.open, w.nextAt = nil, now+w.config.Pause
+	if t == w.current {
+		w.current, w.nextAt = nil, now+w.config.Pause
 	}
 }
 
 // Listen implements Wire.
 func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
-	if wake = Never; w.numbering == notSeen {
+	if wake = Never; w.numbering == numberingUnknown {
 		heard, wake = w.unnumbered.listen(now)
 	}
 	for _, h := range heard {
 		if h.Kind == HeardAnswer || h.Kind == HeardUnsure {
-			w.open.isAnswered = h.Kind == HeardAnswer
-			w.pass(now, w.open, h)
+			w.current.isAnswered = h.Kind == HeardAnswer
+			w.deliver(now, w.current, h)
 		} else {
 			w.heard = append(w.heard, h)
 		}
@@ -297,30 +299,30 @@ func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duratio
 
 // GiveUp implements Wire.
 func (w *ServerWire) GiveUp(now time.Duration) Outcome {
-	if w.open == nil { // the device has got another address
+	if w.current == nil { // the device has got another address
 		return TimedOut
 	}
-	w.open.owedUntil = w.open.began + w.config.LateLimit()
-	w.open, w.nextAt = nil, now+w.config.Pause
+	w.current.pendingUntil = w.current.sentAt + w.config.LateLimit()
+	w.current, w.nextAt = nil, now+w.config.Pause
 	w.dropPartialFrame()
 	w.connection.noteMiss(now)
-	if w.numbering == notSeen {
+	if w.numbering == numberingUnknown {
 		w.unnumbered.giveUp(now)
-		w.connection.isSpent = w.connection.isSpent || w.LacksNumbers()
+		w.connection.needsRedial = w.connection.needsRedial || w.LacksNumbers()
 	}
 	return TimedOut
 }
 
 // Reopen implements Wire. A request stays under way only if its answer has come and is held.
 func (w *ServerWire) Reopen(now time.Duration) {
-	byServer := !w.connection.isSpent
-	if w.open != nil && w.BusyUntil() <= now {
-		w.open.metClose = true
+	byServer := !w.connection.needsRedial
+	if w.current != nil && w.BusyUntil() <= now {
+		w.current.isCausedByClose = true
 		w.GiveUp(now)
 		w.heard = append(w.heard, Heard{Kind: HeardClose})
 	}
 	w.connection.reopen(now, byServer)
-	w.rest, w.isLost = nil, false
+	w.partial, w.isOutOfSync = nil, false
 }
 
 // BusyUntil implements Wire.
@@ -336,7 +338,7 @@ func (w *ServerWire) SettledAt() (at time.Duration) {
 	}
 	for _, t := range w.sent {
 		if !t.isOnlyBuffered {
-			at = max(at, t.owedUntil)
+			at = max(at, t.pendingUntil)
 		}
 	}
 	return at
@@ -347,7 +349,7 @@ func (w *ServerWire) readsOvertakeAt() time.Duration {
 	at := w.SettledAt()
 	for _, t := range w.sent {
 		if t.isOnlyBuffered {
-			at = max(at, t.owedUntil)
+			at = max(at, t.pendingUntil)
 		}
 	}
 	return at
@@ -356,19 +358,19 @@ func (w *ServerWire) readsOvertakeAt() time.Duration {
 // Receive implements Wire.
 func (w *ServerWire) Receive(now time.Duration, p []byte) {
 	var noise []byte
-	for p = append(w.rest, p...); len(p) >= tcpHeader; {
+	for p = append(w.partial, p...); len(p) >= tcpHeader; {
 		size := w.frameSize(p)
-		if size == sizeLater || size > len(p) {
+		if size == sizeIncomplete || size > len(p) {
 			break
 		}
 		if size == sizeUnknown || isCutShort(p, size) {
-			noise, p, w.isLost = append(noise, p[0]), p[1:], true
+			noise, p, w.isOutOfSync = append(noise, p[0]), p[1:], true
 			continue
 		}
-		w.take(now, p[:size])
-		p, w.isLost = p[size:], false
+		w.handleFrame(now, p[:size])
+		p, w.isOutOfSync = p[size:], false
 	}
-	w.rest = slices.Clone(p)
+	w.partial = slices.Clone(p)
 	if len(noise) > 0 {
 		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: noise})
 	}
@@ -381,19 +383,19 @@ func (w *ServerWire) frameSize(p []byte) int {
 		return sizeUnknown
 	}
 	if len(p) <= tcpHeader+2 && len(p) != tcpHeader+word(p, 4) {
-		return sizeLater
+		return sizeIncomplete
 	}
 	_, _, _, err := ParseTCP(p)
 	own := w.find(uint16(word(p, 0)))
-	mayBeAny := own == nil && err == nil && (!w.isLost || w.numbering == notSeen)
+	mayBeAny := own == nil && err == nil && (!w.isOutOfSync || w.numbering == numberingUnknown)
 	for _, t := range w.sent {
-		if t == own || mayBeAny && mayName(t.request[0], p[tcpHeader]) {
+		if t == own || mayBeAny && mayRespondAs(t.request[0], p[tcpHeader]) {
 			if size := agreedSize(t.request, p[tcpHeader:]); size > 0 {
 				return tcpHeader + size
 			}
 		}
 	}
-	if err != nil || w.isLost && own == nil {
+	if err != nil || w.isOutOfSync && own == nil {
 		return sizeUnknown
 	}
 	return tcpHeader + word(p, 4)
@@ -406,9 +408,9 @@ func agreedSize(request, p []byte) int {
 	case len(p) < 2 || !hasFunctionOf(request, p):
 	case p[1] != request[1]:
 		return 3
-	case AnswerSize(request) == maxFrame:
+	case ExpectedResponseSize(request) == maxFrame:
 	case p[1] > 4 && p[1] != 23, len(p) > 2 && int(p[2]) == byteCount(request):
-		return AnswerSize(request) - crcSize
+		return ExpectedResponseSize(request) - crcSize
 	}
 	return 0
 }
@@ -429,8 +431,8 @@ func isCutShort(p []byte, size int) bool {
 
 // dropPartialFrame drops the begin of a frame whose request is given up. Its rest may still come, or never.
 func (w *ServerWire) dropPartialFrame() {
-	if len(w.rest) > tcpHeader {
-		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: w.rest, Why: "is incomplete; check the server's firmware, or the gateway's line settings"})
+	if len(w.partial) > tcpHeader {
+		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: w.partial, Why: "is incomplete; check the server's firmware, or the gateway's line settings"})
 	}
-	w.rest, w.isLost = nil, w.isLost || len(w.rest) > 0
+	w.partial, w.isOutOfSync = nil, w.isOutOfSync || len(w.partial) > 0
 }

@@ -15,55 +15,55 @@ const (
 
 // connection knows when the connection to a server is of no more use, and when the server may close it.
 type connection struct {
-	opened        time.Duration
-	answers       int
-	first, latest time.Duration // of these answers
-	misses        int           // requests that were given up since the last answer
-	missesSince   time.Duration // the begin of the first of them
-	isSpent       bool          // the server must be dialled again
-	hasMissed     bool          // any request was given up
-	isBehind      bool          // a buffered response has come since the last answer; see checkMisfit
+	openedAt                        time.Duration
+	responses                       int
+	firstResponseAt, lastResponseAt time.Duration // of these answers
+	misses                          int           // requests that were given up since the last answer
+	missesSince                     time.Duration // the begin of the first of them
+	needsRedial                     bool          // the server must be dialled again
+	hasMissed                       bool          // any request was given up
+	isBehind                        bool          // a buffered response has come since the last answer; see checkMisfit
 
-	closes     bool // the server has closed a connection right after an answer
-	isOneShot  bool // it has closed the last one so, and after its only answer
-	writeWaits bool // a write waits for the close, and the answer to a read would prolong that
+	closesAfterResponse bool // the server has closed a connection right after an answer
+	isOneShot           bool // it has closed the last one so, and after its only answer
+	isWriteWaiting      bool // a write waits for the close, and the answer to a read would prolong that
 }
 
 // freeAt returns from when on a request will not meet a close. Only a write needs to wait for that, since a read
 // is sent again.
 func (c *connection) freeAt(request []byte) time.Duration {
 	switch {
-	case c.isSpent:
+	case c.needsRedial:
 		return Never
-	case !c.closes || c.answers == 0 || c.latest >= c.first+steadyTime:
+	case !c.closesAfterResponse || c.responses == 0 || c.lastResponseAt >= c.firstResponseAt+steadyTime:
 		return 0
 	}
-	if c.writeWaits = c.writeWaits || !IsRead(request); c.writeWaits || c.isOneShot && c.answers == 1 {
-		return c.latest + closeTime
+	if c.isWriteWaiting = c.isWriteWaiting || !IsRead(request); c.isWriteWaiting || c.isOneShot && c.responses == 1 {
+		return c.lastResponseAt + closeTime
 	}
 	return 0
 }
 
 func (c *connection) noteRequest(now time.Duration) {
-	if c.writeWaits = c.writeWaits && now < c.latest+closeTime; c.misses == 0 {
+	if c.isWriteWaiting = c.isWriteWaiting && now < c.lastResponseAt+closeTime; c.misses == 0 {
 		c.missesSince = now
 	}
 }
 
-func (c *connection) noteAnswer(at time.Duration) {
-	if c.answers++; c.answers == 1 {
-		c.first = at
+func (c *connection) noteResponse(at time.Duration) {
+	if c.responses++; c.responses == 1 {
+		c.firstResponseAt = at
 	}
-	c.latest, c.misses, c.missesSince, c.isBehind = at, 0, at, false
+	c.lastResponseAt, c.misses, c.missesSince, c.isBehind = at, 0, at, false
 }
 
 func (c *connection) noteMiss(now time.Duration) {
 	c.misses, c.hasMissed = c.misses+1, true
-	c.isSpent = c.isSpent || c.isBehind || c.misses >= 2 && now >= c.missesSince+stuckAfter
+	c.needsRedial = c.needsRedial || c.isBehind || c.misses >= 2 && now >= c.missesSince+stuckAfter
 }
 
 // reopen begins the next connection. byServer: the agent has not ended the last one.
 func (c *connection) reopen(now time.Duration, byServer bool) {
-	hasClosed := byServer && c.answers > 0 && now < c.latest+reopenTime
-	*c = connection{opened: now, closes: c.closes || hasClosed, isOneShot: hasClosed && c.answers == 1}
+	hasClosed := byServer && c.responses > 0 && now < c.lastResponseAt+reopenTime
+	*c = connection{openedAt: now, closesAfterResponse: c.closesAfterResponse || hasClosed, isOneShot: hasClosed && c.responses == 1}
 }

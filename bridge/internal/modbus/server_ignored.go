@@ -28,8 +28,8 @@ type ignoredRead struct {
 	skipUntil time.Duration
 }
 
-// take removes the entry of a request, and returns it.
-func (s *ignoredReads) take(request []byte) (r ignoredRead, found bool) {
+// remove removes the entry of a request, and returns it.
+func (s *ignoredReads) remove(request []byte) (r ignoredRead, found bool) {
 	at := slices.IndexFunc(*s, func(r ignoredRead) bool { return bytes.Equal(r.request, request) })
 	if at < 0 {
 		return r, false
@@ -39,10 +39,10 @@ func (s *ignoredReads) take(request []byte) (r ignoredRead, found bool) {
 	return r, true
 }
 
-// missed notes a read without a response. From its second miss on, it is skipped for twice as long as it has
+// noteMiss notes a read without a response. From its second miss on, it is skipped for twice as long as it has
 // been failing, so a read that was only unlucky is soon sent again.
-func (s *ignoredReads) missed(now, sent time.Duration, request []byte) {
-	r, found := s.take(request)
+func (s *ignoredReads) noteMiss(now, sent time.Duration, request []byte) {
+	r, found := s.remove(request)
 	if !found {
 		r = ignoredRead{request: request, since: sent}
 	}
@@ -55,9 +55,9 @@ func (s *ignoredReads) missed(now, sent time.Duration, request []byte) {
 	*s = append(*s, r)
 }
 
-// answered notes the response to a request.
-func (s *ignoredReads) answered(request []byte) {
-	s.take(request)
+// noteResponse notes the response to a request.
+func (s *ignoredReads) noteResponse(request []byte) {
+	s.remove(request)
 	for i, r := range *s {
 		if r.request[0] == request[0] {
 			(*s)[i].isUnitUp = true
@@ -83,8 +83,8 @@ func (b *Bus[C]) skipIgnored(now time.Duration) {
 		return
 	}
 	isSkipped := func(e *entry[C]) bool { return len(e.resentFor) == 0 && b.ignored.isSkipped(now, e.Frame) }
-	for _, e := range b.schedule.take(isSkipped) {
-		b.evidence.skipped(now, e.Frame)
+	for _, e := range b.schedule.remove(isSkipped) {
+		b.evidence.noteSkipped(now, e.Frame)
 		b.report.Ended = append(b.report.Ended, Result[C]{Request: e.Request, Outcome: Unsent, IsSkipped: true})
 	}
 }

@@ -123,8 +123,8 @@ func FuzzServerWire(f *testing.F) {
 		now := 10 * time.Second
 		for piece := range slices.Chunk(all, int(size)+1) {
 			now += 100 * time.Millisecond
-			if w.Receive(now, piece); len(w.rest) >= tcpHeader+maxFrame-crcSize || len(w.unnumbered.recent) > maxTransactions+1 {
-				t.Fatalf("the wire keeps %d bytes", len(w.rest))
+			if w.Receive(now, piece); len(w.partial) >= tcpHeader+maxFrame-crcSize || len(w.unnumbered.recent) > maxTransactions+1 {
+				t.Fatalf("the wire keeps %d bytes", len(w.partial))
 			}
 			heard, _ := w.Listen(now)
 			for _, h := range heard {

@@ -15,52 +15,54 @@ const (
 // Splitter finds the RTU requests in the bytes of a program, and drops all other bytes. It keeps
 // at most the bytes of one frame. The zero value is ready. It is not safe for concurrent use.
 type Splitter struct {
-	rest     []byte        // bytes that are no request so far
-	burst    int           // where in rest the bytes after the last silence begin
-	last     time.Duration // when the last byte came
-	searched bool          // there was silence after rest, and it ends with no request
+	pending    []byte        // bytes that are no request so far
+	burstStart int           // where in rest the bytes after the last silence begin
+	lastByteAt time.Duration // when the last byte came
+	isSearched bool          // there was silence after rest, and it ends with no request
 }
 
 // Split takes the program's next bytes; p is empty for a call at the Deadline. It returns the
 // requests that are whole now, and how many bytes it has dropped.
 func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, dropped int) {
-	if now >= s.last+programSilence && !s.searched {
-		s.searched = true
+	if now >= s.lastByteAt+programSilence && !s.isSearched {
+		s.isSearched = true
 		if at := s.lastRequest(); at >= 0 {
-			requests, dropped, s.rest = append(requests, s.rest[at:]), at, nil
+			requests, dropped, s.pending = append(requests, s.pending[at:]), at, nil
 		}
 	}
-	if now >= s.last+staleAfter {
-		dropped, s.rest = dropped+len(s.rest), nil
+	if now >= s.lastByteAt+staleAfter {
+		dropped, s.pending = dropped+len(s.pending), nil
 	}
 	if len(p) == 0 {
 		return requests, dropped
 	}
-	if s.searched {
-		s.burst = len(s.rest)
+	if s.isSearched {
+		s.burstStart = len(s.pending)
 	}
-	s.last, s.searched = now, false
-	all := slices.Concat(s.rest, p)
+	s.lastByteAt, s.isSearched = now, false
+	all := slices.Concat(s.pending, p)
 	rest := all
 	for size := requestSize(rest); size > 0 && size <= len(rest) && IsFrame(rest[:size]); size = requestSize(rest) {
 		requests, rest = append(requests, rest[:size:size]), rest[size:]
 	}
 	surplus := max(len(rest)-maxFrame, 0)
-	s.rest = slices.Clone(rest[surplus:])
-	s.burst = max(s.burst-(len(all)-len(s.rest)), 0)
+	s.pending = slices.Clone(rest[surplus:])
+	s.burstStart = max(s.burstStart-(len(all)-len(s.pending)), 0)
 	return requests, dropped + surplus
 }
 
 // End is Split after the program's last byte: it does not wait for silence.
-func (s *Splitter) End() (requests [][]byte, dropped int) { return s.Split(s.last+staleAfter, nil) }
+func (s *Splitter) End() (requests [][]byte, dropped int) {
+	return s.Split(s.lastByteAt+staleAfter, nil)
+}
 
 // lastRequest returns where in rest a request begins that ends with it; -1: nowhere.
 func (s *Splitter) lastRequest() int {
-	for at := range s.rest {
-		p := s.rest[at:]
+	for at := range s.pending {
+		p := s.pending[at:]
 		size := requestSize(p)
 		// A frame that ends with the byte 0 has a right CRC without that byte too.
-		if (at == 0 || at == s.burst || size == len(p)) && size != len(p)+1 && IsFrame(p) {
+		if (at == 0 || at == s.burstStart || size == len(p)) && size != len(p)+1 && IsFrame(p) {
 			return at
 		}
 	}
@@ -69,11 +71,11 @@ func (s *Splitter) lastRequest() int {
 
 // Deadline returns when Split has to be called again, if no bytes come before.
 func (s *Splitter) Deadline() (at time.Duration, ok bool) {
-	if s.searched {
-		return s.last + staleAfter, len(s.rest) > 0
+	if s.isSearched {
+		return s.lastByteAt + staleAfter, len(s.pending) > 0
 	}
-	return s.last + programSilence, len(s.rest) > 0
+	return s.lastByteAt + programSilence, len(s.pending) > 0
 }
 
 // IsStuck reports whether silence has followed bytes that are no request so far.
-func (s *Splitter) IsStuck() bool { return s.searched && len(s.rest) > 0 }
+func (s *Splitter) IsStuck() bool { return s.isSearched && len(s.pending) > 0 }

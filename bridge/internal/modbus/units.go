@@ -5,44 +5,44 @@ import "time"
 const (
 	// downShare is the part of the bus that all units that are down may take while others wait: a fifth.
 	downShare = 5
-	// askedLately is for how long after a request a unit that is down claims its part of that share.
-	askedLately = 30 * time.Second
-	// answerMargin is added to the time in which a unit's answer is expected.
-	answerMargin = 50 * time.Millisecond
+	// activeWindow is for how long after a request a unit that is down claims its part of that share.
+	activeWindow = 30 * time.Second
+	// responseMargin is added to the time in which a unit's answer is expected.
+	responseMargin = 50 * time.Millisecond
 )
 
 // unit is what a bus knows of one address.
 type unit struct {
-	hasAnswered bool
-	misses      int           // requests in a row without an answer
-	took        time.Duration // of its answers; see slower
-	asked       time.Duration // when a request for it was last queued
+	hasResponded bool
+	misses       int           // requests in a row without an answer
+	responseTime time.Duration // of its answers; see slower
+	lastQueuedAt time.Duration // when a request for it was last queued
 	// While it is down and others wait, a read waits until nextRead, and a write lets reads go first
 	// until nextWrite.
 	nextRead, nextWrite time.Duration
 	// The wait for its last request ended early, and its answer may come until cutUntil. If noise is
 	// heard by then, that may be the answer, damaged by the next request. So it needsTime next time.
-	cutUntil  time.Duration
-	needsTime bool
+	cutShortUntil    time.Duration
+	needsFullTimeout bool
 }
 
 // isDown reports whether the unit's next answer is not expected. One miss of a known unit may be noise.
-func (u *unit) isDown() bool { return u.misses >= 2 || u.misses == 1 && !u.hasAnswered }
+func (u *unit) isDown() bool { return u.misses >= 2 || u.misses == 1 && !u.hasResponded }
 
 // isAsleep reports whether the unit has answered before and is down now.
-func (u *unit) isAsleep() bool { return u.hasAnswered && u.isDown() }
+func (u *unit) isAsleep() bool { return u.hasResponded && u.isDown() }
 
-// expectedIn returns the time in which an answer of the unit is expected, without that on the wire.
-func (u *unit) expectedIn(timeout time.Duration) time.Duration {
-	if !u.hasAnswered {
+// expectedResponseTime returns the time in which an answer of the unit is expected, without that on the wire.
+func (u *unit) expectedResponseTime(timeout time.Duration) time.Duration {
+	if !u.hasResponded {
 		return min(timeout/4, time.Second)
 	}
-	return min(2*u.took+answerMargin, timeout)
+	return min(2*u.responseTime+responseMargin, timeout)
 }
 
-// slower returns the time of a unit's slower answers: it follows a longer time at once, and a shorter
+// decayingMax returns the time of a unit's slower answers: it follows a longer time at once, and a shorter
 // one slowly.
-func slower(before, took time.Duration) time.Duration { return max(took, before-(before-took)/16) }
+func decayingMax(before, took time.Duration) time.Duration { return max(took, before-(before-took)/16) }
 
 // units knows which units are down, and when they may be asked again.
 type units struct {
@@ -50,19 +50,19 @@ type units struct {
 	nextRead time.Duration // of any unit that is down, so that such reads do not come in a row
 }
 
-// answered notes an answer that has come within the timeout.
-func (s *units) answered(address byte, took time.Duration) {
+// noteResponse notes an answer that has come within the timeout.
+func (s *units) noteResponse(address byte, took time.Duration) {
 	u := &s.all[address]
-	*u = unit{hasAnswered: true, took: slower(u.took, took), asked: u.asked}
+	*u = unit{hasResponded: true, responseTime: decayingMax(u.responseTime, took), lastQueuedAt: u.lastQueuedAt}
 }
 
-// missed notes a request without an answer. It has kept others from the bus for cost.
-func (s *units) missed(now time.Duration, address byte, cost time.Duration, isWrite bool) {
+// noteMiss notes a request without an answer. It has kept others from the bus for cost.
+func (s *units) noteMiss(now time.Duration, address byte, cost time.Duration, isWrite bool) {
 	u := &s.all[address]
-	u.misses, u.needsTime = u.misses+1, false
+	u.misses, u.needsFullTimeout = u.misses+1, false
 	sharing := 0
 	for i := range s.all {
-		if other := &s.all[i]; other == u || other.isDown() && now < other.asked+askedLately {
+		if other := &s.all[i]; other == u || other.isDown() && now < other.lastQueuedAt+activeWindow {
 			sharing++
 		}
 	}
@@ -75,11 +75,11 @@ func (s *units) missed(now time.Duration, address byte, cost time.Duration, isWr
 // readAt returns from when on a unit that is down may be read while others wait.
 func (s *units) readAt(address byte) time.Duration { return max(s.all[address].nextRead, s.nextRead) }
 
-// noise notes bytes that are no frame.
-func (s *units) noise(now time.Duration) {
+// noteNoise notes bytes that are no frame.
+func (s *units) noteNoise(now time.Duration) {
 	for i := range s.all {
-		if u := &s.all[i]; now < u.cutUntil {
-			u.needsTime = true
+		if u := &s.all[i]; now < u.cutShortUntil {
+			u.needsFullTimeout = true
 		}
 	}
 }

@@ -7,10 +7,10 @@ import (
 )
 
 const (
-	// Patience is a little less than the timeout of most Modbus programs, which is 1 s.
-	Patience = 900 * time.Millisecond
-	// turnLimit is how long a read by Modbus TCP waits for its turn.
-	turnLimit = 10 * time.Second
+	// TypicalTimeout is a little less than the timeout of most Modbus programs, which is 1 s.
+	TypicalTimeout = 900 * time.Millisecond
+	// tcpReadLimit is how long a read by Modbus TCP waits for its turn.
+	tcpReadLimit = 10 * time.Second
 	// sendLimit bounds all waits for a turn, as session.MaxAnswerWithin does.
 	sendLimit = time.Minute
 	// slack is for the network and the agents, beyond the measured round trip.
@@ -33,41 +33,41 @@ type Bus struct {
 	RoundTrip time.Duration // to its owner
 	// AnswerWithin is the user's limit for all of a request. 0: the defaults.
 	AnswerWithin time.Duration
-	// IsOld says that the owner runs 0.2.0. It reports a silent unit too late for libmodbus, and the
+	// IsOldOwner says that the owner runs 0.2.0. It reports a silent unit too late for libmodbus, and the
 	// clients of a port take no turns there. So a Modbus TCP request gets Patience for all.
-	IsOld bool
+	IsOldOwner bool
 }
 
 // Deadlines returns two times since the program has sent a request. The request reaches the wire before
 // send, or never: that protects the unit from a late write. Its answer reaches the program before answer,
 // or never: that protects an RTU program from a late value.
-func (b Bus) Deadlines(way Way, request []byte) (send, answer time.Duration) {
+func (b Bus) Deadlines(way Way, request []byte) (send, response time.Duration) {
 	switch isRead := modbus.IsRead(request); {
 	case b.AnswerWithin > 0:
 		return b.AnswerWithin, b.AnswerWithin
-	case way == Numbered && b.IsOld:
-		return Patience, Patience
+	case way == Numbered && b.IsOldOwner:
+		return TypicalTimeout, TypicalTimeout
 	case way == Stream:
-		return Patience, Patience + b.WireTime(modbus.AnswerSize(request))
+		return TypicalTimeout, TypicalTimeout + b.WireTime(modbus.ExpectedResponseSize(request))
 	case !isRead:
-		send = Patience
+		send = TypicalTimeout
 	case way == PTY:
 		send = b.LateLimit() + slack // an answer that may still come holds the read back for that long
 	default:
-		send = turnLimit
+		send = tcpReadLimit
 	}
 	if b.Server { // the request under way may take a whole timeout
 		send += b.AnswerTimeout()
 	}
 	send = min(send, sendLimit)
-	return send, send + b.AnswerTimeout() + b.WireTime(len(request)+modbus.AnswerSize(request)) + b.RoundTrip + slack
+	return send, send + b.AnswerTimeout() + b.WireTime(len(request)+modbus.ExpectedResponseSize(request)) + b.RoundTrip + slack
 }
 
 // Arrival returns the time within which a request must reach the owner. Only a write to a Modbus TCP server
 // has less time for that than for the wire: it may wait for the request under way, but not for an outage.
 func (b Bus) Arrival(way Way, request []byte) time.Duration {
 	if b.AnswerWithin == 0 && !modbus.IsRead(request) {
-		return Patience
+		return TypicalTimeout
 	}
 	send, _ := b.Deadlines(way, request)
 	return send

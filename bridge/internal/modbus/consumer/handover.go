@@ -9,36 +9,36 @@ import (
 const (
 	// Within fastAnswer and its time on the wire, but at most fastLimit, any program is taken to wait for an
 	// answer. libmodbus waits 500 ms.
-	fastAnswer = 200 * time.Millisecond
-	fastLimit  = 400 * time.Millisecond
+	fastResponse = 200 * time.Millisecond
+	fastLimit    = 400 * time.Millisecond
 	// promptRead is how soon a program that waits reads its input.
 	promptRead = 10 * time.Millisecond
 	// promptLimit is how long such a program may need on a loaded machine.
 	promptLimit = 200 * time.Millisecond
-	// firstLook and lastLook bound the pause between two looks at the PTY.
-	firstLook = time.Millisecond
-	lastLook  = 20 * time.Millisecond
-	// habit is how many times in a row a program must do something until it counts as its habit.
-	habit = 2
-	// cautionFor is for how many answers a program counts as out of step after it has left bytes unread.
-	cautionFor = 8
+	// minPollInterval and lastLook bound the pause between two looks at the PTY.
+	minPollInterval = time.Millisecond
+	maxPollInterval = 20 * time.Millisecond
+	// habitCount is how many times in a row a program must do something until it counts as its habit.
+	habitCount = 2
+	// cautiousResponses is for how many answers a program counts as out of step after it has left bytes unread.
+	cautiousResponses = 8
 )
 
 // Terminal is a PTY, as far as its program's input can be seen.
 type Terminal interface {
 	// Unread returns how many bytes the program has not read yet. isBusy says that the program may have
 	// written or flushed before that, and the Handover was not told yet. Without isSeen nothing is known.
-	Unread() (n int, isBusy, isSeen bool)
+	Unread() (n int, isBusy, isVisible bool)
 	// TakeBack removes the unread bytes, and returns their number.
 	TakeBack() int
 }
 
 // The states of a Handover.
 const (
-	idle    = iota
-	held    // the answer waits until the terminal is not busy
-	probing // the program has got its first byte
-	given   // the program has got all of it, and was not seen to read it
+	idle      = iota
+	held      // the answer waits until the terminal is not busy
+	probing   // the program has got its first byte
+	delivered // the program has got all of it, and was not seen to read it
 )
 
 // Handover gives answers to a program on a PTY. Many programs never drop their input, so an answer that
@@ -55,70 +55,72 @@ type Handover struct {
 	Terminal Terminal
 	Write    func(p []byte)
 
-	asked    time.Duration // the program's latest request
-	state    int
-	answer   Answer
-	offered  time.Duration // when the program got the first byte, or all
-	unread   time.Duration // when that was last seen unread
-	isSlow   bool          // of the answer
-	hasSlept bool          // before the program read the first byte, so it may never read the rest
-	isOpen   bool          // the answer's Done was not called yet
+	requestAt     time.Duration // the program's latest request
+	state         int
+	response      Response
+	offeredAt     time.Duration // when the program got the first byte, or all
+	unreadAt      time.Duration // when that was last seen unread
+	isSlow        bool          // of the answer
+	hasSlept      bool          // before the program read the first byte, so it may never read the rest
+	isDonePending bool          // the answer's Done was not called yet
 
-	hadStray   bool          // the last first byte has lain until the program's next request
-	hasFlushed bool          // since the latest request
-	flushes    int           // requests in a row after a flush
-	prompt     int           // answers that the program has read at once
-	sleep      time.Duration // it has read an answer this long after its request, and not at once
-	gaveUp     time.Duration // the shortest time after which it has gone on without an answer; 0: never
-	caution    int           // this many more answers are not fast, however soon they come
+	hadStrayByte    bool          // the last first byte has lain until the program's next request
+	hasFlushed      bool          // since the latest request
+	flushes         int           // requests in a row after a flush
+	promptReads     int           // answers that the program has read at once
+	sleepTime       time.Duration // it has read an answer this long after its request, and not at once
+	shortestTimeout time.Duration // the shortest time after which it has gone on without an answer; 0: never
+	cautionLeft     int           // this many more answers are not fast, however soon they come
 }
 
-// Answer is an answer for a Handover.
-type Answer struct {
-	Frame []byte
-	Wire  time.Duration // of request and answer
+// Response is an answer for a Handover.
+type Response struct {
+	Frame    []byte
+	WireTime time.Duration // of request and answer
 	// Until is when it is dropped. Blind is when it is dropped if the terminal cannot be seen.
-	Until, Blind time.Duration
+	Until, BlindUntil time.Duration
 	// Done is called once. isGiven: the program has got the whole answer.
-	Done func(isGiven bool)
+	Done func(isDelivered bool)
 }
 
-// Flushed notes that the program has dropped its input.
-func (h *Handover) Flushed() {
+// NoteFlush notes that the program has dropped its input.
+func (h *Handover) NoteFlush() {
 	h.hasFlushed = true
 	h.end(false)
 }
 
-// Wrote notes that the program has written bytes. It waits for no earlier answer then.
-func (h *Handover) Wrote(now time.Duration) {
-	if h.state == probing || h.state == given {
-		h.hadStray = h.state == probing && h.sleep == 0
+// NoteWrite notes that the program has written bytes. It waits for no earlier answer then.
+func (h *Handover) NoteWrite(now time.Duration) {
+	if h.state == probing || h.state == delivered {
+		h.hadStrayByte = h.state == probing && h.sleepTime == 0
 		if left := h.Terminal.TakeBack(); left > 0 && !h.hasSlept || h.state == probing {
 			h.beCautious()
-		} else if left == 0 && now <= h.offered+promptRead {
-			h.prompt++
+		} else if left == 0 && now <= h.offeredAt+promptRead {
+			h.promptReads++
 		}
 	}
 	h.end(false)
 }
 
-// Asked notes a whole request.
-func (h *Handover) Asked(now time.Duration) {
+// NoteRequest notes a whole request.
+func (h *Handover) NoteRequest(now time.Duration) {
 	if h.flushes++; !h.hasFlushed {
 		h.flushes = 0
 	}
-	h.asked, h.hasFlushed = now, false
+	h.requestAt, h.hasFlushed = now, false
 }
 
-// GaveUp notes that the program has waited only this long for an answer.
-func (h *Handover) GaveUp(after time.Duration) {
-	if h.gaveUp == 0 || after < h.gaveUp {
-		h.gaveUp = after
+// NoteTimeout notes that the program has waited only this long for an answer.
+func (h *Handover) NoteTimeout(after time.Duration) {
+	if h.shortestTimeout == 0 || after < h.shortestTimeout {
+		h.shortestTimeout = after
 	}
 }
 
 // Offer takes the answer to the latest request. Call Step next.
-func (h *Handover) Offer(a Answer) { h.state, h.answer, h.isOpen, h.hasSlept = held, a, true, false }
+func (h *Handover) Offer(a Response) {
+	h.state, h.response, h.isDonePending, h.hasSlept = held, a, true, false
+}
 
 // Stop takes back a first byte whose rest would never follow.
 func (h *Handover) Stop() {
@@ -128,112 +130,112 @@ func (h *Handover) Stop() {
 	h.end(false)
 }
 
-func (h *Handover) end(isGiven bool) {
-	if h.state = idle; h.isOpen {
-		h.isOpen = false
-		h.answer.Done(isGiven)
+func (h *Handover) end(isDelivered bool) {
+	if h.state = idle; h.isDonePending {
+		h.isDonePending = false
+		h.response.Done(isDelivered)
 	}
 }
 
 // beCautious lets the next answers go as slow ones. A fast answer does not prolong that, since a program
 // that reads only once would never get a whole answer again.
 func (h *Handover) beCautious() {
-	if h.caution == 0 || h.isSlow {
-		h.caution = cautionFor
+	if h.cautionLeft == 0 || h.isSlow {
+		h.cautionLeft = cautiousResponses
 	}
 }
 
 // isPrompt reports whether the program is known to read at once while it waits.
-func (h *Handover) isPrompt() bool { return h.prompt >= habit && h.sleep == 0 }
+func (h *Handover) isPrompt() bool { return h.promptReads >= habitCount && h.sleepTime == 0 }
 
 // Step looks at the terminal, and returns when to call it again. That may be modbus.Never.
 func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 	if h.state == idle {
 		return modbus.Never
 	}
-	unread, isBusy, isSeen := h.Terminal.Unread()
+	unread, isBusy, isVisible := h.Terminal.Unread()
 	switch {
-	case h.state == given:
-		return h.checkGiven(now, unread, isSeen)
-	case now >= h.answer.Until, !isSeen && now >= h.answer.Blind:
+	case h.state == delivered:
+		return h.checkDelivered(now, unread, isVisible)
+	case now >= h.response.Until, !isVisible && now >= h.response.BlindUntil:
 		h.Stop()
 		return modbus.Never
-	case isBusy && isSeen:
-		return now + firstLook
-	case h.state == held && (!isSeen || h.goesWhole(now)):
-		return h.give(now, h.answer.Frame)
+	case isBusy && isVisible:
+		return now + minPollInterval
+	case h.state == held && (!isVisible || h.decideWhole(now)):
+		return h.deliver(now, h.response.Frame)
 	case h.state == held:
 		return h.probe(now)
 	case unread == 0:
-		if h.unread <= h.offered+promptRead {
-			h.prompt++
+		if h.unreadAt <= h.offeredAt+promptRead {
+			h.promptReads++
 		} else if !h.isPrompt() { // else its machine was busy
-			h.sleep, h.caution, h.hasSlept = h.unread-h.asked, 0, true
+			h.sleepTime, h.cautionLeft, h.hasSlept = h.unreadAt-h.requestAt, 0, true
 		}
-		return h.give(now, h.answer.Frame[1:])
-	case (h.isPrompt() || h.hadStray && h.isSlow) && now >= h.offered+promptLimit:
+		return h.deliver(now, h.response.Frame[1:])
+	case (h.isPrompt() || h.hadStrayByte && h.isSlow) && now >= h.offeredAt+promptLimit:
 		// A stray byte ends a read early: libmodbus waits only 0.5 s for the next one. If the answer takes
 		// longer, its first byte would be the next stray one, and so on for ever. That of a fast answer stays,
 		// since it shows how long a script sleeps.
 		if h.Terminal.TakeBack() == 0 { // it was read just now
-			return now + firstLook
+			return now + minPollInterval
 		}
-		h.prompt, h.hadStray = min(h.prompt, habit-1), false // if it has begun to sleep, the next byte waits for it
+		h.promptReads, h.hadStrayByte = min(h.promptReads, habitCount-1), false // if it has begun to sleep, the next byte waits for it
 		h.end(false)
 		return modbus.Never
 	}
-	h.unread = now
-	return now + min(max((now-h.offered)/2, firstLook), lastLook)
+	h.unreadAt = now
+	return now + min(max((now-h.offeredAt)/2, minPollInterval), maxPollInterval)
 }
 
-// goesWhole decides whether the program is taken to wait for the answer that is held.
-func (h *Handover) goesWhole(now time.Duration) bool {
-	fast, took := min(fastAnswer+h.answer.Wire, fastLimit), now-h.asked
-	if h.gaveUp > 0 {
-		fast = min(fast, h.gaveUp/2)
+// decideWhole decides whether the program is taken to wait for the answer that is held.
+func (h *Handover) decideWhole(now time.Duration) bool {
+	fast, took := min(fastResponse+h.response.WireTime, fastLimit), now-h.requestAt
+	if h.shortestTimeout > 0 {
+		fast = min(fast, h.shortestTimeout/2)
 	}
-	h.isSlow = took > max(fast, h.sleep-h.sleep/8)
-	isCautious := h.caution > 0
+	h.isSlow = took > max(fast, h.sleepTime-h.sleepTime/8)
+	isCautious := h.cautionLeft > 0
 	if isCautious {
-		h.caution--
+		h.cautionLeft--
 	}
-	return h.flushes >= habit || !h.isSlow && !isCautious
+	return h.flushes >= habitCount || !h.isSlow && !isCautious
 }
 
 func (h *Handover) probe(now time.Duration) (wake time.Duration) {
-	h.Write(h.answer.Frame[:1])
-	h.state, h.offered, h.unread = probing, now, now
-	return now + firstLook
+	h.Write(h.response.Frame[:1])
+	h.state, h.offeredAt, h.unreadAt = probing, now, now
+	return now + minPollInterval
 }
 
-// give writes the answer, or its rest.
-func (h *Handover) give(now time.Duration, p []byte) (wake time.Duration) {
+// deliver writes the answer, or its rest.
+func (h *Handover) deliver(now time.Duration, p []byte) (wake time.Duration) {
 	h.Write(p)
 	isRest := h.state == probing
-	h.hadStray = false
+	h.hadStrayByte = false
 	h.end(true)
-	if h.state, h.offered = given, now; isRest {
-		h.answer.Frame = nil
+	if h.state, h.offeredAt = delivered, now; isRest {
+		h.response.Frame = nil
 	}
 	return now + promptRead
 }
 
-// checkGiven looks whether the program has read the answer at once. If it usually does, and has not, it
+// checkDelivered looks whether the program has read the answer at once. If it usually does, and has not, it
 // may have given up before this agent read its request. Then only the first byte stays.
-func (h *Handover) checkGiven(now time.Duration, unread int, isSeen bool) (wake time.Duration) {
+func (h *Handover) checkDelivered(now time.Duration, unread int, isVisible bool) (wake time.Duration) {
 	switch {
-	case !isSeen:
+	case !isVisible:
 		h.state = idle
 	case unread == 0:
-		if h.state = idle; h.answer.Frame != nil {
-			h.prompt++
+		if h.state = idle; h.response.Frame != nil {
+			h.promptReads++
 		}
-	case h.isPrompt() && h.flushes < habit && unread == len(h.answer.Frame):
+	case h.isPrompt() && h.flushes < habitCount && unread == len(h.response.Frame):
 		n := h.Terminal.TakeBack()
-		if n == len(h.answer.Frame) {
+		if n == len(h.response.Frame) {
 			return h.probe(now)
 		}
-		h.Write(h.answer.Frame[len(h.answer.Frame)-n:]) // the program has begun to read
+		h.Write(h.response.Frame[len(h.response.Frame)-n:]) // the program has begun to read
 	}
 	return modbus.Never
 }

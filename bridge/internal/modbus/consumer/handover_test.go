@@ -40,11 +40,11 @@ func (s *scene) pass(d time.Duration) {
 
 // exchange lets the program ask, and the answer come after took.
 func (s *scene) exchange(took time.Duration) {
-	s.Wrote(s.now)
-	s.Asked(s.now)
+	s.NoteWrite(s.now)
+	s.NoteRequest(s.now)
 	asked := s.now
 	s.pass(took)
-	s.Offer(consumer.Answer{Frame: []byte(answer), Until: asked + 5*time.Second, Blind: asked + consumer.Patience, Done: func(isGiven bool) {
+	s.Offer(consumer.Response{Frame: []byte(answer), Until: asked + 5*time.Second, BlindUntil: asked + consumer.TypicalTimeout, Done: func(isGiven bool) {
 		if !isGiven {
 			s.late++
 		}
@@ -131,13 +131,13 @@ func TestHandover(t *testing.T) {
 		}, 1},
 		"a program that flushes before each request": {func(s *scene) {
 			for _, want := range []string{answer[:1], answer} { // any program may flush at its open
-				s.Flushed()
+				s.NoteFlush()
 				s.exchange(700 * ms)
 				s.reads(0, want)
 			}
 		}, 1},
 		"a program that waits very briefly": {func(s *scene) {
-			s.GaveUp(100 * ms)
+			s.NoteTimeout(100 * ms)
 			s.exchange(120 * ms)
 			s.reads(0, answer[:1])
 		}, 0},
@@ -167,7 +167,7 @@ func TestDeadlines(t *testing.T) {
 	read, write := modbus.Seal([]byte{1, 3, 0, 0, 0, 1}), modbus.Seal([]byte{1, 6, 0, 0, 0, 1})
 	bus := consumer.Bus{Config: modbus.Config{Baud: 11_000, Timeout: 2 * time.Second}, RoundTrip: 100 * ms} // 1 ms a byte
 	limited, old := bus, bus
-	limited.AnswerWithin, old.IsOld = 300*ms, true
+	limited.AnswerWithin, old.IsOldOwner = 300*ms, true
 	for name, test := range map[string]struct {
 		bus          consumer.Bus
 		way          consumer.Way

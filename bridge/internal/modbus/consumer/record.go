@@ -35,14 +35,14 @@ type Record struct {
 	mu     sync.Mutex
 	counts Counts
 
-	late, impatient, mixed time.Time     // the last evidence of each
-	overlaps               [2]time.Time  // the last two
-	lateAfter              time.Duration // of the last late answer; 0: not known
-	patience               time.Duration // of the last impatient program
-	isRTU                  bool          // of mixed: a program has sent RTU to a port for Modbus TCP
+	lateAt, impatientAt, wrongWayAt time.Time     // the last evidence of each
+	overlaps                        [2]time.Time  // the last two
+	lateAfter                       time.Duration // of the last late answer; 0: not known
+	impatientWait                   time.Duration // of the last impatient program
+	isRTU                           bool          // of mixed: a program has sent RTU to a port for Modbus TCP
 
-	failingSince, failed time.Time // the first and the last failure in a row; zero: there is none
-	isNoRequest          bool      // the last one were bytes that are no request
+	failingSince, failedAt time.Time // the first and the last failure in a row; zero: there is none
+	isNoRequest            bool      // the last one were bytes that are no request
 }
 
 // Counts returns how the requests have ended so far.
@@ -73,8 +73,8 @@ func (r *Record) Excuse() {
 }
 
 func (r *Record) failLocked(isNoRequest bool) {
-	if r.failed, r.isNoRequest = time.Now(), isNoRequest; r.failingSince.IsZero() {
-		r.failingSince = r.failed
+	if r.failedAt, r.isNoRequest = time.Now(), isNoRequest; r.failingSince.IsZero() {
+		r.failingSince = r.failedAt
 	}
 }
 
@@ -89,14 +89,14 @@ func (r *Record) NoteNoRequest() {
 func (r *Record) NoteLate(after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.late, r.lateAfter = time.Now(), after
+	r.lateAt, r.lateAfter = time.Now(), after
 }
 
 // NoteImpatient notes that a program whose answers cannot be taken back has waited less than its deadline.
 func (r *Record) NoteImpatient(waited time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.impatient, r.patience = time.Now(), waited
+	r.impatientAt, r.impatientWait = time.Now(), waited
 }
 
 // NoteOverlap notes a sign of two programs on one PTY, such as a request within Overlap after a read that
@@ -111,7 +111,7 @@ func (r *Record) NoteOverlap() {
 func (r *Record) NoteWrongWay(expected Way) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mixed, r.isRTU = time.Now(), expected == Numbered
+	r.wrongWayAt, r.isRTU = time.Now(), expected == Numbered
 }
 
 func isRecent(t time.Time) bool { return !t.IsZero() && time.Since(t) < modbus.FaultMemory }
@@ -120,20 +120,20 @@ func isRecent(t time.Time) bool { return !t.IsZero() && time.Since(t) < modbus.F
 func (r *Record) Problem() problem.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	failsLong := !r.failingSince.IsZero() && isRecent(r.failed) && r.failed.Sub(r.failingSince) >= modbus.FailingLimit
+	failsLong := !r.failingSince.IsZero() && isRecent(r.failedAt) && r.failedAt.Sub(r.failingSince) >= modbus.FailingLimit
 	switch {
-	case isRecent(r.mixed) && r.isRTU:
+	case isRecent(r.wrongWayAt) && r.isRTU:
 		return problem.New(problem.ModbusMixedUp, "", "a client has sent Modbus RTU, but this port speaks Modbus TCP; switch the client to Modbus TCP, or attach with --tcp instead of --modbus")
-	case isRecent(r.mixed):
+	case isRecent(r.wrongWayAt):
 		return problem.New(problem.ModbusMixedUp, "", "its program has sent Modbus TCP, but this attachment expects Modbus RTU; switch the program to RTU, or attach with --modbus")
 	case isRecent(r.overlaps[1]) && r.overlaps[1].Sub(r.overlaps[0]) < modbus.FaultMemory:
 		return problem.New(problem.ModbusTwoPrograms, "", "two Modbus programs seem to be using it, and can read each other's values; give each program its own attachment")
-	case isRecent(r.impatient):
+	case isRecent(r.impatientAt):
 		return problem.Newf(problem.ModbusImpatient, "", "its program waits only %v for a Modbus response, and would mistake a late one for the response to its next request; set answer_within to %v, or raise the program's timeout",
-			r.patience.Round(10*time.Millisecond), (r.patience - r.patience/5).Round(10*time.Millisecond))
-	case isRecent(r.late) && r.lateAfter > 0:
+			r.impatientWait.Round(10*time.Millisecond), (r.impatientWait - r.impatientWait/5).Round(10*time.Millisecond))
+	case isRecent(r.lateAt) && r.lateAfter > 0:
 		return problem.Newf(problem.ModbusAnswerLate, "", "a Modbus response arrived after %v, too late for its program, and was dropped; raise the program's timeout, and answer_within if it is set or the program speaks RTU without a PTY", r.lateAfter.Round(10*time.Millisecond))
-	case isRecent(r.late):
+	case isRecent(r.lateAt):
 		return problem.New(problem.ModbusAnswerLate, "", "a Modbus response arrived after its deadline, and was dropped; raise the program's timeout and answer_within")
 	case failsLong && r.isNoRequest:
 		return problem.Newf(problem.ModbusNotServed, "", "for more than %v its program has sent data but no valid Modbus RTU request; switch the program to RTU, or remove \"protocol: modbus\" from the device's rule", modbus.FailingLimit)
