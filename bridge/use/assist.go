@@ -69,10 +69,12 @@ func (u *Use) newAssist() assist {
 func (u *Use) restoreAssist(from *Saved) {
 	switch {
 	case from.Assist != nil:
-		u.Assist, u.assist = session.AssistBoth, newZWaveHost(u, from.Assist)
+		u.Assist = session.AssistBoth
+		u.assist = newZWaveHost(u, from.Assist)
 	case from.Zigbee != nil:
 		h := newZigbeeHost(u)
-		u.Assist, u.assist = session.AssistZigbee, h
+		u.Assist = session.AssistZigbee
+		u.assist = h
 		h.restore(from.Zigbee)
 	case u.Assist == session.AssistBoth:
 		u.assist.noteStateLost()

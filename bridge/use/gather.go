@@ -45,7 +45,8 @@ func (g *gatherer) TryWrite(p []byte) (n int, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for n < len(p) && len(g.held) < gatherSize && g.failed == nil {
-		if n += g.holdLocked(p[n:]); len(g.held) == gatherSize {
+		n += g.holdLocked(p[n:])
+		if len(g.held) == gatherSize {
 			g.flushLocked()
 		}
 	}
@@ -56,7 +57,8 @@ func (g *gatherer) Write(p []byte) (n int, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for err = g.failed; n < len(p) && err == nil; {
-		if n += g.holdLocked(p[n:]); len(g.held) == gatherSize {
+		n += g.holdLocked(p[n:])
+		if len(g.held) == gatherSize {
 			err = g.writeLocked()
 		}
 	}
@@ -99,7 +101,8 @@ func (g *gatherer) flushLocked() {
 	if n > 0 {
 		g.retry.Reset()
 	}
-	if g.failed = err; len(g.held) > 0 {
+	g.failed = err
+	if len(g.held) > 0 {
 		g.timer.Reset(g.retry.Next())
 	}
 }
@@ -140,7 +143,8 @@ func (g *gatherer) stop() (lost int) {
 	defer g.mu.Unlock()
 	g.flushLocked()
 	g.timer.Stop()
-	lost, g.held = len(g.held), nil
+	lost = len(g.held)
+	g.held = nil
 	return lost
 }
 

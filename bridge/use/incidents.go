@@ -53,10 +53,14 @@ func (u *Use) Report(i Incident) { u.reporter.add(i) }
 
 // reportEnd reports why the use has ended. isOwn: no caller has cancelled it.
 func (u *Use) reportEnd(err error, endedItself bool) {
-	if u.IsSuspended() || u.FailFast && u.Program == "" && !u.HadSession() {
-		return // the next process goes on, or a person has got the error
+	if u.IsSuspended() {
+		return // the next process goes on
 	}
-	u.reporter.reportEnd(err, isClose(err) || endedItself && !errors.Is(err, ErrLocalClosed))
+	if u.FailFast && u.Program == "" && !u.HadSession() {
+		return // a person has got the error
+	}
+	isHungUp := isClose(err) || (endedItself && !errors.Is(err, ErrLocalClosed))
+	u.reporter.reportEnd(err, isHungUp)
 }
 
 func (r *reporter) add(i Incident) {
@@ -64,7 +68,10 @@ func (r *reporter) add(i Incident) {
 		return
 	}
 	r.mu.Lock()
-	i.Device, i.Owner, i.Program, i.Way = r.target.Device, r.target.Owner, r.program, r.kind
+	i.Device = r.target.Device
+	i.Owner = r.target.Owner
+	i.Program = r.program
+	i.Way = r.kind
 	r.mu.Unlock()
 	r.report(i)
 }
@@ -125,8 +132,14 @@ func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession boo
 	if r.target.Owner == owner {
 		past.Node = r.target.Node
 	}
-	if lasted := time.Since(r.outageStart); r.cause != nil && (!hasSession || lasted >= minOutage && !isFromOwner(r.cause)) {
-		past.Cause, past.Since = r.describeLocked(), age-lasted
+	if r.cause == nil {
+		return past
+	}
+	lasted := time.Since(r.outageStart)
+	isLastingPathOutage := lasted >= minOutage && !isFromOwner(r.cause)
+	if !hasSession || isLastingPathOutage {
+		past.Cause = r.describeLocked()
+		past.Since = age - lasted
 	}
 	return past
 }
@@ -135,9 +148,11 @@ func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession boo
 func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.target, r.hadDevice = Target{Owner: past.Owner, Node: past.Node, Device: cmp.Or(device, r.target.Device)}, true
+	r.target = Target{Owner: past.Owner, Node: past.Node, Device: cmp.Or(device, r.target.Device)}
+	r.hadDevice = true
 	if past.Cause != "" {
-		r.outageStart, r.cause = time.Now().Add(past.Since-age), savedCause(past.Cause)
+		r.outageStart = time.Now().Add(past.Since - age)
+		r.cause = savedCause(past.Cause)
 	}
 }
 
@@ -147,10 +162,21 @@ func (r *reporter) noteFailure(cause error, lasted time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.outageStart.IsZero() {
-		r.outageStart, r.cause, r.outageTarget = time.Now().Add(-lasted), cause, r.target
-	} else if isFromOwner(cause) && !isFromOwner(r.cause) || isSilence(cause) && isVague(r.cause) {
-		r.cause, r.outageTarget = cause, r.target
+		r.outageStart = time.Now().Add(-lasted)
+		r.cause = cause
+		r.outageTarget = r.target
+	} else if isMoreSpecific(cause, r.cause) {
+		r.cause = cause
+		r.outageTarget = r.target
 	}
+}
+
+// isMoreSpecific reports whether cause explains an outage better than the previous cause does.
+func isMoreSpecific(cause, previous error) bool {
+	if isFromOwner(cause) && !isFromOwner(previous) {
+		return true
+	}
+	return isSilence(cause) && isVague(previous)
 }
 
 // extendOutage moves the start of a running outage back to what the owner has measured. A use that only
@@ -185,7 +211,10 @@ func isVague(err error) bool {
 	_, isMissing := errors.AsType[*TargetError](err)
 	_, isSaved := err.(savedCause)
 	isDecision := isLossOfPower(err) || errors.Is(err, ErrTurnLost)
-	return !isMissing && !isSaved && !isDecision && !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol)
+	if isMissing || isSaved || isDecision {
+		return false
+	}
+	return !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol)
 }
 
 // recoveryTime is how long a host that has stood still may need to reach its members again.
@@ -205,10 +234,13 @@ func (r *reporter) endOutage() (lasted time.Duration, cause string, hadDevice bo
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.outageStart.IsZero() {
-		lasted, cause = time.Since(r.outageStart), r.describeLocked()
+		lasted = time.Since(r.outageStart)
+		cause = r.describeLocked()
 	}
-	hadDevice, r.hadDevice = r.hadDevice, true
-	r.outageStart, r.cause = time.Time{}, nil
+	hadDevice = r.hadDevice
+	r.hadDevice = true
+	r.outageStart = time.Time{}
+	r.cause = nil
 	return lasted, cause, hadDevice
 }
 
@@ -237,30 +269,37 @@ func (r *reporter) noteRecovery(isSameSession bool) {
 // has ended by itself, with err.
 func (r *reporter) reportEnd(err error, isHungUp bool) {
 	lasted, cause, hadDevice := r.endOutage()
-	if cause == "" || isHungUp && !errors.Is(err, errHoldExpired) {
+	hasOwnCause := isHungUp && !errors.Is(err, errHoldExpired)
+	if cause == "" || hasOwnCause {
 		r.mu.Lock()
 		cause = describe(err, r.target)
 		r.mu.Unlock()
 	}
-	i, what := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}, "was hung up"
-	staysConnected := r.kind == session.ModbusKind || r.kind == "esphome" && !errors.Is(err, ErrStickRestarted)
+	i := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}
+	what := "was hung up"
+	staysConnected := r.kind == session.ModbusKind || (r.kind == "esphome" && !errors.Is(err, ErrStickRestarted))
 	if staysConnected {
-		i.Kind, what = incident.Outage, "lost its session"
+		i.Kind = incident.Outage
+		what = "lost its session"
 	}
 	hasClosed := r.hasClosed.Load()
-	switch isHungUp = isHungUp && (!hasClosed || !hadDevice); {
+	isHungUp = isHungUp && (!hasClosed || !hadDevice)
+	losesOpenPort := !hasClosed && i.Kind == incident.Hangup
+	switch {
 	case isHungUp && hadDevice && lasted >= minOutage:
 		i.Text = "{program} " + what + " after an outage of {time}: " + cause
 	case isHungUp && hadDevice:
 		i.Text = "{program} " + what + ": " + cause
-	case isHungUp && lasted >= minOutage && !hasClosed && i.Kind == incident.Hangup:
+	case isHungUp && lasted >= minOutage && losesOpenPort:
 		i.Text = "{program} was hung up after waiting {time} for the device: " + cause
 	case isHungUp:
 		i.Text = "{program} did not get the device: " + cause
 	case errors.Is(err, ErrShutdown) && !hasClosed:
-		i.Text, i.Wrong = "{program} "+what+": its agent was stopped", false
+		i.Text = "{program} " + what + ": its agent was stopped"
+		i.Wrong = false
 	case lasted >= minOutage:
-		i.Kind, i.Text = incident.Outage, "{program} closed the device after an outage of {time}: "+cause
+		i.Kind = incident.Outage
+		i.Text = "{program} closed the device after an outage of {time}: " + cause
 	default:
 		return
 	}

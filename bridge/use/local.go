@@ -18,7 +18,7 @@ import (
 func (u *Use) Await() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for (!u.hasSession || u.isAccepting) && !u.isOver && !u.longWait.isActive {
+	for !u.isSessionReadyLocked() && !u.isOver && !u.longWait.isActive {
 		u.changed.Wait()
 	}
 	if u.isOver {
@@ -26,6 +26,9 @@ func (u *Use) Await() error {
 	}
 	return nil
 }
+
+// isSessionReadyLocked reports whether the use has a session and has finished setting it up. mu is held.
+func (u *Use) isSessionReadyLocked() bool { return u.hasSession && !u.isAccepting }
 
 // Link returns the link of the present session, or of the next one if there is none.
 func (u *Use) Link() *link.Link {
@@ -291,7 +294,8 @@ func (u *Use) withFailure(err error) error {
 // setFailure notes how an attempt or a stream has ended; nil: there is a stream now.
 func (u *Use) setFailure(err error) {
 	u.mu.Lock()
-	u.failure, u.isAccepting = err, false
+	u.failure = err
+	u.isAccepting = false
 	u.changed.Broadcast()
 	u.mu.Unlock()
 	u.observers.statusChanged()

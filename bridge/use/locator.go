@@ -29,7 +29,8 @@ type locator struct {
 // is gone, the owner will say so.
 func (f *locator) find(ctx context.Context) (target Target, moved bool, err error) {
 	u := f.use
-	if target, err = u.config.Resolve(ctx, u.Device); err == nil {
+	target, err = u.config.Resolve(ctx, u.Device)
+	if err == nil {
 		f.applyLookup(target)
 	}
 	u.mu.Lock()

@@ -47,7 +47,8 @@ func (m *plainModbus) updateNote() {
 	u := m.use
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	notes, dropsInTime := consumer.NotesOf(u.requests.record), u.staleLimit > 0 && u.staleLimit < safeStale
+	notes := consumer.NotesOf(u.requests.record)
+	dropsInTime := u.staleLimit > 0 && u.staleLimit < safeStale
 	switch mode := u.requests.mode.Load(); {
 	case mode == modeModbus, dropsInTime:
 		notes.SetPlain(consumer.PlainDevice{})

@@ -26,23 +26,28 @@ type Program struct {
 	isPTY     bool
 	openCount func() int // how often the PTY is open; nil: not known
 
-	mu                  sync.Mutex
-	splitter            modbus.Splitter
-	handover            *consumer.Handover // nil: each answer is written whole
-	timer               *time.Timer        // for the splitter and the handover; nil: not needed so far
-	latest              *request
-	isWaiting           bool // for the answer to latest
-	isInFlight          bool // latest has not ended
-	gotResponse         bool // the application has got the answer to latest
-	hasMissedResponse   bool // it has gone on without an answer at least once
-	wroteAfterRequest   bool // it has written since latest
-	flushedAfterRequest bool // since latest
-	sentTCP             bool // its last bytes have the form of Modbus TCP
+	mu                sync.Mutex
+	splitter          modbus.Splitter
+	handover          *consumer.Handover // nil: each answer is written whole
+	timer             *time.Timer        // for the splitter and the handover; nil: not needed so far
+	latest            exchange
+	hasMissedResponse bool // it has gone on without an answer at least once
+	sentTCP           bool // its last bytes have the form of Modbus TCP
 	// lastWrite is when the application's latest bytes were read; zero: it has closed the port since. Unlike
 	// request.asked it ignores backlogAge, because the close may have waited just as long.
 	lastWrite time.Time
 	// Requests that come before backlogEnd may have waited for backlogAge.
 	backlogAge, backlogEnd time.Duration
+}
+
+// exchange is the state of a program's latest request. Each new request resets all fields.
+type exchange struct {
+	request             *request // nil until the program sends its first request
+	isWaiting           bool     // the program still waits for the response
+	isInFlight          bool     // the request has not ended yet
+	gotResponse         bool     // the whole response was written to the program
+	wroteAfterRequest   bool     // the program has written more bytes since the request
+	flushedAfterRequest bool     // the program has flushed its input since the request
 }
 
 // NewProgram returns a Program. write hands an answer to the application, and must not block.
@@ -54,7 +59,8 @@ func (u *Use) NewProgram(write func(response []byte)) *Program {
 func (u *Use) newOwnProgram() *Program {
 	p := u.NewProgram(func(response []byte) { _, _ = u.programSink.TryWrite(response) }) // a program without room reads no answers
 	terminal, isPTY := u.programSink.(consumer.Terminal)
-	if p.isPTY = isPTY; isPTY && u.AnswerWithin == 0 {
+	p.isPTY = isPTY
+	if isPTY && u.AnswerWithin == 0 {
 		p.handover = &consumer.Handover{Terminal: terminal, Write: p.write}
 	}
 	if counted, ok := u.programSink.(interface{ Opens() int }); ok {
@@ -81,7 +87,9 @@ func (p *Program) Send(b []byte) error {
 func (p *Program) Flush() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isWaiting, p.flushedAfterRequest = false, true; p.handover != nil {
+	p.latest.isWaiting = false
+	p.latest.flushedAfterRequest = true
+	if p.handover != nil {
 		p.handover.NoteFlush()
 	}
 }
@@ -90,7 +98,8 @@ func (p *Program) Flush() {
 func (p *Program) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.isWaiting = false; p.handover != nil {
+	p.latest.isWaiting = false
+	if p.handover != nil {
 		p.handover.Stop()
 	}
 }
@@ -125,7 +134,8 @@ func (u *Use) NoteUnread(d time.Duration) {
 	p := u.program
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.backlogAge, p.backlogEnd = max(p.backlogAge, d), time.Since(p.began)+backlogBegin
+	p.backlogAge = max(p.backlogAge, d)
+	p.backlogEnd = time.Since(p.began) + backlogBegin
 }
 
 // split sends the requests in b. b is empty for a call of the timer.
@@ -148,19 +158,25 @@ func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	if p.handover != nil {
 		p.handover.NoteWrite(now)
 	}
-	givesUpRead := p.latest != nil && !p.gotResponse && !p.wroteAfterRequest && modbus.IsRead(p.latest.frame)
-	if p.isWaiting, p.wroteAfterRequest = false, true; !givesUpRead || !p.use.IsModbus() {
+	previous := p.latest.request
+	isUnansweredRead := previous != nil && !p.latest.gotResponse && modbus.IsRead(previous.frame)
+	givesUpRead := isUnansweredRead && !p.latest.wroteAfterRequest
+	p.latest.isWaiting = false
+	p.latest.wroteAfterRequest = true
+	if !givesUpRead || !p.use.IsModbus() {
 		return
 	}
-	q, waited := p.use.requests, time.Since(p.latest.writtenAt)
-	switch _, deadline := q.currentBus().Deadlines(p.latest.way, p.latest.frame); {
+	q := p.use.requests
+	waited := time.Since(previous.writtenAt)
+	_, deadline := q.currentBus().Deadlines(previous.way, previous.frame)
+	switch {
 	case waited < consumer.Overlap:
-		if p.isPTY && p.isInFlight {
+		if p.isPTY && p.latest.isInFlight {
 			q.record.NoteOverlap()
 		}
 	case p.handover != nil:
 		p.handover.NoteTimeout(waited)
-	case waited < deadline && !p.flushedAfterRequest:
+	case waited < deadline && !p.latest.flushedAfterRequest:
 		q.record.NoteImpatient(waited)
 	}
 }
@@ -174,10 +190,11 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 		p.submitLocked(now, frame)
 	}
 	if _, unfinished := p.splitter.Deadline(); unfinished {
-		p.isWaiting = false // a newer request has begun
+		p.latest.isWaiting = false // a newer request has begun
 	}
 	p.stepLocked(now)
-	sentTCP := p.sentTCP && (dropped > 0 || len(frames) == 0 && p.splitter.IsStuck())
+	hasInvalidBytes := dropped > 0 || (len(frames) == 0 && p.splitter.IsStuck())
+	sentTCP := p.sentTCP && hasInvalidBytes
 	p.mu.Unlock()
 	if !p.use.IsModbus() {
 		return
@@ -201,17 +218,21 @@ func (p *Program) submitLocked(now time.Duration, frame []byte) {
 		r.way = consumer.PTY
 		p.handover.NoteRequest(r.writtenAt.Sub(p.began))
 	}
-	if p.latest != nil {
-		r.replaces, p.hasMissedResponse = p.latest.number, p.hasMissedResponse || !p.gotResponse
+	if p.latest.request != nil {
+		r.replaces = p.latest.request.number
+		p.hasMissedResponse = p.hasMissedResponse || !p.latest.gotResponse
 	}
 	// Once two programs both wait, they can take turns in reading each other's answers without any overlap.
-	if p.hasMissedResponse && p.openCount != nil && p.openCount() > 1 && p.use.IsModbus() {
+	if p.hasMissedResponse && p.isOpenTwice() && p.use.IsModbus() {
 		p.use.requests.record.NoteOverlap()
 	}
 	r.done = func(ended result) { p.handleResult(r, ended) }
-	p.latest, p.isWaiting, p.isInFlight, p.gotResponse, p.wroteAfterRequest, p.flushedAfterRequest = r, true, true, false, false, false
+	p.latest = exchange{request: r, isWaiting: true, isInFlight: true}
 	p.use.requests.submit(r)
 }
+
+// isOpenTwice reports whether the PTY is known to be open more than once.
+func (p *Program) isOpenTwice() bool { return p.openCount != nil && p.openCount() > 1 }
 
 // stepLocked lets the handover look at the PTY, and sets the timer.
 func (p *Program) stepLocked(now time.Duration) {
@@ -237,9 +258,10 @@ func (p *Program) stepLocked(now time.Duration) {
 func (p *Program) handleResult(r *request, ended result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	q, took := p.use.requests, time.Since(r.writtenAt)
-	if p.latest == r {
-		p.isInFlight = false
+	q := p.use.requests
+	took := time.Since(r.writtenAt)
+	if p.latest.request == r {
+		p.latest.isInFlight = false
 	}
 	if ended.response == nil {
 		q.count(ended)
@@ -247,15 +269,18 @@ func (p *Program) handleResult(r *request, ended result) {
 	}
 	done := func(isDelivered bool) {
 		if isDelivered {
-			p.gotResponse = true
-		} else if ended.end = consumer.Late; took >= consumer.Overlap { // else the program did not want it
-			q.record.NoteLate(took)
+			p.latest.gotResponse = true
+		} else {
+			ended.end = consumer.Late
+			if took >= consumer.Overlap { // else the program did not want it
+				q.record.NoteLate(took)
+			}
 		}
 		q.count(ended)
 	}
 	_, deadline := ended.bus.Deadlines(r.way, r.frame)
 	switch asked := r.writtenAt.Sub(p.began); {
-	case !p.isWaiting || p.latest != r || took >= deadline:
+	case !p.latest.isWaiting || p.latest.request != r || took >= deadline:
 		done(false)
 	case p.handover == nil:
 		p.write(ended.response)

@@ -100,7 +100,8 @@ func (q *requests) count(r result) {
 	if q.mode.Load() == modePlain {
 		return
 	}
-	if q.record.Count(r.end); r.isExcused {
+	q.record.Count(r.end)
+	if r.isExcused {
 		q.record.Excuse()
 	}
 }
@@ -117,7 +118,8 @@ func (q *requests) submit(r *request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.last++
-	r.number, r.mayResend = q.last, true
+	r.number = q.last
+	r.mayResend = true
 	if !modbus.IsRead(r.frame) {
 		r.slept = q.slept()
 	}
@@ -148,7 +150,8 @@ func (q *requests) replaceLocked(r *request) {
 	if !modbus.IsRead(old.frame) && !isRetry {
 		return
 	}
-	old.isGivenUp, old.isReplaced = true, true
+	old.isGivenUp = true
+	old.isReplaced = true
 	old.mayResend = false
 	if old.link == nil {
 		r.replaces = old.replaces // which the owner may still have
@@ -204,16 +207,22 @@ func (q *requests) check(r *request) {
 	}
 	send, response := q.bus.Deadlines(r.way, r.frame)
 	age := time.Since(r.writtenAt)
-	isOver := age >= response || r.link == nil && age >= q.bus.Arrival(r.way, r.frame)
-	if r.way == consumer.Numbered && q.bus.AnswerWithin == 0 && (isInOutage && !q.isConnectedLocked() || q.isStalledLocked()) {
-		isInOutage, isOver = true, r.link == nil || age >= send || modbus.IsRead(r.frame) // a write must not follow its exception
+	isTooLateToSend := r.link == nil && age >= q.bus.Arrival(r.way, r.frame)
+	isOver := age >= response || isTooLateToSend
+	if r.way == consumer.Numbered && q.bus.AnswerWithin == 0 {
+		isDisconnected := isInOutage && !q.isConnectedLocked()
+		if isDisconnected || q.isStalledLocked() {
+			isInOutage = true
+			isOver = r.link == nil || age >= send || modbus.IsRead(r.frame) // a write must not follow its exception
+		}
 	}
 	if !isOver {
 		r.timer.Reset(q.nextCheckLocked(r))
 		q.mu.Unlock()
 		return
 	}
-	if q.removeLocked(r); isInOutage {
+	q.removeLocked(r)
+	if isInOutage {
 		q.lastEndedInOutage = max(q.lastEndedInOutage, r.number)
 	}
 	ended := result{end: r.endWithoutResponse(), isExcused: isInOutage, bus: q.bus}
@@ -225,7 +234,8 @@ func (q *requests) check(r *request) {
 // and libmodbus fails for ever after one answer that is later than its timeout. The clients of a Modbus TCP
 // server wait longer.
 func (q *requests) isStalledLocked() bool {
-	return q.lastResponseWasFast && !q.bus.Server && q.link != nil && q.link.Stalled() >= stallLimit
+	expectsFastResponse := q.lastResponseWasFast && !q.bus.Server
+	return expectsFastResponse && q.link != nil && q.link.Stalled() >= stallLimit
 }
 
 // cancelReads cancels the unsent reads of a client that has left.
@@ -299,7 +309,8 @@ func (q *requests) sendLocked() {
 		}) {
 			return // the next answer makes room
 		}
-		r.link, r.ownerStart = q.link, q.ownerStart
+		r.link = q.link
+		r.ownerStart = q.ownerStart
 	}
 }
 
@@ -313,7 +324,8 @@ func (q *requests) handleAccept(l *link.Link, a session.Accept) {
 		q.mode.Store(modePlain)
 	}
 	for _, r := range slices.Clone(q.waiting) {
-		if !a.Modbus || r.link != nil && r.link != l { // it was lost with its session
+		isLostWithSession := r.link != nil && r.link != l
+		if !a.Modbus || isLostWithSession {
 			q.endSoonLocked(r, r.endWithoutResponse())
 		}
 	}
@@ -323,7 +335,8 @@ func (q *requests) handleAccept(l *link.Link, a session.Accept) {
 	}
 	q.mode.Store(modeModbus)
 	settings, _ := line.Parse(a.Line) // zero if the port has none
-	q.link, q.bus.Baud = l, int(settings.Baud)
+	q.link = l
+	q.bus.Baud = int(settings.Baud)
 	q.noteOwnerLocked(a.ClockMillis, a.BusMillis, a.BusBits)
 	q.withdrawLocked()
 	q.sendLocked()
@@ -340,7 +353,9 @@ func (q *requests) connected() {
 func (q *requests) noteOwnerLocked(clock, timeout, bits uint64) {
 	q.ownerStart = time.Now().Add(-time.Duration(min(clock, uint64(session.MaxSince.Milliseconds()))) * time.Millisecond)
 	q.bus.Timeout = time.Duration(min(timeout, uint64(session.MaxAnswerWithin.Milliseconds()))) * time.Millisecond
-	q.bus.UnitZero, q.bus.Server, q.bus.IsOldOwner = bits&session.BusUnitZero != 0, bits&session.BusServer != 0, timeout == 0
+	q.bus.UnitZero = bits&session.BusUnitZero != 0
+	q.bus.Server = bits&session.BusServer != 0
+	q.bus.IsOldOwner = timeout == 0
 }
 
 // noteWait takes session.Accept.WaitMillis. It affects only the status.
@@ -351,8 +366,13 @@ func (q *requests) noteWait(millis uint64) {
 // mayResendLocked reports whether a request that the owner has returned is sent again. Its deadline may
 // have come from an old reading of the owner's clock. A later write with a better one must not be passed.
 func (q *requests) mayResendLocked(r *request) bool {
-	return r.mayResend && time.Until(q.arriveByLocked(r)) > time.Millisecond && !slices.ContainsFunc(q.waiting, func(later *request) bool {
-		return later.number > r.number && later.client == r.client && later.link != nil && !modbus.IsRead(later.frame) && !later.ownerStart.Equal(r.ownerStart)
+	if !r.mayResend || time.Until(q.arriveByLocked(r)) <= time.Millisecond {
+		return false
+	}
+	return !slices.ContainsFunc(q.waiting, func(later *request) bool {
+		followsInSameClient := later.number > r.number && later.client == r.client
+		isSentWrite := later.link != nil && !modbus.IsRead(later.frame)
+		return followsInSameClient && isSentWrite && !later.ownerStart.Equal(r.ownerStart)
 	})
 }
 
@@ -362,7 +382,9 @@ func (q *requests) handleResponse(c session.Control) {
 	q.mu.Lock()
 	q.noteOwnerLocked(c.ClockMillis, c.Millis, c.Mask)
 	q.noteWait(c.WaitMillis)
-	r, isOwn, endedInOutage := q.findLocked(c.Number), c.Number >= q.first && c.Number <= q.last, c.Number <= q.lastEndedInOutage
+	r := q.findLocked(c.Number)
+	isOwn := c.Number >= q.first && c.Number <= q.last
+	endedInOutage := c.Number <= q.lastEndedInOutage
 	ended := result{end: consumer.Unanswered, isExcused: c.Bits&(session.AnswerDown|session.AnswerFinal) != 0, bus: q.bus}
 	if len(response) > 0 {
 		q.lastResponseWasFast = r != nil && time.Since(r.writtenAt) < consumer.TypicalTimeout
@@ -370,14 +392,16 @@ func (q *requests) handleResponse(c session.Control) {
 	switch {
 	case r == nil:
 	case c.Bits&^session.AnswerDown == session.AnswerUnsent && q.mayResendLocked(r):
-		r.link, r.mayResend = nil, false
+		r.link = nil
+		r.mayResend = false
 		r = nil
 	case c.Bits&session.AnswerCancelled != 0:
 		ended.end = consumer.Cancelled
 	case c.Bits&session.AnswerUnsent != 0:
 		ended.end = consumer.Unsent
 	case modbus.IsFrame(response):
-		ended.end, ended.response = consumer.Answered, response
+		ended.end = consumer.Answered
+		ended.response = response
 	case q.bus.IsBroadcast(r.frame):
 		ended.end = consumer.Answered
 	default:

@@ -77,7 +77,9 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 func noteUnreportedLoss(u *Use) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.counters.mayHaveUnreportedLoss = u.counters.mayHaveUnreportedLoss || u.hasSession && !u.ReadOnly
+	if u.hasSession && !u.ReadOnly {
+		u.counters.mayHaveUnreportedLoss = true
+	}
 }
 
 // openResponseTime is how long to wait for the owner's answer to OPEN after the application has
@@ -155,16 +157,28 @@ func (u *Use) nextOpen(conn net.Conn, device string, isPolite bool) session.Open
 		u.assist.describe(&o)
 	}
 	if u.hasSession {
-		o.Resume, o.Next = true, u.link.Next(conn)
+		o.Resume = true
+		o.Next = u.link.Next(conn)
 	}
 	u.uart.Describe(&o)
 	o.Replaces = u.right.addSession(o.ID)
 	return o
 }
 
+// isAcceptFor reports whether accept is a possible response to open.
+func isAcceptFor(open session.Open, accept session.Accept) bool {
+	if accept.ID != open.ID {
+		return false
+	}
+	if accept.Resumed {
+		return open.Resume
+	}
+	return accept.Next == 0
+}
+
 // handleAccept continues the old session or begins a new one, as ACCEPT says.
 func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Accept, target Target) (*link.Link, error) {
-	if accept.ID != open.ID || accept.Resumed && !open.Resume || !accept.Resumed && accept.Next != 0 {
+	if !isAcceptFor(open, accept) {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
 	offer := u.offerOf(accept)
@@ -187,7 +201,10 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	if accept.Resumed {
 		u.log.Info("session resumed", "session", open.ID, "node", target.Owner, "offset", accept.Next, "resumed", l.Resumes())
 	} else {
-		u.hasSession, u.isAccepting, u.hadSession, u.target = true, true, true, target
+		u.hasSession = true
+		u.isAccepting = true
+		u.hadSession = true
+		u.target = target
 		u.log.Info("session started", "session", open.ID, "node", target.Owner)
 	}
 	if hasGap {

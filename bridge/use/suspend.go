@@ -122,9 +122,11 @@ func (u *Use) Resume(from *Saved) error {
 		return err
 	}
 	link.WatchSleep(l, standstill.SleepSteps(u.slept))
-	u.link, u.target = l, Target{Owner: from.Owner, Device: from.Device}
+	u.link = l
+	u.target = Target{Owner: from.Owner, Device: from.Device}
 	u.hasSession = from.Owner != identity.NodeID{}
-	u.hadSession, u.attempts = from.Begun, from.Attempts
+	u.hadSession = from.Begun
+	u.attempts = from.Attempts
 	if from.Begun {
 		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner, IsUnsettled: !u.hasSession})
 		u.counters.mayHaveUnreportedLoss = past.IsUnsettled

@@ -52,7 +52,8 @@ func (e *TargetError) Unwrap() error { return e.Err }
 // withRuleLine fills in RuleLine for an owner that does not publish it. Such an owner gives the
 // rule's line to a new session that asks for none and has the device alone.
 func withRuleLine(t Target, open session.Open, accept session.Accept) Target {
-	if t.RuleLine.IsZero() && !t.InUse && open.Line == "" && !open.Resume {
+	getsRuleLine := !t.InUse && open.Line == "" && !open.Resume
+	if t.RuleLine.IsZero() && getsRuleLine {
 		t.RuleLine, _ = line.Parse(accept.Line) // zero if it is empty
 	}
 	return t

@@ -75,7 +75,8 @@ func (u *Use) begin(ctx context.Context, c session.Control, isAwaited bool) Call
 		}
 		call := u.place(c, isAwaited)
 		if call.err == errNoRoom {
-			if call.err = call.link.AwaitRoom(ctx, c.Kind); call.err == nil {
+			call.err = call.link.AwaitRoom(ctx, c.Kind)
+			if call.err == nil {
 				continue
 			}
 		}
@@ -98,7 +99,8 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 	defer u.mu.Unlock()
 	call := Call{use: u, link: u.link}
 	u.sendPendingControlsLocked()
-	if c, call.err = u.uart.Prepare(c); c.Kind == 0 {
+	c, call.err = u.uart.Prepare(c)
+	if c.Kind == 0 {
 		return call
 	}
 	if u.longWait.isActive {
@@ -116,7 +118,8 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 		return call
 	}
 	end, err := u.link.Place(c)
-	if call.err = err; end != 0 {
+	call.err = err
+	if end != 0 {
 		call.request = u.uart.Sent(c, end, acked)
 	} else if err == nil {
 		call.err = errNoRoom
@@ -198,5 +201,6 @@ func (u *Use) awaitsAcceptLocked() bool {
 		return !u.uart.Status().IsAnswered // the previous process began the session
 	}
 	sent, _ := u.link.Offsets()
-	return sent > 0 || !u.hadSession && u.attempts > 0 && u.failure == nil
+	isOpeningFirstSession := !u.hadSession && u.attempts > 0 && u.failure == nil
+	return sent > 0 || isOpeningFirstSession
 }

@@ -203,11 +203,13 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	if u.slept == nil {
 		u.slept = standstill.SleepClock()
 	}
-	u.changed, u.reporter = sync.NewCond(&u.mu), newReporter(config, o)
+	u.changed = sync.NewCond(&u.mu)
+	u.reporter = newReporter(config, o)
 	settings, _ := line.Parse(o.Line) // zero if it is empty
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
 	u.requests = newRequests(o, u.slept, func() bool { return u.View().Failure != nil })
-	u.program, u.plain.use = u.newOwnProgram(), u
+	u.program = u.newOwnProgram()
+	u.plain.use = u
 	u.assist = u.newAssist()
 	u.locator = locator{use: u}
 	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), lastFrameAt: time.Now()}
@@ -314,7 +316,9 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	whyLost := u.whyLostLocked()
 	if next != (session.ID{}) {
 		u.counters.totals.Add(totalsOf(stats))
-		u.link, u.hasSession, u.target = link.New(next, u.config.Window, u.sink(), u.log), false, Target{}
+		u.link = link.New(next, u.config.Window, u.sink(), u.log)
+		u.hasSession = false
+		u.target = Target{}
 		link.WatchSleep(u.link, standstill.SleepSteps(u.slept))
 		u.changed.Broadcast()
 	}

@@ -75,15 +75,18 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	}
 	if p := h.near.ToHost(); len(p) > 0 && !h.writing {
 		n, _ := h.use.sink().Sink.TryWrite(p) // after an error, the reader of the application ends the use
-		if h.near.Wrote(n); n > 0 {
+		h.near.Wrote(n)
+		if n > 0 {
 			h.retry.Reset()
 		}
 	}
 	wake := h.near.Wake(now)
-	if h.near.IsBlocked() || len(h.near.ToHost()) > 0 && !h.writing {
+	hasBytesToWrite := len(h.near.ToHost()) > 0 && !h.writing
+	if h.near.IsBlocked() || hasBytesToWrite {
 		wake = min(wake, now+h.retry.Next())
 	}
-	if h.timer.Stop(); wake != ash.Never {
+	h.timer.Stop()
+	if wake != ash.Never {
 		h.timer.Reset(wake - now)
 	}
 	h.flushed.Broadcast()
@@ -170,7 +173,10 @@ func (h *zigbeeHost) apply(c session.Control) {
 	_ = h.step(func(now time.Duration) { h.near.Control(now, c) })
 }
 
-func (h *zigbeeHost) describe(o *session.Open) { o.Assist, o.Zigbee = session.AssistNone, true }
+func (h *zigbeeHost) describe(o *session.Open) {
+	o.Assist = session.AssistNone
+	o.Zigbee = true
+}
 
 func (h *zigbeeHost) accepted(a session.Accept, from Target) {
 	_ = h.step(func(now time.Duration) {
@@ -242,5 +248,7 @@ func (h *zigbeeHost) restore(from *SavedZigbee) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.near, h.began, h.refused = near, time.Now().Add(-now), from.Refused
+	h.near = near
+	h.began = time.Now().Add(-now)
+	h.refused = from.Refused
 }

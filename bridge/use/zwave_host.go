@@ -165,8 +165,9 @@ func (h *zwaveHost) reach() zwave.Reach {
 	u := h.use
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	hasFailedWithoutSession := !u.hasSession && u.failure != nil
 	switch {
-	case u.uart.Away() != "" || !u.hasSession && u.failure != nil:
+	case u.uart.Away() != "" || hasFailedWithoutSession:
 		return zwave.Missing
 	case u.failure != nil:
 		return zwave.Cut

@@ -217,7 +217,8 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 
 // isInconclusive reports whether the end of the hold time has cut an attempt too short to replace the previous failure.
 func (m *Machine) isInconclusive(e Ended) bool {
-	wasCutShort := e.TimedOut && e.Streamed == 0 && e.Cause != Closed && e.Cause != Declined
+	hasResponse := e.Cause == Closed || e.Cause == Declined
+	wasCutShort := e.TimedOut && e.Streamed == 0 && !hasResponse
 	if !wasCutShort || m.failure.Cause == 0 {
 		return false
 	}
@@ -244,7 +245,8 @@ func (m *Machine) isFinal(e Ended) (Reason, bool) {
 
 	// A job that has had to wait retries, because a board disappears briefly when its current user resets it.
 	isRefusal := e.Cause == Closed || e.Cause == NotFound
-	failsFast := m.config.FailFast && isRefusal && !m.hadSession && !m.queue.hasWaited
+	isBeginning := !m.hadSession && !m.queue.hasWaited
+	failsFast := m.config.FailFast && isRefusal && isBeginning
 
 	return Refused, isDenied || hasOtherUser || failsFast
 }

@@ -86,15 +86,20 @@ func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
 		b.reportResult(now, Result[C]{Request: e.Request, Outcome: Unsent})
 	}
 	b.dropWaiting(now, Cancelled, func(old *entry[C]) bool {
-		return old != e && (e.replaces(old) && old.isRead || e.repeats(old) && !b.Config.IsBroadcast(old.Frame))
+		replacesRead := e.replaces(old) && old.isRead
+		repeatsUnicast := e.repeats(old) && !b.Config.IsBroadcast(old.Frame)
+		return old != e && (replacesRead || repeatsUnicast)
 	})
 }
 
 // abandonsCurrent reports whether a new request shows that a Modbus TCP client has given up the one under way. Client 0
 // may be several programs.
 func (b *Bus[C]) abandonsCurrent(e *entry[C]) bool {
-	return e.Client != 0 && e.client() == b.current.client() && e.queuedAt >= b.current.queuedAt+LeastPatience &&
-		!slices.ContainsFunc(b.schedule.waiting, func(other *entry[C]) bool { return other.client() == e.client() })
+	isSameClient := e.Client != 0 && e.client() == b.current.client()
+	if !isSameClient || e.queuedAt < b.current.queuedAt+LeastPatience {
+		return false
+	}
+	return !slices.ContainsFunc(b.schedule.waiting, func(other *entry[C]) bool { return other.client() == e.client() })
 }
 
 // Cancel ends the waiting requests for which is returns true. Nobody waits for such a request that is under way.
@@ -123,7 +128,10 @@ func (b *Bus[C]) AddSleep(slept time.Duration) {
 // Bequeath gives the waiting requests of a consumer to another one, as those of one client.
 func (b *Bus[C]) Bequeath(now time.Duration, from, heir C) {
 	for _, e := range b.schedule.remove(func(e *entry[C]) bool { return e.From == from }) {
-		if e.From, e.Client, e.Replaces = heir, 0, 0; !b.schedule.add(e) {
+		e.From = heir
+		e.Client = 0
+		e.Replaces = 0
+		if !b.schedule.add(e) {
 			b.reportResult(now, Result[C]{Request: e.Request, Outcome: Unsent})
 		}
 	}
@@ -166,7 +174,8 @@ func (b *Bus[C]) Delay(now time.Duration) {
 // Reopen says that the port was opened again. The request under way gets no answer, but a server gets a
 // read once more.
 func (b *Bus[C]) Reopen(now time.Duration) {
-	if b.pollWire(now); b.current != nil && b.Wire == nil {
+	b.pollWire(now)
+	if b.current != nil && b.Wire == nil {
 		b.giveUp(now)
 	}
 	b.wire().Reopen(now)
@@ -206,7 +215,8 @@ func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C],
 	if b.current == nil && len(b.schedule.waiting) > 0 {
 		wake = b.sendNext(now, send)
 	}
-	if wake = min(wake, b.pollWire(now)); b.current != nil {
+	wake = min(wake, b.pollWire(now))
+	if b.current != nil {
 		wake = min(wake, b.giveUpAt())
 	}
 	for _, e := range b.schedule.waiting {
@@ -244,7 +254,8 @@ func (b *Bus[C]) resend(now time.Duration, cause HeardKind) {
 		return
 	}
 	e.resentFor = append(e.resentFor, cause)
-	b.current, b.schedule.waiting = nil, slices.Insert(b.schedule.waiting, 0, e)
+	b.current = nil
+	b.schedule.waiting = slices.Insert(b.schedule.waiting, 0, e)
 }
 
 // sendNext sends a request if one is due. It returns when one may be due, unless one is under way.
@@ -262,7 +273,11 @@ func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake tim
 	}
 	w.Begin(now, e.Frame)
 	b.schedule.remove(func(other *entry[C]) bool { return other == e })
-	b.current, b.sentAt, b.transmittedAt, b.report.Sent, b.schedule.lastWasWrite = e, now, now, &e.Request, !e.isRead
+	b.current = e
+	b.sentAt = now
+	b.transmittedAt = now
+	b.report.Sent = &e.Request
+	b.schedule.lastWasWrite = !e.isRead
 	if !b.Config.IsBroadcast(e.Frame) {
 		return Never
 	}
@@ -300,20 +315,25 @@ func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 func (b *Bus[C]) updateUnit(address byte, change func()) {
 	u := &b.schedule.units.all[address]
 	before := u.isAsleep()
-	if change(); u.isAsleep() != before {
+	change()
+	if u.isAsleep() != before {
 		b.report.Changes = append(b.report.Changes, UnitChange{address, u.isAsleep()})
 	}
 }
 
 // endCurrent ends the request under way. Its client gets behind all that wait now.
 func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte) {
-	e, s, c := b.current, &b.schedule, b.Config
+	e := b.current
+	s := &b.schedule
+	c := b.Config
 	b.current = nil
 	s.endTurn(e.client())
 	if outcome != Answered && e.rejected.Why != "" {
 		b.evidence.noteMisfit(now, e.Frame, e.rejected)
 	}
-	address, u, took := e.Frame[0], s.unitOf(e), now-b.transmittedAt
+	address := e.Frame[0]
+	u := s.unitOf(e)
+	took := now - b.transmittedAt
 	b.updateUnit(address, func() {
 		switch {
 		case outcome == TimedOut, outcome == Answered && c.Server && isGatewayFailure(response):

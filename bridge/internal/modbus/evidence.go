@@ -90,9 +90,11 @@ func (e *evidence) noteHeard(now time.Duration, c Config, h Heard) {
 	case h.Kind == HeardLate && isTooLate(c, h):
 		u := &e.units[h.Frame[0]]
 		u.late.note(now)
-		e.hasResponded, u.lateResponseTime = true, h.Took
+		e.hasResponded = true
+		u.lateResponseTime = h.Took
 	case h.Kind == HeardLate:
-		e.hasResponded, e.units[h.Frame[0]].isFailing = true, false
+		e.hasResponded = true
+		e.units[h.Frame[0]].isFailing = false
 	}
 }
 
@@ -116,21 +118,26 @@ func (e *evidence) noteResult(now time.Duration, address byte, outcome Outcome, 
 	u := &e.units[address]
 	switch outcome {
 	case Answered:
-		e.hasResponded, u.isFailing = true, false
+		e.hasResponded = true
+		u.isFailing = false
 		return
 	case TimedOut, Damaged:
 		e.unanswered++
 		e.failed.note(now)
-		if u.cause = Silent; outcome == Damaged {
+		u.cause = Silent
+		if outcome == Damaged {
 			u.cause = Garbled
 		}
 	default:
-		if !u.isFailing || !isDown && u.cause != Garbled {
+		keepsCause := u.isFailing && (isDown || u.cause == Garbled)
+		if !keepsCause {
 			u.cause = Starved
 		}
 	}
-	if !u.isFailing || outcome == Cancelled && !u.failed.isRecent(now) {
-		u.isFailing, u.failingSince = true, now
+	isCancelAfterPause := outcome == Cancelled && !u.failed.isRecent(now)
+	if !u.isFailing || isCancelAfterPause {
+		u.isFailing = true
+		u.failingSince = now
 	}
 	u.failed.note(now)
 	u.hasFailedLong = now >= u.failingSince+FailingLimit
@@ -141,7 +148,8 @@ func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 	if e.echo.isRecent(now) {
 		all = append(all, Fault{Kind: Echoes})
 	}
-	if !e.hasResponded && e.unanswered >= unansweredLimit && e.failed.isRecent(now) && !e.anyMisfit.isRecent(now) {
+	isBusSilent := !e.hasResponded && e.unanswered >= unansweredLimit
+	if isBusSilent && e.failed.isRecent(now) && !e.anyMisfit.isRecent(now) {
 		return append(all, Fault{Kind: NeverAnswered, Count: e.unanswered, Noise: e.noise.isRecent(now)})
 	}
 	for i := range e.units {

@@ -213,10 +213,11 @@ func isFileRead(data []byte) bool {
 func hidesWrite(request []byte) bool {
 	for at := 1; at+minFrame <= len(request); at++ {
 		p := request[at:]
+		isRequestFunction := p[1] != 0 && p[1]&exceptionBit == 0
 		switch size := BeginsWithRequest(p); {
 		case size > 0 && !IsRead(p[:size]):
 			return true
-		case requestSize(p) == sizeUnknown && p[1] != 0 && p[1]&exceptionBit == 0 && hasFrame(p):
+		case requestSize(p) == sizeUnknown && isRequestFunction && hasFrame(p):
 			return true
 		}
 	}
@@ -227,7 +228,8 @@ func hidesWrite(request []byte) bool {
 func hasFrame(p []byte) bool {
 	sum := crc(p[:minFrame-1])
 	for _, b := range p[minFrame-1:] {
-		if sum = crcAfter(sum, b); sum == 0 {
+		sum = crcAfter(sum, b)
+		if sum == 0 {
 			return true
 		}
 	}
@@ -276,7 +278,9 @@ func matchOf(request, p []byte) match {
 		}
 	case 5, 6, 15, 16, 22:
 		n := min(len(p), ExpectedResponseSize(request)-crcSize)
-		switch isMoved, isChanged := hasOtherAddress(request, p), !bytes.Equal(p[4:n], request[4:n]); {
+		isMoved := hasOtherAddress(request, p)
+		isChanged := !bytes.Equal(p[4:n], request[4:n])
+		switch {
 		case isMoved && isChanged:
 			return noMatch
 		case isMoved || isChanged:
@@ -316,7 +320,8 @@ func ParseTCP(p []byte) (transaction uint16, request []byte, size int, err error
 	if word(p, 2) != 0 || length+crcSize < minFrame || length+crcSize > maxFrame {
 		return 0, nil, 0, fmt.Errorf("% x is not a Modbus TCP header", p[:tcpHeader])
 	}
-	if size = tcpHeader + length; len(p) < size {
+	size = tcpHeader + length
+	if len(p) < size {
 		return 0, nil, 0, nil
 	}
 	return binary.BigEndian.Uint16(p), Seal(slices.Clone(p[tcpHeader:size])), size, nil

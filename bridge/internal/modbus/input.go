@@ -26,14 +26,16 @@ type input struct {
 
 // add appends bytes, and returns the oldest ones if there are too many.
 func (in *input) add(now time.Duration, p []byte) (dropped []byte) {
-	in.bytes, in.lastByteAt = append(in.bytes, p...), now
+	in.bytes = append(in.bytes, p...)
+	in.lastByteAt = now
 	in.noteTrailingByte()
 	return in.consume(max(len(in.bytes)-maxInput, 0))
 }
 
 func (in *input) noteTrailingByte() {
 	if in.afterFrame && len(in.bytes) > 0 {
-		in.afterFrame, in.addsZero = false, in.bytes[0] == 0 && len(in.bytes) <= maxStray
+		in.afterFrame = false
+		in.addsZero = in.bytes[0] == 0 && len(in.bytes) <= maxStray
 	}
 }
 
@@ -69,10 +71,14 @@ func (in *input) sizeByCRC(p, request []byte) int {
 		}
 	}
 	head := [2]byte(p)
-	if shorter := size - 1; p[shorter] == 0 && shorter >= minFrame &&
-		(in.addsZero || head == in.lastHead && shorter == in.lastSize || p[1] == 8 && shorter == len(request)) {
-		size = shorter
+	if shorter := size - 1; p[shorter] == 0 && shorter >= minFrame {
+		isLikeLastFrame := head == in.lastHead && shorter == in.lastSize
+		isLikeDiagnosticsRequest := p[1] == 8 && shorter == len(request)
+		if in.addsZero || isLikeLastFrame || isLikeDiagnosticsRequest {
+			size = shorter
+		}
 	}
-	in.lastHead, in.lastSize = head, size
+	in.lastHead = head
+	in.lastSize = size
 	return size
 }

@@ -46,14 +46,18 @@ func (r *rtu) Encode(request []byte) []byte { return request }
 // Begin implements Wire.
 func (r *rtu) Begin(now time.Duration, request []byte) {
 	r.reportNoise(r.input.consumeAll())
-	r.last, r.transmittedAt, r.isEchoPending = unansweredRequest{request: request, sentAt: now}, now, true
-	if r.inFlight = !r.config.IsBroadcast(request); r.inFlight {
+	r.last = unansweredRequest{request: request, sentAt: now}
+	r.transmittedAt = now
+	r.isEchoPending = true
+	r.inFlight = !r.config.IsBroadcast(request)
+	if r.inFlight {
 		return
 	}
 	r.quietUntil = now + r.config.WireTime(len(request)) + max(settleTime, r.config.pauseBeforeRequest())
 	d := r.lastAsUnanswered()
 	if !IsRead(request) { // ordinary, so it holds nothing back
-		d.liveUntil, d.forgetAt = now, d.liveUntil
+		d.forgetAt = d.liveUntil
+		d.liveUntil = now
 	}
 	r.unanswered.add(now, d)
 }
@@ -101,7 +105,8 @@ func (r *rtu) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
 	} else if len(r.input.bytes) > 0 && !r.inFlight {
 		wake = r.input.lastByteAt + max(settleTime, r.config.frameEndSilence())
 	}
-	heard, r.heard = r.heard, nil
+	heard = r.heard
+	r.heard = nil
 	return heard, wake
 }
 
@@ -121,11 +126,13 @@ func (r *rtu) GiveUp(now time.Duration) Outcome {
 	if !r.inFlight { // the device has got another address
 		return TimedOut
 	}
-	r.inFlight, r.tentative = false, nil
+	r.inFlight = false
+	r.tentative = nil
 	r.unanswered.add(now, r.lastAsUnanswered())
 	r.keepQuiet(now, 0)
 	rest := r.input.consumeAll()
-	if r.reportNoise(rest); len(rest) >= minFrame {
+	r.reportNoise(rest)
+	if len(rest) >= minFrame {
 		return Damaged
 	}
 	return TimedOut
@@ -140,7 +147,8 @@ func (r *rtu) Delay(now time.Duration) {
 // Reopen implements Wire. The doubts stay: a gateway sends an answer to whoever is connected then. Another
 // master may have sent a request that was not heard.
 func (r *rtu) Reopen(now time.Duration) {
-	if r.reportNoise(r.input.consumeAll()); r.hasOtherMaster {
+	r.reportNoise(r.input.consumeAll())
+	if r.hasOtherMaster {
 		r.keepQuiet(now, r.config.LateLimit())
 	}
 }
@@ -156,7 +164,8 @@ func (r *rtu) reportNoise(p []byte) {
 
 // handleEcho takes a frame that is equal to the last request.
 func (r *rtu) handleEcho(frame []byte) {
-	r.isEchoPending, r.adapterEchoes = false, true
+	r.isEchoPending = false
+	r.adapterEchoes = true
 	r.heard = append(r.heard, Heard{Kind: HeardEcho, Frame: frame})
 }
 
@@ -167,9 +176,11 @@ func (r *rtu) handleOtherRequest(now time.Duration, request []byte) {
 		r.unanswered.add(now, r.withDeadlines(unansweredRequest{request: request, sentAt: now, isFromOtherMaster: true}, now))
 		return
 	}
-	r.heard, r.hasOtherMaster = append(r.heard, Heard{Kind: HeardOtherRequest, Frame: request}), true
+	r.heard = append(r.heard, Heard{Kind: HeardOtherRequest, Frame: request})
+	r.hasOtherMaster = true
 	if r.inFlight && r.unanswered.hasSameTarget(r.last.request, request) { // nobody knows which one the unit has got first
-		r.inFlight, r.tentative = false, nil
+		r.inFlight = false
+		r.tentative = nil
 		r.unanswered.add(now, r.lastAsUnanswered())
 		r.heard = append(r.heard, Heard{Kind: HeardDamage})
 	}
@@ -191,16 +202,24 @@ func (r *rtu) matchInFlight(p []byte) match {
 		return noMatch
 	}
 	sent := r.last.request
-	ownMatch, hasOtherUnit := matchOf(sent, p), p[0] != sent[0] && sent[0] != broadcast
-	if ownMatch == noMatch || !hasOtherUnit && !hasOtherAddress(sent, p) {
+	ownMatch := matchOf(sent, p)
+	if ownMatch == noMatch {
+		return noMatch
+	}
+	hasOtherUnit := p[0] != sent[0] && sent[0] != broadcast
+	if !hasOtherUnit && !hasOtherAddress(sent, p) {
 		return ownMatch
 	}
 	if size := responseSize(p); size > 0 && size <= len(p) {
 		p = p[:size]
 	}
-	isUsual := hasOtherUnit && r.unanswered.respondingUnit(sent[0]) == p[0] || !hasOtherUnit && r.unanswered.hasOddResponses[sent[0]]
+	isUsual := r.unanswered.hasOddResponses[sent[0]]
+	if hasOtherUnit {
+		isUsual = r.unanswered.respondingUnit(sent[0]) == p[0]
+	}
 	isDuplicate := !isUsual && r.last.sentAt < r.lastResponseAt+duplicateWindow && bytes.Equal(p, r.lastResponse)
-	if r.hasOtherMaster || hasOtherUnit && ownMatch != exactMatch || !IsFrame(p) || isDuplicate {
+	differsTwice := hasOtherUnit && ownMatch != exactMatch
+	if r.hasOtherMaster || differsTwice || !IsFrame(p) || isDuplicate {
 		return noMatch
 	}
 	return ownMatch
@@ -210,7 +229,8 @@ func (r *rtu) matchInFlight(p []byte) match {
 func (r *rtu) handleStray(response []byte) {
 	h := Heard{Kind: HeardStray, Frame: response}
 	if sent := r.last.request; r.inFlight && hasFunctionOf(sent, response) {
-		if h.Why = describeMismatch(sent, response); r.hasOtherMaster && matchOf(sent, response) == exactMatch {
+		h.Why = describeMismatch(sent, response)
+		if r.hasOtherMaster && matchOf(sent, response) == exactMatch {
 			r.unanswered.noteRespondingUnit(sent, response) // its next such answer may be late
 		}
 	}
@@ -222,14 +242,16 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 	if now < r.otherMasterUntil {
 		if d, ok := r.unanswered.removeForOtherMaster(now, response); ok {
 			r.responseTime[response[0]] = decayingMax(r.responseTime[response[0]], now-d.sentAt)
-			r.otherMasterUntil, r.heard = 0, append(r.heard, Heard{Kind: HeardOtherAnswer, Frame: response, Took: now - d.sentAt})
+			r.otherMasterUntil = 0
+			r.heard = append(r.heard, Heard{Kind: HeardOtherAnswer, Frame: response, Took: now - d.sentAt})
 			return
 		}
 	}
 	ownMatch := r.matchInFlight(response)
 	c := r.unanswered.candidatesFor(now, response, r.last.request, exactMatch)
-	switch isOdd := r.unanswered.hasOddResponses[response[0]]; {
-	case isOdd || c.oldest < 0 && ownMatch != exactMatch:
+	lacksExactMatch := c.oldest < 0 && ownMatch != exactMatch
+	switch {
+	case r.unanswered.hasOddResponses[response[0]] || lacksExactMatch:
 		c = r.unanswered.candidatesFor(now, response, r.last.request, partialMatch)
 	case ownMatch == partialMatch:
 		ownMatch = noMatch // it is the usual answer to a doubt
@@ -238,15 +260,18 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 	case ownMatch == noMatch && c.oldest < 0:
 		r.handleStray(response)
 	case ownMatch == noMatch:
-		if d := r.handleLate(now, c.oldest, response); !d.isFromOtherMaster { // an own request may have reached the wire after it
+		d := r.handleLate(now, c.oldest, response)
+		if !d.isFromOtherMaster { // an own request may have reached the wire after it
 			r.unanswered.removeSkipped(d, response)
 		}
 	case c.hasLiveDifferent:
 		r.last.blocksAll = true
 		r.handleLate(now, c.oldest, response)
 	case c.hasDifferent:
-		r.tentative, r.tentativeUntil = response, now+r.nextResponseWithin(response[0])
-		if r.config.IsBroadcast(r.unanswered.remove(c.oldest).request) { // few units answer one
+		r.tentative = response
+		r.tentativeUntil = now + r.nextResponseWithin(response[0])
+		overdue := r.unanswered.remove(c.oldest)
+		if r.config.IsBroadcast(overdue.request) { // few units answer one
 			r.tentativeUntil = now + settleTime
 		}
 	case c.oldest >= 0: // the same request was sent before, so one of the two answers may still come
@@ -267,7 +292,8 @@ func (r *rtu) nextResponseWithin(unit byte) time.Duration {
 
 // handleLate gives an answer to a doubt.
 func (r *rtu) handleLate(now time.Duration, i int, response []byte) unansweredRequest {
-	d, kind := r.unanswered.remove(i), HeardLate
+	d := r.unanswered.remove(i)
+	kind := HeardLate
 	switch {
 	case d.isFromOtherMaster && !r.hasOtherMaster:
 		kind = HeardStray
@@ -296,24 +322,31 @@ func (r *rtu) accept(now time.Duration, response []byte, mayRespondAgain bool) {
 		r.responseTime[response[0]] = decayingMax(r.responseTime[response[0]], now-r.transmittedAt)
 	}
 	if r.isEchoPending && !responseMayEqualRequest(r.last.request) {
-		r.isEchoPending, r.adapterEchoes = false, false
+		r.isEchoPending = false
+		r.adapterEchoes = false
 	}
 	r.noteSize(r.last.request, response)
 	r.unanswered.noteRespondingUnit(r.last.request, response)
-	r.inFlight, r.tentative, r.lastResponse, r.lastResponseAt = false, nil, response, now
+	r.inFlight = false
+	r.tentative = nil
+	r.lastResponse = response
+	r.lastResponseAt = now
 	r.keepQuiet(now, 0)
 	r.heard = append(r.heard, Heard{Kind: HeardAnswer, Frame: response})
 }
 
 func (r *rtu) noteSize(request, response []byte) {
-	if matchOf(request, response) == partialMatch || responseSize(response) > 0 && responseSize(response) != len(response) {
+	size := responseSize(response)
+	hasWrongSize := size > 0 && size != len(response)
+	if matchOf(request, response) == partialMatch || hasWrongSize {
 		r.unanswered.hasOddResponses[response[0]] = true
 	}
 }
 
 // handleDamage ends the request under way, whose answer has come with a wrong CRC.
 func (r *rtu) handleDamage(now time.Duration, head []byte) {
-	if r.unanswered.expects(now, head) || r.isEchoPending && r.expectsEcho() { // it may have been another frame
+	awaitsEcho := r.isEchoPending && r.expectsEcho()
+	if r.unanswered.expects(now, head) || awaitsEcho { // it may have been another frame
 		r.unanswered.add(now, r.lastAsUnanswered())
 	}
 	r.inFlight = false
@@ -350,7 +383,8 @@ func (r *rtu) scanInput(now time.Duration) {
 		default:
 			r.handleResponse(now, frame)
 		}
-		at, damaged = -1, nil
+		at = -1
+		damaged = nil
 	}
 	if damaged != nil && silent && r.tentative == nil {
 		r.handleDamage(now, slices.Clone(damaged))
@@ -374,16 +408,23 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	} else if r.mayBeEcho(now) && bytes.HasPrefix(sent, p) && !(silent && IsFrame(p)) {
 		return unfinished, 0
 	}
-	ownMatch, size, request := r.matchInFlight(p), responseSize(p), BeginsWithRequest(p)
+	ownMatch := r.matchInFlight(p)
+	size = responseSize(p)
+	request := BeginsWithRequest(p)
 	isWhole := size > 0 && size <= len(p)
 	isExpected := ownMatch == exactMatch || r.unanswered.expects(now, p)
+	isOwnOddResponse := ownMatch == partialMatch && !r.hasOtherMaster
+	prefersResponse := isExpected || request == 0 || isOwnOddResponse
+	mayBecomeResponse := isExpected && !isWhole && !silent
 	switch {
-	case isWhole && IsFrame(p[:size]) && (isExpected || request == 0 || ownMatch == partialMatch && !r.hasOtherMaster):
+	case isWhole && IsFrame(p[:size]) && prefersResponse:
 		return responseFrame, size
-	case request > 0 && (!isExpected || isWhole || silent):
+	case request > 0 && !mayBecomeResponse:
 		return requestFrame, request
 	case ownMatch == noMatch && !isExpected:
-		if silent && len(p) == len(r.input.bytes) && requestSize(p) == sizeUnknown && !isException(p) && IsFrame(p) {
+		isWholeBurst := silent && len(p) == len(r.input.bytes)
+		isUnknownRequest := requestSize(p) == sizeUnknown && !isException(p)
+		if isWholeBurst && isUnknownRequest && IsFrame(p) {
 			return requestFrame, len(p)
 		}
 		return noFrame, 0
@@ -406,6 +447,13 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 // mayBeEcho reports whether a copy of the last request is its echo. If it can be the answer too, it is the
 // echo only on an adapter that is known to echo, or if the first copy has passed for the answer.
 func (r *rtu) mayBeEcho(now time.Duration) bool {
-	return r.isEchoPending && now < r.transmittedAt+r.config.AnswerTimeout()+r.config.WireTime(len(r.last.request)) &&
-		(r.expectsEcho() || !responseMayEqualRequest(r.last.request) || !r.inFlight && !r.unanswered.expects(now, r.last.request) || r.config.IsBroadcast(r.last.request))
+	sent := r.last.request
+	if !r.isEchoPending || now >= r.transmittedAt+r.config.AnswerTimeout()+r.config.WireTime(len(sent)) {
+		return false
+	}
+	if r.expectsEcho() || !responseMayEqualRequest(sent) {
+		return true
+	}
+	expectsNoResponse := !r.inFlight && !r.unanswered.expects(now, sent)
+	return expectsNoResponse || r.config.IsBroadcast(sent)
 }

@@ -48,7 +48,8 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 		if !e.isRead || !s.unitOf(e).isDown() {
 			return at
 		}
-		share, other := s.units.readAt(e.Frame[0]), s.served[0]
+		share := s.units.readAt(e.Frame[0])
+		other := s.served[0]
 		if other.client == e.client() {
 			other = s.served[1]
 		}
@@ -85,7 +86,9 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 // expiresAt returns when a waiting request is given up. One in a hurry does not wait for the next turn of a
 // unit that is down.
 func (s *schedule[C]) expiresAt(e *entry[C]) time.Duration {
-	if u := s.unitOf(e); e.Hurry > 0 && e.isRead && u.isDown() && u.nextRead > e.Hurry {
+	u := s.unitOf(e)
+	isHurriedRead := e.Hurry > 0 && e.isRead
+	if isHurriedRead && u.isDown() && u.nextRead > e.Hurry {
 		return min(e.Hurry, e.Until)
 	}
 	return e.Until
@@ -105,22 +108,33 @@ func (s *schedule[C]) expectedDuration(c Config, e *entry[C]) time.Duration {
 // silent read is overtaken, so that none pile up at a server that stalls. Without numbers, overtaking costs a
 // connection, and gains nothing for a read that would be held back then.
 func (s *schedule[C]) mayOvertake(w Wire, e, current *entry[C]) bool {
-	u, a, b := s.unitOf(current), e.Frame, current.Frame
+	u := s.unitOf(current)
+	a, b := e.Frame, current.Frame
 	looksAlike := bytes.HasPrefix(a, b[:2]) && ExpectedResponseSize(a) == ExpectedResponseSize(b) && !bytes.Equal(a, b)
 	server, isServer := w.(*ServerWire)
-	return isServer && current.isAbandoned && current.isRead && u.hasResponded && u.misses == 0 && !(server.LacksNumbers() && looksAlike)
+	isAbandonedRead := current.isAbandoned && current.isRead
+	isFirstMiss := u.hasResponded && u.misses == 0
+	if !isServer || !isAbandonedRead || !isFirstMiss {
+		return false
+	}
+	return !server.LacksNumbers() || !looksAlike
 }
 
 // giveUpAt returns when the wait for a request ends that has left at this time. That is at its timeout,
 // or sooner if its answer is not expected any more and another request needs the bus.
 func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], transmittedAt time.Duration) time.Duration {
-	at, expected, u := transmittedAt+c.WireTime(len(current.Frame))+c.AnswerTimeout(), transmittedAt+s.expectedDuration(c, current), s.unitOf(current)
-	if current.Hurry > 0 && !u.needsFullTimeout && (u.isDown() || transmittedAt <= current.queuedAt+writeLead) {
+	at := transmittedAt + c.WireTime(len(current.Frame)) + c.AnswerTimeout()
+	expected := transmittedAt + s.expectedDuration(c, current)
+	u := s.unitOf(current)
+	mayHurry := current.Hurry > 0 && !u.needsFullTimeout
+	wasSentPromptly := transmittedAt <= current.queuedAt+writeLead
+	if mayHurry && (u.isDown() || wasSentPromptly) {
 		at = min(at, max(expected, current.Hurry))
 	}
+	yieldsToWrites := u.isDown() || (u.misses > 0 && !c.Server)
 	for _, e := range s.waiting {
 		switch {
-		case !e.isRead && (u.isDown() || u.misses > 0 && !c.Server):
+		case !e.isRead && yieldsToWrites:
 			at = min(at, expected, max(e.Until-writeLead, transmittedAt+c.WireTime(len(current.Frame))))
 		case u.isDown() && !u.needsFullTimeout && !s.unitOf(e).isDown():
 			at = min(at, expected)

@@ -114,7 +114,8 @@ func (w *ServerWire) Encode(request []byte) []byte { return TCP(w.nextNumber(), 
 func (w *ServerWire) Begin(now time.Duration, request []byte) {
 	w.number = w.nextNumber()
 	w.current = &transaction{number: w.number, request: request, sentAt: now, lag: lag{since: now}}
-	if w.sent = append(w.sent, w.current); len(w.sent) > maxTransactions {
+	w.sent = append(w.sent, w.current)
+	if len(w.sent) > maxTransactions {
 		w.sent = slices.Delete(w.sent, 0, 1)
 	}
 	w.connection.noteRequest(now)
@@ -125,9 +126,11 @@ func (w *ServerWire) Begin(now time.Duration, request []byte) {
 
 // find returns the request whose number an answer has; nil: there is none.
 func (w *ServerWire) find(number uint16) *transaction {
-	maySwap := w.numbering == numberingSwapped || w.numbering == numberingUnknown && !w.unnumbered.isSuspected
+	maySwap := w.numbering == numberingSwapped || (w.numbering == numberingUnknown && !w.unnumbered.isSuspected)
 	for _, t := range slices.Backward(w.sent) {
-		if t.number == number && w.numbering != numberingSwapped || t.number == bits.ReverseBytes16(number) && maySwap {
+		isEchoed := t.number == number && w.numbering != numberingSwapped
+		isSwapped := t.number == bits.ReverseBytes16(number) && maySwap
+		if isEchoed || isSwapped {
 			return t
 		}
 	}
@@ -136,7 +139,8 @@ func (w *ServerWire) find(number uint16) *transaction {
 
 // handleFrame takes a whole frame, with its header.
 func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
-	number, response := uint16(word(frame, 0)), Seal(slices.Clone(frame[tcpHeader:]))
+	number := uint16(word(frame, 0))
+	response := Seal(slices.Clone(frame[tcpHeader:]))
 	why := ""
 	switch t := w.find(number); {
 	case t == nil && w.numbering == numberingUnknown:
@@ -153,10 +157,12 @@ func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
 		why = describeMismatch(t.request, response)
 		w.checkMisfit(now, t, response)
 	default:
-		if w.numbering = numberingEchoed; number != t.number {
+		w.numbering = numberingEchoed
+		if number != t.number {
 			w.numbering = numberingSwapped
 		}
-		w.unnumbered.held, w.unnumbered.bus.tentative = nil, nil
+		w.unnumbered.held = nil
+		w.unnumbered.bus.tentative = nil
 		w.handleResponse(now, t, response)
 	}
 	if why != "" {
@@ -189,12 +195,16 @@ func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response 
 		if t != w.current {
 			w.overdueMatches(now, t, response)[0].pendingUntil = 0
 		} else if !w.resolveAmbiguous(now, t, nil, response) {
-			h.Kind, h.Why = HeardUnsure, whyUnsure
+			h.Kind = HeardUnsure
+			h.Why = whyUnsure
 		}
 	case len(earlier) == 0, !IsRead(t.request):
-		t.isAnswered, t.pendingUntil, t.holdUntil = true, 0, 0
+		t.isAnswered = true
+		t.pendingUntil = 0
+		t.holdUntil = 0
+		provesSkip := len(earlier) == 0 && !isException(response)
 		for _, old := range w.sent[:slices.Index(w.sent, t)] { // the unit has skipped its earlier reads
-			if len(earlier) == 0 && !isException(response) && old.request[0] == t.request[0] && IsRead(old.request) {
+			if provesSkip && old.request[0] == t.request[0] && IsRead(old.request) {
 				old.pendingUntil = 0
 			}
 		}
@@ -203,7 +213,8 @@ func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response 
 	case t != w.current:
 		earlier[0].pendingUntil = 0
 	case !w.resolveAmbiguous(now, t, earlier, response):
-		h.Kind, h.Why = HeardUnsure, whyUnsure
+		h.Kind = HeardUnsure
+		h.Why = whyUnsure
 	case !isException(response):
 		t.knownSize = len(response)
 	}
@@ -232,7 +243,7 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 	// A slow answer after the wait may mean that the gateway has stalled again before it caught up.
 	isStillBehind := earlier[0].othersMayComeFirst && !isPrompt && !t.isCausedByClose
 	t.othersMayComeFirst = len(earlier) > 1 || isStillBehind
-	if t.othersMayComeFirst || t.isCausedByClose && isPrompt {
+	if t.othersMayComeFirst || (t.isCausedByClose && isPrompt) {
 		timeout := w.config.AnswerTimeout()
 		caughtUp := now + min(usual*time.Duration(len(earlier)), timeout)
 		if isPrompt {
@@ -248,14 +259,17 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 	isAfterPause := w.isAfterPause(t, earlier)
 	t.followsPause = isAfterPause || earlier[0].followsPause
 	t.isOnlyBuffered = len(earlier) == 1 && (earlier[0].pendingUntil <= now || earlier[0].isOnlyBuffered)
-	isTooOld := isAfterPause || len(earlier) == 1 && w.mayBeOnePollOld(now, t, earlier[0])
+	isTooOld := isAfterPause || (len(earlier) == 1 && w.mayBeOnePollOld(now, t, earlier[0]))
 	isValid = !isTooOld
 	for _, old := range earlier {
 		old.pendingUntil = min(old.pendingUntil, t.holdUntil)
-		isValid = isValid && bytes.Equal(old.request, t.request) && (isPrompt || !old.othersMayComeFirst)
+		mayBeEvenOlder := old.othersMayComeFirst && !isPrompt
+		isValid = isValid && bytes.Equal(old.request, t.request) && !mayBeEvenOlder
 	}
 	earlier[0].pendingUntil = 0
-	if !isValid || !isPrompt || t.othersMayComeFirst || !t.isCausedByClose {
+	isPromptAfterClose := isPrompt && t.isCausedByClose
+	isSettled := isValid && isPromptAfterClose && !t.othersMayComeFirst
+	if !isSettled {
 		t.pendingUntil = t.sentAt + w.config.LateLimit()
 	}
 	if !t.othersMayComeFirst && !t.isCausedByClose {
@@ -271,18 +285,21 @@ func (w *ServerWire) promptLimit(t *transaction) time.Duration {
 
 // deliver gives an answer the unit of its request, and passes it to the Bus.
 func (w *ServerWire) deliver(now time.Duration, t *transaction, h Heard) {
-	if h.Frame = h.Frame[:len(h.Frame)-crcSize]; h.Kind != HeardUnsure {
+	h.Frame = h.Frame[:len(h.Frame)-crcSize]
+	if h.Kind != HeardUnsure {
 		h.Frame = Seal(append([]byte{t.request[0]}, h.Frame[1:]...))
 	}
 	w.heard = append(w.heard, h)
 	if t == w.current {
-		w.current, w.nextAt = nil, now+w.config.Pause
+		w.current = nil
+		w.nextAt = now + w.config.Pause
 	}
 }
 
 // Listen implements Wire.
 func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
-	if wake = Never; w.numbering == numberingUnknown {
+	wake = Never
+	if w.numbering == numberingUnknown {
 		heard, wake = w.unnumbered.listen(now)
 	}
 	for _, h := range heard {
@@ -293,7 +310,8 @@ func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duratio
 			w.heard = append(w.heard, h)
 		}
 	}
-	heard, w.heard = w.heard, nil
+	heard = w.heard
+	w.heard = nil
 	return heard, wake
 }
 
@@ -303,7 +321,8 @@ func (w *ServerWire) GiveUp(now time.Duration) Outcome {
 		return TimedOut
 	}
 	w.current.pendingUntil = w.current.sentAt + w.config.LateLimit()
-	w.current, w.nextAt = nil, now+w.config.Pause
+	w.current = nil
+	w.nextAt = now + w.config.Pause
 	w.dropPartialFrame()
 	w.connection.noteMiss(now)
 	if w.numbering == numberingUnknown {
@@ -322,7 +341,8 @@ func (w *ServerWire) Reopen(now time.Duration) {
 		w.heard = append(w.heard, Heard{Kind: HeardClose})
 	}
 	w.connection.reopen(now, byServer)
-	w.partial, w.isOutOfSync = nil, false
+	w.partial = nil
+	w.isOutOfSync = false
 }
 
 // BusyUntil implements Wire.
@@ -364,11 +384,14 @@ func (w *ServerWire) Receive(now time.Duration, p []byte) {
 			break
 		}
 		if size == sizeUnknown || isCutShort(p, size) {
-			noise, p, w.isOutOfSync = append(noise, p[0]), p[1:], true
+			noise = append(noise, p[0])
+			p = p[1:]
+			w.isOutOfSync = true
 			continue
 		}
 		w.handleFrame(now, p[:size])
-		p, w.isOutOfSync = p[size:], false
+		p = p[size:]
+		w.isOutOfSync = false
 	}
 	w.partial = slices.Clone(p)
 	if len(noise) > 0 {
@@ -387,15 +410,16 @@ func (w *ServerWire) frameSize(p []byte) int {
 	}
 	_, _, _, err := ParseTCP(p)
 	own := w.find(uint16(word(p, 0)))
-	mayBeAny := own == nil && err == nil && (!w.isOutOfSync || w.numbering == numberingUnknown)
+	acceptsUnknownNumber := !w.isOutOfSync || w.numbering == numberingUnknown
+	mayBeAny := own == nil && err == nil && acceptsUnknownNumber
 	for _, t := range w.sent {
-		if t == own || mayBeAny && mayRespondAs(t.request[0], p[tcpHeader]) {
+		if t == own || (mayBeAny && mayRespondAs(t.request[0], p[tcpHeader])) {
 			if size := agreedSize(t.request, p[tcpHeader:]); size > 0 {
 				return tcpHeader + size
 			}
 		}
 	}
-	if err != nil || w.isOutOfSync && own == nil {
+	if err != nil || (w.isOutOfSync && own == nil) {
 		return sizeUnknown
 	}
 	return tcpHeader + word(p, 4)
@@ -434,5 +458,6 @@ func (w *ServerWire) dropPartialFrame() {
 	if len(w.partial) > tcpHeader {
 		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: w.partial, Why: "is incomplete; check the server's firmware, or the gateway's line settings"})
 	}
-	w.partial, w.isOutOfSync = nil, w.isOutOfSync || len(w.partial) > 0
+	w.isOutOfSync = w.isOutOfSync || len(w.partial) > 0
+	w.partial = nil
 }

@@ -38,28 +38,37 @@ func (c *connection) freeAt(request []byte) time.Duration {
 	case !c.closesAfterResponse || c.responses == 0 || c.lastResponseAt >= c.firstResponseAt+steadyTime:
 		return 0
 	}
-	if c.isWriteWaiting = c.isWriteWaiting || !IsRead(request); c.isWriteWaiting || c.isOneShot && c.responses == 1 {
+	c.isWriteWaiting = c.isWriteWaiting || !IsRead(request)
+	isAboutToClose := c.isOneShot && c.responses == 1
+	if c.isWriteWaiting || isAboutToClose {
 		return c.lastResponseAt + closeTime
 	}
 	return 0
 }
 
 func (c *connection) noteRequest(now time.Duration) {
-	if c.isWriteWaiting = c.isWriteWaiting && now < c.lastResponseAt+closeTime; c.misses == 0 {
+	c.isWriteWaiting = c.isWriteWaiting && now < c.lastResponseAt+closeTime
+	if c.misses == 0 {
 		c.missesSince = now
 	}
 }
 
 func (c *connection) noteResponse(at time.Duration) {
-	if c.responses++; c.responses == 1 {
+	c.responses++
+	if c.responses == 1 {
 		c.firstResponseAt = at
 	}
-	c.lastResponseAt, c.misses, c.missesSince, c.isBehind = at, 0, at, false
+	c.lastResponseAt = at
+	c.misses = 0
+	c.missesSince = at
+	c.isBehind = false
 }
 
 func (c *connection) noteMiss(now time.Duration) {
-	c.misses, c.hasMissed = c.misses+1, true
-	c.needsRedial = c.needsRedial || c.isBehind || c.misses >= 2 && now >= c.missesSince+stuckAfter
+	c.misses++
+	c.hasMissed = true
+	isStuck := c.misses >= 2 && now >= c.missesSince+stuckAfter
+	c.needsRedial = c.needsRedial || c.isBehind || isStuck
 }
 
 // reopen begins the next connection. byServer: the agent has not ended the last one.

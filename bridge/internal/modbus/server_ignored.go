@@ -47,7 +47,8 @@ func (s *ignoredReads) noteMiss(now, sent time.Duration, request []byte) {
 		r = ignoredRead{request: request, since: sent}
 	}
 	if r.isUnitUp {
-		r.isUnitUp, r.skipUntil = false, now+min(2*(now-r.since), maxSkipTime)
+		r.isUnitUp = false
+		r.skipUntil = now + min(2*(now-r.since), maxSkipTime)
 	}
 	if len(*s) == maxIgnored {
 		*s = slices.Delete(*s, 0, 1)

@@ -54,13 +54,15 @@ func (w *ServerWire) trackLag(now time.Duration, t, old *transaction, response [
 	}
 	isInSync := t.lag.inSync >= inSyncReads
 	isDue := now >= first.since+w.config.LateLimit() && now <= t.sentAt+w.promptLimit(t)
-	if !isDue || !isInSync && !looksBehind {
+	isConclusive := isInSync || looksBehind
+	if !isDue || !isConclusive {
 		return
 	}
 	// A gateway that is behind seems faster than it is, because it has a head start. Only the interval
 	// between two responses shows how long it needs for one.
 	pause := max(2*(now-first.arrivedAt), min(w.promptLimit(t), LeastPatience))
-	t.holdUntil, t.lag.since = now+min(pause, w.config.AnswerTimeout()), now
+	t.holdUntil = now + min(pause, w.config.AnswerTimeout())
+	t.lag.since = now
 	if isInSync {
 		t.pendingUntil = t.holdUntil
 	}

@@ -41,6 +41,7 @@ func (w *ServerWire) checkMisfit(now time.Duration, t *transaction, response []b
 	followsPause := w.connection.hasMissed && len(earlier) > 0 && earlier[0].followsPause
 	if followsPause || w.isAfterPause(t, earlier) || w.mayBeBuffered(now, t, response) {
 		w.connection.isBehind = true
-		w.connection.needsRedial = w.connection.needsRedial || t == w.current && IsRead(t.request)
+		isCurrentRead := t == w.current && IsRead(t.request)
+		w.connection.needsRedial = w.connection.needsRedial || isCurrentRead
 	}
 }

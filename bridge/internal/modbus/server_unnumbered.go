@@ -75,10 +75,15 @@ func (u *unnumbered) busyUntil() time.Duration {
 // handleResponse takes an answer. It returns why that does not count for the request under way; "": it may, or it is known
 // to be another's.
 func (u *unnumbered) handleResponse(r received) (why string) {
-	now, request, ownMatch := r.at, u.bus.last.request, u.bus.matchInFlight(r.frame)
-	matches := ownMatch == exactMatch || ownMatch == partialMatch && len(r.frame) == ExpectedResponseSize(request)
+	now := r.at
+	request := u.bus.last.request
+	ownMatch := u.bus.matchInFlight(r.frame)
+	matches := ownMatch == exactMatch || (ownMatch == partialMatch && len(r.frame) == ExpectedResponseSize(request))
 	late := u.bus.unanswered.candidatesFor(now, r.frame, nil, exactMatch).oldest
-	if request == nil || !matches && late < 0 && isVendorFunction(r.frame[1]) { // the former is for the previous process
+	if request == nil { // the response is for the previous process
+		return ""
+	}
+	if !matches && late < 0 && isVendorFunction(r.frame[1]) {
 		return ""
 	}
 	isDuplicate := u.mayBeDuplicate(r)
@@ -89,9 +94,14 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 		u.dropDuplicate(r, matches, late >= 0)
 		return ""
 	}
-	if u.number, u.duplicateUntil = r.number, now+duplicateWindow; !isDuplicate {
-		if u.outstanding--; u.outstanding < 0 {
-			u.outstanding, u.distrustUntil, u.trial = 0, now+distrustTime, nil
+	u.number = r.number
+	u.duplicateUntil = now + duplicateWindow
+	if !isDuplicate {
+		u.outstanding--
+		if u.outstanding < 0 {
+			u.outstanding = 0
+			u.distrustUntil = now + distrustTime
+			u.trial = nil
 		}
 	}
 	switch {
@@ -113,7 +123,12 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 // original, or else much sooner than an answer would.
 func (u *unnumbered) mayBeDuplicate(r received) bool {
 	isEarly := !u.bus.inFlight || r.at < u.bus.transmittedAt+u.bus.nextResponseWithin(r.frame[0])/4
-	for len(u.recent) > maxTransactions || len(u.recent) > 0 && r.at >= u.recent[0].at+duplicateWindow && (len(u.recent) > 1 || !isEarly) {
+	for len(u.recent) > 0 {
+		isInWindow := r.at < u.recent[0].at+duplicateWindow
+		keepsLatest := len(u.recent) == 1 && isEarly
+		if len(u.recent) <= maxTransactions && (isInWindow || keepsLatest) {
+			break
+		}
 		u.recent = u.recent[1:]
 	}
 	return slices.ContainsFunc(u.recent, r.equals)
@@ -133,8 +148,11 @@ func (u *unnumbered) dropDuplicate(r received, matches, mayBeLate bool) {
 // hold keeps an answer for as long as a better one may follow: the true one after a copy, or one with the
 // request's number.
 func (u *unnumbered) hold(r received, isDuplicate bool) {
-	u.sendsDuplicates = u.sendsDuplicates || u.held != nil && u.isTrusted
-	u.isSuspected, u.held, u.heldUntil, u.heldMayBeDuplicate = true, &r, r.at, isDuplicate
+	u.sendsDuplicates = u.sendsDuplicates || (u.held != nil && u.isTrusted)
+	u.isSuspected = true
+	u.held = &r
+	u.heldUntil = r.at
+	u.heldMayBeDuplicate = isDuplicate
 	switch {
 	case u.isTrusted:
 	case u.trial == nil:
@@ -150,7 +168,8 @@ func (u *unnumbered) hold(r received, isDuplicate bool) {
 // listen is Wire.Listen. Only a HeardAnswer or a HeardUnsure ends the request under way.
 func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duration) {
 	if r := u.held; r != nil && now >= u.heldUntil {
-		if u.held = nil; u.heldMayBeDuplicate {
+		u.held = nil
+		if u.heldMayBeDuplicate {
 			u.outstanding = max(u.outstanding-1, 0)
 		}
 		u.bus.handleResponse(r.at, r.frame)
@@ -158,7 +177,8 @@ func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duratio
 	heard, wake = u.bus.Listen(now)
 	for i := range heard {
 		if h := &heard[i]; h.Kind == HeardAnswer && !u.updateTrust(now) {
-			h.Kind, h.Why = HeardUnsure, fmt.Sprintf("has the unknown transaction ID %04x, and may be meant for another client; keep polling until the agent detects that the server does not echo IDs", u.number)
+			h.Kind = HeardUnsure
+			h.Why = fmt.Sprintf("has the unknown transaction ID %04x, and may be meant for another client; keep polling until the agent detects that the server does not echo IDs", u.number)
 		}
 	}
 	if u.held != nil {

@@ -27,11 +27,14 @@ func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, droppe
 	if now >= s.lastByteAt+programSilence && !s.isSearched {
 		s.isSearched = true
 		if at := s.lastRequest(); at >= 0 {
-			requests, dropped, s.pending = append(requests, s.pending[at:]), at, nil
+			requests = append(requests, s.pending[at:])
+			dropped = at
+			s.pending = nil
 		}
 	}
 	if now >= s.lastByteAt+staleAfter {
-		dropped, s.pending = dropped+len(s.pending), nil
+		dropped += len(s.pending)
+		s.pending = nil
 	}
 	if len(p) == 0 {
 		return requests, dropped
@@ -39,11 +42,13 @@ func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, droppe
 	if s.isSearched {
 		s.burstStart = len(s.pending)
 	}
-	s.lastByteAt, s.isSearched = now, false
+	s.lastByteAt = now
+	s.isSearched = false
 	all := slices.Concat(s.pending, p)
 	rest := all
 	for size := requestSize(rest); size > 0 && size <= len(rest) && IsFrame(rest[:size]); size = requestSize(rest) {
-		requests, rest = append(requests, rest[:size:size]), rest[size:]
+		requests = append(requests, rest[:size:size])
+		rest = rest[size:]
 	}
 	surplus := max(len(rest)-maxFrame, 0)
 	s.pending = slices.Clone(rest[surplus:])
@@ -61,8 +66,10 @@ func (s *Splitter) lastRequest() int {
 	for at := range s.pending {
 		p := s.pending[at:]
 		size := requestSize(p)
+		mayBeginHere := at == 0 || at == s.burstStart || size == len(p)
 		// A frame that ends with the byte 0 has a right CRC without that byte too.
-		if (at == 0 || at == s.burstStart || size == len(p)) && size != len(p)+1 && IsFrame(p) {
+		lacksLastByte := size == len(p)+1
+		if mayBeginHere && !lacksLastByte && IsFrame(p) {
 			return at
 		}
 	}

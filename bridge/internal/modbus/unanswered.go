@@ -46,7 +46,7 @@ type unansweredRequests struct {
 // acceptsAnyUnit reports whether the answer to a request for a unit may name any other. If unit 255 always were loose, a
 // dead one would hold back all others.
 func (s *unansweredRequests) acceptsAnyUnit(unit byte) bool {
-	return unit == broadcast || unit == directUnit && s.directMisses < maxDirectMisses
+	return unit == broadcast || (unit == directUnit && s.directMisses < maxDirectMisses)
 }
 
 // respondingUnit returns the unit that the answers to requests for this one name.
@@ -59,7 +59,11 @@ func (s *unansweredRequests) respondingUnit(unit byte) byte {
 
 // mayConfuse reports whether the answers of two units may look the same.
 func (s *unansweredRequests) mayConfuse(a, b byte) bool {
-	return s.respondingUnit(a) == s.respondingUnit(b) || s.respondingUnit(a) == b || a == s.respondingUnit(b) || s.acceptsAnyUnit(a) || s.acceptsAnyUnit(b)
+	if s.acceptsAnyUnit(a) || s.acceptsAnyUnit(b) {
+		return true
+	}
+	responderA, responderB := s.respondingUnit(a), s.respondingUnit(b)
+	return responderA == responderB || responderA == b || responderB == a
 }
 
 // noteRespondingUnit learns from the unit that the answer to a request names.
@@ -101,11 +105,14 @@ func (s *unansweredRequests) add(now time.Duration, d unansweredRequest) {
 	}
 	for _, old := range s.entries {
 		if old.liveUntil > now && bytes.Equal(old.request, d.request) {
-			d.isRepeat, d.hasBlockedRead = true, d.hasBlockedRead || old.hasBlockedRead
+			d.isRepeat = true
+			d.hasBlockedRead = d.hasBlockedRead || old.hasBlockedRead
 		}
 	}
 	s.entries = slices.DeleteFunc(s.entries, func(old unansweredRequest) bool {
-		return old.forgetAt <= now || old.liveUntil <= now && bytes.Equal(old.request, d.request) && now > old.liveUntil+(old.liveUntil-old.sentAt)
+		liveTime := old.liveUntil - old.sentAt
+		isLongOverdue := old.liveUntil <= now && now > old.liveUntil+liveTime
+		return old.forgetAt <= now || (isLongOverdue && bytes.Equal(old.request, d.request))
 	})
 	if len(s.entries) == maxUnanswered {
 		at := max(slices.IndexFunc(s.entries, func(old unansweredRequest) bool { return old.liveUntil <= now }), 0)
@@ -127,7 +134,8 @@ func (s *unansweredRequests) holdUntil(now time.Duration, request []byte) (until
 				until = max(until, d.liveUntil)
 			}
 		case s.hasOddResponses[request[0]] || ExpectedResponseSize(d.request) == ExpectedResponseSize(request):
-			d.hasBlockedRead, until = true, max(until, d.liveUntil)
+			d.hasBlockedRead = true
+			until = max(until, d.liveUntil)
 		}
 	}
 	return until
@@ -150,10 +158,19 @@ func (s *unansweredRequests) candidatesFor(now time.Duration, response, inFlight
 	c := candidates{oldest: -1}
 	mayBeAny := inFlight != nil && response[0] != inFlight[0] && isWildcardUnit(response[0])
 	for i, d := range slices.Backward(s.entries) {
-		if d.forgetAt > now && (mayBeAny || s.mayConfuse(d.request[0], response[0])) && matchOf(d.request, response) >= minMatch {
-			isLive, isDifferent := d.liveUntil > now, d.coversOtherMaster || !bytes.Equal(d.request, inFlight)
-			c = candidates{i, c.hasLive || isLive, c.hasDifferent || isDifferent, c.hasLiveDifferent || isLive && isDifferent}
+		if d.forgetAt <= now {
+			continue
 		}
+		unitMatches := mayBeAny || s.mayConfuse(d.request[0], response[0])
+		if !unitMatches || matchOf(d.request, response) < minMatch {
+			continue
+		}
+		isLive := d.liveUntil > now
+		isDifferent := d.coversOtherMaster || !bytes.Equal(d.request, inFlight)
+		c.oldest = i
+		c.hasLive = c.hasLive || isLive
+		c.hasDifferent = c.hasDifferent || isDifferent
+		c.hasLiveDifferent = c.hasLiveDifferent || (isLive && isDifferent)
 	}
 	return c
 }
@@ -179,7 +196,9 @@ func (s *unansweredRequests) removeForOtherMaster(now time.Duration, response []
 	d = s.remove(last)
 	for i := range s.entries {
 		if old := &s.entries[i]; old.liveUntil > now && !old.coversOtherMaster && s.matchOf(old.request, response) != noMatch {
-			old.coversOtherMaster, old.blocksAll, old.liveUntil = true, true, max(old.liveUntil, d.liveUntil)
+			old.coversOtherMaster = true
+			old.blocksAll = true
+			old.liveUntil = max(old.liveUntil, d.liveUntil)
 		}
 	}
 	return d, true
@@ -195,7 +214,9 @@ func (s *unansweredRequests) otherMasterWaitsFor(now time.Duration, unit byte) b
 func (s *unansweredRequests) removeSkipped(later unansweredRequest, response []byte) {
 	if sent := later.sentAt; !isException(response) && later.request[0] == response[0] {
 		s.entries = slices.DeleteFunc(s.entries, func(d unansweredRequest) bool {
-			return d.request[0] == response[0] && d.sentAt < sent && (!d.coversOtherMaster || d.liveUntil < sent)
+			wasSkipped := d.request[0] == response[0] && d.sentAt < sent
+			stillCoversOtherMaster := d.coversOtherMaster && d.liveUntil >= sent
+			return wasSkipped && !stillCoversOtherMaster
 		})
 	}
 }
@@ -204,7 +225,8 @@ func (s *unansweredRequests) removeSkipped(later unansweredRequest, response []b
 func (s *unansweredRequests) prolong(since, by time.Duration) {
 	for i := range s.entries {
 		if d := &s.entries[i]; d.liveUntil > since {
-			d.liveUntil, d.forgetAt = d.liveUntil+by, d.forgetAt+by
+			d.liveUntil += by
+			d.forgetAt += by
 		}
 	}
 }

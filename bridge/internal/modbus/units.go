@@ -27,7 +27,7 @@ type unit struct {
 }
 
 // isDown reports whether the unit's next answer is not expected. One miss of a known unit may be noise.
-func (u *unit) isDown() bool { return u.misses >= 2 || u.misses == 1 && !u.hasResponded }
+func (u *unit) isDown() bool { return u.misses >= 2 || (u.misses == 1 && !u.hasResponded) }
 
 // isAsleep reports whether the unit has answered before and is down now.
 func (u *unit) isAsleep() bool { return u.hasResponded && u.isDown() }
@@ -59,14 +59,18 @@ func (s *units) noteResponse(address byte, took time.Duration) {
 // noteMiss notes a request without an answer. It has kept others from the bus for cost.
 func (s *units) noteMiss(now time.Duration, address byte, cost time.Duration, isWrite bool) {
 	u := &s.all[address]
-	u.misses, u.needsFullTimeout = u.misses+1, false
+	u.misses++
+	u.needsFullTimeout = false
 	sharing := 0
 	for i := range s.all {
-		if other := &s.all[i]; other == u || other.isDown() && now < other.lastQueuedAt+activeWindow {
+		other := &s.all[i]
+		isDownAndPolled := other.isDown() && now < other.lastQueuedAt+activeWindow
+		if other == u || isDownAndPolled {
 			sharing++
 		}
 	}
-	u.nextRead, s.nextRead = now+cost*time.Duration(downShare*sharing-1), now+cost
+	u.nextRead = now + cost*time.Duration(downShare*sharing-1)
+	s.nextRead = now + cost
 	if isWrite {
 		u.nextWrite = u.nextRead
 	}

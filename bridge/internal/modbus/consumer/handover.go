@@ -93,7 +93,9 @@ func (h *Handover) NoteFlush() {
 func (h *Handover) NoteWrite(now time.Duration) {
 	if h.state == probing || h.state == delivered {
 		h.hadStrayByte = h.state == probing && h.sleepTime == 0
-		if left := h.Terminal.TakeBack(); left > 0 && !h.hasSlept || h.state == probing {
+		left := h.Terminal.TakeBack()
+		hasLeftBytes := left > 0 && !h.hasSlept
+		if hasLeftBytes || h.state == probing {
 			h.beCautious()
 		} else if left == 0 && now <= h.offeredAt+promptRead {
 			h.promptReads++
@@ -104,10 +106,12 @@ func (h *Handover) NoteWrite(now time.Duration) {
 
 // NoteRequest notes a whole request.
 func (h *Handover) NoteRequest(now time.Duration) {
-	if h.flushes++; !h.hasFlushed {
+	h.flushes++
+	if !h.hasFlushed {
 		h.flushes = 0
 	}
-	h.requestAt, h.hasFlushed = now, false
+	h.requestAt = now
+	h.hasFlushed = false
 }
 
 // NoteTimeout notes that the program has waited only this long for an answer.
@@ -119,7 +123,10 @@ func (h *Handover) NoteTimeout(after time.Duration) {
 
 // Offer takes the answer to the latest request. Call Step next.
 func (h *Handover) Offer(a Response) {
-	h.state, h.response, h.isDonePending, h.hasSlept = held, a, true, false
+	h.state = held
+	h.response = a
+	h.isDonePending = true
+	h.hasSlept = false
 }
 
 // Stop takes back a first byte whose rest would never follow.
@@ -131,7 +138,8 @@ func (h *Handover) Stop() {
 }
 
 func (h *Handover) end(isDelivered bool) {
-	if h.state = idle; h.isDonePending {
+	h.state = idle
+	if h.isDonePending {
 		h.isDonePending = false
 		h.response.Done(isDelivered)
 	}
@@ -154,6 +162,7 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 		return modbus.Never
 	}
 	unread, isBusy, isVisible := h.Terminal.Unread()
+	mayTakeBackProbe := h.isPrompt() || (h.hadStrayByte && h.isSlow)
 	switch {
 	case h.state == delivered:
 		return h.checkDelivered(now, unread, isVisible)
@@ -170,17 +179,20 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 		if h.unreadAt <= h.offeredAt+promptRead {
 			h.promptReads++
 		} else if !h.isPrompt() { // else its machine was busy
-			h.sleepTime, h.cautionLeft, h.hasSlept = h.unreadAt-h.requestAt, 0, true
+			h.sleepTime = h.unreadAt - h.requestAt
+			h.cautionLeft = 0
+			h.hasSlept = true
 		}
 		return h.deliver(now, h.response.Frame[1:])
-	case (h.isPrompt() || h.hadStrayByte && h.isSlow) && now >= h.offeredAt+promptLimit:
+	case mayTakeBackProbe && now >= h.offeredAt+promptLimit:
 		// A stray byte ends a read early: libmodbus waits only 0.5 s for the next one. If the answer takes
 		// longer, its first byte would be the next stray one, and so on for ever. That of a fast answer stays,
 		// since it shows how long a script sleeps.
 		if h.Terminal.TakeBack() == 0 { // it was read just now
 			return now + minPollInterval
 		}
-		h.promptReads, h.hadStrayByte = min(h.promptReads, habitCount-1), false // if it has begun to sleep, the next byte waits for it
+		h.promptReads = min(h.promptReads, habitCount-1) // if it has begun to sleep, the next byte waits for it
+		h.hadStrayByte = false
 		h.end(false)
 		return modbus.Never
 	}
@@ -190,7 +202,8 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 
 // decideWhole decides whether the program is taken to wait for the answer that is held.
 func (h *Handover) decideWhole(now time.Duration) bool {
-	fast, took := min(fastResponse+h.response.WireTime, fastLimit), now-h.requestAt
+	fast := min(fastResponse+h.response.WireTime, fastLimit)
+	took := now - h.requestAt
 	if h.shortestTimeout > 0 {
 		fast = min(fast, h.shortestTimeout/2)
 	}
@@ -199,12 +212,14 @@ func (h *Handover) decideWhole(now time.Duration) bool {
 	if isCautious {
 		h.cautionLeft--
 	}
-	return h.flushes >= habitCount || !h.isSlow && !isCautious
+	return h.flushes >= habitCount || (!h.isSlow && !isCautious)
 }
 
 func (h *Handover) probe(now time.Duration) (wake time.Duration) {
 	h.Write(h.response.Frame[:1])
-	h.state, h.offeredAt, h.unreadAt = probing, now, now
+	h.state = probing
+	h.offeredAt = now
+	h.unreadAt = now
 	return now + minPollInterval
 }
 
@@ -214,7 +229,9 @@ func (h *Handover) deliver(now time.Duration, p []byte) (wake time.Duration) {
 	isRest := h.state == probing
 	h.hadStrayByte = false
 	h.end(true)
-	if h.state, h.offeredAt = delivered, now; isRest {
+	h.state = delivered
+	h.offeredAt = now
+	if isRest {
 		h.response.Frame = nil
 	}
 	return now + promptRead
@@ -227,7 +244,8 @@ func (h *Handover) checkDelivered(now time.Duration, unread int, isVisible bool)
 	case !isVisible:
 		h.state = idle
 	case unread == 0:
-		if h.state = idle; h.response.Frame != nil {
+		h.state = idle
+		if h.response.Frame != nil {
 			h.promptReads++
 		}
 	case h.isPrompt() && h.flushes < habitCount && unread == len(h.response.Frame):

@@ -54,7 +54,8 @@ func (n *Notes) Current() problem.Problem {
 	}
 	key, flag := `the bus's "line"`, "SETTINGS"
 	if !d.Line.IsZero() {
-		key, flag = fmt.Sprintf(`"line: %v"`, d.Line), d.Line.String()
+		key = fmt.Sprintf(`"line: %v"`, d.Line)
+		flag = d.Line.String()
 	}
 	return problem.Newf(problem.NoteModbusPlain, "", "its program sends Modbus RTU, and after a network outage it can mistake each response for the response to its next request; "+
 		`on host %s, set "protocol: modbus" and %s in the device's rule, or run: serialspan publish %s --protocol modbus --line %s`, d.Host, key, naming.ShellWord(d.Name), flag)

@@ -73,7 +73,9 @@ func (r *Record) Excuse() {
 }
 
 func (r *Record) failLocked(isNoRequest bool) {
-	if r.failedAt, r.isNoRequest = time.Now(), isNoRequest; r.failingSince.IsZero() {
+	r.failedAt = time.Now()
+	r.isNoRequest = isNoRequest
+	if r.failingSince.IsZero() {
 		r.failingSince = r.failedAt
 	}
 }
@@ -89,14 +91,16 @@ func (r *Record) NoteNoRequest() {
 func (r *Record) NoteLate(after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.lateAt, r.lateAfter = time.Now(), after
+	r.lateAt = time.Now()
+	r.lateAfter = after
 }
 
 // NoteImpatient notes that a program whose answers cannot be taken back has waited less than its deadline.
 func (r *Record) NoteImpatient(waited time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.impatientAt, r.impatientWait = time.Now(), waited
+	r.impatientAt = time.Now()
+	r.impatientWait = waited
 }
 
 // NoteOverlap notes a sign of two programs on one PTY, such as a request within Overlap after a read that
@@ -111,7 +115,8 @@ func (r *Record) NoteOverlap() {
 func (r *Record) NoteWrongWay(expected Way) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.wrongWayAt, r.isRTU = time.Now(), expected == Numbered
+	r.wrongWayAt = time.Now()
+	r.isRTU = expected == Numbered
 }
 
 func isRecent(t time.Time) bool { return !t.IsZero() && time.Since(t) < modbus.FaultMemory }
