@@ -6,11 +6,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 )
 
-// YieldTo is for an application that has just closed. The caller closes next when another application wants
-// the device; nil means that none will. If the first one has given up on a request in an outage, the use then
-// drops its bytes and ends. The caller must call stop when it no longer waits for the use.
+// YieldTo lets the use give way to the next program after its own program has closed. The caller closes next when
+// another program wants the device; nil means that none will. If the closed program had given up on a request during
+// an outage, the use then drops its bytes and ends. The caller must call stop when it no longer waits for the use.
 //
-// Finish does this itself. Call YieldTo only before something else that waits for the owner, such as LowerOutputsAtClose.
+// Finish does this itself. Call YieldTo only before something else that waits for the owner, such as
+// LowerOutputsAtClose.
 func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
 	l := u.Link()
 	stats, _ := l.View()
@@ -36,7 +37,8 @@ func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
 	}
 }
 
-// nextProgramWaits abandons the bytes of the closed application, if that is the decision.
+// nextProgramWaits reports to the decider that another program wants the device. If the decision is Abandon, it
+// drops the closed program's bytes and ends the use.
 func (u *Use) nextProgramWaits() {
 	if u.decider.handle(lifecycle.NextProgram{Silence: u.Link().Silence()}).Action != lifecycle.Abandon {
 		return

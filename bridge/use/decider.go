@@ -11,10 +11,10 @@ import (
 )
 
 // ErrStickRestarted ends a use whose Zigbee stick has returned and may have lost power. The caller must
-// disconnect the application.
+// disconnect the program.
 var ErrStickRestarted = errors.New("the Zigbee stick may have lost power, so its program must set it up again")
 
-// errDeviceRestarted is ErrStickRestarted for any other device, with HangupReplug.
+// errDeviceRestarted is the equivalent of ErrStickRestarted for other devices. It only occurs with HangupReplug.
 var errDeviceRestarted = errors.New("the device may have lost power, so its program must set it up again")
 
 func isLossOfPower(err error) bool {
@@ -24,10 +24,11 @@ func isLossOfPower(err error) bool {
 // ErrTurnLost is wrapped by the error that ends a use with Options.OnBusy after its session has expired.
 var ErrTurnLost = errors.New("its session has expired, so another job may have used the device")
 
-// errDeclined ends an attempt whose session the use did not want.
+// errDeclined ends an attempt in which the use has declined the session that the owner offered.
 var errDeclined = errors.New("the session was declined")
 
-// decider gives a lifecycle.Machine a clock and a lock. It is safe for concurrent use, and takes no other lock.
+// decider wraps a lifecycle.Machine with a clock and a mutex. It is safe for concurrent use, and acquires no other
+// lock.
 type decider struct {
 	began time.Time
 
@@ -62,8 +63,8 @@ func firstState(o Options) lifecycle.State {
 	return lifecycle.State{HadDeviceBefore: previous.HadSession || previous.HadDeviceBefore}
 }
 
-// notePower reports an event that may show that the device has lost power, and hangs the program up if
-// that is the decision. No lock may be held.
+// notePower passes an event that may indicate a loss of power to the decider, and hangs the program up if the
+// decider says so. The caller must not hold any lock.
 func (u *Use) notePower(e lifecycle.Event) {
 	switch d := u.decider.handle(e); {
 	case d.Reason == lifecycle.ZigbeeLostPower:
@@ -78,7 +79,8 @@ func (u *Use) notePower(e lifecycle.Event) {
 	}
 }
 
-// programFacts returns the facts for the events of notePower. No lock may be held.
+// programFacts returns the lifecycle.Program for the events that are passed to notePower. The caller must not hold
+// any lock.
 func (u *Use) programFacts() lifecycle.Program {
 	zigbee, hasAssist := u.assist.(*zigbeeHost)
 	return lifecycle.Program{IsSuspended: u.IsSuspended(), HasResettingAssist: hasAssist && zigbee.reportsLostStick()}

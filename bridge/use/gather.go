@@ -10,24 +10,26 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// A gatherer hands its bytes over at the latest when they are this many, or this old.
+// A gatherer passes its bytes on at the latest when it holds gatherSize bytes, or when the oldest is gatherAge old.
 const (
 	gatherSize = 4096
 	gatherAge  = 100 * time.Millisecond
 )
 
-// gatherer is a Sink that collects bytes, and passes them on in one write after a silence. Its
-// methods accept a nil receiver where the use calls them.
+// gatherer is a Sink that collects bytes, and passes them on in one write after a silence. The methods discard and
+// stop may be called on a nil gatherer.
 type gatherer struct {
 	link.Sink
 	silence time.Duration
 
 	mu     sync.Mutex // also held during each TryWrite of Sink
 	held   []byte
-	oldest time.Time // when the first held byte came
+	oldest time.Time // when the first held byte arrived
 	timer  *time.Timer
-	retry  backoff.Backoff // a virtual stick takes 500 bytes at a time, and has room again at once
-	failed error           // of a write by the timer
+	// retry paces the writes while the program has no room. It starts with a short pause, because a virtual stick
+	// accepts 500 bytes at a time and has room again almost immediately.
+	retry  backoff.Backoff
+	failed error // the error from the last flush
 }
 
 func newGatherer(to link.Sink, silence time.Duration) *gatherer {
@@ -65,8 +67,8 @@ func (g *gatherer) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// writeLocked waits until the application has taken the held bytes. It unlocks mu meanwhile: an
-// application may flush its input before it reads again.
+// writeLocked blocks until the Sink has accepted the held bytes. It unlocks mu while it waits, because a program may
+// flush its input before it reads again.
 func (g *gatherer) writeLocked() error {
 	all := g.held
 	g.held = nil
@@ -78,7 +80,7 @@ func (g *gatherer) writeLocked() error {
 	return err
 }
 
-// holdLocked keeps the part of p that there is room for, and returns its length.
+// holdLocked buffers as much of p as fits, and returns the number of bytes buffered.
 func (g *gatherer) holdLocked(p []byte) int {
 	if len(g.held) == 0 {
 		g.oldest = time.Now()
@@ -91,7 +93,7 @@ func (g *gatherer) holdLocked(p []byte) int {
 
 func (g *gatherer) releaseLocked(n int) { g.held = g.held[:copy(g.held, g.held[n:])] }
 
-// flushLocked passes on what the application has room for, and tries the rest later.
+// flushLocked writes as many bytes as the program has room for, and schedules a retry for the rest.
 func (g *gatherer) flushLocked() {
 	if len(g.held) == 0 || g.failed != nil {
 		return
@@ -107,7 +109,7 @@ func (g *gatherer) flushLocked() {
 	}
 }
 
-// Apply passes a control on at once. Only a gap waits for the bytes before it.
+// Apply passes a control on immediately. If the control is a gap, it first flushes the bytes that precede the gap.
 func (g *gatherer) Apply(ctx context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
 		g.mu.Lock()
@@ -117,7 +119,8 @@ func (g *gatherer) Apply(ctx context.Context, c session.Control) {
 	g.Sink.Apply(ctx, c)
 }
 
-// ControlArrived implements link.ArrivalObserver for a Sink that does.
+// ControlArrived implements link.ArrivalObserver. It forwards the call if the wrapped Sink implements that
+// interface.
 func (g *gatherer) ControlArrived(c session.Control) {
 	if to, ok := g.Sink.(link.ArrivalObserver); ok {
 		to.ControlArrived(c)
@@ -134,7 +137,7 @@ func (g *gatherer) discard() {
 	g.held = g.held[:0]
 }
 
-// stop passes the held bytes on, and returns how many the application had no room for.
+// stop flushes the held bytes and stops the timer. It returns the number of bytes that the program had no room for.
 func (g *gatherer) stop() (lost int) {
 	if g == nil {
 		return 0
@@ -156,8 +159,8 @@ func (u *Use) sink() consumerSink {
 	return consumerSink{u.programSink, u}
 }
 
-// stopGathering ends the gatherer. The owner counts its bytes as delivered, so the next process
-// cannot get them again.
+// stopGathering stops the gatherer. If the use is suspended, the bytes that remain count as a gap: the owner regards
+// them as delivered, so the next process cannot get them again.
 func (u *Use) stopGathering() {
 	lost := u.gather.stop()
 	u.mu.Lock()

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Hangup says when an application is hung up. Denied access, a removal from the cluster and a Zigbee stick's
-// loss of power hang it up with every value.
+// Hangup says when a program is hung up. With every value, it is hung up if access is denied, if a member was
+// removed from the cluster, or if a Zigbee stick may have lost power.
 type Hangup = lifecycle.Hangup
 
 // The values of Hangup.
@@ -25,20 +25,20 @@ const (
 
 // longWait is the state of a use with HangupNever whose hold time has expired. Use.mu guards it.
 //
-// Nothing enters the link during a long wait, because nothing limits how late the next session would deliver it.
-// Bytes are discarded, and the UART only remembers the settings for that session.
+// Nothing is queued in the link during a long wait, because the next session could deliver it arbitrarily late. The
+// program's bytes are discarded, and its UART settings are only remembered for that session.
 type longWait struct {
 	isActive  bool
-	discarded uint64 // bytes that the application has written during it
+	discarded uint64 // number of bytes that the program has written during the wait
 }
 
 type longWaitKey struct{}
 
-// IsLongWait reports whether ctx is that of an attempt during a long wait. Such attempts may go on for months, so
+// IsLongWait reports whether ctx belongs to an attempt during a long wait. Such attempts may continue for months, so
 // Config.Resolve and Config.Dial should limit their traffic where that matters.
 func IsLongWait(ctx context.Context) bool { return ctx.Value(longWaitKey{}) != nil }
 
-// startOver ends the session, drops the bytes that are queued with or without one, and begins a long wait.
+// startOver ends the session if there is one, drops all queued bytes, and begins a long wait.
 func (u *Use) startOver() {
 	u.mu.Lock()
 	isFirst := !u.longWait.isActive
@@ -52,15 +52,15 @@ func (u *Use) startOver() {
 	u.observers.statusChanged()
 }
 
-// isInLongWait reports whether the use discards what the application sends.
+// isInLongWait reports whether the use discards what the program sends.
 func (u *Use) isInLongWait() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.longWait.isActive
 }
 
-// discard counts n bytes of the application as lost and returns true, if the use is in a long wait. All bytes of one
-// wait are one gap.
+// discard reports whether the use is in a long wait. If so, it counts n bytes from the program as lost. All bytes
+// that are discarded in one wait count as a single gap.
 func (u *Use) discard(n int) bool {
 	u.mu.Lock()
 	isWaiting := u.longWait.isActive
@@ -79,7 +79,7 @@ func (u *Use) discard(n int) bool {
 	return isWaiting
 }
 
-// deferLocked is place during a long wait. Settings take effect with the next session. An action, such as a
+// deferLocked handles a control during a long wait. Settings take effect with the next session. An action, such as a
 // timed break, fails. mu is held.
 func (u *Use) deferLocked(c session.Control) error {
 	if !uart.IsLasting(c) {
@@ -89,7 +89,7 @@ func (u *Use) deferLocked(c session.Control) error {
 	return nil
 }
 
-// reportDiscardedLocked reports the gap of the bytes that were discarded so far. mu is held.
+// reportDiscardedLocked reports the bytes that were discarded so far as a gap. mu is held.
 func (u *Use) reportDiscardedLocked() {
 	if n := u.longWait.discarded; n > 0 {
 		u.Report(incident.Lost(incident.ToDevice, n, "they were written after the hold time had expired"))
@@ -97,15 +97,15 @@ func (u *Use) reportDiscardedLocked() {
 	}
 }
 
-// endLongWaitLocked makes the use send again, because a session begins. mu is held.
+// endLongWaitLocked ends the long wait when a session begins, so that the use sends again. mu is held.
 func (u *Use) endLongWaitLocked() {
 	u.reportDiscardedLocked()
 	u.longWait = longWait{}
 }
 
-// hangupAdvice has the signs that a different Hangup would suit the application. Use.mu guards it.
+// hangupAdvice records signs that a different Hangup value would suit the program better. Use.mu guards it.
 type hangupAdvice struct {
-	// wasHungUpAtHold says that the application had its port open when the hold time expired.
+	// wasHungUpAtHold says that the program had its port open when the hold time expired.
 	wasHungUpAtHold bool
 	// receivedAtReplug is Totals.Received when the device last returned and may have lost power.
 	receivedAtReplug uint64

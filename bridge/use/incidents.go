@@ -17,7 +17,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// Incident is something that has happened to a program or a device. The agent makes an event of it.
+// Incident is something that has happened to a program or a device. The agent records it as an event.
 type Incident = incident.Incident
 
 // IncidentKind is the kind of an Incident.
@@ -25,21 +25,21 @@ type IncidentKind = incident.Kind
 
 const minOutage = incident.MinOutage
 
-// reporter reports the incidents of one use, and follows its outages. An outage lasts from the first
-// failure until the use has a stream and its device again, or ends. It is safe for concurrent use, and
-// takes no other lock.
+// reporter reports the incidents of one use, and tracks its outages. An outage lasts from the first failure until
+// the use has a stream and its device again, or until the use ends. A reporter is safe for concurrent use, and
+// acquires no other lock.
 type reporter struct {
-	report        func(Incident) // nil: nobody listens
+	report        func(Incident) // Config.Report; may be nil
 	program, kind string
 	pauses        standstill.Watch
 	hasClosed     atomic.Bool // the program has closed, and the use only delivers its last bytes
 
 	mu           sync.Mutex
-	target       Target    // the last one that was found; at first only the name
-	outageStart  time.Time // of the outage; zero: there is none
-	cause        error     // of the outage
-	outageTarget Target    // where the device was then; it may have another owner by now
-	hadDevice    bool      // bytes could flow before
+	target       Target    // result of the last lookup; before that, only the device name is set
+	outageStart  time.Time // zero if there is no outage
+	cause        error     // cause of the current outage
+	outageTarget Target    // where the device was when cause occurred; it may have moved since
+	hadDevice    bool      // the program has had access to the device at some point
 }
 
 func newReporter(config *Config, o Options) *reporter {
@@ -47,17 +47,17 @@ func newReporter(config *Config, o Options) *reporter {
 	return &reporter{report: config.Report, program: o.Program, kind: o.Kind, target: Target{Device: name}}
 }
 
-// Report passes an incident of this use on to Config.Report, with its device and program. It does not
-// block, and the caller may hold any lock.
+// Report adds the use's device and program to an incident, and passes it to Config.Report. It does not block, and
+// the caller may hold any lock.
 func (u *Use) Report(i Incident) { u.reporter.add(i) }
 
-// reportEnd reports why the use has ended. isOwn: no caller has cancelled it.
+// reportEnd reports why the use has ended. endedItself is true if no caller cancelled the use.
 func (u *Use) reportEnd(err error, endedItself bool) {
 	if u.IsSuspended() {
-		return // the next process goes on
+		return // the next process continues the use
 	}
 	if u.FailFast && u.Program == "" && !u.HadSession() {
-		return // a person has got the error
+		return // the user has already been shown the error
 	}
 	isHungUp := isClose(err) || (endedItself && !errors.Is(err, ErrLocalClosed))
 	u.reporter.reportEnd(err, isHungUp)
@@ -76,7 +76,7 @@ func (r *reporter) add(i Incident) {
 	r.report(i)
 }
 
-// watchHost reports each time that this host stands still, until stop.
+// watchHost reports an outage each time that this host was paused, until stop is called.
 func (r *reporter) watchHost(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
@@ -91,7 +91,7 @@ func (r *reporter) watchHost(ctx context.Context) (stop func()) {
 	}
 }
 
-// sinceStall returns the time since this host last ran again after a pause, and 0 if it has had none.
+// sinceStall returns the time since this host last resumed after a pause, or 0 if it was never paused.
 func (r *reporter) sinceStall() time.Duration {
 	pause := r.pauses.Last()
 	if pause.Ended.IsZero() {
@@ -118,13 +118,15 @@ func (r *reporter) noteTarget(t Target) {
 	}
 }
 
-// savedCause is the cause of an outage, as the previous process has described it.
+// savedCause is the cause of an outage, as described by the previous process.
 type savedCause string
 
 func (c savedCause) Error() string { return string(c) }
 
-// save returns the past of a suspended use. age is that of its link. While there is a session, the owner reports
-// the return of an absent device by itself, and the suspension may look like the begin of an outage.
+// save returns the owner and the current outage of a suspended use. age is the age of the use's link.
+//
+// If the use has a session, two kinds of outage are not saved. A short one may be caused by the suspension itself.
+// If the device is unavailable, the owner reports its return anyway.
 func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession bool) *SavedPast {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,7 +146,8 @@ func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession boo
 	return past
 }
 
-// restore goes on with the past of a use that had a session in an earlier process. age is that of its link.
+// restore loads the saved owner and outage of a use that had a session in an earlier process. age is the age of the
+// use's link.
 func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -156,8 +159,8 @@ func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
 	}
 }
 
-// noteFailure begins an outage, which has lasted for some time already. A running outage keeps its cause,
-// unless the new one says more.
+// noteFailure starts an outage that began lasted ago. If an outage is already in progress, its cause is replaced
+// only by a more specific one.
 func (r *reporter) noteFailure(cause error, lasted time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -179,8 +182,8 @@ func isMoreSpecific(cause, previous error) bool {
 	return isSilence(cause) && isVague(previous)
 }
 
-// extendOutage moves the start of a running outage back to what the owner has measured. A use that only
-// reads takes the silence for an idle device, and notices the outage only at its end.
+// extendOutage moves the start of the current outage back, if the owner has measured a longer outage. A use that
+// only reads mistakes the silence for an idle device, and notices the outage only at its end.
 func (r *reporter) extendOutage(measured time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,7 +193,7 @@ func (r *reporter) extendOutage(measured time.Duration) {
 	}
 }
 
-// outageLength returns the length of the outage so far; 0: there is none.
+// outageLength returns how long the current outage has lasted, or 0 if there is none.
 func (r *reporter) outageLength() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -217,10 +220,10 @@ func isVague(err error) bool {
 	return !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol)
 }
 
-// recoveryTime is how long a host that has stood still may need to reach its members again.
+// recoveryTime is how long a host may need to reach the other members again after it was paused.
 const recoveryTime = 10 * time.Second
 
-// describeLocked says why the running outage has begun. mu is held.
+// describeLocked returns the cause of the current outage as text. mu is held.
 func (r *reporter) describeLocked() string {
 	pause := r.pauses.Last()
 	if !isFromOwner(r.cause) && pause.Began.Sub(r.outageStart) < standstill.Least && time.Since(pause.Ended) < recoveryTime {
@@ -244,7 +247,8 @@ func (r *reporter) endOutage() (lasted time.Duration, cause string, hadDevice bo
 	return lasted, cause, hadDevice
 }
 
-// noteRecovery ends an outage well. isSame: the session is still the one from before the outage.
+// noteRecovery ends an outage because data flows again, and reports it unless it was short. isSameSession is true if
+// the session has survived the outage.
 func (r *reporter) noteRecovery(isSameSession bool) {
 	r.mu.Lock()
 	mayHaveStarted := r.target.isZigbeeStick() && (!isSameSession || errors.Is(r.cause, session.CodeGone))
@@ -261,12 +265,12 @@ func (r *reporter) noteRecovery(isSameSession bool) {
 	case !isSameSession:
 		text = "{program} had an outage of {time}, and continued with a new session: "
 	}
-	cause = problem.New("", "", cause).Cause // no step is needed any more
+	cause = problem.New("", "", cause).Cause // drop the suggested next step, because the outage is over
 	r.add(Incident{Kind: incident.Outage, Text: text + cause, Lasted: lasted})
 }
 
-// reportEnd reports the end of the use, unless its program has closed a working device. isHungUp: the use
-// has ended by itself, with err.
+// reportEnd reports the end of the use, unless the program simply closed a working device. isHungUp is true if the
+// use ended because of err, and not at the program's request.
 func (r *reporter) reportEnd(err error, isHungUp bool) {
 	lasted, cause, hadDevice := r.endOutage()
 	hasOwnCause := isHungUp && !errors.Is(err, errHoldExpired)
@@ -314,7 +318,7 @@ func directionOf(isBothWays bool) incident.Direction {
 	return incident.FromDevice
 }
 
-// knownLoss returns the most bytes that the gap of a control has; 0: the owner does not know.
+// knownLoss returns the maximum number of lost bytes that a control reports, or 0 if the owner does not know.
 func knownLoss(c session.Control) uint64 {
 	if c.Unknown {
 		return 0
@@ -322,7 +326,7 @@ func knownLoss(c session.Control) uint64 {
 	return c.Lost
 }
 
-// describe says in the past tense why bytes did not flow.
+// describe explains in the past tense why no data could be transferred.
 func describe(err error, t Target) string {
 	node := "the device's host"
 	if !t.Owner.IsZero() {
@@ -337,7 +341,9 @@ func describe(err error, t Target) string {
 		return "there was no connection to " + node
 	case errors.Is(err, session.CodeGone) && profile.IsGateway(t.Stick.Path):
 		return node + " had no connection to the gateway"
-	case errors.Is(err, session.CodeGone): // the owner's own event says which; its first guess is often a failed read
+	// The owner's text is not used, because it often names only a failed read. The owner's own event has the real
+	// cause.
+	case errors.Is(err, session.CodeGone):
 		return "the device on " + node + " was unplugged or had failed"
 	case !ok && isSilence(err):
 		return node + " did not respond"

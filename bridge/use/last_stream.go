@@ -7,19 +7,20 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// lastStream describes the latest stream of a use, and at first the start of the use. Only the goroutine of the use reads and writes it.
+// lastStream describes the latest stream of a use. Before the first stream, it describes the start of the use. Only
+// the use's goroutine accesses it.
 type lastStream struct {
 	began       time.Time
-	slept       time.Duration // Use.slept when the stream began
+	slept       time.Duration // the result of Use.slept when the stream began
 	lastFrameAt time.Time     // when the owner's last frame was read
-	wasStalled  bool          // the stream ended while a response of the owner was overdue
-	deviceAway  bool          // the owner's last report was that the device is away
+	wasStalled  bool          // the stream ended while a response from the owner was overdue
+	deviceAway  bool          // the owner last reported that the device is unavailable
 }
 
-// offerOf returns the event for an ACCEPT that the use has not acted on yet.
+// offerOf returns the lifecycle event for an ACCEPT that the use has not acted on yet.
 //
-// The silence may be too long, but never too short. It includes each suspend and the last pause of this host since
-// the stream began, because frames that are read after those may be much older than they seem.
+// The event's Silence may be too long, but is never too short. It includes every suspend and the last pause of this
+// host since the stream began, because frames that are read after those may be much older than they seem.
 func (u *Use) offerOf(accept session.Accept) lifecycle.Offered {
 	last := u.lastStream
 	silence := time.Since(last.lastFrameAt) + u.slept() - last.slept

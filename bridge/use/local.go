@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Await blocks until there is a session, and Config.Opened and Status know of it. With HangupNever it also
-// returns when the hold time expires. ErrClosed: the use is over.
+// Await blocks until the use has a session, Config.Opened has been called, and Status shows the session. With
+// HangupNever it also returns when the hold time expires. It returns link.ErrClosed if the use has ended.
 func (u *Use) Await() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -44,8 +44,8 @@ func (u *Use) HasSession() bool {
 	return u.hasSession
 }
 
-// linkAfter returns the link to send on. If the caller found a link closed, it passes that
-// one, and linkAfter waits for the next; otherwise nil. ErrClosed: the use is over.
+// linkAfter returns the link to send on. A caller that has found a link closed passes it as closed, and linkAfter
+// then waits for the next link. Other callers pass nil. It returns link.ErrClosed if the use has ended.
 func (u *Use) linkAfter(closed *link.Link) (*link.Link, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -59,8 +59,8 @@ func (u *Use) linkAfter(closed *link.Link) (*link.Link, error) {
 	return u.link, nil
 }
 
-// sendPendingControlsLocked sends what the owner must get before anything else: the gap between the last session
-// and this one, and the wishes that the UART restates. A new link has room for them. mu is held.
+// sendPendingControlsLocked sends the controls that the owner must receive before anything else: the gap since the
+// last session, and the program's UART settings. A new link has room for them. mu is held.
 func (u *Use) sendPendingControlsLocked() {
 	if u.longWait.isActive {
 		return
@@ -76,11 +76,11 @@ func (u *Use) sendPendingControlsLocked() {
 	}
 }
 
-// Send sends p for the application. It blocks until there is room for all of p. ErrClosed:
-// the use is over. If a session is lost with undelivered bytes, they are not sent again.
+// Send sends the program's bytes to the device. It blocks until there is room for all of p, and returns
+// link.ErrClosed if the use has ended. If a session is lost, its undelivered bytes are not sent again.
 func (u *Use) Send(p []byte) error { return u.program.Send(p) }
 
-// sendBytes is Send for a device that is no Modbus bus.
+// sendBytes implements Send for a device that is not a Modbus bus.
 func (u *Use) sendBytes(p []byte) error {
 	if u.ReadOnly || dropAfterPause(u, len(p)) {
 		return nil
@@ -92,11 +92,11 @@ func (u *Use) sendBytes(p []byte) error {
 	return u.send(p, 0)
 }
 
-// backlogReadTime is how long the reader of an application needs for the bytes that wait for it.
+// backlogReadTime is how long this process needs, after a pause, to read the bytes that the program wrote during it.
 const backlogReadTime = 100 * time.Millisecond
 
-// dropAfterPause reports whether n bytes of the application may be too old, and counts them as lost then. An
-// application goes on writing while only this process is paused, and nobody knows when in that time it wrote.
+// dropAfterPause reports whether n bytes from the program may be stale because this process was paused. If so, it
+// counts them as lost. The program can keep writing during such a pause, and there is no way to tell when it wrote.
 func dropAfterPause(u *Use, n int) bool {
 	pause := u.reporter.pauses.Last()
 	if pause.Ended.IsZero() || time.Since(pause.Ended) > backlogReadTime {
@@ -114,14 +114,14 @@ func dropAfterPause(u *Use, n int) bool {
 	return isStale
 }
 
-// reportStale tells the application and the events that n bytes for the device were dropped for their age.
+// reportStale notifies the LossObserver and reports an incident, after n bytes for the device were dropped as stale.
 func reportStale(u *Use, n uint64, why string) {
 	u.observers.bytesLost(n)
 	u.Report(incident.Lost(incident.ToDevice, n, why))
 }
 
-// send is Send without assist. The bytes are useless after patience, because the application
-// waits no longer for their effect; 0: unknown.
+// send sends p without passing it through the assist. After maxAge the bytes are useless, because the program no
+// longer waits for their effect. 0 means that this time is unknown.
 func (u *Use) send(p []byte, maxAge time.Duration) error {
 	for l := (*link.Link)(nil); len(p) > 0; {
 		var err error
@@ -131,24 +131,24 @@ func (u *Use) send(p []byte, maxAge time.Duration) error {
 		if u.discard(len(p)) {
 			return nil
 		}
-		n, _ := l.SendWithin(p, maxAge) // the next link gets what a closed one did not accept
+		n, _ := l.SendWithin(p, maxAge) // bytes that a closed link did not accept go to the next link
 		p = p[n:]
 	}
 	return nil
 }
 
-// PurgeHeld makes Purge drop only what the use holds back for the application: the bytes of
-// Options.Gather, and the answer to a Modbus request. The session and the owner drop nothing.
+// PurgeHeld makes Purge drop only the data that the use is holding back from the program: the bytes buffered for
+// Options.Gather, and the response to a Modbus request. The session and the owner drop nothing.
 const PurgeHeld = 1 << 8
 
-// Purge drops waiting bytes, here and at the owner. bits are session.PurgeReceive and
-// PurgeTransmit, or PurgeHeld alone.
+// Purge drops buffered bytes, on this host and at the owner. bits is a combination of session.PurgeReceive and
+// session.PurgeTransmit, or PurgeHeld alone.
 func (u *Use) Purge(bits uint64) {
 	if bits == PurgeHeld {
 		u.sink().PurgeAsked()
 		return
 	}
-	if u.IsModbus() { // the owner has nothing to drop, and in an outage the controls would jam
+	if u.IsModbus() { // the owner has nothing to drop, and the controls would pile up in an outage
 		if bits&session.PurgeReceive != 0 {
 			u.program.Flush()
 		}
@@ -160,10 +160,11 @@ func (u *Use) Purge(bits uint64) {
 	}
 }
 
-// Finish ends the use after the application has closed, and returns when the use is over. It
-// first waits until all written bytes are delivered, or until the owner has acknowledged
-// nothing more for limit. The caller closes next when another application waits for the
-// device; nil: none will. Then the owner drops the rest as soon as the device stalls. See also YieldTo.
+// Finish ends the use after the program has closed, and returns when the use has ended. It first waits until all
+// written bytes are delivered, or until the owner has acknowledged nothing new for limit.
+//
+// The caller closes next when another program is waiting for the device; nil means that none will. The owner then
+// drops the remaining bytes as soon as the device stalls. See also YieldTo.
 //
 // Options.IsUnhurried lifts the limit for some devices.
 func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
@@ -172,7 +173,8 @@ func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
 	u.Wait()
 }
 
-// deliverRest is the wait of Finish. It reports whether all bytes are delivered.
+// deliverRest waits for the delivery of the program's last bytes, as described for Finish. It reports whether all of
+// them were delivered.
 func deliverRest(u *Use, limit time.Duration, next <-chan struct{}) bool {
 	u.reporter.hasClosed.Store(true)
 	u.program.End()
@@ -192,8 +194,8 @@ func (u *Use) HadSession() bool {
 	return u.hadSession
 }
 
-// consumerSink passes received bytes and controls on to the application's Sink, and lets the
-// use see them.
+// consumerSink wraps the program's Sink, so that the use can inspect received bytes and controls before they are
+// passed on.
 type consumerSink struct {
 	link.Sink
 	use *Use
@@ -232,13 +234,13 @@ func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 	s.Sink.Apply(ctx, c)
 	if c.Kind == session.KindPort && c.Bits == session.PortAway {
 		s.use.notePower(lifecycle.DeviceAway{})
-	} else if c.Kind == session.KindPort { // after the gap, which a hang-up would hide
+	} else if c.Kind == session.KindPort { // comes after the gap is applied, because a hang-up would hide the gap
 		s.use.notePower(lifecycle.DeviceBack{Program: s.use.programFacts()})
 	}
 }
 
-// ControlArrived notes every control but gaps, whose place in the data matters. It sees
-// controls even after the application has closed, when nothing is applied any more.
+// ControlArrived records every control except gaps. Apply records those, because their position in the data matters.
+// ControlArrived is called even after the program has closed, when Apply no longer is.
 func (s consumerSink) ControlArrived(c session.Control) {
 	if c.Kind != session.KindGap {
 		s.use.noteControl(c)
@@ -248,7 +250,7 @@ func (s consumerSink) ControlArrived(c session.Control) {
 	}
 }
 
-// noteControl updates the use's status by a control from the owner.
+// noteControl updates the use's status from a control that the owner has sent.
 func (u *Use) noteControl(c session.Control) {
 	u.mu.Lock()
 	_, acked := u.link.Offsets()
@@ -291,7 +293,7 @@ func (u *Use) withFailure(err error) error {
 	return fmt.Errorf("%w: %w", err, u.failure)
 }
 
-// setFailure notes how an attempt or a stream has ended; nil: there is a stream now.
+// setFailure records why an attempt or a stream has ended. nil means that the use now has a stream.
 func (u *Use) setFailure(err error) {
 	u.mu.Lock()
 	u.failure = err

@@ -13,20 +13,21 @@ import (
 // maxLookupPause is the longest pause between two calls of Config.Look. A change of the registry ends a pause early.
 const maxLookupPause = 5 * time.Second
 
-// locator finds the device of a use, and passes what the registry says about it to each part that depends on that.
-// A resumed use begins with only the owner and the name of its device. Its session may go on before the registry has
-// the device, and the locator then looks the rest up beside the stream.
+// locator finds the device of a use, and passes the registry's information to the parts of the use that need it.
 //
-// Only the goroutine of the use calls its methods.
+// A resumed use initially knows only the owner and the name of its device. Its session may continue before the
+// device appears in the registry. The locator then looks the device up in the background.
+//
+// Only the use's goroutine calls its methods, except that the background lookup calls applyLookup.
 type locator struct {
 	use     *Use
-	isFound bool // the registry has had the device since the use began in this process
+	isFound bool // a lookup has succeeded since the use began in this process
 }
 
-// find returns where the device is, and whether the session is with another owner. If the
-// registry does not know the owner now, a held session is still resumed at that owner: after
-// an outage the path is back long before the members agree that all are alive. If the device
-// is gone, the owner will say so.
+// find returns where the device is, and whether it has moved away from the owner of the current session.
+//
+// If the lookup fails, a held session is still resumed at its owner. After an outage, the path is back long before
+// the members agree that all hosts are alive. If the device is gone, the owner will say so.
 func (f *locator) find(ctx context.Context) (target Target, moved bool, err error) {
 	u := f.use
 	target, err = u.config.Resolve(ctx, u.Device)
@@ -44,7 +45,7 @@ func (f *locator) find(ctx context.Context) (target Target, moved bool, err erro
 	return Target{}, false, &TargetError{err}
 }
 
-// applyLookup takes the result of a lookup.
+// applyLookup updates the use with the result of a successful lookup.
 func (f *locator) applyLookup(t Target) {
 	u := f.use
 	f.isFound = true
@@ -58,8 +59,8 @@ func (f *locator) applyLookup(t Target) {
 	u.notePower(lifecycle.Found{IsZigbee: t.Kind == "zigbee", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts()})
 }
 
-// lookUpInBackground looks the device of the session up until it is found, unless it was found before. The caller must call
-// stop before any other method.
+// lookUpInBackground retries the lookup of the session's device until it succeeds. It does nothing if the device has
+// already been found. The caller must call stop before any other method.
 func (f *locator) lookUpInBackground(ctx context.Context) (stop func()) {
 	u := f.use
 	if f.isFound || u.config.Look == nil {

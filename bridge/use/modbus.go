@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 )
 
-// ModbusRecord counts how the Modbus requests of an attachment end, and knows its Modbus problem.
+// ModbusRecord counts how the Modbus requests of an attachment end, and reports any Modbus problem.
 type ModbusRecord = consumer.Record
 
 // ModbusCounts are the counts of a ModbusRecord.
@@ -20,20 +20,22 @@ func (u *Use) IsModbus() bool { return u.requests.mode.Load() == modeModbus }
 // IsModbusServer reports whether the owner has said that the device of u is a Modbus TCP server.
 func IsModbusServer(u *Use) bool { return u.requests.currentBus().Server }
 
-// AskModbus is ModbusClient.Ask, for a use that has only one client.
+// AskModbus is like ModbusClient.Ask, for a use that has only one client.
 func (u *Use) AskModbus(frame []byte, done func(response []byte)) {
 	u.requests.submitTCP(&request{frame: frame}, done)
 }
 
-// ModbusClient is a Modbus TCP client. It takes turns on the bus with all other programs. The zero value is
-// ready, and may ask through one use after another. It is safe for concurrent use.
+// ModbusClient represents a Modbus TCP client. It takes turns on the bus with all other programs. The zero value is
+// ready, and a client may be used with several uses in succession. It is safe for concurrent use.
 type ModbusClient struct {
-	number atomic.Uint64 // 0: it has not asked yet
+	number atomic.Uint64 // 0 until the client first needs a number
 }
 
-// Ask sends a Modbus RTU request, with its CRC, and returns at once. Later another goroutine calls done,
-// which must not block. It gets the unit's answer; or exception 0A if nothing was sent; or else 0B. For a
-// broadcast it gets nil.
+// Ask sends a Modbus RTU request, including its CRC, and returns immediately. Another goroutine later calls done,
+// which must not block.
+//
+// done receives the unit's response. If there is none, it receives exception 0A if the request was not sent, and
+// exception 0B otherwise. For a broadcast it receives nil.
 func (c *ModbusClient) Ask(u *Use, frame []byte, done func(response []byte)) {
 	u.requests.submitTCP(&request{frame: frame, client: c.ensureNumber()}, done)
 }
@@ -65,24 +67,25 @@ func (q *requests) submitTCP(r *request, done func(response []byte)) {
 	q.submit(r)
 }
 
-// Leave cancels the client's reads that are not sent yet. Its writes stay. A Modbus TCP server may get the
-// next request before it has answered the client's read.
+// Leave cancels the client's reads that have not been sent yet. Its writes stay queued. If one of its reads is in
+// flight, a Modbus TCP server may get the next request before it has responded to that read.
 func (c *ModbusClient) Leave(u *Use) {
 	if number := c.number.Load(); number != 0 {
 		u.requests.cancelReads(number)
 	}
 }
 
-// ModbusConnection is a ModbusClient for a single connection, whose timeouts show in its retries and in its
-// disconnect. If the device is a Modbus TCP server, it withdraws the unsent writes that the client has given up.
+// ModbusConnection is a ModbusClient for a single TCP connection. It infers from retries and from the disconnect
+// that the client has timed out. If the device is a Modbus TCP server, it then withdraws the client's unsent writes.
 // The zero value is ready. Call Ask and Disconnect from one goroutine.
 type ModbusConnection struct {
 	client ModbusClient
-	latest time.Time // of its latest request
+	latest time.Time // when the client sent its latest request
 }
 
-// Ask is ModbusClient.Ask. In addition, a write replaces an identical unsent one, if that is the connection's only
-// outstanding request and the client has waited for 450 ms. The done of the replaced write gets nil.
+// Ask is like ModbusClient.Ask. In addition, a write replaces an identical unsent write, if that is the connection's
+// only outstanding request and the client has waited for 450 ms. The done function of the replaced write receives
+// nil.
 func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(response []byte)) {
 	r := &request{frame: frame, client: c.client.ensureNumber(), followsTimeout: mayHaveTimedOut(u, c.latest)}
 	u.requests.submitTCP(r, done)
@@ -97,5 +100,5 @@ func (c *ModbusConnection) Disconnect(u *Use) {
 	}
 }
 
-// Leave is ModbusClient.Leave. Any goroutine may call it.
+// Leave is the same as ModbusClient.Leave. Any goroutine may call it.
 func (c *ModbusConnection) Leave(u *Use) { c.client.Leave(u) }

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	// plainWrites is how many writes identify a Modbus program.
+	// plainWrites is the number of writes that are inspected to recognise a Modbus program.
 	plainWrites = 3
 	// safeStale is the shortest timeout of common Modbus programs. A max_stale below it drops a request
 	// before its program gives up.
@@ -21,11 +21,11 @@ const (
 // concurrent use.
 type plainModbus struct {
 	use       *Use
-	inspected atomic.Int32 // writes
-	matched   atomic.Int32 // those of them that were requests
+	inspected atomic.Int32 // number of writes inspected so far
+	matched   atomic.Int32 // number of those writes that were Modbus requests
 }
 
-// inspect takes a write of the application.
+// inspect checks whether a write from the program consists of Modbus requests.
 func (m *plainModbus) inspect(p []byte) {
 	if len(p) == 0 || m.inspected.Load() >= plainWrites || m.inspected.Add(1) > plainWrites {
 		return
@@ -42,7 +42,8 @@ func (m *plainModbus) inspect(p []byte) {
 	}
 }
 
-// updateNote sets or withdraws the note. It is also called after each ACCEPT, which may follow the writes.
+// updateNote sets or clears the status note that recommends "protocol: modbus". It is also called after each ACCEPT,
+// because the program's writes may come before the ACCEPT.
 func (m *plainModbus) updateNote() {
 	u := m.use
 	u.mu.Lock()

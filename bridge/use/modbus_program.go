@@ -8,35 +8,38 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 )
 
-// Bytes that waited for their reader begin to come within backlogBegin, and come within backlogTime.
+// After a period in which the agent did not read from a program, the program's buffered bytes start to arrive within
+// backlogBegin. All of them then arrive within backlogTime.
 const (
 	backlogBegin = time.Second
 	backlogTime  = 50 * time.Millisecond
 )
 
-// Program is one application of a use. If the device is a Modbus bus, the application has a bus of
-// its own: it gets the answer to its latest request while it waits for that, and no other
-// byte. Use.Send has a Program already; a use that several applications share needs one for each.
-// It is safe for concurrent use.
+// Program represents one program that sends through a use. If the device is a Modbus bus, the program appears to
+// have the bus to itself. It receives only the response to its latest request, and only while it is still waiting.
+//
+// Use.Send has a built-in Program. A use that is shared by several programs needs one Program for each. A Program is
+// safe for concurrent use.
 type Program struct {
 	use       *Use
 	write     func(response []byte)
 	began     time.Time
 	client    uint64
 	isPTY     bool
-	openCount func() int // how often the PTY is open; nil: not known
+	openCount func() int // returns how many times the PTY is open; nil if that is unknown
 
 	mu                sync.Mutex
 	splitter          modbus.Splitter
-	handover          *consumer.Handover // nil: each answer is written whole
-	timer             *time.Timer        // for the splitter and the handover; nil: not needed so far
+	handover          *consumer.Handover // if nil, each response is written whole
+	timer             *time.Timer        // wakes the splitter and the handover; created when first needed
 	latest            exchange
-	hasMissedResponse bool // it has gone on without an answer at least once
-	sentTCP           bool // its last bytes have the form of Modbus TCP
-	// lastWrite is when the application's latest bytes were read; zero: it has closed the port since. Unlike
-	// request.asked it ignores backlogAge, because the close may have waited just as long.
+	hasMissedResponse bool // the program has sent a request without having received the previous response
+	sentTCP           bool // the program's last write looked like Modbus TCP
+	// lastWrite is when the program's latest bytes were read. It is zero if the program has closed the port since.
+	// Unlike request.writtenAt, it is not adjusted by backlogAge, because the close may have been delayed just as
+	// long.
 	lastWrite time.Time
-	// Requests that come before backlogEnd may have waited for backlogAge.
+	// Requests that are read before backlogEnd may have been waiting in a buffer for as long as backlogAge.
 	backlogAge, backlogEnd time.Duration
 }
 
@@ -50,14 +53,15 @@ type exchange struct {
 	flushedAfterRequest bool     // the program has flushed its input since the request
 }
 
-// NewProgram returns a Program. write hands an answer to the application, and must not block.
+// NewProgram returns a Program. write delivers a response to the program, and must not block.
 func (u *Use) NewProgram(write func(response []byte)) *Program {
 	return &Program{use: u, write: write, began: time.Now(), client: newClientNumber()}
 }
 
-// newOwnProgram returns the Program of Send. An answer_within of the user says how long it waits.
+// newOwnProgram returns the Program that Use.Send uses. On a PTY it gets a Handover, unless the user has set
+// answer_within, which already says how long the program waits.
 func (u *Use) newOwnProgram() *Program {
-	p := u.NewProgram(func(response []byte) { _, _ = u.programSink.TryWrite(response) }) // a program without room reads no answers
+	p := u.NewProgram(func(response []byte) { _, _ = u.programSink.TryWrite(response) }) // a program with a full buffer is not reading
 	terminal, isPTY := u.programSink.(consumer.Terminal)
 	p.isPTY = isPTY
 	if isPTY && u.AnswerWithin == 0 {
@@ -69,9 +73,10 @@ func (u *Use) newOwnProgram() *Program {
 	return p
 }
 
-// Send is Use.Send for this application.
+// Send is like Use.Send, for this program.
 func (p *Program) Send(b []byte) error {
-	// Until an owner answers, the bytes go both ways. The owner of a bus ignores the plain ones.
+	// Until an owner has said whether the device is a Modbus bus, the bytes are sent both as requests and as plain
+	// data. The owner of a bus ignores the plain data.
 	mode := p.use.requests.mode.Load()
 	if mode != modePlain && len(b) > 0 {
 		p.split(b)
@@ -83,7 +88,7 @@ func (p *Program) Send(b []byte) error {
 	return p.use.sendBytes(b)
 }
 
-// Flush notes that the application has dropped its input: it waits for no answer any more.
+// Flush records that the program has flushed its input, and so no longer waits for a response.
 func (p *Program) Flush() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,7 +99,7 @@ func (p *Program) Flush() {
 	}
 }
 
-// stop ends the handover, because the use is over.
+// stop ends the delivery of any response, because the use has ended.
 func (p *Program) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -104,15 +109,16 @@ func (p *Program) stop() {
 	}
 }
 
-// End says that the application sends no more. Its last request then waits for no silence. End includes NoteClosed.
+// End records that the program will send nothing more. Its last request is then sent without waiting for silence.
+// End also does everything that NoteClosed does.
 func (p *Program) End() {
 	p.noteClosed()
 	p.process(func(time.Duration) ([][]byte, int) { return p.splitter.End() })
 }
 
-// NoteClosed says that the application of u has just closed the port. If it has waited for 450 ms since its latest
-// request, its unsent writes to a Modbus TCP server are cancelled. Otherwise they are kept. Finish does the same, so
-// only a caller that does not finish the use at once needs NoteClosed.
+// NoteClosed records that the program of u has just closed the port. If the program has waited for 450 ms since its
+// latest request, its unsent writes to a Modbus TCP server are cancelled. Otherwise they are kept. Finish does the
+// same, so NoteClosed is only needed if the caller does not finish the use immediately.
 func NoteClosed(u *Use) { u.program.noteClosed() }
 
 func (p *Program) noteClosed() {
@@ -128,8 +134,8 @@ func (p *Program) noteClosed() {
 	p.lastWrite = time.Time{}
 }
 
-// NoteUnread says that nobody has read the application for this time, until now. The Modbus requests
-// that waited meanwhile count as that old. Call it before Send.
+// NoteUnread records that the program's output has not been read for the last d. Modbus requests that were buffered
+// during that time are treated as being d old. Call it before Send.
 func (u *Use) NoteUnread(d time.Duration) {
 	p := u.program
 	p.mu.Lock()
@@ -138,7 +144,7 @@ func (u *Use) NoteUnread(d time.Duration) {
 	p.backlogEnd = time.Since(p.began) + backlogBegin
 }
 
-// split sends the requests in b. b is empty for a call of the timer.
+// split passes b to the splitter, and sends the requests that are complete. b is empty when the timer calls it.
 func (p *Program) split(b []byte) {
 	p.process(func(now time.Duration) ([][]byte, int) {
 		if len(b) > 0 {
@@ -150,8 +156,8 @@ func (p *Program) split(b []byte) {
 	})
 }
 
-// noteWriteLocked notes that the application has begun its next request. If its last read had no answer, that
-// shows how long it waits.
+// noteWriteLocked records that the program has started its next request. If its previous read got no response, the
+// time between the two reveals the program's timeout.
 func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	_, _, size, _ := modbus.ParseTCP(b)
 	p.sentTCP = size > 0 && modbus.BeginsWithRequest(b) == 0
@@ -181,7 +187,7 @@ func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	}
 }
 
-// process calls find with mu held, and sends the requests that it returns.
+// process calls find with mu held, sends the requests that find returns, and reports any dropped bytes.
 func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped int)) {
 	p.mu.Lock()
 	now := time.Since(p.began)
@@ -190,7 +196,7 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 		p.submitLocked(now, frame)
 	}
 	if _, unfinished := p.splitter.Deadline(); unfinished {
-		p.latest.isWaiting = false // a newer request has begun
+		p.latest.isWaiting = false // the program has started a newer request
 	}
 	p.stepLocked(now)
 	hasInvalidBytes := dropped > 0 || (len(frames) == 0 && p.splitter.IsStuck())
@@ -210,7 +216,7 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 
 func (p *Program) submitLocked(now time.Duration, frame []byte) {
 	r := &request{frame: frame, client: p.client, writtenAt: p.began.Add(now)}
-	r.isKept = p.lastWrite.IsZero() // the splitter has held it until after the close
+	r.isKept = p.lastWrite.IsZero() // the program closed while the splitter was still holding this request
 	if now < p.backlogEnd {
 		r.writtenAt = r.writtenAt.Add(-p.backlogAge)
 	}
@@ -222,7 +228,8 @@ func (p *Program) submitLocked(now time.Duration, frame []byte) {
 		r.replaces = p.latest.request.number
 		p.hasMissedResponse = p.hasMissedResponse || !p.latest.gotResponse
 	}
-	// Once two programs both wait, they can take turns in reading each other's answers without any overlap.
+	// Two programs on one PTY can keep reading each other's responses without their requests ever overlapping. So a
+	// missed response on a PTY that is open twice also counts as an overlap.
 	if p.hasMissedResponse && p.isOpenTwice() && p.use.IsModbus() {
 		p.use.requests.record.NoteOverlap()
 	}
@@ -234,7 +241,7 @@ func (p *Program) submitLocked(now time.Duration, frame []byte) {
 // isOpenTwice reports whether the PTY is known to be open more than once.
 func (p *Program) isOpenTwice() bool { return p.openCount != nil && p.openCount() > 1 }
 
-// stepLocked lets the handover look at the PTY, and sets the timer.
+// stepLocked runs the handover, and sets the timer for the next deadline of the handover or the splitter.
 func (p *Program) stepLocked(now time.Duration) {
 	wake := modbus.Never
 	if p.handover != nil {
@@ -253,8 +260,8 @@ func (p *Program) stepLocked(now time.Duration) {
 	}
 }
 
-// handleResult takes the end of a request. It writes under mu, so that no newer request comes between the check
-// and the write.
+// handleResult handles the end of a request, and delivers the response if the program is still waiting for it. It
+// holds mu while it writes, so that no newer request can arrive between the check and the write.
 func (p *Program) handleResult(r *request, ended result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -272,7 +279,7 @@ func (p *Program) handleResult(r *request, ended result) {
 			p.latest.gotResponse = true
 		} else {
 			ended.end = consumer.Late
-			if took >= consumer.Overlap { // else the program did not want it
+			if took >= consumer.Overlap { // a program that moved on sooner did not want the response
 				q.record.NoteLate(took)
 			}
 		}
@@ -293,7 +300,7 @@ func (p *Program) handleResult(r *request, ended result) {
 	}
 }
 
-// noteInvalidBytes counts bytes of an application that were dropped.
+// noteInvalidBytes reports n bytes from a program that were dropped because they are not a Modbus request.
 func (u *Use) noteInvalidBytes(n uint64) {
 	u.mu.Lock()
 	u.counters.countGap(n)

@@ -15,79 +15,79 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// maxRequests bounds the requests that wait for their answers, as the owner's queue does.
+// maxRequests limits the number of requests that are waiting for a response. The owner's queue has the same limit.
 const maxRequests = 256
 
-// stallLimit is how long the owner may leave a request unacknowledged until that counts as an outage.
+// stallLimit is how long the owner may leave a request unacknowledged before that counts as an outage.
 const stallLimit = 700 * time.Millisecond
 
-// The values of requests.grant.
+// The values of requests.mode.
 const (
-	modeUnknown = iota // no owner has answered yet
+	modeUnknown = iota // no owner has accepted the use yet
 	modeModbus         // the device is a Modbus bus
 	modePlain
 )
 
-// newClientNumber returns a number for request.client.
+// newClientNumber returns a random, non-zero number for request.client.
 func newClientNumber() uint64 { return uint64(rand.Uint32()) + 1 }
 
-// requests are the Modbus requests of a use that have not ended. A request goes into the link only while
-// there is a stream, and at most once unless the owner returns it unsent.
+// requests tracks the outstanding Modbus requests of a use. A request is passed to the link only while there is a
+// stream. It is passed at most once, unless the owner returns it unsent.
 type requests struct {
 	record     *consumer.Record
-	isInOutage func() bool          // reports whether the use has no stream, or its device is away; it takes Use.mu
+	isInOutage func() bool          // reports whether the use has no stream or its device is unavailable; locks Use.mu
 	slept      func() time.Duration // see Config.Slept
-	mode       atomic.Int32         // from the latest ACCEPT; changed under mu
+	mode       atomic.Int32         // set from the latest ACCEPT; only changed while mu is held
 
 	mu                sync.Mutex
-	first, last       uint64 // the numbers of this process's requests
-	lastEndedInOutage uint64 // the highest number of one that has ended in an outage
+	first, last       uint64 // range of the request numbers that this process has used
+	lastEndedInOutage uint64 // highest number of a request that ended during an outage
 	waiting           []*request
-	link              *link.Link // of the latest ACCEPT
+	link              *link.Link // the link for which the latest ACCEPT was received
 	bus               consumer.Bus
-	// ownerStart is when, at the latest, the owner's clock showed 0. The delay of the network makes
-	// it later, so a deadline on that clock is never too late.
+	// ownerStart estimates when the owner's clock was at 0. Network delay can only make the estimate too late. So a
+	// deadline that is converted to the owner's clock can be too early, but never too late.
 	ownerStart          time.Time
-	lastResponseWasFast bool // the last answer came within consumer.Patience
+	lastResponseWasFast bool // the last response arrived within consumer.TypicalTimeout
 	isClosed            bool
 }
 
-// request is a Modbus request that has not ended.
+// request is an outstanding Modbus request.
 type request struct {
 	frame     []byte
 	way       consumer.Way
 	client    uint64
-	replaces  uint64       // the number of its program's request before
-	writtenAt time.Time    // when its program may have sent it, at the earliest
-	done      func(result) // is called once; no lock is held
+	replaces  uint64       // number of the program's previous request, or 0
+	writtenAt time.Time    // the earliest time at which the program may have sent the request
+	done      func(result) // called exactly once, with no lock held
 	// followsTimeout says that a Modbus TCP client may have timed out before it sent this request.
 	followsTimeout bool
 
 	number     uint64
-	slept      time.Duration // for a write: requests.slept when it was asked
+	slept      time.Duration // for a write: the result of requests.slept at submission
 	timer      *time.Timer
-	link       *link.Link // that has it; nil: none yet
-	ownerStart time.Time  // as it was when the request went into link
-	mayResend  bool       // it is sent again if the owner returns it unsent
-	isGivenUp  bool       // its program has replaced it, or has left
-	isReplaced bool       // a later request of its program takes its place, if it is still unsent
+	link       *link.Link // the link that the request was passed to; nil before that
+	ownerStart time.Time  // requests.ownerStart at the time when the request was passed to link
+	mayResend  bool       // the request may be sent again if the owner returns it unsent
+	isGivenUp  bool       // the program has replaced the request or has disconnected
+	isReplaced bool       // a later request takes the place of this one, if this one is still unsent
 
-	// For withdrawLocked:
-	retries     uint64 // the number of the write that it is to replace; 0: none
-	isAbandoned bool   // it is to be cancelled
-	isKept      bool   // its program has closed without waiting for it, so it is never abandoned
+	// These fields control the withdrawal of writes; see withdrawLocked.
+	retries     uint64 // number of the write that this request must replace, or 0
+	isAbandoned bool   // the write must be cancelled
+	isKept      bool   // the program closed without waiting for a response, so the write is never abandoned
 }
 
-// result is the end of a request.
+// result describes how a request ended.
 type result struct {
 	end       consumer.End
-	response  []byte // nil: there is none, as for a broadcast
-	isExcused bool   // it has failed for a cause that the owner reports, or by an outage
+	response  []byte // nil if there is no response, as for a broadcast
+	isExcused bool   // the failure is due to an outage, or to a cause that the owner reports itself
 	bus       consumer.Bus
 }
 
 func newRequests(o Options, slept func() time.Duration, isInOutage func() bool) *requests {
-	first := rand.Uint64()>>33 + 1 // a resumed session may bring answers for the previous process
+	first := rand.Uint64()>>33 + 1 // random, because a resumed session may deliver responses for the previous process
 	q := &requests{record: o.ModbusRecord, isInOutage: isInOutage, slept: slept, first: first, last: first - 1, bus: consumer.Bus{AnswerWithin: o.AnswerWithin}}
 	if q.record == nil {
 		q.record = new(consumer.Record)
@@ -95,7 +95,8 @@ func newRequests(o Options, slept func() time.Duration, isInOutage func() bool) 
 	return q
 }
 
-// count counts a result, unless the device is no bus. Bytes for such a device may look like requests.
+// count adds a result to the record, unless the device is not a Modbus bus. Data for other devices may look like
+// requests by chance.
 func (q *requests) count(r result) {
 	if q.mode.Load() == modePlain {
 		return
@@ -106,14 +107,14 @@ func (q *requests) count(r result) {
 	}
 }
 
-// currentBus returns what is known of the bus.
+// currentBus returns the bus settings as they are currently known.
 func (q *requests) currentBus() consumer.Bus {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bus
 }
 
-// submit numbers a request and sends it.
+// submit assigns a number to a request, queues it, and sends it if there is a stream.
 func (q *requests) submit(r *request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -128,7 +129,7 @@ func (q *requests) submit(r *request) {
 	}
 	q.replaceLocked(r)
 	if at := slices.IndexFunc(q.waiting, func(r *request) bool { return r.isGivenUp }); at >= 0 && len(q.waiting) >= maxRequests {
-		q.endSoonLocked(q.waiting[at], consumer.Unanswered) // an owner of 0.2.0 does not say that it has cancelled it
+		q.endSoonLocked(q.waiting[at], consumer.Unanswered) // an owner with version 0.2.0 does not confirm cancellations
 	}
 	r.timer = time.AfterFunc(q.nextCheckLocked(r), func() { q.check(r) })
 	q.waiting = append(q.waiting, r)
@@ -139,8 +140,8 @@ func (q *requests) submit(r *request) {
 	q.sendIfConnectedLocked()
 }
 
-// replaceLocked gives up the request that r replaces, if that is a read or an identical write to one unit. The
-// owner does the same when r arrives.
+// replaceLocked gives up the request that r replaces, if that request is a read, or an identical write that is not a
+// broadcast. The owner does the same when r arrives.
 func (q *requests) replaceLocked(r *request) {
 	old := q.findLocked(r.replaces)
 	if old == nil {
@@ -154,7 +155,7 @@ func (q *requests) replaceLocked(r *request) {
 	old.isReplaced = true
 	old.mayResend = false
 	if old.link == nil {
-		r.replaces = old.replaces // which the owner may still have
+		r.replaces = old.replaces // the owner may still have the request before old
 		q.endSoonLocked(old, consumer.Cancelled)
 	}
 }
@@ -171,14 +172,15 @@ func (q *requests) removeLocked(r *request) {
 	r.timer.Stop()
 }
 
-// endSoonLocked ends a request without an answer. The caller may hold the lock of its program.
+// endSoonLocked ends a request without a response. It calls r.done on another goroutine, because the caller may hold
+// the lock of the request's Program.
 func (q *requests) endSoonLocked(r *request, end consumer.End) {
 	q.removeLocked(r)
 	ended := result{end: end, isExcused: q.isClosed, bus: q.bus}
 	time.AfterFunc(0, func() { r.done(ended) })
 }
 
-// endWithoutResponse is the end of a request of which the owner has said nothing.
+// endWithoutResponse returns the outcome of a request about which the owner has reported nothing.
 func (r *request) endWithoutResponse() consumer.End {
 	if r.link == nil {
 		return consumer.Unsent
@@ -186,8 +188,8 @@ func (r *request) endWithoutResponse() consumer.End {
 	return consumer.Unanswered
 }
 
-// nextCheckLocked returns the time until check has to look at a request. Its deadlines change with what
-// is known of the bus.
+// nextCheckLocked returns the time until check must run for a request. The wait is limited, because the deadlines
+// change when the bus settings do.
 func (q *requests) nextCheckLocked(r *request) time.Duration {
 	send, response := q.bus.Deadlines(r.way, r.frame)
 	age := time.Since(r.writtenAt)
@@ -197,7 +199,7 @@ func (q *requests) nextCheckLocked(r *request) time.Duration {
 	return min(response-age, consumer.TypicalTimeout)
 }
 
-// check ends a request whose time is over. In an outage a Modbus TCP client gets its exception early.
+// check ends a request whose deadline has passed. During an outage, a Modbus TCP client gets its exception early.
 func (q *requests) check(r *request) {
 	isInOutage := q.isInOutage()
 	q.mu.Lock()
@@ -213,7 +215,9 @@ func (q *requests) check(r *request) {
 		isDisconnected := isInOutage && !q.isConnectedLocked()
 		if isDisconnected || q.isStalledLocked() {
 			isInOutage = true
-			isOver = r.link == nil || age >= send || modbus.IsRead(r.frame) // a write must not follow its exception
+			// A write that the owner may still send keeps waiting, because it must not be executed after the client
+			// has received an exception.
+			isOver = r.link == nil || age >= send || modbus.IsRead(r.frame)
 		}
 	}
 	if !isOver {
@@ -230,27 +234,27 @@ func (q *requests) check(r *request) {
 	r.done(ended)
 }
 
-// isStalledLocked reports whether a path that was fast has fallen silent. The link takes 2 s to give it up,
-// and libmodbus fails for ever after one answer that is later than its timeout. The clients of a Modbus TCP
-// server wait longer.
+// isStalledLocked reports whether a path that used to be fast has gone silent. The link needs 2 s to detect that,
+// which is too long: after one response that is later than its timeout, libmodbus fails permanently. This does not
+// apply to a Modbus TCP server, whose clients have longer timeouts.
 func (q *requests) isStalledLocked() bool {
 	expectsFastResponse := q.lastResponseWasFast && !q.bus.Server
 	return expectsFastResponse && q.link != nil && q.link.Stalled() >= stallLimit
 }
 
-// cancelReads cancels the unsent reads of a client that has left.
+// cancelReads cancels the unsent reads of a client that has disconnected.
 func (q *requests) cancelReads(client uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, r := range slices.Clone(q.waiting) {
 		if r.client == client && modbus.IsRead(r.frame) {
-			q.cancelLocked(r) // without room it expires
+			q.cancelLocked(r) // if the link has no room for the cancellation, the read simply expires
 		}
 	}
 }
 
-// cancelLocked cancels a request, unless the owner has sent it. It returns false if the link has no room to
-// tell the owner.
+// cancelLocked cancels a request, unless the owner has already sent it to the device. It returns false if the link
+// has no room for the cancellation.
 func (q *requests) cancelLocked(r *request) bool {
 	r.isGivenUp = true
 	r.mayResend = false
@@ -285,7 +289,7 @@ func (q *requests) arriveByLocked(r *request) time.Time {
 	return r.writtenAt.Add(within)
 }
 
-// sendLocked puts the requests into the link that it does not have yet, in their order.
+// sendLocked passes the requests that have not been sent yet to the link, in order.
 func (q *requests) sendLocked() {
 	for _, r := range q.waiting {
 		if r.link != nil {
@@ -307,15 +311,15 @@ func (q *requests) sendLocked() {
 			Bits: bits, Millis: uint64(left), ClockMillis: uint64(max(until.Sub(q.ownerStart).Milliseconds(), 0)),
 			Mask: uint64((send - arrival).Milliseconds()),
 		}) {
-			return // the next answer makes room
+			return // the link is full; the next response makes room and retries
 		}
 		r.link = q.link
 		r.ownerStart = q.ownerStart
 	}
 }
 
-// handleAccept takes the owner's ACCEPT, before the link has its stream. The requests that wait go
-// into the link now, so that Finish waits for them too.
+// handleAccept handles the owner's ACCEPT, before the link gets its stream. Queued requests are passed to the link
+// now, so that Finish waits for them too.
 func (q *requests) handleAccept(l *link.Link, a session.Accept) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -342,14 +346,15 @@ func (q *requests) handleAccept(l *link.Link, a session.Accept) {
 	q.sendLocked()
 }
 
-// connected sends the requests that came since accepted.
+// connected sends the requests that were submitted since handleAccept. It is called once the link has its stream.
 func (q *requests) connected() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.sendIfConnectedLocked()
 }
 
-// noteOwnerLocked notes the owner's clock, and the timeout and the bits of its bus.
+// noteOwnerLocked records the owner's clock, and the timeout and flags of its bus. clock and timeout are in
+// milliseconds.
 func (q *requests) noteOwnerLocked(clock, timeout, bits uint64) {
 	q.ownerStart = time.Now().Add(-time.Duration(min(clock, uint64(session.MaxSince.Milliseconds()))) * time.Millisecond)
 	q.bus.Timeout = time.Duration(min(timeout, uint64(session.MaxAnswerWithin.Milliseconds()))) * time.Millisecond
@@ -358,13 +363,17 @@ func (q *requests) noteOwnerLocked(clock, timeout, bits uint64) {
 	q.bus.IsOldOwner = timeout == 0
 }
 
-// noteWait takes session.Accept.WaitMillis. It affects only the status.
+// noteWait records the time left in the owner's waiting period, from session.Accept.WaitMillis. It only affects the
+// status.
 func (q *requests) noteWait(millis uint64) {
 	consumer.NotesOf(q.record).SetWait(time.Duration(min(millis, uint64(time.Hour.Milliseconds()))) * time.Millisecond)
 }
 
-// mayResendLocked reports whether a request that the owner has returned is sent again. Its deadline may
-// have come from an old reading of the owner's clock. A later write with a better one must not be passed.
+// mayResendLocked reports whether to resend a request that the owner has returned unsent. Its deadline may have been
+// too early, because it was based on an old reading of the owner's clock.
+//
+// The request is not resent if a later write from the same client was sent with a different reading. That write may
+// be executed first, which would change the order.
 func (q *requests) mayResendLocked(r *request) bool {
 	if !r.mayResend || time.Until(q.arriveByLocked(r)) <= time.Millisecond {
 		return false
@@ -376,7 +385,7 @@ func (q *requests) mayResendLocked(r *request) bool {
 	})
 }
 
-// handleResponse takes a KindAnswer.
+// handleResponse handles a session.KindAnswer control from the owner.
 func (q *requests) handleResponse(c session.Control) {
 	response := []byte(c.Frame)
 	q.mu.Lock()
@@ -405,7 +414,7 @@ func (q *requests) handleResponse(c session.Control) {
 	case q.bus.IsBroadcast(r.frame):
 		ended.end = consumer.Answered
 	default:
-		ended.isExcused = true // the unit has not answered
+		ended.isExcused = true // the unit did not respond, which the owner reports itself
 	}
 	if r != nil {
 		q.removeLocked(r)
@@ -416,7 +425,7 @@ func (q *requests) handleResponse(c session.Control) {
 	switch {
 	case r != nil:
 		r.done(ended)
-	case !isOwn, endedInOutage: // no setting helps against an outage
+	case !isOwn, endedInOutage: // not noted as late: it is not our request, or no setting would have helped
 	case len(response) > 0:
 		q.record.NoteLate(0)
 	case ended.isExcused || c.Bits == 0:
@@ -424,7 +433,7 @@ func (q *requests) handleResponse(c session.Control) {
 	}
 }
 
-// close ends all requests, and later ones at once.
+// close ends all outstanding requests. Requests that are submitted later end immediately.
 func (q *requests) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -18,8 +18,8 @@ func mayHaveTimedOut(u *Use, latest time.Time) bool {
 	return time.Since(latest) >= modbus.LeastPatience && u.reporter.pauses.Left(modbus.LeastPatience) <= 0
 }
 
-// retriedByLocked returns the number of the write that r repeats, if that is the only outstanding request of
-// r's client. Otherwise it returns 0. r is not in waiting yet.
+// retriedByLocked returns the number of the write that r repeats, if that write is the only outstanding request of
+// r's client. Otherwise it returns 0. r must not be in q.waiting yet.
 func (q *requests) retriedByLocked(r *request) uint64 {
 	var outstanding []*request
 	for _, old := range q.waiting {
@@ -45,8 +45,8 @@ func (q *requests) abandonWrites(client uint64) {
 	q.withdrawLocked()
 }
 
-// keepWrites protects the writes of a program that has closed at once. The next program may have the same
-// client number, and its timeout must not withdraw them.
+// keepWrites protects the writes of a program that closed without waiting for a response. The next program may have
+// the same client number, and its timeout must not withdraw those writes.
 func (q *requests) keepWrites(client uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -57,8 +57,9 @@ func (q *requests) keepWrites(client uint64) {
 	}
 }
 
-// withdrawLocked withdraws the retried and the abandoned writes, if the device is a server. That is not known
-// before the first ACCEPT, and a link may have no room, so it is called again before requests are sent.
+// withdrawLocked withdraws the writes that were retried or abandoned, if the device is a Modbus TCP server. It is
+// called again before requests are sent, because the kind of device is unknown before the first ACCEPT, and because
+// the link may have been full.
 func (q *requests) withdrawLocked() {
 	if !q.bus.Server {
 		return
@@ -70,8 +71,8 @@ func (q *requests) withdrawLocked() {
 			q.replaceLocked(r)
 		}
 	}
-	// The owner may send a write between two cancellations. The latest write is cancelled first, so that the
-	// server never gets a write without those before it.
+	// The owner may send a write between two cancellations. The latest write is cancelled first, so that the server
+	// never receives a write without the writes that came before it.
 	for _, r := range slices.Backward(slices.Clone(q.waiting)) {
 		if !r.isAbandoned {
 			continue

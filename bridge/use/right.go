@@ -7,36 +7,35 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Right is an attachment's right to take its device from another consumer. It outlives uses.
-// A kicked attachment loses the right until it gets the device again. session.TakeForce
-// counts only once.
+// Right is an attachment's right to take its device from another consumer. It is shared by the attachment's
+// successive uses. An attachment that was kicked loses the right until it gets the device again. session.TakeForce
+// applies only until the device is granted once.
 type Right struct {
 	mu      sync.Mutex
 	take    session.Take
 	kicked  bool
-	opened  []session.ID // latest sessions, the newest last
-	granted session.ID   // the latest one that an owner has accepted
+	opened  []session.ID // IDs of the most recent sessions, newest last
+	granted session.ID   // ID of the latest session that an owner has accepted
 }
 
-// NewRight returns the right that take says.
+// NewRight returns a Right that starts with the given take mode.
 func NewRight(take session.Take) *Right { return &Right{take: take} }
 
-// addSession notes an OPEN for session id, and returns the sessions before it, for
-// Open.Replaces. The owner may still hold them: perhaps it was out of reach when they were
-// closed.
+// addSession records an OPEN for session id, and returns the earlier sessions for Open.Replaces. The owner may still
+// hold those, if it was unreachable when they were closed.
 func (r *Right) addSession(id session.ID) (before []session.ID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	before = slices.DeleteFunc(slices.Clone(r.opened), func(o session.ID) bool { return o == id })
 	if len(before) > session.MaxReplaces {
-		oldest := slices.IndexFunc(before, func(o session.ID) bool { return o != r.granted }) // the owner most likely holds that one
+		oldest := slices.IndexFunc(before, func(o session.ID) bool { return o != r.granted }) // keep granted, which the owner most likely holds
 		before = slices.Delete(before, oldest, oldest+1)
 	}
 	r.opened = append(slices.Clip(before), id)
 	return before
 }
 
-// nextTake is the right for the next OPEN.
+// nextTake returns the take mode for the next OPEN.
 func (r *Right) nextTake() session.Take {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,7 +71,7 @@ func (r *Right) markGranted(id session.ID) {
 	}
 }
 
-// IsKicked reports whether another consumer took the device, and it was not granted since.
+// IsKicked reports whether another consumer has taken the device, and the owner has not granted it again since.
 func (r *Right) IsKicked() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

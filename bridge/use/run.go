@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// holdExpired is the CLOSE of a session whose hold time has expired.
+// holdExpired is the CLOSE message for a session whose hold time has expired.
 var holdExpired = session.CloseError{Code: session.CodeNormal, Text: "hold time expired"}
 
 // loop is the main loop of a use. It reports each attempt to the use's decider, and carries out the decisions.
@@ -23,10 +23,10 @@ type loop struct {
 	use        *Use
 	changes    <-chan struct{} // from Config.Watch
 	backoff    backoff.Backoff
-	busyReason string // the last one that Options.OnBusy got
+	busyReason string // the last reason that was passed to Options.OnBusy
 }
 
-// run blocks until the use is over, and returns why.
+// run blocks until the use has ended, and returns the reason.
 func (u *Use) run(ctx context.Context) error {
 	changes, unwatch := u.config.Watch()
 	defer unwatch()
@@ -104,8 +104,8 @@ func (l *loop) step(ctx context.Context) error {
 	return nil
 }
 
-// serveStream makes one stream and serves it until it ends. It returns how long the stream
-// lasted, 0 if there was none. dialCtx ends the attempt, ctx the stream.
+// serveStream opens one stream and serves it until it ends. It returns how long the stream lasted, or 0 if none
+// could be opened. dialCtx limits the attempt to connect, and ctx limits the stream.
 func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted time.Duration, err error) {
 	dialed := time.Now()
 	conn, frames, l, err := u.connect(dialCtx, isPolite)
@@ -118,7 +118,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	u.setFailure(nil)
 	defer u.locator.lookUpInBackground(ctx)()
 	began, slept := time.Now(), u.slept()
-	// When ctx ends, closeOrSuspend also ends the stream, and so Serve.
+	// When ctx ends, closeOrSuspend also ends the stream, which makes Serve return.
 	dropped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(dropped)
@@ -190,8 +190,8 @@ func (l *loop) noteRetry(ended lifecycle.Ended, err error) {
 	}
 }
 
-// pause waits before the next attempt. spent is the time that the last one took. A change of the registry ends
-// the pause early.
+// pause waits before the next attempt. spent is how long the last attempt took. A change in the registry ends the
+// pause early.
 func (l *loop) pause(ctx context.Context, d lifecycle.Decision, spent time.Duration) {
 	if d.ResetsBackoff {
 		l.backoff.Reset()

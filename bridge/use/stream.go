@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// connect dials a stream to the device's owner, and opens or resumes the session on it. With isPolite it does
-// not take the device from another consumer.
+// connect opens a stream to the device's owner, and starts or resumes the session on it. If isPolite is true, it
+// does not take the device from another consumer.
 func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.FrameReader, *link.Link, error) {
 	deadline := time.Now().Add(dialTimeout)
 	finding, cancel := context.WithDeadline(ctx, deadline.Add(dialRoundTrips*u.roundTrip))
@@ -40,12 +40,13 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 		}
 		return nil, nil, nil, fmt.Errorf("connect to host %s: %w", target.node(), err)
 	}
-	roundTrip := max(link.RoundTripOf(conn), u.roundTrip) // a stream may not have measured a queue yet
-	// A restarted owner queues the resume if the device is busy. A use that takes turns must wait for that refusal.
+	roundTrip := max(link.RoundTripOf(conn), u.roundTrip) // the stream's own measurement may not include queueing yet
+	// A restarted owner queues a resume if the device is busy. A use with OnBusy must wait for the refusal that
+	// follows, so it does not get the shorter timeout.
 	if u.HasSession() && u.OnBusy == nil {
-		// The owner answers a resume at once. A silent stream must not use up the hold time,
-		// so it is given up as early as a silent stream of a session. It carries no command yet, so
-		// it may wait for a lost packet.
+		// The owner responds to a resume immediately. A silent stream must not use up the hold time, so it is given
+		// up as early as a silent stream during a session. It carries no command yet, so there is time to wait for a
+		// lost packet.
 		ctx, cancel = context.WithTimeoutCause(ctx, session.UnackedDeadAfter+link.LostRoundTrips*roundTrip, session.ErrSilent)
 		defer cancel()
 	}
@@ -56,7 +57,7 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 		err = fmt.Errorf("host %s %w: %v", target.node(), ErrNoAnswer, context.Cause(ctx))
 	}
 	if l != nil && errors.Is(context.Cause(ctx), ErrLocalClosed) {
-		u.endSession(session.CloseError{Code: session.CodeNormal}) // tells the owner, and closes
+		u.endSession(session.CloseError{Code: session.CodeNormal}) // sends CLOSE to the owner, and closes the stream
 		return nil, nil, nil, ctx.Err()
 	}
 	if isClose(err) {
@@ -72,8 +73,8 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 	return conn, frames, l, nil
 }
 
-// noteUnreportedLoss notes that the session, if there is one, cannot be resumed. Its owner can then not tell what it
-// has lost of the bytes for the device.
+// noteUnreportedLoss records that the current session, if there is one, cannot be resumed. Its owner then has no way
+// to report which bytes for the device it has lost.
 func noteUnreportedLoss(u *Use) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -82,17 +83,16 @@ func noteUnreportedLoss(u *Use) {
 	}
 }
 
-// openResponseTime is how long to wait for the owner's answer to OPEN after the application has
-// closed, besides the round trip.
+// openResponseTime is how long to wait for the owner's response to OPEN after the program has closed, in addition to
+// the round trip.
 const openResponseTime = time.Second
 
-// interrupt ends a handshake whose ctx is done. If the application closed, it waits for the
-// owner's answer first, so that this side can close the session. Otherwise the owner would
-// hold it. Worse, QUIC streams have no order between them: the abandoned OPEN could arrive
-// after the OPEN of the application's next open, and take the device from it.
+// interrupt ends a handshake whose ctx is done. If the program has closed, it first waits for the owner's response,
+// so that this side can close the session. Otherwise the owner would hold the session. Worse, QUIC does not order
+// different streams, so this OPEN could arrive after the program's next OPEN and take the device from it.
 //
-// An abandoned use does not wait, because its owner is silent and the next application's timeout is running.
-// That application's Open.Replaces ends this session instead.
+// An abandoned use does not wait, because its owner is silent and the next program's timeout is running. That
+// program's Open.Replaces ends this session instead.
 func (u *Use) interrupt(ctx context.Context, conn net.Conn, roundTrip time.Duration) {
 	u.mu.Lock()
 	isAbandoned := u.isAbandoned
@@ -146,7 +146,7 @@ func (u *Use) nextOpen(conn net.Conn, device string, isPolite bool) session.Open
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
 		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
 	}
-	if isPolite && o.Take != session.TakeForce { // a person has asked for that
+	if isPolite && o.Take != session.TakeForce { // a user's explicit request to force takes priority
 		o.Take = session.TakePolite
 	}
 	o.HUPCL = u.Kind == "pty" || u.Kind == "rfc2217"
@@ -176,7 +176,7 @@ func isAcceptFor(open session.Open, accept session.Accept) bool {
 	return accept.Next == 0
 }
 
-// handleAccept continues the old session or begins a new one, as ACCEPT says.
+// handleAccept resumes the old session or begins a new one, as the ACCEPT says.
 func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Accept, target Target) (*link.Link, error) {
 	if !isAcceptFor(open, accept) {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
@@ -230,7 +230,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 		WasStalled: u.lastStream.wasStalled, Program: u.programFacts(),
 	})
 	if !isAway {
-		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // no outage is older than its session
+		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // an outage cannot be older than its session
 		u.reporter.extendOutage(time.Duration(outageMillis) * time.Millisecond)
 		u.reporter.noteRecovery(accept.Resumed)
 	}
@@ -254,7 +254,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	return l, nil
 }
 
-// startStream gives the link the settings of the ACCEPT, and makes conn its stream.
+// startStream applies the settings from the ACCEPT to the link, and connects the link to conn.
 func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, target Target) error {
 	l.SetMaxStale(staleLimit(accept, target))
 	l.SetStamping()
@@ -277,8 +277,8 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 	return nil
 }
 
-// Up to version 0.2.0, the profiles in shortProfiles have a max_stale of shortLimit. Zigbee2MQTT never
-// repeats a dropped command on a quiet network, and exits. Today's profiles have ezspLimit.
+// Up to version 0.2.0, the profiles in shortProfiles have a max_stale of shortLimit. That is too short for
+// Zigbee2MQTT, which on a quiet network never repeats a dropped command, and exits. Current profiles have ezspLimit.
 const (
 	shortLimit = 2400 * time.Millisecond
 	ezspLimit  = 9 * time.Second
@@ -291,11 +291,11 @@ func shortProfiles() []string {
 	}
 }
 
-// staleLimit returns the age from which the application's bytes are dropped; 0: never. It is the
-// owner's limit, unless that is the default of an old owner for a stick of Silicon Labs.
+// staleLimit returns the age at which the program's bytes are dropped, or 0 if they never are. That is the owner's
+// limit, unless an old owner has sent its default for a Silicon Labs stick.
 func staleLimit(accept session.Accept, target Target) time.Duration {
 	limit := time.Duration(accept.StaleMillis) * time.Millisecond
-	isOld := !accept.FollowsOpen // each owner after 0.2.0 sets it
+	isOld := !accept.FollowsOpen // every owner newer than 0.2.0 sets FollowsOpen
 	if isOld && limit == shortLimit && slices.Contains(shortProfiles(), target.Profile) {
 		return ezspLimit
 	}

@@ -17,57 +17,60 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// ErrShutdown is the cause of the end of a use's context when this process ends. A use that
-// can go on in the next process is then suspended, not closed.
+// ErrShutdown is the cause with which a use's context is cancelled when this process exits. A use that can continue
+// in the next process is then suspended rather than closed.
 var ErrShutdown = fmt.Errorf("this process is exiting: %w", context.Canceled)
 
-// unknownPause stands for the time in which no process has read the application. No request outlives it.
+// unknownPause is the assumed time during which no process was reading from the program. It is long enough for every
+// Modbus request from that time to expire.
 const unknownPause = session.MaxAnswerWithin
 
-// Saved is a suspended use, for the next process.
+// Saved is the state of a suspended use, from which the next process continues.
 type Saved struct {
-	// Session is the present session, or the prepared next one if Owner is zero. End is its
-	// saved session.End. Born is when it began, on the machine's monotonic clock.
+	// Session is the ID of the current session, or of the prepared next session if Owner is zero. End is the
+	// session's saved session.End. Born is when the session began, on the host's monotonic clock.
 	Session session.ID
 	End     []byte
 	Born    time.Duration
 	Owner   identity.NodeID
-	Device  string // the name at Owner
+	Device  string // the device's name on Owner
 	Hold    time.Duration
-	// Opening are the line settings with which the session begins, Line the latest ones that
-	// the application has set. Both are texts such as "115200n81".
+	// Opening holds the line settings with which the session begins, and Line the latest settings from the program.
+	// Both are strings such as "115200n81".
 	Opening  string
 	Line     string
-	Begun    bool // there was a session
+	Begun    bool // the use has had a session
 	Attempts uint64
-	Assist   *SavedAssist `cbor:"Assist,omitempty"` // nil: it had none
-	Zigbee   *SavedZigbee `cbor:"Zigbee,omitempty"` // nil: it had no such assist
-	// Displaced: another consumer has set other line settings since Line. LineUntil is the offset
-	// after the control for Line; 0: the session has none.
+	Assist   *SavedAssist `cbor:"Assist,omitempty"` // nil if the use had no Z-Wave assist
+	Zigbee   *SavedZigbee `cbor:"Zigbee,omitempty"` // nil if the use had no Zigbee assist
+	// Displaced is true if another consumer has changed the line settings since the program set Line. LineUntil is
+	// the stream offset after the control that carries Line, or 0 if the session has no such control.
 	Displaced bool   `cbor:"Displaced,omitempty"`
 	LineUntil uint64 `cbor:"LineUntil,omitempty"`
-	// UART has the outputs and the break that the application wants; nil: a record of 0.2.0.
+	// UART holds the modem outputs and the break state that the program has set. It is nil in a record from version
+	// 0.2.0.
 	UART *uart.Saved `cbor:"UART,omitempty"`
-	// Past has what no lookup can tell; nil: there was no session, or it is a record of 0.3.0.
+	// Past holds the facts that a lookup cannot provide. It is nil if the use never had a session, and in a record
+	// from version 0.3.0.
 	Past *SavedPast `cbor:"Past,omitempty"`
 }
 
-// SavedPast is what a suspended use remembers of its last owner, and of an outage that goes on.
+// SavedPast is what a suspended use remembers about its last owner, and about an outage in progress.
 type SavedPast struct {
-	Owner identity.NodeID // of the last session
-	Node  string          // its name
-	// Cause says why bytes do not flow; empty: there is no outage. The outage began when Saved.Session had the
-	// age Since, which may be negative.
+	Owner identity.NodeID // owner of the last session
+	Node  string          // the owner's host name
+	// Cause describes the cause of the outage, and is empty if there is none. Since is the age of Saved.Session at
+	// the start of the outage, and may be negative.
 	Cause string
 	Since time.Duration
-	// IsUnsettled: the last session may have lost bytes for the device that nobody has told of.
+	// IsUnsettled is true if the last session may have lost bytes for the device, and no gap was reported for them.
 	IsUnsettled bool
-	// WasOff: the device may have been without power, and the use has not acted on that.
+	// WasOff is true if the device may have lost power, and the use has not acted on that yet.
 	WasOff bool
 }
 
-// closeOrSuspend ends the session, depending on the cause of ctx's end. If it is suspended,
-// the owner gets no CLOSE and keeps the session for the hold time.
+// closeOrSuspend closes or suspends the session, depending on why ctx has ended. If the session is suspended, the
+// owner receives no CLOSE and keeps the session for the hold time.
 func (u *Use) closeOrSuspend(ctx context.Context) {
 	if !u.SurvivesRestart || !errors.Is(context.Cause(ctx), ErrShutdown) {
 		u.endSession(session.CloseError{Code: session.CodeNormal})
@@ -81,15 +84,15 @@ func (u *Use) closeOrSuspend(ctx context.Context) {
 	u.closedLinks.Go(l.Wait)
 }
 
-// IsSuspended reports whether the use is suspended. Then it still accepts what the
-// application writes, for Save.
+// IsSuspended reports whether the use is suspended. A suspended use still accepts the program's writes, so that Save
+// can include them.
 func (u *Use) IsSuspended() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.suspended
 }
 
-// Save returns the suspended use. The caller must have stopped reading the application.
+// Save returns the state of the suspended use. The caller must have stopped reading from the program.
 func (u *Use) Save() *Saved {
 	var assist Saved
 	if u.assist != nil {
@@ -114,8 +117,8 @@ func (u *Use) Save() *Saved {
 	return r
 }
 
-// Resume makes a use go on with a saved one. Call it before Start. What the registry knows of the device is not
-// saved: the use looks it up again.
+// Resume makes the use continue from a saved state. Call it before Start. The registry's information about the
+// device is not saved, so the use looks it up again.
 func (u *Use) Resume(from *Saved) error {
 	l, err := link.Restore(from.Session, u.config.Window, from.End, from.Born, u.sink(), u.log)
 	if err != nil {
@@ -131,7 +134,7 @@ func (u *Use) Resume(from *Saved) error {
 		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner, IsUnsettled: !u.hasSession})
 		u.counters.mayHaveUnreportedLoss = past.IsUnsettled
 		if !u.hasSession {
-			past.Cause = cmp.Or(past.Cause, "its session had ended") // and the next one was prepared at that time
+			past.Cause = cmp.Or(past.Cause, "its session had ended") // Since is 0, which is when the next session was prepared
 		}
 		u.reporter.restore(past, from.Device, l.Age())
 		u.decider = newDecider(u.Options, lifecycle.State{HadSession: true, Owner: past.Owner, MayHaveLostPower: past.WasOff})
@@ -151,8 +154,8 @@ func (u *Use) Resume(from *Saved) error {
 	return nil
 }
 
-// Replace makes a use take the place of session id, whose process was killed. Call it before
-// Start. The owner ends that session, and gets a gap of unknown size.
+// Replace makes the use replace the session id, whose process was killed. Call it before Start. The owner ends that
+// session, and is notified of a gap of unknown size.
 func (u *Use) Replace(id session.ID) {
 	if id != (session.ID{}) {
 		u.right.addSession(id) // goes into Open.Replaces

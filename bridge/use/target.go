@@ -12,26 +12,27 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Target is where a device is: the result of resolving its name.
+// Target describes where a device is. It is the result of resolving the device's name.
 type Target struct {
 	Owner  identity.NodeID
-	Node   string // the owner's name, for people; may be empty
-	Device string // the device's name at its owner
+	Node   string // the owner's host name, for messages; may be empty
+	Device string // the device's name on its owner
 	Stick  registry.Hardware
-	Line   line.Settings // in force, from the registry; may be zero
-	// RuleLine are the line settings of the device's rule. Zero: its owner does not publish them.
+	Line   line.Settings // current line settings according to the registry; may be zero
+	// RuleLine holds the line settings from the device's rule. It is zero if the owner does not publish them.
 	RuleLine line.Settings
-	InUse    bool // the registry says that somebody uses the device
-	// Kind and Profile are the device's, from the registry; they may be empty.
+	InUse    bool // the device is in use according to the registry
+	// Kind and Profile are the device's kind and profile according to the registry. They may be empty.
 	Kind, Profile string
-	// RoundTrip is the latest one to the owner; 0: it is not known. The deadlines of an attempt allow for it.
+	// RoundTrip is the latest round-trip time to the owner, or 0 if it is unknown. The deadlines for connecting are
+	// extended to allow for it.
 	RoundTrip time.Duration
 }
 
-// ErrNoAnswer is wrapped by the error of an attempt that the owner did not answer.
+// ErrNoAnswer is wrapped by the error of an attempt to which the owner did not respond.
 var ErrNoAnswer = errors.New("is not responding")
 
-// node names the owner for people.
+// node returns a name for the owner, for use in messages.
 func (t Target) node() string { return cmp.Or(t.Node, t.Owner.Short()) }
 
 // isZigbeeStick reports whether the device is a Zigbee radio that gets its power from its host.
@@ -39,7 +40,7 @@ func (t Target) isZigbeeStick() bool { return t.Kind == "zigbee" && !profile.IsG
 
 func (t Target) isSameDevice(o Target) bool { return t.Owner == o.Owner && t.Device == o.Device }
 
-// TargetError says why a name leads to no device now. It unwraps to the error of
+// TargetError explains why a name cannot currently be resolved to a device. It unwraps to the error from
 // Config.Resolve.
 type TargetError struct{ Err error }
 
@@ -49,8 +50,8 @@ func (e *TargetError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e *TargetError) Unwrap() error { return e.Err }
 
-// withRuleLine fills in RuleLine for an owner that does not publish it. Such an owner gives the
-// rule's line to a new session that asks for none and has the device alone.
+// withRuleLine fills in RuleLine if the owner does not publish it. Such an owner applies the rule's line settings to
+// a new session that requests none and is the device's only user, so they can be read from the ACCEPT.
 func withRuleLine(t Target, open session.Open, accept session.Accept) Target {
 	getsRuleLine := !t.InUse && open.Line == "" && !open.Resume
 	if t.RuleLine.IsZero() && getsRuleLine {
@@ -59,10 +60,11 @@ func withRuleLine(t Target, open session.Open, accept session.Accept) Target {
 	return t
 }
 
-// undecided is a cause of a TargetError that may end in a moment, as at the start of an agent.
+// undecided is implemented by errors from Config.Resolve that may clear up shortly, such as those just after an
+// agent has started.
 type undecided interface{ IsUndecided() bool }
 
-// isUndecided reports whether the cause says that the device may still be found in a moment.
+// isUndecided reports whether the device may still be found shortly.
 func (e *TargetError) isUndecided() bool {
 	var cause undecided
 	return errors.As(e.Err, &cause) && cause.IsUndecided()

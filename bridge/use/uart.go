@@ -11,11 +11,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Event is a report of the owner about the UART, for Options.OnEvent.
+// Event is a report from the owner about the UART. It is passed to Options.OnEvent.
 type Event = uart.Event
 
-// UART returns what the application wants of the UART, and what the owner has reported. It stays valid
-// after the use is over.
+// UART returns the UART settings that the program has requested, and the state that the owner has reported. The
+// result stays valid after the use has ended.
 func (u *Use) UART() uart.Status {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -33,26 +33,27 @@ func (u *Use) Port() (line.Settings, []string) {
 // capabilities, even if the previous process had a session.
 func (u *Use) IsAnswered() bool { return u.UART().IsAnswered }
 
-// Control sends c, after everything sent before it. It blocks until the session has room for c, but
-// does not wait for the owner: a refusal is an Event. On a Modbus bus only the rule sets the modem
-// lines, so those controls are not sent.
+// Control sends c, in order after everything sent before it. It blocks until the session has room for c, but does
+// not wait for the owner. A refusal is reported as an Event. On a Modbus bus, only the device's rule sets the modem
+// lines, so controls for them are not sent.
 func (u *Use) Control(c session.Control) { u.begin(context.Background(), c, false) }
 
-// SetLine is Control for line settings.
+// SetLine sends a control that changes the line settings. See Control.
 func (u *Use) SetLine(s line.Settings) { u.Control(uart.SetLine(s)) }
 
-// Drive is Control for the modem outputs in mask: those in on are switched on, the others off.
+// Drive sends a control for the modem outputs in mask. Those that are also in on are switched on, and the others
+// off. See Control.
 func (u *Use) Drive(mask, on line.ModemLines) { u.Control(uart.Drive(mask, on)) }
 
-// Do sends c and waits until the owner has carried it out. Call.Wait has its errors.
+// Do sends c and waits until the owner has carried it out. See Call.Wait for the errors.
 func (u *Use) Do(ctx context.Context, c session.Control) error { return u.Begin(ctx, c).Wait(ctx) }
 
 // Begin is the first half of Do, for a caller that sends under a lock and waits without it. It blocks
 // until the session has room for c, or ctx is done.
 func (u *Use) Begin(ctx context.Context, c session.Control) Call { return u.begin(ctx, c, true) }
 
-// Ask sends c and waits until the owner has acknowledged it. Unlike Do it returns no refusal.
-// ErrClosed: the session or the use ended before that.
+// Ask sends c and waits until the owner has acknowledged it. Unlike Do, it does not report a refusal. It returns
+// link.ErrClosed if the session or the use ends first.
 func (u *Use) Ask(ctx context.Context, c session.Control) error {
 	call := u.Begin(ctx, c)
 	switch {
@@ -64,10 +65,11 @@ func (u *Use) Ask(ctx context.Context, c session.Control) error {
 	return call.link.AwaitAcknowledged(ctx, call.request.End)
 }
 
-// AskLine is Ask for line settings.
+// AskLine calls Ask with a control that changes the line settings.
 func (u *Use) AskLine(ctx context.Context, s line.Settings) error { return u.Ask(ctx, uart.SetLine(s)) }
 
-// begin gives c its place in the session. isAwaited: the caller wants the owner's answer.
+// begin queues c in the session, waiting for room if necessary. isAwaited is true if the caller will wait for the
+// owner's response.
 func (u *Use) begin(ctx context.Context, c session.Control, isAwaited bool) Call {
 	for closed := (*link.Link)(nil); ; {
 		if _, err := u.linkAfter(closed); err != nil {
@@ -93,7 +95,8 @@ func (u *Use) begin(ctx context.Context, c session.Control, isAwaited bool) Call
 
 var errNoRoom = errors.New("the session has no room for a control")
 
-// place puts c into the link and tells the UART, in one step: the answer may come at once.
+// place queues c in the link and records it in the UART state. It does both under one lock, because the owner's
+// response may arrive immediately.
 func (u *Use) place(c session.Control, isAwaited bool) Call {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -107,8 +110,8 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 		call.err = u.deferLocked(c)
 		return call
 	}
-	// A session has room for few controls. In an outage they would jam if a program sets the same line
-	// settings again and again, or switches RTS for each Modbus request.
+	// A session has room for only a few controls. In an outage it would fill up if a program sets the same line
+	// settings repeatedly, or switches RTS for each Modbus request.
 	_, acked := u.link.Offsets()
 	if _, connected := u.link.View(); !isAwaited && !connected && u.uart.HasPending(c, acked) {
 		return call
@@ -127,20 +130,24 @@ func (u *Use) place(c session.Control, isAwaited bool) Call {
 	return call
 }
 
-// Call is a control that Begin has sent. The zero value is one that has succeeded.
+// Call is a control that Begin has sent. The zero value is a call that has succeeded.
 type Call struct {
 	use     *Use
 	link    *link.Link
-	request *uart.Request // nil: nothing was sent
+	request *uart.Request // nil if nothing was sent
 	err     error
 }
 
-// Wait blocks until the owner has carried the control out. Line settings, outputs and the begin or end
-// of a break succeed also if the device is away, and go on in the next session if this one is lost.
+// Wait blocks until the owner has carried the control out. Controls that set a state (line settings, modem outputs,
+// or the start or end of a break) succeed even if the device is unavailable. If the session is lost, they are sent
+// again in the next one.
 //
-// Errors: one that wraps uart.ErrRefused or line.ErrNoSignals; session.CodeGone for a timed break or a
-// reset while the device is away; ErrClosed if the use is over, or if the session of another control
-// is lost; that of ctx.
+// Wait can return these errors:
+//
+//	an error that wraps uart.ErrRefused or line.ErrNoSignals
+//	session.CodeGone, for a timed break or a reset while the device is unavailable
+//	link.ErrClosed, if the use has ended, or the session is lost and the control sets no state
+//	the error of ctx
 func (c Call) Wait(ctx context.Context) error {
 	if c.request == nil {
 		return c.err
@@ -170,11 +177,11 @@ func (u *Use) LowerOutputs() {
 	u.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), AtClose: true})
 }
 
-// LowerOutputsAtClose calls LowerOutputs if the device has session.CapabilityHUPCL. Call it before
-// Finish, and only for the application's own close. A short application closes before the owner has
-// answered. Then it waits for the answer, until ctx is done or the use is over.
+// LowerOutputsAtClose calls LowerOutputs if the device has session.CapabilityHUPCL. Call it before Finish, and only
+// if the program itself has closed the port. A short-lived program may close before the owner has responded to OPEN.
+// LowerOutputsAtClose then waits for that response, until ctx is done or the use ends.
 func (u *Use) LowerOutputsAtClose(ctx context.Context) {
-	NoteClosed(u) // the wait below must not count as the application's
+	NoteClosed(u) // now, so that the wait below does not count as time that the program waited
 	defer context.AfterFunc(ctx, func() {
 		u.mu.Lock()
 		defer u.mu.Unlock()
@@ -191,10 +198,10 @@ func (u *Use) LowerOutputsAtClose(ctx context.Context) {
 	}
 }
 
-// awaitsAcceptLocked reports whether the application reaches the device in a session whose
-// capabilities are not known yet. mu is held.
+// awaitsAcceptLocked reports whether the program is about to reach the device, in a session for which no ACCEPT has
+// reported the capabilities yet. mu is held.
 func (u *Use) awaitsAcceptLocked() bool {
-	if u.assist != nil { // Finish gives up early, and a radio has no use for the wait
+	if u.assist != nil { // Finish gives up early with an assist, and a radio does not need this wait
 		return false
 	}
 	if u.hasSession {

@@ -20,124 +20,123 @@ import (
 )
 
 const (
-	// firstRedialPause is the first pause between two attempts to get a stream. It grows up
-	// to link.MaxRedialPause. A change of the registry or of the members ends a pause early.
+	// firstRedialPause is the initial pause between two attempts to open a stream. The pause grows up to
+	// link.MaxRedialPause. A change in the registry or the membership ends a pause early.
 	firstRedialPause = 50 * time.Millisecond
 	// minRedialPause is the shortest pause, even if there are changes: with many members, the
 	// registry changes all the time.
 	minRedialPause = 100 * time.Millisecond
-	// dialTimeout bounds one attempt: resolve, dial, OPEN, ACCEPT. It is dialRoundTrips longer: those
-	// for a path, for the handshakes of WireGuard and QUIC, and for OPEN.
+	// One attempt (resolve, dial, OPEN and ACCEPT) may take dialTimeout plus dialRoundTrips round trips. The round
+	// trips are for finding a path, for the WireGuard and QUIC handshakes, and for OPEN.
 	dialTimeout    = 5 * time.Second
 	dialRoundTrips = 3 + link.LostRoundTrips
 )
 
 var (
 	errHoldExpired = errors.New("device was out of reach for longer than the hold time")
-	// errBroke is wrapped by the error of an attempt whose stream broke before the owner
-	// answered.
+	// errBroke is wrapped by the error of an attempt whose stream broke before the owner responded.
 	errBroke = errors.New("stream broke before the owner responded")
-	// ErrLocalClosed ends a use: its application closed.
+	// ErrLocalClosed ends a use whose program has closed the port.
 	ErrLocalClosed = errors.New("application closed")
 )
 
-// Config is the same for all uses of a node. All fields but Look, Report and Slept are required.
+// Config is shared by all uses on a host. All fields except Look, Report and Slept are required.
 type Config struct {
-	// Resolve finds a device by name or name@node. It may ask nodes whether they are alive.
+	// Resolve finds a device by name or name@node. It may probe other hosts to check that they are alive.
 	Resolve func(ctx context.Context, query string) (Target, error)
-	// Look is Resolve for a resumed use whose stream runs already. It is called on another goroutine, and its
-	// failure makes no program wait. Default: such a use lacks its device's kind until the next stream.
+	// Look is like Resolve, for a resumed use that already has a stream. It is called on another goroutine, and no
+	// program waits if it fails. If Look is nil, such a use does not know its device's kind until the next stream.
 	Look func(ctx context.Context, query string) (Target, error)
-	// Opened is called when a session begins, with the name and the device it led to. Its
-	// RuleLine may come from the owner's answer.
+	// Opened is called when a session begins, with the query and the device that it resolved to. The target's
+	// RuleLine may come from the owner's ACCEPT.
 	Opened func(query string, target Target)
-	// Watch returns a channel that signals when Resolve or Dial may have another result, and
-	// a function that ends it.
+	// Watch returns a channel that signals when Resolve or Dial may give a different result, and a function that
+	// stops watching.
 	Watch func() (changes <-chan struct{}, stop func())
-	// Dial opens a stream to a device's owner, which may be this node.
+	// Dial opens a stream to a device's owner, which may be this host.
 	Dial func(ctx context.Context, owner identity.NodeID) (net.Conn, error)
 	// Hold is the hold time of a use until an owner sends its own in ACCEPT.
 	Hold time.Duration
 	// Window is how many bytes a session keeps in each direction.
 	Window int
-	// Report is called with each outage, hang-up and gap. It must not block. Default: nothing is called.
+	// Report is called for each outage, hang-up and gap. It must not block, and may be nil.
 	Report func(Incident)
-	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count.
-	// Waiting commands age by it. Default: measured on Linux, and 0 on other systems.
+	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count. That
+	// time is added to the age of waiting commands. By default it is measured on Linux, and is 0 on other systems.
 	Slept func() time.Duration
 }
 
-// Options are those of one use.
+// Options configures one use.
 type Options struct {
 	Device string // name or name@node
-	Kind   string // for session.Open.Kind
-	Line   string // line settings at the start; empty: the device keeps its own
-	// Program names the application in incidents. Empty: the receiver of Config.Report names it.
+	Kind   string // sent as session.Open.Kind
+	Line   string // initial line settings; if empty, the device keeps its own
+	// Program is the program's name in incidents. If it is empty, the receiver of Config.Report supplies a name.
 	Program string
-	// SetsLine applies Line also if other consumers share the device, as SetLine does.
+	// SetsLine applies Line even if other consumers share the device, as SetLine does.
 	SetsLine bool
-	// Frameless: ignore data bits and parity of all line settings, because a PTY cannot
-	// express them. The device keeps its own.
+	// Frameless makes the owner ignore the data bits and parity in all line settings, because a PTY cannot express
+	// them. The device keeps its own.
 	Frameless bool
-	// FailFast ends the use on a refusal before the first session: a person waits for the
-	// answer. An error of Config.Resolve is no refusal if its method IsUndecided returns true.
+	// FailFast ends the use if it is refused before its first session, because a person is waiting for the result.
+	// An error from Config.Resolve does not count as a refusal if its method IsUndecided returns true.
 	FailFast bool
-	// OnBusy, if set, makes the use wait for its first session for as long as the device is in use, and never
-	// take the device. It is called whenever the owner gives a new reason, and must not block. Call Await
-	// before Send, because nothing limits how long the bytes would wait. The use ends if it later loses the device to another,
-	// or if its session expires.
+	// OnBusy, if set, makes the use wait for its first session for as long as the device is in use, and never take
+	// the device from another consumer. It is called whenever the owner gives a new reason, and must not block. Call
+	// Await before Send, because nothing limits how long the bytes would wait. The use ends if another consumer
+	// later takes the device, or if its session expires.
 	OnBusy func(reason string)
-	// ReadOnly asks to read along. The use discards the application's bytes and settings.
+	// ReadOnly requests read-only access. The use discards the program's bytes and settings.
 	ReadOnly bool
-	// Gather holds the device's bytes back until none came for this time, but at most 100 ms or
-	// 4 KiB. 0: they pass at once.
+	// Gather buffers the device's bytes until the device has been silent for this long, up to a limit of 100 ms or 4
+	// KiB. If it is 0, bytes are passed on immediately.
 	Gather time.Duration
-	// Since asks for the device's history of that time, for monitors, if the owner keeps one.
-	// 0: none. Only the first session has it.
+	// Since requests the device's history for this length of time, if the owner keeps one. It is meant for monitors,
+	// and applies only to the first session. 0 requests no history.
 	Since time.Duration
-	// Claim is as in session.Open.
+	// Claim is sent as session.Open.Claim.
 	Claim string
 	// IsUnhurried makes Finish wait for the last bytes however slow the device is, as long as the session lasts.
-	// That does not apply to a device with a stale limit, with Assist, or while another application waits.
+	// That does not apply to a device with a stale limit, with Assist, or while another program waits.
 	IsUnhurried bool
-	// SurvivesRestart suspends the use when this process ends, for the next process.
+	// SurvivesRestart suspends the use when this process exits, so that the next process can resume it.
 	SurvivesRestart bool
-	// Assist is the help with a Z-Wave stick that the use asks the owner for. With
-	// session.AssistBoth, this node acknowledges the program's frames at once. No frame
-	// reaches the stick after the program has stopped waiting for it. If the owner does not
-	// grant its part, all bytes pass unchanged. session.AssistZigbee is the same for a Zigbee stick.
+	// Assist selects the assist that the use requests from the owner. With session.AssistBoth, which is for a Z-Wave
+	// stick, this host acknowledges the program's frames immediately. No frame reaches the stick after the program
+	// has stopped waiting for it. If the owner does not grant its side of the assist, all bytes pass unchanged.
+	// session.AssistZigbee does the same for a Zigbee stick.
 	Assist session.Assist
-	// AnswerWithin is how long the answer to a Modbus request may take. 0: it depends on the request, the
-	// bus and the Sink.
+	// AnswerWithin limits the total time for a Modbus request and its response. If it is 0, the limit depends on the
+	// request, the bus and the Sink.
 	AnswerWithin time.Duration
-	// ModbusRecord gets the ends of Modbus requests. Default: nobody does.
+	// ModbusRecord records how Modbus requests end. It may be nil.
 	ModbusRecord *ModbusRecord
 	// OnChange is called when a session begins, or when another consumer takes the device.
 	// It may be nil.
 	OnChange func()
-	// OnEvent is called for each report of the owner about the UART, when it arrives. That may be
-	// before the application has got the earlier bytes. It must not block, and may be nil.
+	// OnEvent is called as soon as a report about the UART arrives from the owner. That may be before the program
+	// has received the bytes that precede the report. It must not block, and may be nil.
 	OnEvent func(Event)
-	// Unopened takes the device for a program that opens the port later. DTR and RTS stay off until
-	// the control for that open.
+	// Unopened reserves the device for a program that opens the port later. DTR and RTS stay off until the control
+	// for that open is sent.
 	Unopened bool
-	// Driven are outputs that the program has set in an earlier use, and On those of them that are on.
-	// They make no pulse when this use begins.
+	// Driven holds the modem outputs that the program has set in an earlier use, and On those of them that are on.
+	// Starting this use does not pulse them.
 	Driven, On line.ModemLines
-	// Hangup says when the application is hung up. HangupNever overrides FailFast, and does not suit Assist.
+	// Hangup says when the program is hung up. HangupNever overrides FailFast, and does not suit Assist.
 	Hangup Hangup
-	// Waited is how long the application has already waited for the device, with HangupNever. It counts towards
+	// Waited is how long the program has already waited for the device, with HangupNever. It counts towards
 	// the first hold time.
 	Waited time.Duration
 	// StartsInLongWait continues the long wait of the previous process, with HangupNever.
 	StartsInLongWait bool
-	// Previous is a use that has ended while the application stayed connected; it may be nil. A Zigbee stick may
+	// Previous is a use that has ended while the program stayed connected; it may be nil. A Zigbee stick may
 	// have lost power since, so this use can end with ErrStickRestarted when the stick returns.
 	Previous *Use
 }
 
-// Use is one application's use of a device; see the package comment. Two goroutines work for
-// it: run, which also reads the stream, and the one that reads the application and calls Send.
+// Use is one program's use of a device; see the package comment. Two goroutines drive it. One executes run, which
+// also reads the stream. The other reads from the program and calls Send.
 type Use struct {
 	Options
 	config      *Config
@@ -145,19 +144,19 @@ type Use struct {
 	programSink link.Sink
 	observers   observers
 	reporter    *reporter
-	right       *Right    // to take the device from another consumer
-	assist      assist    // nil: all bytes pass unchanged
-	gather      *gatherer // nil: bytes pass at once
+	right       *Right    // the right to take the device from another consumer
+	assist      assist    // if nil, all bytes pass unchanged
+	gather      *gatherer // if nil, bytes are passed on immediately
 	decider     *decider
 	locator     locator
 	slept       func() time.Duration // Config.Slept or its default
 
 	listening  atomic.Bool   // see SetListening
-	roundTrip  time.Duration // to the owner, as the last attempt knew it; only run uses it
+	roundTrip  time.Duration // round-trip time to the owner at the last attempt; only run's goroutine uses it
 	lastStream lastStream
 
-	requests *requests // for a Modbus bus
-	program  *Program  // the application of Send
+	requests *requests // outstanding requests, if the device is a Modbus bus
+	program  *Program  // the Program that Send uses
 	plain    plainModbus
 
 	closedLinks sync.WaitGroup // goroutines of closed links; joined by run
@@ -165,28 +164,28 @@ type Use struct {
 	done        chan struct{}
 
 	mu          sync.Mutex
-	changed     *sync.Cond // signals changes of link, open and over
-	link        *link.Link // of the present session, or of the next
+	changed     *sync.Cond // signals changes to link, hasSession, isAccepting and isOver
+	link        *link.Link // link of the current session, or of the next one
 	uart        *uart.State
 	counters    counters
 	longWait    longWait
 	advice      hangupAdvice
-	hasSession  bool          // the owner has accepted link: there is a session
-	isAccepting bool          // open was just set, and the observers and the stream are still to follow
-	target      Target        // of link, if open
-	hold        time.Duration // from the owner's ACCEPT; before that from Config
-	staleLimit  time.Duration // from the owner's ACCEPT; 0: there is none
-	attempts    uint64        // how many OPENs were sent
-	hadSession  bool          // there was a session
+	hasSession  bool          // the owner has accepted link
+	isAccepting bool          // a session has just begun, but the observers and the stream are not set up yet
+	target      Target        // the session's device; valid only if hasSession
+	hold        time.Duration // hold time from the owner's ACCEPT, or from Config before that
+	staleLimit  time.Duration // age at which bytes are dropped, from the owner's ACCEPT; 0 means never
+	attempts    uint64        // number of OPENs sent
+	hadSession  bool          // the use has had at least one session
 	isOver      bool
-	isAbandoned bool   // the bytes of the closed application were dropped; see YieldTo
-	suspended   bool   // see Save
+	isAbandoned bool   // the closed program's bytes were dropped; see YieldTo
+	suspended   bool   // the use is suspended for a restart; see Save
 	failure     error  // why there is no stream now
-	users       string // other users of the device, from its owner
+	users       string // other users of the device, as reported by the owner
 }
 
-// New returns a use that does nothing until Start. Received bytes go to the application by
-// to, which may also be a SessionObserver, a LossObserver and a StatusObserver.
+// New returns a use that does nothing until Start is called. Received bytes are written to the Sink to, which may
+// also implement SessionObserver, LossObserver and StatusObserver.
 func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *Use {
 	if o.ReadOnly {
 		o.Line = ""
@@ -198,7 +197,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		o.StartsInLongWait = false
 	}
 	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
-	u.Previous = nil // or a long outage would keep a chain of ended uses in memory
+	u.Previous = nil // otherwise a long outage would keep a chain of ended uses in memory
 	u.slept = config.Slept
 	if u.slept == nil {
 		u.slept = standstill.SleepClock()
@@ -228,8 +227,8 @@ func newID() (id session.ID) {
 	return id
 }
 
-// Start runs the use on a goroutine of workers. At its end it calls ended with the reason. ctx
-// ends it.
+// Start runs the use on a new goroutine in workers. When the use ends, that goroutine calls ended with the reason.
+// Cancelling ctx ends the use.
 func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(error)) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	u.cancel = cancel
@@ -238,7 +237,7 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 		err := u.run(ctx)
 		u.reportEnd(err, ctx.Err() == nil || isLossOfPower(err))
 		if errors.Is(err, errHoldExpired) && u.reporter.hasClosed.Load() && u.HadSession() {
-			err = ErrLocalClosed // there is nobody to hang up
+			err = ErrLocalClosed // the program has already closed, so this is not a hang-up
 		}
 		cancel(err)
 		ended(err)
@@ -251,15 +250,15 @@ func (u *Use) Cancel(err error) { u.cancel(err) }
 // Wait blocks until the use is over.
 func (u *Use) Wait() { <-u.done }
 
-// HoldTime is how long the use goes on without a stream. It comes with each ACCEPT: the owner
-// keeps the session that long, so the consumer must not give up earlier.
+// HoldTime returns how long the use continues without a stream. The owner sends this time in each ACCEPT. It keeps
+// the session for that long, so the consumer must not give up earlier.
 func (u *Use) HoldTime() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.hold
 }
 
-// SetListening says whether the application has closed its sending side, and only waits for a reply.
+// SetListening says whether the program has closed its sending side, and only waits for a reply.
 // Meanwhile the owner gives the device to any consumer that asks, and the use ends with its session.
 // SetListening(false) may block like Send.
 func (u *Use) SetListening(on bool) {
@@ -267,18 +266,19 @@ func (u *Use) SetListening(on bool) {
 		return
 	}
 	if u.isInLongWait() {
-		return // there is no owner to tell
+		return // there is no session in which to tell the owner
 	}
 	if on {
-		u.Link().OfferControl(session.Control{Kind: session.KindListens, Bits: 1}) // without room, others wait a moment
+		// If the link has no room for this control, other consumers only have to wait a little longer.
+		u.Link().OfferControl(session.Control{Kind: session.KindListens, Bits: 1})
 	} else {
 		u.Control(session.Control{Kind: session.KindListens})
 	}
 }
 
-// FinishListening is Finish for an application that may still read. When its bytes are delivered,
-// FinishListening calls wait, and ends the use after that. A use with assist does not wait: it would
-// confirm frames for a program that may be gone.
+// FinishListening is like Finish, for a program that may still be reading. Once the program's bytes are delivered,
+// it calls wait, and then ends the use. A use with an assist does not wait, because it would acknowledge frames for
+// a program that may be gone.
 func (u *Use) FinishListening(limit time.Duration, next <-chan struct{}, wait func()) {
 	if u.assist != nil {
 		u.Finish(limit, next)
@@ -299,8 +299,8 @@ func (u *Use) endSession(why session.CloseError) {
 	}
 }
 
-// close closes the link and counts the bytes that are lost with it. next is the ID of the next
-// session; zero: there is none.
+// close closes the link, and counts the bytes that are lost with it. next is the ID for the next session, or zero if
+// there will be none.
 func (u *Use) close(why session.CloseError, next session.ID) {
 	l := u.Link()
 	lost := l.Close(why)
@@ -344,12 +344,11 @@ func (u *Use) whyLostLocked() string {
 	return "the session ended before they were acknowledged"
 }
 
-// countsBytesLocked reports whether the application's bytes count as sent or lost. They do not if
-// FailFast ends the use before its first session: the application gets an error then. mu is
-// held.
+// countsBytesLocked reports whether the program's bytes are counted as sent or lost. With FailFast they are normally
+// not counted before the first session, because the program gets an error if there is none. mu is held.
 func (u *Use) countsBytesLocked() bool { return u.hadSession || !u.FailFast || u.isAbandoned }
 
-// shutDown ends the use and wakes a caller that waits in Send. A suspended use stays as it is.
+// shutDown ends the use, and wakes any caller that is blocked in Send. A suspended use is left as it is.
 func (u *Use) shutDown() {
 	u.mu.Lock()
 	u.reportDiscardedLocked()
@@ -358,7 +357,7 @@ func (u *Use) shutDown() {
 		return
 	}
 	u.mu.Lock()
-	if u.counters.mayHaveUnreportedLoss { // no next session will count this gap
+	if u.counters.mayHaveUnreportedLoss { // there will be no next session to count this gap
 		u.counters.countGap(0)
 		u.Report(incident.Lost(incident.ToDevice, 0, "its session could not be resumed"))
 	}
@@ -368,14 +367,14 @@ func (u *Use) shutDown() {
 	u.close(session.CloseError{Code: session.CodeNormal}, session.ID{})
 }
 
-// SessionObserver is a Sink that learns of each new session. afterGap: bytes between the last session
-// and this one are lost. It must not block.
+// SessionObserver is a Sink that is notified of each new session. afterGap is true if bytes were lost between the
+// previous session and this one. SessionBegins must not block.
 type SessionObserver interface{ SessionBegins(afterGap bool) }
 
-// LossObserver is a Sink that learns when at most n bytes for the device are lost. It must not block.
+// LossObserver is a Sink that is notified when up to n bytes for the device are lost. BytesLost must not block.
 type LossObserver interface{ BytesLost(n uint64) }
 
-// StatusObserver is a Sink that learns when the result of View may have changed. It must not block.
+// StatusObserver is a Sink that is notified when the result of View may have changed. StatusChanged must not block.
 type StatusObserver interface{ StatusChanged() }
 
 // observers are the optional methods of a use's Sink. None is nil, and no lock is held while one runs.

@@ -10,63 +10,64 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// State is that of an attachment, or of a use without an attachment.
+// State is the state of an attachment, or of a use that has no attachment.
 type State uint8
 
 // The states of an attachment.
 const (
-	// Ready: no application has it open.
+	// Ready means that no program has the attachment open.
 	Ready State = iota
-	// Connected: bytes flow.
+	// Connected means that data can be transferred.
 	Connected
-	// Holding: the path to the device broke; the application does not notice yet.
+	// Holding means that the path to the device is broken, but the program's port is still open.
 	Holding
-	// Kicked: another consumer took the device; this one waits.
+	// Kicked means that another consumer has taken the device, and this consumer is waiting for it.
 	Kicked
-	// Failed: the symbolic link or the listener cannot be made.
+	// Failed means that the symbolic link or the listener cannot be created.
 	Failed
-	// Waiting: an application has it open, but there is no session yet.
+	// Waiting means that a program has the attachment open, but there is no session yet.
 	Waiting
 )
 
-// String returns the state's word in the control API.
+// String returns the name of the state in the control API.
 func (s State) String() string {
 	return [...]string{"ready", "connected", "holding", "kicked", "failed", "waiting"}[s]
 }
 
-// Status is that of an attachment, or of a use without one. ID, Where and Age are only set for
-// an attachment.
+// Status describes an attachment, or a use that has no attachment. ID, Where and Age are only set for an attachment.
 type Status struct {
 	ID     string
-	Device string // as asked for
+	Device string // the device name as it was requested
 	Kind   string // "pty", "tcp", "rfc2217"
-	Where  string // link path or the address listened on
+	Where  string // path of the symbolic link, or the listening address
 	State  State
-	Age    time.Duration // since the first Status in this state
-	// Err is why bytes do not flow; nil: no failure.
+	Age    time.Duration // time since this state was first reported
+	// Err is the reason why no data can be transferred, or nil.
 	Err   error
-	Owner identity.NodeID // of the present session; zero: none
-	// Session is the present one; zero: none.
+	Owner identity.NodeID // owner of the current session; zero if there is none
+	// Session is the ID of the current session, or zero if there is none.
 	Session        session.ID
 	Sent, Received uint64 // bytes to and from the device, over all sessions
 	Resumed, Gaps  int
-	Lost           uint64 // bytes in the gaps, at most
-	// RoundTrip is that between this node and the device's owner; 0: not measured yet.
+	Lost           uint64 // upper bound on the number of bytes lost in the gaps
+	// RoundTrip is the round-trip time between this host and the device's owner, or 0 if it was not measured yet.
 	RoundTrip time.Duration
-	Line      line.Settings // in force; zero: not known
-	Users     string        // other users of the device; empty: none
+	Line      line.Settings // current line settings; zero if unknown
+	Users     string        // other users of the device; empty if there are none
 	Assist    AssistState
-	// AssistReason says why a Zigbee assist is off or refused. Refusals is how many commands it has refused.
+	// AssistReason says why a Zigbee assist is off or refused. Refusals is the number of commands that the assist
+	// has refused.
 	AssistReason string
 	Refusals     int
-	// Clients is how many are connected to an attachment with busy "share". ClientsDropped is how
-	// many it has closed because they fell behind.
+	// Clients is the number of clients that are connected to an attachment with "busy: share". ClientsDropped is the
+	// number of clients that were disconnected because they fell behind.
 	Clients, ClientsDropped int
-	Modbus                  ModbusCounts // of an attachment
-	// IsStarting says that the attachment has not tried to make its link or its listener yet.
+	Modbus                  ModbusCounts // only set for an attachment
+	// IsStarting says that the attachment has not yet tried to create its symbolic link or its listener.
 	IsStarting bool
-	// SuggestedHangup is a value that may suit the application better, and HangupOutage if there is no sign of one.
-	// HangupNever: it was hung up after the hold time. HangupReplug: the device has sent nothing since a replug.
+	// SuggestedHangup is a Hangup value that may suit the program better. It is HangupNever if the program was hung
+	// up after the hold time, HangupReplug if the device has sent nothing since a replug, and otherwise
+	// HangupOutage.
 	SuggestedHangup Hangup
 }
 
@@ -83,9 +84,9 @@ func (u *Use) current() (session.ID, identity.NodeID) {
 // View is the present state of a use.
 type View struct {
 	Totals
-	Has, Connected bool  // it has a session; it has a stream
+	Has, Connected bool  // whether the use has a session, and whether it has a stream
 	Over           bool  // the use has ended
-	Failure        error // why there is no stream, or the device is away
+	Failure        error // why there is no stream, or why the device is unavailable
 	RoundTrip      time.Duration
 	Users          string
 	Line           line.Settings
@@ -111,7 +112,7 @@ func (u *Use) View() View {
 	return v
 }
 
-// Status returns the use's status for people.
+// Status returns the status of the use, for display.
 func (u *Use) Status() Status {
 	view := u.View()
 	s := Status{
@@ -139,8 +140,8 @@ func (u *Use) Status() Status {
 	return s
 }
 
-// AwayError says that the device is unplugged or failed, and that its owner still keeps the
-// session, for the hold time. It unwraps to session.CodeGone.
+// AwayError says that the device is unplugged or has failed, and that its owner keeps the session for the hold time.
+// It unwraps to session.CodeGone.
 type AwayError struct{ Device, Text string }
 
 // Error names the device and the owner's reason.
@@ -151,7 +152,7 @@ func (e *AwayError) Error() string {
 // Unwrap returns session.CodeGone.
 func (e *AwayError) Unwrap() error { return session.CodeGone }
 
-// Totals count over all sessions of a use or an attachment.
+// Totals holds counters that are summed over all sessions of a use or an attachment.
 type Totals struct {
 	Sent, Received uint64
 	Resumed, Gaps  int
@@ -169,23 +170,24 @@ func (t *Totals) Add(o Totals) {
 	t.Refusals += o.Refusals
 }
 
-// totalsOf returns a link's counters as totals of a consumer.
+// totalsOf converts a link's counters to Totals.
 func totalsOf(s link.Stats) Totals {
 	return Totals{Sent: s.Sent, Received: s.Received, Resumed: s.Resumed, Gaps: s.StaleGaps, Lost: s.Stale}
 }
 
-// counters counts the bytes of a use's ended sessions, and all its gaps.
+// counters holds the byte counts of a use's finished sessions, and the counts of all its gaps.
 type counters struct {
 	totals     Totals
-	pendingGap session.Control // bytes lost before the present link, not yet reported to the owner; zero: none
-	// mayHaveUnreportedLoss: the owner of the last session may have lost bytes for the device without telling of them.
+	pendingGap session.Control // a gap that has not been reported to the owner yet; zero if there is none
+	// mayHaveUnreportedLoss is true if the owner of the last session may have lost bytes for the device without
+	// reporting it.
 	mayHaveUnreportedLoss bool
 }
 
-// countGap counts a gap of at most n bytes; 0: its size is not known.
+// countGap counts a gap of at most n bytes. n is 0 if the size is unknown.
 func (g *counters) countGap(n uint64) { g.totals.Add(Totals{Gaps: 1, Lost: n}) }
 
-// countLoss counts n bytes for the device that were lost when their session ended. It does nothing if n is 0.
+// countLoss counts n lost bytes for the device as a gap, and adds them to pendingGap. It does nothing if n is 0.
 func (g *counters) countLoss(n uint64) {
 	if n > 0 {
 		g.countGap(n)
@@ -194,14 +196,14 @@ func (g *counters) countLoss(n uint64) {
 	}
 }
 
-// extendLoss adds n bytes to the gap of the last call of lose.
+// extendLoss adds n bytes to the gap from the last call of countLoss.
 func (g *counters) extendLoss(n uint64) {
 	g.totals.Lost += n
 	g.pendingGap.Lost += n
 }
 
-// sendGap tells the owner about the bytes that were lost before the new link l. Nothing else was sent on l, so the
-// control fits.
+// sendGap reports pendingGap to the owner. The link l is normally new and still empty, so it has room for the
+// control.
 func (g *counters) sendGap(l *link.Link) {
 	if g.pendingGap.Kind != 0 {
 		_ = l.Control(g.pendingGap)

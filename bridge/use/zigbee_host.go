@@ -13,32 +13,35 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// zigbeeHost ends ASH for a Zigbee program on the program's node: it runs an ash.Near. The caller of
-// Use.Send, the link's outlet and a timer take turns at it. Only plain bytes make the first two wait.
+// zigbeeHost is the Zigbee assist on the program's host. It terminates the ASH protocol locally by running an
+// ash.Near. Three goroutines drive it: the caller of Use.Send, the link's outlet and a timer. The first two wait for
+// a slow receiver only when bytes pass unchanged, or when the session is full.
 type zigbeeHost struct {
 	use *Use
 
-	mu        sync.Mutex // taken before Use.mu
+	mu        sync.Mutex // acquired before Use.mu
 	began     time.Time
 	sleepStep func() time.Duration // see standstill.SleepSteps
 	near      *ash.Near
-	refused   string // "cause; next step" if the owner has refused the present session
+	refused   string // "cause; next step", if the owner has refused the assist for this session
 	timer     *time.Timer
-	retry     backoff.Backoff // while the application or the session has no room
-	flushed   sync.Cond       // signals that near is not blocked any more, or stopped
-	writing   bool            // the outlet writes to the application
+	retry     backoff.Backoff // paces retries while the program or the session has no room
+	flushed   sync.Cond       // signalled when near may no longer be blocked, and at stop
+	writing   bool            // the link's outlet is currently writing to the program
 	stopped   bool
-	// gapUntil: a run that ends before that time has lost reports between two sessions. 0: none could have.
+	// If the assist switches off before gapUntil, it has lost messages from the stick between two sessions. gapUntil
+	// is 0 if no such loss is possible.
 	gapUntil time.Duration
 }
 
-// failsWithin is how soon after an adoption a stick shows that it has failed meanwhile.
+// failsWithin is how long after a new session has taken over the assist a stick may still reveal that it failed
+// between the sessions.
 const failsWithin = 5 * time.Second
 
-// SavedZigbee is the Zigbee assist of a suspended use, for the next process.
+// SavedZigbee is the saved state of the Zigbee assist of a suspended use.
 type SavedZigbee struct {
 	Near    []byte
-	Age     time.Duration // of the session, which goes on during the restart
+	Age     time.Duration // the session's age when it was saved; it keeps ageing during the restart
 	Refused string
 }
 
@@ -51,7 +54,8 @@ func newZigbeeHost(u *Use) *zigbeeHost {
 	return h
 }
 
-// step calls f with mu held, and carries out what the machine wants then. ErrClosed: the use is over.
+// step calls f with mu held, and then performs the output and sets the timer that the state machine asks for. It
+// returns link.ErrClosed if the use has ended.
 func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -74,7 +78,7 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 		l.Verify()
 	}
 	if p := h.near.ToHost(); len(p) > 0 && !h.writing {
-		n, _ := h.use.sink().Sink.TryWrite(p) // after an error, the reader of the application ends the use
+		n, _ := h.use.sink().Sink.TryWrite(p) // on an error, the goroutine that reads the program ends the use
 		h.near.Wrote(n)
 		if n > 0 {
 			h.retry.Reset()
@@ -93,7 +97,8 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	return nil
 }
 
-// handlesGap: the owner has kept the frames that it had acknowledged, and the stick repeats the others.
+// handlesGap returns true if the new session is taking over an active assist. Normally nothing is lost then: the
+// owner has kept the frames that it acknowledged, and the stick retransmits the others.
 func (h *zigbeeHost) handlesGap() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -103,7 +108,7 @@ func (h *zigbeeHost) handlesGap() bool {
 	return h.near.IsAdopting()
 }
 
-// settleGap reports the gap of takesGap if the run does not outlast it. mu is held.
+// settleGap reports the gap that handlesGap has suppressed, if the assist switches off before gapUntil. mu is held.
 func (h *zigbeeHost) settleGap(now time.Duration) {
 	switch u := h.use; {
 	case now >= h.gapUntil:
@@ -148,14 +153,14 @@ func (h *zigbeeHost) send(p []byte) error {
 	return nil
 }
 
-// write counts all of p as written: after an error, the rest waits in the machine.
+// write always reports all of p as written. After an error, the remaining bytes stay in the state machine.
 func (h *zigbeeHost) write(to link.Sink, p []byte) (int, error) {
 	if h.step(func(now time.Duration) { h.near.FromOwner(now, p) }) != nil {
 		return len(p), nil
 	}
 	h.mu.Lock()
 	rest := h.near.ToHost()
-	waits := len(rest) > 0 && !h.near.IsOn() // during a run, the machine bounds what waits
+	waits := len(rest) > 0 && !h.near.IsOn() // while the assist is on, the state machine limits its own buffer
 	h.writing = waits
 	h.mu.Unlock()
 	if !waits {
@@ -219,7 +224,7 @@ func (h *zigbeeHost) reportsLostStick() bool {
 func (h *zigbeeHost) noteStateLost() { h.near.Doubt() }
 
 func (h *zigbeeHost) start() (stop func()) {
-	_ = h.step(func(time.Duration) {}) // frames of the previous process may wait
+	_ = h.step(func(time.Duration) {}) // frames from the previous process may be waiting
 	return h.stop
 }
 
@@ -232,7 +237,7 @@ func (h *zigbeeHost) stop() {
 }
 
 func (h *zigbeeHost) save(to *Saved) {
-	_ = h.step(func(time.Duration) {}) // a suspended link takes all messages
+	_ = h.step(func(time.Duration) {}) // flush into the link, which accepts all messages while it is suspended
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	to.Zigbee = &SavedZigbee{Near: h.near.Save(time.Since(h.began)), Age: h.use.Link().Age(), Refused: h.refused}

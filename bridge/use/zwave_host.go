@@ -9,17 +9,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/zwave"
 )
 
-// maxPending bounds the bytes that wait for an application which sends frames and reads no
-// answers.
+// maxPending limits the bytes that are buffered for a program which sends frames but does not read the responses.
 const maxPending = 4096
 
-// zwaveHost acknowledges the frames of a Z-Wave program on the program's node.
+// zwaveHost acknowledges the frames of a Z-Wave program on the program's host.
 //
-//	application ── Use.Send ───▶ zwave.Host ── each frame with its Patience ──▶ link
-//	            ◀─ ACK, frames ── zwave.Host ◀── frames ─────────────────────── link
+//	program ── Use.Send ────▶ zwave.Host ── each frame with its Patience ──▶ link
+//	        ◀─ ACK, frames ── zwave.Host ◀── frames ──────────────────────── link
 //
-// Two goroutines write to the application: the caller of Use.Send, and the outlet of the
-// link. Their writes don't overlap, and an ACK never comes into the middle of a frame.
+// Two goroutines write to the program: the caller of Use.Send, and the link's outlet. Their writes never overlap, so
+// an ACK is never inserted into the middle of a frame.
 type zwaveHost struct {
 	use   *Use
 	began time.Time
@@ -27,11 +26,11 @@ type zwaveHost struct {
 	mu      sync.Mutex
 	host    zwave.Host
 	refused bool
-	pending []byte // for the application, which had no room for them
-	writing bool   // the outlet writes to the application
+	pending []byte // bytes for the program that it had no room for yet
+	writing bool   // the link's outlet is currently writing to the program
 }
 
-// SavedAssist is the assist of a suspended use, for the next process.
+// SavedAssist is the saved state of the Z-Wave assist of a suspended use.
 type SavedAssist struct {
 	Host    zwave.HostState
 	Pending []byte `cbor:"Unsaid"`
@@ -66,8 +65,8 @@ func (h *zwaveHost) state() AssistState {
 	return AssistOn
 }
 
-// fromProgram acknowledges the frames in p to the application. It returns the parts that the
-// stick has to get, and how long the application waits for each. It does not block.
+// fromProgram acknowledges the frames in p to the program. It returns the parts to forward to the stick, and how
+// long the program waits for each. It does not block.
 func (h *zwaveHost) fromProgram(to link.Sink, p []byte, reach zwave.Reach) (forward [][]byte, patience []time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -82,13 +81,13 @@ func (h *zwaveHost) fromProgram(to link.Sink, p []byte, reach zwave.Reach) (forw
 	return forward, patience
 }
 
-// respondLocked gives the application an answer of this node. It does not block. mu is held.
+// respondLocked writes a locally generated response to the program. It does not block. mu is held.
 func (h *zwaveHost) respondLocked(to link.Sink, response []byte) {
 	if len(h.pending)+len(response) <= maxPending {
 		h.pending = append(h.pending, response...)
 	}
 	if len(h.pending) > 0 && !h.writing {
-		n, _ := to.TryWrite(h.pending) // after an error, the reader of the application ends the use
+		n, _ := to.TryWrite(h.pending) // on an error, the goroutine that reads the program ends the use
 		h.pending = h.pending[n:]
 	}
 }
@@ -99,8 +98,8 @@ func (h *zwaveHost) sessionEnds() {
 	h.host.SessionEnds()
 }
 
-// sessionBegins answers a command that was lost with the last session. An earlier answer would make the
-// application repeat it while no stick can take it.
+// sessionBegins responds to a command that was lost with the previous session. Responding any earlier would make the
+// program repeat the command while the stick is still unreachable.
 func (h *zwaveHost) sessionBegins() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -113,8 +112,8 @@ func (h *zwaveHost) gaveUp() bool {
 	return h.host.GaveUp()
 }
 
-// write writes p, received from the stick's node, to the application. All of p counts as
-// written: after an error, the rest waits in pending.
+// write passes bytes from the stick's host to the program. It always reports all of p as written. After an error,
+// the remaining bytes stay in pending.
 func (h *zwaveHost) write(to link.Sink, p []byte) (int, error) {
 	defer h.noteOff(h.state())
 	h.mu.Lock()
@@ -136,7 +135,7 @@ func (h *zwaveHost) write(to link.Sink, p []byte) (int, error) {
 	return len(p), nil
 }
 
-// accepted switches the assist off for a new session for which the owner has not granted enough.
+// accepted switches the assist off if a new session begins and the owner has not granted session.AssistBoth.
 func (h *zwaveHost) accepted(a session.Accept, from Target) {
 	if a.Resumed {
 		return
@@ -157,10 +156,11 @@ func (h *zwaveHost) save(to *Saved) {
 	to.Assist = &SavedAssist{Host: h.host.State(), Pending: h.pending, Refused: h.refused}
 }
 
-// noteStateLost lets all bytes pass unchanged: nobody knows which answers the application waits for.
+// noteStateLost switches the assist off, because it no longer knows which responses the program is waiting for.
 func (h *zwaveHost) noteStateLost() { h.host.SwitchOff() }
 
-// reach returns whether the stick can be reached: it is Missing only if its owner said so.
+// reach returns whether the stick is reachable. It is Missing if the owner has reported it unavailable, or if the
+// use has failed to get a session. It is Cut if the session has no stream.
 func (h *zwaveHost) reach() zwave.Reach {
 	u := h.use
 	u.mu.Lock()
@@ -195,7 +195,7 @@ func (h *zwaveHost) send(p []byte) error {
 	return nil
 }
 
-// noteOff logs if the assist was switched off. before is its previous state.
+// noteOff logs a message if the assist has just been switched off. before is its previous state.
 func (h *zwaveHost) noteOff(before AssistState) {
 	if before == AssistOn && h.state() == AssistOff {
 		h.use.log.Info("assist is off until the next open", "reason", "bytes that are not a Z-Wave frame")

@@ -12,17 +12,17 @@ import (
 // for a response, and then closed, has given up. If its request were delivered, the next program would read the
 // response. The wait must be long enough to prove an outage, because a slow device also leaves bytes unacknowledged.
 type closing struct {
-	// respondedAt is when the owner last responded to an OPEN, and at first the start of the use. A use that
-	// continues one of the previous process cannot tell how long its program had waited.
+	// respondedAt is when the owner last responded to an OPEN. It is initially the start of the use, because a use
+	// that was resumed from the previous process cannot tell how long its program had already waited.
 	respondedAt time.Duration
 
 	isClosed    bool
 	closedAt    time.Duration
 	hasGivenUp  bool // the program gave up in an outage, and the owner has not responded to an OPEN since
-	isAbandoned bool // the decision was Abandon
+	isAbandoned bool // the Machine has decided to abandon the program's last bytes
 }
 
-// ownerResponded notes an ACCEPT or a CLOSE.
+// ownerResponded records that the owner has responded with an ACCEPT or a CLOSE.
 func (c *closing) ownerResponded(now time.Duration) {
 	c.respondedAt = now
 	c.hasGivenUp = false

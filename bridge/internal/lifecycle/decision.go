@@ -8,23 +8,23 @@ type Decision struct {
 	// EndsSession tells the use to end its session, if it has one, before the Action.
 	EndsSession bool
 
-	// Limit is how long the attempt of Connect may take, together with the pause after it.
+	// Limit is the time allowed for a Connect attempt, including the pause after it.
 	Limit time.Duration
-	// IsPolite says that the attempt of Connect must not take the device from another program.
+	// IsPolite says that the Connect attempt must not take the device from another program.
 	IsPolite bool
 
 	// Pause is the pause before the next attempt, for Retry.
 	Pause Pause
-	// ResetsBackoff makes the pauses begin again with the shortest one.
+	// ResetsBackoff resets the backoff to its shortest pause.
 	ResetsBackoff bool
 	// Yields tells the use to wait for one more hold time after the Pause, so that another program gets the device first.
 	Yields bool
 	// IsQueued says that a job waits for a device that is in use.
 	IsQueued bool
-	// KeepsFailure says that the attempt was too short to tell anything, so the previous failure is still the cause.
+	// KeepsFailure says that the attempt was too short to be conclusive, so the previous failure remains the cause.
 	KeepsFailure bool
 
-	// SuggestsReplug says, with Continue, that HangupReplug would have hung the program up now.
+	// SuggestsReplug is set with Continue if the program would have been hung up now under HangupReplug.
 	SuggestsReplug bool
 
 	// Reason is the reason for HangUp.
@@ -39,7 +39,7 @@ const (
 	Continue  Action = iota // change nothing
 	Connect                 // try to get a stream
 	Retry                   // pause, and then report Ready
-	StartOver               // drop the session and all queued bytes, wait with a new session ID, and then Retry
+	StartOver               // drop the session and all queued bytes, choose a new session ID, and then Retry
 	Decline                 // close the session that the owner has offered
 	HangUp                  // end the use
 	Abandon                 // drop the bytes of the closed program, and end the use
@@ -48,7 +48,8 @@ const (
 // Pause says how long a use waits before its next attempt.
 type Pause uint8
 
-// The pauses. The use keeps the backoff, because its lengths are random.
+// The values of Pause. The use computes the backoff itself, because the lengths are random and the Machine is
+// deterministic.
 const (
 	NoPause       Pause = iota
 	RestOfBackoff       // the time of the failed attempt counts as part of the pause
@@ -62,11 +63,11 @@ type Reason uint8
 const (
 	// HoldExpired means that the use has had no stream for the hold time.
 	HoldExpired Reason = iota + 1
-	// Refused means that the failure which Ended has reported is final.
+	// Refused means that the failure reported by Ended is permanent.
 	Refused
 	// TurnLost means that a job's session has expired, so another job may have used the device.
 	TurnLost
-	// ListenerDone means that the session of a program which only waited for a response has ended.
+	// ListenerDone means that the session has ended while the program was only waiting for a response.
 	ListenerDone
 	// ZigbeeLostPower means that a Zigbee stick is back, and may have lost power.
 	ZigbeeLostPower

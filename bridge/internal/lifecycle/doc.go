@@ -1,7 +1,7 @@
 // Package lifecycle decides what happens to a program that has a device open: whether its use tries to
 // reach the device again, begins a new session, or hangs the program up.
 //
-// A Machine takes Events and returns Decisions. It reads no clock, does no I/O and starts no goroutine.
+// A Machine receives Events and returns Decisions. It reads no clock, does no I/O and starts no goroutine.
 // Package use reports the events and carries out the decisions. The table in TestSpecification lists every rule.
 //
 // The use's main loop alternates between two events:

@@ -15,17 +15,17 @@ type Event interface{ isEvent() }
 type Ready struct {
 	// Hold is how long the use may be without a stream.
 	Hold time.Duration
-	// SinceStall is the time since this host last ran again after a pause; 0 means that it has had no pause.
-	// No attempt runs during a pause, so the hold time begins again after it.
+	// SinceStall is the time since this host last resumed after being paused, or 0 if it was never paused. No
+	// attempt can run during a pause, so the hold time restarts after it.
 	SinceStall time.Duration
 }
 
-// Ended says that an attempt has failed, or that the stream which it made has ended.
+// Ended says that an attempt has failed, or that the stream it opened has ended.
 type Ended struct {
 	Cause Cause
 	// Code is the owner's reason if Cause is Closed.
 	Code session.Code
-	// Streamed is how long the stream lasted. It is 0 if the attempt made none.
+	// Streamed is how long the stream lasted. It is 0 if the attempt did not open a stream.
 	Streamed time.Duration
 	// TimedOut says that the attempt's Decision.Limit has passed.
 	TimedOut bool
@@ -44,17 +44,17 @@ const (
 	Unreachable Cause = iota + 1
 	// BrokeEarly means that the dial worked, but the stream broke before the owner responded to OPEN.
 	BrokeEarly
-	// NotFound means that the name leads to no device.
+	// NotFound means that the name does not resolve to a device.
 	NotFound
 	// Closed means that the owner has refused the OPEN or ended the session, with a CLOSE.
 	Closed
 	// Violation means that the owner has violated the protocol.
 	Violation
-	// Declined means that the use has declined the session, as the decision for Offered said.
+	// Declined means that the use has declined the session, because the decision for Offered was Decline.
 	Declined
 )
 
-// Found says what the registry knows about the device.
+// Found reports the registry's information about the device.
 type Found struct {
 	IsZigbee bool
 	// IsGateway says that the owner reaches the device over a network. Such a device has its own power.
@@ -71,22 +71,22 @@ type Offered struct {
 	Hold time.Duration
 	// Silence is the time since the owner's last frame in the previous session.
 	Silence time.Duration
-	// DeviceWasAway says that the device was away when the last stream of that session ended.
+	// DeviceWasAway says that the device was unavailable when the last stream of the previous session ended.
 	DeviceWasAway bool
 }
 
-// Accepted says that the use has taken the session of Offered.
+// Accepted says that the use has accepted the session from the preceding Offered event.
 type Accepted struct {
 	Owner identity.NodeID
 	// Resumed says that the previous session continues. Otherwise a new one begins.
 	Resumed bool
-	// Outage is the length of the outage that ends now.
+	// Outage is the length of the outage that has just ended.
 	Outage time.Duration
-	// Silence is as in Offered. A program that only reads notices an outage late, so its Outage is too short.
-	// Silence is too long instead, by the time for which the session was idle before the outage.
+	// Silence is the same as Offered.Silence. If a program only reads, the use notices an outage late, so Outage is
+	// too short. Silence errs the other way: it includes the time for which the session was idle before the outage.
 	Silence time.Duration
-	// WasStalled says that the last stream ended while a response of the owner was overdue. An owner that stops in
-	// good order ends it before that, so Outage then covers the whole time.
+	// WasStalled says that the last stream ended while a response from the owner was overdue. An owner that shuts
+	// down cleanly closes the stream before that can happen, and Outage is then accurate.
 	WasStalled bool
 	Program    Program
 }
@@ -99,7 +99,8 @@ type DeviceBack struct{ Program Program }
 
 // ProgramClosed says that the program has closed its port. Only the first such event counts.
 type ProgramClosed struct {
-	// Unanswered is session.End.Unanswered.
+	// Unanswered is the age of the program's last write, if the owner has not acknowledged it. See
+	// session.End.Unanswered.
 	Unanswered time.Duration
 	// Silence is the time since the owner's last frame in the present session.
 	Silence   time.Duration
@@ -113,15 +114,15 @@ type ProgramClosed struct {
 
 // NextProgram says that another program wants the device after ProgramClosed. The decision is Continue or Abandon.
 type NextProgram struct {
-	// Silence is as in ProgramClosed.
+	// Silence is the time since the owner's last frame in the present session.
 	Silence time.Duration
 }
 
-// Program has the facts that decide whether a program is hung up now for a device that has lost power.
+// Program holds the facts about a program that decide whether it is hung up when its device has lost power.
 type Program struct {
 	// IsSuspended says that the use is being handed to the next process, which must decide instead.
 	IsSuspended bool
-	// HasResettingAssist says that an assist makes the program reset its stick, so it needs no hang-up.
+	// HasResettingAssist says that an assist makes the program reset its stick, so no hang-up is needed.
 	HasResettingAssist bool
 }
 

@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// shortestAttempt is the time that an attempt needs before its timeout says anything about the owner.
+// shortestAttempt is the minimum length of an attempt whose timeout is evidence that the owner is unreachable.
 const shortestAttempt = time.Second
 
 // Hangup says when a program is hung up.
@@ -17,7 +17,7 @@ type Hangup uint8
 const (
 	HangupOutage Hangup = iota // when the hold time expires
 	HangupReplug               // also when the device is back and may have lost power
-	HangupNever                // for neither reason: a long wait begins when the hold time expires
+	HangupNever                // in neither case: a long wait begins when the hold time expires
 )
 
 // Config describes the program of a use. The zero value is an ordinary program on an attachment.
@@ -29,21 +29,21 @@ type Config struct {
 	// IsJob makes the use wait for as long as the device is in use, and never take it. A job that loses
 	// the device to another program is hung up.
 	IsJob bool
-	// ReadOnly says that the program cannot set its device up, so a loss of power is no reason to hang it up.
+	// ReadOnly says that the program cannot configure its device, so it is not hung up after a loss of power.
 	ReadOnly bool
-	// Waited is how much of the first hold time has passed before the use began. Default: none.
+	// Waited is how much of the first hold time had already passed when the use began. The default is 0.
 	Waited time.Duration
-	// LongestPause is the longest pause of the use's backoff. A stream that lasts longer was a success.
+	// LongestPause is the longest pause in the use's backoff. A stream that lasts longer counts as a success.
 	LongestPause time.Duration
 }
 
-// State is what a Machine passes on to another one that serves the same program.
+// State is the part of a Machine's state that is carried over to the next Machine for the same program.
 type State struct {
 	// HadSession says that the use has had a session.
 	HadSession bool
 	// Owner is the owner of the last session; zero means that it is not known.
 	Owner identity.NodeID
-	// MayHaveLostPower says that the device may have lost power, and that no decision has followed yet.
+	// MayHaveLostPower says that the device may have lost power, and that the Machine has not acted on that yet.
 	MayHaveLostPower bool
 	// HadDeviceBefore says that the program had the device in an earlier use, and has had no session since.
 	HadDeviceBefore bool
@@ -65,10 +65,10 @@ type Machine struct {
 	holdBegan    time.Duration // when the present hold time began
 	restartsHold bool          // the hold time begins again at the next Ready
 	limit        time.Duration // Decision.Limit of the latest attempt
-	failure      Ended         // the latest failure that said something about the owner; zero: there was none
+	failure      Ended         // the latest conclusive failure; zero if there was none
 }
 
-// New returns a Machine for a use that begins at the time 0.
+// New returns a Machine for a use that begins at time 0.
 func New(config Config, from State) *Machine {
 	return &Machine{
 		config:       config,
@@ -144,21 +144,22 @@ func (m *Machine) ready(now time.Duration, e Ready) Decision {
 	return Decision{Action: HangUp, Reason: HoldExpired, EndsSession: true}
 }
 
-// connect begins an attempt. After a long wait, somebody else may have begun to use the device.
+// connect begins an attempt. It is polite for a job, and during a long wait, because another program may have
+// started to use the device.
 func (m *Machine) connect(limit time.Duration) Decision {
 	m.limit = limit
 	return Decision{Action: Connect, Limit: limit, IsPolite: m.config.IsJob || m.isInLongWait}
 }
 
-// offered decides whether the use takes the session that the owner has granted.
+// offered decides whether the use accepts the session that the owner has granted.
 func (m *Machine) offered(now time.Duration, e Offered) Decision {
 	if m.closing.isAbandoned {
 		return Decision{Action: Decline} // the session would deliver the abandoned bytes
 	}
 	m.closing.ownerResponded(now)
 
-	// The owner starts the hold time after its last frame, or when the device goes away. If it has lost
-	// the session sooner, it has restarted, and the waiting jobs yield to this one.
+	// The owner's hold time starts after its last frame, or when the device becomes unavailable. If the owner has
+	// lost the session before that time expired, it must have restarted. The waiting jobs then yield to this job.
 	followsLostSession := m.hadSession && !e.Resumed
 	mayHaveExpired := e.Silence >= e.Hold || e.DeviceWasAway
 	if m.config.IsJob && followsLostSession && mayHaveExpired {
@@ -203,7 +204,7 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 	}
 
 	hasLasted := e.Streamed > m.config.LongestPause
-	// After a dial that worked, the path to the owner has most often just come back.
+	// If the dial has just started to work, the path to the owner has most likely come back.
 	isPathBack := e.Cause == BrokeEarly && previous.Cause != BrokeEarly
 	d.ResetsBackoff = hasLasted || isPathBack
 	switch {
@@ -215,14 +216,15 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 	return d
 }
 
-// isInconclusive reports whether the end of the hold time has cut an attempt too short to replace the previous failure.
+// isInconclusive reports whether an attempt was cut short by the end of the hold time, and so says too little to
+// replace the previous failure.
 func (m *Machine) isInconclusive(e Ended) bool {
 	hasResponse := e.Cause == Closed || e.Cause == Declined
 	wasCutShort := e.TimedOut && e.Streamed == 0 && !hasResponse
 	if !wasCutShort || m.failure.Cause == 0 {
 		return false
 	}
-	// With "busy: wait", the owner of a device in use delays its response for most of an attempt.
+	// With "busy: wait", the owner of a busy device delays its response for most of an attempt.
 	mayBeQueued := m.failure.isClosedWith(session.CodeBusy, session.CodeKicked)
 	return mayBeQueued || m.limit < shortestAttempt
 }
@@ -232,8 +234,8 @@ func (m *Machine) isFinal(e Ended) (Reason, bool) {
 	if e.Cause == Closed && e.IsListening && e.HasSession {
 		return ListenerDone, true
 	}
-	// A stream that ends with one of these codes has lost its device for good. In response to an OPEN, they can
-	// also come from a restarted owner that has not opened its ports yet.
+	// If a stream ends with one of these codes, the session has lost its device permanently. In response to an OPEN,
+	// the same codes can also come from a restarted owner that has not opened its ports yet.
 	hasExpired := e.Streamed > 0 && e.isClosedWith(session.CodeGone, session.CodeMoved)
 	if m.config.IsJob && (hasExpired || e.Cause == Declined) {
 		return TurnLost, true

@@ -6,17 +6,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// shortestReboot is less than a host needs to reboot, and more than its agent needs to restart.
+// shortestReboot is shorter than a reboot of a host, but longer than a restart of its agent.
 const shortestReboot = 10 * time.Second
 
-// power hangs up the program of a Zigbee stick that may have lost power, as a cable does. Such a stick has left
-// its network and reports nothing, and a program whose port stays open never learns of that. HangupReplug
-// extends this to any device.
+// power decides to hang up the program of a Zigbee stick that may have lost power, as would happen with a local
+// stick. Such a stick has left its network and reports nothing, and a program whose port stays open would never
+// notice. HangupReplug extends this to any device.
 type power struct {
 	hangup   Hangup
 	readOnly bool
 
-	isFound   bool // the registry has had the device, so isZigbee and isGateway are valid
+	isFound   bool // the device was found in the registry, so isZigbee and isGateway are valid
 	isZigbee  bool
 	isGateway bool
 
@@ -44,8 +44,8 @@ func (p *power) accepted(e Accepted, followsLostSession bool) Decision {
 	if p.hadDeviceBefore || (followsLostSession && mayHaveRestarted) {
 		return p.deviceBack(e.Program)
 	}
-	// A long silence is weaker evidence, since a crash of the owner's agent can look the same. It suffices for
-	// HangupReplug, whose programs mostly only read, and lose little by a needless hang-up.
+	// A long silence is weaker evidence, because a crash of the owner's agent can look the same. It is enough for
+	// HangupReplug, whose programs mostly just read, so an unnecessary hang-up costs them little.
 	switch {
 	case !followsLostSession, !e.WasStalled, e.Silence < shortestReboot:
 		return Decision{}

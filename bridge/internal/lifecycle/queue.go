@@ -2,10 +2,10 @@ package lifecycle
 
 import "github.com/serialspan/serialspan/bridge/session"
 
-// queue is the state of a job that waits for its first session. Every attempt has the same session ID, by
-// which the owner keeps the job's place.
+// queue is the state of a job that is waiting for its first session. Every attempt uses the same session ID, which
+// lets the owner keep the job's place in the queue.
 type queue struct {
-	hasWaited bool // the device was in use at some attempt
+	hasWaited bool // at least one attempt found the device in use
 	wasInUse  bool // the device was in use, and there has been no outage since
 }
 

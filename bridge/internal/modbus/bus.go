@@ -10,46 +10,53 @@ type Outcome uint8
 
 // The outcomes of a request.
 const (
-	Answered  Outcome = iota // also by an exception
-	Broadcast                // it was sent, and no unit answers it
+	Answered  Outcome = iota // the unit responded, possibly with an exception
+	Broadcast                // the request was sent as a broadcast, which gets no response
 	TimedOut
-	Damaged   // bytes came, but with a wrong CRC; or another master spoke at the same time
-	Unsent    // it has expired, the queue was full, it was skipped, or it came during a server's wait
-	Cancelled // it was not sent, because its program has replaced it or has left
+	Damaged // the response had a bad CRC, or another master transmitted at the same time
+	// Unsent means that the request was never sent. It expired, the queue was full, the server ignores this read, or
+	// it arrived during a server's waiting period.
+	Unsent
+	// Cancelled means that the request was never sent, because its program replaced it or disconnected.
+	Cancelled
 )
 
-// Result is the end of a request.
+// Result describes how a request ended.
 type Result[C comparable] struct {
 	Request[C]
 	Outcome Outcome
-	Answer  []byte        // if Answered
-	Took    time.Duration // since the request was written
-	IsDown  bool          // its unit is down
-	Wait    time.Duration // if it came during a server's wait: the rest of that; see Suspect
-	// IsSkipped: it is Unsent because the server ignores this read.
+	Answer  []byte        // the response frame, if Outcome is Answered
+	Took    time.Duration // time from sending the request until it ended
+	IsDown  bool          // the request's unit is considered down
+	// Wait is the time left in the server's waiting period, if the request was rejected because of that period. See
+	// Bus.Suspect.
+	Wait time.Duration
+	// IsSkipped reports that the request is Unsent because the server ignores this read.
 	IsSkipped bool
 }
 
-// UnitChange says that a unit that has answered before is down now, or that it answers again.
+// UnitChange reports that a unit has stopped responding, or that it is responding again.
 type UnitChange struct {
 	Unit     byte
 	IsAsleep bool
 }
 
-// Report is what has happened on a bus, in this order.
+// Report lists the events on a bus since the previous Step. The fields are in the order in which the events
+// happened.
 type Report[C comparable] struct {
 	Heard   []Heard
 	Ended   []Result[C]
 	Changes []UnitChange
-	Sent    *Request[C] // nil: none
+	Sent    *Request[C] // the request that was sent, or nil
 }
 
-// Bus runs the requests of a device. One at a time is under way, and each ends with one Result. The zero
-// value is ready, and must not be copied after its first use. It is not safe for concurrent use.
+// Bus queues and sends the requests for one device. Only one request is in flight at a time, and each request ends
+// with exactly one Result. The zero value is ready for use, and must not be copied after its first use. A Bus is not
+// safe for concurrent use.
 type Bus[C comparable] struct {
-	// Both may change between calls.
+	// The caller may change Config and Wire between calls.
 	Config Config
-	Wire   Wire // nil: Modbus RTU
+	Wire   Wire // nil selects Modbus RTU
 
 	rtu      rtu
 	schedule schedule[C]
@@ -57,9 +64,11 @@ type Bus[C comparable] struct {
 	ignored  ignoredReads
 	report   Report[C]
 
-	current               *entry[C]     // under way; nil: none
-	sentAt, transmittedAt time.Duration // when the port took it, and when it last held bytes of it
-	notBefore             time.Duration // see Suspect
+	current *entry[C] // the request in flight, or nil
+	// sentAt is when the port accepted the current request. transmittedAt is the last time at which the port still
+	// had bytes of it to transmit.
+	sentAt, transmittedAt time.Duration
+	notBefore             time.Duration // no request is sent before this time; see Suspect
 }
 
 func (b *Bus[C]) wire() Wire {
@@ -70,8 +79,8 @@ func (b *Bus[C]) wire() Wire {
 	return &b.rtu
 }
 
-// Add queues a request. If that replaces a waiting read, or repeats a waiting write to one unit, the
-// older request is cancelled. During a server's wait, the request ends at once.
+// Add queues a request. If the request replaces a queued read, or repeats a queued write that is not a broadcast,
+// the older request is cancelled. During a server's waiting period, the request is rejected immediately.
 func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
 	if left := b.serverWait(now); left > 0 {
 		b.reportResult(now, Result[C]{Request: r, Outcome: Unsent, Wait: left})
@@ -92,8 +101,8 @@ func (b *Bus[C]) Add(now time.Duration, r Request[C]) {
 	})
 }
 
-// abandonsCurrent reports whether a new request shows that a Modbus TCP client has given up the one under way. Client 0
-// may be several programs.
+// abandonsCurrent reports whether the new request e shows that its Modbus TCP client has stopped waiting for the
+// request in flight. That is never assumed for client 0, which may stand for several programs.
 func (b *Bus[C]) abandonsCurrent(e *entry[C]) bool {
 	isSameClient := e.Client != 0 && e.client() == b.current.client()
 	if !isSameClient || e.queuedAt < b.current.queuedAt+LeastPatience {
@@ -102,7 +111,8 @@ func (b *Bus[C]) abandonsCurrent(e *entry[C]) bool {
 	return !slices.ContainsFunc(b.schedule.waiting, func(other *entry[C]) bool { return other.client() == e.client() })
 }
 
-// Cancel ends the waiting requests for which is returns true. Nobody waits for such a request that is under way.
+// Cancel ends the queued requests for which matches returns true. If the request in flight matches, it is marked as
+// abandoned.
 func (b *Bus[C]) Cancel(now time.Duration, matches func(Request[C]) bool) {
 	if b.current != nil && matches(b.current.Request) {
 		b.current.isAbandoned = true
@@ -110,13 +120,14 @@ func (b *Bus[C]) Cancel(now time.Duration, matches func(Request[C]) bool) {
 	b.dropWaiting(now, Cancelled, func(e *entry[C]) bool { return matches(e.Request) })
 }
 
-// Expire ends the requests that were queued before this time, as Unsent.
+// Expire ends all requests that were queued earlier than before. Their outcome is Unsent.
 func (b *Bus[C]) Expire(now, before time.Duration) {
 	b.dropWaiting(now, Unsent, func(e *entry[C]) bool { return e.queuedAt < before })
 }
 
-// AddSleep adds a time in which the caller's clock has stood still to the age of the waiting writes. Doubts do
-// not age: a response may have waited in a buffer meanwhile.
+// AddSleep accounts for a suspend of the host, during which the caller's clock did not advance. It moves the
+// deadlines of queued writes earlier by slept. Unanswered requests do not age, because a response may have waited in
+// a buffer during the suspend.
 func (b *Bus[C]) AddSleep(slept time.Duration) {
 	for _, e := range b.schedule.waiting {
 		if !e.isRead && e.Until != Never {
@@ -125,7 +136,8 @@ func (b *Bus[C]) AddSleep(slept time.Duration) {
 	}
 }
 
-// Bequeath gives the waiting requests of a consumer to another one, as those of one client.
+// Bequeath transfers the queued requests of the consumer from to the consumer heir. They then count as the requests
+// of a single client.
 func (b *Bus[C]) Bequeath(now time.Duration, from, heir C) {
 	for _, e := range b.schedule.remove(func(e *entry[C]) bool { return e.From == from }) {
 		e.From = heir
@@ -137,24 +149,25 @@ func (b *Bus[C]) Bequeath(now time.Duration, from, heir C) {
 	}
 }
 
-// dropWaiting ends the waiting requests for which is returns true.
+// dropWaiting ends the queued requests for which matches returns true.
 func (b *Bus[C]) dropWaiting(now time.Duration, outcome Outcome, matches func(*entry[C]) bool) {
 	for _, e := range b.schedule.remove(matches) {
 		result := Result[C]{Request: e.Request, Outcome: outcome}
-		if len(e.resentFor) > 0 { // it was sent once
+		if len(e.resentFor) > 0 { // the request has already been sent once
 			result.Outcome = TimedOut
 		}
 		b.reportResult(now, result)
 	}
 }
 
-// Suspect says that another process may have sent requests until this time, which it did not live to see
-// answered. The bus sends nothing while these answers may still come: a simple gateway would give them the
-// number of a new request.
+// Suspect tells the bus that another process may have sent requests up to the time until, and exited before it
+// received the responses. The bus sends nothing while those responses may still arrive, because a simple gateway
+// would label them with the transaction number of a new request.
 func (b *Bus[C]) Suspect(until time.Duration) { b.notBefore = until + b.Config.LateLimit() }
 
-// serverWait returns the rest of a server's wait after Suspect. Nothing is queued meanwhile: a write to a
-// server may stay in the queue for longer than its client waits, so each retry would be performed.
+// serverWait returns the time left in a server's waiting period, which Suspect starts. Requests are not queued
+// during that period. A write to a server may stay queued for longer than its client waits, so the server would
+// execute every retry.
 func (b *Bus[C]) serverWait(now time.Duration) time.Duration {
 	if !b.Config.Server {
 		return 0
@@ -162,17 +175,18 @@ func (b *Bus[C]) serverWait(now time.Duration) time.Duration {
 	return max(b.notBefore-now, 0)
 }
 
-// Receive takes bytes from the port.
+// Receive processes bytes that were read from the port.
 func (b *Bus[C]) Receive(now time.Duration, p []byte) { b.wire().Receive(now, p) }
 
-// Delay says that the port has not passed the last request on yet. Its timeout begins again.
+// Delay tells the bus that the port has not finished transmitting the last request. It restarts the request's
+// timeout.
 func (b *Bus[C]) Delay(now time.Duration) {
 	b.transmittedAt = now
 	b.wire().Delay(now)
 }
 
-// Reopen says that the port was opened again. The request under way gets no answer, but a server gets a
-// read once more.
+// Reopen tells the bus that the port was reopened. The request in flight fails, except that a read is sent to a
+// server once more.
 func (b *Bus[C]) Reopen(now time.Duration) {
 	b.pollWire(now)
 	if b.current != nil && b.Wire == nil {
@@ -182,7 +196,8 @@ func (b *Bus[C]) Reopen(now time.Duration) {
 	b.pollWire(now)
 }
 
-// SettledAt returns from when on no answer can come any more. It is Never while a request is under way.
+// SettledAt returns the time after which no more responses are expected. It returns Never while a request is in
+// flight.
 func (b *Bus[C]) SettledAt() time.Duration {
 	if b.current != nil {
 		return Never
@@ -190,7 +205,8 @@ func (b *Bus[C]) SettledAt() time.Duration {
 	return max(b.notBefore, b.wire().SettledAt())
 }
 
-// Faults returns what there was evidence for within the last minute, or a server's wait after Suspect.
+// Faults returns the faults that were observed within the last minute. During a server's waiting period, it returns
+// only a fault of the kind Waits.
 func (b *Bus[C]) Faults(now time.Duration) []Fault {
 	if left := b.serverWait(now); left > 0 {
 		return []Fault{{Kind: Waits, Left: left}}
@@ -198,10 +214,11 @@ func (b *Bus[C]) Faults(now time.Duration) []Fault {
 	return b.evidence.faults(now, &b.schedule.units)
 }
 
-// Step ends the requests whose time is over, and sends the next one if the bus is free. send writes
-// bytes in one piece; it returns false if it has written nothing. Step returns what has happened since its
-// last call, and when to call it again. That time may be Never, and it is not after now if send has
-// failed. Call Step after each other method too.
+// Step ends the requests that have timed out or expired, and sends the next request if the bus is free. send must
+// write its bytes in one piece, and return false if it wrote nothing.
+//
+// Step returns the events since its previous call, and the time at which to call it again. That time may be Never.
+// If send has failed, it is not later than now. Also call Step after every other method.
 func (b *Bus[C]) Step(now time.Duration, send func(p []byte) bool) (_ Report[C], wake time.Duration) {
 	b.pollWire(now)
 	if b.current != nil && now >= b.giveUpAt() {
@@ -237,16 +254,17 @@ func (b *Bus[C]) giveUp(now time.Duration) {
 	}
 	outcome := b.wire().GiveUp(now)
 	if b.Wire != nil {
-		b.pollWire(now) // a partial frame is the request's misfit
+		b.pollWire(now) // records an incomplete frame as the request's rejected response
 	}
 	b.endCurrent(now, outcome, nil)
 }
 
-// resend puts the read under way back to the head of the queue, once for each cause. It ends any other request.
+// resend moves the read in flight back to the front of the queue, at most once for each cause. Any other request,
+// including an abandoned read, ends as TimedOut.
 func (b *Bus[C]) resend(now time.Duration, cause HeardKind) {
 	e := b.current
 	mayResend := e.isRead && !slices.Contains(e.resentFor, cause)
-	if mayResend { // that is no fault so far
+	if mayResend { // a rejected response is not a fault while the read can be resent
 		e.rejected = Heard{}
 	}
 	if !mayResend || e.isAbandoned {
@@ -258,7 +276,8 @@ func (b *Bus[C]) resend(now time.Duration, cause HeardKind) {
 	b.schedule.waiting = slices.Insert(b.schedule.waiting, 0, e)
 }
 
-// sendNext sends a request if one is due. It returns when one may be due, unless one is under way.
+// sendNext sends the next request if one is ready. It returns the time at which a request may be ready, or Never if
+// a request is now in flight.
 func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake time.Duration) {
 	w := b.wire()
 	if now < b.notBefore {
@@ -282,11 +301,11 @@ func (b *Bus[C]) sendNext(now time.Duration, send func(p []byte) bool) (wake tim
 		return Never
 	}
 	b.endCurrent(now, Broadcast, nil)
-	_, wake = b.schedule.next(now, b.Config, w) // the wire is silent after a broadcast
+	_, wake = b.schedule.next(now, b.Config, w) // the bus must stay silent for a while after a broadcast
 	return wake
 }
 
-// pollWire takes what the wire has heard, and returns when to call it again.
+// pollWire handles everything that the wire has received, and returns the time at which to call it again.
 func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 	all, wake := b.wire().Listen(now)
 	for _, h := range all {
@@ -311,7 +330,7 @@ func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 	return wake
 }
 
-// updateUnit calls change, and reports it if the unit has fallen asleep or woken up by that.
+// updateUnit calls change. If the unit falls asleep or wakes up as a result, it adds a UnitChange to the report.
 func (b *Bus[C]) updateUnit(address byte, change func()) {
 	u := &b.schedule.units.all[address]
 	before := u.isAsleep()
@@ -321,7 +340,7 @@ func (b *Bus[C]) updateUnit(address byte, change func()) {
 	}
 }
 
-// endCurrent ends the request under way. Its client gets behind all that wait now.
+// endCurrent ends the request in flight, and moves its client behind all other waiting clients.
 func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte) {
 	e := b.current
 	s := &b.schedule
@@ -338,7 +357,7 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 		switch {
 		case outcome == TimedOut, outcome == Answered && c.Server && isGatewayFailure(response):
 			cost := took
-			if !u.needsFullTimeout { // any longer wait was while nobody else needed the bus
+			if !u.needsFullTimeout { // if the bus waited longer than expected, no other request needed it
 				cost = min(took, s.expectedDuration(c, e))
 			}
 			if outcome == TimedOut && took < c.AnswerTimeout() {
@@ -354,7 +373,8 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 		}
 	})
 	result := Result[C]{Request: e.Request, Outcome: outcome, Answer: slices.Clone(response), Took: now - b.sentAt}
-	// A program that repeats a read gets the answer to its first try, as on a cable.
+	// If the program has repeated this read, the repeat gets the response to the first attempt, as it would on a
+	// cable.
 	if outcome == Answered && e.isRead {
 		for _, repeat := range s.remove(func(next *entry[C]) bool { return next.repeats(e) }) {
 			b.reportResult(now, Result[C]{Request: result.Request, Outcome: Cancelled})
@@ -364,7 +384,7 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 	b.reportResult(now, result)
 }
 
-// isGatewayFailure reports whether a gateway has answered in place of a unit that it does not reach.
+// isGatewayFailure reports whether response is a gateway's exception for a unit that the gateway cannot reach.
 func isGatewayFailure(response []byte) bool {
 	return isException(response) && (response[2] == PathUnavailable || response[2] == NoAnswer)
 }
@@ -381,55 +401,63 @@ func (b *Bus[C]) reportResult(now time.Duration, r Result[C]) {
 	b.report.Ended = append(b.report.Ended, r)
 }
 
-// Wire is the framing below a Bus. It turns requests into bytes, and finds out which request an answer
-// belongs to. Requests and answers are RTU frames with their CRC, whatever the bytes are. One request at a
-// time is under way: from Begin until a HeardAnswer, HeardDamage, HeardUnsure, HeardClose or GiveUp. A broadcast never is.
+// Wire is the framing layer below a Bus. It encodes requests, and determines which request each response belongs to.
+// Requests and responses cross this interface as RTU frames with a CRC, regardless of the format on the port.
+//
+// Only one request is in flight at a time. It is in flight from Begin until GiveUp, or until Listen returns
+// HeardAnswer, HeardDamage, HeardUnsure or HeardClose. A broadcast is never in flight.
 type Wire interface {
-	// FreeAt returns the earliest time at which the request may be sent. The Bus calls it only for waiting requests.
+	// FreeAt returns the earliest time at which the request may be sent. The Bus calls it only for queued requests.
 	FreeAt(now time.Duration, request []byte) time.Duration
-	// Encode returns the bytes for the port. If the port takes nothing, no Begin follows.
+	// Encode returns the bytes to write to the port. If the port accepts none of them, Begin is not called.
 	Encode(request []byte) []byte
-	// Begin says that the port has taken the last result of Encode.
+	// Begin tells the wire that the port has accepted the bytes from the last call of Encode.
 	Begin(now time.Duration, request []byte)
-	// Receive takes bytes of the port.
+	// Receive processes bytes that were read from the port.
 	Receive(now time.Duration, p []byte)
-	// Listen returns what was heard since its last call, and when to call it again. That may be Never.
+	// Listen returns what was received since its previous call, and the time at which to call it again. That time
+	// may be Never.
 	Listen(now time.Duration) (heard []Heard, wake time.Duration)
-	// BusyUntil returns a time before which the Bus must not give up, because an answer is arriving.
+	// BusyUntil returns a time before which the Bus must not give up, because a response is arriving.
 	BusyUntil() time.Duration
-	// GiveUp ends the wait for the request under way. It returns TimedOut or Damaged.
+	// GiveUp stops waiting for the request in flight. It returns TimedOut or Damaged.
 	GiveUp(now time.Duration) Outcome
-	// Delay says that the port still holds bytes of the last request.
+	// Delay tells the wire that the port has not finished transmitting the last request.
 	Delay(now time.Duration)
-	// Reopen says that the port was opened again. On a serial bus no request is under way then.
+	// Reopen tells the wire that the port was reopened. On a serial bus, no request is in flight at that point.
 	Reopen(now time.Duration)
-	// SettledAt returns the time after which no answer to an earlier request can arrive.
+	// SettledAt returns the time after which no response to an earlier request is expected.
 	SettledAt() time.Duration
 }
 
-// HeardKind says what a Wire has heard.
+// HeardKind classifies what a Wire has received.
 type HeardKind uint8
 
 // The kinds of Heard.
 const (
-	HeardAnswer       HeardKind = iota // the answer to the request under way
-	HeardDamage                        // the request under way has met a wrong CRC, or another master's request
-	HeardLate                          // the answer to a request that was given up
-	HeardNoise                         // bytes that are no frame
-	HeardEcho                          // the request itself
-	HeardOtherRequest                  // a request of another master
-	HeardOtherAnswer                   // the answer to that
-	HeardStray                         // an answer to no known request, or a vendor's unasked frame
-	HeardAtZero                        // an answer to a broadcast
-	HeardMisfit                        // a frame of a server that does not count
-	HeardUnsure                        // an answer that may be that to the request under way, or another's
-	HeardClose                         // the connection of the request under way has ended
+	HeardAnswer       HeardKind = iota // the response to the request in flight
+	HeardDamage                        // a bad CRC in the response, or a collision with another master's request
+	HeardLate                          // the response to a request that has timed out
+	HeardNoise                         // bytes that do not form a frame
+	HeardEcho                          // the adapter's echo of the request
+	HeardOtherRequest                  // a request from another master
+	HeardOtherAnswer                   // the response to another master's request
+	HeardStray                         // a response to no known request, or an unsolicited vendor-specific frame
+	HeardAtZero                        // a response to a broadcast
+	HeardMisfit                        // a frame from a server that was rejected as a response
+	HeardUnsure                        // a response that may belong to the request in flight or to a different one
+	HeardClose                         // the connection closed while a request was in flight
 )
 
-// Heard is something that came from the port.
+// Heard is a frame, noise or another event that a Wire has received from the port.
 type Heard struct {
-	Kind  HeardKind
-	Frame []byte        // an RTU frame; any bytes for HeardNoise, HeardMisfit and HeardUnsure, none for HeardDamage and HeardClose
-	Took  time.Duration // for HeardLate and HeardOtherAnswer: since its request
-	Why   string        // "cause; next step", if the frame may have been meant for the request under way and does not count
+	Kind HeardKind
+	// Frame is normally an RTU frame. It holds arbitrary bytes for HeardNoise, HeardMisfit and HeardUnsure, and is
+	// empty for HeardDamage and HeardClose.
+	Frame []byte
+	// Took is the time since the request was sent, for HeardLate and HeardOtherAnswer.
+	Took time.Duration
+	// Why explains the rejection of a frame that may have been meant for the request in flight. It has the form
+	// "cause; next step".
+	Why string
 }

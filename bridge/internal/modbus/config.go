@@ -5,37 +5,37 @@ import (
 	"time"
 )
 
-// Never is a time that does not come.
+// Never stands for a time that is never reached.
 const Never = time.Duration(math.MaxInt64)
 
-// LeastPatience is a little less than the shortest timeout of a common client, which is libmodbus. A client
-// that asks again or closes sooner after a request still waits for its answer.
+// LeastPatience is slightly less than the shortest timeout among common clients, which is that of libmodbus. If a
+// client sends another request or closes sooner than this after a request, it has not timed out.
 const LeastPatience = 450 * time.Millisecond
 
 const (
 	defaultTimeout = time.Second
-	// serverTimeout is the default for a Modbus TCP server. Inverters take several seconds.
+	// serverTimeout is the default timeout for a Modbus TCP server. Inverters need several seconds to respond.
 	serverTimeout = 10 * time.Second
-	// minFramePause is the standard's silence between frames above 19,200 bit/s.
+	// minFramePause is the silence between frames that the standard requires above 19,200 bit/s.
 	minFramePause = 1750 * time.Microsecond
-	// maxPauseInFrame is the longest pause within a frame: an FTDI chip passes bytes on every 16 ms.
+	// maxPauseInFrame is the longest pause that can occur within a frame. An FTDI chip delivers bytes every 16 ms.
 	maxPauseInFrame = 20 * time.Millisecond
-	// settleTime is the silence after a damaged answer, so that its rest can arrive. It also gives
-	// units the time to carry out a broadcast.
+	// settleTime is how long the bus stays silent after a damaged response, so that the rest of the response can
+	// arrive. It also gives units time to execute a broadcast.
 	settleTime = 100 * time.Millisecond
-	// lateTimeouts is for how many timeouts after a request its answer may still come.
+	// lateTimeouts is the number of timeout periods after a request during which its response may still arrive.
 	lateTimeouts = 3
 )
 
 // Config describes a bus. The zero value works.
 type Config struct {
-	Baud     int           // bit/s; 0: sending takes no time
-	Timeout  time.Duration // from the end of a request to the begin of its answer; 0: see AnswerTimeout
+	Baud     int           // bit/s; 0 means that transmission takes no time
+	Timeout  time.Duration // from the end of a request to the start of its response; see AnswerTimeout for 0
 	Pause    time.Duration // silence before a request; at least 3.5 characters and 1.75 ms
-	Echo     bool          // the bytes from the bus begin with the request
+	Echo     bool          // the adapter echoes each request before the response
 	UnitZero bool          // unit 0 is an ordinary unit, and there are no broadcasts
-	// Server says that the device is a Modbus TCP server. That implies UnitZero. Only the wait for a
-	// unit that is down, or for a read that its client has abandoned, ends before its timeout.
+	// Server is true if the device is a Modbus TCP server, and implies UnitZero. The bus then waits for the full
+	// timeout, unless the unit is down or the client has abandoned its read.
 	Server bool
 }
 
@@ -50,15 +50,15 @@ func (c Config) AnswerTimeout() time.Duration {
 	return defaultTimeout
 }
 
-// LateLimit returns for how long after a request the bus reckons with its answer.
+// LateLimit returns how long after a request the bus still expects a late response.
 func (c Config) LateLimit() time.Duration { return lateTimeouts * c.AnswerTimeout() }
 
-// IsBroadcast reports whether a request is for all units, and so gets no answer.
+// IsBroadcast reports whether a request is addressed to all units, and so gets no response.
 func (c Config) IsBroadcast(request []byte) bool {
 	return request[0] == broadcast && !c.UnitZero && !c.Server
 }
 
-// WireTime returns how long n bytes take. The standard's characters have 11 bits.
+// WireTime returns the time needed to transmit n bytes. The standard uses 11 bits for each character.
 func (c Config) WireTime(n int) time.Duration {
 	if c.Baud <= 0 {
 		return 0
@@ -70,5 +70,5 @@ func (c Config) pauseBeforeRequest() time.Duration {
 	return max(c.Pause, c.WireTime(7)/2, minFramePause)
 }
 
-// frameEndSilence returns the silence after which no more bytes of a frame come.
+// frameEndSilence returns the length of the silence that marks the end of a frame.
 func (c Config) frameEndSilence() time.Duration { return max(c.WireTime(7)/2, maxPauseInFrame) }

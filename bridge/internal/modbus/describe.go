@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// shownValues is how many values of a frame a description lists.
+// shownValues is the maximum number of values that a description lists.
 const shownValues = 16
 
 func functionName(function byte) string {
@@ -31,7 +31,7 @@ func exceptionName(code byte) string {
 	return strings.TrimSpace(fmt.Sprintf("exception %02X %s", code, name))
 }
 
-// DescribeRequest returns a request as text for people. Addresses count from 0, as on the wire.
+// DescribeRequest returns a human-readable description of a request. Addresses count from 0, as on the wire.
 func DescribeRequest(frame []byte) string {
 	text, data := fmt.Sprintf("unit %d: %s", frame[0], functionName(frame[1])), frame[2:len(frame)-crcSize]
 	if requestSize(frame) == len(frame) {
@@ -49,7 +49,7 @@ func DescribeRequest(frame []byte) string {
 	return text + octets(data)
 }
 
-// DescribeAnswer returns an answer as text for people, without its unit.
+// DescribeAnswer returns a human-readable description of a response, without the unit number.
 func DescribeAnswer(frame []byte) string {
 	data := frame[2 : len(frame)-crcSize]
 	if responseSize(frame) == len(frame) {
@@ -68,7 +68,7 @@ func DescribeAnswer(frame []byte) string {
 	return "data" + octets(data)
 }
 
-// describeMismatch returns "cause; next step" for an answer that does not count for a request.
+// describeMismatch explains why a response was rejected for a request, in the form "cause; next step".
 func describeMismatch(request, response []byte) string {
 	switch {
 	case !hasFunctionOf(request, response):
@@ -89,7 +89,7 @@ func octets(p []byte) string {
 	return list(len(p), func(i int) string { return fmt.Sprintf("%02x", p[i]) })
 }
 
-// list returns the first values of n, each after a space.
+// list formats up to shownValues of n values, with a space before each.
 func list(n int, value func(i int) string) string {
 	var text strings.Builder
 	for i := range min(n, shownValues) {

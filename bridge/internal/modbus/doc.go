@@ -1,63 +1,77 @@
-// Package modbus frames Modbus RTU and Modbus TCP, and runs the queue of an RTU bus. It is a pure
-// machine: bytes and the monotonic time in, bytes and decisions out. It reads no register, keeps no
-// answer and never repeats a write.
+// Package modbus frames Modbus RTU and Modbus TCP, and manages the request queue of a bus. It is a pure state
+// machine: it receives bytes and the monotonic time, and returns bytes and decisions. It reads no registers on
+// its own, caches no responses, and never repeats a write.
 //
 //	RTU   unit (1) | function (1) | data | CRC-16 (2, low byte first)
 //	TCP   transaction (2) | 0 (2) | length (2) | unit (1) | function (1) | data
 //
-// Other numbers are big endian. An answer with bit 7 set in its function is an exception. Unit 0
-// is a broadcast, which no unit answers.
+// All other numbers are big endian. A response with bit 7 set in its function code is an exception. A request
+// to unit 0 is a broadcast, which gets no response.
 //
-// On a wire, silence ends a frame. USB adapters and networks do not keep that timing. So a frame
-// of a known function ends at its known size, and any other at a right CRC that silence follows.
+// On a serial bus, silence ends a frame, but USB adapters and networks do not preserve that timing. So a frame
+// with a known function ends at its known size. Any other frame ends at a valid CRC that is followed by silence.
 //
-// A Splitter finds the requests in a program's bytes. A Bus has one request under way at a time. Its parts:
+// A Splitter finds the requests in a program's bytes. A Bus sends them one at a time, and has these parts:
 //
-//	queue      the waiting requests, and their clients' turns
-//	units      which units are down, and their share of the bus
-//	schedule   which request is next, and how long its answer is awaited
-//	evidence   what speaks for a fault
-//	ignored    the reads that a server never responds to
-//	Wire       the framing; rtu is that of a serial bus, and has:
-//	  input    the bytes that are no frame so far
-//	  doubts   the requests whose answers may still come
-//	           ServerWire is that of a Modbus TCP server, and has:
-//	  connection  when to dial again, and when the server may close
-//	  lag         whether a gateway is one response behind
-//	  unnumbered  the answers of a server that repeats no transaction number
+//	queue         holds the waiting requests, and lets their clients take turns
+//	units         tracks which units are down, and limits their share of the bus
+//	schedule      chooses the next request, and decides how long to wait for its response
+//	evidence      records the symptoms of faults
+//	ignoredReads  detects the reads that a server never responds to
+//	Wire          does the framing
 //
-// An RTU answer does not say which registers it holds. So a request without an answer stays a doubt:
+// The Wire for a serial bus is rtu, which has:
 //
-//	             no answer          3 timeouts after the request             a minute
-//	under way ─────────────▶ live ───────────────────────────────▶ overdue ──────────▶ forgotten
+//	input               buffers the bytes that do not form a frame yet
+//	unansweredRequests  lists the requests whose responses may still arrive
 //
-// A live doubt holds back the reads whose answers look like its own. With an overdue one, such an answer
-// waits a moment: if a second one follows, the first was the late one. A doubt ends when its answer is
-// heard, or when its unit answers a later request.
+// The Wire for a Modbus TCP server is ServerWire, which has:
 //
-// A write's answer names its address, so writes are not held back. Neither is a repeat of the same read. A second
-// master's request leaves a doubt too, and its exchange may end first.
+//	connection  decides when to reconnect, and predicts when the server will close
+//	lag         tracks whether a gateway is one response behind
+//	unnumbered  handles the responses of a server that does not echo transaction numbers
 //
-// An answer may name another unit if it or the request names 0 or 255. The two units then share their doubts.
-// Until the bus knows who answers for 255, all units share those of 255. A bus takes such an answer, or a write's
-// with another address, only while it has heard no second master. A frame of a vendor's function
-// shows no second master.
+// # Unanswered requests
+//
+// An RTU response does not say which registers it contains. So the bus remembers a request that has timed out:
+//
+//	            no response         3 timeouts after the request            1 minute
+//	in flight ─────────────▶ live ───────────────────────────────▶ overdue ──────────▶ forgotten
+//
+// A live request blocks the reads whose responses would look like its own. An overdue request does not block
+// them, but such a response is held briefly. If a second response follows, the first was the late one. The bus
+// forgets the request when its response arrives, or when its unit responds to a later request.
+//
+// Writes are normally not blocked, because the response to a write contains its address. Neither is a repeat of
+// the same read. A request from a second master is remembered in the same way, and the bus gives that master
+// time to receive its response.
+//
+// A response may carry a different unit number than its request, if either number is 0 or 255. The unanswered
+// requests of each of the two units then affect both. Until the bus knows which unit responds to 255, unanswered
+// requests to 255 affect all units. The bus accepts a different unit number, or the confirmation of a write to a
+// different address, only if it has not seen a second master. A frame with a vendor-specific function does not
+// count as a sign of a second master.
 //
 // # Servers
 //
-// The program cannot judge a server's answer, since it gets its own number and unit back. So an answer counts only
-// if it can be no other request's, and a read is sent once more where that tells.
+// A program cannot verify a server's response, because the agent returns it with the program's own transaction
+// number and unit. So a response is accepted only if it cannot belong to a different request. A read is sent a
+// second time if that resolves the ambiguity.
 //
-// A simple gateway gives a late answer the latest number, and may stay one answer behind from then on. So after a read
-// was given up, each read of its unit and function is sent twice, unless it directly follows an equal one. That ends with a
-// surplus answer, with one that can be no earlier read's, or as type lag describes.
-// If the gateway may be two or more answers behind, the wire asks for a new connection. A pause of three timeouts
-// ends the doubt only if it stems from an earlier connection, because a gateway may buffer the answer; see overdue.
+// A simple gateway labels a late response with the latest transaction number, and may then stay one response
+// behind. So after a read was given up, each read with the same unit and function is sent twice, unless it
+// directly follows an identical read. This ends when an extra response arrives, when a response cannot belong to
+// an earlier read, or as described for the type lag.
 //
-// The first answer with a foreign number may be another client's, or one for the previous process. It is dropped,
-// and the read is sent again. If that answer has the same number, the server counts as unnumbered until it repeats a
-// number. Its requests leave doubts as on a bus, which outlast the connection. An answer that equals a recent one
-// waits for a second. More answers than requests show another client, and then none counts.
+// If the gateway may be two or more responses behind, the wire asks for a new connection. A pause of three
+// timeouts ends the ambiguity only if it began on an earlier connection, because a gateway may buffer the
+// response. See overdueMatches.
+//
+// The first response with an unknown transaction number may be meant for another client, or for the previous
+// process. It is dropped, and the read is sent again. If the second response has the same number, the server
+// counts as unnumbered until it echoes a number. Its unanswered requests are then remembered as on a serial bus,
+// even across connections. A response that is identical to a recent one is held in case a second one follows. If
+// there are more responses than requests, the server has another client, and all responses are rejected.
 //
 // References: MODBUS Application Protocol Specification V1.1b3, and MODBUS over Serial Line V1.02.
 package modbus

@@ -3,52 +3,52 @@ package modbus
 import "time"
 
 const (
-	// FaultMemory is for how long after its last evidence a fault is reported.
+	// FaultMemory is how long a fault is reported after it was last observed.
 	FaultMemory = time.Minute
-	// FailingLimit is how long requests may fail until that is a fault, whatever the cause.
+	// FailingLimit is how long requests may keep failing, for any reason, before a fault is reported.
 	FailingLimit = 20 * time.Second
-	// unansweredLimit is how many requests a bus that has never answered gets until that is a fault.
+	// unansweredLimit is the number of failed requests after which a bus that has never responded is reported.
 	unansweredLimit = 10
 )
 
 // FaultKind says what is wrong with a bus.
 type FaultKind uint8
 
-// The kinds of Fault. The first three are of the whole bus, the others of one unit.
+// The kinds of Fault. The first three apply to the whole bus, and the others to a single unit.
 const (
-	NeverAnswered FaultKind = iota // no unit has answered so far
+	NeverAnswered FaultKind = iota // no unit has responded yet
 	Echoes                         // the adapter echoes, and Config.Echo is not set
-	Waits                          // a server gets no request yet; see Bus.Suspect
-	AnswersLate                    // after the timeout
-	AnswersAtZero                  // the unit answers broadcasts
-	Misfit                         // a request has failed although something like its answer came
-	Silent                         // the unit has never answered
-	Garbled                        // its answers are damaged
-	Starved                        // its requests are not sent
-	Asleep                         // it has answered before, and is down now; nothing is wrong with that
-	Ignores                        // it does not respond to one read, which is skipped
+	Waits                          // the server is in its waiting period; see Bus.Suspect
+	AnswersLate                    // the unit responds after the timeout
+	AnswersAtZero                  // the unit responds to broadcasts
+	Misfit                         // a request failed because its apparent response was rejected
+	Silent                         // the unit has never responded
+	Garbled                        // the unit's responses are corrupted
+	Starved                        // the unit's requests end without being sent
+	Asleep                         // the unit used to respond and is now down, which is not an error
+	Ignores                        // the unit ignores a particular read, so the bus skips that read
 )
 
-// Fault is something that keeps requests from being answered.
+// Fault describes a reason why requests get no response.
 type Fault struct {
 	Kind  FaultKind
 	Unit  byte
-	Count int           // for NeverAnswered: requests that were sent
-	Took  time.Duration // for AnswersLate: the last such answer
-	Left  time.Duration // for Waits
-	Noise bool          // for NeverAnswered: bytes came that were no answer
+	Count int           // for NeverAnswered: the number of requests that were sent
+	Took  time.Duration // for AnswersLate: how long the last late response took
+	Left  time.Duration // for Waits: the time left in the waiting period
+	Noise bool          // for NeverAnswered: bytes were received, but no valid response
 
-	Request []byte // for Misfit and Ignores
-	Answer  Heard  // for Misfit
+	Request []byte // for Misfit and Ignores: the affected request
+	Answer  Heard  // for Misfit: the rejected response
 }
 
-// observation is the last evidence for something. The zero value says that there was none.
+// observation remembers for FaultMemory that a symptom was seen. The zero value means that it was never seen.
 type observation struct{ until time.Duration }
 
 func (s *observation) note(now time.Duration)         { s.until = now + FaultMemory }
 func (s observation) isRecent(now time.Duration) bool { return now < s.until }
 
-// unitEvidence is the evidence about one unit.
+// unitEvidence records the symptoms of one unit.
 type unitEvidence struct {
 	late, atZero     observation
 	lateResponseTime time.Duration
@@ -57,24 +57,24 @@ type unitEvidence struct {
 	skipped          observation
 	lastSkipped      []byte
 
-	isFailing     bool          // no request was answered since failingSince
-	failingSince  time.Duration // the end of the first of them
-	failed        observation   // the last of them
-	hasFailedLong bool          // that was FailingLimit after the first
+	isFailing     bool          // all requests have failed since failingSince
+	failingSince  time.Duration // when the first of those requests failed
+	failed        observation   // the most recent failure
+	hasFailedLong bool          // the most recent failure was at least FailingLimit after the first
 	cause         FaultKind     // Silent, Garbled or Starved
 }
 
-// evidence collects what speaks for faults. It decides nothing about requests.
+// evidence records the symptoms from which faults are reported. It has no effect on how requests are handled.
 type evidence struct {
 	hasResponded bool
-	unanswered   int // requests that were sent, until hasAnswered
+	unanswered   int // sent requests that have failed; only used while hasResponded is false
 	failed       observation
 	echo, noise  observation
 	anyMisfit    observation
 	units        [256]unitEvidence
 }
 
-// isTooLate reports whether a HeardLate has come after the timeout. Otherwise the bus gave up early.
+// isTooLate reports whether a HeardLate arrived after the timeout. If it did not, the bus had stopped waiting early.
 func isTooLate(c Config, h Heard) bool {
 	return h.Took > c.AnswerTimeout()+c.WireTime(minFrame+len(h.Frame))
 }
@@ -98,7 +98,7 @@ func (e *evidence) noteHeard(now time.Duration, c Config, h Heard) {
 	}
 }
 
-// noteMisfit notes a frame that has not counted for a request, which has then failed.
+// noteMisfit records a frame that was rejected as the response to a request, after that request has failed.
 func (e *evidence) noteMisfit(now time.Duration, request []byte, h Heard) {
 	u := &e.units[request[0]]
 	u.lastMisfit = &Fault{Kind: Misfit, Unit: request[0], Request: request, Answer: h}
@@ -113,7 +113,7 @@ func (e *evidence) noteSkipped(now time.Duration, request []byte) {
 	u.skipped.note(now)
 }
 
-// noteResult notes the end of a request to one unit.
+// noteResult records the outcome of a request that is not a broadcast.
 func (e *evidence) noteResult(now time.Duration, address byte, outcome Outcome, isDown bool) {
 	u := &e.units[address]
 	switch outcome {
@@ -143,7 +143,8 @@ func (e *evidence) noteResult(now time.Duration, address byte, outcome Outcome, 
 	u.hasFailedLong = now >= u.failingSince+FailingLimit
 }
 
-// faults returns one fault for each cause: a bus that has never answered hides its silent units.
+// faults returns one fault for each cause. If the whole bus has never responded, its silent units are not listed
+// separately.
 func (e *evidence) faults(now time.Duration, units *units) (all []Fault) {
 	if e.echo.isRecent(now) {
 		all = append(all, Fault{Kind: Echoes})

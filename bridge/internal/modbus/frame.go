@@ -17,22 +17,24 @@ const (
 // The exception codes that agents send themselves.
 const (
 	IllegalFunction = 0x01
-	PathUnavailable = 0x0a // the gateway does not reach the bus
-	NoAnswer        = 0x0b // the unit behind the gateway has not answered
+	PathUnavailable = 0x0a // the gateway cannot reach the bus
+	NoAnswer        = 0x0b // the unit behind the gateway did not respond
 )
 
 const (
-	broadcast    = 0    // the unit that means all units
-	directUnit   = 255  // the server itself, as is unit 0 (Messaging on TCP/IP Implementation Guide V1.0b, 4.4.1.2)
-	acknowledge  = 5    // the first of the exception codes that say nothing about the request itself
-	exceptionBit = 0x80 // in the function of an answer
-	readDeviceID = 14   // the first byte of data of function 43
+	broadcast = 0 // the address of all units
+	// directUnit addresses a Modbus TCP server itself, as does unit 0 (Messaging on TCP/IP Implementation Guide
+	// V1.0b, section 4.4.1.2).
+	directUnit   = 255
+	acknowledge  = 5    // exception codes from this one upwards say nothing about the request itself
+	exceptionBit = 0x80 // set in the function code of an exception response
+	readDeviceID = 14   // the first data byte of function 43 for "read device identification"
 )
 
-// Results of requestSize and answerSize that are no size.
+// Special results of requestSize and responseSize.
 const (
-	sizeIncomplete = 0  // more bytes will tell
-	sizeUnknown    = -1 // only the CRC and silence tell
+	sizeIncomplete = 0  // more bytes are needed to determine the size
+	sizeUnknown    = -1 // the size can only be found from the CRC and the silence after the frame
 )
 
 func crc(p []byte) uint16 {
@@ -51,13 +53,13 @@ func crcAfter(sum uint16, b byte) uint16 {
 	return sum
 }
 
-// Seal appends the CRC to unit, function and data.
+// Seal appends the CRC to p, which holds the unit, the function code and the data.
 func Seal(p []byte) []byte { return binary.LittleEndian.AppendUint16(p, crc(p)) }
 
 // IsFrame reports whether p has the size of an RTU frame and ends with its CRC.
 func IsFrame(p []byte) bool { return len(p) >= minFrame && len(p) <= maxFrame && crc(p) == 0 }
 
-// Exception returns the answer that refuses a request with this code.
+// Exception returns the exception response with the given code for a request.
 func Exception(request []byte, code byte) []byte {
 	return Seal([]byte{request[0], request[1] | exceptionBit, code})
 }
@@ -90,7 +92,7 @@ func requestSize(p []byte) int {
 	return sizeUnknown
 }
 
-// responseSize returns the size of the answer that p begins with.
+// responseSize returns the size of the response that p begins with.
 func responseSize(p []byte) int {
 	if len(p) < minFrame {
 		return sizeIncomplete
@@ -117,7 +119,7 @@ func responseSize(p []byte) int {
 	return sizeUnknown
 }
 
-// countedSize returns the size of a frame whose byte at this offset counts the data after it.
+// countedSize returns the size of a frame that has a byte count at offset, followed by that many data bytes.
 func countedSize(p []byte, offset int) int {
 	if len(p) <= offset {
 		return sizeIncomplete
@@ -125,9 +127,9 @@ func countedSize(p []byte, offset int) int {
 	return offset + 1 + int(p[offset]) + crcSize
 }
 
-// deviceIDSize returns the size of an answer to function 43/14, which lists objects with their lengths.
+// deviceIDSize returns the size of a response to function 43/14, which lists objects with their lengths.
 func deviceIDSize(p []byte) int {
-	const head = 8 // its last byte counts the objects
+	const head = 8 // the last byte of the header is the number of objects
 	if len(p) < head {
 		return sizeIncomplete
 	}
@@ -141,8 +143,8 @@ func deviceIDSize(p []byte) int {
 	return size + crcSize
 }
 
-// ExpectedResponseSize returns the size in bytes of the usual answer to a request. If the request does not
-// tell, that is the size of the longest frame.
+// ExpectedResponseSize returns the size in bytes of the normal response to a request. If the request does not
+// determine that size, it returns the maximum frame size.
 func ExpectedResponseSize(request []byte) int {
 	if requestSize(request) == len(request) {
 		switch request[1] {
@@ -155,7 +157,7 @@ func ExpectedResponseSize(request []byte) int {
 	return maxFrame
 }
 
-// byteCount returns how many bytes of values a request of the functions 1 to 4 or 23 asks for.
+// byteCount returns the number of data bytes that a request with function 1 to 4 or 23 asks for.
 func byteCount(request []byte) int {
 	if request[1] <= 2 {
 		return (word(request, 4) + 7) / 8
@@ -163,8 +165,8 @@ func byteCount(request []byte) int {
 	return 2 * word(request, 4)
 }
 
-// BeginsWithRequest returns the size of the RTU request of a known function that p begins with; 0:
-// there is none.
+// BeginsWithRequest returns the size of the RTU request at the start of p. It returns 0 unless p begins with a
+// complete request of a known function.
 func BeginsWithRequest(p []byte) int {
 	if size := requestSize(p); size > 0 && size <= len(p) && IsFrame(p[:size]) {
 		return size
@@ -176,14 +178,16 @@ func word(p []byte, offset int) int { return int(binary.BigEndian.Uint16(p[offse
 
 // Limits of function 20, read file record (application protocol, section 6.14).
 const (
-	fileReference = 6 // the first byte of each part
-	filePart      = 7 // the size of a part
+	fileReference = 6 // the reference type, which is the first byte of each sub-request
+	filePart      = 7 // the size of a sub-request
 	maxRecords    = 0x7c
 )
 
-// IsRead reports whether a request changes nothing in any unit. Many units search their input for a
-// frame, and so find one inside a frame that they do not know. So a request with surplus bytes is no
-// read, nor is one that has a write in its data. The reads other than function 20 are too short for that.
+// IsRead reports whether a request cannot change anything in any unit.
+//
+// Many units search their input for a valid frame, so they can find one embedded in a frame that they do not
+// understand. A request with extra bytes is therefore not a read, and neither is a request whose data contains a
+// write. Only function 20 has requests that are long enough to contain one.
 func IsRead(request []byte) bool {
 	if requestSize(request) != len(request) {
 		return false
@@ -197,7 +201,7 @@ func IsRead(request []byte) bool {
 	return false
 }
 
-// isFileRead reports whether the data of function 20 have the standard's form.
+// isFileRead reports whether the data of a function 20 request has the standard format.
 func isFileRead(data []byte) bool {
 	for part := range slices.Chunk(data, filePart) {
 		if len(part) < filePart || part[0] != fileReference || word(part, 5) > maxRecords {
@@ -236,19 +240,19 @@ func hasFrame(p []byte) bool {
 	return false
 }
 
-// match says how well a frame answers a request.
+// match says how well a response matches a request.
 type match uint8
 
 const (
 	noMatch      match = iota
-	partialMatch       // unit and function are right, but the byte count, the written value or its address is unusual
-	exactMatch         // also an exception
+	partialMatch       // unit and function match, but the byte count, the written value or its address differs
+	exactMatch         // the expected response, or an exception
 )
 
-// isWildcardUnit reports whether a unit's address can stand for any other.
+// isWildcardUnit reports whether a unit address can stand for any other address.
 func isWildcardUnit(unit byte) bool { return unit == broadcast || unit == directUnit }
 
-// mayRespondAs reports whether the answer to a request for one unit may name the other.
+// mayRespondAs reports whether a request to the unit requested may get a response from the unit responding.
 func mayRespondAs(requested, responding byte) bool {
 	return requested == responding || isWildcardUnit(requested) || isWildcardUnit(responding)
 }
@@ -257,12 +261,12 @@ func hasFunctionOf(request, response []byte) bool {
 	return response[1]|exceptionBit == request[1]|exceptionBit
 }
 
-// isVendorFunction reports whether the standard does not know a function.
+// isVendorFunction reports whether a function code is not defined by the standard.
 func isVendorFunction(function byte) bool {
 	return function != 8 && function != 43 && responseSize([]byte{0, function, 0, 0}) == sizeUnknown
 }
 
-// matchOf compares a request with p, which has at least minFrame bytes of an answer.
+// matchOf returns how well p matches a request. p must hold at least the first minFrame bytes of a response.
 func matchOf(request, p []byte) match {
 	function := request[1]
 	switch {
@@ -290,12 +294,13 @@ func matchOf(request, p []byte) match {
 	return exactMatch
 }
 
-// hasOtherAddress reports whether p confirms a write with another address than that of the request.
+// hasOtherAddress reports whether p confirms a write to a different address than the request has.
 func hasOtherAddress(request, p []byte) bool {
 	return slices.Contains([]byte{5, 6, 15, 16, 22}, p[1]) && p[1] == request[1] && word(p, 2) != word(request, 2)
 }
 
-// responseMayEqualRequest reports whether the answer to a request can be equal to it, and so look like an echo.
+// responseMayEqualRequest reports whether a valid response can be identical to the request, and so look like an
+// echo.
 func responseMayEqualRequest(request []byte) bool {
 	switch request[1] {
 	case 5, 6, 21, 22:
@@ -306,12 +311,12 @@ func responseMayEqualRequest(request []byte) bool {
 
 func isException(response []byte) bool { return response[1]&exceptionBit != 0 }
 
-// tcpHeader is the size of transaction, protocol and length.
+// tcpHeader is the combined size of the transaction, protocol and length fields.
 const tcpHeader = 6
 
-// ParseTCP reads the Modbus TCP request that p begins with. It returns the request as a new RTU
-// frame, and its size in p. Size 0 without an error: p has no whole request yet. After an error
-// the rest of the connection is useless.
+// ParseTCP parses the Modbus TCP request at the start of p. It returns the request as a newly allocated RTU frame,
+// and the number of bytes that it occupies in p. A size of 0 without an error means that the request is still
+// incomplete. After an error, the rest of the connection cannot be parsed.
 func ParseTCP(p []byte) (transaction uint16, request []byte, size int, err error) {
 	if len(p) < tcpHeader {
 		return 0, nil, 0, nil
@@ -327,7 +332,7 @@ func ParseTCP(p []byte) (transaction uint16, request []byte, size int, err error
 	return binary.BigEndian.Uint16(p), Seal(slices.Clone(p[tcpHeader:size])), size, nil
 }
 
-// TCP returns an RTU frame in the form of Modbus TCP.
+// TCP converts an RTU frame to a Modbus TCP frame.
 func TCP(transaction uint16, frame []byte) []byte {
 	body := frame[:len(frame)-crcSize]
 	p := binary.BigEndian.AppendUint16(make([]byte, 0, tcpHeader+len(body)), transaction)

@@ -6,25 +6,29 @@ import (
 )
 
 const (
-	// maxInput bounds the bytes in which frames are searched: an echo, noise, and the answer.
+	// maxInput limits the buffer that is searched for frames. It has room for an echo, noise and the response.
 	maxInput = 3 * maxFrame
-	// maxStray is how many bytes a line without bias may add after a frame, when the driver switches off.
+	// maxStray is the number of stray bytes that a bus without bias resistors may add after a frame, when the
+	// transmitter switches off.
 	maxStray = 2
 )
 
-// input has the bytes from a serial bus that belong to no frame so far. It also learns whether the line
-// adds a byte 0 after frames. That byte leaves the CRC right, so it would lengthen a frame of unknown size.
+// input buffers the bytes from a serial bus that have not been recognised as a frame yet.
+//
+// It also detects whether the bus adds a zero byte after each frame. The CRC stays valid with that byte, so the byte
+// would otherwise become part of a frame of unknown size.
 type input struct {
 	bytes      []byte
-	lastByteAt time.Duration // when the last byte came
+	lastByteAt time.Duration // when the last byte arrived
 
-	afterFrame bool // no byte has come since a frame ended
+	afterFrame bool // no byte has arrived since the last frame ended
 	addsZero   bool // the byte after the last frame was 0
-	lastSize   int  // of the last result of sizeByCRC
-	lastHead   [2]byte
+	// lastSize and lastHead are the size and the first two bytes of the last frame that sizeByCRC found.
+	lastSize int
+	lastHead [2]byte
 }
 
-// add appends bytes, and returns the oldest ones if there are too many.
+// add appends p to the buffer. If the buffer overflows, add removes the oldest bytes and returns them.
 func (in *input) add(now time.Duration, p []byte) (dropped []byte) {
 	in.bytes = append(in.bytes, p...)
 	in.lastByteAt = now
@@ -49,7 +53,7 @@ func (in *input) consume(n int) []byte {
 	return p
 }
 
-// consumeFrame is take for a frame.
+// consumeFrame removes a frame of n bytes from the start of the buffer, and returns it.
 func (in *input) consumeFrame(n int) []byte {
 	frame := in.consume(n)
 	in.afterFrame = true
@@ -60,9 +64,12 @@ func (in *input) consumeFrame(n int) []byte {
 // consumeAll removes all bytes, and returns them.
 func (in *input) consumeAll() []byte { return in.consume(len(in.bytes)) }
 
-// sizeByCRC returns the size of the frame that p consists of, but for stray bytes at its end; 0: there is
-// none. If two sizes fit, it takes the shorter one on a line that adds a 0, or if the last such answer or
-// the request had that size.
+// sizeByCRC uses the CRC to find the size of the frame in p, allowing for stray bytes at the end. It returns 0 if p
+// is not a frame.
+//
+// A frame that ends with a zero byte is also valid without it. The shorter size is chosen if the bus adds zero
+// bytes, if the previous frame with the same unit and function had that size, or if the frame responds to a
+// diagnostics request (function 8) of that size.
 func (in *input) sizeByCRC(p, request []byte) int {
 	size := len(p)
 	for ; !IsFrame(p[:size]); size-- {

@@ -62,7 +62,7 @@ type quirks struct {
 	OtherClient bool // it passes on another client's answers
 	Neighbour   bool // before some answers comes one of another unit
 
-	// Gapless: one program polls reads of one size without a pause, so nothing ends a doubt by chance.
+	// Gapless: one program polls reads of one size without a pause, so nothing ends an ambiguity by chance.
 	Gapless bool
 	// Crashes: the owner crashes, and all programs write and retry.
 	Crashes bool

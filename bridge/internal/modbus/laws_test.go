@@ -106,7 +106,7 @@ func (s *score) play(t *testing.T, pl *plan) {
 func everything(try) bool { return true }
 
 func (p *plan) kindOf(t try) string {
-	if t.request[0] == 0 || t.request[0] == 255 { // a read of 255 waits for the doubts of all units
+	if t.request[0] == 0 || t.request[0] == 255 { // a read of 255 waits for the unanswered requests of all units
 		return ""
 	}
 	return p.Units[t.request[0]-1].Kind

@@ -6,19 +6,20 @@ import (
 	"time"
 )
 
-// maxQueue bounds the waiting requests of one consumer.
+// maxQueue is the maximum number of queued requests for each consumer.
 const maxQueue = 256
 
-// Request is a request of a consumer. C identifies consumers.
+// Request is a Modbus request from a consumer. Values of the type C identify consumers.
 type Request[C comparable] struct {
 	From   C
-	Client uint64 // one of the consumer's programs; each has its own turn
-	Number uint64 // chosen by the consumer
-	// Replaces is the Number of the request that an RTU program has given up by sending this one; 0: none.
+	Client uint64 // identifies one of the consumer's programs; programs take turns on the bus
+	Number uint64 // identifies the request; chosen by the consumer
+	// Replaces is the Number of the request that an RTU program has given up by sending this one, or 0.
 	Replaces uint64
-	Frame    []byte        // IsFrame is true for it
-	Until    time.Duration // it is sent before this time, or not at all; may be Never
-	// Hurry is when the program should know that its unit is silent; 0: it has no such time.
+	Frame    []byte        // must be a valid RTU frame; see IsFrame
+	Until    time.Duration // the request is sent before this time or not at all; may be Never
+	// Hurry is the time by which the program should be told that its unit is silent, or 0 if there is no such
+	// deadline.
 	Hurry time.Duration
 }
 
@@ -33,33 +34,34 @@ type entry[C comparable] struct {
 	Request[C]
 	isRead   bool
 	queuedAt time.Duration
-	turn     uint64 // the same for all requests of a client; the lowest is next
+	turn     uint64 // the client's position in the round robin; the lowest goes next
 
-	// While it is under way:
-	isAbandoned bool        // its client has left, or has asked again
-	rejected    Heard       // the last answer that did not count for it
-	resentFor   []HeardKind // why it was put back into the queue
+	// These fields are set while the request is in flight.
+	isAbandoned bool        // the client has disconnected or has sent a newer request
+	rejected    Heard       // the last response that was rejected for this request
+	resentFor   []HeardKind // the causes for which the request was put back into the queue
 }
 
 func (e *entry[C]) client() client[C] { return client[C]{e.From, e.Client} }
 
-// replaces reports whether e is the next request of the program that has sent old.
+// replaces reports whether the program that sent old has replaced it with e.
 func (e *entry[C]) replaces(old *entry[C]) bool {
 	return e.Replaces != 0 && e.From == old.From && e.Replaces == old.Number
 }
 
-// repeats reports whether e replaces old, and asks the same.
+// repeats reports whether e replaces old and has an identical frame.
 func (e *entry[C]) repeats(old *entry[C]) bool {
 	return e.replaces(old) && bytes.Equal(e.Frame, old.Frame)
 }
 
-// queue has the waiting requests in the order of their arrival, and the turns of their clients.
+// queue holds the waiting requests in order of arrival, and tracks whose turn it is.
 type queue[C comparable] struct {
 	waiting  []*entry[C]
 	lastTurn uint64
 }
 
-// add queues a request. Its client keeps its turn. It returns false if the consumer has too many.
+// add queues a request. A client that already has queued requests keeps its turn. add returns false if the consumer
+// has too many requests.
 func (q *queue[C]) add(e *entry[C]) bool {
 	q.lastTurn++
 	e.turn = q.lastTurn
@@ -78,7 +80,7 @@ func (q *queue[C]) add(e *entry[C]) bool {
 	return count < maxQueue
 }
 
-// remove removes the requests for which is returns true, and returns them.
+// remove removes the requests for which matches returns true, and returns them.
 func (q *queue[C]) remove(matches func(*entry[C]) bool) (removed []*entry[C]) {
 	q.waiting = slices.DeleteFunc(q.waiting, func(e *entry[C]) bool {
 		if !matches(e) {
@@ -90,7 +92,7 @@ func (q *queue[C]) remove(matches func(*entry[C]) bool) (removed []*entry[C]) {
 	return removed
 }
 
-// endTurn puts a client behind all that wait now.
+// endTurn moves a client behind all other waiting clients.
 func (q *queue[C]) endTurn(c client[C]) {
 	q.lastTurn++
 	for _, e := range q.waiting {
@@ -100,8 +102,8 @@ func (q *queue[C]) endTurn(c client[C]) {
 	}
 }
 
-// ready returns the requests that may be sent now, in the order of their arrival, and when the next of
-// the others may. No request passes a write of its own client. freeAt says when else a request may be sent.
+// ready returns the requests that may be sent now, in order of arrival, and the time at which the next of the others
+// becomes ready. freeAt returns the earliest time for a request. No request overtakes a write from the same client.
 func (q *queue[C]) ready(now time.Duration, freeAt func(*entry[C]) time.Duration) (ready []*entry[C], wake time.Duration) {
 	wake = Never
 	var writing []client[C]
@@ -121,7 +123,7 @@ func (q *queue[C]) ready(now time.Duration, freeAt func(*entry[C]) time.Duration
 	return ready, wake
 }
 
-// nextRead returns the first read of the client whose turn it is; nil: there is no read.
+// nextRead returns the first read of the client whose turn it is, or nil if no read is ready.
 func nextRead[C comparable](ready []*entry[C]) (next *entry[C]) {
 	for _, e := range ready {
 		if e.isRead && (next == nil || e.turn < next.turn) {

@@ -7,32 +7,33 @@ import (
 	"time"
 )
 
-// rtu is the Wire of a serial bus. Its answers have no number, so it keeps the requests whose answers
-// may still come, and gives a frame to the request under way only if it can be no other's.
+// rtu is the Wire for a serial bus. RTU responses have no transaction number, so rtu remembers the requests whose
+// responses may still arrive. It accepts a frame for the request in flight only if the frame cannot belong to a
+// different request.
 type rtu struct {
 	config       *Config
 	input        input
 	unanswered   unansweredRequests
 	heard        []Heard
-	responseTime [256]time.Duration // by unit: see slower
+	responseTime [256]time.Duration // typical response time of each unit; see decayingMax
 
-	last          unansweredRequest // the last own request
-	inFlight      bool              // it waits for its answer
-	transmittedAt time.Duration     // when the port last held bytes of it
-	isEchoPending bool              // its echo was not heard yet
-	adapterEchoes bool              // the adapter was heard to echo
+	last          unansweredRequest // the last request that this bus sent
+	inFlight      bool              // the last request is waiting for its response
+	transmittedAt time.Duration     // when the port last had bytes of that request to transmit
+	isEchoPending bool              // no echo of that request has been received yet
+	adapterEchoes bool              // the adapter has been seen to echo requests
 
-	lastResponse   []byte        // the last one to an own request
-	lastResponseAt time.Duration // when it came
+	lastResponse   []byte        // the last response that was accepted for one of our requests
+	lastResponseAt time.Duration // when lastResponse was accepted
 
-	// tentative is the answer to asked, unless another one comes before likelyUntil. Then the first
-	// was that of an overdue doubt.
+	// tentative is a response that also matches an overdue request. It is accepted for the request in flight at
+	// tentativeUntil, unless a second response arrives first. In that case it belonged to the overdue request.
 	tentative      []byte
 	tentativeUntil time.Duration
 
-	quietUntil       time.Duration // no request before that
-	otherMasterUntil time.Duration // another master waits for its answer
-	hasOtherMaster   bool          // another master was heard
+	quietUntil       time.Duration // no request is sent before this time
+	otherMasterUntil time.Duration // another master is waiting for its response until this time
+	hasOtherMaster   bool          // a request from another master has been received
 }
 
 // FreeAt implements Wire.
@@ -55,17 +56,17 @@ func (r *rtu) Begin(now time.Duration, request []byte) {
 	}
 	r.quietUntil = now + r.config.WireTime(len(request)) + max(settleTime, r.config.pauseBeforeRequest())
 	d := r.lastAsUnanswered()
-	if !IsRead(request) { // ordinary, so it holds nothing back
+	if !IsRead(request) { // a broadcast write is normal, so it does not block other requests
 		d.forgetAt = d.liveUntil
 		d.liveUntil = now
 	}
 	r.unanswered.add(now, d)
 }
 
-// lastAsUnanswered returns the doubt that the last request leaves if it gets no answer.
+// lastAsUnanswered returns the entry to record if the last request gets no response.
 func (r *rtu) lastAsUnanswered() unansweredRequest { return r.withDeadlines(r.last, r.transmittedAt) }
 
-// withDeadlines gives a doubt its times. Its request has left at this time.
+// withDeadlines returns d with liveUntil and forgetAt set, for a request that was transmitted at transmittedAt.
 func (r *rtu) withDeadlines(d unansweredRequest, transmittedAt time.Duration) unansweredRequest {
 	d.liveUntil = transmittedAt + r.config.LateLimit() + r.config.WireTime(len(d.request)+ExpectedResponseSize(d.request))
 	d.forgetAt = d.liveUntil + overdueRetention
@@ -82,7 +83,7 @@ func (r *rtu) Receive(now time.Duration, p []byte) {
 	r.scanInput(now)
 }
 
-// keepQuiet makes the next request wait for this time, and at least for the pause.
+// keepQuiet delays the next request by d, and at least by the normal pause between frames.
 func (r *rtu) keepQuiet(now, d time.Duration) {
 	r.quietUntil = max(r.quietUntil, now+max(d, r.config.pauseBeforeRequest()))
 }
@@ -110,7 +111,8 @@ func (r *rtu) Listen(now time.Duration) (heard []Heard, wake time.Duration) {
 	return heard, wake
 }
 
-// BusyUntil implements Wire. An answer that has begun may end, but noise must not stop the bus for ever.
+// BusyUntil implements Wire. It lets a response that has started arrive completely. The wait is limited, so that
+// continuous noise cannot block the bus.
 func (r *rtu) BusyUntil() time.Duration {
 	switch c := r.config; {
 	case r.tentative != nil:
@@ -123,7 +125,7 @@ func (r *rtu) BusyUntil() time.Duration {
 
 // GiveUp implements Wire.
 func (r *rtu) GiveUp(now time.Duration) Outcome {
-	if !r.inFlight { // the device has got another address
+	if !r.inFlight { // the device's address has changed, so a different Wire sent the request
 		return TimedOut
 	}
 	r.inFlight = false
@@ -138,14 +140,16 @@ func (r *rtu) GiveUp(now time.Duration) Outcome {
 	return TimedOut
 }
 
-// Delay implements Wire. A gateway that does not take a request holds its answers back too.
+// Delay implements Wire. It also extends the deadlines of unanswered requests, because a gateway that is not
+// accepting requests does not deliver responses either.
 func (r *rtu) Delay(now time.Duration) {
 	r.unanswered.prolong(r.transmittedAt, now-r.transmittedAt)
 	r.transmittedAt = now
 }
 
-// Reopen implements Wire. The doubts stay: a gateway sends an answer to whoever is connected then. Another
-// master may have sent a request that was not heard.
+// Reopen implements Wire. Unanswered requests are kept, because a gateway sends a response to whichever client is
+// connected at the time. If the bus has another master, that master may have sent a request while the port was
+// closed, so the next request waits.
 func (r *rtu) Reopen(now time.Duration) {
 	r.reportNoise(r.input.consumeAll())
 	if r.hasOtherMaster {
@@ -162,23 +166,27 @@ func (r *rtu) reportNoise(p []byte) {
 	}
 }
 
-// handleEcho takes a frame that is equal to the last request.
+// handleEcho handles a frame that is the echo of the last request.
 func (r *rtu) handleEcho(frame []byte) {
 	r.isEchoPending = false
 	r.adapterEchoes = true
 	r.heard = append(r.heard, Heard{Kind: HeardEcho, Frame: frame})
 }
 
-// handleOtherRequest takes a request of another master, whose exchange may end before the next own request.
+// handleOtherRequest handles a request from another master. Our next request waits, so that the other master can
+// receive its response first.
 func (r *rtu) handleOtherRequest(now time.Duration, request []byte) {
-	if isVendorFunction(request[1]) && !r.hasOtherMaster { // its doubt keeps an answer to it from an own request of that function
+	// A vendor-specific frame does not prove that there is another master. It is still recorded, so that a response
+	// to it is not accepted for one of our requests with the same function.
+	if isVendorFunction(request[1]) && !r.hasOtherMaster {
 		r.heard = append(r.heard, Heard{Kind: HeardStray, Frame: request})
 		r.unanswered.add(now, r.withDeadlines(unansweredRequest{request: request, sentAt: now, isFromOtherMaster: true}, now))
 		return
 	}
 	r.heard = append(r.heard, Heard{Kind: HeardOtherRequest, Frame: request})
 	r.hasOtherMaster = true
-	if r.inFlight && r.unanswered.hasSameTarget(r.last.request, request) { // nobody knows which one the unit has got first
+	// If both requests have the same unit and function, there is no way to know which the unit received first.
+	if r.inFlight && r.unanswered.hasSameTarget(r.last.request, request) {
 		r.inFlight = false
 		r.tentative = nil
 		r.unanswered.add(now, r.lastAsUnanswered())
@@ -188,15 +196,16 @@ func (r *rtu) handleOtherRequest(now time.Duration, request []byte) {
 	if r.config.IsBroadcast(request) {
 		r.keepQuiet(now, settleTime)
 		return
-	} else if r.unanswered.otherMasterWaitsFor(now, request[0]) { // else a master that polls a dead unit has the whole bus
+	} else if r.unanswered.otherMasterWaitsFor(now, request[0]) {
+		// Wait less, or a master that polls a dead unit would occupy the whole bus.
 		wait /= 4
 	}
 	r.otherMasterUntil = now + wait + r.config.WireTime(ExpectedResponseSize(request))
 	r.unanswered.add(now, r.withDeadlines(unansweredRequest{request: request, sentAt: now, isFromOtherMaster: true}, now))
 }
 
-// matchInFlight says how well p begins with the answer to the request under way. One with another unit or address
-// counts only when it is whole, and while no other master was heard.
+// matchInFlight returns how well the start of p matches the request in flight. A response with a different unit or
+// address matches only if it is complete, and only if no other master has been seen.
 func (r *rtu) matchInFlight(p []byte) match {
 	if !r.inFlight {
 		return noMatch
@@ -225,19 +234,19 @@ func (r *rtu) matchInFlight(p []byte) match {
 	return ownMatch
 }
 
-// handleStray takes an answer that belongs to no known request.
+// handleStray handles a response that belongs to no known request.
 func (r *rtu) handleStray(response []byte) {
 	h := Heard{Kind: HeardStray, Frame: response}
 	if sent := r.last.request; r.inFlight && hasFunctionOf(sent, response) {
 		h.Why = describeMismatch(sent, response)
 		if r.hasOtherMaster && matchOf(sent, response) == exactMatch {
-			r.unanswered.noteRespondingUnit(sent, response) // its next such answer may be late
+			r.unanswered.noteRespondingUnit(sent, response) // so that a late response from this unit can be matched later
 		}
 	}
 	r.heard = append(r.heard, h)
 }
 
-// handleResponse finds the request that an answer belongs to.
+// handleResponse determines which request a response belongs to.
 func (r *rtu) handleResponse(now time.Duration, response []byte) {
 	if now < r.otherMasterUntil {
 		if d, ok := r.unanswered.removeForOtherMaster(now, response); ok {
@@ -254,14 +263,15 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 	case r.unanswered.hasOddResponses[response[0]] || lacksExactMatch:
 		c = r.unanswered.candidatesFor(now, response, r.last.request, partialMatch)
 	case ownMatch == partialMatch:
-		ownMatch = noMatch // it is the usual answer to a doubt
+		ownMatch = noMatch // the response is an exact match for an earlier, unanswered request
 	}
 	switch {
 	case ownMatch == noMatch && c.oldest < 0:
 		r.handleStray(response)
 	case ownMatch == noMatch:
 		d := r.handleLate(now, c.oldest, response)
-		if !d.isFromOtherMaster { // an own request may have reached the wire after it
+		// The order of another master's request and ours is uncertain: ours may have reached the bus later.
+		if !d.isFromOtherMaster {
 			r.unanswered.removeSkipped(d, response)
 		}
 	case c.hasLiveDifferent:
@@ -271,10 +281,10 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 		r.tentative = response
 		r.tentativeUntil = now + r.nextResponseWithin(response[0])
 		overdue := r.unanswered.remove(c.oldest)
-		if r.config.IsBroadcast(overdue.request) { // few units answer one
+		if r.config.IsBroadcast(overdue.request) { // few units respond to a broadcast, so a short wait is enough
 			r.tentativeUntil = now + settleTime
 		}
-	case c.oldest >= 0: // the same request was sent before, so one of the two answers may still come
+	case c.oldest >= 0: // the same request was sent earlier, so a second response may still arrive
 		r.unanswered.remove(c.oldest)
 		if !c.hasLive {
 			r.unanswered.add(now, unansweredRequest{request: r.last.request, sentAt: r.last.sentAt, liveUntil: now, forgetAt: now + overdueRetention})
@@ -285,12 +295,12 @@ func (r *rtu) handleResponse(now time.Duration, response []byte) {
 	}
 }
 
-// nextResponseWithin returns how long after one answer a unit may need for that to its next request.
+// nextResponseWithin returns how long a unit may need, after one response, to respond to its next request.
 func (r *rtu) nextResponseWithin(unit byte) time.Duration {
 	return min(max(cmp.Or(2*r.responseTime[unit], r.config.AnswerTimeout()/4), settleTime), r.config.AnswerTimeout())
 }
 
-// handleLate gives an answer to a doubt.
+// handleLate assigns a response to the unanswered request at index i. It removes that request and returns it.
 func (r *rtu) handleLate(now time.Duration, i int, response []byte) unansweredRequest {
 	d := r.unanswered.remove(i)
 	kind := HeardLate
@@ -309,7 +319,8 @@ func (r *rtu) handleLate(now time.Duration, i int, response []byte) unansweredRe
 	return d
 }
 
-// accept ends the request under way. With mayComeAgain it leaves a doubt nevertheless.
+// accept ends the request in flight with a response. If mayRespondAgain is true, the request is also recorded as
+// unanswered, because a second response may follow.
 func (r *rtu) accept(now time.Duration, response []byte, mayRespondAgain bool) {
 	if mayRespondAgain {
 		d := r.lastAsUnanswered()
@@ -343,10 +354,10 @@ func (r *rtu) noteSize(request, response []byte) {
 	}
 }
 
-// handleDamage ends the request under way, whose answer has come with a wrong CRC.
+// handleDamage ends the request in flight after its response arrived with a bad CRC.
 func (r *rtu) handleDamage(now time.Duration, head []byte) {
 	awaitsEcho := r.isEchoPending && r.expectsEcho()
-	if r.unanswered.expects(now, head) || awaitsEcho { // it may have been another frame
+	if r.unanswered.expects(now, head) || awaitsEcho { // the damaged frame may be a late response or the echo
 		r.unanswered.add(now, r.lastAsUnanswered())
 	}
 	r.inFlight = false
@@ -357,8 +368,8 @@ func (r *rtu) handleDamage(now time.Duration, head []byte) {
 
 func (r *rtu) expectsEcho() bool { return r.config.Echo || r.adapterEchoes }
 
-// scanInput takes the frames in the input. It skips bytes before a frame, such as the noise of a
-// transceiver that switches on.
+// scanInput finds and handles the frames in the input. It skips any bytes before a frame, such as the noise from a
+// transceiver that is switching on.
 func (r *rtu) scanInput(now time.Duration) {
 	silent := now >= r.input.lastByteAt+r.config.frameEndSilence()
 	var damaged []byte
@@ -367,7 +378,7 @@ func (r *rtu) scanInput(now time.Duration) {
 		kind, size := r.frameAt(now, p, silent)
 		switch kind {
 		case unfinished:
-			return // the data of this frame could look like another frame
+			return // wait for the rest, because this frame's data could look like another frame
 		case wrongCRC:
 			damaged = p
 			continue
@@ -391,17 +402,18 @@ func (r *rtu) scanInput(now time.Duration) {
 	}
 }
 
-// What frameAt finds.
+// The kinds of input that frameAt distinguishes.
 const (
 	noFrame = iota
 	unfinished
-	wrongCRC // the answer to the request under way
+	wrongCRC // the response to the request in flight, but with a bad CRC
 	echoFrame
 	requestFrame
 	responseFrame
 )
 
-// frameAt says what p begins with. silent: no more bytes of the same frame follow.
+// frameAt classifies the start of p. silent is true if the bus has been silent for so long that no more bytes of the
+// same frame can follow.
 func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int) {
 	if sent := r.last.request; r.mayBeEcho(now) && bytes.HasPrefix(p, sent) {
 		return echoFrame, len(sent)
@@ -431,8 +443,8 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	case !silent:
 		return unfinished, 0
 	}
-	// Only the CRC tells the size of an unknown function's answer, or of one with a wrong byte count. A
-	// frame that ends with the byte 0 has a right CRC without that byte too.
+	// The size of a response with an unknown function or a wrong byte count can only be found from its CRC. Note
+	// that a frame that ends with a zero byte also has a valid CRC without that byte.
 	switch found := r.input.sizeByCRC(p, r.last.request); {
 	case found > 0 && found != size-1:
 		return responseFrame, found
@@ -444,8 +456,9 @@ func (r *rtu) frameAt(now time.Duration, p []byte, silent bool) (kind, size int)
 	return noFrame, 0
 }
 
-// mayBeEcho reports whether a copy of the last request is its echo. If it can be the answer too, it is the
-// echo only on an adapter that is known to echo, or if the first copy has passed for the answer.
+// mayBeEcho reports whether a frame that is identical to the last request counts as its echo. If the frame could
+// also be the response, it counts as the echo only if the adapter is known to echo, or if no response is expected.
+// The latter applies to a broadcast, and after a first copy was accepted as the response.
 func (r *rtu) mayBeEcho(now time.Duration) bool {
 	sent := r.last.request
 	if !r.isEchoPending || now >= r.transmittedAt+r.config.AnswerTimeout()+r.config.WireTime(len(sent)) {

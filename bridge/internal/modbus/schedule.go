@@ -7,32 +7,32 @@ import (
 )
 
 const (
-	// thinkTime is how long after its answer a client still counts as waiting: its next request is on
-	// its way through the network.
+	// thinkTime is how long a client still counts as waiting after it got a response. Its next request is probably
+	// in transit during that time.
 	thinkTime = 250 * time.Millisecond
-	// writeLead is how long before its deadline a write stops waiting for others.
+	// writeLead is how long before its deadline a write stops yielding to other requests.
 	writeLead = 100 * time.Millisecond
-	// maxOvertakeTime is how long writes in a row may keep a read waiting.
+	// maxOvertakeTime is how long consecutive writes may delay a read.
 	maxOvertakeTime = 300 * time.Millisecond
 )
 
-// servedClient is the end of a client's request to a unit that is up.
+// servedClient is a client that has recently received a response.
 type servedClient[C comparable] struct {
 	client client[C]
-	until  time.Duration // the end and thinkTime
+	until  time.Duration // time of the response plus thinkTime
 }
 
-// schedule decides which request is next, and how long the bus waits for its answer.
+// schedule decides which request is sent next, and how long the bus waits for its response.
 type schedule[C comparable] struct {
 	queue[C]
 	units        units
-	served       [2]servedClient[C] // the latest, and the latest of another client
+	served       [2]servedClient[C] // the two clients that were served most recently, the latest first
 	lastWasWrite bool               // the last request was a write
 }
 
 func (s *schedule[C]) unitOf(e *entry[C]) *unit { return &s.units.all[e.Frame[0]] }
 
-// noteServed notes that a client has got an answer.
+// noteServed records that a client has received a response.
 func (s *schedule[C]) noteServed(now time.Duration, c client[C]) {
 	if s.served[0].client != c {
 		s.served[1] = s.served[0]
@@ -40,7 +40,7 @@ func (s *schedule[C]) noteServed(now time.Duration, c client[C]) {
 	s.served[0] = servedClient[C]{c, now + thinkTime}
 }
 
-// next returns the request to send now. If there is none, wake is when there may be one.
+// next returns the request to send now. If no request is ready, wake is the time at which one may be.
 func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wake time.Duration) {
 	othersWait := slices.ContainsFunc(s.waiting, func(e *entry[C]) bool { return !s.unitOf(e).isDown() })
 	ready, wake := s.ready(now, func(e *entry[C]) time.Duration {
@@ -74,7 +74,7 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 			return ready[own], wake
 		case read == nil || !s.hasTimeFor(now, c, write, read):
 			return write, wake
-		case now < s.unitOf(write).nextWrite: // a program that writes to a dead unit again and again
+		case now < s.unitOf(write).nextWrite: // repeated writes to a dead unit let reads go first
 		case s.lastWasWrite && now >= read.queuedAt+maxOvertakeTime:
 		default:
 			return write, wake
@@ -83,8 +83,8 @@ func (s *schedule[C]) next(now time.Duration, c Config, w Wire) (_ *entry[C], wa
 	return read, wake
 }
 
-// expiresAt returns when a waiting request is given up. One in a hurry does not wait for the next turn of a
-// unit that is down.
+// expiresAt returns when a queued request expires. A read with Request.Hurry expires at that time if its unit is
+// down and will not be polled before then.
 func (s *schedule[C]) expiresAt(e *entry[C]) time.Duration {
 	u := s.unitOf(e)
 	isHurriedRead := e.Hurry > 0 && e.isRead
@@ -94,19 +94,21 @@ func (s *schedule[C]) expiresAt(e *entry[C]) time.Duration {
 	return e.Until
 }
 
-// hasTimeFor reports whether a write is still in time if the read goes first.
+// hasTimeFor reports whether a write can still meet its deadline if the read is sent first.
 func (s *schedule[C]) hasTimeFor(now time.Duration, c Config, write, read *entry[C]) bool {
 	return now+s.expectedDuration(c, read)+writeLead < write.Until
 }
 
-// expectedDuration returns the time from the begin of a request in which its whole answer is expected.
+// expectedDuration returns the expected time from the start of a request to the end of its response.
 func (s *schedule[C]) expectedDuration(c Config, e *entry[C]) time.Duration {
 	return s.unitOf(e).expectedResponseTime(c.AnswerTimeout()) + c.WireTime(len(e.Frame)+ExpectedResponseSize(e.Frame))
 }
 
-// mayOvertake reports whether a request to a server need not wait for the one under way. Only the first
-// silent read is overtaken, so that none pile up at a server that stalls. Without numbers, overtaking costs a
-// connection, and gains nothing for a read that would be held back then.
+// mayOvertake reports whether e may be sent to a server without waiting for the abandoned read in flight.
+//
+// Only a unit's first unanswered read is overtaken, so that requests do not pile up at a stalled server. If the
+// server does not echo transaction numbers, overtaking requires a reconnect. That gains nothing for a read whose
+// response looks the same, because such a read would be delayed anyway.
 func (s *schedule[C]) mayOvertake(w Wire, e, current *entry[C]) bool {
 	u := s.unitOf(current)
 	a, b := e.Frame, current.Frame
@@ -120,8 +122,9 @@ func (s *schedule[C]) mayOvertake(w Wire, e, current *entry[C]) bool {
 	return !server.LacksNumbers() || !looksAlike
 }
 
-// giveUpAt returns when the wait for a request ends that has left at this time. That is at its timeout,
-// or sooner if its answer is not expected any more and another request needs the bus.
+// giveUpAt returns when the bus stops waiting for the response to current, which was transmitted at transmittedAt.
+// That is normally at its timeout. It is earlier if the response is no longer expected, and either another request
+// needs the bus or Request.Hurry applies.
 func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], transmittedAt time.Duration) time.Duration {
 	at := transmittedAt + c.WireTime(len(current.Frame)) + c.AnswerTimeout()
 	expected := transmittedAt + s.expectedDuration(c, current)
@@ -138,7 +141,7 @@ func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], transmittedA
 			at = min(at, expected, max(e.Until-writeLead, transmittedAt+c.WireTime(len(current.Frame))))
 		case u.isDown() && !u.needsFullTimeout && !s.unitOf(e).isDown():
 			at = min(at, expected)
-		case s.mayOvertake(w, e, current): // two owed answers could not be told apart
+		case s.mayOvertake(w, e, current): // wait for older responses first: two pending ones could not be told apart
 			settled := w.SettledAt()
 			if server, isServer := w.(*ServerWire); isServer && e.isRead {
 				settled = server.readsOvertakeAt()
@@ -147,7 +150,7 @@ func (s *schedule[C]) giveUpAt(c Config, w Wire, current *entry[C], transmittedA
 		case c.Server:
 		case e.replaces(current):
 			at = min(at, expected)
-		case !e.isRead && (current.isRead || !u.hasResponded): // a unit may need long for a write
+		case !e.isRead && (current.isRead || !u.hasResponded): // a working unit gets its full timeout for a write, which can be slow
 			at = min(at, max(expected, e.Until-writeLead))
 		}
 	}

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// maxTransactions is how many requests are remembered. An answer to an older one is noise.
+// maxTransactions is the number of sent requests that the wire remembers. A response to an older request is not
+// recognised.
 const maxTransactions = 64
 
 const whyUnsure = "may be a late response to an earlier read; check why the server leaves requests unanswered"
@@ -17,35 +18,35 @@ const whyUnsure = "may be a late response to an earlier read; check why the serv
 type numbering uint8
 
 const (
-	numberingUnknown numbering = iota // no answer has had it so far
-	numberingEchoed                   // as the standard says
-	numberingSwapped                  // its two bytes change places
+	numberingUnknown numbering = iota // no response has had its request's number yet
+	numberingEchoed                   // the server echoes the number, as the standard requires
+	numberingSwapped                  // the server echoes the number with its two bytes swapped
 )
 
-// ServerWire is the Wire to a Modbus TCP server. It gives each request a transaction number. Once the server
-// has repeated one, only the answer with the request's number counts. Of the server's bytes it keeps less than
-// one frame.
+// ServerWire is the Wire for a Modbus TCP server. It gives each request a transaction number. Once the server has
+// echoed a number, a response is accepted only if it has the number of its request. The wire buffers less than one
+// frame of the server's bytes.
 type ServerWire struct {
-	ConnectPause time.Duration // from Reopen to the first request
+	ConnectPause time.Duration // delay between Reopen and the first request
 
 	config       *Config
-	number       uint16         // of the latest request
-	sent         []*transaction // oldest first
-	current      *transaction   // under way; nil: none
-	nextAt       time.Duration  // the end of the last request, and Config.Pause
+	number       uint16         // transaction number of the latest request
+	sent         []*transaction // recently sent requests, oldest first
+	current      *transaction   // the request in flight, or nil
+	nextAt       time.Duration  // when the last request ended, plus Config.Pause
 	responseTime [256]time.Duration
 	numbering    numbering
-	unnumbered   unnumbered // in use while numbering is notSeen
+	unnumbered   unnumbered // used only while numbering is numberingUnknown
 	connection   connection
 	heard        []Heard
 
-	partial []byte // the begin of a frame
-	// isOutOfSync: bytes came that are no frame, such as a gateway's heartbeat. Any bytes may look like a
-	// header then, so only one that belongs to a request counts.
+	partial []byte // the received part of an incomplete frame
+	// isOutOfSync is true after bytes that are not a frame, such as a gateway's heartbeat. Arbitrary bytes can then
+	// look like a header, so only a header that belongs to a known request is trusted.
 	isOutOfSync bool
 }
 
-// NewServerWire returns a wire that follows config, and numbers its requests from after number.
+// NewServerWire returns a wire that reads its settings from config. Its transaction numbers start after number.
 func NewServerWire(config *Config, number uint16) *ServerWire {
 	return &ServerWire{config: config, number: number, unnumbered: unnumbered{bus: rtu{config: config}}}
 }
@@ -56,19 +57,27 @@ type transaction struct {
 	request    []byte
 	sentAt     time.Duration
 	isAnswered bool
-	// Before owedUntil its answer may still come with the number of a later request. Before holdUntil
-	// it also holds back the reads of its unit and function.
+	// The request is pending until pendingUntil: its response may still arrive, labelled with the number of a later
+	// request. Until holdUntil, it also delays requests with the same unit and function.
 	pendingUntil, holdUntil time.Duration
-	othersMayComeFirst      bool // the answer to one of its rivals may come before its own
-	isCausedByClose         bool // it is owed only because a connection has ended, so the server was never slow
-	followsPause            bool // its doubt has outlasted a long pause, in which only a buffer keeps a response
-	isOnlyBuffered          bool // its doubt stems from one overdue request, so no response is on its way
-	knownSize               int  // of the values that it has got from an equal read; 0: none
-	lag                     lag
+	// othersMayComeFirst is true if responses to even earlier requests may arrive before the response to this one.
+	othersMayComeFirst bool
+	// isCausedByClose is true if the request is pending only because a connection closed. The server was then never
+	// slow.
+	isCausedByClose bool
+	// followsPause is true if the ambiguity has lasted through a long pause in polling. A response survives such a
+	// pause only in a gateway's buffer.
+	followsPause bool
+	// isOnlyBuffered is true if the request is pending only because of a single overdue request. The missing
+	// response can then be in a gateway's buffer, but is not in transit.
+	isOnlyBuffered bool
+	// knownSize is the size of the response that this read got while an identical read was pending, or 0.
+	knownSize int
+	lag       lag
 }
 
-// isAnsweredBy checks function and unit too, because simple gateways give the latest number to whatever
-// their bus sends next.
+// isAnsweredBy reports whether a response with t's transaction number really matches t. It checks the function and
+// the unit, because simple gateways put the latest number on whatever their bus sends next.
 func (t *transaction) isAnsweredBy(response []byte) bool {
 	if response[0] == t.request[0] || isWildcardUnit(t.request[0]) {
 		return hasFunctionOf(t.request, response)
@@ -76,10 +85,10 @@ func (t *transaction) isAnsweredBy(response []byte) bool {
 	return matchOf(t.request, response) == exactMatch
 }
 
-// NeedsRedial reports whether the connection is of no more use. The wire sends nothing until Reopen.
+// NeedsRedial reports whether the connection must be replaced. If so, the wire sends nothing until Reopen.
 func (w *ServerWire) NeedsRedial() bool { return w.connection.needsRedial }
 
-// LacksNumbers reports whether an answer does not say which request it belongs to.
+// LacksNumbers reports whether the server seems not to echo transaction numbers.
 func (w *ServerWire) LacksNumbers() bool {
 	return w.numbering == numberingUnknown && w.unnumbered.isSuspected
 }
@@ -98,7 +107,8 @@ func (w *ServerWire) FreeAt(now time.Duration, request []byte) time.Duration {
 	return at
 }
 
-// nextNumber leaves out the numbers by which an answer would not show the server's numbering.
+// nextNumber returns the next transaction number. It skips numbers that would not reveal how the server treats them:
+// those with two equal bytes, and the number of the last unnumbered response.
 func (w *ServerWire) nextNumber() uint16 {
 	n := w.number + 1
 	for n == bits.ReverseBytes16(n) || n == w.unnumbered.number {
@@ -124,7 +134,7 @@ func (w *ServerWire) Begin(now time.Duration, request []byte) {
 	}
 }
 
-// find returns the request whose number an answer has; nil: there is none.
+// find returns the sent request that has the transaction number of a response, or nil.
 func (w *ServerWire) find(number uint16) *transaction {
 	maySwap := w.numbering == numberingSwapped || (w.numbering == numberingUnknown && !w.unnumbered.isSuspected)
 	for _, t := range slices.Backward(w.sent) {
@@ -137,7 +147,7 @@ func (w *ServerWire) find(number uint16) *transaction {
 	return nil
 }
 
-// handleFrame takes a whole frame, with its header.
+// handleFrame handles a complete frame, including its TCP header.
 func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
 	number := uint16(word(frame, 0))
 	response := Seal(slices.Clone(frame[tcpHeader:]))
@@ -170,7 +180,8 @@ func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
 	}
 }
 
-// pendingMatches returns the requests before t that were given up, and that an answer fits at least as well as least.
+// pendingMatches returns the requests before t that are still pending, and that the response matches at least as
+// well as minMatch.
 func (w *ServerWire) pendingMatches(now time.Duration, t *transaction, response []byte, minMatch match) []*transaction {
 	return slices.DeleteFunc(slices.Clone(w.sent[:slices.Index(w.sent, t)]), func(old *transaction) bool {
 		hasOtherSize := old.knownSize != 0 && old.knownSize != len(response) && !isException(response)
@@ -178,13 +189,13 @@ func (w *ServerWire) pendingMatches(now time.Duration, t *transaction, response 
 	})
 }
 
-// confirmsAnother reports whether the answer to a write fits one that was given up better.
+// confirmsAnother reports whether the response to the write t is a better match for an earlier, unanswered write.
 func (w *ServerWire) confirmsAnother(now time.Duration, t *transaction, response []byte) bool {
 	isOdd := !IsRead(t.request) && matchOf(t.request, response) != exactMatch
 	return isOdd && (len(w.pendingMatches(now, t, response, exactMatch)) > 0 || w.mayBeBuffered(now, t, response))
 }
 
-// handleResponse takes an answer that has the number of t.
+// handleResponse handles a response that has the transaction number of t.
 func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response []byte) {
 	h := Heard{Kind: HeardAnswer, Frame: response, Took: now - t.sentAt}
 	if t != w.current {
@@ -203,12 +214,12 @@ func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response 
 		t.pendingUntil = 0
 		t.holdUntil = 0
 		provesSkip := len(earlier) == 0 && !isException(response)
-		for _, old := range w.sent[:slices.Index(w.sent, t)] { // the unit has skipped its earlier reads
+		for _, old := range w.sent[:slices.Index(w.sent, t)] { // the unit has skipped any earlier reads that are still pending
 			if provesSkip && old.request[0] == t.request[0] && IsRead(old.request) {
 				old.pendingUntil = 0
 			}
 		}
-	case isException(response) && response[2] >= acknowledge: // it is no value, and the unit may still be at work
+	case isException(response) && response[2] >= acknowledge: // such an exception carries no value, and the real response may still follow
 		t.pendingUntil = t.sentAt + w.config.LateLimit()
 	case t != w.current:
 		earlier[0].pendingUntil = 0
@@ -223,15 +234,19 @@ func (w *ServerWire) handleResponse(now time.Duration, t *transaction, response 
 	w.deliver(now, t, h)
 }
 
-// resolveAmbiguous is for a read whose answer may be that of a rival. It reports whether the answer is right in either case.
+// resolveAmbiguous handles a response to the read t that may instead belong to one of the earlier, unanswered
+// requests. It reports whether the response is valid for t in either case.
 //
-// The read's own answer may still follow, so it becomes the rival of the next one. Of several rivals only that one
-// stays, and the next such reads wait for the others: a moment for each if the answer has come in the usual time,
-// else at least for the timeout. A close does not indicate a slow server, so after one that moment ends the doubt.
-// Any other doubt ends as type lag describes.
+// The real response to t may still follow, so t becomes pending in place of the earlier requests. If there are
+// several of those, further reads wait for their responses. If this response was prompt, the wait is short: one
+// promptLimit for each earlier request. Otherwise it lasts at least until t's timeout.
 //
-// A gateway may also keep the other responses in a buffer, where no wait removes them. So several rivals end the
-// connection too. They are no rivals after the wait, so each unanswered request causes that at most once.
+// A closed connection does not indicate a slow server. So if a close caused the ambiguity, the short wait ends it.
+// Any other ambiguity ends as described for the type lag.
+//
+// A gateway may also keep the other responses in a buffer, which waiting does not empty. Several earlier requests
+// therefore also cause a reconnect. They are no longer pending after the wait, so each unanswered request causes at
+// most one reconnect.
 func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier []*transaction, response []byte) (isValid bool) {
 	earlier = append(w.overdueMatches(now, t, response), earlier...)
 	usual := w.promptLimit(t)
@@ -240,7 +255,7 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 	if len(earlier) > 1 && !t.isCausedByClose {
 		w.connection.needsRedial = true
 	}
-	// A slow answer after the wait may mean that the gateway has stalled again before it caught up.
+	// A slow response after the wait may mean that the gateway stalled again before it caught up.
 	isStillBehind := earlier[0].othersMayComeFirst && !isPrompt && !t.isCausedByClose
 	t.othersMayComeFirst = len(earlier) > 1 || isStillBehind
 	if t.othersMayComeFirst || (t.isCausedByClose && isPrompt) {
@@ -252,10 +267,10 @@ func (w *ServerWire) resolveAmbiguous(now time.Duration, t *transaction, earlier
 			t.holdUntil = max(t.sentAt+timeout, caughtUp)
 		}
 	}
-	if isStillBehind { // nobody knows how many answers follow, so none of them ends the wait
+	if isStillBehind { // the number of responses to come is unknown, so none of them ends the wait
 		earlier[0].holdUntil = t.holdUntil
 	}
-	// After a long pause, even the response to an equal read is too old.
+	// After a long pause, even the response to an identical read is too old.
 	isAfterPause := w.isAfterPause(t, earlier)
 	t.followsPause = isAfterPause || earlier[0].followsPause
 	t.isOnlyBuffered = len(earlier) == 1 && (earlier[0].pendingUntil <= now || earlier[0].isOnlyBuffered)
@@ -283,7 +298,8 @@ func (w *ServerWire) promptLimit(t *transaction) time.Duration {
 	return max(2*w.responseTime[t.request[0]], settleTime)
 }
 
-// deliver gives an answer the unit of its request, and passes it to the Bus.
+// deliver passes a response to the Bus. Unless the response is ambiguous, it first replaces the response's unit with
+// that of the request.
 func (w *ServerWire) deliver(now time.Duration, t *transaction, h Heard) {
 	h.Frame = h.Frame[:len(h.Frame)-crcSize]
 	if h.Kind != HeardUnsure {
@@ -317,7 +333,7 @@ func (w *ServerWire) Listen(now time.Duration) (heard []Heard, wake time.Duratio
 
 // GiveUp implements Wire.
 func (w *ServerWire) GiveUp(now time.Duration) Outcome {
-	if w.current == nil { // the device has got another address
+	if w.current == nil { // the device's address has changed, so a different Wire sent the request
 		return TimedOut
 	}
 	w.current.pendingUntil = w.current.sentAt + w.config.LateLimit()
@@ -332,7 +348,7 @@ func (w *ServerWire) GiveUp(now time.Duration) Outcome {
 	return TimedOut
 }
 
-// Reopen implements Wire. A request stays under way only if its answer has come and is held.
+// Reopen implements Wire. A request stays in flight only if its response has already arrived and is being held.
 func (w *ServerWire) Reopen(now time.Duration) {
 	byServer := !w.connection.needsRedial
 	if w.current != nil && w.BusyUntil() <= now {
@@ -351,7 +367,8 @@ func (w *ServerWire) BusyUntil() time.Duration { return w.unnumbered.busyUntil()
 // Delay implements Wire.
 func (w *ServerWire) Delay(now time.Duration) { w.unnumbered.bus.Delay(now) }
 
-// SettledAt implements Wire. A response that can only be in a buffer does not count, because no wait removes it.
+// SettledAt implements Wire. It ignores responses that can only be in a gateway's buffer, because waiting does not
+// remove them.
 func (w *ServerWire) SettledAt() (at time.Duration) {
 	if w.LacksNumbers() {
 		return w.unnumbered.bus.SettledAt()
@@ -364,7 +381,8 @@ func (w *ServerWire) SettledAt() (at time.Duration) {
 	return at
 }
 
-// readsOvertakeAt is like SettledAt, but counts buffered responses too: a read with two rivals costs a connection.
+// readsOvertakeAt returns the time from which a read may overtake the request in flight. Unlike SettledAt, it
+// includes buffered responses, because a read that follows two pending requests causes a reconnect.
 func (w *ServerWire) readsOvertakeAt() time.Duration {
 	at := w.SettledAt()
 	for _, t := range w.sent {
@@ -399,8 +417,8 @@ func (w *ServerWire) Receive(now time.Duration, p []byte) {
 	}
 }
 
-// frameSize returns the size of the frame that p begins with; sizeUnknown: there is none. Many servers write
-// a wrong length into the header, so that counts only if no request tells the size.
+// frameSize returns the size of the frame at the start of p, or sizeUnknown if there is no frame. Many servers put a
+// wrong length into the header, so that length is used only if no request determines the size.
 func (w *ServerWire) frameSize(p []byte) int {
 	if word(p, 2) != 0 {
 		return sizeUnknown
@@ -425,8 +443,8 @@ func (w *ServerWire) frameSize(p []byte) int {
 	return tcpHeader + word(p, 4)
 }
 
-// agreedSize returns the size, without a CRC, of the answer that p begins with, if that is an exception to the
-// request or has its usual byte count. Otherwise it returns 0.
+// agreedSize returns the size, without a CRC, of the response at the start of p. It returns 0 unless the response is
+// an exception to the request, or has the size that the request implies.
 func agreedSize(request, p []byte) int {
 	switch {
 	case len(p) < 2 || !hasFunctionOf(request, p):
@@ -439,8 +457,9 @@ func agreedSize(request, p []byte) int {
 	return 0
 }
 
-// isCutShort reports whether the frame that p begins with lacks its last bytes, so that the next frame would
-// complete it. That one then begins within its size, and ends with p.
+// isCutShort reports whether the frame at the start of p is truncated, so that the next frame would supply its
+// missing bytes. That is assumed if another frame starts within the first size bytes, and ends exactly at the end of
+// p.
 func isCutShort(p []byte, size int) bool {
 	if _, _, next, _ := ParseTCP(p[size:]); next > 0 || size == len(p) {
 		return false
@@ -453,7 +472,8 @@ func isCutShort(p []byte, size int) bool {
 	return false
 }
 
-// dropPartialFrame drops the begin of a frame whose request is given up. Its rest may still come, or never.
+// dropPartialFrame discards an incomplete frame when its request is given up. The rest of the frame may or may not
+// arrive later.
 func (w *ServerWire) dropPartialFrame() {
 	if len(w.partial) > tcpHeader {
 		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: w.partial, Why: "is incomplete; check the server's firmware, or the gateway's line settings"})

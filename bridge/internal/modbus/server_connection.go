@@ -3,34 +3,36 @@ package modbus
 import "time"
 
 const (
-	// stuckAfter is how long a server may be silent on a connection although it is asked. Some keep a
-	// connection open and serve only a new one.
+	// stuckAfter is how long a server may leave all requests unanswered before the agent reconnects. Some servers
+	// keep a connection open, but only serve a new one.
 	stuckAfter = 20 * time.Second
-	// closeTime is how long after an answer a server may take to close. The next connection is then open
-	// within reopenTime after the answer.
+	// closeTime is how long after a response a server may close the connection. If it does, the next connection is
+	// open within reopenTime of the response.
 	closeTime, reopenTime = 400 * time.Millisecond, time.Second
-	// steadyTime is how long a server must have answered on a connection until its close is not expected.
+	// steadyTime is how long a server must keep responding on one connection before a close is no longer expected.
 	steadyTime = time.Minute
 )
 
-// connection knows when the connection to a server is of no more use, and when the server may close it.
+// connection tracks the current connection to a server. It decides when the agent must reconnect, and predicts when
+// the server will close the connection.
 type connection struct {
-	openedAt                        time.Duration
-	responses                       int
-	firstResponseAt, lastResponseAt time.Duration // of these answers
-	misses                          int           // requests that were given up since the last answer
-	missesSince                     time.Duration // the begin of the first of them
-	needsRedial                     bool          // the server must be dialled again
-	hasMissed                       bool          // any request was given up
-	isBehind                        bool          // a buffered response has come since the last answer; see checkMisfit
+	openedAt  time.Duration
+	responses int
+	// firstResponseAt and lastResponseAt are the times of the first and the last response on this connection.
+	firstResponseAt, lastResponseAt time.Duration
+	misses                          int           // number of requests given up since the last response
+	missesSince                     time.Duration // when the first of those requests was sent
+	needsRedial                     bool          // the agent must reconnect to the server
+	hasMissed                       bool          // a request has been given up on this connection
+	isBehind                        bool          // a buffered response has arrived since the last valid one; see checkMisfit
 
-	closesAfterResponse bool // the server has closed a connection right after an answer
-	isOneShot           bool // it has closed the last one so, and after its only answer
-	isWriteWaiting      bool // a write waits for the close, and the answer to a read would prolong that
+	closesAfterResponse bool // the server has closed a connection right after a response
+	isOneShot           bool // the server closed the previous connection right after its only response
+	isWriteWaiting      bool // a write is waiting for the close; reads wait too, or they would prolong that wait
 }
 
-// freeAt returns from when on a request will not meet a close. Only a write needs to wait for that, since a read
-// is sent again.
+// freeAt returns the earliest time at which a request can be sent without colliding with a close by the server.
+// Normally only a write waits for that time, because a read can be sent again.
 func (c *connection) freeAt(request []byte) time.Duration {
 	switch {
 	case c.needsRedial:
@@ -71,7 +73,7 @@ func (c *connection) noteMiss(now time.Duration) {
 	c.needsRedial = c.needsRedial || c.isBehind || isStuck
 }
 
-// reopen begins the next connection. byServer: the agent has not ended the last one.
+// reopen resets the state for a new connection. byServer is true if the agent did not close the previous one.
 func (c *connection) reopen(now time.Duration, byServer bool) {
 	hasClosed := byServer && c.responses > 0 && now < c.lastResponseAt+reopenTime
 	*c = connection{openedAt: now, closesAfterResponse: c.closesAfterResponse || hasClosed, isOneShot: hasClosed && c.responses == 1}

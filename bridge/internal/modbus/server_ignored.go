@@ -7,24 +7,25 @@ import (
 )
 
 const (
-	// maxSkipTime bounds how long an ignored read is skipped before the server gets it again.
+	// maxSkipTime is the longest time for which an ignored read is skipped before it is tried again.
 	maxSkipTime = 2 * time.Minute
-	// maxIgnored bounds the list of unanswered reads. The one that was missed longest ago is forgotten first.
+	// maxIgnored limits the list of unanswered reads. The read whose last miss is oldest is removed first.
 	maxIgnored = 64
 )
 
-// ignoredReads finds the reads that a server ignores although their unit responds to others.
+// ignoredReads detects the reads that a server ignores although their unit responds to other requests.
 //
-// Each such read leaves a doubt. While that lasts, the next unanswered read blocks the server for a whole timeout,
-// because two owed responses could not be told apart. A program that polls in a fixed order would lose the same
-// reads in every round. So the Bus skips the ignored read: a request that is not sent cannot cause a wrong value.
+// Each such read stays pending for a while. During that time, the next unanswered read blocks the server for a whole
+// timeout, because two pending responses could not be told apart. A program that polls in a fixed order would lose
+// the same reads in every round. So the Bus skips the ignored read, which is safe: a request that is not sent cannot
+// cause a wrong value.
 type ignoredReads []ignoredRead
 
 // ignoredRead is a read that has had no response since its first miss.
 type ignoredRead struct {
 	request   []byte
-	since     time.Duration // when it was first sent in vain
-	isUnitUp  bool          // its unit has responded to another request since the last miss
+	since     time.Duration // when the read was first sent without getting a response
+	isUnitUp  bool          // the unit has responded to another request since the last miss
 	skipUntil time.Duration
 }
 
@@ -39,8 +40,8 @@ func (s *ignoredReads) remove(request []byte) (r ignoredRead, found bool) {
 	return r, true
 }
 
-// noteMiss notes a read without a response. From its second miss on, it is skipped for twice as long as it has
-// been failing, so a read that was only unlucky is soon sent again.
+// noteMiss records a read that got no response. If the unit has responded to other requests since the previous miss,
+// the read is skipped for twice as long as it has been failing. So a read that failed by chance is soon sent again.
 func (s *ignoredReads) noteMiss(now, sent time.Duration, request []byte) {
 	r, found := s.remove(request)
 	if !found {
@@ -56,7 +57,7 @@ func (s *ignoredReads) noteMiss(now, sent time.Duration, request []byte) {
 	*s = append(*s, r)
 }
 
-// noteResponse notes the response to a request.
+// noteResponse records that a request got a response.
 func (s *ignoredReads) noteResponse(request []byte) {
 	s.remove(request)
 	for i, r := range *s {
@@ -74,7 +75,7 @@ func (s ignoredReads) isSkipped(now time.Duration, request []byte) bool {
 	})
 }
 
-// skipIgnored ends the waiting reads that the server ignores, if sending them would hold up the others.
+// skipIgnored ends the queued reads that the server ignores, if sending them would delay other requests.
 func (b *Bus[C]) skipIgnored(now time.Duration) {
 	server, isServer := b.Wire.(*ServerWire)
 	if !isServer || len(b.ignored) == 0 {

@@ -5,38 +5,42 @@ import (
 	"time"
 )
 
-// inSyncReads is how many doubled reads must look in step, with none between them that looks behind. Values
-// that flicker at random can make a gateway that is behind look in step, but it looks behind at least as often.
+// inSyncReads is the number of doubled reads that must look in sync before the gateway is trusted again. A read that
+// looks behind resets the count. Randomly changing values can make a lagging gateway look in sync, but it then looks
+// behind at least as often.
 const inSyncReads = 32
 
-// lag is the doubt whether a gateway is one response behind. Each read inherits it from the read before.
+// lag tracks whether a gateway is one response behind. Each read inherits this state from the previous read.
 //
-// Neither time nor silence ends the doubt: a gateway cannot catch up under gapless polling, and some keep the
-// surplus response until the next request. Only the values of the doubled reads tell the difference:
+// Neither time nor silence settles the question. A gateway cannot catch up under continuous polling, and some
+// gateways keep the extra response until the next request. So reads are sent twice, and the values in the responses
+// show the difference:
 //
 //	requests   A A B B C C
-//	in step    a a b b c c   the value changes with the request
+//	in sync    a a b b c c   the value changes with the request
 //	behind     . a a b b c   the value changes with the repeat
 //
-// Values that are all equal, or that differ in every response, show neither pattern. The doubt then stays.
+// If the values are all equal, or differ in every response, neither pattern appears. Reads are then still sent
+// twice.
 type lag struct {
-	since  time.Duration // when the ignored request was sent, or reads were last held back
-	inSync int           // doubled reads that looked in step, since the last one that looked behind
+	since  time.Duration // when the unanswered request was sent, or when reads were last paused
+	inSync int           // number of doubled reads that looked in sync since one last looked behind
 
-	// The response to the read that carries the doubt:
+	// These fields describe the read that this state belongs to, and its response.
 	response     []byte
 	arrivedAt    time.Duration
-	followsOther bool // the previous read was a different one
-	hasChanged   bool // it differs from the previous response
+	followsOther bool // the previous read was a different request
+	hasChanged   bool // the response differs from the previous response
 }
 
-// isLaterPoll reports whether t began too long after a response to be the agent's own repeat.
+// isLaterPoll reports whether t was sent too long after a response to be the agent's own repeat of a read.
 func (w *ServerWire) isLaterPoll(t *transaction, arrived time.Duration) bool {
 	return t.sentAt > arrived+w.config.Pause+w.ConnectPause+reopenTime
 }
 
-// trackLag passes the doubt on from old, the only rival of t. After the late limit, it holds back reads
-// briefly. In that pause a gateway that is behind can catch up, and the doubt about one that is in step ends.
+// trackLag carries the lag state over to t from old, which is the only earlier request that the response may belong
+// to. Once Config.LateLimit has passed and the values show a pattern, it pauses reads briefly. The pause lets a
+// lagging gateway catch up. If the gateway is in sync, reads are no longer sent twice after the pause.
 func (w *ServerWire) trackLag(now time.Duration, t, old *transaction, response []byte) {
 	first := old.lag
 	t.lag = lag{
@@ -58,8 +62,8 @@ func (w *ServerWire) trackLag(now time.Duration, t, old *transaction, response [
 	if !isDue || !isConclusive {
 		return
 	}
-	// A gateway that is behind seems faster than it is, because it has a head start. Only the interval
-	// between two responses shows how long it needs for one.
+	// A lagging gateway seems faster than it is, because it has a head start. Only the interval between two
+	// responses shows its real response time.
 	pause := max(2*(now-first.arrivedAt), min(w.promptLimit(t), LeastPatience))
 	t.holdUntil = now + min(pause, w.config.AnswerTimeout())
 	t.lag.since = now

@@ -66,7 +66,7 @@ func (g *lagGateway) poll(t *testing.T, n int, gap, until time.Duration) (reads 
 	return reads
 }
 
-// After one read has timed out, no read fails or gets a wrong value, and the doubt ends if that is safe.
+// After one read has timed out, no read fails or gets a wrong value, and the doubling of reads ends if that is safe.
 func TestLagEnds(t *testing.T) {
 	const late = 10100 * ms
 	for name, test := range map[string]struct {

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// overdueMatches returns the requests before t on this connection that an answer fits, and whose doubts only time has
-// ended. Time does not empty a gateway's buffer, so their responses may still be there.
+// overdueMatches returns the overdue requests before t on this connection that the response matches exactly. A
+// request is overdue if it stopped being pending only because time ran out. A gateway's buffer does not empty with
+// time, so the response to such a request may still be in it.
 func (w *ServerWire) overdueMatches(now time.Duration, t *transaction, response []byte) []*transaction {
 	return slices.DeleteFunc(slices.Clone(w.sent[:slices.Index(w.sent, t)]), func(old *transaction) bool {
 		hasExpired := old.pendingUntil <= now && old.pendingUntil >= old.sentAt+w.config.LateLimit()
@@ -14,28 +15,32 @@ func (w *ServerWire) overdueMatches(now time.Duration, t *transaction, response 
 	})
 }
 
-// mayBeBuffered reports whether an answer with the number of t may be that of an overdue request. A doubt that
-// stems from an earlier connection does not count, so that it costs no further one.
+// mayBeBuffered reports whether a response with the number of t may belong to an overdue request. It returns false
+// if no request was given up on this connection, so that an ambiguity from an earlier connection does not cause
+// another reconnect.
 func (w *ServerWire) mayBeBuffered(now time.Duration, t *transaction, response []byte) bool {
 	return w.connection.hasMissed && len(w.overdueMatches(now, t, response)) > 0
 }
 
-// isAfterPause reports whether all rivals of t are nearly overdue. A program that polls every three timeouts
-// pauses for a little less than that.
+// isAfterPause reports whether t was sent more than two timeouts after all the earlier requests, which are then
+// nearly overdue. The limit is below three timeouts, because a program that polls at that interval pauses for
+// slightly less.
 func (w *ServerWire) isAfterPause(t *transaction, earlier []*transaction) bool {
 	return w.connection.hasMissed && len(earlier) > 0 && t.sentAt > earlier[len(earlier)-1].sentAt+2*w.config.AnswerTimeout()
 }
 
-// mayBeOnePollOld reports whether t must be sent again even if it equals its rival. A buffered response comes at
-// once. A slow one does not count, because a second read could then exceed the client's timeout at every poll.
+// mayBeOnePollOld reports whether t must be sent again even if it is identical to the earlier request, because its
+// response may be left over from the previous poll. A buffered response arrives immediately. After a slow response
+// the read is not repeated, because a second read could exceed the client's timeout at every poll.
 func (w *ServerWire) mayBeOnePollOld(now time.Duration, t, earlier *transaction) bool {
 	isQuick := now < t.sentAt+LeastPatience/2
 	return w.connection.hasMissed && isQuick && w.isLaterPoll(t, max(earlier.sentAt, earlier.lag.arrivedAt, earlier.holdUntil))
 }
 
-// checkMisfit is for an answer that has the number of t, but does not fit it. If it fits a request whose doubt has
-// outlasted a pause, the gateway is behind. A read is then sent again on a new connection; a write keeps this one
-// until it is given up. The doubt alone does not justify a reconnect: some servers lose the writes that follow a close.
+// checkMisfit examines a response that has the number of t, but does not match t. If it matches a request that has
+// stayed unanswered through a pause, the gateway is behind. A read is then sent again on a new connection, while a
+// write keeps this connection until it times out. The agent does not reconnect without this proof, because some
+// servers lose the writes that follow a close.
 func (w *ServerWire) checkMisfit(now time.Duration, t *transaction, response []byte) {
 	earlier := w.pendingMatches(now, t, response, exactMatch)
 	followsPause := w.connection.hasMissed && len(earlier) > 0 && earlier[0].followsPause

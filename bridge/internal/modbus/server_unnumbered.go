@@ -8,13 +8,13 @@ import (
 )
 
 const (
-	// duplicateWindow is how long after an answer a server may send it again.
+	// duplicateWindow is how long after a response a server may send a duplicate of it.
 	duplicateWindow = 500 * time.Millisecond
-	// distrustTime is for how long no answer without a number counts after one that nobody has asked for.
+	// distrustTime is how long all unnumbered responses are rejected after an unsolicited one.
 	distrustTime = 5 * time.Minute
 )
 
-// received is an answer of a server, as an RTU frame.
+// received is a response from a server, converted to an RTU frame.
 type received struct {
 	number uint16
 	frame  []byte
@@ -25,26 +25,31 @@ func (r received) equals(other received) bool {
 	return r.number == other.number && bytes.Equal(r.frame, other.frame)
 }
 
-// unnumbered takes the answers of a server that has never repeated a transaction number. It gives them to their
-// requests as a bus does, once it is sure that they are neither another client's nor copies.
+// unnumbered handles the responses of a server that has never echoed a transaction number. It first makes sure that
+// a response is neither a duplicate nor meant for another client. Then it matches the response to a request in the
+// same way as on a serial bus.
 type unnumbered struct {
 	bus    rtu
-	number uint16 // of the latest answer
+	number uint16 // transaction number of the latest response
 
-	isSuspected bool      // an answer with another number has fitted a request
-	trial       *received // the number of the last answer that was not trusted, and the time of the first
-	isTrusted   bool
+	isSuspected bool // a response with an unknown transaction number has matched a request
+	// trial holds the transaction number of the last response that updateTrust examined, and the time of the first.
+	// It is nil before the first, and after an unsolicited response.
+	trial     *received
+	isTrusted bool
 
-	outstanding   int           // how many answers may still come
-	distrustUntil time.Duration // see othersMemory
+	outstanding   int           // number of responses that may still arrive
+	distrustUntil time.Duration // all responses are rejected until this time; see distrustTime
 
-	recent          []received    // of the last copyTime, and the latest
-	sendsDuplicates bool          // the server has sent an answer twice
-	duplicateUntil  time.Duration // the copy of the latest answer may come until then
+	recent          []received    // responses within the last duplicateWindow; the latest may be older
+	sendsDuplicates bool          // the server has sent a response twice
+	duplicateUntil  time.Duration // a duplicate of the latest response may arrive until this time
 
-	held               *received // it answers the request under way, unless another answer comes before heldUntil
+	// held is a response that is assigned to the request in flight at heldUntil, unless another response arrives
+	// first.
+	held               *received
 	heldUntil          time.Duration
-	heldMayBeDuplicate bool // it may be one, so due still counts it
+	heldMayBeDuplicate bool // held may be a duplicate, so it has not been subtracted from outstanding
 }
 
 func (u *unnumbered) freeAt(now time.Duration, request []byte) time.Duration {
@@ -72,15 +77,16 @@ func (u *unnumbered) busyUntil() time.Duration {
 	return u.bus.BusyUntil()
 }
 
-// handleResponse takes an answer. It returns why that does not count for the request under way; "": it may, or it is known
-// to be another's.
+// handleResponse handles a response with an unknown transaction number. If it rejects the response for the request
+// in flight, it returns the reason. It returns "" if the response may still be accepted, or is known not to belong
+// to that request.
 func (u *unnumbered) handleResponse(r received) (why string) {
 	now := r.at
 	request := u.bus.last.request
 	ownMatch := u.bus.matchInFlight(r.frame)
 	matches := ownMatch == exactMatch || (ownMatch == partialMatch && len(r.frame) == ExpectedResponseSize(request))
 	late := u.bus.unanswered.candidatesFor(now, r.frame, nil, exactMatch).oldest
-	if request == nil { // the response is for the previous process
+	if request == nil { // nothing was sent yet, so the response is for the previous process
 		return ""
 	}
 	if !matches && late < 0 && isVendorFunction(r.frame[1]) {
@@ -119,8 +125,8 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 	return ""
 }
 
-// mayBeDuplicate reports whether an answer may be the copy of an earlier one. A copy comes soon after its
-// original, or else much sooner than an answer would.
+// mayBeDuplicate reports whether a response may be a duplicate of an earlier one. A duplicate arrives soon after the
+// original, or else much sooner than a real response would.
 func (u *unnumbered) mayBeDuplicate(r received) bool {
 	isEarly := !u.bus.inFlight || r.at < u.bus.transmittedAt+u.bus.nextResponseWithin(r.frame[0])/4
 	for len(u.recent) > 0 {
@@ -134,9 +140,10 @@ func (u *unnumbered) mayBeDuplicate(r received) bool {
 	return slices.ContainsFunc(u.recent, r.equals)
 }
 
-// dropDuplicate drops a copy. mayBeLate: it may also be the equal answer to a request that was given up.
+// dropDuplicate discards a duplicate response. mayBeLate is true if it could also be an identical, late response to
+// a request that was given up.
 func (u *unnumbered) dropDuplicate(r received, matches, mayBeLate bool) {
-	if matches && !r.equals(*u.held) { // either of the two can be the answer
+	if matches && !r.equals(*u.held) { // either of the two could be the real response, so both are dropped
 		u.held = nil
 	}
 	if u.sendsDuplicates {
@@ -145,8 +152,8 @@ func (u *unnumbered) dropDuplicate(r received, matches, mayBeLate bool) {
 	u.sendsDuplicates = u.sendsDuplicates || !mayBeLate
 }
 
-// hold keeps an answer for as long as a better one may follow: the true one after a copy, or one with the
-// request's number.
+// hold delays a response for as long as a better one may follow. That can be the real response after a duplicate, or
+// a response with the request's transaction number.
 func (u *unnumbered) hold(r received, isDuplicate bool) {
 	u.sendsDuplicates = u.sendsDuplicates || (u.held != nil && u.isTrusted)
 	u.isSuspected = true
@@ -165,7 +172,7 @@ func (u *unnumbered) hold(r received, isDuplicate bool) {
 	}
 }
 
-// listen is Wire.Listen. Only a HeardAnswer or a HeardUnsure ends the request under way.
+// listen works like Wire.Listen. Of the results, only HeardAnswer and HeardUnsure end the request in flight.
 func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duration) {
 	if r := u.held; r != nil && now >= u.heldUntil {
 		u.held = nil
@@ -187,8 +194,9 @@ func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duratio
 	return heard, wake
 }
 
-// updateTrust takes one more request that has had a single answer, with another number. It reports whether that is the
-// server's habit: two in a row have had the same number, or no request's own number has come for the late limit.
+// updateTrust records that a request got exactly one response, with an unknown transaction number. It reports
+// whether that is the server's normal behaviour. This is assumed once two consecutive responses have had the same
+// number, or once the server has echoed no number for Config.LateLimit.
 func (u *unnumbered) updateTrust(now time.Duration) bool {
 	if u.trial == nil {
 		u.trial = &received{at: now}

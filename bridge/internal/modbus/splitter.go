@@ -6,23 +6,24 @@ import (
 )
 
 const (
-	// programSilence ends a request that has no known size. Programs write a request at once.
+	// programSilence is the silence that ends a request of unknown size. It can be short, because programs write a
+	// request in one piece.
 	programSilence = 5 * time.Millisecond
-	// staleAfter is how long the begin of a request waits for the rest.
+	// staleAfter is how long an incomplete request is kept while waiting for its remaining bytes.
 	staleAfter = time.Second
 )
 
 // Splitter finds the RTU requests in the bytes of a program, and drops all other bytes. It keeps
 // at most the bytes of one frame. The zero value is ready. It is not safe for concurrent use.
 type Splitter struct {
-	pending    []byte        // bytes that are no request so far
-	burstStart int           // where in rest the bytes after the last silence begin
-	lastByteAt time.Duration // when the last byte came
-	isSearched bool          // there was silence after rest, and it ends with no request
+	pending    []byte        // bytes that do not form a request yet
+	burstStart int           // index in pending of the first byte after the last silence
+	lastByteAt time.Duration // when the last byte arrived
+	isSearched bool          // pending was searched after a silence, and does not end with a request
 }
 
-// Split takes the program's next bytes; p is empty for a call at the Deadline. It returns the
-// requests that are whole now, and how many bytes it has dropped.
+// Split processes the program's next bytes. p is empty for a call at the Deadline. Split returns the requests that
+// are now complete, and the number of bytes that it has dropped.
 func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, dropped int) {
 	if now >= s.lastByteAt+programSilence && !s.isSearched {
 		s.isSearched = true
@@ -56,18 +57,19 @@ func (s *Splitter) Split(now time.Duration, p []byte) (requests [][]byte, droppe
 	return requests, dropped + surplus
 }
 
-// End is Split after the program's last byte: it does not wait for silence.
+// End processes the remaining bytes after the program's last write, without waiting for silence. Its results are
+// those of Split.
 func (s *Splitter) End() (requests [][]byte, dropped int) {
 	return s.Split(s.lastByteAt+staleAfter, nil)
 }
 
-// lastRequest returns where in rest a request begins that ends with it; -1: nowhere.
+// lastRequest searches pending for a request that extends to the last byte. It returns the request's index, or -1.
 func (s *Splitter) lastRequest() int {
 	for at := range s.pending {
 		p := s.pending[at:]
 		size := requestSize(p)
 		mayBeginHere := at == 0 || at == s.burstStart || size == len(p)
-		// A frame that ends with the byte 0 has a right CRC without that byte too.
+		// A frame that ends with a zero byte also has a valid CRC without that byte.
 		lacksLastByte := size == len(p)+1
 		if mayBeginHere && !lacksLastByte && IsFrame(p) {
 			return at
@@ -76,7 +78,7 @@ func (s *Splitter) lastRequest() int {
 	return -1
 }
 
-// Deadline returns when Split has to be called again, if no bytes come before.
+// Deadline returns when Split must be called again if no more bytes arrive. ok is false if no bytes are pending.
 func (s *Splitter) Deadline() (at time.Duration, ok bool) {
 	if s.isSearched {
 		return s.lastByteAt + staleAfter, len(s.pending) > 0
@@ -84,5 +86,5 @@ func (s *Splitter) Deadline() (at time.Duration, ok bool) {
 	return s.lastByteAt + programSilence, len(s.pending) > 0
 }
 
-// IsStuck reports whether silence has followed bytes that are no request so far.
+// IsStuck reports whether the program has gone silent after bytes that do not form a request.
 func (s *Splitter) IsStuck() bool { return s.isSearched && len(s.pending) > 0 }

@@ -7,49 +7,57 @@ import (
 )
 
 const (
-	// overdueRetention is how long a doubt is kept after it has stopped holding requests back.
+	// overdueRetention is how long an unanswered request is remembered after it has stopped blocking other requests.
 	overdueRetention = time.Minute
-	// maxUnanswered bounds the doubts. It has room for a scan of all units.
+	// maxUnanswered limits the list of unanswered requests. It is large enough for a scan of all units.
 	maxUnanswered = 512
-	// maxDirectMisses is how many doubts about unit 255 show that no other unit answers for it.
+	// maxDirectMisses is the number of unanswered requests to unit 255 after which the bus assumes that no other
+	// unit responds to that address.
 	maxDirectMisses = 4
 )
 
-// unansweredRequest is a request whose answer may still come.
+// unansweredRequest is a request whose response may still arrive. It has usually timed out, but it can also be a
+// broadcast or another master's request.
 type unansweredRequest struct {
 	request []byte
 	sentAt  time.Duration
-	// Before until, the doubt is live: it holds back the reads whose answers look like its own. Then it
-	// is overdue until forget: its answer is unlikely, but would put the bus out of step.
+	// The request is live until liveUntil, and blocks reads whose responses would look like its own. It is then
+	// overdue until forgetAt. A response to an overdue request is unlikely, but would put the bus out of sync.
 	liveUntil, forgetAt time.Duration
-	isFromOtherMaster   bool // another master has sent it
-	coversOtherMaster   bool // see takeOthers
-	// blocksAll: an answer was dropped because it fitted this request and an earlier one. The doubt holds
-	// back all requests of its unit and function. Otherwise each would lose its answer in the same way.
+	isFromOtherMaster   bool // another master sent the request
+	coversOtherMaster   bool // the entry also stands for another master's request; see removeForOtherMaster
+	// blocksAll makes the entry block all requests with the same unit and function. It is set when a response was
+	// dropped because it matched both this request and an earlier one. Without the block, each following request
+	// would lose its response in the same way.
 	blocksAll bool
-	// The same read may be sent again, and then leaves a doubt that lasts longer. That must not go on for
-	// ever while other reads wait. So a doubt that isRepeat and hasHeldBack holds back the same read too.
+	// An identical read is normally not blocked, and if it also goes unanswered, it extends the block on other
+	// reads. That must not continue forever. So an entry that is itself a repeat (isRepeat) and has blocked another
+	// read (hasBlockedRead) blocks the identical read too.
 	isRepeat, hasBlockedRead bool
 }
 
-// unansweredRequests are the requests whose answers may still come, the oldest first. A unit answers in the order of
-// its requests, or skips some. So each answer settles the oldest doubt that it fits.
+// unansweredRequests lists the requests whose responses may still arrive, oldest first. A unit responds to its
+// requests in order, although it may skip some. So each response is assigned to the oldest request that it matches.
 type unansweredRequests struct {
-	entries         []unansweredRequest
-	hasOddResponses [256]bool // the unit has given an answer of an unusual size, so sizes tell nothing
+	entries []unansweredRequest
+	// hasOddResponses marks the units that have sent a response with an unexpected size, value or address. The size
+	// of a response from such a unit does not identify the request.
+	hasOddResponses [256]bool
 
-	respondsAs map[byte]byte // by unit: the other one that its answers have named
-	// directMisses counts the doubts about unit 255. Any answer to a request for it sets mostDirectMisses.
+	// respondsAs maps a requested unit to the different unit number that its responses have carried.
+	respondsAs map[byte]byte
+	// directMisses counts the unanswered requests to unit 255. Any response to such a request sets it to
+	// maxDirectMisses.
 	directMisses int
 }
 
-// acceptsAnyUnit reports whether the answer to a request for a unit may name any other. If unit 255 always were loose, a
-// dead one would hold back all others.
+// acceptsAnyUnit reports whether the response to a request for unit may carry any unit number. For unit 255 that is
+// only true at first, because a dead unit 255 would otherwise keep blocking all other units.
 func (s *unansweredRequests) acceptsAnyUnit(unit byte) bool {
 	return unit == broadcast || (unit == directUnit && s.directMisses < maxDirectMisses)
 }
 
-// respondingUnit returns the unit that the answers to requests for this one name.
+// respondingUnit returns the unit number that is expected in responses to requests for unit.
 func (s *unansweredRequests) respondingUnit(unit byte) byte {
 	if name, ok := s.respondsAs[unit]; ok {
 		return name
@@ -57,7 +65,7 @@ func (s *unansweredRequests) respondingUnit(unit byte) byte {
 	return unit
 }
 
-// mayConfuse reports whether the answers of two units may look the same.
+// mayConfuse reports whether responses from the units a and b may look the same.
 func (s *unansweredRequests) mayConfuse(a, b byte) bool {
 	if s.acceptsAnyUnit(a) || s.acceptsAnyUnit(b) {
 		return true
@@ -66,7 +74,7 @@ func (s *unansweredRequests) mayConfuse(a, b byte) bool {
 	return responderA == responderB || responderA == b || responderB == a
 }
 
-// noteRespondingUnit learns from the unit that the answer to a request names.
+// noteRespondingUnit records which unit number the response to a request carried.
 func (s *unansweredRequests) noteRespondingUnit(request, response []byte) {
 	if request[0] == directUnit {
 		s.directMisses = maxDirectMisses
@@ -79,7 +87,8 @@ func (s *unansweredRequests) noteRespondingUnit(request, response []byte) {
 	}
 }
 
-// matchOf is the function fitOf, with what is known of the request's unit.
+// matchOf is like the function matchOf, but also checks the unit number against what is known about the request's
+// unit.
 func (s *unansweredRequests) matchOf(request, p []byte) match {
 	if p[0] != request[0] && p[0] != s.respondingUnit(request[0]) && !s.acceptsAnyUnit(request[0]) {
 		return noMatch
@@ -93,12 +102,12 @@ func (s *unansweredRequests) hasSameTarget(a, b []byte) bool {
 	return a[1] == b[1] && s.mayConfuse(a[0], b[0])
 }
 
-// count returns how many doubts are not forgotten.
+// count returns the number of entries that have not expired.
 func (s *unansweredRequests) count(now time.Duration) int {
 	return len(slices.DeleteFunc(slices.Clone(s.entries), func(d unansweredRequest) bool { return d.forgetAt <= now }))
 }
 
-// add notes a request without an answer.
+// add records an unanswered request, and removes entries that are no longer needed.
 func (s *unansweredRequests) add(now time.Duration, d unansweredRequest) {
 	if d.request[0] == directUnit {
 		s.directMisses = min(s.directMisses+1, maxDirectMisses)
@@ -121,7 +130,8 @@ func (s *unansweredRequests) add(now time.Duration, d unansweredRequest) {
 	s.entries = append(s.entries, d)
 }
 
-// holdUntil returns until when a request has to wait. Writes go on: their answers name the address.
+// holdUntil returns the time until which a request is blocked. Only an entry with blocksAll blocks a write, because
+// the response to a write contains its address.
 func (s *unansweredRequests) holdUntil(now time.Duration, request []byte) (until time.Duration) {
 	for i := range s.entries {
 		switch d := &s.entries[i]; {
@@ -141,19 +151,20 @@ func (s *unansweredRequests) holdUntil(now time.Duration, request []byte) (until
 	return until
 }
 
-// expects reports whether p begins as the usual answer to a doubt does.
+// expects reports whether p begins like the normal response to one of the unanswered requests.
 func (s *unansweredRequests) expects(now time.Duration, p []byte) bool {
 	return slices.ContainsFunc(s.entries, func(d unansweredRequest) bool { return d.forgetAt > now && s.matchOf(d.request, p) == exactMatch })
 }
 
-// candidates are the doubts that an answer fits.
+// candidates summarises the unanswered requests that a response matches.
 type candidates struct {
-	oldest int // its index; -1: there is none
-	// Some are live; some are of another request than that under way; some are both.
+	oldest int // index of the oldest matching request, or -1
+	// These fields say whether any matching request is live, whether any differs from the request in flight, and
+	// whether any is both.
 	hasLive, hasDifferent, hasLiveDifferent bool
 }
 
-// candidatesFor returns the doubts that an answer fits at least as well as least.
+// candidatesFor finds the unanswered requests that a response matches at least as well as minMatch.
 func (s *unansweredRequests) candidatesFor(now time.Duration, response, inFlight []byte, minMatch match) candidates {
 	c := candidates{oldest: -1}
 	mayBeAny := inFlight != nil && response[0] != inFlight[0] && isWildcardUnit(response[0])
@@ -175,16 +186,19 @@ func (s *unansweredRequests) candidatesFor(now time.Duration, response, inFlight
 	return c
 }
 
-// remove removes a doubt.
+// remove removes the entry at index i, and returns it.
 func (s *unansweredRequests) remove(i int) unansweredRequest {
 	d := s.entries[i]
 	s.entries = slices.Delete(s.entries, i, i+1)
 	return d
 }
 
-// removeForOtherMaster removes the newest doubt if it is another master's and the answer fits it. That master cannot
-// be held back, so its answer may really be that of an older doubt. Then the older one stands for both. It
-// is prolonged only once: else a master that polls often would keep it for ever.
+// removeForOtherMaster removes and returns the newest entry, if it is another master's request and the response
+// matches it.
+//
+// The bus cannot delay that master's requests, so the response may really belong to an older live entry. That entry
+// then stands for both requests, and stays live for longer. It is extended only once, or a master that polls often
+// would keep it live forever.
 func (s *unansweredRequests) removeForOtherMaster(now time.Duration, response []byte) (d unansweredRequest, ok bool) {
 	last := len(s.entries) - 1
 	if last < 0 || !s.entries[last].isFromOtherMaster || s.matchOf(s.entries[last].request, response) == noMatch {
@@ -204,13 +218,13 @@ func (s *unansweredRequests) removeForOtherMaster(now time.Duration, response []
 	return d, true
 }
 
-// otherMasterWaitsFor reports whether a unit owes another master an answer.
+// otherMasterWaitsFor reports whether another master has an unanswered request to the unit.
 func (s *unansweredRequests) otherMasterWaitsFor(now time.Duration, unit byte) bool {
 	return slices.ContainsFunc(s.entries, func(d unansweredRequest) bool { return d.isFromOtherMaster && d.forgetAt > now && d.request[0] == unit })
 }
 
-// removeSkipped removes the doubts that a unit has skipped: it has answered a request that was sent later.
-// An exception shows nothing, since a unit that is still at work may send "busy" at once.
+// removeSkipped removes the requests that a unit has skipped, as shown by its response to a later request. An
+// exception proves nothing, because a unit that is still working may immediately respond with "busy".
 func (s *unansweredRequests) removeSkipped(later unansweredRequest, response []byte) {
 	if sent := later.sentAt; !isException(response) && later.request[0] == response[0] {
 		s.entries = slices.DeleteFunc(s.entries, func(d unansweredRequest) bool {
@@ -221,7 +235,8 @@ func (s *unansweredRequests) removeSkipped(later unansweredRequest, response []b
 	}
 }
 
-// prolong makes the doubts last longer, because no answer could arrive for a while after since.
+// prolong extends the deadlines of the entries that were live at since. It is called when no response could arrive
+// for the duration by.
 func (s *unansweredRequests) prolong(since, by time.Duration) {
 	for i := range s.entries {
 		if d := &s.entries[i]; d.liveUntil > since {
@@ -231,7 +246,7 @@ func (s *unansweredRequests) prolong(since, by time.Duration) {
 	}
 }
 
-// settledAt returns when the last doubt about an own request stops being live.
+// settledAt returns the time after which none of our own unanswered requests is live.
 func (s *unansweredRequests) settledAt() (at time.Duration) {
 	for _, d := range s.entries {
 		if !d.isFromOtherMaster {

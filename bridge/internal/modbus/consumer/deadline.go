@@ -7,40 +7,42 @@ import (
 )
 
 const (
-	// TypicalTimeout is a little less than the timeout of most Modbus programs, which is 1 s.
+	// TypicalTimeout is slightly less than the timeout of most Modbus programs, which is 1 s.
 	TypicalTimeout = 900 * time.Millisecond
-	// tcpReadLimit is how long a read by Modbus TCP waits for its turn.
+	// tcpReadLimit is how long a read from a Modbus TCP client may wait for its turn on the bus.
 	tcpReadLimit = 10 * time.Second
-	// sendLimit bounds all waits for a turn, as session.MaxAnswerWithin does.
+	// sendLimit caps every default wait for a turn on the bus. It equals session.MaxAnswerWithin.
 	sendLimit = time.Minute
-	// slack is for the network and the agents, beyond the measured round trip.
+	// slack allows for delays in the network and the agents, in addition to the measured round trip.
 	slack = 500 * time.Millisecond
 )
 
-// Way is how a program gets its answers.
+// Way says how a program receives its responses.
 type Way uint8
 
-// The ways of a program.
+// The values of Way.
 const (
-	Stream   Way = iota // RTU, and an answer cannot be taken back
-	PTY                 // RTU, and a Handover sees whether the program still waits
+	Stream   Way = iota // RTU, where a response cannot be taken back once it is written
+	PTY                 // RTU on a PTY, where a Handover checks whether the program is still waiting
 	Numbered            // Modbus TCP
 )
 
-// Bus is what a consumer knows of a bus. The zero value has the defaults.
+// Bus holds what a consumer knows about a bus. The zero value uses the defaults.
 type Bus struct {
 	modbus.Config
-	RoundTrip time.Duration // to its owner
-	// AnswerWithin is the user's limit for all of a request. 0: the defaults.
+	RoundTrip time.Duration // network round trip to the bus's owner
+	// AnswerWithin is the user's limit for the total time of a request. 0 selects the default deadlines.
 	AnswerWithin time.Duration
-	// IsOldOwner says that the owner runs 0.2.0. It reports a silent unit too late for libmodbus, and the
-	// clients of a port take no turns there. So a Modbus TCP request gets Patience for all.
+	// IsOldOwner is true if the owner runs version 0.2.0. That version reports a silent unit too late for libmodbus,
+	// and does not let the clients of one port take turns. So a Modbus TCP request gets only TypicalTimeout in
+	// total.
 	IsOldOwner bool
 }
 
-// Deadlines returns two times since the program has sent a request. The request reaches the wire before
-// send, or never: that protects the unit from a late write. Its answer reaches the program before answer,
-// or never: that protects an RTU program from a late value.
+// Deadlines returns two deadlines, both measured from the moment at which the program sent the request.
+//
+// The request reaches the bus before send or not at all, which protects the unit from a late write. The response
+// reaches the program before response or not at all, which protects an RTU program from a late value.
 func (b Bus) Deadlines(way Way, request []byte) (send, response time.Duration) {
 	switch isRead := modbus.IsRead(request); {
 	case b.AnswerWithin > 0:
@@ -52,19 +54,20 @@ func (b Bus) Deadlines(way Way, request []byte) (send, response time.Duration) {
 	case !isRead:
 		send = TypicalTimeout
 	case way == PTY:
-		send = b.LateLimit() + slack // an answer that may still come holds the read back for that long
+		send = b.LateLimit() + slack // an earlier, unanswered request can block the read for this long
 	default:
 		send = tcpReadLimit
 	}
-	if b.Server { // the request under way may take a whole timeout
+	if b.Server { // the request in flight may need a whole timeout
 		send += b.AnswerTimeout()
 	}
 	send = min(send, sendLimit)
 	return send, send + b.AnswerTimeout() + b.WireTime(len(request)+modbus.ExpectedResponseSize(request)) + b.RoundTrip + slack
 }
 
-// Arrival returns the time within which a request must reach the owner. Only a write to a Modbus TCP server
-// has less time for that than for the wire: it may wait for the request under way, but not for an outage.
+// Arrival returns the time within which a request must reach the owner. That is normally the send deadline. It is
+// shorter for a write to a Modbus TCP server, which may wait for the request in flight but must not wait for the end
+// of an outage.
 func (b Bus) Arrival(way Way, request []byte) time.Duration {
 	if b.AnswerWithin == 0 && !modbus.IsRead(request) {
 		return TypicalTimeout

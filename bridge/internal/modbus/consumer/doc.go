@@ -1,7 +1,7 @@
-// Package consumer has the decisions about Modbus on a program's host. It does no I/O of its own, and
-// starts no goroutine; package use drives it.
+// Package consumer makes the Modbus decisions on a program's host. It does no I/O of its own, and starts no
+// goroutine. Package use drives it.
 //
-//	Bus.Deadlines   by when a request is sent, and by when its answer is handed over
-//	Handover        gives an answer to a program on a PTY only if the program still waits for it
-//	Record          counts how requests end, and collects the evidence for problems
+//	Bus.Deadlines   computes the deadlines for sending a request and for delivering its response
+//	Handover        delivers a response to a program on a PTY only if the program is still waiting for it
+//	Record          counts how requests end, and records symptoms of problems
 package consumer

@@ -7,27 +7,28 @@ import (
 )
 
 const (
-	// Within fastAnswer and its time on the wire, but at most fastLimit, any program is taken to wait for an
-	// answer. libmodbus waits 500 ms.
+	// A response is fast if it arrives within fastResponse plus its transmission time, and at most within fastLimit.
+	// Every program is assumed to wait that long. libmodbus waits for 500 ms.
 	fastResponse = 200 * time.Millisecond
 	fastLimit    = 400 * time.Millisecond
-	// promptRead is how soon a program that waits reads its input.
+	// promptRead is the time within which a waiting program normally reads its input.
 	promptRead = 10 * time.Millisecond
-	// promptLimit is how long such a program may need on a loaded machine.
+	// promptLimit is the time that such a program may need on a heavily loaded host.
 	promptLimit = 200 * time.Millisecond
-	// minPollInterval and lastLook bound the pause between two looks at the PTY.
+	// minPollInterval and maxPollInterval limit the time between two checks of the PTY.
 	minPollInterval = time.Millisecond
 	maxPollInterval = 20 * time.Millisecond
-	// habitCount is how many times in a row a program must do something until it counts as its habit.
+	// habitCount is how many times a program must do something before the Handover relies on it.
 	habitCount = 2
-	// cautiousResponses is for how many answers a program counts as out of step after it has left bytes unread.
+	// cautiousResponses is the number of responses that are treated as slow after a program has left bytes unread.
 	cautiousResponses = 8
 )
 
-// Terminal is a PTY, as far as its program's input can be seen.
+// Terminal gives access to the unread input of the program on a PTY.
 type Terminal interface {
-	// Unread returns how many bytes the program has not read yet. isBusy says that the program may have
-	// written or flushed before that, and the Handover was not told yet. Without isSeen nothing is known.
+	// Unread returns the number of bytes that the program has not read yet. isBusy is true if the program may have
+	// written or flushed, and the Handover has not been notified yet. If isVisible is false, the input cannot be
+	// inspected and the other results are meaningless.
 	Unread() (n int, isBusy, isVisible bool)
 	// TakeBack removes the unread bytes, and returns their number.
 	TakeBack() int
@@ -36,60 +37,63 @@ type Terminal interface {
 // The states of a Handover.
 const (
 	idle      = iota
-	held      // the answer waits until the terminal is not busy
-	probing   // the program has got its first byte
-	delivered // the program has got all of it, and was not seen to read it
+	held      // the response is waiting until the terminal is no longer busy
+	probing   // only the first byte of the response has been written to the PTY
+	delivered // the whole response has been written, but the program has not been seen to read it
 )
 
-// Handover gives answers to a program on a PTY. Many programs never drop their input, so an answer that
-// comes after their timeout passes for that of their next request, and so on for ever. Taking it back at
-// that request is too late, since the program reads at once.
+// Handover delivers responses to a program on a PTY.
 //
-// So a slow answer's first byte goes alone. The rest follows if the program reads that byte without having
-// sent anything. One stray byte can fail a read, but gives no wrong value. Answers go whole if they are
-// fast, if the program drops its input before each request, or if it is known to sleep until after now:
-// such scripts often read only what is there.
+// Many programs never flush their input. If a response arrives after their timeout, they mistake it for the response
+// to their next request, and stay one response behind forever. Removing the response when the next request arrives
+// is too late, because the program reads immediately.
 //
-// Set Terminal and Write before its use. It is not safe for concurrent use.
+// So for a slow response, the Handover first writes only one byte. It writes the rest if the program reads that byte
+// without having sent anything. One stray byte can make a read fail, but cannot cause a wrong value.
+//
+// A response is written whole if it is fast, if the program flushes its input before each request, or if the program
+// is known to be still sleeping. Scripts that sleep often read only the bytes that are already there.
+//
+// Set Terminal and Write before the first use. A Handover is not safe for concurrent use.
 type Handover struct {
 	Terminal Terminal
 	Write    func(p []byte)
 
-	requestAt     time.Duration // the program's latest request
+	requestAt     time.Duration // when the program sent its latest request
 	state         int
 	response      Response
-	offeredAt     time.Duration // when the program got the first byte, or all
-	unreadAt      time.Duration // when that was last seen unread
-	isSlow        bool          // of the answer
-	hasSlept      bool          // before the program read the first byte, so it may never read the rest
-	isDonePending bool          // the answer's Done was not called yet
+	offeredAt     time.Duration // when the first byte, or the whole response, was written
+	unreadAt      time.Duration // when the first byte was last seen to be unread
+	isSlow        bool          // the current response arrived too late to count as fast
+	hasSlept      bool          // the program slept before reading the first byte, so it may never read the rest
+	isDonePending bool          // response.Done has not been called yet
 
-	hadStrayByte    bool          // the last first byte has lain until the program's next request
-	hasFlushed      bool          // since the latest request
-	flushes         int           // requests in a row after a flush
-	promptReads     int           // answers that the program has read at once
-	sleepTime       time.Duration // it has read an answer this long after its request, and not at once
-	shortestTimeout time.Duration // the shortest time after which it has gone on without an answer; 0: never
-	cautionLeft     int           // this many more answers are not fast, however soon they come
+	hadStrayByte    bool          // the last first byte was still unread when the program wrote again
+	hasFlushed      bool          // the program has flushed its input since its latest request
+	flushes         int           // number of consecutive requests that followed a flush
+	promptReads     int           // number of responses that the program has read immediately
+	sleepTime       time.Duration // how long after its request the program read a response, if it slept; otherwise 0
+	shortestTimeout time.Duration // shortest time after which the program has given up on a response; 0 if it never has
+	cautionLeft     int           // number of further responses to treat as slow, however soon they arrive
 }
 
-// Response is an answer for a Handover.
+// Response is a Modbus response for a Handover to deliver.
 type Response struct {
 	Frame    []byte
-	WireTime time.Duration // of request and answer
-	// Until is when it is dropped. Blind is when it is dropped if the terminal cannot be seen.
+	WireTime time.Duration // transmission time of the request and the response
+	// The response is dropped at Until, or already at BlindUntil if the terminal's input cannot be inspected.
 	Until, BlindUntil time.Duration
-	// Done is called once. isGiven: the program has got the whole answer.
+	// Done is called exactly once. isDelivered is true if the whole response was written to the program.
 	Done func(isDelivered bool)
 }
 
-// NoteFlush notes that the program has dropped its input.
+// NoteFlush records that the program has flushed its input.
 func (h *Handover) NoteFlush() {
 	h.hasFlushed = true
 	h.end(false)
 }
 
-// NoteWrite notes that the program has written bytes. It waits for no earlier answer then.
+// NoteWrite records that the program has written bytes, and so no longer waits for an earlier response.
 func (h *Handover) NoteWrite(now time.Duration) {
 	if h.state == probing || h.state == delivered {
 		h.hadStrayByte = h.state == probing && h.sleepTime == 0
@@ -104,7 +108,7 @@ func (h *Handover) NoteWrite(now time.Duration) {
 	h.end(false)
 }
 
-// NoteRequest notes a whole request.
+// NoteRequest records that the program has sent a complete request.
 func (h *Handover) NoteRequest(now time.Duration) {
 	h.flushes++
 	if !h.hasFlushed {
@@ -114,14 +118,14 @@ func (h *Handover) NoteRequest(now time.Duration) {
 	h.hasFlushed = false
 }
 
-// NoteTimeout notes that the program has waited only this long for an answer.
+// NoteTimeout records that the program gave up on a response after the given time.
 func (h *Handover) NoteTimeout(after time.Duration) {
 	if h.shortestTimeout == 0 || after < h.shortestTimeout {
 		h.shortestTimeout = after
 	}
 }
 
-// Offer takes the answer to the latest request. Call Step next.
+// Offer starts the delivery of the response to the latest request. The caller must call Step next.
 func (h *Handover) Offer(a Response) {
 	h.state = held
 	h.response = a
@@ -129,7 +133,7 @@ func (h *Handover) Offer(a Response) {
 	h.hasSlept = false
 }
 
-// Stop takes back a first byte whose rest would never follow.
+// Stop ends the current delivery. If only the first byte was written, Stop takes it back.
 func (h *Handover) Stop() {
 	if h.state == probing {
 		h.Terminal.TakeBack()
@@ -145,18 +149,19 @@ func (h *Handover) end(isDelivered bool) {
 	}
 }
 
-// beCautious lets the next answers go as slow ones. A fast answer does not prolong that, since a program
-// that reads only once would never get a whole answer again.
+// beCautious makes the Handover treat the next responses as slow. A fast response does not extend that period, or a
+// program that reads only once for each response would never get a whole response again.
 func (h *Handover) beCautious() {
 	if h.cautionLeft == 0 || h.isSlow {
 		h.cautionLeft = cautiousResponses
 	}
 }
 
-// isPrompt reports whether the program is known to read at once while it waits.
+// isPrompt reports whether the program is known to read immediately while it waits for a response.
 func (h *Handover) isPrompt() bool { return h.promptReads >= habitCount && h.sleepTime == 0 }
 
-// Step looks at the terminal, and returns when to call it again. That may be modbus.Never.
+// Step checks the terminal and advances the delivery. It returns the time at which to call it again, which may be
+// modbus.Never.
 func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 	if h.state == idle {
 		return modbus.Never
@@ -178,20 +183,22 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 	case unread == 0:
 		if h.unreadAt <= h.offeredAt+promptRead {
 			h.promptReads++
-		} else if !h.isPrompt() { // else its machine was busy
+		} else if !h.isPrompt() { // a program that is normally prompt was only delayed by a busy host
 			h.sleepTime = h.unreadAt - h.requestAt
 			h.cautionLeft = 0
 			h.hasSlept = true
 		}
 		return h.deliver(now, h.response.Frame[1:])
 	case mayTakeBackProbe && now >= h.offeredAt+promptLimit:
-		// A stray byte ends a read early: libmodbus waits only 0.5 s for the next one. If the answer takes
-		// longer, its first byte would be the next stray one, and so on for ever. That of a fast answer stays,
-		// since it shows how long a script sleeps.
-		if h.Terminal.TakeBack() == 0 { // it was read just now
+		// Take the unread first byte back. A stray byte ends the next read early, because libmodbus waits only 0.5 s
+		// for the following byte. If the next response takes longer, its first byte becomes a stray byte too, and
+		// this repeats forever. For a script, the first byte of a fast response stays, because it reveals how long
+		// the script sleeps.
+		if h.Terminal.TakeBack() == 0 { // the program has just read the byte
 			return now + minPollInterval
 		}
-		h.promptReads = min(h.promptReads, habitCount-1) // if it has begun to sleep, the next byte waits for it
+		// The program may have started to sleep before it reads. If so, the next first byte must wait for it.
+		h.promptReads = min(h.promptReads, habitCount-1)
 		h.hadStrayByte = false
 		h.end(false)
 		return modbus.Never
@@ -200,7 +207,8 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 	return now + min(max((now-h.offeredAt)/2, minPollInterval), maxPollInterval)
 }
 
-// decideWhole decides whether the program is taken to wait for the answer that is held.
+// decideWhole reports whether the held response is written whole, on the assumption that the program is still
+// waiting for it. It also updates isSlow and cautionLeft.
 func (h *Handover) decideWhole(now time.Duration) bool {
 	fast := min(fastResponse+h.response.WireTime, fastLimit)
 	took := now - h.requestAt
@@ -223,7 +231,7 @@ func (h *Handover) probe(now time.Duration) (wake time.Duration) {
 	return now + minPollInterval
 }
 
-// deliver writes the answer, or its rest.
+// deliver writes the whole response, or the part after the first byte.
 func (h *Handover) deliver(now time.Duration, p []byte) (wake time.Duration) {
 	h.Write(p)
 	isRest := h.state == probing
@@ -237,8 +245,8 @@ func (h *Handover) deliver(now time.Duration, p []byte) (wake time.Duration) {
 	return now + promptRead
 }
 
-// checkDelivered looks whether the program has read the answer at once. If it usually does, and has not, it
-// may have given up before this agent read its request. Then only the first byte stays.
+// checkDelivered checks whether the program read the response immediately. If it normally does but has not, it may
+// have timed out before this agent even read its request. All but the first byte are then taken back.
 func (h *Handover) checkDelivered(now time.Duration, unread int, isVisible bool) (wake time.Duration) {
 	switch {
 	case !isVisible:
@@ -253,7 +261,7 @@ func (h *Handover) checkDelivered(now time.Duration, unread int, isVisible bool)
 		if n == len(h.response.Frame) {
 			return h.probe(now)
 		}
-		h.Write(h.response.Frame[len(h.response.Frame)-n:]) // the program has begun to read
+		h.Write(h.response.Frame[len(h.response.Frame)-n:]) // the program has started to read, so restore the rest
 	}
 	return modbus.Never
 }

@@ -21,13 +21,13 @@ type Notes struct {
 // PlainDevice is a device that receives Modbus RTU requests although its rule has no protocol.
 type PlainDevice struct {
 	Name, Host string
-	Line       line.Settings // in force during these requests; zero: not known
+	Line       line.Settings // the settings that were in force during the requests; zero if unknown
 }
 
 // NotesOf returns the notes of a record. It is not a method, because package use exports Record.
 func NotesOf(r *Record) *Notes { return &r.notes }
 
-// SetWait records for how much longer the owner rejects all requests; 0: it accepts them.
+// SetWait records for how much longer the owner rejects all requests. 0 means that it accepts them.
 func (n *Notes) SetWait(left time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -41,7 +41,7 @@ func (n *Notes) SetPlain(d PlainDevice) {
 	n.plain = d
 }
 
-// Current returns the note that applies, without an object. It is zero if there is none.
+// Current returns the note that applies now, or the zero value. The note's object is left empty.
 func (n *Notes) Current() problem.Problem {
 	n.mu.Lock()
 	defer n.mu.Unlock()

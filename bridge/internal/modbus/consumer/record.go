@@ -15,44 +15,46 @@ const Overlap = 80 * time.Millisecond
 // End is how a program's request has ended.
 type End uint8
 
-// The ends of a request.
+// The values of End.
 const (
-	Answered   End = iota // the program has got the answer, or the request was a broadcast
-	Unanswered            // it may have been sent, and no answer came in time
-	Unsent                // it was not sent, and never will be
-	Cancelled             // the same, because its program has replaced it or has left
-	Late                  // its answer came when the program waited no more
+	Answered   End = iota // the program received the response, or the request was a broadcast
+	Unanswered            // the request may have been sent, but no response arrived in time
+	Unsent                // the request was not sent, and never will be
+	Cancelled             // the request was not sent, because its program replaced it or disconnected
+	Late                  // the response arrived after the program had stopped waiting
 )
 
-// Counts has the number of requests by their End.
+// Counts holds the number of requests for each End.
 type Counts struct{ Answered, Unanswered, Unsent, Cancelled, Late uint64 }
 
-// Record has the counts and the evidence of one attachment, over all its sessions. The zero value is
-// ready. It is safe for concurrent use.
+// Record counts the requests of one attachment over all its sessions, and records symptoms of problems. The zero
+// value is ready for use. It is safe for concurrent use.
 type Record struct {
 	notes Notes
 
 	mu     sync.Mutex
 	counts Counts
 
-	lateAt, impatientAt, wrongWayAt time.Time     // the last evidence of each
-	overlaps                        [2]time.Time  // the last two
-	lateAfter                       time.Duration // of the last late answer; 0: not known
-	impatientWait                   time.Duration // of the last impatient program
-	isRTU                           bool          // of mixed: a program has sent RTU to a port for Modbus TCP
+	lateAt, impatientAt, wrongWayAt time.Time     // when NoteLate, NoteImpatient and NoteWrongWay were last called
+	overlaps                        [2]time.Time  // times of the last two overlaps, oldest first
+	lateAfter                       time.Duration // how long the last late response took; 0 if unknown
+	impatientWait                   time.Duration // how long the last impatient program waited
+	isRTU                           bool          // at wrongWayAt, a program sent RTU to a Modbus TCP port, not the reverse
 
-	failingSince, failedAt time.Time // the first and the last failure in a row; zero: there is none
-	isNoRequest            bool      // the last one were bytes that are no request
+	// failingSince and failedAt are the times of the first and the last of the consecutive failures. failingSince is
+	// zero if requests are not failing.
+	failingSince, failedAt time.Time
+	isNoRequest            bool // the last failure was caused by bytes that are not a request
 }
 
-// Counts returns how the requests have ended so far.
+// Counts returns the number of requests that have ended in each way.
 func (r *Record) Counts() Counts {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.counts
 }
 
-// Count counts the end of a request.
+// Count records how a request ended.
 func (r *Record) Count(e End) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,7 +67,7 @@ func (r *Record) Count(e End) {
 	}
 }
 
-// Excuse says that the requests so far have failed for a cause that has a problem or a note of its own.
+// Excuse forgets the failures so far. Call it if their cause is reported as a separate problem or note.
 func (r *Record) Excuse() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -80,14 +82,14 @@ func (r *Record) failLocked(isNoRequest bool) {
 	}
 }
 
-// NoteNoRequest notes that a program has sent bytes that are no request.
+// NoteNoRequest records that a program has sent bytes that are not a request.
 func (r *Record) NoteNoRequest() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.failLocked(true)
 }
 
-// NoteLate notes an answer that came this long after its request, and too late; 0: not known.
+// NoteLate records a response that arrived too late. after is the time since its request, or 0 if that is unknown.
 func (r *Record) NoteLate(after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,7 +97,8 @@ func (r *Record) NoteLate(after time.Duration) {
 	r.lateAfter = after
 }
 
-// NoteImpatient notes that a program whose answers cannot be taken back has waited less than its deadline.
+// NoteImpatient records that a program gave up before the response deadline, although its responses cannot be taken
+// back.
 func (r *Record) NoteImpatient(waited time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,15 +106,15 @@ func (r *Record) NoteImpatient(waited time.Duration) {
 	r.impatientWait = waited
 }
 
-// NoteOverlap notes a sign of two programs on one PTY, such as a request within Overlap after a read that
-// has not ended. One sign alone may come from a stall of the agent.
+// NoteOverlap records a sign that two programs are using one PTY, such as a request within Overlap of a read that is
+// still in flight. A single sign is not reported, because a stall of the agent can cause it.
 func (r *Record) NoteOverlap() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.overlaps = [2]time.Time{r.overlaps[1], time.Now()}
 }
 
-// NoteWrongWay notes that a program has sent Modbus TCP where the way is RTU, or the reverse.
+// NoteWrongWay records that a program has sent Modbus TCP where RTU is expected, or the reverse.
 func (r *Record) NoteWrongWay(expected Way) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -121,7 +124,7 @@ func (r *Record) NoteWrongWay(expected Way) {
 
 func isRecent(t time.Time) bool { return !t.IsZero() && time.Since(t) < modbus.FaultMemory }
 
-// Problem returns the problem that explains most, without an object. It is zero if there is none.
+// Problem returns the most specific current problem, or the zero value. The problem's object is left empty.
 func (r *Record) Problem() problem.Problem {
 	r.mu.Lock()
 	defer r.mu.Unlock()
