@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// mostLinks is how many symbolic links a path may have, as for the kernel. It ends loops of links.
-const mostLinks = 40
+// maxLinks is how many symbolic links a path may have, as for the kernel. It ends loops of links.
+const maxLinks = 40
 
 // end is the name that trail uses for the end of a path. It is empty, because inotify gives
 // no name for events of the watched file itself.
@@ -56,7 +56,7 @@ func trail(path string) map[string]map[string]bool {
 			dir = filepath.Join(dir, name)
 			continue
 		}
-		if links++; links > mostLinks {
+		if links++; links > maxLinks {
 			return steps
 		}
 		if filepath.IsAbs(target) {

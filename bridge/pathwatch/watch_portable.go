@@ -20,11 +20,11 @@ const pollInterval = 500 * time.Millisecond
 func Watch(ctx context.Context, of Of, changed func(), paths ...string) error {
 	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
-	seen := look(paths)
+	seen := statAll(paths)
 	changed()
 	for chans.Wait(ctx, ticker.C) {
 		before := seen
-		seen = look(paths)
+		seen = statAll(paths)
 		if !slices.EqualFunc(before, seen, of.isSame) {
 			changed()
 		}
@@ -32,8 +32,8 @@ func Watch(ctx context.Context, of Of, changed func(), paths ...string) error {
 	return nil
 }
 
-// look returns the file at each path; nil where there is none.
-func look(paths []string) []fs.FileInfo {
+// statAll returns the file at each path; nil where there is none.
+func statAll(paths []string) []fs.FileInfo {
 	files := make([]fs.FileInfo, len(paths))
 	for i, path := range paths {
 		if info, err := os.Stat(path); err == nil {

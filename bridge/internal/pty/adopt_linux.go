@@ -72,7 +72,7 @@ func (p *PTY) Suspend() (State, error) {
 func Adopt(c Config, master *os.File, s *State) (*PTY, error) {
 	p, err := newPTY(&c)
 	if err == nil {
-		p.master, err = takeOver(master)
+		p.master, err = duplicateMaster(master)
 	}
 	_ = master.Close()
 	if err == nil {
@@ -86,8 +86,8 @@ func Adopt(c Config, master *os.File, s *State) (*PTY, error) {
 	return p, nil
 }
 
-// takeOver returns a duplicate of the master, because master itself is in the runtime's poller.
-func takeOver(master *os.File) (*rawio.File, error) {
+// duplicateMaster returns a duplicate of the master, because master itself is in the runtime's poller.
+func duplicateMaster(master *os.File) (*rawio.File, error) {
 	fd, err := rawio.Duplicate(master)
 	if err != nil {
 		return nil, err
@@ -120,8 +120,8 @@ func (p *PTY) adopt(c Config, s *State) error {
 		return nil
 	}
 	return p.control(func(fd int) error {
-		p.order.begin(fd, p.path, p.reader.usualFirst())
-		p.order.settle(fd, new(unix.Termios)) // Read has not read the modes yet
+		p.order.begin(fd, p.path, p.reader.guessFirst())
+		p.order.forgetHandled(fd, new(unix.Termios)) // Read has not read the modes yet
 		return nil
 	})
 }
@@ -149,7 +149,7 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	}
 	events, err := poll(fd)
 	if err == nil && events&unix.POLLHUP != 0 {
-		err = p.tidy(fd)
+		err = p.resetAfterClose(fd)
 	}
 	return err
 }
@@ -160,7 +160,7 @@ func (p *PTY) adoptState(fd int, s *State) error {
 // namespace of its own, as systemd gives to services with ProtectSystem, these mounts vanish
 // some time after its end.
 func (p *PTY) findNode(fd int) error {
-	p.byPath = true
+	p.opensByPath = true
 	peer, err := p.openPeer(fd)
 	if errors.Is(err, unix.EBUSY) {
 		return checkExclusiveNode(fd, p.path)
@@ -243,6 +243,6 @@ func newPTY(c *Config) (*PTY, error) {
 	p.writePark = p.writeAttempt
 	p.reader.readPark = p.reader.readAttempt
 	p.order.openSlave = func(master int) (int, error) { return p.openSlave(master, unix.O_RDONLY) }
-	p.framed.Store(hasFrame(c.Line))
+	p.isCustomFrame.Store(hasCustomFrame(c.Line))
 	return p, nil
 }

@@ -74,7 +74,7 @@ type instancePool struct {
 	unused []int
 }
 
-func (p *instancePool) take() (fd int, err error) {
+func (p *instancePool) get() (fd int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch last := len(p.unused) - 1; {
@@ -109,7 +109,7 @@ func (p *instancePool) closeUnused() {
 
 // newRecorder records the calls on a terminal from now on. Its errors say what to do.
 func newRecorder(master int, path string) (*recorder, error) {
-	inotify, err := instances.take()
+	inotify, err := instances.get()
 	if err != nil {
 		return nil, err
 	}
@@ -137,8 +137,8 @@ func (r *recorder) add(fd int, events uint32, kind call) error {
 	return unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events | unix.EPOLLET, Fd: int32(kind)})
 }
 
-// take returns the calls since the last take. It makes raw system calls, for the reasons of package rawio.
-func (r *recorder) take() (c calls) {
+// collect returns the calls since the last take. It makes raw system calls, for the reasons of package rawio.
+func (r *recorder) collect() (c calls) {
 	var events [callKinds]unix.EpollEvent
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(r.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
 	if errno != 0 {

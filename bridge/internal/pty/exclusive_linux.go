@@ -35,7 +35,7 @@ func (p *PTY) clearExclusive(master int) error {
 // checkExclusive calls clearExclusive after each close by an app, also by one that Read has never
 // noticed.
 func (p *PTY) checkExclusive(master int) error {
-	if !p.closedByApp.Swap(false) {
+	if !p.closedByProgram.Swap(false) {
 		return nil
 	}
 	if err := p.clearExclusive(master); !errors.Is(err, unix.EBUSY) {
@@ -47,13 +47,13 @@ func (p *PTY) checkExclusive(master int) error {
 	return ErrExclusive
 }
 
-// tidy prepares a closed terminal for the next app. It leaves an exclusive one to checkExclusive.
-func (p *PTY) tidy(master int) error {
+// resetAfterClose prepares a closed terminal for the next app. It leaves an exclusive one to checkExclusive.
+func (p *PTY) resetAfterClose(master int) error {
 	err := p.discardInput(master)
 	if err == nil {
 		_ = p.clearExclusive(master) // checkExclusive tries again
 	}
-	p.closedByApp.Store(true)
+	p.closedByProgram.Store(true)
 	if errors.Is(err, unix.EBUSY) {
 		return nil
 	}

@@ -13,27 +13,27 @@ import (
 // misses: it reports two opens at the same moment as one. Processes of other PID namespaces, and without
 // root those of other users, are not found. It is safe for concurrent use.
 type holders struct {
-	mu      sync.Mutex
-	isAsked bool // since the last open or close
-	changes uint64
-	count   int
+	mu            sync.Mutex
+	searchStarted bool // since the last open or close
+	changes       uint64
+	count         int
 }
 
-// forget is called for each open and close.
-func (h *holders) forget() {
+// invalidate is called for each open and close.
+func (h *holders) invalidate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.isAsked, h.count = false, 0
+	h.searchStarted, h.count = false, 0
 	h.changes++
 }
 
-// known returns the count, or 0 until the search has ended. A search takes milliseconds, so it runs in the
+// cachedCount returns the count, or 0 until the search has ended. A search takes milliseconds, so it runs in the
 // background, and once for each change.
-func (h *holders) known(path string) int {
+func (h *holders) cachedCount(path string) int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if changes := h.changes; !h.isAsked {
-		h.isAsked = true
+	if changes := h.changes; !h.searchStarted {
+		h.searchStarted = true
 		go func() {
 			count := countHolders(path)
 			h.mu.Lock()

@@ -63,17 +63,17 @@ func (l Link) In(work func(dir int, name string) error) error {
 	if !filepath.IsAbs(l.Path) {
 		return errors.New("the path must be absolute")
 	}
-	base, rest, who := unix.AT_FDCWD, filepath.Dir(l.Path), rights{l.User, l.Groups}
+	base, rest, creds := unix.AT_FDCWD, filepath.Dir(l.Path), credentials{l.User, l.Groups}
 	var err error
 	switch {
 	case os.Geteuid() != 0 && l.MakeDirs:
 		err = os.MkdirAll(rest, 0o755)
 	case os.Geteuid() == 0 && l.User == 0:
-		base, rest, who, err = followAsRoot(rest, l.MakeDirs)
+		base, rest, creds, err = followAsRoot(rest, l.MakeDirs)
 		defer func() { _ = unix.Close(base) }() // may be -1
 	}
 	if err == nil {
-		err = who.use(func() error {
+		err = creds.use(func() error {
 			dir, err := unix.Openat(base, cmp.Or(rest, "."), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 			if err != nil {
 				return fmt.Errorf("open its directory: %w", err)
@@ -82,8 +82,8 @@ func (l Link) In(work func(dir int, name string) error) error {
 			return work(dir, filepath.Base(l.Path))
 		})
 	}
-	if who.user != 0 && errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("user %d does not have permission: %w; choose a directory that the user can write to", who.user, err)
+	if creds.user != 0 && errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("user %d does not have permission: %w; choose a directory that the user can write to", creds.user, err)
 	}
 	return err
 }

@@ -16,14 +16,14 @@ import (
 const (
 	firstHighNumber = 128
 	highNumbers     = 128
-	// leastFiles is the limit of open files below which a process can't spare the descriptors.
-	leastFiles = 1024
+	// minOpenFiles is the limit of open files below which a process can't spare the descriptors.
+	minOpenFiles = 1024
 )
 
 // wantedNumber returns the lowest number that the link's terminal should have.
 func (l Link) wantedNumber() int {
 	var files unix.Rlimit
-	if l.Path == "" || l.Devpts != "" || unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil || files.Cur < leastFiles {
+	if l.Path == "" || l.Devpts != "" || unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil || files.Cur < minOpenFiles {
 		return 0 // in a devpts of its own, no other program makes terminals
 	}
 	return firstHighNumber + int(crc32.ChecksumIEEE([]byte(l.Path))%highNumbers)
@@ -31,9 +31,9 @@ func (l Link) wantedNumber() int {
 
 // spares are the masters in /dev/pts that keep the low numbers busy while terminals are being made.
 // Their slaves stay locked. Terminals that are made at the same time share them.
-var spares masters
+var spares masterPool
 
-type masters struct {
+type masterPool struct {
 	users atomic.Int32 // calls of take; the last one closes the rest
 
 	mu       sync.Mutex
@@ -44,9 +44,9 @@ func openPtmx(path string) (int, error) {
 	return unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 }
 
-// take returns a new master with the first free number from wanted on. If the system allows no
+// acquire returns a new master with the first free number from wanted on. If the system allows no
 // more terminals, it returns the one with the highest number that it got.
-func (m *masters) take(ptmx string, wanted int) (fd int, err error) {
+func (m *masterPool) acquire(ptmx string, wanted int) (fd int, err error) {
 	m.users.Add(1)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -72,7 +72,7 @@ func (m *masters) take(ptmx string, wanted int) (fd int, err error) {
 }
 
 // nearest returns the lowest number from wanted on, else the highest one, else -1. mu is held.
-func (m *masters) nearest(wanted int) int {
+func (m *masterPool) nearest(wanted int) int {
 	best := -1
 	for number := range m.byNumber {
 		if best < wanted && number > best || number >= wanted && number < best {
@@ -83,7 +83,7 @@ func (m *masters) nearest(wanted int) int {
 }
 
 // add opens one more master. mu is held.
-func (m *masters) add(ptmx string) (number int, err error) {
+func (m *masterPool) add(ptmx string) (number int, err error) {
 	fd, err := openPtmx(ptmx)
 	if err != nil {
 		return 0, err

@@ -142,7 +142,7 @@ func TestBytesKeepTheirSpeed(t *testing.T) {
 				}
 			}
 		}
-		if err := l.OrderDoubt(); err != nil {
+		if err := l.OrderProblem(); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -155,12 +155,12 @@ func TestOrderWithoutTheSlave(t *testing.T) {
 	l.Record("master")
 	pty.AwaitEvents(t) // a late report of that close would clear the refusal
 	for _, calls := range []string{"set write", "write drain set", "write drain flush set"} {
-		if !l.plays(calls, keepModes) || l.OrderDoubt() != nil {
-			t.Errorf("%q: a byte has another speed, or %v", calls, l.OrderDoubt())
+		if !l.plays(calls, keepModes) || l.OrderProblem() != nil {
+			t.Errorf("%q: a byte has another speed, or %v", calls, l.OrderProblem())
 		}
 	}
-	if isRight := l.plays("flush set write", keepModes); !isRight || !errors.Is(l.OrderDoubt(), unix.EBUSY) {
-		t.Errorf("after a flush: the byte has its speed: %v; the doubt is %v", isRight, l.OrderDoubt())
+	if isRight := l.plays("flush set write", keepModes); !isRight || !errors.Is(l.OrderProblem(), unix.EBUSY) {
+		t.Errorf("after a flush: the byte has its speed: %v; the doubt is %v", isRight, l.OrderProblem())
 	}
 }
 
@@ -171,15 +171,15 @@ func TestOrderOfTooManyTerminals(t *testing.T) {
 		all[i].begin()
 	}
 	last := all[pty.MaxRecorders]
-	if !last.plays("write drain set", keepModes) || last.OrderDoubt() == nil {
-		t.Errorf("without a recorder: a byte has another speed, or the doubt is %v", last.OrderDoubt())
+	if !last.plays("write drain set", keepModes) || last.OrderProblem() == nil {
+		t.Errorf("without a recorder: a byte has another speed, or the doubt is %v", last.OrderProblem())
 	}
 	for _, l := range []*late{all[0], last} {
 		_ = l.app.Close()
 		l.until(pty.Closed)
 	}
-	if last.begin(); !last.plays("set write", keepModes) || last.OrderDoubt() != nil {
-		t.Errorf("with a free recorder: a byte has another speed, or %v", last.OrderDoubt())
+	if last.begin(); !last.plays("set write", keepModes) || last.OrderProblem() != nil {
+		t.Errorf("with a free recorder: a byte has another speed, or %v", last.OrderProblem())
 	}
 }
 

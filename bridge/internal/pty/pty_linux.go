@@ -39,7 +39,7 @@ type Config struct {
 type PTY struct {
 	path         string
 	link         Link
-	byPath       bool // see findNode
+	opensByPath  bool // see findNode
 	master       *rawio.File
 	watch        *watch
 	prepareTimer *time.Timer // runs prepareOpen; it exists as long as watch
@@ -48,22 +48,22 @@ type PTY struct {
 	closeErr     error
 	closedModes  *unix.Termios // as Close found them; nil: unknown
 
-	opened atomic.Bool // an app has it open; changed with mu held
-	polled atomic.Bool // when Read last looked, the modes needed a repair, or the kernel reported no changes
-	framed atomic.Bool // hasFrame of Config.Line, or of the last Show
-	// explained: the kernel's next report of settings needs no event of its own. It is about a
+	opened        atomic.Bool // an app has it open; changed with mu held
+	pollsModes    atomic.Bool // when Read last looked, the modes needed a repair, or the kernel reported no changes
+	isCustomFrame atomic.Bool // hasFrame of Config.Line, or of the last Show
+	// skipNextReport: the kernel's next report of settings needs no event of its own. It is about a
 	// repair, or about a change that Read has returned already.
-	explained atomic.Bool
-	toShow    atomic.Pointer[line.Settings] // from Show; nil: it was not called
+	skipNextReport atomic.Bool
+	toShow         atomic.Pointer[line.Settings] // from Show; nil: it was not called
 	// isReading: Read may have taken something from the master that its caller has not dealt with.
 	isReading atomic.Bool
 	// isFlushed: the same for the report of an input flush.
 	isFlushed atomic.Bool
 	opens     atomic.Int32 // as inotify has reported them, the package's own included; only noteUse changes it
 	holders   holders
-	// closedByApp: an app has closed since checkExclusive ran. closedByUs: the next close of a reader
+	// closedByProgram: an app has closed since checkExclusive ran. closedByUs: the next close of a reader
 	// is that of withSlave.
-	closedByApp, closedByUs atomic.Bool
+	closedByProgram, closedByUs atomic.Bool
 
 	// mu is held during each write system call, so that none begins after opened became
 	// false. It is also held while the modes of a closed terminal are changed or examined.
@@ -120,7 +120,7 @@ func (p *PTY) openMaster() error {
 	var fd int
 	var err error
 	if number := p.link.wantedNumber(); number > 0 {
-		fd, err = spares.take(ptmx, number)
+		fd, err = spares.acquire(ptmx, number)
 	} else {
 		fd, err = openPtmx(ptmx)
 	}
@@ -173,15 +173,15 @@ func (p *PTY) prepare(c Config) error {
 func (p *PTY) openWatch() (err error) {
 	p.prepareTimer = time.AfterFunc(time.Hour, p.prepareOpen)
 	p.prepareTimer.Stop()
-	if p.watch, err = openWatch(p.path, p.noteUse); err == nil {
+	if p.watch, err = openWatch(p.path, p.handleWatchEvent); err == nil {
 		p.prepareSoon()
 	}
 	return err
 }
 
-// noteUse gets the events of the watch.
-func (p *PTY) noteUse(mask uint32) {
-	p.holders.forget()
+// handleWatchEvent gets the events of the watch.
+func (p *PTY) handleWatchEvent(mask uint32) {
+	p.holders.invalidate()
 	if mask&unix.IN_OPEN != 0 {
 		p.opens.Add(1)
 		p.order.slave.noteOpen()
@@ -189,7 +189,7 @@ func (p *PTY) noteUse(mask uint32) {
 		p.opens.Store(max(p.opens.Load()-1, 0)) // an adopted terminal was opened before
 		p.order.slave.release()
 		if mask != unix.IN_CLOSE_NOWRITE || !p.closedByUs.Swap(false) {
-			p.closedByApp.Store(true)
+			p.closedByProgram.Store(true)
 		}
 	}
 	p.prepareSoon()
@@ -343,7 +343,7 @@ func (p *PTY) writeAttempt(fd uintptr) bool {
 // writeMaster is one write that does not block. If a repair makes a difference for the
 // bytes, writeMaster first repairs the modes, without repairDelay.
 func (p *PTY) writeMaster(fd uintptr, b []byte) (int, error) {
-	if p.polled.Load() {
+	if p.pollsModes.Load() {
 		if err := p.repairIf(int(fd), repairChangesInput); err != nil {
 			return 0, err
 		}

@@ -56,7 +56,7 @@ func (p *PTY) Read(b []byte) (n int, event Event, err error) {
 			event, err = r.awaitOpen()
 		case len(r.heldEvents) > 0:
 			n, event = r.readHeld(b)
-		case r.noBytesYet || p.polled.Load():
+		case r.noBytesYet || p.pollsModes.Load():
 			n, event, err = r.readChecked(b)
 		default:
 			n, err = r.readMaster(b)
@@ -112,7 +112,7 @@ func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
 	case purges(b[0]) != 0:
 		r.pty.order.since.flushed = true
 		if b[0]&unix.TIOCPKT_IOCTL == 0 { // else checkSettings needs the calls
-			r.pty.order.settle(int(fd), &r.modes)
+			r.pty.order.forgetHandled(int(fd), &r.modes)
 		}
 	}
 	return n, err
@@ -139,7 +139,7 @@ func (r *reader) readChecked(b []byte) (int, Event, error) {
 		if err == nil && ready != 0 {
 			n, err = r.readOnce(uintptr(fd), b)
 		} else if err == nil {
-			r.pty.order.settle(fd, &r.modes) // an app may have set modes that make no event
+			r.pty.order.forgetHandled(fd, &r.modes) // an app may have set modes that make no event
 		}
 		return err
 	})
@@ -152,7 +152,7 @@ func (r *reader) readChecked(b []byte) (int, Event, error) {
 // awaitReadable waits until the master has something to read, and returns the result of poll(2).
 // While PTY.polled is set, it returns 0 after modesPoll.
 func (r *reader) awaitReadable() (ready int16, err error) {
-	if r.pty.polled.Load() {
+	if r.pty.pollsModes.Load() {
 		r.pty.setReadDeadline(time.Now().Add(r.modesPoll()))
 		defer r.pty.setReadDeadline(time.Time{})
 	}
@@ -222,14 +222,14 @@ func (r *reader) attach() (Event, error) {
 	r.pty.watch.catchUp() // order gets the slave only once the open is reported
 	if err := r.pty.control(func(fd int) error {
 		r.pty.order.begin(fd, r.pty.path, callSet)
-		defer r.pty.order.settle(fd, &r.modes)
+		defer r.pty.order.forgetHandled(fd, &r.modes)
 		return r.snapshot(fd, &event)
 	}); err != nil {
 		return Event{}, err
 	}
 	if event != r.last {
 		r.touched = true
-		r.pty.explained.Store(true)
+		r.pty.skipNextReport.Store(true)
 	}
 	r.last = event
 	r.attached = true
@@ -239,9 +239,9 @@ func (r *reader) attach() (Event, error) {
 	return event, nil
 }
 
-// usualFirst guesses whether a write or a tcsetattr came first. After an open or a flush, apps usually set the
+// guessFirst guesses whether a write or a tcsetattr came first. After an open or a flush, apps usually set the
 // modes and then write. At other times they write, drain, and then set the modes.
-func (r *reader) usualFirst() call {
+func (r *reader) guessFirst() call {
 	if r.noBytesYet || r.pty.order.since.flushed {
 		return callSet
 	}
@@ -253,7 +253,7 @@ func (r *reader) usualFirst() call {
 func (r *reader) detach() (Event, error) {
 	r.attached = false
 	r.pty.setOpened(false)
-	if err := r.pty.control(func(fd int) error { r.pty.order.end(); return r.pty.tidy(fd) }); err != nil {
+	if err := r.pty.control(func(fd int) error { r.pty.order.end(); return r.pty.resetAfterClose(fd) }); err != nil {
 		return Event{}, err
 	}
 	event := r.last
@@ -322,23 +322,23 @@ func (r *reader) report(bits byte) (event Event, err error) {
 // before the change. isReported says that the kernel has reported a tcsetattr.
 func (r *reader) checkSettings(isReported bool) (Event, error) {
 	var what What
-	byApp := isReported && !r.pty.explained.Swap(false)
+	byProgram := isReported && !r.pty.skipNextReport.Swap(false)
 	event := r.last // a purge comes before the change, so it has the old settings
 	err := r.pty.control(func(fd int) error {
-		changed, err := r.noteSettings(fd, byApp)
+		changed, err := r.noteSettings(fd, byProgram)
 		if !changed && !isReported {
 			return err
 		}
-		defer r.pty.order.settle(fd, &r.modes)
-		first, doubt := r.pty.order.cameFirst(fd)
-		if doubt != nil && !r.noBytesYet && r.last.Line != event.Line && pollNow(fd)&unix.POLLIN != 0 {
-			r.pty.order.doubt.Store(&doubt)
+		defer r.pty.order.forgetHandled(fd, &r.modes)
+		first, reason := r.pty.order.cameFirst(fd)
+		if reason != nil && !r.noBytesYet && r.last.Line != event.Line && pollNow(fd)&unix.POLLIN != 0 {
+			r.pty.order.guessReason.Store(&reason)
 		}
 		switch {
-		case changed && cmp.Or(first, r.usualFirst()) == callWrite:
+		case changed && cmp.Or(first, r.guessFirst()) == callWrite:
 			what, err = r.readQueued(fd)
 			r.pty.order.since = history{}
-		case !changed && byApp:
+		case !changed && byProgram:
 			what = LineRepeated
 		}
 		return err
@@ -367,7 +367,7 @@ func (r *reader) readQueued(fd int) (purged What, err error) {
 			if scratch[0]&unix.TIOCPKT_IOCTL == 0 {
 				continue
 			}
-			if _, err := r.noteSettings(fd, !r.pty.explained.Swap(false)); err != nil {
+			if _, err := r.noteSettings(fd, !r.pty.skipNextReport.Swap(false)); err != nil {
 				return purged, err
 			}
 		}
@@ -392,9 +392,9 @@ func purges(bits byte) What {
 
 // noteSettings reads the settings, and queues an event if they have changed. The first settings
 // of an app count as a change, even if they are equal: the device may have had others.
-func (r *reader) noteSettings(fd int, byApp bool) (bool, error) {
+func (r *reader) noteSettings(fd int, byProgram bool) (bool, error) {
 	event := r.last
-	if err := r.snapshot(fd, &event); err != nil || event == r.last && (r.touched || !byApp) {
+	if err := r.snapshot(fd, &event); err != nil || event == r.last && (r.touched || !byProgram) {
 		return false, err
 	}
 	r.last, r.touched = event, true
@@ -420,7 +420,7 @@ func (r *reader) refresh(s line.Settings) (event Event, err error) {
 		if err := unix.IoctlSetTermios(fd, unix.TCSETS2, &modes); err != nil {
 			return fmt.Errorf("configure terminal: %w", err)
 		}
-		takeReport(fd)
+		discardReport(fd)
 		r.framing = s
 		r.describe(&modes, &r.last)
 		event = r.last
@@ -470,7 +470,7 @@ func (r *reader) noteModes(t *unix.Termios) {
 	if *t != r.modes {
 		r.modes, r.modesSince = *t, time.Now()
 	}
-	r.pty.polled.Store(needsRepair(t) || isLineMode(t))
+	r.pty.pollsModes.Store(needsRepair(t) || isLineMode(t))
 }
 
 // modesPoll returns how often Read reads the modes while PTY.polled is set.

@@ -6,13 +6,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// hasFrame reports whether s has data bits or parity that a pseudoterminal does not take.
-func hasFrame(s line.Settings) bool { return s.DataBits != 8 || s.Parity != line.ParityNone }
+// hasCustomFrame reports whether s has data bits or parity that a pseudoterminal does not take.
+func hasCustomFrame(s line.Settings) bool { return s.DataBits != 8 || s.Parity != line.ParityNone }
 
 // prepareSoon calls prepareOpen when no app has opened or closed the terminal for repairDelay.
 // Apps often open it again right after a close.
 func (p *PTY) prepareSoon() {
-	if p.framed.Load() {
+	if p.isCustomFrame.Load() {
 		p.prepareTimer.Reset(repairDelay)
 	}
 }
@@ -33,15 +33,15 @@ func (p *PTY) prepareOpen() {
 		}
 		t.Cflag &^= unix.CLOCAL
 		if err = unix.IoctlSetTermios(fd, unix.TCSETS2, t); err == nil && events&unix.POLLPRI == 0 {
-			takeReport(fd)
+			discardReport(fd)
 		}
 		return err
 	})
 }
 
-// takeReport drops the kernel's report of something that the package has done itself. One byte
+// discardReport drops the kernel's report of something that the package has done itself. One byte
 // takes the report and no data. The read does not wait, so no signal interrupts it.
-func takeReport(master int) {
+func discardReport(master int) {
 	var report [1]byte
 	_, _ = unix.Read(master, report[:])
 }

@@ -54,6 +54,6 @@ func (p *PTY) repairIf(fd int, condition func(*unix.Termios) bool) error {
 		return err
 	}
 	*t = repaired(*t)
-	p.explained.Store(true)
+	p.skipNextReport.Store(true)
 	return unix.IoctlSetTermios(fd, unix.TCSETS2, t)
 }

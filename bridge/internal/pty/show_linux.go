@@ -13,8 +13,8 @@ func (p *PTY) Show(s line.Settings) {
 		return
 	}
 	p.toShow.Store(&s)
-	chans.Signal(p.watch.opened)
-	if p.framed.Swap(hasFrame(s)) != hasFrame(s) {
+	chans.Signal(p.watch.activity)
+	if p.isCustomFrame.Swap(hasCustomFrame(s)) != hasCustomFrame(s) {
 		p.prepareSoon()
 	}
 }

@@ -11,18 +11,18 @@ import (
 // reported yet, and each reported close ends it. No descriptor is counted: the kernel still decides
 // which close was the last. It is safe for concurrent use.
 type heldSlave struct {
-	mu      sync.Mutex
-	fd      int
-	isHeld  bool
-	isNew   bool   // the latest event of inotify is an open
-	closes  uint64 // how many closes inotify has reported
-	isTried bool   // an open of the slave was tried since the last close
+	mu               sync.Mutex
+	fd               int
+	isHeld           bool
+	lastEventWasOpen bool   // the latest event of inotify is an open
+	closes           uint64 // how many closes inotify has reported
+	wasOpenTried     bool   // an open of the slave was tried since the last close
 }
 
 func (s *heldSlave) noteOpen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.isNew = true
+	s.lastEventWasOpen = true
 }
 
 // release closes the slave, because an app may have closed the terminal.
@@ -32,7 +32,7 @@ func (s *heldSlave) release() {
 	if s.isHeld {
 		_ = unix.Close(s.fd)
 	}
-	s.isHeld, s.isNew, s.isTried = false, false, false
+	s.isHeld, s.lastEventWasOpen, s.wasOpenTried = false, false, false
 	s.closes++
 }
 
@@ -52,16 +52,16 @@ func (s *heldSlave) state() (isHeld bool, closes uint64) {
 	return s.isHeld, s.closes
 }
 
-// hold calls open if the slave is not open and a further close is sure to come, and reports whether it
+// openIfSafe calls open if the slave is not open and a further close is sure to come, and reports whether it
 // has opened it. Such a close follows an open, and also a write: wrote says that an app has written
 // after state returned closes.
-func (s *heldSlave) hold(wrote bool, closes uint64, open func() (int, error)) bool {
+func (s *heldSlave) openIfSafe(wrote bool, closes uint64, open func() (int, error)) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.isTried || !s.isNew && (!wrote || closes != s.closes) {
+	if s.wasOpenTried || !s.lastEventWasOpen && (!wrote || closes != s.closes) {
 		return false
 	}
 	fd, err := open()
-	s.fd, s.isHeld, s.isTried = fd, err == nil, true
+	s.fd, s.isHeld, s.wasOpenTried = fd, err == nil, true
 	return s.isHeld
 }

@@ -37,7 +37,7 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 	t.Iflag, t.Oflag, t.Lflag = 0, 0, unix.EXTPROC
 	t.Cflag &^= unix.CBAUD | unix.CSTOPB | unix.CRTSCTS | unix.PARODD | unix.CMSPAR | unix.HUPCL
 	t.Cflag |= unix.CREAD | unix.CLOCAL
-	if hasFrame(s) {
+	if hasCustomFrame(s) {
 		t.Cflag &^= unix.CLOCAL // see prepareOpen
 	}
 	if constant, ok := speeds[s.Baud]; ok {
@@ -100,7 +100,7 @@ func (p *PTY) openPeer(master int) (int, error) { return p.openSlave(master, uni
 // openSlave is openPeer with O_RDWR or O_RDONLY.
 func (p *PTY) openSlave(master, access int) (int, error) {
 	flags := access | unix.O_NOCTTY | unix.O_NONBLOCK | unix.O_CLOEXEC
-	if p.byPath {
+	if p.opensByPath {
 		peer, err := unix.Open(p.path, flags, 0)
 		if err != nil {
 			return -1, fmt.Errorf("open slave %q: %w", p.path, err)
@@ -128,7 +128,7 @@ func (p *PTY) discardInput(master int) error {
 	flush := func() {}
 	if t, err := unix.IoctlGetTermios(peer, unix.TCGETS2); err == nil && t.Lflag&unix.ICANON != 0 {
 		flush = func() { _ = unix.IoctlSetInt(peer, unix.TCFLSH, unix.TCIFLUSH) }
-		defer takeReport(master)
+		defer discardReport(master)
 		defer flush()
 	}
 	var scratch [4096]byte

@@ -5,13 +5,13 @@ import "golang.org/x/sys/unix"
 // Unread returns how many bytes wait for the app. isBusy says that the app may have written or flushed
 // before that, and the caller of Read has not dealt with it yet. Without isSeen nothing is known: the
 // package does not hold the slave, or the app's modes hide single bytes from it.
-func (p *PTY) Unread() (n int, isBusy, isSeen bool) {
-	p.order.slave.with(func(slave int) { n, isSeen = unreadOf(slave) })
+func (p *PTY) Unread() (n int, isBusy, isKnown bool) {
+	p.order.slave.with(func(slave int) { n, isKnown = unreadOf(slave) })
 	_ = p.control(func(master int) error { // fails only after Close
 		isBusy = pollNow(master)&(unix.POLLIN|unix.POLLPRI) != 0
 		return nil
 	})
-	return n, isBusy || p.isReading.Load(), isSeen
+	return n, isBusy || p.isReading.Load(), isKnown
 }
 
 // TakeBack removes the bytes that wait for the app, and returns their number. A flush would look like the
@@ -27,14 +27,14 @@ func (p *PTY) Opens() int {
 	if isHeld, _ := p.order.slave.state(); isHeld {
 		n--
 	}
-	return max(n, p.holders.known(p.path))
+	return max(n, p.holders.cachedCount(p.path))
 }
 
 // Unread is PTY.Unread. The caller knows whether it has dealt with all that it has read from Master.
-func (b *Bare) Unread() (n int, isBusy, isSeen bool) {
-	_ = b.Slave.Control(func(slave uintptr) { n, isSeen = unreadOf(int(slave)) })
+func (b *Bare) Unread() (n int, isBusy, isKnown bool) {
+	_ = b.Slave.Control(func(slave uintptr) { n, isKnown = unreadOf(int(slave)) })
 	_ = b.Master.Control(func(master uintptr) { isBusy = pollNow(int(master))&unix.POLLIN != 0 })
-	return n, isBusy, isSeen
+	return n, isBusy, isKnown
 }
 
 // TakeBack is PTY.TakeBack.
@@ -43,7 +43,7 @@ func (b *Bare) TakeBack() (n int) {
 	return n
 }
 
-func unreadOf(slave int) (n int, isSeen bool) {
+func unreadOf(slave int) (n int, isKnown bool) {
 	modes, err := unix.IoctlGetTermios(slave, unix.TCGETS2)
 	if err != nil || modes.Lflag&unix.ICANON != 0 || modes.Cc[unix.VMIN] > 1 {
 		return 0, false

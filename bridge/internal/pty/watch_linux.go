@@ -18,12 +18,12 @@ import (
 // 128 instances by default (fs.inotify.max_user_instances), but as many watches as memory allows.
 // The first watch opens the instance and starts the goroutine that reads it. The last watch that is
 // closed closes the instance and joins the goroutine.
-var inotify shared
+var inotify sharedInotify
 
-type shared struct {
-	change sync.Mutex // held while watches come and go
-	file   *os.File   // nil: there is none; guarded by change
-	ended  chan struct{}
+type sharedInotify struct {
+	lifecycleMu sync.Mutex // held while watches come and go
+	file        *os.File   // nil: there is none; guarded by change
+	ended       chan struct{}
 
 	mu      sync.Mutex
 	watches map[int32]*watch // by watch descriptor
@@ -35,27 +35,27 @@ type watch struct {
 	path     string
 	number   int32
 	instance *os.File
-	opened   chan struct{}     // has a value if the terminal was opened or closed since the last await
-	used     func(mask uint32) // is called with the event of each open and close; it must not block
+	activity chan struct{}     // has a value if the terminal was opened or closed since the last await
+	onEvent  func(mask uint32) // is called with the event of each open and close; it must not block
 
-	over chan struct{} // closed when err is set
+	done chan struct{} // closed when err is set
 
 	mu  sync.Mutex
 	err error // what await fails with
 }
 
 // openWatch watches the terminal at path from now on.
-func openWatch(path string, used func(mask uint32)) (*watch, error) {
-	w := &watch{path: path, used: used, opened: make(chan struct{}, 1), over: make(chan struct{})}
+func openWatch(path string, onEvent func(mask uint32)) (*watch, error) {
+	w := &watch{path: path, onEvent: onEvent, activity: make(chan struct{}, 1), done: make(chan struct{})}
 	if err := inotify.add(w); err != nil {
 		return nil, fmt.Errorf("watch terminal %q: %w", path, err)
 	}
 	return w, nil
 }
 
-func (s *shared) add(w *watch) error {
-	s.change.Lock()
-	defer s.change.Unlock()
+func (s *sharedInotify) add(w *watch) error {
+	s.lifecycleMu.Lock()
+	defer s.lifecycleMu.Unlock()
 	if s.file == nil {
 		fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 		if err != nil {
@@ -87,9 +87,9 @@ func (s *shared) add(w *watch) error {
 }
 
 // remove undoes add. A second call does nothing.
-func (s *shared) remove(w *watch) {
-	s.change.Lock()
-	defer s.change.Unlock()
+func (s *sharedInotify) remove(w *watch) {
+	s.lifecycleMu.Lock()
+	defer s.lifecycleMu.Unlock()
 	s.mu.Lock()
 	mine := s.watches[w.number] == w
 	if mine {
@@ -107,7 +107,7 @@ func (s *shared) remove(w *watch) {
 }
 
 // endIfUnused closes the instance if there is no watch, and joins its reader. change is held.
-func (s *shared) endIfUnused() {
+func (s *sharedInotify) endIfUnused() {
 	s.mu.Lock()
 	used := len(s.watches) > 0
 	s.mu.Unlock()
@@ -132,11 +132,11 @@ func controlFile(file *os.File, f func(fd int) error) error {
 }
 
 // read passes events to the watches until file is closed.
-func (s *shared) read(file *os.File, ended chan struct{}) {
+func (s *sharedInotify) read(file *os.File, ended chan struct{}) {
 	defer close(ended)
 	if raw, err := file.SyscallConn(); err == nil {
 		_ = raw.Read(func(fd uintptr) bool { // fails when file is closed
-			s.passWaiting(fd)
+			s.dispatchPending(fd)
 			return false
 		})
 	}
@@ -145,12 +145,12 @@ func (s *shared) read(file *os.File, ended chan struct{}) {
 // catchUp returns when the watch has had all events so far, however late the instance's reader is.
 func (w *watch) catchUp() {
 	if raw, err := w.instance.SyscallConn(); err == nil {
-		_ = raw.Control(inotify.passWaiting) // fails only after Close
+		_ = raw.Control(inotify.dispatchPending) // fails only after Close
 	}
 }
 
-// passWaiting passes the events that wait in the instance to the watches.
-func (s *shared) passWaiting(fd uintptr) {
+// dispatchPending passes the events that wait in the instance to the watches.
+func (s *sharedInotify) dispatchPending(fd uintptr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for {
@@ -163,12 +163,12 @@ func (s *shared) passWaiting(fd uintptr) {
 			rest = rest[unix.SizeofInotifyEvent+int(event.Len):]
 			if event.Mask&unix.IN_Q_OVERFLOW != 0 { // events were lost, for any of them
 				for _, w := range s.watches {
-					w.used(unix.IN_CLOSE)
-					chans.Signal(w.opened)
+					w.onEvent(unix.IN_CLOSE)
+					chans.Signal(w.activity)
 				}
 			} else if w := s.watches[event.Wd]; w != nil {
-				w.used(event.Mask)
-				chans.Signal(w.opened)
+				w.onEvent(event.Mask)
+				chans.Signal(w.activity)
 			}
 		}
 	}
@@ -181,9 +181,9 @@ func (w *watch) await() error {
 		return err
 	}
 	select {
-	case <-w.opened:
+	case <-w.activity:
 		return nil
-	case <-w.over:
+	case <-w.done:
 		return w.reason()
 	}
 }
@@ -193,7 +193,7 @@ func (w *watch) end(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.err == nil {
-		close(w.over)
+		close(w.done)
 	}
 	w.err = err
 }

@@ -70,14 +70,14 @@ func (c *Call) transfer(move func(int, []unix.Iovec, []unix.RemoteIovec, uint) (
 	return err
 }
 
-// Answer ends the call with an error, or with success if errno is 0. It reports whether the
+// Respond ends the call with an error, or with success if errno is 0. It reports whether the
 // program was still waiting.
-func (c *Call) Answer(errno unix.Errno) bool { return c.respond(response{errno: -int32(errno)}) == 0 }
+func (c *Call) Respond(errno unix.Errno) bool { return c.send(response{errno: -int32(errno)}) == 0 }
 
 // Continue lets the kernel carry out the call.
-func (c *Call) Continue() { c.respond(response{flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}) }
+func (c *Call) Continue() { c.send(response{flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}) }
 
-func (c *Call) respond(r response) unix.Errno {
+func (c *Call) send(r response) unix.Errno {
 	r.id = c.id
 	return c.listener.control(unix.SECCOMP_IOCTL_NOTIF_SEND, unsafe.Pointer(&r))
 }
@@ -95,7 +95,7 @@ const restart = unix.Errno(512)
 // call is over, for that reason or another.
 func (c *Call) Yield() bool {
 	if c.listener.killable && c.isSignalled() {
-		c.Answer(restart)
+		c.Respond(restart)
 		return true
 	}
 	return !c.isWaiting()

@@ -58,7 +58,7 @@ func (l *Listener) probe(request uint32) error {
 	if err != nil {
 		return memoryError(err)
 	}
-	if call.respond(response{flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}) == unix.EINVAL {
+	if call.send(response{flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}) == unix.EINVAL {
 		return errOldKernel
 	}
 	return nil

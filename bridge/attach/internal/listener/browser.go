@@ -28,7 +28,7 @@ const longPath = 1024
 // browserCheck checks the first bytes of a client. The zero value has seen none.
 type browserCheck struct {
 	head []byte // the first bytes, up to helloSize
-	at   int    // the part of an HTTP request line that comes next
+	part int    // the part of an HTTP request line that comes next
 	n    int    // bytes of that part so far
 }
 
@@ -43,8 +43,8 @@ const (
 // helloSize is how many bytes identify a ClientHello.
 const helloSize = 11
 
-// found checks the client's next bytes, and reports whether it is a browser.
-func (b *browserCheck) found(p []byte) bool {
+// detect checks the client's next bytes, and reports whether it is a browser.
+func (b *browserCheck) detect(p []byte) bool {
 	if more := min(len(p), helloSize-len(b.head)); more > 0 {
 		b.head = append(b.head, p[:more]...)
 		if len(b.head) == helloSize && (isClientHello(b.head) || isSTUN(b.head) || isSTUN(b.head[2:])) {
@@ -52,34 +52,34 @@ func (b *browserCheck) found(p []byte) bool {
 		}
 	}
 	for _, c := range p {
-		if b.at == noHTTP {
+		if b.part == noHTTP {
 			break
 		}
-		if b.request(c) {
+		if b.scanRequestLine(c) {
 			return true
 		}
 	}
 	return false
 }
 
-// request checks the next byte of a possible HTTP request line, and reports whether it is
+// scanRequestLine checks the next byte of a possible HTTP request line, and reports whether it is
 // certainly one.
-func (b *browserCheck) request(c byte) bool {
+func (b *browserCheck) scanRequestLine(c byte) bool {
 	const version, marks = "HTTP/1.", "!#$%&'*+-.^_`|~" // in a method, besides letters and digits
 	isLetter := 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9'
 	switch {
-	case c == ' ' && b.n > 0 && b.at < httpVersion:
-		b.at, b.n = b.at+1, 0
+	case c == ' ' && b.n > 0 && b.part < httpVersion:
+		b.part, b.n = b.part+1, 0
 		return false
-	case b.at == httpMethod && (isLetter || strings.IndexByte(marks, c) >= 0):
-	case b.at == httpPath && (c == '/' || b.n > 0 && ' ' < c && c < 0x7f):
-	case b.at == httpVersion && c == version[b.n]:
+	case b.part == httpMethod && (isLetter || strings.IndexByte(marks, c) >= 0):
+	case b.part == httpPath && (c == '/' || b.n > 0 && ' ' < c && c < 0x7f):
+	case b.part == httpVersion && c == version[b.n]:
 	default:
-		b.at = noHTTP
+		b.part = noHTTP
 		return false
 	}
 	b.n++
-	return b.at == httpPath && b.n == longPath || b.at == httpVersion && b.n == len(version)
+	return b.part == httpPath && b.n == longPath || b.part == httpVersion && b.n == len(version)
 }
 
 // isClientHello checks type and version of the TLS record, and type, version and length of the

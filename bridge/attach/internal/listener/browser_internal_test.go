@@ -57,13 +57,13 @@ func TestBrowserCheck(t *testing.T) {
 		"a peer's STUN":  fromHex(t, "0014 0001 0000 2112a442 000102030405060708090a0b"),
 	}
 	for name, first := range browsers {
-		if !new(browserCheck).found(first) {
+		if !new(browserCheck).detect(first) {
 			t.Errorf("%s: not noticed: %.40q", name, first)
 		}
 		var pieces browserCheck
 		found := false
 		for i := range first {
-			found = found || pieces.found(first[i:i+1])
+			found = found || pieces.detect(first[i:i+1])
 		}
 		if !found {
 			t.Errorf("%s: not noticed byte by byte", name)
@@ -86,7 +86,7 @@ func TestBrowserCheck(t *testing.T) {
 		"G-code":                       []byte("G28 X0 Y0\n"),
 		"a request that is no first":   []byte("\r\nGET / HTTP/1.1\r\n\r\n"),
 	} {
-		if new(browserCheck).found(first) {
+		if new(browserCheck).detect(first) {
 			t.Errorf("%s is taken for a browser", name)
 		}
 	}
@@ -101,7 +101,7 @@ func FuzzBrowserCheck(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first []byte, at int) {
 		at = max(0, min(at, len(first)))
 		var whole, pieces browserCheck
-		if a, b := whole.found(first), pieces.found(first[:at]) || pieces.found(first[at:]); a != b {
+		if a, b := whole.detect(first), pieces.detect(first[:at]) || pieces.detect(first[at:]); a != b {
 			t.Errorf("%t, in two pieces %t", a, b)
 		}
 		if len(whole.head) > helloSize {

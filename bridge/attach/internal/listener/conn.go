@@ -28,24 +28,24 @@ type streamConn interface {
 // Conn is the connection of a client to a listener. It refuses browsers.
 type Conn struct {
 	socket
-	first   []byte // bytes that Await has read, for Read
-	browser browserCheck
-	refused bool // it is a browser
+	first     []byte // bytes that Await has read, for Read
+	browser   browserCheck
+	isBrowser bool // it is a browser
 
-	arrivals *arrivals
-	passed   chan struct{} // see arrivals
-	spoke    atomic.Bool   // it has sent bytes; set before they leave the socket
-	hurried  atomic.Bool   // a new client needs its place
+	arrivals   *arrivals
+	passed     chan struct{} // see arrivals
+	sentData   atomic.Bool   // it has sent bytes; set before they leave the socket
+	slotNeeded atomic.Bool   // a new client needs its place
 }
 
 // NewConn returns a client that belongs to no Port. conn is a TCP connection or a UNIX socket.
 func NewConn(conn net.Conn) *Conn { return &Conn{socket: socket{streamConn: conn.(streamConn)}} }
 
-// HasSpoken reports whether Await or Read has found bytes of the client.
-func (c *Conn) HasSpoken() bool { return c.spoke.Load() }
+// HasSentData reports whether Await or Read has found bytes of the client.
+func (c *Conn) HasSentData() bool { return c.sentData.Load() }
 
-// IsHurried reports whether a new client needs the place of this one.
-func (c *Conn) IsHurried() bool { return c.hurried.Load() }
+// IsSlotNeeded reports whether a new client needs the place of this one.
+func (c *Conn) IsSlotNeeded() bool { return c.slotNeeded.Load() }
 
 // LimitSendBuffer sets the size of the kernel's buffer for bytes to the client.
 func (c *Conn) LimitSendBuffer(bytes int) {
@@ -96,15 +96,15 @@ func (c *Conn) Read(p []byte) (int, error) {
 		c.first = c.first[n:]
 		return n, nil
 	}
-	if !c.spoke.Load() {
+	if !c.sentData.Load() {
 		if err := c.peek(); err != nil {
 			return 0, err
 		}
 	}
 	n, err := c.socket.Read(p)
 	_, isTCP := c.LocalAddr().(*net.TCPAddr) // web pages cannot reach UNIX sockets
-	if isTCP && c.browser.found(p[:n]) {
-		c.refused = true
+	if isTCP && c.browser.detect(p[:n]) {
+		c.isBrowser = true
 		return 0, errBrowser
 	}
 	return n, err
@@ -114,13 +114,13 @@ func (c *Conn) Read(p []byte) (int, error) {
 func (c *Conn) peek() error {
 	hasBytes, err := c.awaitReadable()
 	if hasBytes {
-		c.spoke.Store(true)
+		c.sentData.Store(true)
 	}
 	return err
 }
 
-// hasSent reports whether the client has sent bytes, read or not.
-func (c *Conn) hasSent() bool { return c.hasUnread() || c.spoke.Load() }
+// hasAnyData reports whether the client has sent bytes, read or not.
+func (c *Conn) hasAnyData() bool { return c.hasUnread() || c.sentData.Load() }
 
 // HasClosed reports whether the client has closed its connection, or its sending side. Its last
 // bytes may still be unread.

@@ -64,7 +64,7 @@ type Port struct {
 	browsers   *atomic.Uint64
 	loop       accept.Loop
 	clients    *arrivals
-	turnedAway turnedAway
+	refusals   refusalTracker
 
 	mu        sync.Mutex
 	refusal   error     // why the last client was refused
@@ -106,14 +106,14 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 }
 
 // Clients returns how many are connected.
-func (p *Port) Clients() int { return len(p.clients.room) }
+func (p *Port) Clients() int { return len(p.clients.slots) }
 
 // Problem says why the Port cannot accept clients, or which one it turns away again and again.
 func (p *Port) Problem() problem.Problem {
 	if text := p.loop.Problem(); text != "" {
 		return problem.New(problem.ClientNotAccepted, "", text)
 	}
-	return p.turnedAway.problem()
+	return p.refusals.problem()
 }
 
 func (p *Port) serveClient(ctx context.Context, c *Conn, workers *sync.WaitGroup, serve func(context.Context, *Conn) error) {
@@ -126,7 +126,7 @@ func (p *Port) serveClient(ctx context.Context, c *Conn, workers *sync.WaitGroup
 		c.watch(ctx, func() { p.attachment.Log.Info("client's host stopped responding", "address", address) })
 	})
 	switch err := serve(ctx, c); {
-	case c.refused:
+	case c.isBrowser:
 		p.browsers.Add(1)
 		p.refuse(c, errBrowser)
 	case err != nil:
@@ -145,7 +145,7 @@ func (p *Port) allows(conn net.Conn) bool {
 func (p *Port) refuse(conn net.Conn, why error) {
 	_ = conn.Close()
 	if refusal, ok := errors.AsType[*Refusal](why); ok {
-		p.turnedAway.note(conn.RemoteAddr(), refusal)
+		p.refusals.note(conn.RemoteAddr(), refusal)
 	}
 	p.mu.Lock()
 	level := slog.LevelInfo

@@ -56,51 +56,51 @@ const (
 	refusalGap = 70 * time.Second
 	// minRefusals is how often a client must be turned away until that is a problem.
 	minRefusals = 3
-	// maxTurnedAway bounds the clients that are remembered: strangers may have any number of addresses.
-	maxTurnedAway = 32
+	// maxRefusedClients bounds the clients that are remembered: strangers may have any number of addresses.
+	maxRefusedClients = 32
 )
 
-// turnedAway knows the clients of a Port that met a Refusal lately. Its zero value works, and it is safe
+// refusalTracker knows the clients of a Port that met a Refusal lately. Its zero value works, and it is safe
 // for concurrent use.
-type turnedAway struct {
+type refusalTracker struct {
 	mu      sync.Mutex
-	clients map[turnedClient]Retries
+	clients map[refusedClient]Retries
 }
 
-type turnedClient struct {
+type refusedClient struct {
 	host string // without the port, which changes with each attempt; empty: of a UNIX socket
 	why  *Refusal
 }
 
-func (t *turnedAway) note(from net.Addr, why *Refusal) {
-	c := turnedClient{why: why}
+func (t *refusalTracker) note(from net.Addr, why *Refusal) {
+	c := refusedClient{why: why}
 	if tcp, ok := from.(*net.TCPAddr); ok {
 		c.host = tcp.IP.String()
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.clients == nil {
-		t.clients = map[turnedClient]Retries{}
+		t.clients = map[refusedClient]Retries{}
 	}
-	maps.DeleteFunc(t.clients, func(_ turnedClient, r Retries) bool { return time.Since(r.last) > refusalGap })
-	if r, isKnown := t.clients[c]; isKnown || len(t.clients) < maxTurnedAway {
+	maps.DeleteFunc(t.clients, func(_ refusedClient, r Retries) bool { return time.Since(r.last) > refusalGap })
+	if r, isKnown := t.clients[c]; isKnown || len(t.clients) < maxRefusedClients {
 		r.Note(refusalGap)
 		t.clients[c] = r
 	}
 }
 
 // problem returns the problem of the client that has tried for the longest time, if there is one.
-func (t *turnedAway) problem() problem.Problem {
+func (t *refusalTracker) problem() problem.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	lasting := slices.DeleteFunc(slices.Collect(maps.Keys(t.clients)), func(c turnedClient) bool {
+	lasting := slices.DeleteFunc(slices.Collect(maps.Keys(t.clients)), func(c refusedClient) bool {
 		_, ok := t.clients[c].Lasting(refusalGap)
 		return !ok || t.clients[c].count < minRefusals
 	})
 	if len(lasting) == 0 {
 		return problem.Problem{}
 	}
-	c := slices.MinFunc(lasting, func(a, b turnedClient) int {
+	c := slices.MinFunc(lasting, func(a, b refusedClient) int {
 		return cmp.Or(t.clients[a].since.Compare(t.clients[b].since), strings.Compare(a.host, b.host))
 	})
 	r, who := t.clients[c], "a client"

@@ -25,13 +25,13 @@ func TestTurnedAwayClientIsAProblem(t *testing.T) {
 		"many strangers, once": {time.Second, 200, 200, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var turned turnedAway
+			var turned refusalTracker
 			for i := range c.attempts {
 				time.Sleep(c.pause)
 				turned.note(&net.TCPAddr{IP: net.IPv4(192, 0, 2, byte(1+i%c.hosts)), Port: 40000 + i}, errTooMany)
 			}
 			p := turned.problem()
-			if p.IsZero() == c.isProblem || len(turned.clients) > maxTurnedAway {
+			if p.IsZero() == c.isProblem || len(turned.clients) > maxRefusedClients {
 				t.Errorf("%s: %q, with %d clients remembered", name, p, len(turned.clients))
 			}
 			if c.isProblem && (p.Code != problem.ClientTurnedAway || !strings.HasPrefix(p.Cause, "a client at 192.0.2.1 has waited") || !strings.Contains(p.Next, "max_clients")) {

@@ -74,15 +74,15 @@ func (s *socket) readAhead() {
 	}
 }
 
-// ask returns the result of question, after the goroutine has read all that has arrived.
-func (s *socket) ask(question func() bool) bool {
+// check returns the result of condition, after the goroutine has read all that has arrived.
+func (s *socket) check(condition func() bool) bool {
 	s.lock()
 	defer s.mu.Unlock()
 	// The bound is for a client that sends all the time, while Read makes room.
 	for until := s.received + maxAhead; s.received < until && s.isBehind(); {
 		s.changed.Wait()
 	}
-	return question()
+	return condition()
 }
 
 // isBehind reports whether the goroutine has something to do. mu is held.
@@ -95,15 +95,15 @@ func (s *socket) isBehind() bool {
 	return hasArrived || closed != nil
 }
 
-func (s *socket) hasUnread() bool { return s.ask(func() bool { return s.ahead.Len() > 0 }) }
-func (s *socket) hasClosed() bool { return s.ask(func() bool { return s.ended != nil }) }
+func (s *socket) hasUnread() bool { return s.check(func() bool { return s.ahead.Len() > 0 }) }
+func (s *socket) hasClosed() bool { return s.check(func() bool { return s.ended != nil }) }
 
 func (s *socket) isReadable() bool {
-	return s.ask(func() bool { return s.ahead.Len() > 0 || s.ended != nil })
+	return s.check(func() bool { return s.ahead.Len() > 0 || s.ended != nil })
 }
 
 func (s *socket) isGone() bool {
-	return s.ask(func() bool { return s.broken || s.ended != nil && s.ended != io.EOF })
+	return s.check(func() bool { return s.broken || s.ended != nil && s.ended != io.EOF })
 }
 
 // isLost returns false. Keepalives end an idle connection, and the system's limit of

@@ -51,17 +51,17 @@ type Attachment struct {
 
 	mu        sync.Mutex
 	where     string
-	failed    error     // why the local side could not be set up; nil: it is set up
+	setupErr  error     // why the local side could not be set up; nil: it is set up
 	waitUntil time.Time // until when a new client may wait for the device; zero: it was never there
-	last      error     // why the last use ended, unless the application closed
+	lastErr   error     // why the last use ended, unless the application closed
 	use       *use.Use  // nil: no application
 	// servedUntil is when the last use that had a session ended.
 	servedUntil time.Time
 	// suggested is Status.SuggestedHangup while there is no use.
-	suggested use.Hangup
-	totals    use.Totals
-	state     use.State // in the last Status
-	since     time.Time // of state
+	suggested  use.Hangup
+	totals     use.Totals
+	state      use.State // in the last Status
+	stateSince time.Time // of state
 }
 
 // The first and the longest pause before another attempt to set up the local side.
@@ -78,7 +78,7 @@ func New(id string, s client.AttachmentSpec, claim string, devices *Devices, log
 	}
 	return &Attachment{
 		ID: id, Spec: s, Log: log.With("attachment", id, "device", s.Device), Devices: devices, Right: use.NewRight(take),
-		claim: claim, ready: make(chan struct{}), where: s.Where(), since: time.Now(),
+		claim: claim, ready: make(chan struct{}), where: s.Where(), stateSince: time.Now(),
 	}
 }
 
@@ -103,7 +103,7 @@ func (a *Attachment) SetUp(where string) { a.noteAttempt(where, nil) }
 
 func (a *Attachment) noteAttempt(where string, err error) {
 	a.mu.Lock()
-	a.where, a.failed = where, err
+	a.where, a.setupErr = where, err
 	a.mu.Unlock()
 	a.first.Do(func() { close(a.ready) })
 }
@@ -115,7 +115,7 @@ func (a *Attachment) Ready() <-chan struct{} { return a.ready }
 func (a *Attachment) SetupError() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.failed
+	return a.setupErr
 }
 
 // Where returns the path, or the address with the port that the system chose.
@@ -125,8 +125,8 @@ func (a *Attachment) Where() string {
 	return a.where
 }
 
-// Application is what a kind of attachment says about a new use.
-type Application struct {
+// UseSpec is what a kind of attachment says about a new use.
+type UseSpec struct {
 	Sink link.Sink
 	// Options are those that depend on the kind. StartUse adds those of the spec.
 	Options use.Options
@@ -140,8 +140,8 @@ type Application struct {
 }
 
 // StartUse starts a use on the workers. An attachment has one use at a time.
-func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app Application) *use.Use {
-	o := app.Options
+func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec UseSpec) *use.Use {
+	o := spec.Options
 	o.Device, o.Kind, o.Claim = a.Spec.Device, string(a.Spec.Kind()), a.claim
 	o.Program, o.ModbusRecord, o.IsUnhurried = a.program(), &a.Modbus, true
 	o.ReadOnly, o.Gather, o.AnswerWithin = a.Spec.ReadOnly, time.Duration(a.Spec.Gather), time.Duration(a.Spec.AnswerWithin)
@@ -156,7 +156,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		o.Hangup = use.HangupReplug
 	case client.HangupNever:
 		o.Hangup = use.HangupNever
-		o.Waited = a.waitedInVain(app.UnreadSince)
+		o.Waited = a.timeAlreadyWaited(spec.UnreadSince)
 	}
 	config, leave := a.Devices.useConfig(a.Spec.Device)
 	if opened := config.Opened; o.Frameless { // such a terminal shows the rule's line
@@ -166,12 +166,12 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		}
 	}
 	config = a.Devices.Observe(a.Where(), a.Spec.Device, config)
-	u := use.New(&config, a.Log, app.Sink, a.Right, o)
-	if app.Prepare != nil {
-		app.Prepare(u)
+	u := use.New(&config, a.Log, spec.Sink, a.Right, o)
+	if spec.Prepare != nil {
+		spec.Prepare(u)
 	}
 	a.mu.Lock()
-	a.use, a.last = u, nil
+	a.use, a.lastErr = u, nil
 	a.mu.Unlock()
 	u.Start(ctx, workers, func(err error) {
 		leave()
@@ -190,18 +190,18 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, app 
 		}
 		a.use = nil
 		if err != use.ErrLocalClosed && ctx.Err() == nil {
-			a.last = err
+			a.lastErr = err
 			a.Log.Warn("application was hung up", "err", err)
 		}
 		a.mu.Unlock()
-		app.Ended(err)
+		spec.Ended(err)
 	})
 	return u
 }
 
-// waitedInVain returns how long an application has waited behind others that never got the device. That time counts
+// timeAlreadyWaited returns how long an application has waited behind others that never got the device. That time counts
 // towards its hold time. Otherwise the commands of a queue of applications would be delivered later and later.
-func (a *Attachment) waitedInVain(unreadSince time.Time) time.Duration {
+func (a *Attachment) timeAlreadyWaited(unreadSince time.Time) time.Duration {
 	if unreadSince.IsZero() {
 		return 0
 	}
@@ -237,7 +237,7 @@ func (a *Attachment) Report(i use.Incident) {
 func (a *Attachment) SwapError(err error) (before error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	before, a.last = a.last, err
+	before, a.lastErr = a.lastErr, err
 	return before
 }
 
@@ -269,14 +269,14 @@ func (a *Attachment) Status() use.Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	sum := a.totals
-	s := use.Status{Err: a.last, SuggestedHangup: a.suggested}
+	s := use.Status{Err: a.lastErr, SuggestedHangup: a.suggested}
 	if a.Spec.Assist != "" {
 		s.Assist = use.AssistOn // at the next open
 	}
 	s.IsStarting = !chans.IsClosed(a.ready)
 	switch u := a.use; {
-	case a.failed != nil:
-		s.State, s.Err = use.Failed, a.failed
+	case a.setupErr != nil:
+		s.State, s.Err = use.Failed, a.setupErr
 	case u != nil:
 		s = u.Status()
 		sum.Add(use.Totals{Sent: s.Sent, Received: s.Received, Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost, Refusals: s.Refusals})
@@ -286,9 +286,9 @@ func (a *Attachment) Status() use.Status {
 	s.Refusals = sum.Refusals
 	s.Modbus = a.Modbus.Counts()
 	if s.State != a.state {
-		a.state, a.since = s.State, time.Now()
+		a.state, a.stateSince = s.State, time.Now()
 	}
-	s.Age = time.Since(a.since)
+	s.Age = time.Since(a.stateSince)
 	return s
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// LookTimeout bounds a look at the registry, or at an owner.
-const LookTimeout = 5 * time.Second
+// LookupTimeout bounds a look at the registry, or at an owner.
+const LookupTimeout = 5 * time.Second
 
 // Devices finds and reaches devices, for all attachments of a process. Its fields do not change.
 type Devices struct {
@@ -61,8 +61,8 @@ func (d *Devices) Watch() (changes <-chan struct{}, stop func()) {
 	return d.Use.Watch()
 }
 
-// Look finds a device in the registry, and notes the line of its rule. It opens no stream.
-func (d *Devices) Look(ctx context.Context, device string, timeout time.Duration) (use.Target, error) {
+// Lookup finds a device in the registry, and notes the line of its rule. It opens no stream.
+func (d *Devices) Lookup(ctx context.Context, device string, timeout time.Duration) (use.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	target, err := d.find(ctx, device)
@@ -92,7 +92,7 @@ func (d *Devices) Reaches(ctx context.Context, target use.Target) bool {
 	if d.Agent != nil {
 		return true // only the agent dials
 	}
-	ctx, cancel := context.WithTimeout(ctx, LookTimeout)
+	ctx, cancel := context.WithTimeout(ctx, LookupTimeout)
 	defer cancel()
 	conn, err := d.Use.Dial(ctx, target.Owner)
 	if err == nil {

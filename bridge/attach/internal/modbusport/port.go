@@ -31,9 +31,9 @@ const (
 	retryPause = 2 * time.Second
 	// maxPipelined is how many requests of one client may wait for their answers.
 	maxPipelined = 16
-	// lastWait is how long the reads of a client that has closed its sending side still wait for their turn.
+	// halfCloseWait is how long the reads of a client that has closed its sending side still wait for their turn.
 	// TCP does not tell such a client from one that has left.
-	lastWait = 2 * time.Second
+	halfCloseWait = 2 * time.Second
 )
 
 var (
@@ -57,8 +57,8 @@ func New(a *local.Attachment, browsers *atomic.Uint64) *Port {
 func (p *Port) Run(ctx context.Context) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	s := &server{workers: &workers, record: &p.attachment.Modbus, start: func(to noBytes, ended func(error)) *use.Use {
-		return p.attachment.StartUse(ctx, &workers, local.Application{Sink: to, Ended: ended})
+	s := &server{workers: &workers, record: &p.attachment.Modbus, start: func(to discardSink, ended func(error)) *use.Use {
+		return p.attachment.StartUse(ctx, &workers, local.UseSpec{Sink: to, Ended: ended})
 	}}
 	p.listener.Run(ctx, &workers, func(ctx context.Context, c *listener.Conn) error {
 		defer context.AfterFunc(ctx, func() { _ = c.Close() })()
@@ -87,45 +87,45 @@ func (p *Port) Problems() []problem.Problem { return p.attachment.Problems(p.lis
 // server serves the Modbus TCP clients of a listener. They share one use, which begins with
 // the first request. A client stays connected while the device is away, and gets exceptions.
 type server struct {
-	start   func(to noBytes, ended func(error)) *use.Use
+	start   func(to discardSink, ended func(error)) *use.Use
 	workers *sync.WaitGroup
 	record  *use.ModbusRecord
 
-	mu      sync.Mutex
-	clients int
-	use     *use.Use    // nil: there is none
-	began   time.Time   // of the last use
-	ending  bool        // use is cancelled
-	idle    *time.Timer // ends use; nil: never set
+	mu         sync.Mutex
+	clients    int
+	use        *use.Use    // nil: there is none
+	useStarted time.Time   // of the last use
+	ending     bool        // use is cancelled
+	idle       *time.Timer // ends use; nil: never set
 }
 
 // serve answers one client, until it closes or sends something other than Modbus TCP. It returns an
 // error for the latter.
 func (s *server) serve(conn net.Conn) error {
-	s.count(+1)
-	defer s.count(-1)
-	answers, places := make(chan []byte, maxPipelined), make(chan struct{}, maxPipelined)
+	s.addClients(+1)
+	defer s.addClients(-1)
+	responses, slots := make(chan []byte, maxPipelined), make(chan struct{}, maxPipelined)
 	s.workers.Go(func() {
-		for answer := range answers {
-			if answer != nil {
-				_, _ = conn.Write(answer) // the reader gets an error too
+		for response := range responses {
+			if response != nil {
+				_, _ = conn.Write(response) // the reader gets an error too
 			}
-			<-places
+			<-slots
 		}
 	})
-	var asker use.ModbusConnection
+	var requester use.ModbusConnection
 	var latest atomic.Int64 // when the client has last asked, as a duration since began
 	began := time.Now()
 	defer func() { // a client that has closed its sending side still gets its answers
-		wait := lastWait
+		wait := halfCloseWait
 		if s.hasGivenUp(time.Since(began) - time.Duration(latest.Load())) {
 			wait = 0
 		}
-		defer time.AfterFunc(wait, func() { s.withUse(asker.Leave) }).Stop()
+		defer time.AfterFunc(wait, func() { s.withUse(requester.Leave) }).Stop()
 		for range maxPipelined {
-			places <- struct{}{}
+			slots <- struct{}{}
 		}
-		close(answers)
+		close(responses)
 	}()
 	buf := make([]byte, 0, 1024)
 	for isFirst := true; ; {
@@ -139,21 +139,21 @@ func (s *server) serve(conn net.Conn) error {
 		if size == 0 {
 			n, err := conn.Read(buf[len(buf):cap(buf)])
 			if buf = buf[:len(buf)+n]; n == 0 && err != nil {
-				s.withUse(asker.Disconnect)
+				s.withUse(requester.Disconnect)
 				return nil
 			}
 			continue
 		}
 		buf, isFirst = buf[:copy(buf, buf[size:])], false
-		places <- struct{}{}
-		asked := time.Since(began)
-		latest.Store(int64(asked))
-		s.ask(&asker, request, func(answer []byte) {
-			isMiss := modbus.IsRead(request) && bytes.Equal(answer, modbus.Exception(request, modbus.NoAnswer))
-			if answer == nil || isMiss && s.hasGivenUp(time.Duration(latest.Load())-asked) { // libmodbus would take it for the next answer
-				answers <- nil
+		slots <- struct{}{}
+		requestedAt := time.Since(began)
+		latest.Store(int64(requestedAt))
+		s.submit(&requester, request, func(response []byte) {
+			isReadTimeout := modbus.IsRead(request) && bytes.Equal(response, modbus.Exception(request, modbus.NoAnswer))
+			if response == nil || isReadTimeout && s.hasGivenUp(time.Duration(latest.Load())-requestedAt) { // libmodbus would take it for the next answer
+				responses <- nil
 			} else {
-				answers <- modbus.TCP(transaction, answer)
+				responses <- modbus.TCP(transaction, response)
 			}
 		})
 	}
@@ -183,10 +183,10 @@ func (s *server) withUse(f func(*use.Use)) {
 	}
 }
 
-// ask is use.ModbusConnection.Ask, but may call done at once.
-func (s *server) ask(asker *use.ModbusConnection, request []byte, done func(answer []byte)) {
+// submit is use.ModbusConnection.Ask, but may call done at once.
+func (s *server) submit(requester *use.ModbusConnection, request []byte, done func(response []byte)) {
 	if u := s.current(); u != nil {
-		asker.Ask(u, request, done)
+		requester.Ask(u, request, done)
 		return
 	}
 	s.record.Count(consumer.Unsent)
@@ -209,8 +209,8 @@ func (s *server) current() *use.Use {
 		u.Wait()
 		s.mu.Lock()
 	}
-	if s.use == nil && time.Since(s.began) >= retryPause {
-		s.began, s.use = time.Now(), s.start(noBytes{s.checkGrant}, func(error) {
+	if s.use == nil && time.Since(s.useStarted) >= retryPause {
+		s.useStarted, s.use = time.Now(), s.start(discardSink{s.requireModbus}, func(error) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.use, s.ending = nil, false
@@ -219,8 +219,8 @@ func (s *server) current() *use.Use {
 	return s.use
 }
 
-// checkGrant ends a session that an owner of an older version has accepted.
-func (s *server) checkGrant() {
+// requireModbus ends a session that an owner of an older version has accepted.
+func (s *server) requireModbus() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.use.IsModbus() {
@@ -228,8 +228,8 @@ func (s *server) checkGrant() {
 	}
 }
 
-// count counts a client that comes or leaves.
-func (s *server) count(change int) {
+// addClients counts a client that comes or leaves.
+func (s *server) addClients(change int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.idle != nil {
@@ -248,12 +248,12 @@ func (s *server) count(change int) {
 	})
 }
 
-// noBytes is the Sink of a use that has only requests and answers.
-type noBytes struct{ begins func() }
+// discardSink is the Sink of a use that has only requests and answers.
+type discardSink struct{ begins func() }
 
-func (s noBytes) SessionBegins(bool)                   { s.begins() }
-func (noBytes) Write(p []byte) (int, error)            { return len(p), nil }
-func (noBytes) TryWrite(p []byte) (int, error)         { return len(p), nil }
-func (noBytes) SetWriteDeadline(time.Time) error       { return nil }
-func (noBytes) Apply(context.Context, session.Control) {}
-func (noBytes) Purge(uint64)                           {}
+func (s discardSink) SessionBegins(bool)                   { s.begins() }
+func (discardSink) Write(p []byte) (int, error)            { return len(p), nil }
+func (discardSink) TryWrite(p []byte) (int, error)         { return len(p), nil }
+func (discardSink) SetWriteDeadline(time.Time) error       { return nil }
+func (discardSink) Apply(context.Context, session.Control) {}
+func (discardSink) Purge(uint64)                           {}

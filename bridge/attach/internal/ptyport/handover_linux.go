@@ -17,7 +17,7 @@ import (
 
 // open takes over the PTY of the previous process, or makes a new one and puts it into the store.
 func (p *Port) open(c pty.Config) (*pty.PTY, error) {
-	if files := p.Terminal.Take(); len(files) > 0 {
+	if files := p.Terminal.TakeStoredFiles(); len(files) > 0 {
 		master, err := p.adopt(c, files)
 		if err == nil {
 			return master, nil
@@ -61,7 +61,7 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, unread := record.Read(memory)
+	r, readErr := record.Read(memory)
 	if r.Untouched {
 		r.Wanted = line.Settings{}
 	}
@@ -71,7 +71,7 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	if r.Left != nil {
 		state = &r.Left.Terminal
 	}
-	r.InUse = r.InUse || unread != nil // without a record, assume that it was in use
+	r.InUse = r.InUse || readErr != nil // without a record, assume that it was in use
 	adopted, err := pty.Adopt(c, master, state)
 	if err != nil {
 		_ = memory.Close()
@@ -88,7 +88,7 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 		r.Initial = now
 	}
 	r.IsInLongWait = r.IsInLongWait && (r.Left != nil || isOpen(adopted)) // a later application has a hold time of its own
-	p.Terminal.Adopt(tty.Adopted{Memory: memory, Record: r, Unread: unread, IsContinued: r.InUse && !missed && isOpen(adopted)})
+	p.Terminal.Adopt(tty.Adopted{Memory: memory, Record: r, ReadErr: readErr, IsContinued: r.InUse && !missed && isOpen(adopted)})
 	return adopted, nil
 }
 
@@ -107,10 +107,10 @@ func (r *reader) resume(ctx context.Context) {
 	}
 }
 
-// leave saves the terminal's state for the next process, if this process ends and a store has
+// suspendOrClose saves the terminal's state for the next process, if this process ends and a store has
 // the terminal. Otherwise it closes the terminal, which hangs up the application. Reader and
 // writers of the terminal have ended before.
-func (r *reader) leave(ctx context.Context) {
+func (r *reader) suspendOrClose(ctx context.Context) {
 	t := r.port.Terminal
 	if !t.IsKept() || !errors.Is(context.Cause(ctx), use.ErrShutdown) {
 		t.Drop()

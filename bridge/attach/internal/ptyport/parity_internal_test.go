@@ -18,7 +18,7 @@ func TestParityWishThatIsTakenBack(t *testing.T) {
 		"mbpoll restores and ends":  {time.Millisecond, line.ParityOdd},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var w parityWish
+			var w parityRequest
 			w.note(pty.Event{What: pty.LineChanged, Line: line.Default(), WantedParity: line.ParityOdd}, true)
 			if have := w.current().Parity; have != line.ParityOdd {
 				t.Errorf("%s: while it is set, the wish is %v", name, have)

@@ -11,16 +11,16 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// parityMemory is how long the parity of a closed application stays a problem. A person looks at
+// parityRetention is how long the parity of a closed application stays a problem. A person looks at
 // the status after a program has failed.
-const parityMemory = 10 * time.Minute
+const parityRetention = 10 * time.Minute
 
 // restoreTime is how soon an application closes after it has restored the modes that it found.
 const restoreTime = 2 * time.Second
 
-// parityWish is a sign that an application wants parity, which a PTY does not pass on. It is safe for
+// parityRequest is a sign that an application wants parity, which a PTY does not pass on. It is safe for
 // concurrent use.
-type parityWish struct {
+type parityRequest struct {
 	mu        sync.Mutex
 	line      line.Settings // with the wanted parity; zero: there is no sign
 	withdrawn time.Time     // since when the modes lack the sign; zero: they have it
@@ -30,7 +30,7 @@ type parityWish struct {
 // note updates the wish by an event. An application that takes its wish back and goes on has only tried
 // that parity, as gpsd does. One that takes it back and closes has restored the modes, as mbpoll does.
 // Its wish lasts until the next application sets the line.
-func (w *parityWish) note(e pty.Event, changed bool) {
+func (w *parityRequest) note(e pty.Event, changed bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -51,10 +51,10 @@ func (w *parityWish) note(e pty.Event, changed bool) {
 }
 
 // current returns the line settings with the wanted parity; zero: there is no wish.
-func (w *parityWish) current() line.Settings {
+func (w *parityRequest) current() line.Settings {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed.IsZero() && !w.withdrawn.IsZero() || !w.closed.IsZero() && time.Since(w.closed) > parityMemory {
+	if w.closed.IsZero() && !w.withdrawn.IsZero() || !w.closed.IsZero() && time.Since(w.closed) > parityRetention {
 		return line.Settings{}
 	}
 	return w.line
@@ -63,8 +63,8 @@ func (w *parityWish) current() line.Settings {
 // parityProblem returns "cause; what to do" if the device lacks the parity that an application
 // wants. Otherwise it returns "".
 func (p *Port) parityProblem() string {
-	wish := p.parity.current()
-	if wish.IsZero() {
+	wanted := p.parity.current()
+	if wanted.IsZero() {
 		return ""
 	}
 	device := p.untouchedLine()
@@ -73,7 +73,7 @@ func (p *Port) parityProblem() string {
 			device = cmp.Or(seen.Line, device)
 		}
 	}
-	if device.IsZero() || device.Parity == wish.Parity {
+	if device.IsZero() || device.Parity == wanted.Parity {
 		return ""
 	}
 	place := "the device's rule"
@@ -81,7 +81,7 @@ func (p *Port) parityProblem() string {
 		place = "the attachment"
 	}
 	names := [...]string{line.ParityNone: "no", line.ParityOdd: "odd", line.ParityEven: "even", line.ParityMark: "mark", line.ParitySpace: "space"}
-	wish.DataBits = device.DataBits
+	wanted.DataBits = device.DataBits
 	return fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that; set line: %v (or with 7 data bits) in %s, or attach it with --usb, or start the program with: serialspan run %s -- PROGRAM",
-		names[wish.Parity], names[device.Parity], wish, place, naming.ShellWord(p.attachment.Spec.Device))
+		names[wanted.Parity], names[device.Parity], wanted, place, naming.ShellWord(p.attachment.Spec.Device))
 }

@@ -33,7 +33,7 @@ type Port struct {
 	Terminal *tty.Terminal
 
 	attachment *local.Attachment
-	parity     parityWish
+	parity     parityRequest
 	master     atomic.Pointer[pty.PTY] // the latest; nil: there was none
 }
 
@@ -58,7 +58,7 @@ func (p *Port) Problems() []problem.Problem {
 // orderProblem returns "cause; what to do" if bytes of the latest application may have left at a wrong speed.
 func (p *Port) orderProblem() string {
 	if master := p.master.Load(); master != nil {
-		if err := master.OrderDoubt(); err != nil {
+		if err := master.OrderProblem(); err != nil {
 			return fmt.Sprintf("bytes may have been sent at the wrong baud rate, because the agent cannot tell whether its program wrote them before or after a change: %v", err)
 		}
 	}
@@ -98,6 +98,6 @@ func (p *Port) serve(ctx context.Context) error {
 	r.run(ctx)
 	stop()
 	workers.Wait()
-	r.leave(ctx)
+	r.suspendOrClose(ctx)
 	return nil
 }

@@ -72,14 +72,14 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 		return
 	}
 	if changed {
-		r.changed(e)
+		r.forwardLine(e)
 	}
 	// PurgeOutput is ignored. Some applications write, drain and flush; node-serialport does
 	// so at each change of the baud rate. On a real port the drain waits until the bytes have
 	// left, so the flush drops nothing. On a PTY the drain ends at once, so passing on the
 	// flush would drop bytes that are still on their way.
 	if e.What.Has(pty.PurgeInput) {
-		r.sink.followFlush(r.use)
+		r.sink.handleFlush(r.use)
 	}
 	if e.What.Has(pty.Closed) {
 		if e.HangUpOnClose && !e.LinesOff {
@@ -94,7 +94,7 @@ func (r *reader) handle(ctx context.Context, e pty.Event) {
 // begin starts a use for an application that has opened the PTY.
 func (r *reader) begin(ctx context.Context) {
 	r.sink = &sink{PTY: r.master}
-	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.Application{
+	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
 		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, UnreadSince: r.pause.UnreadSince(),
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed && !errors.Is(err, use.ErrShutdown) {
@@ -103,14 +103,14 @@ func (r *reader) begin(ctx context.Context) {
 			}
 		},
 	})
-	r.pause.Tell(r.use)
+	r.pause.ReportTo(r.use)
 }
 
 // close ends the use of an application that has closed the PTY, after its bytes are delivered.
 func (r *reader) close(ctx context.Context) {
 	defer r.pause.EndsNow(time.Now())
-	next, stopLooking := r.awaitNext()
-	defer stopLooking()
+	next, stopPolling := r.awaitNext()
+	defer stopPolling()
 	defer r.use.YieldTo(next)()
 	r.use.LowerOutputsAtClose(ctx)
 	r.use.Finish(r.use.HoldTime(), next)
@@ -155,9 +155,9 @@ func isOpen(master *pty.PTY) (is bool) {
 	return is
 }
 
-// changed passes on the line settings that an application has set, after the bytes written before. Speed B0 switches DTR
+// forwardLine passes on the line settings that an application has set, after the bytes written before. Speed B0 switches DTR
 // and RTS off until the application sets another speed (termios(3)).
-func (r *reader) changed(e pty.Event) {
+func (r *reader) forwardLine(e pty.Event) {
 	if r.linesOff != e.LinesOff {
 		r.linesOff = e.LinesOff
 		on := line.ModemOutputs

@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// firstLookPause is the shortest pause between two looks. The pause grows to maxLookPause
+	// firstLookupPause is the shortest pause between two looks. The pause grows to maxLookPause
 	// while the registry changes all the time, and to maxPollPause without signals.
-	firstLookPause = 20 * time.Millisecond
-	maxLookPause   = 500 * time.Millisecond
-	maxPollPause   = 2 * time.Second
+	firstLookupPause = 20 * time.Millisecond
+	maxLookupPause   = 500 * time.Millisecond
+	maxPollPause     = 2 * time.Second
 	// touchedPollPause is the pause without signals for a touched PTY. The rule then matters
 	// only after a restart.
 	touchedPollPause = time.Minute
@@ -37,12 +37,12 @@ func (p *Port) followRule(ctx context.Context, master *pty.PTY) {
 	a := p.attachment
 	changes, stop := a.Devices.Watch()
 	defer stop()
-	pause := backoff.Backoff{First: firstLookPause, Most: maxLookPause}
+	pause := backoff.Backoff{First: firstLookupPause, Most: maxLookupPause}
 	if changes == nil {
 		pause.Most = maxPollPause
 	}
 	for ctx.Err() == nil {
-		_, _ = a.Devices.Look(ctx, a.Spec.Device, local.LookTimeout) // if it fails, the memory stays
+		_, _ = a.Devices.Lookup(ctx, a.Spec.Device, local.LookupTimeout) // if it fails, the memory stays
 		master.Show(p.untouchedLine())
 		pause.Wait(ctx, 0, nil)
 		var poll <-chan time.Time

@@ -43,11 +43,11 @@ func (*sink) Apply(context.Context, session.Control) {}
 
 func (*sink) Purge(uint64) {}
 
-// followFlush follows the application's flush of its input, with which Linux has emptied the PTY. The
+// handleFlush follows the application's flush of its input, with which Linux has emptied the PTY. The
 // agent learns of that late, and the owner later still, so both would also drop newer bytes. Therefore
 // they drop only what is backed up behind a full PTY. Bytes in the PTY stay: if poll has reported them,
 // pyserial takes an empty read for a disconnect.
-func (s *sink) followFlush(u *use.Use) {
+func (s *sink) handleFlush(u *use.Use) {
 	if !s.isBackedUp.Load() {
 		u.Purge(use.PurgeHeld)
 		return

@@ -17,8 +17,8 @@ import (
 // A client must send a byte, or stay connected for this time, before it gets the device. So port
 // scans and health checks, which connect and close again, take the device from nobody.
 const (
-	silentAlone  = 100 * time.Millisecond
-	silentBehind = 2 * time.Second // if another client has the device
+	silentWhenFree = 100 * time.Millisecond
+	silentWhenBusy = 2 * time.Second // if another client has the device
 )
 
 // rivalTime is how soon a client loses the device again if two clients keep taking it from each
@@ -52,16 +52,16 @@ func newArbiter(busy profile.Busy, log *slog.Logger) *arbiter {
 func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	kicks := a.busy != profile.BusyRefuse && a.busy != profile.BusyWait
 	before := a.holderNow()
-	c.late = before != nil
+	c.hasWaited = before != nil
 	if before != nil && a.busy == profile.BusyRefuse {
-		if c.Await(silentAlone) == nil { // a health check waits for nothing
+		if c.Await(silentWhenFree) == nil { // a health check waits for nothing
 			a.noteContest(c, false)
 		}
 		return errTaken
 	}
-	silent := silentAlone
+	silent := silentWhenFree
 	if before != nil && kicks {
-		silent = silentBehind
+		silent = silentWhenBusy
 	}
 	if err := c.Await(silent); err != nil {
 		return err
@@ -69,7 +69,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	if err := a.queue(ctx, c, a.next); err != nil {
 		return err
 	}
-	if before == nil && a.holderNow() != nil && !c.HasSpoken() {
+	if before == nil && a.holderNow() != nil && !c.HasSentData() {
 		<-a.next
 		return a.acquire(ctx, c) // another client was first; now the longer silentBehind applies
 	}
@@ -82,7 +82,7 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 		a.logTakeover(before, c)
 		a.reportTakeover(before, c)
 		c.replaces = true
-		before.yield()
+		before.evict()
 	}
 	a.notifyHolder()
 	if err := a.queue(ctx, c, a.turn); err != nil {
@@ -140,12 +140,12 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		default:
 		}
 	}
-	look := time.Tick(listener.LostPoll)
+	poll := time.Tick(listener.LostPoll)
 	for {
 		if a.busy == profile.BusyWait {
 			a.noteContest(c, false)
 		}
-		c.late = c.late || a.holderNow() != nil
+		c.hasWaited = c.hasWaited || a.holderNow() != nil
 		got, ahead, mine := false, c.Ahead(), turn
 		if ahead != nil {
 			mine = nil
@@ -154,7 +154,7 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		case mine <- struct{}{}:
 			got = true
 		case <-ahead:
-		case <-look:
+		case <-poll:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -172,7 +172,7 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 }
 
 func (a *arbiter) hasLeft(c *clientConn) bool {
-	return a.busy == profile.BusyWait && c.late && c.HasClosed()
+	return a.busy == profile.BusyWait && c.hasWaited && c.HasClosed()
 }
 
 func (a *arbiter) noteContest(c *clientConn, rivals bool) {

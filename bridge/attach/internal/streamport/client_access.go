@@ -64,7 +64,7 @@ func (a clientAccess) inTurn(send func() error) error {
 // caughtUp notes that everything read from the client so far has been sent. Clients that connected later may then
 // send. If this client has closed, they still wait, because its remaining bytes go first.
 func (a clientAccess) caughtUp() {
-	if c := a.conn; !c.HasPassed() && c.HasSpoken() && !c.HasClosed() {
+	if c := a.conn; !c.HasPassed() && c.HasSentData() && !c.HasClosed() {
 		c.Pass()
 	}
 }
@@ -85,7 +85,7 @@ func (a clientAccess) purge(bits uint64) {
 // error that ended the reading of its connection.
 func (a clientAccess) leave(readErr error) {
 	a.conn.Pass()
-	listens := readErr == io.EOF && a.conn.HasSpoken()
+	listens := readErr == io.EOF && a.conn.HasSentData()
 	if a.hangsUp && a.member == nil {
 		hangUp(a.use)
 	}
@@ -120,7 +120,7 @@ func (a clientAccess) awaitReply() {
 	l := a.use.Link()
 	written, _ := l.Offsets()
 	began, received := time.Now(), a.use.View().Received
-	for heard := began; time.Since(heard) < replySilence && time.Since(began) < replyTime && !a.conn.IsHurried() && !a.conn.IsGone(); {
+	for heard := began; time.Since(heard) < replySilence && time.Since(began) < replyTime && !a.conn.IsSlotNeeded() && !a.conn.IsGone(); {
 		select {
 		case <-tick:
 		case <-a.conn.next:

@@ -101,16 +101,16 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 func (p *Port) startUse(ctx context.Context, workers *sync.WaitGroup, first *clientConn, to link.Sink, ended func(error)) *use.Use {
 	a := p.attachment
 	options := use.Options{Line: a.Spec.Line.String(), FailFast: !a.MayWait()}
-	return a.StartUse(ctx, workers, local.Application{Sink: to, Options: options, UnreadSince: first.arrived, Ended: ended})
+	return a.StartUse(ctx, workers, local.UseSpec{Sink: to, Options: options, UnreadSince: first.arrived, Ended: ended})
 }
 
 // clientConn is a client, with its claim to the device.
 type clientConn struct {
 	*listener.Conn
-	end     context.CancelCauseFunc // ends its use
-	sharing *sharing                // nil: one client at a time has the device
-	arrived time.Time               // when it connected
-	late    bool                    // it has waited for a client that was still connected
+	end       context.CancelCauseFunc // ends its use
+	sharing   *sharing                // nil: one client at a time has the device
+	arrived   time.Time               // when it connected
+	hasWaited bool                    // it has waited for a client that was still connected
 
 	since    time.Time     // since when it has the device
 	next     chan struct{} // closed when another client waits for the device
@@ -121,8 +121,8 @@ type clientConn struct {
 // client has taken it.
 const closeGrace = 300 * time.Millisecond
 
-// yield ends this client, because another takes the device.
-func (c *clientConn) yield() {
+// evict ends this client, because another takes the device.
+func (c *clientConn) evict() {
 	_ = c.Close()
 	time.AfterFunc(closeGrace, func() { c.end(use.ErrLocalClosed) })
 }

@@ -18,11 +18,11 @@ import (
 
 // Limits of the bytes that wait for an RFC 2217 client.
 const (
-	// rfcData bounds the device's data; the session keeps the rest.
-	rfcData = 16384
-	// rfcAnswers bounds the answers. If a client sends commands without reading the answers,
+	// rfcMaxData bounds the device's data; the session keeps the rest.
+	rfcMaxData = 16384
+	// rfcMaxResponses bounds the answers. If a client sends commands without reading the answers,
 	// its commands are not read any more.
-	rfcAnswers = 65536
+	rfcMaxResponses = 65536
 )
 
 // rfcBreak is the length of the break for IAC BRK, which does not name one.
@@ -45,7 +45,7 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 		c.close()
 	}
 	if c.breaking && c.access.member != nil { // the owner ends a break only with the session
-		_ = c.access.inTurn(func() error { return c.do(rfc2217.Request{Kind: rfc2217.KindBreak}) })
+		_ = c.access.inTurn(func() error { return c.forward(rfc2217.Request{Kind: rfc2217.KindBreak}) })
 	}
 	c.access.hangsUp = err == io.EOF && c.hasNegotiated()
 	c.access.leave(err)
@@ -60,10 +60,10 @@ type rfcClient struct {
 	use      *use.Use // of access
 	breaking bool     // it has begun a break and not ended it; only read uses it
 
-	// telling is held from reading the use's UART until the machine has that state. Lock it before mu.
-	telling  sync.Mutex
-	promised bool          // the machine has granted a request that the use does not have yet
-	readLine line.Settings // the device's, when they were last read
+	// updateMu is held from reading the use's UART until the machine has that state. Lock it before mu.
+	updateMu         sync.Mutex
+	isRequestPending bool          // the machine has granted a request that the use does not have yet
+	readLine         line.Settings // the device's, when they were last read
 
 	mu             sync.Mutex
 	changed        *sync.Cond       // signals changes of the fields below
@@ -71,10 +71,10 @@ type rfcClient struct {
 	modem          line.ModemLines  // the latest report, at its place in the data
 	modemKnown     bool             // the owner has sent modem
 	set            line.ModemLines  // outputs that the client has set
-	answers        []byte           // Telnet commands for the client; they go before data
+	responses      []byte           // Telnet commands for the client; they go before data
 	data           []byte           // from the device, encoded
 	deadlinePassed bool             // the write deadline has passed
-	over           bool
+	isClosed       bool
 }
 
 // await blocks as use.Use.Await does. It returns the bytes that the client sent meanwhile,
@@ -113,8 +113,8 @@ func (c *rfcClient) await(workers *sync.WaitGroup) (early []byte, ok bool) {
 
 // start makes the RFC 2217 machine, with the present state of the device.
 func (c *rfcClient) start() {
-	c.telling.Lock()
-	defer c.telling.Unlock()
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
 	now := c.use.UART()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -141,7 +141,7 @@ func (c *rfcClient) start() {
 // told what the device has refused, and a line that another consumer has set. It is not told what a member
 // of its group has set: pyserial would take that for the answer to a request of its own. telling is held.
 func (c *rfcClient) update() {
-	if c.promised {
+	if c.isRequestPending {
 		return
 	}
 	now := c.use.UART()
@@ -149,19 +149,19 @@ func (c *rfcClient) update() {
 	defer c.mu.Unlock()
 	// If the rule's settings win, or the client only reads, a correction would make it give up.
 	isIgnored := c.use.IsModbus() || c.use.ReadOnly
-	isNews := c.use.ReadOnly && now.Line != c.readLine
+	isOthersChange := c.use.ReadOnly && now.Line != c.readLine
 	c.readLine = now.Line
-	if !isNews && (isIgnored || now.Line == now.Wanted) {
+	if !isOthersChange && (isIgnored || now.Line == now.Wanted) {
 		c.machine.SetLine(now.Line)
 	}
 	known, refused := (now.Known|now.Driven)&line.ModemOutputs, line.ModemLines(0)
-	really := c.machine.State()
+	actual := c.machine.State()
 	if now.Problem != nil && !isIgnored {
-		refused, really.Break = known&c.set, really.Break && now.IsBreaking
+		refused, actual.Break = known&c.set, actual.Break && now.IsBreaking
 	}
 	c.machine.Outputs(known&^refused, now.On)
-	really.Line, really.Outputs = now.Line, really.Outputs&^known|now.On&known
-	c.machine.Correct(really)
+	actual.Line, actual.Outputs = now.Line, actual.Outputs&^known|now.On&known
+	c.machine.Correct(actual)
 	c.flush()
 }
 
@@ -174,7 +174,7 @@ func (c *rfcClient) hasNegotiated() bool {
 
 // flush takes the machine's answers, for write. mu is held.
 func (c *rfcClient) flush() {
-	c.answers = c.machine.Output(c.answers)
+	c.responses = c.machine.Output(c.responses)
 	c.changed.Broadcast()
 }
 
@@ -185,10 +185,10 @@ func (c *rfcClient) read(early []byte) error {
 	for {
 		for p := buf[:n]; len(p) > 0; {
 			request, taken, ok := c.next(p)
-			if !ok || c.access.inTurn(func() error { return c.do(request) }) != nil {
+			if !ok || c.access.inTurn(func() error { return c.forward(request) }) != nil {
 				return net.ErrClosed
 			}
-			c.sent()
+			c.noteForwarded()
 			p = p[taken:]
 		}
 		c.access.caughtUp()
@@ -202,38 +202,38 @@ func (c *rfcClient) read(early []byte) error {
 // next decodes the next request of p, and queues its answer.
 func (c *rfcClient) next(p []byte) (rfc2217.Request, int, bool) {
 	c.mu.Lock()
-	for len(c.answers) > rfcAnswers && !c.over {
+	for len(c.responses) > rfcMaxResponses && !c.isClosed {
 		c.changed.Wait()
 	}
 	c.mu.Unlock()
-	c.telling.Lock()
-	defer c.telling.Unlock()
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
 	c.update() // the machine makes no request for settings that it takes to be in force
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	request, n := c.machine.Next(p)
-	c.promised = request.Kind == rfc2217.KindLine || request.Kind == rfc2217.KindOutputs || request.Kind == rfc2217.KindBreak
+	c.isRequestPending = request.Kind == rfc2217.KindLine || request.Kind == rfc2217.KindOutputs || request.Kind == rfc2217.KindBreak
 	c.set |= request.Mask
 	if request.Kind == rfc2217.KindPurge && request.Purge&rfc2217.PurgeReceive != 0 {
 		c.data = c.data[:0]
 	}
 	c.flush()
-	return request, n, !c.over
+	return request, n, !c.isClosed
 }
 
-// sent notes that the use has the request of next. The device may have refused it already.
-func (c *rfcClient) sent() {
-	c.telling.Lock()
-	defer c.telling.Unlock()
-	if c.promised {
-		c.promised = false
+// noteForwarded notes that the use has the request of next. The device may have refused it already.
+func (c *rfcClient) noteForwarded() {
+	c.updateMu.Lock()
+	defer c.updateMu.Unlock()
+	if c.isRequestPending {
+		c.isRequestPending = false
 		c.update()
 	}
 }
 
-// do sends a request to the owner, in order with the data. It blocks while the device does not
+// forward sends a request to the owner, in order with the data. It blocks while the device does not
 // take the data.
-func (c *rfcClient) do(r rfc2217.Request) error {
+func (c *rfcClient) forward(r rfc2217.Request) error {
 	switch r.Kind {
 	case rfc2217.KindData:
 		return c.access.send(r.Data)
@@ -267,15 +267,15 @@ func (c *rfcClient) write() {
 	var out []byte
 	for {
 		c.mu.Lock()
-		for len(c.answers)+len(c.data) == 0 && !c.over {
+		for len(c.responses)+len(c.data) == 0 && !c.isClosed {
 			c.changed.Wait()
 		}
-		if c.over {
+		if c.isClosed {
 			c.mu.Unlock()
 			return
 		}
-		out = append(append(out[:0], c.answers...), c.data...)
-		c.answers, c.data = c.answers[:0], c.data[:0]
+		out = append(append(out[:0], c.responses...), c.data...)
+		c.responses, c.data = c.responses[:0], c.data[:0]
 		c.changed.Broadcast()
 		c.mu.Unlock()
 		if _, err := c.conn.Write(out); err != nil {
@@ -288,7 +288,7 @@ func (c *rfcClient) write() {
 // close ends read and write. It may be called more than once.
 func (c *rfcClient) close() {
 	c.mu.Lock()
-	c.over = true
+	c.isClosed = true
 	c.changed.Broadcast()
 	c.mu.Unlock()
 	_ = c.conn.Close()
@@ -299,7 +299,7 @@ func (c *rfcClient) put(p []byte) int {
 	if c.machine == nil || c.machine.Suspended() {
 		return 0
 	}
-	n := min(len(p), max(0, rfcData-len(c.data)))
+	n := min(len(p), max(0, rfcMaxData-len(c.data)))
 	if n > 0 {
 		c.data = c.machine.AppendData(c.data, p[:n])
 		c.changed.Broadcast()
@@ -311,7 +311,7 @@ func (c *rfcClient) put(p []byte) int {
 func (c *rfcClient) TryWrite(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over {
+	if c.isClosed {
 		return 0, net.ErrClosed
 	}
 	return c.put(p), nil
@@ -326,7 +326,7 @@ func (c *rfcClient) Write(p []byte) (int, error) {
 		switch {
 		case done == len(p):
 			return done, nil
-		case c.over:
+		case c.isClosed:
 			return done, net.ErrClosed
 		case c.deadlinePassed:
 			return done, os.ErrDeadlineExceeded
@@ -355,7 +355,7 @@ func (c *rfcClient) Apply(ctx context.Context, control session.Control) {
 		c.changed.Broadcast()
 	})()
 	c.mu.Lock()
-	for len(c.answers) > rfcAnswers && !c.over && ctx.Err() == nil {
+	for len(c.responses) > rfcMaxResponses && !c.isClosed && ctx.Err() == nil {
 		c.changed.Wait()
 	}
 	isStarted := c.machine != nil
@@ -368,8 +368,8 @@ func (c *rfcClient) Apply(ctx context.Context, control session.Control) {
 	}
 	c.mu.Unlock()
 	if isStarted && control.Kind != session.KindModem {
-		c.telling.Lock()
-		defer c.telling.Unlock()
+		c.updateMu.Lock()
+		defer c.updateMu.Unlock()
 		c.update()
 	}
 }

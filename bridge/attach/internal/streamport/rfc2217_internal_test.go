@@ -32,10 +32,10 @@ func TestRFC2217DeafClient(t *testing.T) {
 		}()
 		synctest.Wait()
 		c.mu.Lock()
-		waiting := len(c.answers)
+		waiting := len(c.responses)
 		c.mu.Unlock()
 		cancel()
-		if n := <-told; n == 1e6 || waiting < rfcAnswers || waiting > rfcAnswers+100 {
+		if n := <-told; n == 1e6 || waiting < rfcMaxResponses || waiting > rfcMaxResponses+100 {
 			t.Errorf("%d changes were told, %d bytes wait for the client", n, waiting)
 		}
 	})

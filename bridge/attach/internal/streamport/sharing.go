@@ -36,7 +36,7 @@ type sharing struct {
 
 // waiter is a client that has come while the device was not open, and has not joined yet.
 type waiter struct {
-	call func()        // ends its wait in admit
+	wake func()        // ends its wait in admit
 	done chan struct{} // closed when it has joined or left
 }
 
@@ -63,10 +63,10 @@ type member struct {
 	to      link.Sink
 	ended   func()
 
-	backlog  []piece
-	size     int // of backlog, and of the piece that drain writes
-	draining bool
-	deaf     bool // it gets nothing any more
+	backlog      []piece
+	size         int // of backlog, and of the piece that drain writes
+	draining     bool
+	isDiscarding bool // it gets nothing any more
 }
 
 // piece is bytes, or a control if there are none.
@@ -92,14 +92,14 @@ func (p *Port) newSharing(ctx context.Context, workers *sync.WaitGroup) *sharing
 // stay for a moment, so that a port scan takes the device from nobody.
 func (s *sharing) admit(c *clientConn) error {
 	c.LimitSendBuffer(sharedSendBuffer)
-	ctx, call := context.WithTimeout(context.Background(), silentAlone)
-	defer call()
+	ctx, wake := context.WithTimeout(context.Background(), silentWhenFree)
+	defer wake()
 	s.mu.Lock()
 	if s.group != nil && s.group.senders > 0 {
 		s.mu.Unlock()
 		return nil
 	}
-	s.waiting[c] = waiter{call: call, done: make(chan struct{})}
+	s.waiting[c] = waiter{wake: wake, done: make(chan struct{})}
 	s.mu.Unlock()
 	err := c.AwaitUntil(ctx)
 	if err != nil {
@@ -144,7 +144,7 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	others := slices.Collect(maps.Values(s.waiting))
 	s.mu.Unlock()
 	for _, w := range others {
-		w.call()
+		w.wake()
 		<-w.done
 	}
 	if isFirst {
@@ -199,7 +199,7 @@ func (m *member) leave() {
 	g := m.group
 	g.sharing.mu.Lock()
 	g.members = slices.DeleteFunc(g.members, func(other *member) bool { return other == m })
-	m.deaf, m.backlog = true, nil
+	m.isDiscarding, m.backlog = true, nil
 	isLast := len(g.members) == 0
 	g.finishing = isLast
 	g.sharing.mu.Unlock()
@@ -241,19 +241,19 @@ func (m *member) put(p []byte) {
 // putLocked gives the client what it has room for, and keeps a copy of the rest. It closes a client
 // whose backlog would be too large.
 func (m *member) putLocked(p piece) {
-	if len(p.data) > 0 && !m.draining && !m.deaf {
+	if len(p.data) > 0 && !m.draining && !m.isDiscarding {
 		n, err := m.to.TryWrite(p.data)
-		m.deaf = err != nil // its goroutine gets an error too, after the client's last bytes
+		m.isDiscarding = err != nil // its goroutine gets an error too, after the client's last bytes
 		if p.data = p.data[n:]; len(p.data) == 0 {
 			return
 		}
 	}
 	s, last := m.group.sharing, len(m.backlog)-1
 	switch m.size += p.size(); {
-	case m.deaf:
+	case m.isDiscarding:
 		return
 	case m.size > maxBacklog:
-		m.deaf, m.backlog = true, nil
+		m.isDiscarding, m.backlog = true, nil
 		s.port.dropped.Add(1)
 		s.port.attachment.Log.Info("client cannot keep up with the device, disconnecting it", "address", m.address)
 		m.ended()
@@ -274,7 +274,7 @@ func (m *member) drain() {
 	mu := &m.group.sharing.mu
 	mu.Lock()
 	defer mu.Unlock()
-	for len(m.backlog) > 0 && !m.deaf {
+	for len(m.backlog) > 0 && !m.isDiscarding {
 		p := m.backlog[0]
 		m.backlog = slices.Delete(m.backlog, 0, 1)
 		mu.Unlock()
@@ -285,7 +285,7 @@ func (m *member) drain() {
 			m.to.Apply(context.Background(), p.control)
 		}
 		mu.Lock()
-		m.size, m.deaf = m.size-p.size(), m.deaf || err != nil
+		m.size, m.isDiscarding = m.size-p.size(), m.isDiscarding || err != nil
 	}
 	m.backlog, m.draining = nil, false
 }

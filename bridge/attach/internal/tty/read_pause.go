@@ -13,23 +13,23 @@ type ReadPause struct {
 	end    time.Time
 }
 
-// soonAfter is how soon after a pause the reader has noticed an open that happened during it.
-const soonAfter = time.Second
+// noticeWindow is how soon after a pause the reader has noticed an open that happened during it.
+const noticeWindow = time.Second
 
 // EndsNow notes a pause from began until now.
 func (p *ReadPause) EndsNow(began time.Time) { p.length, p.end = time.Since(began), time.Now() }
 
 // UnreadSince returns local.Application.UnreadSince for a use that begins now.
 func (p *ReadPause) UnreadSince() time.Time {
-	if time.Since(p.end) >= soonAfter {
+	if time.Since(p.end) >= noticeWindow {
 		return time.Time{}
 	}
 	return p.end.Add(-p.length)
 }
 
-// Tell tells a new use that its first bytes may have waited.
-func (p *ReadPause) Tell(u *use.Use) {
-	if time.Since(p.end) < soonAfter {
+// ReportTo tells a new use that its first bytes may have waited.
+func (p *ReadPause) ReportTo(u *use.Use) {
+	if time.Since(p.end) < noticeWindow {
 		u.NoteUnread(p.length)
 	}
 }

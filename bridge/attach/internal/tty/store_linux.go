@@ -46,11 +46,11 @@ func Name(s client.AttachmentSpec) string {
 	return Prefix + hex.EncodeToString(sum[:8])
 }
 
-// Take begins with the next terminal. It returns the files that the previous process has left, if
+// TakeStoredFiles begins with the next terminal. It returns the files that the previous process has left, if
 // any. The caller closes them, and then calls Adopt or Abandon.
-func (t *Terminal) Take() []*os.File {
+func (t *Terminal) TakeStoredFiles() []*os.File {
 	t.mu.Lock()
-	t.previous, t.unkept = nil, nil
+	t.previous, t.storeErr = nil, nil
 	t.mu.Unlock()
 	if t.Store == nil {
 		return nil
@@ -74,9 +74,9 @@ func (t *Terminal) ReplaceSession(id session.ID) {
 
 // Adopted is a terminal of the previous process.
 type Adopted struct {
-	Memory *os.File      // has the record; the Terminal closes it
-	Record record.Record // its Wanted is zero for an untouched terminal
-	Unread error         // why the record is unreadable; nil: it is not
+	Memory  *os.File      // has the record; the Terminal closes it
+	Record  record.Record // its Wanted is zero for an untouched terminal
+	ReadErr error         // why the record is unreadable; nil: it is not
 	// IsContinued says that an application has kept the terminal open, with settings that the owner has.
 	IsContinued bool
 }
@@ -95,7 +95,7 @@ func (t *Terminal) Adopt(from Adopted) {
 		a.Log.Info("terminal taken over from a process that was killed; no application was using it")
 	default:
 		a.Count(use.Totals{Gaps: 1})
-		a.Log.Warn("terminal taken over from a process that was killed; bytes in flight were lost in both directions", "session", r.Session, "unknown", true, "err", from.Unread)
+		a.Log.Warn("terminal taken over from a process that was killed; bytes in flight were lost in both directions", "session", r.Session, "unknown", true, "err", from.ReadErr)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -134,7 +134,7 @@ func (t *Terminal) Keep(file syscall.Conn, initial line.Settings) {
 		t.closeMemory()
 	}
 	t.mu.Lock()
-	t.unkept = err
+	t.storeErr = err
 	t.mu.Unlock()
 	t.Attachment.Log.Warn("terminal will not survive a restart of the agent", "err", err)
 }
@@ -150,10 +150,10 @@ func (t *Terminal) IsKept() bool {
 func (t *Terminal) Problem() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.unkept == nil {
+	if t.storeErr == nil {
 		return ""
 	}
-	return fmt.Sprintf("a restart of the agent will hang up its program: %v; check the service manager (for systemd, the unit's FileDescriptorStoreMax)", t.unkept)
+	return fmt.Sprintf("a restart of the agent will hang up its program: %v; check the service manager (for systemd, the unit's FileDescriptorStoreMax)", t.storeErr)
 }
 
 // Leave writes the last record of this process. u is the suspended use; nil: there is none. Leave adds

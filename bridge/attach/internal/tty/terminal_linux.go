@@ -24,8 +24,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// firstLookTimeout is how long a new terminal waits for the line of the device's rule.
-const firstLookTimeout = 100 * time.Millisecond
+// firstLookupTimeout is how long a new terminal waits for the line of the device's rule.
+const firstLookupTimeout = 100 * time.Millisecond
 
 // Terminal is the state of a terminal attachment that outlives each PTY or stick. It is safe for
 // concurrent use. Its exported fields do not change.
@@ -44,7 +44,7 @@ type Terminal struct {
 	wanted    line.Settings
 	use       *use.Use       // nil: no application
 	memory    *os.File       // of the record; nil: the terminal is not in the store
-	unkept    error          // why it is not
+	storeErr  error          // why it is not
 	initial   line.Settings  // for the record
 	previous  *record.Record // from the previous process, until the first use takes it
 	continued bool           // the next use is for an application that had the terminal open in the previous process
@@ -83,11 +83,11 @@ func (t *Terminal) FirstLine(ctx context.Context) line.Settings {
 	if s := t.SessionLine(); !s.IsZero() {
 		return s
 	}
-	devices, device, timeout := t.Attachment.Devices, t.Attachment.Spec.Device, firstLookTimeout
+	devices, device, timeout := t.Attachment.Devices, t.Attachment.Spec.Device, firstLookupTimeout
 	if devices.Agent != nil && devices.RuleLine(device).IsZero() {
-		timeout = local.LookTimeout // the agent asks no other node, but its machine may be busy
+		timeout = local.LookupTimeout // the agent asks no other node, but its machine may be busy
 	}
-	_, _ = devices.Look(ctx, device, timeout) // if it fails, the line that was noted last counts
+	_, _ = devices.Lookup(ctx, device, timeout) // if it fails, the line that was noted last counts
 	return devices.RuleLine(device)
 }
 
@@ -100,8 +100,8 @@ func (t *Terminal) Use() *use.Use {
 
 // StartUse is that of the Attachment. It adds the line settings, keeps the record up to date, and
 // makes the first use go on with that of the previous process.
-func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, app local.Application) *use.Use {
-	o := app.Options
+func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, spec local.UseSpec) *use.Use {
+	o := spec.Options
 	o.Line, o.OnChange = t.SessionLine().String(), t.save
 	t.mu.Lock()
 	previous := t.previous
@@ -110,13 +110,13 @@ func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, app lo
 	t.previous, t.continued = nil, false
 	t.mu.Unlock()
 	var started *use.Use
-	return t.Attachment.StartUse(ctx, workers, local.Application{
-		Sink: app.Sink, Options: o, UnreadSince: app.UnreadSince,
+	return t.Attachment.StartUse(ctx, workers, local.UseSpec{
+		Sink: spec.Sink, Options: o, UnreadSince: spec.UnreadSince,
 		Prepare: func(u *use.Use) {
 			started = u
 			t.continueUse(u, previous)
-			if app.Prepare != nil {
-				app.Prepare(u)
+			if spec.Prepare != nil {
+				spec.Prepare(u)
 			}
 			t.setUse(u)
 			t.save()
@@ -126,7 +126,7 @@ func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, app lo
 			if !started.IsSuspended() {
 				t.save()
 			}
-			app.Ended(err)
+			spec.Ended(err)
 		},
 	})
 }

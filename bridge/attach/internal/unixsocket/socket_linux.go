@@ -38,13 +38,13 @@ func Listen(at pty.Link, f *client.File) (net.Listener, error) {
 	}
 	s := &socket{link: at}
 	err = s.link.In(func(dir int, name string) error {
-		over := uint(unix.RENAME_NOREPLACE)
+		renameFlags := uint(unix.RENAME_NOREPLACE)
 		if err := probe(dir, name); err == unix.ECONNREFUSED {
-			over = 0 // the socket of a dead agent: replace it
+			renameFlags = 0 // the socket of a dead agent: replace it
 		} else if err != unix.ENOENT {
 			return err
 		}
-		return s.make(dir, name, uid, gid, f.Mode, over)
+		return s.make(dir, name, uid, gid, f.Mode, renameFlags)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create socket %q: %w", s.link.Path, err)
@@ -54,7 +54,7 @@ func Listen(at pty.Link, f *client.File) (net.Listener, error) {
 
 // make makes the socket in a private directory first, where no other user can replace it before
 // it has its owner and mode. Then it moves the socket to dir, atomically.
-func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, over uint) error {
+func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, renameFlags uint) error {
 	own := "." + name + "." + rand.Text()
 	if err := unix.Mkdirat(dir, own, 0o700); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 		err = unix.Fstatat(at, socketName, &s.file, unix.AT_SYMLINK_NOFOLLOW)
 	}
 	if err == nil {
-		err = unix.Renameat2(at, socketName, dir, name, over)
+		err = unix.Renameat2(at, socketName, dir, name, renameFlags)
 	}
 	if err != nil {
 		_ = s.Listener.Close()
@@ -130,11 +130,11 @@ func socketIn(dir int, name string) unix.Sockaddr {
 // probe returns ENOENT if the name is free, and ECONNREFUSED for a socket on which no program
 // listens any more. Otherwise it returns an error for people.
 func probe(dir int, name string) error {
-	var there unix.Stat_t
-	if err := unix.Fstatat(dir, name, &there, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	var existing unix.Stat_t
+	if err := unix.Fstatat(dir, name, &existing, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		return err
 	}
-	if there.Mode&unix.S_IFMT != unix.S_IFSOCK {
+	if existing.Mode&unix.S_IFMT != unix.S_IFSOCK {
 		return fmt.Errorf("%w: it is not a socket; move it or choose a different path", pty.ErrLinkTaken)
 	}
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
@@ -156,8 +156,8 @@ func (s *socket) Addr() net.Addr { return &net.UnixAddr{Name: s.link.Path, Net: 
 func (s *socket) Close() (err error) {
 	s.removal.Do(func() {
 		err = errors.Join(s.Listener.Close(), s.link.In(func(dir int, name string) error {
-			var there unix.Stat_t
-			if unix.Fstatat(dir, name, &there, unix.AT_SYMLINK_NOFOLLOW) != nil || there.Ino != s.file.Ino || there.Dev != s.file.Dev {
+			var existing unix.Stat_t
+			if unix.Fstatat(dir, name, &existing, unix.AT_SYMLINK_NOFOLLOW) != nil || existing.Ino != s.file.Ino || existing.Dev != s.file.Dev {
 				return nil
 			}
 			return unix.Unlinkat(dir, name, 0)

@@ -46,7 +46,7 @@ func socketAndMemory(files []*os.File) (socket *vhci.Socket, memory *os.File, er
 // adoptStick takes over the stick of the previous process. It returns nil if there is none, or if that
 // stick had to be unplugged.
 func (p *Port) adoptStick() *stick {
-	socket, memory, err := socketAndMemory(p.terminal.Take())
+	socket, memory, err := socketAndMemory(p.terminal.TakeStoredFiles())
 	if socket != nil {
 		var s *stick
 		if s, err = p.restoreStick(socket, memory); err == nil {
@@ -94,7 +94,7 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 // ends and a store has the stick. Otherwise it unplugs the stick. Its goroutines have ended before.
 func (p *Port) leaveStick(why error, s *stick) (kept bool) {
 	s.mu.Lock()
-	s.over = true
+	s.isFrozen = true
 	s.stopTimerLocked()
 	s.mu.Unlock()
 	saved := &record.Stick{Port: s.number, UART: uart.Saved{SignalProblem: p.refusal()}}

@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// lookPause is the shortest pause between two looks at the registry, which may change all the time.
-	lookPause = 500 * time.Millisecond
+	// lookupPause is the shortest pause between two looks at the registry, which may change all the time.
+	lookupPause = 500 * time.Millisecond
 	// pollPause is the pause if the registry gives no signals.
 	pollPause = 2 * time.Second
 )
@@ -152,7 +152,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 			if err := s.preset(serving, path, first); err != nil {
 				return err
 			}
-			s.change(s.chip.Begin)
+			s.update(s.chip.Begin)
 			p.terminal.Keep(s.socket, line.Settings{})
 			workers.Go(func() { s.forward(serving, &workers) })
 			return nil
@@ -177,7 +177,7 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 // preset gives a new tty the line settings with which a session begins, unless an application was faster.
 func (s *stick) preset(ctx context.Context, path string, first line.Settings) error {
 	var isOpen bool
-	if s.change(func() { isOpen = s.chip.IsOpen() }); isOpen {
+	if s.update(func() { isOpen = s.chip.IsOpen() }); isOpen {
 		return nil
 	}
 	defer context.AfterFunc(ctx, func() { _ = s.socket.Close() })() // else the kernel waits for ever for a reply
@@ -203,7 +203,7 @@ func (s *stick) watchDevice(ctx context.Context) error {
 	var missing time.Time // since when; zero: it is not
 	for ctx.Err() == nil {
 		var again <-chan time.Time
-		_, err := p.lookForDevice(ctx)
+		_, err := p.lookUpDevice(ctx)
 		switch hold, inUse := s.holdTime(); {
 		case err == nil:
 			missing = time.Time{}
@@ -217,7 +217,7 @@ func (s *stick) watchDevice(ctx context.Context) error {
 		if changes == nil && again == nil {
 			again = time.After(pollPause)
 		}
-		(&backoff.Backoff{First: lookPause, Most: lookPause}).Wait(ctx, 0, nil) // the registry may change all the time
+		(&backoff.Backoff{First: lookupPause, Most: lookupPause}).Wait(ctx, 0, nil) // the registry may change all the time
 		select {
 		case <-changes:
 		case <-again:
@@ -234,19 +234,19 @@ func (p *Port) waitUnplugged(ctx context.Context, why error) {
 	defer p.attachment.SwapError(before)
 	changes, stop := p.attachment.Devices.Watch()
 	defer stop()
-	pause := backoff.Backoff{First: local.FirstSetupPause, Least: lookPause}
+	pause := backoff.Backoff{First: local.FirstSetupPause, Least: lookupPause}
 	for isFound := true; ctx.Err() == nil; {
 		if pause.Most = link.MaxRedialPause; !isFound && changes != nil {
 			pause.Most = local.MaxSetupPause // a change will end the pause
 		}
 		pause.Wait(ctx, 0, changes)
-		target, err := p.lookForDevice(ctx)
+		target, err := p.lookUpDevice(ctx)
 		if isFound = err == nil; isFound && p.attachment.Devices.Reaches(ctx, target) {
 			break
 		}
 	}
 }
 
-func (p *Port) lookForDevice(ctx context.Context) (use.Target, error) {
-	return p.attachment.Devices.Look(ctx, p.attachment.Spec.Device, local.LookTimeout)
+func (p *Port) lookUpDevice(ctx context.Context) (use.Target, error) {
+	return p.attachment.Devices.Lookup(ctx, p.attachment.Spec.Device, local.LookupTimeout)
 }

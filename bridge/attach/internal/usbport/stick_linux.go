@@ -29,16 +29,16 @@ type stick struct {
 	end    context.CancelCauseFunc // ends read and forward
 	pause  tty.ReadPause           // during the last close; only forward uses it
 
-	mu       sync.Mutex
-	changed  *sync.Cond // signals changes of chip, and the fields below
-	chip     *ftdi.Chip
-	timer    *time.Timer   // calls chip.Tick; nil: none was needed yet
-	wake     time.Duration // when timer fires
-	use      *use.Use      // nil: no application; only forward changes it
-	hold     time.Duration // of the last use; 0: there was none
-	reopened chan struct{} // is closed when the next application opens; nil: nobody waits for that
-	late     bool          // the write deadline has passed
-	over     bool          // the chip must not change any more
+	mu             sync.Mutex
+	changed        *sync.Cond // signals changes of chip, and the fields below
+	chip           *ftdi.Chip
+	timer          *time.Timer   // calls chip.Tick; nil: none was needed yet
+	wake           time.Duration // when timer fires
+	use            *use.Use      // nil: no application; only forward changes it
+	hold           time.Duration // of the last use; 0: there was none
+	reopened       chan struct{} // is closed when the next application opens; nil: nobody waits for that
+	deadlinePassed bool          // the write deadline has passed
+	isFrozen       bool          // the chip must not change any more
 }
 
 func newStick(p *Port, socket Socket, number int, chip *ftdi.Chip) *stick {
@@ -47,11 +47,11 @@ func newStick(p *Port, socket Socket, number int, chip *ftdi.Chip) *stick {
 	return s
 }
 
-// change calls f with mu held, and sends the chip's replies.
-func (s *stick) change(f func()) {
+// update calls f with mu held, and sends the chip's replies.
+func (s *stick) update(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.over {
+	if !s.isFrozen {
 		f()
 		s.flushLocked()
 	}
@@ -67,7 +67,7 @@ func (s *stick) flushLocked() {
 	if wake := s.chip.Wake(); wake != s.wake {
 		s.stopTimerLocked()
 		if s.wake = wake; wake != 0 {
-			s.timer = time.AfterFunc(wake-time.Since(s.began), func() { s.change(func() { s.chip.Tick(time.Since(s.began)) }) })
+			s.timer = time.AfterFunc(wake-time.Since(s.began), func() { s.update(func() { s.chip.Tick(time.Since(s.began)) }) })
 		}
 	}
 	if s.reopened != nil && s.chip.IsOpen() {
@@ -90,7 +90,7 @@ func errDisconnected(err error) error {
 // interrupt makes read and forward notice that their context is done.
 func (s *stick) interrupt() {
 	_ = s.socket.SetReadDeadline(time.Unix(1, 0)) // long ago: Read returns at once
-	s.change(func() {})
+	s.update(func() {})
 }
 
 // read gives the chip what the kernel sends, until ctx is done.
@@ -99,7 +99,7 @@ func (s *stick) read(ctx context.Context) {
 	for s.await(ctx, func() bool { return !s.chip.IsFull() }) {
 		n, err := s.socket.Read(buf)
 		if n > 0 {
-			s.change(func() { err = s.chip.Input(time.Since(s.began), buf[:n]) })
+			s.update(func() { err = s.chip.Input(time.Since(s.began), buf[:n]) })
 		}
 		if err != nil {
 			s.end(errDisconnected(err)) // without effect if ctx is done
@@ -126,16 +126,16 @@ func (s *stick) forward(ctx context.Context, workers *sync.WaitGroup) {
 	for s.await(ctx, func() (ok bool) { e, ok = s.chip.Next(); return ok }) {
 		if e.Kind == ftdi.Opened {
 			s.begin(ctx, workers)
-		} else if s.use != nil && !s.passOn(e) {
+		} else if s.use != nil && !s.forwardEvent(e) {
 			return
 		}
-		s.change(s.chip.Done)
+		s.update(s.chip.Done)
 	}
 }
 
-// passOn gives an event to the use. It returns false if the next process has to go on with it. The
+// forwardEvent gives an event to the use. It returns false if the next process has to go on with it. The
 // kernel has told the application long ago that its call has worked, so only the status shows a refusal.
-func (s *stick) passOn(e ftdi.Event) bool {
+func (s *stick) forwardEvent(e ftdi.Event) bool {
 	switch e.Kind {
 	case ftdi.Written:
 		_ = s.use.Send(e.Data) // fails if the use is over; then the stick is unplugged next
@@ -146,7 +146,7 @@ func (s *stick) passOn(e ftdi.Event) bool {
 		s.use.Drive(e.Mask, e.On)
 	case ftdi.Dropped:
 		s.use.Control(uart.Closed())
-	case ftdi.Broken:
+	case ftdi.BreakChanged:
 		if e.IsBreak {
 			s.use.Control(uart.BeginBreak())
 		} else {
@@ -160,7 +160,7 @@ func (s *stick) passOn(e ftdi.Event) bool {
 
 // begin starts a use for the application that has opened the tty.
 func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
-	u := s.port.terminal.StartUse(ctx, workers, local.Application{
+	u := s.port.terminal.StartUse(ctx, workers, local.UseSpec{
 		Sink: s, Options: use.Options{OnEvent: s.noteInputs}, Prepare: s.port.noteUse,
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed {
@@ -168,7 +168,7 @@ func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
 			}
 		},
 	})
-	s.pause.Tell(u)
+	s.pause.ReportTo(u)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.use = u
@@ -179,13 +179,13 @@ func (s *stick) begin(ctx context.Context, workers *sync.WaitGroup) {
 func (s *stick) finish() bool {
 	defer s.pause.EndsNow(time.Now())
 	next := make(chan struct{})
-	s.change(func() { s.reopened = next })
+	s.update(func() { s.reopened = next })
 	s.use.Finish(s.use.HoldTime(), next)
 	if s.use.IsSuspended() {
 		return false
 	}
 	hold := s.use.HoldTime()
-	s.change(func() { s.hold, s.use, s.reopened = hold, nil, nil })
+	s.update(func() { s.hold, s.use, s.reopened = hold, nil, nil })
 	return true
 }
 
@@ -200,22 +200,22 @@ func (s *stick) holdTime() (hold time.Duration, inUse bool) {
 func (s *stick) noteInputs(e use.Event) {
 	switch {
 	case e.Kind == uart.ModemReported:
-		s.change(func() { s.chip.SetInputs(e.Status.Reported) })
+		s.update(func() { s.chip.SetInputs(e.Status.Reported) })
 	case e.Kind == uart.Answered && !e.Status.HasSignals:
-		s.change(func() { s.chip.SetInputs(0) })
+		s.update(func() { s.chip.SetInputs(0) })
 	}
 }
 
 // Apply reports a change of the inputs at its place in the data.
 func (s *stick) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindModem {
-		s.change(func() { s.chip.ReportInputs(line.ModemLines(c.Bits)) })
+		s.update(func() { s.chip.ReportInputs(line.ModemLines(c.Bits)) })
 	}
 }
 
 // TryWrite writes what the driver asks for now.
 func (s *stick) TryWrite(p []byte) (n int, err error) {
-	s.change(func() { n = s.chip.Receive(p) })
+	s.update(func() { n = s.chip.Receive(p) })
 	return n, nil
 }
 
@@ -223,7 +223,7 @@ func (s *stick) TryWrite(p []byte) (n int, err error) {
 func (s *stick) Write(p []byte) (done int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for !s.late {
+	for !s.deadlinePassed {
 		if n := s.chip.Receive(p[done:]); n > 0 {
 			done += n
 			s.flushLocked()
@@ -238,7 +238,7 @@ func (s *stick) Write(p []byte) (done int, err error) {
 
 // SetWriteDeadline ends Write at once for any time but zero. Package link needs no other deadlines.
 func (s *stick) SetWriteDeadline(t time.Time) error {
-	s.change(func() { s.late = !t.IsZero() })
+	s.update(func() { s.deadlinePassed = !t.IsZero() })
 	return nil
 }
 

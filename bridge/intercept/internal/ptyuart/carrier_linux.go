@@ -12,12 +12,12 @@ import (
 // carrier decides whether a drop of DCD concerns the program that has a terminal open. A modem drops
 // DCD after a close has lowered DTR, and that report may arrive after the next open.
 type carrier struct {
-	opened atomic.Pointer[place] // of the control for the open; nil: no program has the terminal open
-	lost   chan struct{}         // has a value when the terminal must be hung up
+	opened atomic.Pointer[position] // of the control for the open; nil: no program has the terminal open
+	lost   chan struct{}            // has a value when the terminal must be hung up
 }
 
-// place is an offset in a session.
-type place struct {
+// position is an offset in a session.
+type position struct {
 	link *link.Link
 	end  uint64
 }
@@ -25,7 +25,7 @@ type place struct {
 // watch notes an open, whose control l has just taken.
 func (c *carrier) watch(l *link.Link) {
 	sent, _ := l.Offsets()
-	c.opened.Store(&place{l, sent})
+	c.opened.Store(&position{l, sent})
 }
 
 func (c *carrier) ignore() { c.opened.Store(nil) }

@@ -17,8 +17,8 @@ func (t *terminal) finish(ctx context.Context) {
 	t.workers.Go(func() {
 		defer close(caughtUp)
 		t.inOrder(func() {
-			if t.users > 0 { // a process that has ended may not have closed its files yet
-				t.users = 0
+			if t.openFiles > 0 { // a process that has ended may not have closed its files yet
+				t.openFiles = 0
 				t.closed()
 			}
 		})
@@ -30,8 +30,8 @@ func (t *terminal) finish(ctx context.Context) {
 	t.use.Wait()
 }
 
-// lastTime is how long the controls of the last close may take after the bytes were dropped.
-const lastTime = 2 * time.Second
+// finalControlTimeout is how long the controls of the last close may take after the bytes were dropped.
+const finalControlTimeout = 2 * time.Second
 
 // giveUpAfter drops the output when ctx is done, so that the last close still reaches DTR and RTS.
 func (t *terminal) giveUpAfter(ctx context.Context) {
@@ -40,7 +40,7 @@ func (t *terminal) giveUpAfter(ctx context.Context) {
 		return
 	case <-ctx.Done():
 	}
-	defer time.AfterFunc(lastTime, func() { t.use.Cancel(use.ErrLocalClosed) }).Stop()
+	defer time.AfterFunc(finalControlTimeout, func() { t.use.Cancel(use.ErrLocalClosed) }).Stop()
 	if sent, acknowledged := t.use.Link().Offsets(); sent != acknowledged {
 		t.note(errors.New("bytes that the device had not accepted yet were dropped"))
 		t.purge(session.PurgeTransmit)

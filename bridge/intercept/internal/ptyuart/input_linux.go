@@ -121,13 +121,13 @@ func (in *input) SetWriteDeadline(t time.Time) error {
 }
 
 // Unread implements consumer.Terminal.
-func (in *input) Unread() (n int, isBusy, isSeen bool) {
+func (in *input) Unread() (n int, isBusy, isKnown bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if in.isOpen {
-		n, isBusy, isSeen = in.tty.Unread()
+		n, isBusy, isKnown = in.tty.Unread()
 	}
-	return n, isBusy || in.isSending.Load(), isSeen
+	return n, isBusy || in.isSending.Load(), isKnown
 }
 
 // TakeBack implements consumer.Terminal.

@@ -183,7 +183,7 @@ func (t *terminal) setLines(r *request) ([]byte, error) {
 // awaitInputs answers TIOCMIWAIT, when an input in its argument has changed since before.
 func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-chan struct{}) {
 	if !t.hasSignals() {
-		c.Answer(unix.ENOTTY)
+		c.Respond(unix.ENOTTY)
 		return
 	}
 	wanted := linesOf(uint32(c.Argument))
@@ -193,14 +193,14 @@ func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-c
 		m := t.use.UART().Changes
 		if wanted.Has(line.CTS) && m.CTS != before.CTS || wanted.Has(line.DSR) && m.DSR != before.DSR ||
 			wanted.Has(line.DCD) && m.DCD != before.DCD || wanted.Has(line.RI) && m.RI != before.RI {
-			c.Answer(0)
+			c.Respond(0)
 			return
 		}
 		select {
 		case <-changed:
 			changed = t.nextChange()
 		case <-t.ctx.Done():
-			c.Answer(unix.EIO)
+			c.Respond(unix.EIO)
 			return
 		case <-poll.C:
 			if c.Yield() {

@@ -13,11 +13,11 @@ import (
 const (
 	// signalPoll is how often a waiting call looks for a signal.
 	signalPoll = 20 * time.Millisecond
-	// patience is how long a call that acts makes a signal wait. A driver is done at once, so
+	// signalDelay is how long a call that acts makes a signal wait. A driver is done at once, so
 	// programs do not expect EINTR there.
-	patience = time.Second
-	// resultTime is how long the result of a job waits for the repeated call.
-	resultTime = time.Second
+	signalDelay = time.Second
+	// resultLifetime is how long the result of a job waits for the repeated call.
+	resultLifetime = time.Second
 )
 
 // request is a call with the memory that it passes.
@@ -41,7 +41,7 @@ type job struct {
 func (j *job) isFresh() bool {
 	select {
 	case <-j.done:
-		return time.Since(j.ended) < resultTime
+		return time.Since(j.ended) < resultLifetime
 	default:
 		return true
 	}
@@ -57,14 +57,14 @@ func (t *terminal) serve(c *seccomp.Call) {
 	r := request{Ioctl: c.Ioctl}
 	if h.reads > 0 {
 		if err := c.Read(r.memory[:h.reads]); err != nil {
-			c.Answer(errnoOf(err))
+			c.Respond(errnoOf(err))
 			return
 		}
 	}
 	switch {
 	case h.query != nil:
 		result, err := h.query(t, &r)
-		c.Answer(deliver(c, result, err))
+		c.Respond(deliver(c, result, err))
 	case h.act != nil:
 		t.workers.Go(func() { t.serveJob(c, h, r) })
 	default:
@@ -88,7 +88,7 @@ func (t *terminal) serveJob(c *seccomp.Call, h handler, r request) {
 	// mu keeps the thread's next call from finding the job.
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c.Answer(deliver(c, j.result, j.err)) && t.jobs[c.Thread] == j {
+	if c.Respond(deliver(c, j.result, j.err)) && t.jobs[c.Thread] == j {
 		delete(t.jobs, c.Thread)
 	}
 }
@@ -132,7 +132,7 @@ func await(c *seccomp.Call, j *job) bool {
 		case <-j.done:
 			return true
 		case <-poll.C:
-			if (j.request.isDrain() || time.Since(j.began) > patience) && c.Yield() {
+			if (j.request.isDrain() || time.Since(j.began) > signalDelay) && c.Yield() {
 				return false
 			}
 		}

@@ -31,8 +31,8 @@ func cflagOf(modes []byte) *uint16 {
 	return (*uint16)(unsafe.Pointer(&modes[8]))
 }
 
-// exchange makes an ioctl on the PTY with the modes in b.
-func (t *terminal) exchange(request uint32, b []byte) error {
+// ioctl makes an ioctl on the PTY with the modes in b.
+func (t *terminal) ioctl(request uint32, b []byte) error {
 	errno := unix.EIO // if the terminal is hung up
 	_ = t.tty.Master.Control(func(fd uintptr) {
 		_, _, errno = unix.Syscall(unix.SYS_IOCTL, fd, uintptr(request), uintptr(unsafe.Pointer(&b[0])))
@@ -45,14 +45,14 @@ func (t *terminal) exchange(request uint32, b []byte) error {
 
 // readModes fills b by a request that gets the modes, with the data bits and the parity of the UART.
 func (t *terminal) readModes(request uint32, b []byte) error {
-	err := t.exchange(request, b)
+	err := t.ioctl(request, b)
 	*cflagOf(b) = *cflagOf(b)&^frameBits | uint16(t.frame.Load())
 	return err
 }
 
 // writeModes is the reverse of readModes.
 func (t *terminal) writeModes(request uint32, b []byte) error {
-	err := t.exchange(request, b)
+	err := t.ioctl(request, b)
 	if err == nil {
 		t.frame.Store(uint32(*cflagOf(b) & frameBits))
 	}
@@ -91,8 +91,8 @@ func setModes(plain uint32, size int, when moment) handler {
 		if when == afterFlush {
 			t.purge(session.PurgeReceive)
 		}
-		t.acting.Lock()
-		defer t.acting.Unlock()
+		t.actionMu.Lock()
+		defer t.actionMu.Unlock()
 		return nil, t.changeModes(plain, r.memory[:size])
 	}}
 }
@@ -138,7 +138,7 @@ func (t *terminal) apply(before, after *unix.Termios) error {
 	}
 	t.note(err)
 	if !earlier.Line.IsZero() {
-		_ = t.ask(uart.SetLine(earlier.Line)) // the device may have taken a part
+		_ = t.sendAndWait(uart.SetLine(earlier.Line)) // the device may have taken a part
 	}
 	return unix.EINVAL
 }
@@ -153,13 +153,13 @@ func (t *terminal) applyModes(before, after *unix.Termios, now uart.Status) (err
 		s.Baud = now.Line.Baud
 	}
 	if isOff && !wasOff && t.hasSignals() {
-		err = t.askUnlessStalled(uart.Drive(line.ModemOutputs, 0))
+		err = t.sendAndWaitUnlessStalled(uart.Drive(line.ModemOutputs, 0))
 	}
 	if err == nil && s.Baud != 0 && (s != now.Line || s != now.Wanted) {
-		err = t.askUnlessStalled(uart.SetLine(s))
+		err = t.sendAndWaitUnlessStalled(uart.SetLine(s))
 	}
 	if err == nil && wasOff && !isOff {
-		err = t.askUnlessStalled(uart.Opened())
+		err = t.sendAndWaitUnlessStalled(uart.Opened())
 	}
 	return err
 }

@@ -173,11 +173,11 @@ func (p *Port) plug(c *connection, earlier *terminal) error {
 	if err != nil {
 		return err
 	}
-	t.order.Lock() // an open of t follows the close of earlier
+	t.orderMu.Lock() // an open of t follows the close of earlier
 	p.swap(t)
 	if err := t.tty.MakeLink(); err != nil {
 		p.swap(earlier)
-		t.order.Unlock()
+		t.orderMu.Unlock()
 		t.hangUp()
 		_ = t.tty.Close()
 		return err
@@ -189,7 +189,7 @@ func (p *Port) plug(c *connection, earlier *terminal) error {
 	p.release(p.reserved)
 	p.reserved = nil
 	t.start()
-	t.order.Unlock()
+	t.orderMu.Unlock()
 	return nil
 }
 

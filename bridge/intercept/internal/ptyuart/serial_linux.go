@@ -49,8 +49,8 @@ func (t *terminal) getSerial(*request) ([]byte, error) {
 
 // setSerial takes the custom speed. It acts at once if the terminal is at 38400 baud.
 func (t *terminal) setSerial(r *request) ([]byte, error) {
-	t.acting.Lock()
-	defer t.acting.Unlock()
+	t.actionMu.Lock()
+	defer t.actionMu.Unlock()
 	modes, err := t.modes()
 	if err != nil {
 		return nil, err

@@ -34,16 +34,16 @@ type terminal struct {
 	speed   atomic.Pointer[customSpeed]
 	final   atomic.Pointer[unix.Termios] // the modes before the hang-up, which resets them; nil until then
 
-	// order is held while opens, closes, bytes or a control are passed on.
-	order sync.Mutex
-	buf   [4096]byte
-	users int           // open files of programs
-	sent  atomic.Uint64 // bytes
+	// orderMu is held while opens, closes, bytes or a control are passed on.
+	orderMu   sync.Mutex
+	buf       [4096]byte
+	openFiles int           // open files of programs
+	sent      atomic.Uint64 // bytes
 
-	// acting is held by a job that changes something, from its control to the owner's answer. It comes
+	// actionMu is held by a job that changes something, from its control to the owner's answer. It comes
 	// before order.
-	acting  sync.Mutex
-	drained atomic.Uint64 // how many of the sent bytes have left the device's driver
+	actionMu sync.Mutex
+	drained  atomic.Uint64 // how many of the sent bytes have left the device's driver
 
 	mu   sync.Mutex
 	jobs map[int]*job // by thread
@@ -88,8 +88,8 @@ func (t *terminal) isTarget(c *seccomp.Call, file seccomp.File) bool {
 		return file == t.file
 	}
 	var controlled uint32 // the session whose controlling terminal this is
-	its, err := unix.Getsid(c.Thread)
-	return err == nil && t.exchange(unix.TIOCGSID, bytesOf(&controlled)) == nil && int(controlled) == its
+	callerSession, err := unix.Getsid(c.Thread)
+	return err == nil && t.ioctl(unix.TIOCGSID, bytesOf(&controlled)) == nil && int(controlled) == callerSession
 }
 
 // hangUp hangs the programs up, which counts as their last close, and joins the goroutines. It leaves
@@ -107,8 +107,8 @@ func (t *terminal) hangUp() {
 		t.use.Purge(session.PurgeTransmit) // as Linux does; it also ends a Send that waits
 	}
 	t.workers.Wait()
-	if t.users > 0 {
-		t.users = 0
+	if t.openFiles > 0 {
+		t.openFiles = 0
 		t.closed()
 	}
 }
@@ -129,8 +129,8 @@ func isReadable(fd uintptr) bool {
 
 // inOrder runs f after all that programs have done so far. f may be nil.
 func (t *terminal) inOrder(f func()) {
-	t.order.Lock()
-	defer t.order.Unlock()
+	t.orderMu.Lock()
+	defer t.orderMu.Unlock()
 	t.catchUp()
 	if f != nil {
 		f()
@@ -142,20 +142,20 @@ func (t *terminal) inOrder(f func()) {
 func (t *terminal) catchUp() {
 	// A program may open and write right after the call of changes, and its bytes must wait for its open.
 	// So a closed terminal sends only if it had bytes before that call, as from a write to /dev/tty.
-	maySend := t.users > 0
+	maySend := t.openFiles > 0
 	if !maySend {
 		_, maySend, _ = t.tty.Unread()
 	}
 	for _, change := range t.opens.changes() {
-		switch t.users = max(0, t.users+change); {
-		case t.users == 1 && change > 0:
+		switch t.openFiles = max(0, t.openFiles+change); {
+		case t.openFiles == 1 && change > 0:
 			t.input.setOpen(true)
 			t.use.Control(uart.Opened())
 			t.carrier.watch(t.use.Link())
-		case t.users == 0:
+		case t.openFiles == 0:
 			t.closed()
 		}
-		maySend = t.users > 0
+		maySend = t.openFiles > 0
 	}
 	if maySend {
 		t.sendBytes()

@@ -26,10 +26,10 @@ const (
 // Chip is one chip; see the package comment. It is not safe for concurrent use. Times are those of
 // any monotonic clock that starts at 0 with New or Restore.
 type Chip struct {
-	identity Identity
-	state    state
-	isTaken  bool   // Next has returned the first event
-	out      []byte // replies
+	identity        Identity
+	state           state
+	isFirstReturned bool   // Next has returned the first event
+	out             []byte // replies
 }
 
 // state is what Save keeps. The names of its fields are the keys.
@@ -97,7 +97,7 @@ func (c *Chip) Input(now time.Duration, p []byte) error {
 			c.state.Partial = append(c.state.Partial[:0], p...)
 			return nil
 		}
-		c.carryOut(now, cmd)
+		c.execute(now, cmd)
 		p = p[size:]
 	}
 }
@@ -131,7 +131,7 @@ func (c *Chip) Tick(now time.Duration) {
 // IsOpen reports whether a program has the tty open now. The events may be behind.
 func (c *Chip) IsOpen() bool { return c.state.IsOpen }
 
-func (c *Chip) carryOut(now time.Duration, cmd command) {
+func (c *Chip) execute(now time.Duration, cmd command) {
 	s := &c.state
 	switch {
 	case cmd.isUnlink:
@@ -225,7 +225,7 @@ func (c *Chip) SetInputs(on line.ModemLines) {
 	s.Inputs, s.InputsBy = on, 0
 	status := statusOf(on)
 	for _, poll := range s.Polls {
-		c.answer(poll, status[:])
+		c.completeControl(poll, status[:])
 	}
 	s.Polls = nil
 }

@@ -83,11 +83,11 @@ func (c *Chip) control(now time.Duration, cmd command) {
 		kind == vendorOut && c.set(now, r):
 		data = []byte{}
 	}
-	c.answer(cmd.urb, data)
+	c.completeControl(cmd.urb, data)
 }
 
-// answer completes a control request; without data it refuses the request.
-func (c *Chip) answer(to urb, data []byte) {
+// completeControl completes a control request; without data it refuses the request.
+func (c *Chip) completeControl(to urb, data []byte) {
 	if data == nil {
 		c.out = appendReply(c.out, retSubmit, to.Number, statusStall, 0)
 		return
@@ -186,7 +186,7 @@ func (c *Chip) setData(value uint16) bool {
 	s.Line, s.IsStaged = next, s.IsStaged || next != s.Line
 	if isBreak := value&(1<<14) != 0; isBreak != s.IsBreak {
 		s.IsBreak = isBreak
-		c.push(Event{Kind: Broken, IsBreak: isBreak})
+		c.push(Event{Kind: BreakChanged, IsBreak: isBreak})
 	}
 	return true
 }

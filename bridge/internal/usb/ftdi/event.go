@@ -11,13 +11,13 @@ type EventKind uint8
 
 // The kinds of events.
 const (
-	Opened  EventKind = 1 // the first program has opened the tty
-	Closed  EventKind = 2 // the last one has closed it
-	Written EventKind = 3 // Data
-	LineSet EventKind = 4 // Line: a program has called tcsetattr
-	Driven  EventKind = 5 // Mask and On: a program has set outputs
-	Dropped EventKind = 6 // the kernel switches both outputs off, probably for a close
-	Broken  EventKind = 7 // IsBreak: a break begins or ends
+	Opened       EventKind = 1 // the first program has opened the tty
+	Closed       EventKind = 2 // the last one has closed it
+	Written      EventKind = 3 // Data
+	LineSet      EventKind = 4 // Line: a program has called tcsetattr
+	Driven       EventKind = 5 // Mask and On: a program has set outputs
+	Dropped      EventKind = 6 // the kernel switches both outputs off, probably for a close
+	BreakChanged EventKind = 7 // IsBreak: a break begins or ends
 )
 
 // Event is something that the driver has done.
@@ -48,7 +48,7 @@ func (c *Chip) push(e Event) {
 
 // Next returns the oldest event, again and again until Done.
 func (c *Chip) Next() (Event, bool) {
-	if c.isTaken = len(c.state.Events) > 0; !c.isTaken {
+	if c.isFirstReturned = len(c.state.Events) > 0; !c.isFirstReturned {
 		return Event{}, false
 	}
 	return c.state.Events[0].Event, true
@@ -57,7 +57,7 @@ func (c *Chip) Next() (Event, bool) {
 // Done removes the event that Next has returned. The driver sends more data only after that.
 func (c *Chip) Done() {
 	e := c.state.Events[0]
-	c.state.Events, c.isTaken = slices.Delete(c.state.Events, 0, 1), false
+	c.state.Events, c.isFirstReturned = slices.Delete(c.state.Events, 0, 1), false
 	if e.IsOwed {
 		c.out = appendReply(c.out, retSubmit, e.URB, statusOK, len(e.Data))
 	}
@@ -84,7 +84,7 @@ func (c *Chip) hasClosed() bool {
 // unless Next has returned them.
 func (c *Chip) unlinkWrite(number uint32) bool {
 	at := slices.IndexFunc(c.state.Events, func(e queued) bool { return e.IsOwed && e.URB == number })
-	if at == 0 && c.isTaken {
+	if at == 0 && c.isFirstReturned {
 		c.state.Events[0].IsOwed = false
 	} else if at >= 0 {
 		c.state.Events = slices.Delete(c.state.Events, at, at+1)

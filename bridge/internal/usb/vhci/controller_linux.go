@@ -19,14 +19,14 @@ import (
 
 // Why a stick cannot be plugged in.
 var (
-	ErrNoModule = errors.New("the kernel module vhci-hcd is not loaded")
-	ErrNoRight  = errors.New("the agent is not allowed to use vhci-hcd")
-	ErrFull     = errors.New("all vhci-hcd ports are in use")
-	ErrNoDriver = errors.New("the kernel module ftdi_sio is not loaded")
+	ErrNoModule     = errors.New("the kernel module vhci-hcd is not loaded")
+	ErrNotPermitted = errors.New("the agent is not allowed to use vhci-hcd")
+	ErrFull         = errors.New("all vhci-hcd ports are in use")
+	ErrNoDriver     = errors.New("the kernel module ftdi_sio is not loaded")
 )
 
-// otherWays ends the errors of a machine that may be unable to have a virtual stick.
-const otherWays = `"serialspan run" or a PTY`
+// alternatives ends the errors of a machine that may be unable to have a virtual stick.
+const alternatives = `"serialspan run" or a PTY`
 
 const (
 	controllerDir = "sys/devices/platform/vhci_hcd.0" // it has the files of all controllers
@@ -61,11 +61,11 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	attach, err := os.OpenFile(c.path(controllerDir, "attach"), os.O_WRONLY, 0)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, 0, fmt.Errorf(`%w; run "modprobe vhci-hcd" as root, and to load it at boot, run "echo vhci-hcd > /etc/modules-load.d/serialspan.conf"; if the kernel has no such module, use %s`, ErrNoModule, otherWays)
+		return nil, 0, fmt.Errorf(`%w; run "modprobe vhci-hcd" as root, and to load it at boot, run "echo vhci-hcd > /etc/modules-load.d/serialspan.conf"; if the kernel has no such module, use %s`, ErrNoModule, alternatives)
 	case errors.Is(err, unix.EROFS):
-		return nil, 0, fmt.Errorf("%w: /sys is read-only; in a container, mount the host's /sys/devices and /dev read-write, or use %s", ErrNoRight, otherWays)
+		return nil, 0, fmt.Errorf("%w: /sys is read-only; in a container, mount the host's /sys/devices and /dev read-write, or use %s", ErrNotPermitted, alternatives)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, 0, fmt.Errorf("%w: that needs root, but it is running as user %d; run the agent as root, or use %s", ErrNoRight, os.Geteuid(), otherWays)
+		return nil, 0, fmt.Errorf("%w: that needs root, but it is running as user %d; run the agent as root, or use %s", ErrNotPermitted, os.Geteuid(), alternatives)
 	case err != nil:
 		return nil, 0, err
 	}
@@ -98,11 +98,11 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 		}
 	}
 	_ = socket.Close()
-	return nil, 0, fmt.Errorf(`%w: it has %d; detach a --usb attachment or another USB/IP device ("usbip port" lists them), or use %s`, ErrFull, len(ports), otherWays)
+	return nil, 0, fmt.Errorf(`%w: it has %d; detach a --usb attachment or another USB/IP device ("usbip port" lists them), or use %s`, ErrFull, len(ports), alternatives)
 }
 
 func errNoDriver() error {
-	return fmt.Errorf(`%w; run "modprobe ftdi_sio" as root; if the kernel has no such module, use %s`, ErrNoDriver, otherWays)
+	return fmt.Errorf(`%w; run "modprobe ftdi_sio" as root; if the kernel has no such module, use %s`, ErrNoDriver, alternatives)
 }
 
 // portStatus is a line of the controller's status.
@@ -132,7 +132,7 @@ func (c *Controller) ports() (all []portStatus, err error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, fmt.Errorf("read the ports of vhci-hcd: %s lists none; update the kernel, or use %s", c.path(controllerDir, "status"), otherWays)
+		return nil, fmt.Errorf("read the ports of vhci-hcd: %s lists none; update the kernel, or use %s", c.path(controllerDir, "status"), alternatives)
 	}
 	return all, nil
 }

@@ -62,7 +62,7 @@ func TestPlugSaysWhatIsMissing(t *testing.T) {
 	runtime.LockOSThread() // the thread ends with the test
 	_ = unix.Setfsuid(65534)
 	defer func() { _ = unix.Setfsuid(os.Geteuid()) }()
-	wantError(t, c, vhci.ErrNoRight, "run the agent as root")
+	wantError(t, c, vhci.ErrNotPermitted, "run the agent as root")
 }
 
 func TestPlugTakesAFreePortOfAnyController(t *testing.T) {

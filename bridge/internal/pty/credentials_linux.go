@@ -14,15 +14,15 @@ import (
 // the owner of files whose real owner does not exist in this user namespace.
 const nobody = 65534
 
-// rights are what a user may do with files.
-type rights struct {
+// credentials are what a user may do with files.
+type credentials struct {
 	user   int // 0: those of this process
 	groups []int
 }
 
 // use runs f with these rights. A process that does not run as root can't change its rights:
 // there f runs with those of the process.
-func (r rights) use(f func() error) error {
+func (r credentials) use(f func() error) error {
 	if r.user == 0 || os.Geteuid() != 0 {
 		return f()
 	}
@@ -39,7 +39,7 @@ func (r rights) use(f func() error) error {
 		if err == nil {
 			err = f()
 		}
-		if (rights{0, own}).apply() == nil {
+		if (credentials{0, own}).apply() == nil {
 			runtime.UnlockOSThread()
 		}
 		done <- err
@@ -49,7 +49,7 @@ func (r rights) use(f func() error) error {
 
 // apply gives the rights to the calling thread. For any user but root the kernel also removes the
 // capabilities that override permissions (capabilities(7)).
-func (r rights) apply() error {
+func (r credentials) apply() error {
 	group := nobody
 	if r.user == 0 {
 		group = os.Getegid()
@@ -73,59 +73,59 @@ func (r rights) apply() error {
 	return nil
 }
 
-// mostLinks is how many symbolic links a path may have. The kernel has the same limit
+// maxLinks is how many symbolic links a path may have. The kernel has the same limit
 // (path_resolution(7)).
-const mostLinks = 40
+const maxLinks = 40
 
 // followAsRoot opens a path to a directory step by step, with root's rights. It stops where another
 // user could make the path lead elsewhere. It returns a descriptor of the directory where it
 // stopped, which the caller closes (-1: none), the rest of the path, and that user's rights for
 // the rest. rest is empty if it reached the directory. With makeDirs it makes missing directories
 // until it stops.
-func followAsRoot(dir string, makeDirs bool) (at int, rest string, who rights, err error) {
+func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credentials, err error) {
 	if at, err = unix.Open("/", unix.O_PATH|unix.O_CLOEXEC, 0); err != nil {
-		return -1, "", rights{}, err
+		return -1, "", credentials{}, err
 	}
 	for links := 0; ; {
 		name, after, _ := strings.Cut(strings.TrimLeft(dir, "/"), "/")
 		if name == "" {
-			return at, "", rights{}, nil
+			return at, "", credentials{}, nil
 		}
 		next, info, err := openStep(at, name)
-		if errors.Is(err, unix.ENOENT) && makeDirs && links < mostLinks {
+		if errors.Is(err, unix.ENOENT) && makeDirs && links < maxLinks {
 			links++ // another process may remove it again and again
 			if err = unix.Mkdirat(at, name, 0o755); err == nil || errors.Is(err, unix.EEXIST) {
 				continue // open it and check its owner
 			}
 		}
 		if err != nil {
-			return at, "", rights{}, fmt.Errorf("open directory %q along the path: %w", name, err)
+			return at, "", credentials{}, fmt.Errorf("open directory %q along the path: %w", name, err)
 		}
 		dir = strings.TrimLeft(after, "/")
 		if info.Mode&unix.S_IFMT != unix.S_IFLNK {
 			_ = unix.Close(at)
 			at = next
-			if who, ok := whoCanReplace(info); ok && dir != "" {
-				return at, dir, who, nil
+			if creds, ok := whoCanReplace(info); ok && dir != "" {
+				return at, dir, creds, nil
 			}
 			continue
 		}
 		target, err := readLink(next, "")
 		_ = unix.Close(next)
-		if links++; err == nil && links > mostLinks {
+		if links++; err == nil && links > maxLinks {
 			err = unix.ELOOP
 		}
 		if err != nil {
-			return at, "", rights{}, fmt.Errorf("follow link %q along the path: %w", name, err)
+			return at, "", credentials{}, fmt.Errorf("follow link %q along the path: %w", name, err)
 		}
 		dir = target + "/" + dir
 		if isForeign(info.Uid) {
-			return at, dir, rights{user: int(info.Uid)}, nil
+			return at, dir, credentials{user: int(info.Uid)}, nil
 		}
 		if strings.HasPrefix(target, "/") {
 			_ = unix.Close(at)
 			if at, err = unix.Open("/", unix.O_PATH|unix.O_CLOEXEC, 0); err != nil {
-				return -1, "", rights{}, err
+				return -1, "", credentials{}, err
 			}
 		}
 	}
@@ -148,17 +148,17 @@ func openStep(at int, name string) (fd int, info unix.Stat_t, err error) {
 
 // whoCanReplace returns the rights of a user, other than root, who can replace entries of a directory.
 // In a directory with the sticky bit only the owner of an entry can replace it.
-func whoCanReplace(dir unix.Stat_t) (who rights, ok bool) {
+func whoCanReplace(dir unix.Stat_t) (creds credentials, ok bool) {
 	free := dir.Mode&unix.S_ISVTX == 0
 	switch {
 	case isForeign(dir.Uid):
-		return rights{user: int(dir.Uid)}, true
+		return credentials{user: int(dir.Uid)}, true
 	case free && dir.Mode&unix.S_IWOTH != 0:
-		return rights{user: nobody}, true
+		return credentials{user: nobody}, true
 	case free && dir.Mode&unix.S_IWGRP != 0 && isForeign(dir.Gid):
-		return rights{user: nobody, groups: []int{int(dir.Gid)}}, true
+		return credentials{user: nobody, groups: []int{int(dir.Gid)}}, true
 	}
-	return rights{}, false
+	return credentials{}, false
 }
 
 // isForeign reports whether the ID is a real user or group other than root.

@@ -21,16 +21,16 @@ func (t *terminal) begin(c session.Control) use.Call {
 	return t.use.Begin(t.ctx, c)
 }
 
-// ask sends a control after all that programs have done so far, and waits for the owner.
-func (t *terminal) ask(c session.Control) error {
+// sendAndWait sends a control after all that programs have done so far, and waits for the owner.
+func (t *terminal) sendAndWait(c session.Control) error {
 	var call use.Call
 	t.inOrder(func() { call = t.begin(c) })
 	return call.Wait(t.ctx)
 }
 
-// askUnlessStalled is ask for a call that a driver carries out without waiting for its output. If the
+// sendAndWaitUnlessStalled is ask for a call that a driver carries out without waiting for its output. If the
 // device takes no bytes, it succeeds early. The control still acts after the bytes that the session has.
-func (t *terminal) askUnlessStalled(c session.Control) error {
+func (t *terminal) sendAndWaitUnlessStalled(c session.Control) error {
 	begin := sync.OnceValue(func() use.Call { return t.begin(c) })
 	result, left := make(chan error), make(chan struct{})
 	defer close(left)
@@ -62,11 +62,11 @@ func (t *terminal) askUnlessStalled(c session.Control) error {
 }
 
 const (
-	// leastStall is longer than a session needs to notice an outage, in which calls wait.
-	leastStall = session.UnackedDeadAfter + time.Second
-	// ackedPiece is the most that a device sends between two ACKs: the owner's write, and the buffer of
+	// minStallTime is longer than a session needs to notice an outage, in which calls wait.
+	minStallTime = session.UnackedDeadAfter + time.Second
+	// maxBytesPerAck is the most that a device sends between two ACKs: the owner's write, and the buffer of
 	// its driver.
-	ackedPiece = 2 * 4096
+	maxBytesPerAck = 2 * 4096
 	// bitsPerByte has a start bit, a parity bit and two stop bits.
 	bitsPerByte = 12
 )
@@ -74,11 +74,11 @@ const (
 // stallTime returns how long a device that takes bytes may need for its next ACK.
 func (t *terminal) stallTime() time.Duration {
 	baud := t.use.UART().Line.Baud
-	least := leastStall + t.use.View().RoundTrip
+	least := minStallTime + t.use.View().RoundTrip
 	if baud == 0 {
 		return least
 	}
-	return least + time.Duration(min(t.undrained(), ackedPiece))*bitsPerByte*time.Second/time.Duration(baud)
+	return least + time.Duration(min(t.undrained(), maxBytesPerAck))*bitsPerByte*time.Second/time.Duration(baud)
 }
 
 // undrained returns how many bytes may not have left the device's driver.
@@ -93,11 +93,11 @@ func (t *terminal) signal(c session.Control) (err error) {
 		return unix.ENOTTY
 	}
 	if c.Kind == session.KindBreak { // Linux drains before a break
-		err = t.ask(c)
+		err = t.sendAndWait(c)
 	} else {
-		t.acting.Lock()
-		defer t.acting.Unlock()
-		err = t.askUnlessStalled(c)
+		t.actionMu.Lock()
+		defer t.actionMu.Unlock()
+		err = t.sendAndWaitUnlessStalled(c)
 	}
 	if errors.Is(err, uart.ErrRefused) {
 		t.note(err)
