@@ -92,7 +92,8 @@ func (a *Attacher) Run(ctx context.Context) error {
 	a.first.Do(func() { close(a.started) })
 	<-ctx.Done()
 	a.mu.Lock()
-	a.newContext, a.workers = nil, nil
+	a.newContext = nil
+	a.workers = nil
 	a.mu.Unlock()
 	workers.Wait()
 	return nil
@@ -106,7 +107,8 @@ func (a *Attacher) Started() <-chan struct{} { return a.started }
 func (a *Attacher) startLocked(t *attachment) {
 	ctx, cancel := a.newContext()
 	stopped := make(chan struct{})
-	t.cancel, t.stopped = cancel, stopped
+	t.cancel = cancel
+	t.stopped = stopped
 	a.workers.Go(func() {
 		defer close(stopped)
 		defer cancel()
@@ -134,7 +136,8 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 	}
 	id := a.freeID(s.Where())
 	t := a.newAttachment(id, s, by)
-	a.attachments[id], a.byPlace[s.Where()] = t, t
+	a.attachments[id] = t
+	a.byPlace[s.Where()] = t
 	running := a.newContext != nil
 	if running {
 		a.startLocked(t)
@@ -159,7 +162,8 @@ func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, er
 func (a *Attacher) freeID(where string) string {
 	id := where
 	for n := max(2, a.lastID[where]); a.attachments[id] != nil; n++ {
-		id, a.lastID[where] = fmt.Sprintf("%s-%d", where, n), n
+		id = fmt.Sprintf("%s-%d", where, n)
+		a.lastID[where] = n
 	}
 	return id
 }

@@ -86,7 +86,8 @@ func (s *system) cleanUp(all map[string]*attachment) {
 			continue
 		}
 		name := tty.Name(t.Spec)
-		paths[t.Spec.Where()], names[name] = true, true
+		paths[t.Spec.Where()] = true
+		names[name] = true
 		if !slices.Contains(stored, name) {
 			_ = s.link(t.Spec, t.requester).RemoveStale("") // if this fails, so does the attachment, and its status says why
 		}

@@ -33,12 +33,15 @@ func (d *linkDir) path(device string) string {
 	}
 	// Programs name their lock files after the last element, so each device has its own.
 	name := "tty-" + strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' {
+		isLower := r >= 'a' && r <= 'z'
+		isDigit := r >= '0' && r <= '9'
+		if isLower || isDigit {
 			return r
 		}
 		return '-'
 	}, device[:min(len(device), 32)])
-	if d.links++; d.links > 1 {
+	d.links++
+	if d.links > 1 {
 		name += fmt.Sprintf(".%d", d.links)
 	}
 	return filepath.Join(d.dir.Name(), name)

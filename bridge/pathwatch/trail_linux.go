@@ -36,7 +36,9 @@ func trails(paths []string) map[string]map[string]bool {
 // end.
 func trail(path string) map[string]map[string]bool {
 	steps := map[string]map[string]bool{}
-	dir, left, links := "/", strings.Split(path, "/"), 0
+	dir := "/"
+	left := strings.Split(path, "/")
+	links := 0
 	for len(left) > 0 {
 		name := left[0]
 		left = left[1:]
@@ -56,7 +58,8 @@ func trail(path string) map[string]map[string]bool {
 			dir = filepath.Join(dir, name)
 			continue
 		}
-		if links++; links > maxLinks {
+		links++
+		if links > maxLinks {
 			return steps
 		}
 		if filepath.IsAbs(target) {

@@ -48,5 +48,11 @@ func (of Of) isSame(a, b fs.FileInfo) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
-	return os.SameFile(a, b) && a.Mode() == b.Mode() && (of == Existence || a.Size() == b.Size() && a.ModTime().Equal(b.ModTime()))
+	if !os.SameFile(a, b) || a.Mode() != b.Mode() {
+		return false
+	}
+	if of == Existence {
+		return true
+	}
+	return a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
 }

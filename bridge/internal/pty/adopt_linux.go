@@ -137,13 +137,15 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	if err := p.reader.snapshot(fd, &now); err != nil {
 		return fmt.Errorf("read terminal: %w", err)
 	}
-	if p.reader.last = now; s != nil {
+	p.reader.last = now
+	if s != nil {
 		p.reader.last = s.Last
 		p.reader.last.Line = s.Last.Line.WithFrameOf(p.reader.framing)
 		p.reader.last.WantedParity = now.WantedParity
 	}
 	if s != nil && s.Opened {
-		p.reader.attached, p.reader.noBytesYet = true, s.Fresh
+		p.reader.attached = true
+		p.reader.noBytesYet = s.Fresh
 		p.opened.Store(true)
 		return nil
 	}

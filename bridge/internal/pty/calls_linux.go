@@ -79,7 +79,8 @@ func (p *instancePool) get() (fd int, err error) {
 	defer p.mu.Unlock()
 	switch last := len(p.unused) - 1; {
 	case last >= 0:
-		fd, p.unused = p.unused[last], p.unused[:last]
+		fd = p.unused[last]
+		p.unused = p.unused[:last]
 	case p.inUse >= maxRecorders:
 		return -1, errNoRecorder
 	default:
@@ -94,7 +95,8 @@ func (p *instancePool) get() (fd int, err error) {
 func (p *instancePool) put(fd int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inUse, p.unused = p.inUse-1, append(p.unused, fd)
+	p.inUse--
+	p.unused = append(p.unused, fd)
 }
 
 func (p *instancePool) closeUnused() {

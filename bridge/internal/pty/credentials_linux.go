@@ -112,7 +112,8 @@ func followAsRoot(dir string, makeDirs bool) (at int, rest string, creds credent
 		}
 		target, err := readLink(next, "")
 		_ = unix.Close(next)
-		if links++; err == nil && links > maxLinks {
+		links++
+		if err == nil && links > maxLinks {
 			err = unix.ELOOP
 		}
 		if err != nil {

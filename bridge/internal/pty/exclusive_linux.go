@@ -17,7 +17,8 @@ func (p *PTY) clearExclusive(master int) error {
 	var wasSet bool
 	err := p.withSlave(master, func(slave int) error {
 		flag, err := unix.IoctlGetUint32(slave, unix.TIOCGEXCL)
-		if wasSet = err == nil && flag != 0; wasSet {
+		wasSet = err == nil && flag != 0
+		if wasSet {
 			err = unix.IoctlSetInt(slave, unix.TIOCNXCL, 0)
 		}
 		return err

@@ -23,7 +23,8 @@ type holders struct {
 func (h *holders) invalidate() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.searchStarted, h.count = false, 0
+	h.searchStarted = false
+	h.count = 0
 	h.changes++
 }
 

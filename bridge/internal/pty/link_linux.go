@@ -63,7 +63,9 @@ func (l Link) In(work func(dir int, name string) error) error {
 	if !filepath.IsAbs(l.Path) {
 		return errors.New("the path must be absolute")
 	}
-	base, rest, creds := unix.AT_FDCWD, filepath.Dir(l.Path), credentials{l.User, l.Groups}
+	base := unix.AT_FDCWD
+	rest := filepath.Dir(l.Path)
+	creds := credentials{l.User, l.Groups}
 	var err error
 	switch {
 	case os.Geteuid() != 0 && l.MakeDirs:

@@ -22,11 +22,16 @@ const (
 
 // wantedNumber returns the lowest number that the link's terminal should have.
 func (l Link) wantedNumber() int {
-	var files unix.Rlimit
-	if l.Path == "" || l.Devpts != "" || unix.Getrlimit(unix.RLIMIT_NOFILE, &files) != nil || files.Cur < minOpenFiles {
+	if l.Path == "" || l.Devpts != "" || !canSpareDescriptors() {
 		return 0 // in a devpts of its own, no other program makes terminals
 	}
 	return firstHighNumber + int(crc32.ChecksumIEEE([]byte(l.Path))%highNumbers)
+}
+
+// canSpareDescriptors reports whether this process may open at least minOpenFiles files.
+func canSpareDescriptors() bool {
+	var files unix.Rlimit
+	return unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil && files.Cur >= minOpenFiles
 }
 
 // spares are the masters in /dev/pts that keep the low numbers busy while terminals are being made.
@@ -75,7 +80,9 @@ func (m *masterPool) acquire(ptmx string, wanted int) (fd int, err error) {
 func (m *masterPool) nearest(wanted int) int {
 	best := -1
 	for number := range m.byNumber {
-		if best < wanted && number > best || number >= wanted && number < best {
+		improvesFromBelow := best < wanted && number > best
+		improvesFromAbove := number >= wanted && number < best
+		if improvesFromBelow || improvesFromAbove {
 			best = number
 		}
 	}

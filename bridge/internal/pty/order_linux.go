@@ -40,10 +40,12 @@ func (o *order) begin(master int, path string, first call) {
 	o.guessReason.Store(nil)
 	o.slaveErr = nil
 	_, o.closes = o.slave.state()
-	if o.recorder, o.recorderErr = newRecorder(master, path); o.recorder != nil {
+	o.recorder, o.recorderErr = newRecorder(master, path)
+	if o.recorder != nil {
 		o.collect(master) // a new entry is listed without a call
 	}
-	o.writesUnrecorded, o.since = false, history{hasOlderBytes: first == callWrite}
+	o.writesUnrecorded = false
+	o.since = history{hasOlderBytes: first == callWrite}
 	o.since.calls[first] = 1
 }
 
@@ -90,7 +92,9 @@ func (o *order) afterBytes(master int) (isDrained bool) {
 	}
 	if isHeld, closes := o.slave.state(); isHeld && o.recorder.forgetWrites() {
 		if o.recorder.isQuiet(master) { // the usual case, with one system call less
-			o.closes, o.writesUnrecorded, o.since = closes, false, history{}
+			o.closes = closes
+			o.writesUnrecorded = false
+			o.since = history{}
 			return true
 		}
 		o.since.calls.add(calls{callWrite: 1})

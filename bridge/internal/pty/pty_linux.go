@@ -263,7 +263,9 @@ func (p *PTY) TryWrite(b []byte) (int, error) {
 	if !p.opened.Load() {
 		return 0, p.notOpen()
 	}
-	p.tryBytes, p.tryN, p.tryErr = b, 0, nil
+	p.tryBytes = b
+	p.tryN = 0
+	p.tryErr = nil
 	err := p.master.Control(p.tryOnce)
 	p.tryBytes = nil
 	switch {
@@ -299,7 +301,9 @@ func (p *PTY) Write(b []byte) (int, error) {
 	p.flushPolls = 0
 	total := 0
 	for total < len(b) {
-		p.writeRest, p.writeN, p.writeErr = b[total:], 0, nil
+		p.writeRest = b[total:]
+		p.writeN = 0
+		p.writeErr = nil
 		err := p.master.Write(p.writePark)
 		total += p.writeN
 		switch {

@@ -91,7 +91,8 @@ func (r *reader) readMaster(b []byte) (int, error) {
 // and tries again.
 func (r *reader) readAttempt(fd uintptr) bool {
 	r.pty.isReading.Store(true)
-	if r.readN, r.readErr = r.readOnce(fd, r.readBytes); r.readErr != unix.EAGAIN {
+	r.readN, r.readErr = r.readOnce(fd, r.readBytes)
+	if r.readErr != unix.EAGAIN {
 		return true
 	}
 	r.pty.isReading.Store(false)
@@ -280,7 +281,8 @@ func (r *reader) readHeld(b []byte) (int, Event) {
 	event := first.event
 	r.heldEvents = r.heldEvents[1:]
 	if len(r.heldEvents) == 0 {
-		r.held, r.heldEvents = nil, nil
+		r.held = nil
+		r.heldEvents = nil
 	}
 	return 0, event
 }
@@ -331,7 +333,8 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 		}
 		defer r.pty.order.forgetHandled(fd, &r.modes)
 		first, reason := r.pty.order.cameFirst(fd)
-		if reason != nil && !r.noBytesYet && r.last.Line != event.Line && pollNow(fd)&unix.POLLIN != 0 {
+		isLaterLineChange := !r.noBytesYet && r.last.Line != event.Line
+		if reason != nil && isLaterLineChange && pollNow(fd)&unix.POLLIN != 0 {
 			r.pty.order.guessReason.Store(&reason)
 		}
 		switch {
@@ -394,10 +397,15 @@ func purges(bits byte) What {
 // of an app count as a change, even if they are equal: the device may have had others.
 func (r *reader) noteSettings(fd int, byProgram bool) (bool, error) {
 	event := r.last
-	if err := r.snapshot(fd, &event); err != nil || event == r.last && (r.touched || !byProgram) {
+	if err := r.snapshot(fd, &event); err != nil {
 		return false, err
 	}
-	r.last, r.touched = event, true
+	isFirstSet := byProgram && !r.touched
+	if event == r.last && !isFirstSet {
+		return false, nil
+	}
+	r.last = event
+	r.touched = true
 	event.What = LineChanged
 	r.heldEvents = append(r.heldEvents, heldEvent{event: event})
 	return true, nil
@@ -468,7 +476,8 @@ func (r *reader) describe(t *unix.Termios, event *Event) {
 // noteModes starts repairDelay again if the modes have changed. It also sets PTY.polled.
 func (r *reader) noteModes(t *unix.Termios) {
 	if *t != r.modes {
-		r.modes, r.modesSince = *t, time.Now()
+		r.modes = *t
+		r.modesSince = time.Now()
 	}
 	r.pty.pollsModes.Store(needsRepair(t) || isLineMode(t))
 }

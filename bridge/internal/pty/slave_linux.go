@@ -32,7 +32,9 @@ func (s *heldSlave) release() {
 	if s.isHeld {
 		_ = unix.Close(s.fd)
 	}
-	s.isHeld, s.lastEventWasOpen, s.wasOpenTried = false, false, false
+	s.isHeld = false
+	s.lastEventWasOpen = false
+	s.wasOpenTried = false
 	s.closes++
 }
 
@@ -58,10 +60,14 @@ func (s *heldSlave) state() (isHeld bool, closes uint64) {
 func (s *heldSlave) openIfSafe(wrote bool, closes uint64, open func() (int, error)) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.wasOpenTried || !s.lastEventWasOpen && (!wrote || closes != s.closes) {
+	wroteSinceLastClose := wrote && closes == s.closes
+	isCloseCertain := s.lastEventWasOpen || wroteSinceLastClose
+	if s.wasOpenTried || !isCloseCertain {
 		return false
 	}
 	fd, err := open()
-	s.fd, s.isHeld, s.wasOpenTried = fd, err == nil, true
+	s.fd = fd
+	s.isHeld = err == nil
+	s.wasOpenTried = true
 	return s.isHeld
 }

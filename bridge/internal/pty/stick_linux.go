@@ -40,7 +40,8 @@ func Preset(path string, s line.Settings) error {
 func makePreset(t *unix.Termios, s line.Settings) {
 	start, stop := t.Cc[unix.VSTART], t.Cc[unix.VSTOP]
 	makeInitial(t, s)
-	t.Lflag, t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, start, stop
+	t.Lflag = 0
+	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = start, stop
 	t.Cflag = t.Cflag&^(unix.CSIZE|unix.PARENB) | unix.HUPCL | unix.CLOCAL
 	t.Cflag |= map[uint8]uint32{5: unix.CS5, 6: unix.CS6, 7: unix.CS7, 8: unix.CS8}[s.DataBits]
 	t.Cflag |= map[line.Parity]uint32{

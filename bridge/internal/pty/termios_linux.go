@@ -34,7 +34,9 @@ func setInitial(fd int, s line.Settings) error {
 
 // makeInitial changes t to the modes of setInitial.
 func makeInitial(t *unix.Termios, s line.Settings) {
-	t.Iflag, t.Oflag, t.Lflag = 0, 0, unix.EXTPROC
+	t.Iflag = 0
+	t.Oflag = 0
+	t.Lflag = unix.EXTPROC
 	t.Cflag &^= unix.CBAUD | unix.CSTOPB | unix.CRTSCTS | unix.PARODD | unix.CMSPAR | unix.HUPCL
 	t.Cflag |= unix.CREAD | unix.CLOCAL
 	if hasCustomFrame(s) {
@@ -56,7 +58,8 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 		t.Iflag |= unix.IXON | unix.IXOFF
 	case line.FlowNone:
 	}
-	t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
+	t.Cc[unix.VMIN] = 1
+	t.Cc[unix.VTIME] = 0
 	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // equal: see repaired
 }
 

@@ -61,7 +61,9 @@ func (s *sharedInotify) add(w *watch) error {
 		if err != nil {
 			return kernellimit.Instances(err)
 		}
-		s.file, s.ended, s.watches = os.NewFile(uintptr(fd), "inotify"), make(chan struct{}), map[int32]*watch{}
+		s.file = os.NewFile(uintptr(fd), "inotify")
+		s.ended = make(chan struct{})
+		s.watches = map[int32]*watch{}
 		go s.read(s.file, s.ended)
 	}
 	err := controlFile(s.file, func(fd int) error {
@@ -72,7 +74,8 @@ func (s *sharedInotify) add(w *watch) error {
 		// the same number again. Then the new watch replaces the old one in the map.
 		number, err := unix.InotifyAddWatch(fd, w.path, unix.IN_OPEN|unix.IN_CLOSE)
 		if err == nil {
-			w.number, w.instance = int32(number), s.file
+			w.number = int32(number)
+			w.instance = s.file
 			s.watches[w.number] = w
 			// inotify merges an event with an equal one before it. With the directory's event between them,
 			// none is equal, unless two processors report at the same moment. Without this watch, PTY.Opens often miscounts.

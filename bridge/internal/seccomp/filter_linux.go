@@ -86,7 +86,8 @@ func install(requests []uint32, mayKillable bool) (fd int, killable bool, err er
 	}
 	errno := unix.EINVAL
 	if mayKillable {
-		if fd, errno = set(flags | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV); errno == 0 {
+		fd, errno = set(flags | unix.SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV)
+		if errno == 0 {
 			return fd, true, nil
 		}
 	}

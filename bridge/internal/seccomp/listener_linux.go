@@ -104,7 +104,8 @@ func (l *Listener) Receive() (*Call, error) {
 	err := l.file.Read(func(fd uintptr) bool {
 		for isReadable(fd) { // the ioctl blocks even with O_NONBLOCK
 			n = notification{}
-			if errno = ioctl(fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n)); errno != unix.ENOENT && errno != unix.EINTR {
+			errno = ioctl(fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&n))
+			if errno != unix.ENOENT && errno != unix.EINTR {
 				return true // ENOENT: a signal has ended the call meanwhile
 			}
 		}

@@ -39,7 +39,9 @@ func (a *arrivals) enter(ctx context.Context, c *Conn) bool {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	c.arrivals, c.passed, a.all = a, make(chan struct{}), append(a.all, c)
+	c.arrivals = a
+	c.passed = make(chan struct{})
+	a.all = append(a.all, c)
 	return true
 }
 

@@ -47,7 +47,7 @@ const helloSize = 11
 func (b *browserCheck) detect(p []byte) bool {
 	if more := min(len(p), helloSize-len(b.head)); more > 0 {
 		b.head = append(b.head, p[:more]...)
-		if len(b.head) == helloSize && (isClientHello(b.head) || isSTUN(b.head) || isSTUN(b.head[2:])) {
+		if len(b.head) == helloSize && isTLSOrSTUN(b.head) {
 			return true
 		}
 	}
@@ -66,27 +66,41 @@ func (b *browserCheck) detect(p []byte) bool {
 // certainly one.
 func (b *browserCheck) scanRequestLine(c byte) bool {
 	const version, marks = "HTTP/1.", "!#$%&'*+-.^_`|~" // in a method, besides letters and digits
-	isLetter := 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9'
+	isLetter := 'a' <= c|0x20 && c|0x20 <= 'z'
+	isDigit := '0' <= c && c <= '9'
+	isMethodByte := isLetter || isDigit || strings.IndexByte(marks, c) >= 0
+	isVisible := ' ' < c && c < 0x7f
+	isPathByte := c == '/' || (b.n > 0 && isVisible)
 	switch {
 	case c == ' ' && b.n > 0 && b.part < httpVersion:
-		b.part, b.n = b.part+1, 0
+		b.part++
+		b.n = 0
 		return false
-	case b.part == httpMethod && (isLetter || strings.IndexByte(marks, c) >= 0):
-	case b.part == httpPath && (c == '/' || b.n > 0 && ' ' < c && c < 0x7f):
+	case b.part == httpMethod && isMethodByte:
+	case b.part == httpPath && isPathByte:
 	case b.part == httpVersion && c == version[b.n]:
 	default:
 		b.part = noHTTP
 		return false
 	}
 	b.n++
-	return b.part == httpPath && b.n == longPath || b.part == httpVersion && b.n == len(version)
+	isLongPath := b.part == httpPath && b.n == longPath
+	hasVersion := b.part == httpVersion && b.n == len(version)
+	return isLongPath || hasVersion
 }
+
+// isTLSOrSTUN reports whether head begins a TLS ClientHello or a STUN message. A 2-byte length may
+// precede the STUN message. head has helloSize bytes.
+func isTLSOrSTUN(head []byte) bool { return isClientHello(head) || isSTUN(head) || isSTUN(head[2:]) }
 
 // isClientHello checks type and version of the TLS record, and type, version and length of the
 // message in it. head has helloSize bytes.
 func isClientHello(head []byte) bool {
-	return head[0] == 22 && head[1] == 3 && head[5] == 1 && head[6] == 0 && head[9] == 3 && head[10] == 3 &&
-		binary.BigEndian.Uint16(head[3:]) == binary.BigEndian.Uint16(head[7:])+4
+	isHandshakeRecord := head[0] == 22 && head[1] == 3
+	isHello := head[5] == 1 && head[6] == 0
+	isTLS12 := head[9] == 3 && head[10] == 3
+	fillsRecord := binary.BigEndian.Uint16(head[3:]) == binary.BigEndian.Uint16(head[7:])+4
+	return isHandshakeRecord && isHello && isTLS12 && fillsRecord
 }
 
 // isSTUN checks the bits that are zero in each STUN message, and the cookie. head has at least

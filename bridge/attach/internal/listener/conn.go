@@ -83,7 +83,8 @@ func (c *Conn) AwaitUntil(ctx context.Context) error {
 	}
 	first := make([]byte, session.MaxData)
 	n, err := c.Read(first)
-	if c.first = first[:n]; n > 0 {
+	c.first = first[:n]
+	if n > 0 {
 		return nil
 	}
 	return err

@@ -152,7 +152,8 @@ func (p *Port) refuse(conn net.Conn, why error) {
 	if why == p.refusal && time.Since(p.refusedAt) < time.Minute {
 		level = slog.LevelDebug
 	} else {
-		p.refusal, p.refusedAt = why, time.Now()
+		p.refusal = why
+		p.refusedAt = time.Now()
 	}
 	p.mu.Unlock()
 	p.attachment.Log.Log(context.Background(), level, "client refused", "address", conn.RemoteAddr().String(), "err", why)

@@ -31,7 +31,8 @@ type Retries struct {
 // Note counts an attempt. After a pause of more than gap a new series begins.
 func (r *Retries) Note(gap time.Duration) {
 	now := time.Now()
-	if r.pause = max(r.pause, now.Sub(r.last)); r.pause > gap {
+	r.pause = max(r.pause, now.Sub(r.last))
+	if r.pause > gap {
 		*r = Retries{since: now}
 	}
 	r.last = now

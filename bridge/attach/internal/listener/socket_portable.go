@@ -45,7 +45,8 @@ type socket struct {
 func (s *socket) lock() {
 	s.start.Do(func() {
 		s.changed.L = &s.mu
-		if s.raw, s.ended = s.SyscallConn(); s.ended == nil {
+		s.raw, s.ended = s.SyscallConn()
+		if s.ended == nil {
 			s.reader.Go(s.readAhead)
 		}
 	})
@@ -103,7 +104,10 @@ func (s *socket) isReadable() bool {
 }
 
 func (s *socket) isGone() bool {
-	return s.check(func() bool { return s.broken || s.ended != nil && s.ended != io.EOF })
+	return s.check(func() bool {
+		hasReadFailed := s.ended != nil && s.ended != io.EOF
+		return s.broken || hasReadFailed
+	})
 }
 
 // isLost returns false. Keepalives end an idle connection, and the system's limit of
@@ -163,7 +167,8 @@ func (s *socket) SetReadDeadline(t time.Time) error {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	if s.deadline = t; !t.IsZero() {
+	s.deadline = t
+	if !t.IsZero() {
 		s.timer = time.AfterFunc(time.Until(t), func() {
 			s.mu.Lock()
 			defer s.mu.Unlock()

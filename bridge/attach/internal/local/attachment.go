@@ -103,7 +103,8 @@ func (a *Attachment) SetUp(where string) { a.noteAttempt(where, nil) }
 
 func (a *Attachment) noteAttempt(where string, err error) {
 	a.mu.Lock()
-	a.where, a.setupErr = where, err
+	a.where = where
+	a.setupErr = err
 	a.mu.Unlock()
 	a.first.Do(func() { close(a.ready) })
 }
@@ -142,9 +143,15 @@ type UseSpec struct {
 // StartUse starts a use on the workers. An attachment has one use at a time.
 func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec UseSpec) *use.Use {
 	o := spec.Options
-	o.Device, o.Kind, o.Claim = a.Spec.Device, string(a.Spec.Kind()), a.claim
-	o.Program, o.ModbusRecord, o.IsUnhurried = a.program(), &a.Modbus, true
-	o.ReadOnly, o.Gather, o.AnswerWithin = a.Spec.ReadOnly, time.Duration(a.Spec.Gather), time.Duration(a.Spec.AnswerWithin)
+	o.Device = a.Spec.Device
+	o.Kind = string(a.Spec.Kind())
+	o.Claim = a.claim
+	o.Program = a.program()
+	o.ModbusRecord = &a.Modbus
+	o.IsUnhurried = true
+	o.ReadOnly = a.Spec.ReadOnly
+	o.Gather = time.Duration(a.Spec.Gather)
+	o.AnswerWithin = time.Duration(a.Spec.AnswerWithin)
 	switch a.Spec.Assist {
 	case client.AssistZWave:
 		o.Assist = session.AssistBoth
@@ -171,7 +178,8 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		spec.Prepare(u)
 	}
 	a.mu.Lock()
-	a.use, a.lastErr = u, nil
+	a.use = u
+	a.lastErr = nil
 	a.mu.Unlock()
 	u.Start(ctx, workers, func(err error) {
 		leave()
@@ -276,17 +284,26 @@ func (a *Attachment) Status() use.Status {
 	s.IsStarting = !chans.IsClosed(a.ready)
 	switch u := a.use; {
 	case a.setupErr != nil:
-		s.State, s.Err = use.Failed, a.setupErr
+		s.State = use.Failed
+		s.Err = a.setupErr
 	case u != nil:
 		s = u.Status()
 		sum.Add(use.Totals{Sent: s.Sent, Received: s.Received, Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost, Refusals: s.Refusals})
 	}
-	s.ID, s.Device, s.Kind, s.Where = a.ID, a.Spec.Device, string(a.Spec.Kind()), a.where
-	s.Sent, s.Received, s.Resumed, s.Gaps, s.Lost = sum.Sent, sum.Received, sum.Resumed, sum.Gaps, sum.Lost
+	s.ID = a.ID
+	s.Device = a.Spec.Device
+	s.Kind = string(a.Spec.Kind())
+	s.Where = a.where
+	s.Sent = sum.Sent
+	s.Received = sum.Received
+	s.Resumed = sum.Resumed
+	s.Gaps = sum.Gaps
+	s.Lost = sum.Lost
 	s.Refusals = sum.Refusals
 	s.Modbus = a.Modbus.Counts()
 	if s.State != a.state {
-		a.state, a.stateSince = s.State, time.Now()
+		a.state = s.State
+		a.stateSince = time.Now()
 	}
 	s.Age = time.Since(a.stateSince)
 	return s

@@ -138,19 +138,22 @@ func (s *server) serve(conn net.Conn) error {
 		}
 		if size == 0 {
 			n, err := conn.Read(buf[len(buf):cap(buf)])
-			if buf = buf[:len(buf)+n]; n == 0 && err != nil {
+			buf = buf[:len(buf)+n]
+			if n == 0 && err != nil {
 				s.withUse(requester.Disconnect)
 				return nil
 			}
 			continue
 		}
-		buf, isFirst = buf[:copy(buf, buf[size:])], false
+		buf = buf[:copy(buf, buf[size:])]
+		isFirst = false
 		slots <- struct{}{}
 		requestedAt := time.Since(began)
 		latest.Store(int64(requestedAt))
 		s.submit(&requester, request, func(response []byte) {
 			isReadTimeout := modbus.IsRead(request) && bytes.Equal(response, modbus.Exception(request, modbus.NoAnswer))
-			if response == nil || isReadTimeout && s.hasGivenUp(time.Duration(latest.Load())-requestedAt) { // libmodbus would take it for the next answer
+			untilLatest := time.Duration(latest.Load()) - requestedAt
+			if response == nil || (isReadTimeout && s.hasGivenUp(untilLatest)) { // libmodbus would take it for the next answer
 				responses <- nil
 			} else {
 				responses <- modbus.TCP(transaction, response)
@@ -210,10 +213,12 @@ func (s *server) current() *use.Use {
 		s.mu.Lock()
 	}
 	if s.use == nil && time.Since(s.useStarted) >= retryPause {
-		s.useStarted, s.use = time.Now(), s.start(discardSink{s.requireModbus}, func(error) {
+		s.useStarted = time.Now()
+		s.use = s.start(discardSink{s.requireModbus}, func(error) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.use, s.ending = nil, false
+			s.use = nil
+			s.ending = false
 		})
 	}
 	return s.use
@@ -235,7 +240,8 @@ func (s *server) addClients(change int) {
 	if s.idle != nil {
 		s.idle.Stop()
 	}
-	if s.clients += change; s.clients > 0 || s.use == nil {
+	s.clients += change
+	if s.clients > 0 || s.use == nil {
 		return
 	}
 	s.idle = time.AfterFunc(linger, func() {

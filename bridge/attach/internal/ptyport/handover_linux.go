@@ -80,9 +80,11 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*pty.PTY, error) {
 	// A killed process may not have noted the last settings. They are an application's only if one
 	// had the terminal open: otherwise the kernel still has its report.
 	now := adopted.Last().Line
-	missed := r.Left == nil && r.InUse && (known.IsZero() || now != c.Line)
+	wasKilledInUse := r.Left == nil && r.InUse
+	missed := wasKilledInUse && (known.IsZero() || now != c.Line)
 	if missed || !r.Wanted.IsZero() {
-		r.Wanted, r.Untouched = now, false
+		r.Wanted = now
+		r.Untouched = false
 	}
 	if r.Wanted.IsZero() || r.Initial.IsZero() {
 		r.Initial = now
@@ -98,7 +100,8 @@ func (r *reader) resume(ctx context.Context) {
 	if from == nil {
 		return
 	}
-	if r.linesOff = from.LinesOff; r.linesOff && from.Use.UART == nil { // a record of 0.2.0
+	r.linesOff = from.LinesOff
+	if r.linesOff && from.Use.UART == nil { // a record of 0.2.0
 		from.Use.UART = &uart.Saved{Driven: line.ModemOutputs}
 	}
 	r.begin(ctx)
@@ -127,7 +130,8 @@ func (r *reader) suspendOrClose(ctx context.Context) {
 	}
 	final := record.Final{Terminal: state}
 	if r.use != nil {
-		final.LinesOff, final.Closing = r.linesOff, r.closing
+		final.LinesOff = r.linesOff
+		final.Closing = r.closing
 	}
 	t.Leave(final, r.use)
 }

@@ -35,7 +35,9 @@ func (w *parityRequest) note(e pty.Event, changed bool) {
 	defer w.mu.Unlock()
 	switch {
 	case e.WantedParity != line.ParityNone:
-		w.line, w.withdrawn, w.closed = e.Line, time.Time{}, time.Time{}
+		w.line = e.Line
+		w.withdrawn = time.Time{}
+		w.closed = time.Time{}
 		w.line.Parity = e.WantedParity
 	case changed && !w.closed.IsZero():
 		w.line = line.Settings{}
@@ -54,7 +56,9 @@ func (w *parityRequest) note(e pty.Event, changed bool) {
 func (w *parityRequest) current() line.Settings {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.closed.IsZero() && !w.withdrawn.IsZero() || !w.closed.IsZero() && time.Since(w.closed) > parityRetention {
+	isWithdrawn := w.closed.IsZero() && !w.withdrawn.IsZero()
+	isExpired := !w.closed.IsZero() && time.Since(w.closed) > parityRetention
+	if isWithdrawn || isExpired {
 		return line.Settings{}
 	}
 	return w.line

@@ -114,7 +114,8 @@ func (r *reader) close(ctx context.Context) {
 	defer r.use.YieldTo(next)()
 	r.use.LowerOutputsAtClose(ctx)
 	r.use.Finish(r.use.HoldTime(), next)
-	if r.closing = r.use.IsSuspended(); !r.closing {
+	r.closing = r.use.IsSuspended()
+	if !r.closing {
 		r.use = nil
 	}
 }

@@ -90,7 +90,9 @@ func (a *arbiter) acquire(ctx context.Context, c *clientConn) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.holder, c.since, c.next = c, time.Now(), make(chan struct{})
+	a.holder = c
+	c.since = time.Now()
+	c.next = make(chan struct{})
 	return nil
 }
 
@@ -106,7 +108,8 @@ func (a *arbiter) notifyHolder() {
 
 func (a *arbiter) release() {
 	a.mu.Lock()
-	a.holder, a.waited = nil, false
+	a.holder = nil
+	a.waited = false
 	if !a.contest.rivals {
 		a.contest = contest{}
 	}
@@ -146,7 +149,9 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 			a.noteContest(c, false)
 		}
 		c.hasWaited = c.hasWaited || a.holderNow() != nil
-		got, ahead, mine := false, c.Ahead(), turn
+		got := false
+		ahead := c.Ahead()
+		mine := turn
 		if ahead != nil {
 			mine = nil
 		}
@@ -227,7 +232,8 @@ type contest struct {
 // note counts a client that is refused, waits, or takes the device back.
 func (c *contest) note(client string, rivals bool) {
 	c.attempts.Note(contestGap)
-	c.client, c.rivals = client, rivals
+	c.client = client
+	c.rivals = rivals
 }
 
 // problem returns "cause; what to do", or "" if there is no contest that has lasted.

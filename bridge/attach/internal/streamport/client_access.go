@@ -120,15 +120,20 @@ func (a clientAccess) awaitReply() {
 	l := a.use.Link()
 	written, _ := l.Offsets()
 	began, received := time.Now(), a.use.View().Received
-	for heard := began; time.Since(heard) < replySilence && time.Since(began) < replyTime && !a.conn.IsSlotNeeded() && !a.conn.IsGone(); {
+	heard := began
+	isReplyExpected := func() bool { return time.Since(heard) < replySilence && time.Since(began) < replyTime }
+	for isReplyExpected() && !a.conn.IsSlotNeeded() && !a.conn.IsGone() {
 		select {
 		case <-tick:
 		case <-a.conn.next:
 			return
 		}
 		_, delivered := l.Offsets()
-		if now := a.use.View().Received; now != received || a.member != nil && delivered < written {
-			heard, received = time.Now(), now
+		now := a.use.View().Received
+		isStillSending := a.member != nil && delivered < written
+		if now != received || isStillSending {
+			heard = time.Now()
+			received = now
 		}
 	}
 }

@@ -62,7 +62,8 @@ func (p *Port) Run(ctx context.Context) {
 func (p *Port) Status() use.Status {
 	s := p.attachment.Status()
 	if p.attachment.Spec.Busy == profile.BusyShare {
-		s.Clients, s.ClientsDropped = p.listener.Clients(), int(p.dropped.Load())
+		s.Clients = p.listener.Clients()
+		s.ClientsDropped = int(p.dropped.Load())
 	}
 	return s
 }

@@ -118,7 +118,8 @@ func (c *rfcClient) start() {
 	now := c.use.UART()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.readLine = now.Line; !c.modemKnown {
+	c.readLine = now.Line
+	if !c.modemKnown {
 		c.modem = now.Reported
 	}
 	// A new connection does not change DTR and RTS: the device's rule sets them. The owner
@@ -157,10 +158,12 @@ func (c *rfcClient) update() {
 	known, refused := (now.Known|now.Driven)&line.ModemOutputs, line.ModemLines(0)
 	actual := c.machine.State()
 	if now.Problem != nil && !isIgnored {
-		refused, actual.Break = known&c.set, actual.Break && now.IsBreaking
+		refused = known & c.set
+		actual.Break = actual.Break && now.IsBreaking
 	}
 	c.machine.Outputs(known&^refused, now.On)
-	actual.Line, actual.Outputs = now.Line, actual.Outputs&^known|now.On&known
+	actual.Line = now.Line
+	actual.Outputs = actual.Outputs&^known | now.On&known
 	c.machine.Correct(actual)
 	c.flush()
 }
@@ -242,7 +245,8 @@ func (c *rfcClient) forward(r rfc2217.Request) error {
 	case rfc2217.KindOutputs:
 		c.use.Drive(r.Mask, r.State.Outputs)
 	case rfc2217.KindBreak:
-		if c.breaking = r.State.Break; c.breaking {
+		c.breaking = r.State.Break
+		if c.breaking {
 			c.use.Control(uart.BeginBreak())
 		} else {
 			c.use.Control(uart.EndBreak())
@@ -275,7 +279,8 @@ func (c *rfcClient) write() {
 			return
 		}
 		out = append(append(out[:0], c.responses...), c.data...)
-		c.responses, c.data = c.responses[:0], c.data[:0]
+		c.responses = c.responses[:0]
+		c.data = c.data[:0]
 		c.changed.Broadcast()
 		c.mu.Unlock()
 		if _, err := c.conn.Write(out); err != nil {

@@ -82,6 +82,11 @@ func (p piece) size() int {
 	return len(p.data)
 }
 
+// canAbsorb reports whether the bytes of next may be appended to p. Controls are never merged.
+func (p piece) canAbsorb(next piece) bool {
+	return len(next.data) > 0 && len(p.data) > 0 && len(p.data) < session.MaxData
+}
+
 func (p *Port) newSharing(ctx context.Context, workers *sync.WaitGroup) *sharing {
 	return &sharing{port: p, workers: workers, waiting: map[*clientConn]waiter{}, start: func(first *clientConn, to link.Sink, ended func(error)) *use.Use {
 		return p.startUse(ctx, workers, first, to, ended)
@@ -133,7 +138,8 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	}
 	if s.group == nil {
 		g := &group{sharing: s, next: make(chan struct{}), done: make(chan struct{})}
-		s.group, g.use = g, s.start(c, g, g.end)
+		g.use = s.start(c, g, g.end)
+		s.group = g
 	}
 	g := s.group
 	m := &member{group: g, address: c.RemoteAddr().String(), to: to, ended: ended}
@@ -199,7 +205,8 @@ func (m *member) leave() {
 	g := m.group
 	g.sharing.mu.Lock()
 	g.members = slices.DeleteFunc(g.members, func(other *member) bool { return other == m })
-	m.isDiscarding, m.backlog = true, nil
+	m.isDiscarding = true
+	m.backlog = nil
 	isLast := len(g.members) == 0
 	g.finishing = isLast
 	g.sharing.mu.Unlock()
@@ -244,21 +251,24 @@ func (m *member) putLocked(p piece) {
 	if len(p.data) > 0 && !m.draining && !m.isDiscarding {
 		n, err := m.to.TryWrite(p.data)
 		m.isDiscarding = err != nil // its goroutine gets an error too, after the client's last bytes
-		if p.data = p.data[n:]; len(p.data) == 0 {
+		p.data = p.data[n:]
+		if len(p.data) == 0 {
 			return
 		}
 	}
 	s, last := m.group.sharing, len(m.backlog)-1
-	switch m.size += p.size(); {
+	m.size += p.size()
+	switch {
 	case m.isDiscarding:
 		return
 	case m.size > maxBacklog:
-		m.isDiscarding, m.backlog = true, nil
+		m.isDiscarding = true
+		m.backlog = nil
 		s.port.dropped.Add(1)
 		s.port.attachment.Log.Info("client cannot keep up with the device, disconnecting it", "address", m.address)
 		m.ended()
 		return
-	case len(p.data) > 0 && last >= 0 && len(m.backlog[last].data) > 0 && len(m.backlog[last].data) < session.MaxData:
+	case last >= 0 && m.backlog[last].canAbsorb(p):
 		m.backlog[last].data = append(m.backlog[last].data, p.data...)
 	default:
 		m.backlog = append(m.backlog, piece{data: slices.Clone(p.data), control: p.control})
@@ -285,9 +295,11 @@ func (m *member) drain() {
 			m.to.Apply(context.Background(), p.control)
 		}
 		mu.Lock()
-		m.size, m.isDiscarding = m.size-p.size(), m.isDiscarding || err != nil
+		m.size -= p.size()
+		m.isDiscarding = m.isDiscarding || err != nil
 	}
-	m.backlog, m.draining = nil, false
+	m.backlog = nil
+	m.draining = false
 }
 
 // purge drops the bytes in the backlog, if bits has session.PurgeReceive.

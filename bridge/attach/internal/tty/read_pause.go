@@ -17,7 +17,10 @@ type ReadPause struct {
 const noticeWindow = time.Second
 
 // EndsNow notes a pause from began until now.
-func (p *ReadPause) EndsNow(began time.Time) { p.length, p.end = time.Since(began), time.Now() }
+func (p *ReadPause) EndsNow(began time.Time) {
+	p.length = time.Since(began)
+	p.end = time.Now()
+}
 
 // UnreadSince returns local.Application.UnreadSince for a use that begins now.
 func (p *ReadPause) UnreadSince() time.Time {

@@ -50,7 +50,8 @@ func Name(s client.AttachmentSpec) string {
 // any. The caller closes them, and then calls Adopt or Abandon.
 func (t *Terminal) TakeStoredFiles() []*os.File {
 	t.mu.Lock()
-	t.previous, t.storeErr = nil, nil
+	t.previous = nil
+	t.storeErr = nil
 	t.mu.Unlock()
 	if t.Store == nil {
 		return nil
@@ -99,9 +100,14 @@ func (t *Terminal) Adopt(from Adopted) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.memory, t.previous, t.continued, t.wanted, t.initial = from.Memory, &r, from.IsContinued, r.Wanted, r.Initial
+	t.memory = from.Memory
+	t.previous = &r
+	t.continued = from.IsContinued
+	t.wanted = r.Wanted
+	t.initial = r.Initial
 	running := t.recordLocked()
-	running.InUse, running.Session = r.InUse, r.Session
+	running.InUse = r.InUse
+	running.Session = r.Session
 	running.IsInLongWait = r.IsInLongWait
 	t.writeLocked(running) // if this process is killed now, the next must not use Left again
 }
@@ -125,7 +131,8 @@ func (t *Terminal) Keep(file syscall.Conn, initial line.Settings) {
 	memory, err := record.NewMemory()
 	if err == nil {
 		t.mu.Lock()
-		t.memory, t.initial = memory, initial
+		t.memory = memory
+		t.initial = initial
 		t.saveLocked()
 		t.mu.Unlock()
 		if err = t.Store.Keep(Name(t.Attachment.Spec), file, memory); err == nil {
@@ -171,7 +178,8 @@ func (t *Terminal) Leave(final record.Final, u *use.Use) {
 	r := t.recordLocked()
 	r.Left = &final
 	if u != nil {
-		r.InUse, r.Session = true, final.Use.Session
+		r.InUse = true
+		r.Session = final.Use.Session
 		r.IsInLongWait = u.View().IsInLongWait
 	}
 	t.writeLocked(r)
@@ -216,7 +224,8 @@ func (t *Terminal) save() {
 func (t *Terminal) saveLocked() {
 	r := t.recordLocked()
 	if t.use != nil {
-		r.InUse, r.Session = true, t.use.Link().ID
+		r.InUse = true
+		r.Session = t.use.Link().ID
 		r.IsInLongWait = t.use.View().IsInLongWait
 	}
 	t.writeLocked(r)

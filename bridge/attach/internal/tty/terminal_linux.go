@@ -83,7 +83,9 @@ func (t *Terminal) FirstLine(ctx context.Context) line.Settings {
 	if s := t.SessionLine(); !s.IsZero() {
 		return s
 	}
-	devices, device, timeout := t.Attachment.Devices, t.Attachment.Spec.Device, firstLookupTimeout
+	devices := t.Attachment.Devices
+	device := t.Attachment.Spec.Device
+	timeout := firstLookupTimeout
 	if devices.Agent != nil && devices.RuleLine(device).IsZero() {
 		timeout = local.LookupTimeout // the agent asks no other node, but its machine may be busy
 	}
@@ -102,12 +104,15 @@ func (t *Terminal) Use() *use.Use {
 // makes the first use go on with that of the previous process.
 func (t *Terminal) StartUse(ctx context.Context, workers *sync.WaitGroup, spec local.UseSpec) *use.Use {
 	o := spec.Options
-	o.Line, o.OnChange = t.SessionLine().String(), t.save
+	o.Line = t.SessionLine().String()
+	o.OnChange = t.save
 	t.mu.Lock()
 	previous := t.previous
-	o.SetsLine, o.SurvivesRestart = !t.continued, t.memory != nil
+	o.SetsLine = !t.continued
+	o.SurvivesRestart = t.memory != nil
 	o.StartsInLongWait = previous != nil && previous.IsInLongWait
-	t.previous, t.continued = nil, false
+	t.previous = nil
+	t.continued = false
 	t.mu.Unlock()
 	var started *use.Use
 	return t.Attachment.StartUse(ctx, workers, local.UseSpec{
@@ -140,7 +145,8 @@ func (t *Terminal) setUse(u *use.Use) {
 // continueUse makes a use go on with that in the record, which may be nil.
 func (t *Terminal) continueUse(u *use.Use, r *record.Record) {
 	switch {
-	case r == nil || r.Left != nil && r.Left.Use == nil || !r.InUse:
+	case r == nil || !r.InUse:
+	case r.Left != nil && r.Left.Use == nil:
 	case r.Left == nil:
 		u.Replace(r.Session)
 	default:

@@ -100,7 +100,8 @@ func (p *Port) leaveStick(why error, s *stick) (kept bool) {
 	saved := &record.Stick{Port: s.number, UART: uart.Saved{SignalProblem: p.refusal()}}
 	var err error
 	saved.Chip, err = s.chip.Save()
-	if !p.terminal.IsKept() || err != nil || !errors.Is(why, use.ErrShutdown) || s.use != nil && !s.use.IsSuspended() {
+	canHandOver := p.terminal.IsKept() && err == nil && errors.Is(why, use.ErrShutdown)
+	if !canHandOver || (s.use != nil && !s.use.IsSuspended()) {
 		p.terminal.Drop()
 		p.kernel.Unplug(s.socket, p.identity.Entry())
 		return false

@@ -177,7 +177,8 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 // preset gives a new tty the line settings with which a session begins, unless an application was faster.
 func (s *stick) preset(ctx context.Context, path string, first line.Settings) error {
 	var isOpen bool
-	if s.update(func() { isOpen = s.chip.IsOpen() }); isOpen {
+	s.update(func() { isOpen = s.chip.IsOpen() })
+	if isOpen {
 		return nil
 	}
 	defer context.AfterFunc(ctx, func() { _ = s.socket.Close() })() // else the kernel waits for ever for a reply
@@ -208,7 +209,8 @@ func (s *stick) watchDevice(ctx context.Context) error {
 		case err == nil:
 			missing = time.Time{}
 		case missing.IsZero() || inUse:
-			missing, again = time.Now(), time.After(min(hold, link.MaxRedialPause))
+			missing = time.Now()
+			again = time.After(min(hold, link.MaxRedialPause))
 		case time.Since(missing) >= hold:
 			return fmt.Errorf("%w: %w", errHungUp, err)
 		default:
@@ -236,12 +238,14 @@ func (p *Port) waitUnplugged(ctx context.Context, why error) {
 	defer stop()
 	pause := backoff.Backoff{First: local.FirstSetupPause, Least: lookupPause}
 	for isFound := true; ctx.Err() == nil; {
-		if pause.Most = link.MaxRedialPause; !isFound && changes != nil {
+		pause.Most = link.MaxRedialPause
+		if !isFound && changes != nil {
 			pause.Most = local.MaxSetupPause // a change will end the pause
 		}
 		pause.Wait(ctx, 0, changes)
 		target, err := p.lookUpDevice(ctx)
-		if isFound = err == nil; isFound && p.attachment.Devices.Reaches(ctx, target) {
+		isFound = err == nil
+		if isFound && p.attachment.Devices.Reaches(ctx, target) {
 			break
 		}
 	}

@@ -66,7 +66,8 @@ func (s *stick) flushLocked() {
 	}
 	if wake := s.chip.Wake(); wake != s.wake {
 		s.stopTimerLocked()
-		if s.wake = wake; wake != 0 {
+		s.wake = wake
+		if wake != 0 {
 			s.timer = time.AfterFunc(wake-time.Since(s.began), func() { s.update(func() { s.chip.Tick(time.Since(s.began)) }) })
 		}
 	}
@@ -185,7 +186,11 @@ func (s *stick) finish() bool {
 		return false
 	}
 	hold := s.use.HoldTime()
-	s.update(func() { s.hold, s.use, s.reopened = hold, nil, nil })
+	s.update(func() {
+		s.hold = hold
+		s.use = nil
+		s.reopened = nil
+	})
 	return true
 }
 

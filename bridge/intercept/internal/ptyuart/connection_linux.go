@@ -33,7 +33,8 @@ type connection struct {
 // use's goroutine, which workers joins.
 func connect(ctx context.Context, config Config, right *use.Right, workers *sync.WaitGroup, carrierDropped func()) (*connection, error) {
 	c := &connection{note: config.Note, changed: make(chan struct{})}
-	config.Options.Unopened, config.Options.IsUnhurried = true, true
+	config.Options.Unopened = true
+	config.Options.IsUnhurried = true
 	config.Options.OnEvent = func(e use.Event) {
 		if e.Kind == uart.ModemReported && c.noteModem(e.Status) {
 			carrierDropped()
@@ -94,7 +95,8 @@ func (c *connection) noteModem(now uart.Status) (hasDropped bool) {
 	defer c.reportMu.Unlock()
 	close(c.changed)
 	hasDropped = now.Changes.DCD != c.changes.DCD && !now.Reported.Has(line.DCD)
-	c.changed, c.changes = make(chan struct{}), now.Changes
+	c.changed = make(chan struct{})
+	c.changes = now.Changes
 	return hasDropped
 }
 

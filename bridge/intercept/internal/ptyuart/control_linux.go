@@ -54,7 +54,9 @@ func (t *terminal) sendAndWaitUnlessStalled(c session.Control) error {
 		case <-time.After(t.stallTime()):
 		}
 		_, now := l.Offsets()
-		if seen := t.use.View(); now == before && seen.Connected && seen.Failure == nil && l == t.use.Link() && t.undrained() > 0 {
+		seen := t.use.View()
+		isStalled := now == before && seen.Connected && seen.Failure == nil
+		if isStalled && l == t.use.Link() && t.undrained() > 0 {
 			begin()
 			return nil
 		}
@@ -110,7 +112,8 @@ func (t *terminal) drain() error {
 	var sent uint64
 	var call use.Call
 	t.inOrder(func() {
-		if sent = t.sent.Load(); sent != t.drained.Load() {
+		sent = t.sent.Load()
+		if sent != t.drained.Load() {
 			call = t.begin(uart.Drain())
 		}
 	})

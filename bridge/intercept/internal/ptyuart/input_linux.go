@@ -33,7 +33,8 @@ type input struct {
 func (in *input) setTerminal(tty *pty.Bare) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.tty, in.isOpen = tty, false
+	in.tty = tty
+	in.isOpen = false
 }
 
 // setOpen notes the first open or the last close. The next program gets no unread bytes.
@@ -92,7 +93,9 @@ func (in *input) TryWrite(b []byte) (int, error) {
 // Write implements link.Sink. A flush drops the rest of b.
 func (in *input) Write(b []byte) (int, error) {
 	in.mu.Lock()
-	tty, flushes, done := in.tty, in.flushes, in.writeLocked(b)
+	tty := in.tty
+	flushes := in.flushes
+	done := in.writeLocked(b)
 	in.mu.Unlock()
 	for done < len(b) {
 		err := tty.Master.Write(isWritable)

@@ -190,9 +190,7 @@ func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-c
 	poll := time.NewTicker(signalPoll)
 	defer poll.Stop()
 	for {
-		m := t.use.UART().Changes
-		if wanted.Has(line.CTS) && m.CTS != before.CTS || wanted.Has(line.DSR) && m.DSR != before.DSR ||
-			wanted.Has(line.DCD) && m.DCD != before.DCD || wanted.Has(line.RI) && m.RI != before.RI {
+		if changedInputs(before, t.use.UART().Changes)&wanted != 0 {
 			c.Respond(0)
 			return
 		}
@@ -208,6 +206,23 @@ func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-c
 			}
 		}
 	}
+}
+
+// changedInputs returns the modem inputs whose change counters differ between before and now.
+func changedInputs(before, now uart.Changes) (changed line.ModemLines) {
+	if now.CTS != before.CTS {
+		changed |= line.CTS
+	}
+	if now.DSR != before.DSR {
+		changed |= line.DSR
+	}
+	if now.DCD != before.DCD {
+		changed |= line.DCD
+	}
+	if now.RI != before.RI {
+		changed |= line.RI
+	}
+	return changed
 }
 
 // getCounts returns struct serial_icounter_struct. The owner reports no errors of the line.

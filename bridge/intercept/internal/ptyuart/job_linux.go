@@ -81,7 +81,8 @@ func (t *terminal) serveJob(c *seccomp.Call, h handler, r request) {
 	}
 	if isRepeated && r.isDrain() { // the program may have written since the first call
 		t.forget(c.Thread, j)
-		if j, _ = t.jobOf(c.Thread, h, r); !await(c, j) {
+		j, _ = t.jobOf(c.Thread, h, r)
+		if !await(c, j) {
 			return
 		}
 	}

@@ -155,7 +155,8 @@ func (t *terminal) applyModes(before, after *unix.Termios, now uart.Status) (err
 	if isOff && !wasOff && t.hasSignals() {
 		err = t.sendAndWaitUnlessStalled(uart.Drive(line.ModemOutputs, 0))
 	}
-	if err == nil && s.Baud != 0 && (s != now.Line || s != now.Wanted) {
+	isDifferent := s != now.Line || s != now.Wanted
+	if err == nil && s.Baud != 0 && isDifferent {
 		err = t.sendAndWaitUnlessStalled(uart.SetLine(s))
 	}
 	if err == nil && wasOff && !isOff {

@@ -63,7 +63,8 @@ func Open(ctx context.Context, config Config) (*Port, error) {
 		p.workers.Wait()
 		return nil, err
 	}
-	if p.isModbus = c.isModbus(); p.path == "" {
+	p.isModbus = c.isModbus()
+	if p.path == "" {
 		p.path = p.current().tty.Node
 	}
 	ctx, p.stop = context.WithCancelCause(context.WithoutCancel(ctx))
@@ -149,7 +150,8 @@ func (p *Port) run(ctx context.Context) {
 		case <-t.carrier.lost:
 			why = errors.New("the carrier was lost")
 			if p.config.Terminal.Link.Path != "" {
-				if why = p.plug(t.connection, t); why == nil {
+				why = p.plug(t.connection, t)
+				if why == nil {
 					continue
 				}
 			}
@@ -208,7 +210,8 @@ func (p *Port) unplug(why error) {
 		until = "you start the job again"
 	}
 	p.config.Note(fmt.Errorf("the port is hung up until %s: %w", until, why))
-	config.Line, config.IsLocked = line.Default(), true
+	config.Line = line.Default()
+	config.IsLocked = true
 	var err error
 	if p.reserved, err = pty.OpenBare(config); err == nil {
 		err = p.reserved.MakeLink()

@@ -133,14 +133,16 @@ func (c *Chip) IsOpen() bool { return c.state.IsOpen }
 
 func (c *Chip) execute(now time.Duration, cmd command) {
 	s := &c.state
+	isBulkIn := cmd.endpoint == endpointIn && cmd.isIn
 	switch {
 	case cmd.isUnlink:
 		c.unlink(cmd)
 	case cmd.endpoint == 0:
 		c.control(now, cmd)
-	case cmd.endpoint == endpointIn && cmd.isIn && cmd.Length >= packetSize && len(s.Reads) < maxPending:
+	case isBulkIn && cmd.Length >= packetSize && len(s.Reads) < maxPending:
 		// The driver submits two at an open. A single one may be a late one of a closing tty.
-		if s.Reads = append(s.Reads, cmd.urb); !s.IsOpen && len(s.Reads) > 1 {
+		s.Reads = append(s.Reads, cmd.urb)
+		if !s.IsOpen && len(s.Reads) > 1 {
 			c.open(now)
 		}
 		c.sendChanges()
@@ -160,7 +162,8 @@ func (c *Chip) unlink(cmd command) {
 	s := &c.state
 	isTarget := func(u urb) bool { return u.Number == cmd.target }
 	isRead, isPoll := slices.ContainsFunc(s.Reads, isTarget), slices.ContainsFunc(s.Polls, isTarget)
-	s.Reads, s.Polls = slices.DeleteFunc(s.Reads, isTarget), slices.DeleteFunc(s.Polls, isTarget)
+	s.Reads = slices.DeleteFunc(s.Reads, isTarget)
+	s.Polls = slices.DeleteFunc(s.Polls, isTarget)
 	status := int32(statusOK)
 	if isRead || isPoll || c.unlinkWrite(cmd.target) {
 		status = statusUnlinked
@@ -173,7 +176,9 @@ func (c *Chip) unlink(cmd command) {
 
 func (c *Chip) open(now time.Duration) {
 	s := &c.state
-	s.IsOpen, s.Step, s.IsStaged = true, stepOpened, false
+	s.IsOpen = true
+	s.Step = stepOpened
+	s.IsStaged = false
 	c.push(Event{Kind: Opened})
 	if s.HasBegun {
 		s.InputsBy = now + inputsTimeout
@@ -186,7 +191,11 @@ func (c *Chip) close() {
 		c.settle()
 	}
 	c.push(Event{Kind: Closed})
-	s.IsOpen, s.IsBreak, s.Step, s.SettleAt, s.Changes = false, false, stepNone, 0, nil
+	s.IsOpen = false
+	s.IsBreak = false
+	s.Step = stepNone
+	s.SettleAt = 0
+	s.Changes = nil
 	c.SetInputs(s.Inputs)
 }
 
@@ -222,7 +231,8 @@ func (c *Chip) completeRead(p []byte) int {
 // SetInputs sets the inputs that TIOCMGET returns. Call it as soon as they are known.
 func (c *Chip) SetInputs(on line.ModemLines) {
 	s := &c.state
-	s.Inputs, s.InputsBy = on, 0
+	s.Inputs = on
+	s.InputsBy = 0
 	status := statusOf(on)
 	for _, poll := range s.Polls {
 		c.completeControl(poll, status[:])
@@ -238,7 +248,8 @@ func (c *Chip) ReportInputs(on line.ModemLines) {
 	if len(s.Changes) > 0 {
 		last = s.Changes[len(s.Changes)-1]
 	}
-	if on &^= line.ModemOutputs; on == last || !c.IsOpen() || c.hasClosed() {
+	on &^= line.ModemOutputs
+	if on == last || !c.IsOpen() || c.hasClosed() {
 		return
 	}
 	s.Changes = append(s.Changes[:min(len(s.Changes), maxChanges-1)], on)

@@ -79,11 +79,17 @@ func (c *Chip) control(now time.Duration, cmd command) {
 		}
 		status := statusOf(s.Inputs)
 		data = status[:]
-	case kind == standardOut && (r.request == setConfiguration || r.request == setInterface || r.request == clearFeature),
+	case kind == standardOut && isAcceptedStandardRequest(r.request),
 		kind == vendorOut && c.set(now, r):
 		data = []byte{}
 	}
 	c.completeControl(cmd.urb, data)
+}
+
+// isAcceptedStandardRequest reports whether the chip acknowledges this standard OUT request. Such a
+// request has no effect on the chip.
+func isAcceptedStandardRequest(request uint8) bool {
+	return request == setConfiguration || request == setInterface || request == clearFeature
 }
 
 // completeControl completes a control request; without data it refuses the request.
@@ -114,7 +120,8 @@ func (c *Chip) set(now time.Duration, r setup) bool {
 		s.Line.Flow = flowOf(r.index)
 		c.reportLine()
 	case requestBaud:
-		s.Line.Baud, s.IsStaged = baudOf(uint32(r.index&1)<<16|uint32(r.value)), true
+		s.Line.Baud = baudOf(uint32(r.index&1)<<16 | uint32(r.value))
+		s.IsStaged = true
 	case requestData:
 		return c.setData(r.value)
 	case requestSetLatency:
@@ -135,10 +142,12 @@ func (c *Chip) isKernelStep(now time.Duration, r setup) bool {
 		s.Step = stepNone // the owner sets the outputs for each new session
 	case r.request == requestFlow && flowOf(r.index) == line.FlowNone && !s.IsStaged:
 		c.endSteps()
-		s.Step, s.SettleAt = stepNoFlow, now+closeTimeout
+		s.Step = stepNoFlow
+		s.SettleAt = now + closeTimeout
 	case r.request == requestModem && r.value == bothOff && s.Step == stepNoFlow:
 		c.push(Event{Kind: Dropped})
-		s.Step, s.SettleAt = stepDropped, now+closeTimeout
+		s.Step = stepDropped
+		s.SettleAt = now + closeTimeout
 	default:
 		return false
 	}
@@ -151,7 +160,8 @@ func (c *Chip) settle() {
 	if s.SettleAt == 0 {
 		return
 	}
-	s.Line.Flow, s.SettleAt = line.FlowNone, 0
+	s.Line.Flow = line.FlowNone
+	s.SettleAt = 0
 	c.reportLine()
 	if s.Step == stepDropped {
 		c.push(Event{Kind: Driven, Mask: line.ModemOutputs})
@@ -174,7 +184,9 @@ func (c *Chip) reportLine() {
 func (c *Chip) setData(value uint16) bool {
 	s := &c.state
 	next := s.Line
-	next.DataBits, next.Parity, next.StopBits = uint8(value), line.Parity(value>>8&7), line.StopBits(value>>11&3) // both have FTDI's order
+	next.DataBits = uint8(value)
+	next.Parity = line.Parity(value >> 8 & 7)
+	next.StopBits = line.StopBits(value >> 11 & 3) // both have FTDI's order
 	// The driver sends 0 for CS5.
 	next.DataBits = cmp.Or(next.DataBits, 5)
 	if next.DataBits == 5 && next.StopBits == line.StopTwo {
@@ -183,7 +195,8 @@ func (c *Chip) setData(value uint16) bool {
 	if next.Check() != nil {
 		return false
 	}
-	s.Line, s.IsStaged = next, s.IsStaged || next != s.Line
+	s.IsStaged = s.IsStaged || next != s.Line
+	s.Line = next
 	if isBreak := value&(1<<14) != 0; isBreak != s.IsBreak {
 		s.IsBreak = isBreak
 		c.push(Event{Kind: BreakChanged, IsBreak: isBreak})

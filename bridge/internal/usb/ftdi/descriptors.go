@@ -11,7 +11,9 @@ const manufacturer = "SerialSpan"
 // IsVirtual reports whether a USB device is a Chip, by its attributes in sysfs. A Chip has FTDI's IDs,
 // since ftdi_sio serves no others without further setup. The rule in deploy/udev has the same values.
 func IsVirtual(vid, pid, maker, serial string) bool {
-	return vid == "0403" && pid == "6001" && maker == manufacturer && len(serial) == 8 && strings.Trim(serial, "0123456789ABCDEF") == ""
+	hasOurIDs := vid == "0403" && pid == "6001" && maker == manufacturer
+	hasOurSerial := len(serial) == 8 && strings.Trim(serial, "0123456789ABCDEF") == ""
+	return hasOurIDs && hasOurSerial
 }
 
 const (
@@ -32,7 +34,10 @@ func NewIdentity(device, place string) Identity {
 	sum := sha256.Sum256([]byte(place + "\x00" + device))
 	name, _, _ := strings.Cut(device, "@")
 	name = strings.Map(func(r rune) rune {
-		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '_' {
+		isLower := r >= 'a' && r <= 'z'
+		isUpper := r >= 'A' && r <= 'Z'
+		isDigit := r >= '0' && r <= '9'
+		if isLower || isUpper || isDigit || r == '.' || r == '_' {
 			return r
 		}
 		return '-'

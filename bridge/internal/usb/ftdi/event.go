@@ -48,7 +48,8 @@ func (c *Chip) push(e Event) {
 
 // Next returns the oldest event, again and again until Done.
 func (c *Chip) Next() (Event, bool) {
-	if c.isFirstReturned = len(c.state.Events) > 0; !c.isFirstReturned {
+	c.isFirstReturned = len(c.state.Events) > 0
+	if !c.isFirstReturned {
 		return Event{}, false
 	}
 	return c.state.Events[0].Event, true
@@ -57,7 +58,8 @@ func (c *Chip) Next() (Event, bool) {
 // Done removes the event that Next has returned. The driver sends more data only after that.
 func (c *Chip) Done() {
 	e := c.state.Events[0]
-	c.state.Events, c.isFirstReturned = slices.Delete(c.state.Events, 0, 1), false
+	c.state.Events = slices.Delete(c.state.Events, 0, 1)
+	c.isFirstReturned = false
 	if e.IsOwed {
 		c.out = appendReply(c.out, retSubmit, e.URB, statusOK, len(e.Data))
 	}

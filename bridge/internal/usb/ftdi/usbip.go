@@ -62,12 +62,15 @@ func decode(b []byte) (c command, size int, err error) {
 	c.Number = word(1)
 	switch kind, direction := word(0), word(3); {
 	case kind == cmdUnlink:
-		c.isUnlink, c.target = true, word(5)
+		c.isUnlink = true
+		c.target = word(5)
 		return c, headerSize, nil
 	case kind != cmdSubmit || direction > 1:
 		return command{}, 0, fmt.Errorf("decode command %d with direction %d: %w", kind, direction, ErrProtocol)
 	}
-	c.isIn, c.endpoint, c.Length = word(3) == 1, word(4), word(6)
+	c.isIn = word(3) == 1
+	c.endpoint = word(4)
+	c.Length = word(6)
 	c.setup = setup{b[40], b[41], binary.LittleEndian.Uint16(b[42:]), binary.LittleEndian.Uint16(b[44:])}
 	if c.isIn {
 		return c, headerSize, nil
@@ -75,7 +78,8 @@ func decode(b []byte) (c command, size int, err error) {
 	if c.Length > maxTransfer {
 		return command{}, 0, fmt.Errorf("decode transfer of %d bytes: %w: the limit is %d", c.Length, ErrProtocol, maxTransfer)
 	}
-	if size = headerSize + int(c.Length); len(b) < size {
+	size = headerSize + int(c.Length)
+	if len(b) < size {
 		return command{}, 0, nil
 	}
 	c.data = b[headerSize:size]
